@@ -76,7 +76,8 @@ const TABS = ['dead', 'blocked', 'waiting', 'scheduled'] as const;
  */
 export function outboxPanel(db: Database, options: { readonly runtime?: Runtime } = {}): Panel {
   const { runtime = systemRuntime } = options;
-  const outbox = createOutbox();
+  const status = (): Promise<OutboxStatus> =>
+    'quorateEvents' in db ? createOutbox({ db }).status(db) : createOutbox().status(db);
   const failures = new RecentFailures();
   let delivered = { count: 0, sinceAt: runtime.monotonic(), isHere: false };
   return {
@@ -87,7 +88,7 @@ export function outboxPanel(db: Database, options: { readonly runtime?: Runtime 
     charts: ['pending', 'oldest, s'],
     read: async (request) => ({
       ...(await list(db, '', request)),
-      summary: summaryOf(await outbox.status(db)),
+      summary: summaryOf(await status()),
     }),
     find: (text, request) => list(db, text, request),
     async item(id) {
@@ -96,9 +97,9 @@ export function outboxPanel(db: Database, options: { readonly runtime?: Runtime 
       return message && { ...itemOf(message), attempts: failures.of(id) };
     },
     follow: (key) => follow(db, key),
-    report: async () => report(await outbox.status(db), await countMessages(db)),
+    report: async () => report(await status(), await countMessages(db)),
     async measure() {
-      const { pending, oldestMs } = await outbox.status(db);
+      const { pending, oldestMs } = await status();
       const { count, sinceAt, isHere } = delivered;
       delivered = { count: 0, sinceAt: runtime.monotonic(), isHere };
       const rate = Math.round((60_000 * count) / Math.max(1, delivered.sinceAt - sinceAt));

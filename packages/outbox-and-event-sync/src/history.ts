@@ -28,13 +28,14 @@ export async function readHistory(connection: SqlConnection<Dialect>): Promise<s
 /** One server's time as the source of messages. */
 export class History {
   readonly name: string;
-  readonly #source: SqlDatabase<Dialect>;
+  readonly #readName: () => Promise<string>;
   readonly #accepted: Set<string>;
   readonly #ended = new AbortController();
 
-  constructor(name: string, source: SqlDatabase<Dialect>) {
+  /** `readName` asks the source for its present name. */
+  constructor(name: string, readName: () => Promise<string>) {
     this.name = name;
-    this.#source = source;
+    this.#readName = readName;
     this.#accepted = new Set([name]);
   }
 
@@ -63,8 +64,7 @@ export class History {
 
   /** Throws unless a message may take effect on the named server. A new name is the source's successor, or another database. */
   async accept(name: string): Promise<void> {
-    if (!this.#accepted.has(name) && this.check(await readHistory(urgently(this.#source))))
-      this.#accepted.add(name);
+    if (!this.#accepted.has(name) && this.check(await this.#readName())) this.#accepted.add(name);
     this.signal.throwIfAborted();
   }
 }

@@ -9,17 +9,43 @@ export type AsJson<T> = unknown extends T
   ? T
   : T extends PlainJson | undefined
     ? T
-    : T extends { toJSON(): infer Written }
-      ? AsJson<Written>
-      : T extends bigint | symbol | Callable | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown> | RegExp
-        ? never
-        : T extends readonly unknown[]
-          ? ArrayAsJson<T>
-          : {
-              [
-                K in keyof T as K extends symbol ? never : [T[K]] extends [Callable] ? IfAny<T[K], K> : K
-              ]: AsJson<T[K]>;
-            };
+    : T extends Kept<infer Value>
+      ? Value
+      : T extends { toJSON(): infer Written }
+        ? AsJson<Written>
+        : T extends bigint | symbol | Callable | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown> | RegExp
+          ? never
+          : T extends readonly unknown[]
+            ? ArrayAsJson<T>
+            : {
+                [
+                  K in keyof T as K extends symbol ? never : [T[K]] extends [Callable] ? IfAny<T[K], K> : K
+                ]: AsJson<T[K]>;
+              };
+
+declare const KEPT: unique symbol;
+
+/** Stands for a value that a database gives back as it was given. Only a type. */
+export interface Kept<Value> {
+  readonly [KEPT]: Value;
+}
+
+/** Topics on MongoDB: {@link AsJson} leaves the dates, `ObjectId`, `Decimal128`, `Long`, `UUID` and `Binary` of their payloads alone. */
+export type KeepingValues<T extends object> = { [K in keyof T]: Keeping<T[K]> };
+
+type Keeping<T> = unknown extends T
+  ? T
+  : T extends PlainJson | undefined | Callable | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown> | RegExp
+    ? T
+    : T extends Date | { readonly _bsontype: 'ObjectId' | 'Decimal128' | 'Long' | 'Binary' }
+      ? Kept<T>
+      : T extends { toJSON(): infer Written }
+        ? Converted<Written>
+        : { [K in keyof T]: Keeping<T[K]> };
+
+interface Converted<Written> {
+  toJSON(): Keeping<Written>;
+}
 
 /** JSON writes null for an undefined element. */
 type ArrayAsJson<T extends readonly unknown[]> = number extends T['length']

@@ -2,23 +2,9 @@ import { numberOption } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
-import type { FoundMessage } from './find-messages.js';
-
-/** The number of unpublished messages with one state, topic and error. */
-export interface MessageCount {
-  readonly state: FoundMessage['state'];
-  readonly topic: string;
-  /** The first 200 characters of the error of dead and blocked messages. */
-  readonly reason: string | undefined;
-  readonly count: number;
-  /** The id of one of them. */
-  readonly id: string;
-  /** Whether counting stopped early, so that there may be more. */
-  readonly atLeast: boolean;
-}
-
-/** The most rows that are read of each table. */
-const MAX_COUNTED = 10_000;
+import type { EventDatabase } from '../event-database.js';
+import { hasStores, storesOf } from '../stores.js';
+import { MAX_COUNTED, type MessageCount } from './admin-types.js';
 
 type Text = string | Uint8Array;
 
@@ -27,18 +13,17 @@ type Text = string | Uint8Array;
  * @param options `withinMs`: only those that were published within this many milliseconds
  */
 export async function countMessages(
-  connection: SqlConnection<Dialect>,
+  connection: SqlConnection<Dialect> | EventDatabase,
   options: { readonly withinMs?: number | undefined } = {},
 ): Promise<MessageCount[]> {
+  const withinMs =
+    options.withinMs === undefined ? undefined : Math.round(numberOption('withinMs', options.withinMs));
+  if (hasStores(connection)) return storesOf(connection).admin.countMessages(withinMs);
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const isPostgres = dialect === 'postgres';
   const ago = (ms: number): string =>
     isPostgres ? `now() - interval '${ms} milliseconds'` : `{now} - ${ms}`;
-  const { withinMs } = options;
-  const recent =
-    withinMs === undefined
-      ? ''
-      : `where m.created_at >= ${ago(Math.round(numberOption('withinMs', withinMs)))}`;
+  const recent = withinMs === undefined ? '' : `where m.created_at >= ${ago(withinMs)}`;
   const tables = [
     `select case when b.until is null then 'waiting' else 'blocked' end as state, m.id, m.topic, b.reason
      from outbox_message as m left join outbox_key_block as b

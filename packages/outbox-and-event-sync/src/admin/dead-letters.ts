@@ -3,25 +3,9 @@ import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
 import { sql } from '../sql.gen.js';
-
-/** A message that was given up. */
-export interface DeadMessage {
-  readonly id: string;
-  readonly topic: string;
-  readonly key: string;
-  readonly payload: unknown;
-  readonly headers: Readonly<Record<string, string>>;
-  /** How often it was tried. */
-  readonly attempts: number;
-  /** The last error. */
-  readonly reason: string;
-  /** When it was published: milliseconds since the Unix epoch by the database's clock. */
-  readonly createdAt: number;
-  /** When it was given up, likewise. */
-  readonly diedAt: number;
-  readonly partition: number;
-  readonly seq: number;
-}
+import type { EventDatabase } from '../event-database.js';
+import { hasStores, storesOf } from '../stores.js';
+import type { DeadMessage } from './admin-types.js';
 
 /** Options of {@link listDead}. */
 export interface ListDeadOptions {
@@ -51,10 +35,9 @@ interface DeadColumns {
 
 /** A page of the dead messages, in the order of their places. */
 export async function listDead(
-  connection: SqlConnection<Dialect>,
+  connection: SqlConnection<Dialect> | EventDatabase,
   options: ListDeadOptions = {},
 ): Promise<DeadMessage[]> {
-  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const { after } = options;
   const topic = options.topic === undefined ? undefined : identifierOption('topic', options.topic);
   const partition = after === undefined ? -1 : integerOption('after.partition', after.partition);
@@ -63,6 +46,8 @@ export async function listDead(
     after === undefined ? 0 : integerOption('after.seq', after.seq) + (after.id === undefined ? 1 : 0);
   const id = after?.id === undefined ? '' : identifierOption('after.id', after.id);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
+  if (hasStores(connection)) return storesOf(connection).admin.listDead(topic, { partition, seq, id }, limit);
+  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   // MySQL and SQLite each find the place in the index only with their own form.
   const [behind, place] =
     dialect === 'mysql'
@@ -106,7 +91,11 @@ export async function listDead(
  * on: under `afterDead: 'block-key'` the order of a key is kept. Returns how many there were; unknown ids are
  * ignored, so that doing it twice does no harm.
  */
-export async function redrive(connection: SqlConnection<Dialect>, ids: readonly string[]): Promise<number> {
+export async function redrive(
+  connection: SqlConnection<Dialect> | EventDatabase,
+  ids: readonly string[],
+): Promise<number> {
+  if (hasStores(connection)) return storesOf(connection).admin.redrive(idsOption(ids));
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
   if (dialect === 'postgres')
@@ -119,9 +108,10 @@ export async function redrive(connection: SqlConnection<Dialect>, ids: readonly 
 
 /** Deletes dead messages for good and lets their keys go on without them. Returns how many there were. */
 export async function discardDead(
-  connection: SqlConnection<Dialect>,
+  connection: SqlConnection<Dialect> | EventDatabase,
   ids: readonly string[],
 ): Promise<number> {
+  if (hasStores(connection)) return storesOf(connection).admin.discardDead(idsOption(ids));
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
   if (dialect !== 'postgres') return takeDead(connection, wanted, () => Promise.resolve());

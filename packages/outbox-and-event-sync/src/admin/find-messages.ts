@@ -3,42 +3,9 @@ import type { Dialect, SqlConnection } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, NEVER, runPlain, textOf } from '../plain-sql.js';
 import { sql } from '../sql.gen.js';
-
-const STATES = ['waiting', 'blocked', 'scheduled', 'dead'] as const;
-
-/** A message that is not published. */
-export interface FoundMessage {
-  readonly id: string;
-  /**
-   * `waiting`: it is handed over as soon as a relay has time. `blocked`: its key waits after a failure. `scheduled`: it is not
-   * due. `dead`: it was given up.
-   */
-  readonly state: (typeof STATES)[number];
-  readonly topic: string;
-  readonly key: string;
-  readonly payload: unknown;
-  readonly headers: Readonly<Record<string, string>>;
-  /** How often it was tried. */
-  readonly attempts: number;
-  /** The last error of the message, or of the one that its key waits for. */
-  readonly reason: string | undefined;
-  /** When it was published: milliseconds since the Unix epoch by the database's clock. */
-  readonly createdAt: number;
-}
-
-/** Options of {@link findMessages}. Messages have to match all that are given. */
-export interface FindMessagesOptions {
-  readonly id?: string | undefined;
-  readonly state?: FoundMessage['state'] | undefined;
-  readonly topic?: string | undefined;
-  readonly key?: string | undefined;
-  /** A text that the payload contains, as JSON writes it. */
-  readonly content?: string | undefined;
-  /** Only those that were published within this many milliseconds. */
-  readonly withinMs?: number | undefined;
-  /** @defaultValue 100 */
-  readonly limit?: number | undefined;
-}
+import type { EventDatabase } from '../event-database.js';
+import { hasStores, storesOf } from '../stores.js';
+import { type FindMessagesOptions, type FoundMessage, STATES } from './admin-types.js';
 
 type Text = string | Uint8Array;
 
@@ -56,16 +23,17 @@ interface Columns {
 
 /** Finds messages that are not published, the oldest first. Reads the whole outbox: for people, not for every request. */
 export async function findMessages(
-  connection: SqlConnection<Dialect>,
+  connection: SqlConnection<Dialect> | EventDatabase,
   options: FindMessagesOptions = {},
 ): Promise<FoundMessage[]> {
-  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const { id, state, topic, key, content } = options;
   for (const [option, value] of Object.entries({ id, topic, key }))
     if (value !== undefined) identifierOption(option, value);
   if (state !== undefined) choiceOption('state', state, STATES);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
   const withinMs = Math.round(numberOption('withinMs', options.withinMs ?? NEVER));
+  if (hasStores(connection)) return storesOf(connection).admin.findMessages({ ...options, limit });
+  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = [id, state, topic, key, content];
   const { rows } = await withSchema('outboxSchema', () =>
     dialect === 'postgres'

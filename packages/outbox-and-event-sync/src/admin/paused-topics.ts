@@ -4,6 +4,9 @@ import { type Dialect, isUndefinedTable, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, databaseOption, upsert } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
 import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
+import type { EventDatabase } from '../event-database.js';
+import { hasStores, storesOf } from '../stores.js';
+import type { PausedTopicStore } from './admin-store.js';
 
 /** Pauses and resumes topics in all processes. A relay notices a change with its next heartbeat, after a third of `leaseMs` at most. */
 export interface TopicAdmin {
@@ -16,34 +19,45 @@ export interface TopicAdmin {
 }
 
 /** The topics of a database, for a program without a relay. A relay has its own in `topics`. */
-export function topicAdmin(db: SqlDatabase<Dialect>): TopicAdmin {
+export function topicAdmin(db: SqlDatabase<Dialect> | EventDatabase): TopicAdmin {
+  if (hasStores(db)) return topicAdminOf(storesOf(db).admin.pausedTopics);
   databaseOption('db', db, ...DIALECTS);
-  return topicAdminOf(boundedDatabase(db, { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 }));
+  return topicAdminOf(
+    sqlPausedTopics(boundedDatabase(db, { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 })),
+  );
 }
 
-/** The operations on a database with deadlines. `changed` runs after each change. */
+/** The operations on a store. `changed` runs after each change. */
 export function topicAdminOf(
-  db: SqlDatabase<Dialect>,
+  store: PausedTopicStore,
   changed?: (topic: string, isPaused: boolean) => void,
 ): TopicAdmin {
+  const set = async (topic: string, isPaused: boolean): Promise<void> => {
+    await store.set(identifierOption('topic', topic), isPaused);
+    changed?.(topic, isPaused);
+  };
   return {
-    async pause(topic) {
-      const row = [identifierOption('topic', topic)];
-      const table = { table: 'outbox_paused_topic', key: ['topic'], others: [] } as const;
-      await db.transaction((tx) => upsert(tx, table, 'keep', [row])).catch(explain);
-      changed?.(topic, true);
-    },
-    async resume(topic) {
-      const row = [identifierOption('topic', topic)];
-      await db
-        .transaction((tx) => runPlain(tx, 'delete from outbox_paused_topic where topic = ?', row))
-        .catch(explain);
-      changed?.(topic, false);
-    },
-    async paused() {
+    pause: (topic) => set(topic, true),
+    resume: (topic) => set(topic, false),
+    paused: async () => (await store.list()).sort(),
+  };
+}
+
+/** The paused topics of a database with deadlines. */
+export function sqlPausedTopics(db: SqlDatabase<Dialect>): PausedTopicStore {
+  const table = { table: 'outbox_paused_topic', key: ['topic'], others: [] } as const;
+  return {
+    set: (topic, isPaused) =>
+      db
+        .transaction(async (tx) => {
+          if (isPaused) await upsert(tx, table, 'keep', [[topic]]);
+          else await runPlain(tx, 'delete from outbox_paused_topic where topic = ?', [topic]);
+        })
+        .catch(explain),
+    async list() {
       const text = 'select topic from outbox_paused_topic';
       const { rows } = await runPlain<{ topic: string | Uint8Array }>(db, text).catch(explain);
-      return rows.map(({ topic }) => textOf(topic)).sort();
+      return rows.map(({ topic }) => textOf(topic));
     },
   };
 }

@@ -12,35 +12,15 @@ import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { connectionOption, databaseOption, ours, withSchema } from '@quorate/sql/internal';
 import { insertMessages } from '../publish/insert-messages.js';
 import { SEQUENCE_HEADER } from '../inbox/key-gaps.js';
-import { hashKey, type MessageRow, timeOption, uuid7 } from '../message.js';
+import { hashKey, timeOption, uuid7 } from '../message.js';
 import { DIALECTS, listOf, runPlain, textOf } from '../plain-sql.js';
+import type { StoredRow } from '../publish/publish-store.js';
 import type { RelaySettings } from '../relay/relay-options.js';
-
-/** A message that a relay has published and kept. */
-export interface PublishedMessage {
-  readonly id: string;
-  readonly topic: string;
-  readonly key: string;
-  readonly payload: unknown;
-  readonly headers: Readonly<Record<string, string>>;
-  /** When it entered the outbox: milliseconds since the Unix epoch by the database's clock. */
-  readonly createdAt: number;
-  /** When the relay wrote down that it was published, likewise. */
-  readonly publishedAt: number;
-}
-
-/** A choice of published messages. They have to match all that is given. */
-export interface PublishedFilter {
-  readonly id?: string | undefined;
-  readonly topic?: string | undefined;
-  readonly key?: string | undefined;
-  /** A text that the payload contains, as JSON writes it. */
-  readonly content?: string | undefined;
-  /** The earliest `publishedAt`: a `Date`, or milliseconds since the Unix epoch. */
-  readonly since?: Date | number | undefined;
-  /** The first `publishedAt` that is left out. */
-  readonly until?: Date | number | undefined;
-}
+import type { RelayStores } from '../relay/relay-stores.js';
+import type { EventDatabase } from '../event-database.js';
+import { hasStores, storesOf } from '../stores.js';
+import type { KeptRow, PublishedChoice } from './admin-store.js';
+import type { PublishedFilter, PublishedMessage } from './admin-types.js';
 
 interface Columns
   extends
@@ -59,14 +39,14 @@ const PRUNE = { rows: 1_000, everyMs: 10_000 };
  * @throws `InvalidOptionError` for a filter that is unknown or invalid.
  */
 export async function findPublished(
-  connection: SqlConnection<Dialect>,
+  connection: SqlConnection<Dialect> | EventDatabase,
   options: PublishedFilter & { readonly limit?: number | undefined } = {},
 ): Promise<PublishedMessage[]> {
-  connectionOption('connection', connection, ...DIALECTS);
   const { limit = 100, ...filter } = options;
-  return (await readPage(connection, filter, integerOption('limit', limit, { min: 1, max: 10_000 }))).map(
-    messageOf,
-  );
+  const [choice, most] = [choiceOf(filter), integerOption('limit', limit, { min: 1, max: 10_000 })];
+  if (hasStores(connection)) return storesOf(connection).admin.findPublished(choice, most);
+  connectionOption('connection', connection, ...DIALECTS);
+  return (await readPage(connection, choice, most)).map(messageOf);
 }
 
 /**
@@ -79,30 +59,49 @@ export async function findPublished(
  * @throws `InvalidOptionError` for a filter that is unknown or invalid, before anything is written.
  */
 export async function replayPublished(
-  db: SqlDatabase<Dialect>,
+  db: SqlDatabase<Dialect> | EventDatabase,
   options: PublishedFilter & { readonly runtime?: Runtime },
 ): Promise<number> {
-  databaseOption('db', db, ...DIALECTS);
   const { runtime = systemRuntime, ...filter } = options;
+  const choice = choiceOf(filter);
+  const pages = hasStores(db)
+    ? storesOf(db).admin.publishedPages(choice, REPLAY_PAGE)
+    : pagesInSql(databaseOption('db', db, ...DIALECTS), choice);
+  let replayed = 0;
+  for await (const page of pages) {
+    const copies = page
+      .filter((row) => filter.id !== undefined || !(REPLAY_HEADER in headersOf(row)))
+      .map((row) => copyOf(row, uuid7(runtime)));
+    if (hasStores(db)) await db.transaction((tx) => storesOf(db).publish.insert(tx, copies, true));
+    else await db.transaction((tx) => insertMessages(ours(tx), copies, true));
+    replayed += copies.length;
+  }
+  return replayed;
+}
+
+async function* pagesInSql(db: SqlDatabase<Dialect>, choice: PublishedChoice): AsyncIterable<KeptRow[]> {
   // Relays go on adding messages meanwhile.
   const { rows } = await withSchema('outboxSchema', () =>
     ours(db).query('select max(seq) as seq from outbox_published'),
   );
   const range = { after: 0, last: Number(rows[0]?.['seq'] ?? 0) };
-  for (let replayed = 0; ;) {
-    const page = await readPage(db, filter, REPLAY_PAGE, range);
-    if (page.length === 0) return replayed;
-    const copies = page
-      .filter((row) => filter.id !== undefined || !(REPLAY_HEADER in headersOf(row)))
-      .map((row) => copyOf(row, uuid7(runtime)));
-    await db.transaction((tx) => insertMessages(ours(tx), copies, true));
-    replayed += copies.length;
+  for (;;) {
+    const page = await readPage(db, choice, REPLAY_PAGE, range);
+    if (page.length === 0) return;
+    yield page.map((row) => ({
+      id: textOf(row.id),
+      topic: textOf(row.topic),
+      key: textOf(row.key),
+      payload: textOf(row.payload),
+      headers: textOf(row.headers),
+      priority: Number(row.priority),
+    }));
     range.after = Number(page.at(-1)?.seq);
   }
 }
 
 /** Starts to delete kept messages when their time is over, in short transactions. */
-export function startPruning<T extends object>(settings: RelaySettings<T>): Loop {
+export function startPruning<T extends object>(settings: RelaySettings<T>, stores: RelayStores<T>): Loop {
   const { runtime, timeoutMs, failures } = settings;
   return startLoop({
     runtime,
@@ -112,15 +111,12 @@ export function startPruning<T extends object>(settings: RelaySettings<T>): Loop
     report(error) {
       failures.report(error, 'the relay could not delete old published messages, and tries again');
     },
-    turn: async () => ((await prunePublished(settings)) ? 0 : PRUNE.everyMs),
+    turn: async () => ((await stores.prunePublished()) ? 0 : PRUNE.everyMs),
   });
 }
 
 /** Deletes one batch of old published messages, and returns whether there may be more. */
-export async function prunePublished<T extends object>({
-  db,
-  keepPublishedMs,
-}: RelaySettings<T>): Promise<boolean> {
+export async function prunePublished(db: SqlDatabase<Dialect>, keepPublishedMs: number): Promise<boolean> {
   const { rows } = await runPlain<Pick<Columns, 'seq'>>(
     db,
     `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
@@ -132,29 +128,32 @@ export async function prunePublished<T extends object>({
   return rows.length === PRUNE.rows;
 }
 
+function choiceOf(filter: PublishedFilter): PublishedChoice {
+  // A mistyped filter must not choose everything.
+  const names = { id: true, topic: true, key: true, content: true, since: true, until: true } as const;
+  const { id, topic, key, content, since, until } = optionNames('options', filter, names);
+  for (const [name, value] of Object.entries({ id, topic, key }))
+    if (value !== undefined) identifierOption(name, value);
+  if (content === '') throw new InvalidOptionError('content', content, 'a text that is not empty');
+  return {
+    ...filter,
+    since: since === undefined ? undefined : timeOption('since', since),
+    until: until === undefined ? undefined : timeOption('until', until),
+  };
+}
+
 async function readPage(
   connection: SqlConnection<Dialect>,
-  filter: PublishedFilter,
+  { id, topic, key, content, since, until }: PublishedChoice,
   limit: number,
   range?: { readonly after: number; readonly last: number },
 ): Promise<readonly Columns[]> {
-  // A mistyped filter must not choose everything.
-  optionNames('options', filter, {
-    id: true,
-    topic: true,
-    key: true,
-    content: true,
-    since: true,
-    until: true,
-  });
-  const { id, topic, key, content, since, until } = filter;
   const conditions = new Map<string, unknown>([['seq > ?', range?.after ?? 0]]);
   if (range !== undefined) conditions.set('seq <= ?', range.last);
   for (const [name, value] of Object.entries({ id, topic, key }))
-    if (value !== undefined) conditions.set(`m.${name} = ?`, identifierOption(name, value));
-  if (since !== undefined) conditions.set('published_at >= ?', timeOption('since', since));
-  if (until !== undefined) conditions.set('published_at < ?', timeOption('until', until));
-  if (content === '') throw new InvalidOptionError('content', content, 'a text that is not empty');
+    if (value !== undefined) conditions.set(`m.${name} = ?`, value);
+  if (since !== undefined) conditions.set('published_at >= ?', since);
+  if (until !== undefined) conditions.set('published_at < ?', until);
   if (content !== undefined)
     conditions.set(`${connection.dialect === 'postgres' ? 'strpos' : 'instr'}(payload, ?) > 0`, content);
   const text = `select * from outbox_published as m where ${[...conditions.keys()].join(' and ')} order by seq limit ${limit}`;
@@ -166,7 +165,7 @@ async function readPage(
 }
 
 /** An object also where a producer in SQL has written other JSON. */
-const headersOf = (row: Columns): Record<string, string> => ({
+const headersOf = (row: Pick<Columns, 'headers'>): Record<string, string> => ({
   ...(JSON.parse(textOf(row.headers)) as object),
 });
 
@@ -182,23 +181,17 @@ function messageOf(row: Columns): PublishedMessage {
   };
 }
 
-function copyOf(row: Columns, id: string): MessageRow {
-  const ordered = textOf(row.key) !== textOf(row.id);
-  const key = ordered ? textOf(row.key) : id;
+function copyOf(row: KeptRow, id: string): StoredRow {
+  const ordered = row.key !== row.id;
+  const key = ordered ? row.key : id;
   return {
+    ...row,
     id,
-    topic: textOf(row.topic),
     key,
     keyHash: hashKey(key),
     ordered,
-    payload: textOf(row.payload),
     // Its old number would look like a gap to an inbox that has not seen the series.
-    headers: JSON.stringify({
-      ...headersOf(row),
-      [SEQUENCE_HEADER]: undefined,
-      [REPLAY_HEADER]: textOf(row.id),
-    }),
-    priority: Number(row.priority),
+    headers: JSON.stringify({ ...headersOf(row), [SEQUENCE_HEADER]: undefined, [REPLAY_HEADER]: row.id }),
     deliverAt: undefined,
   };
 }

@@ -3,27 +3,7 @@ import { withSchema } from '@quorate/sql/internal';
 import { runPlain, textOf } from '../plain-sql.js';
 import { liveRelay } from '../relay/relay-store.js';
 import { sql } from '../sql.gen.js';
-
-/** The state of the outbox. */
-export interface OutboxStatus {
-  /** Messages that are committed and not published. */
-  readonly pending: number;
-  /** Age of the oldest of them in milliseconds; zero without any. */
-  readonly oldestMs: number;
-  /** Messages that are not due yet. */
-  readonly scheduled: number;
-  /** Keys that wait after a failure. */
-  readonly blockedKeys: number;
-  /** Messages that were given up. */
-  readonly dead: number;
-  readonly partitions: number;
-  /** Partitions that some relay holds. */
-  readonly leasedPartitions: number;
-  /** Relays that are alive. */
-  readonly relays: readonly string[];
-  /** Topics with pending messages that no living relay takes, sorted. The messages wait until one does. */
-  readonly unhandledTopics: readonly string[];
-}
+import type { OutboxStatus } from './admin-types.js';
 
 /** Counts messages, keys and relays. */
 export async function readStatus(connection: SqlConnection<Dialect>): Promise<OutboxStatus> {

@@ -22,7 +22,7 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, channelOf, databaseOption } from '@quorate/sql/internal';
-import { History, HISTORY_SQL, readHistory, setHistory } from '../history.js';
+import { History, HISTORY_SQL, readHistory, setHistory, urgently } from '../history.js';
 import { sql } from './sql.gen.js';
 import { headersOf } from './headers.js';
 import { markName } from './member-marks.js';
@@ -303,7 +303,7 @@ export function postgresBroker<T extends object = Topics>(
     };
     /** Forgets the messages of the stint before. They are delivered again as far as the table has them. */
     const begin = async (lease: AbortSignal): Promise<Stint> => {
-      const history = new History(await readHistory(db), db);
+      const history = new History(await readHistory(db), () => readHistory(urgently(db)));
       const signal = AbortSignal.any([lease, history.signal]);
       setHistory(signal, history);
       onAbort(history.signal, () => {

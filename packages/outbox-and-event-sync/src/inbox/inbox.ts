@@ -21,10 +21,14 @@ import {
   type WorkLimits,
   workLimits,
 } from '@quorate/sql/internal';
+import type { EventDatabase, Session } from '../event-database.js';
+import { eventDatabaseOption } from '../stores.js';
 import { type History, historyOf, readHistory } from '../history.js';
 import { insertMark } from './insert-mark.js';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
+import type { OnceResult } from './once-result.js';
+import { type SessionInbox, sessionInbox } from './session-inbox.js';
 import { inboxTransaction } from './work-not-begun.js';
 import { sql } from '../sql.gen.js';
 
@@ -49,11 +53,10 @@ export interface InboxOptions extends ErrorReportOptions {
   readonly schema?: string | undefined;
 }
 
-/** Whether a message took effect now or had before, with the result of its work. */
-export interface OnceResult<R> {
-  readonly outcome: 'executed' | 'duplicate';
-  /** The work's result; for a duplicate a copy of that of the first run. */
-  readonly result: R;
+/** Options of {@link createInbox} on an {@link EventDatabase}. */
+export interface SessionInboxOptions<Tx extends Session = Session> extends Omit<InboxOptions, 'schema'> {
+  /** The database that keeps the marks. */
+  readonly db: EventDatabase<Tx>;
 }
 
 /** Lets each message take effect once. */
@@ -137,8 +140,18 @@ const SQL = {
   },
 } as const;
 
+/** An inbox for one consumer on MongoDB. */
+export function createInbox<Tx extends Session>(options: SessionInboxOptions<Tx>): SessionInbox<Tx>;
 /** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */
-export function createInbox(options: InboxOptions): Inbox {
+export function createInbox(options: InboxOptions): Inbox;
+export function createInbox(options: InboxOptions | SessionInboxOptions): Inbox | SessionInbox {
+  if (!('db' in Object(options))) return sqlInbox(options);
+  const names = { consumer: true, onGap: true, onError: true, logger: true, db: true } as const;
+  const { db, consumer } = optionNames('options', options as SessionInboxOptions, names);
+  return sessionInbox(eventDatabaseOption(db), identifierOption('consumer', consumer), gapCheck(options));
+}
+
+function sqlInbox(options: InboxOptions): Inbox {
   optionNames('options', options, { consumer: true, onGap: true, onError: true, logger: true, schema: true });
   const checkGap = gapCheck(options);
   const consumer = identifierOption('consumer', options.consumer);

@@ -29,10 +29,14 @@ export async function inboxTransaction<R, D extends Dialect>(
     });
   } catch (error) {
     const isCallers = error instanceof InvalidOptionError || limits.signal?.aborted === true;
-    if (!progress.hasBegun && !isCallers && error instanceof Object)
-      Reflect.defineProperty(error, NOT_BEGUN, { value: true });
+    if (!progress.hasBegun && !isCallers && error instanceof Object) markNotBegun(error);
     throw error;
   }
+}
+
+/** Notes on an error that the work never began. */
+export function markNotBegun(error: object): void {
+  Reflect.defineProperty(error, NOT_BEGUN, { value: true });
 }
 
 /** Whether a handler's error, or one of its causes, says that the database gave it no connection. */

@@ -2,9 +2,12 @@ import { identifierOption, integerOption } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
+import type { EventDatabase } from '../event-database.js';
 import { DIALECTS } from '../plain-sql.js';
+import { hasStores, storesOf } from '../stores.js';
+import { KEPT_RUNS } from './job-format.js';
 import { type JobRow, type JobRun, type JobState, openRun, troubleOf } from './job-state.js';
-import { JobStore, KEPT_RUNS } from './job-store.js';
+import { type JobStore, SqlJobStore } from './job-store.js';
 
 /** A job as its row describes it. Times are milliseconds since the Unix epoch. */
 export interface JobStatus {
@@ -42,9 +45,10 @@ export interface JobAdmin {
 const OVERDUE_MS = 60_000;
 
 /** The jobs of a database, for a program that does not run them. */
-export function jobAdmin(db: SqlDatabase<Dialect>): JobAdmin {
+export function jobAdmin(db: SqlDatabase<Dialect> | EventDatabase): JobAdmin {
+  if (hasStores(db)) return adminOf(storesOf(db).jobs());
   databaseOption('db', db, ...DIALECTS);
-  return adminOf(new JobStore(boundedDatabase(db, { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 })));
+  return adminOf(new SqlJobStore(boundedDatabase(db, { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 })));
 }
 
 /** The operations on a store. `prepare` runs before each one, and `changed` after each change. */

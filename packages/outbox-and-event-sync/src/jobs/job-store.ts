@@ -4,6 +4,7 @@ import { HISTORY_SQL, upsert, type UpsertTarget } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
 import { urgently } from '../history.js';
 import { runPlain, textOf } from '../plain-sql.js';
+import { KEPT_RUNS, parseJob } from './job-format.js';
 import type { JobRow, JobRun, JobState } from './job-state.js';
 
 type Text = string | Uint8Array;
@@ -12,9 +13,6 @@ type RunColumns = Record<
   'run_number' | 'tick_at' | 'last_tick_at' | 'ticks' | 'by_hand' | 'attempts' | 'started_at' | 'ended_at',
   unknown
 > & { readonly outcome: Text; readonly reason: Text | null };
-
-/** How many records of each job are kept. */
-export const KEPT_RUNS = 100;
 
 const JOBS: UpsertTarget = { table: 'outbox_job', key: ['name'], others: ['state'] };
 const RUNS: UpsertTarget = {
@@ -41,14 +39,31 @@ export interface JobSurvey {
 }
 
 /** Reads and writes the rows of jobs. */
-export class JobStore {
+export interface JobStore {
+  /** One statement, whatever the number of jobs. */
+  survey(): Promise<JobSurvey>;
+  /** Adds the jobs that have no row yet. */
+  add(states: ReadonlyMap<string, JobState>): Promise<void>;
+  /**
+   * Writes what `change` made of a job's present row. It may be called again after a conflict. Resolves with undefined if there
+   * is no such row.
+   */
+  change<Result extends object>(name: string, change: (row: JobRow) => Result): Promise<Result | undefined>;
+  /** The records of a job, the newest first. */
+  runs(name: string, limit: number): Promise<JobRun[]>;
+  /** Deletes a job and its records. Resolves with false if there was none. */
+  remove(name: string): Promise<boolean>;
+}
+
+/** The jobs in SQL. */
+export class SqlJobStore implements JobStore {
   readonly #db: SqlDatabase<Dialect>;
 
   constructor(db: SqlDatabase<Dialect>) {
     this.#db = db;
   }
 
-  /** One statement, whatever the number of jobs. Ticks depend on it, so it passes a full pool. */
+  /** Ticks depend on it, so it passes a full pool. */
   async survey(): Promise<JobSurvey> {
     const { rows } = await runPlain<{ now_ms: unknown; name: Text | null; state: string }>(
       urgently(this.#db),
@@ -57,18 +72,16 @@ export class JobStore {
     return {
       now: Number(rows[0]?.now_ms),
       states: new Map(
-        rows.flatMap(({ name, state }) => (name === null ? [] : [[textOf(name), parse(state)]])),
+        rows.flatMap(({ name, state }) => (name === null ? [] : [[textOf(name), parseJob(state)]])),
       ),
     };
   }
 
-  /** Adds the jobs that have no row yet. */
   async add(states: ReadonlyMap<string, JobState>): Promise<void> {
     const rows = [...states.keys()].sort().map((name) => [name, JSON.stringify(states.get(name))]);
     await this.#db.transaction((tx) => upsert(tx, JOBS, 'keep', rows));
   }
 
-  /** Locks a job's row, and writes what `change` made of it. Resolves with undefined if there is no such row. */
   change<Result extends object>(name: string, change: (row: JobRow) => Result): Promise<Result | undefined> {
     const work = async (tx: SqlTransaction<Dialect>): Promise<Result | undefined> => {
       const { rows } = await runPlain<{ now_ms: unknown; server: unknown; state: string }>(
@@ -77,7 +90,7 @@ export class JobStore {
         [name],
       );
       const [found] = rows;
-      const state = found && parse(found.state);
+      const state = found && parseJob(found.state);
       if (found === undefined || state === undefined) return undefined;
       const row: JobRow = { state, records: [], now: Number(found.now_ms), server: String(found.server) };
       const result = change(row);
@@ -91,7 +104,6 @@ export class JobStore {
     return this.#db.transaction(work, { urgent: true }).catch(explain);
   }
 
-  /** The records of a job, the newest first. */
   async runs(name: string, limit: number): Promise<JobRun[]> {
     const { rows } = await runPlain<RunColumns>(
       this.#db,
@@ -112,7 +124,6 @@ export class JobStore {
     }));
   }
 
-  /** Deletes a job and its records. Resolves with false if there was none. */
   remove(name: string): Promise<boolean> {
     const work = async (tx: SqlTransaction<Dialect>): Promise<boolean> => {
       const { rowCount } = await runPlain(tx, 'delete from outbox_job where name = ?', [name]);
@@ -134,15 +145,6 @@ async function keep(tx: SqlTransaction<Dialect>, name: string, run: JobRun): Pro
       name,
       number - KEPT_RUNS,
     ]);
-}
-
-function parse(text: string): JobState | undefined {
-  try {
-    const state = JSON.parse(text) as { readonly version?: unknown };
-    return state.version === 1 ? (state as JobState) : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 function explain(cause: unknown): never {

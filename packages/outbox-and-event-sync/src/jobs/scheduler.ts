@@ -39,7 +39,9 @@ import {
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
+import type { EventDatabase } from '../event-database.js';
 import { DIALECTS } from '../plain-sql.js';
+import { hasStores, storesOf } from '../stores.js';
 import { attempt, type AttemptContext, type Claimed, reasonOf } from './attempt.js';
 import { adminOf, type JobAdmin } from './job-admin.js';
 import { type JobSettings, jobSettings, type ScheduledJob } from './job-options.js';
@@ -56,12 +58,12 @@ import {
   type Trouble,
   troubleOf,
 } from './job-state.js';
-import { JobStore } from './job-store.js';
+import { SqlJobStore } from './job-store.js';
 
 /** Options of {@link createScheduler}. */
 export interface SchedulerOptions extends ErrorReportOptions {
   /** The database with the outbox's tables. Its clock decides what is due. */
-  readonly db: SqlDatabase<Dialect>;
+  readonly db: SqlDatabase<Dialect> | EventDatabase;
   /** The jobs that this process can run, by name. */
   readonly jobs: Readonly<Record<string, ScheduledJob>>;
   /**
@@ -181,7 +183,7 @@ class JobScheduler {
       onError: true,
       logger: true,
     });
-    databaseOption('db', db, ...DIALECTS);
+    if (!hasStores(db)) databaseOption('db', db, ...DIALECTS);
     if (typeof jobs !== 'object' || (jobs as unknown) === null || Array.isArray(jobs))
       throw new InvalidOptionError('jobs', jobs, 'an object with a job for each name');
     const leaseMs = integerOption('leaseMs', options.leaseMs ?? 30_000, { min: 100, max: 3_600_000 });
@@ -193,7 +195,9 @@ class JobScheduler {
       idleTimeoutMs: renewalSchedule(leaseMs).turnTimeoutMs,
       signal: this.#abandon.signal,
     };
-    const store = new JobStore(boundedDatabase(db, limits));
+    const store = hasStores(db)
+      ? storesOf(db).jobs({ ...limits, timeoutMs: this.#timeoutMs })
+      : new SqlJobStore(boundedDatabase(db, limits));
     const report = errorReporter(runtime, options);
     this.#context = { runtime, store, report, leaseMs, cutOff: this.#cutOff.signal };
     this.#jobs = Object.entries(jobs).map(([name, job]) => ({

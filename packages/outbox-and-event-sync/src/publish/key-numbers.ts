@@ -5,6 +5,7 @@ import { rowsWith, withSchema } from '@quorate/sql/internal';
 import { SEQUENCE_HEADER } from '../inbox/key-gaps.js';
 import type { MessageRow } from '../message.js';
 import { textOf } from '../plain-sql.js';
+import type { KeyCounter } from './publish-store.js';
 
 const INSERT = 'insert into outbox_key (name, series, last_number) values';
 const ADD =
@@ -21,40 +22,58 @@ interface Counter {
 }
 
 /**
- * Adds its number to each message that has a place in the order of a key. The counter commits with `tx`, so a rollback leaves
+ * Adds its number to each message that has a place in the order of a key. The counter commits with the messages, so a rollback leaves
  * no gap, and its lock keeps the numbers in the order of the commits.
  */
 export async function numberMessages(
-  tx: SqlTransaction<Dialect>,
+  count: (row: MessageRow, by: number, series: string) => Promise<KeyCounter>,
   rows: readonly MessageRow[],
   runtime: Runtime,
 ): Promise<MessageRow[]> {
   const byName = new Map<string, MessageRow[]>();
   for (const row of rows) {
     if (!row.ordered || row.deliverAt !== undefined || row.dedupeKey !== undefined) continue;
-    // Identifiers hold no control characters.
-    const name = [row.topic, row.key, row.priority].join('\t');
+    const name = nameOf(row);
     const own = byName.get(name) ?? [];
     own.push(row);
     byName.set(name, own);
   }
   const numbered = new Map<MessageRow, MessageRow>();
   // All transactions lock in one order.
-  for (const [name, own] of [...byName].sort(([a], [b]) => (a < b ? -1 : 1))) {
-    let counted = await withSchema('outboxSchema', () =>
-      tx.query<Counter>(COUNT[tx.dialect], [name, randomId(runtime), own.length]),
-    );
-    if (tx.dialect === 'mysql')
-      counted = await tx.query<Counter>('select series, last_number from outbox_key where name = ?', [name]);
-    const { series = '', last_number } = rowsWith(counted, 'series', 'last_number')[0] ?? {};
-    let number = toSafeInteger(last_number) - own.length;
+  for (const [, own] of [...byName].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    const [first] = own;
+    if (first === undefined) continue;
+    const { series, last } = await count(first, own.length, randomId(runtime));
+    let number = last - own.length;
     for (const row of own) {
       const headers = {
         ...(JSON.parse(row.headers) as object),
-        [SEQUENCE_HEADER]: `${textOf(series)}:${++number}`,
+        [SEQUENCE_HEADER]: `${series}:${++number}`,
       };
       numbered.set(row, { ...row, headers: JSON.stringify(headers) });
     }
   }
   return rows.map((row) => numbered.get(row) ?? row);
+}
+
+/** Adds to the counter of a message's key in SQL. */
+export async function countInSql(
+  tx: SqlTransaction<Dialect>,
+  row: MessageRow,
+  by: number,
+  newSeries: string,
+): Promise<KeyCounter> {
+  const name = nameOf(row);
+  let counted = await withSchema('outboxSchema', () =>
+    tx.query<Counter>(COUNT[tx.dialect], [name, newSeries, by]),
+  );
+  if (tx.dialect === 'mysql')
+    counted = await tx.query<Counter>('select series, last_number from outbox_key where name = ?', [name]);
+  const { series = '', last_number } = rowsWith(counted, 'series', 'last_number')[0] ?? {};
+  return { series: textOf(series), last: toSafeInteger(last_number) };
+}
+
+function nameOf({ topic, key, priority }: MessageRow): string {
+  // Identifiers hold no control characters.
+  return [topic, key, priority].join('\t');
 }

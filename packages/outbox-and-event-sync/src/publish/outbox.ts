@@ -13,15 +13,19 @@ import {
 import { type Dialect, inSchema, type SqlConnection, type SqlTransaction } from '@quorate/sql';
 import { connectionOption, ours, schemaOption, transactionOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
+import type { EventDatabase, Session } from '../event-database.js';
+import { eventDatabaseOption, storesOf } from '../stores.js';
+import type { PublishStore, StoredRow } from './publish-store.js';
 import { insertMessages } from './insert-messages.js';
-import { numberMessages } from './key-numbers.js';
+import { countInSql, numberMessages } from './key-numbers.js';
 import { checkLoggable, emitMessages } from '../log/record.js';
 import { slotOption } from '../log/slot.js';
-import { idSource, type MessageRow, type OutgoingMessage, type Topics, toRow } from '../message.js';
+import { idSource, type OutgoingMessage, type Topics, toRow } from '../message.js';
 import { DIALECTS } from '../plain-sql.js';
 import { checkPayload, type PayloadSchema } from './payload-schema.js';
 import { sendSpan } from '../spans.js';
-import { type OutboxStatus, readStatus } from '../admin/status.js';
+import type { OutboxStatus } from '../admin/admin-types.js';
+import { readStatus } from '../admin/status.js';
 
 /** Options of {@link createOutbox}. */
 export interface OutboxOptions<T extends object = Topics> {
@@ -77,8 +81,21 @@ export interface OutboxOptions<T extends object = Topics> {
   readonly onPublish?: () => void;
 }
 
-/** Publishes within transactions. */
-export interface Outbox<T extends object = Topics> {
+/** Options of {@link createOutbox} on an {@link EventDatabase}. */
+export interface SessionOutboxOptions<T extends object = Topics> extends Omit<
+  OutboxOptions<T>,
+  'slot' | 'schema'
+> {
+  /** The database that keeps the messages. Sessions must come from its client. */
+  readonly db: EventDatabase;
+}
+
+/** Publishes within transactions. `Tx` is the type of a transaction, and `Db` that of the database. */
+export interface Outbox<
+  T extends object = Topics,
+  Tx = SqlTransaction<Dialect>,
+  Db = SqlConnection<Dialect>,
+> {
   /**
    * Adds messages to the outbox as part of `tx`: they are published if and only if it commits, those of one topic and
    * key in the order of the commits and, within a call, in the order given. One statement on PostgreSQL, whatever
@@ -87,26 +104,33 @@ export interface Outbox<T extends object = Topics> {
    * Two transactions that publish for the same two keys in separate calls and in opposite order deadlock; the
    * database ends one of them, and `SqlDatabase.transaction` runs it again. One call with both messages cannot.
    *
+   * On MongoDB it is one statement. A transaction that publishes for a key in use does not wait, but runs again.
+   *
    * Returns the ids. Throws `InvalidOptionError` or {@link InvalidMessageError} before anything is written, and
    * {@link OutboxNotMigratedError} when the tables are missing.
    */
-  publish(
-    tx: SqlTransaction<Dialect>,
-    messages: OutgoingMessage<T> | readonly OutgoingMessage<T>[],
-  ): Promise<string[]>;
+  publish(tx: Tx, messages: OutgoingMessage<T> | readonly OutgoingMessage<T>[]): Promise<string[]>;
   /** Counts messages, keys and relays. Reads the whole outbox: for a dashboard, not for every request. */
-  status(connection: SqlConnection<Dialect>): Promise<OutboxStatus>;
+  status(connection: Db): Promise<OutboxStatus>;
 }
 
 /** The most messages of one call: it bounds the statement that goes over the wire. */
 const MAX_MESSAGES = 10_000;
 
+/** Publishes messages in the sessions of a service on MongoDB. */
+export function createOutbox<T extends object = Topics>(
+  options: SessionOutboxOptions<T>,
+): Outbox<T, Session, EventDatabase>;
 /**
  * Publishes messages in the transactions of a service. The payloads are checked against `Topics` at compile time:
  * `createOutbox<{ 'order.confirmed': { orderId: string } }>()`.
  */
-export function createOutbox<T extends object = Topics>(options: OutboxOptions<T> = {}): Outbox<T> {
+export function createOutbox<T extends object = Topics>(options?: OutboxOptions<T>): Outbox<T>;
+export function createOutbox(
+  options: OutboxOptions & { readonly db?: unknown } = {},
+): Outbox<Topics, unknown, unknown> {
   optionNames('options', options, {
+    db: true,
     runtime: true,
     order: true,
     maxPayloadBytes: true,
@@ -121,12 +145,19 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
   const { schemas, headers, onPublish } = options;
   if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
-  const schema = schemaOption(options.schema);
   const ids = idSource(runtime);
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
   const numbered = booleanOption('numbered', options.numbered ?? false);
   const slot = options.slot === undefined ? undefined : slotOption(options.slot);
-  const dialects: readonly Dialect[] = slot === undefined ? DIALECTS : ['postgres'];
+  const stores = options.db === undefined ? undefined : storesOf(eventDatabaseOption(options.db));
+  const schema = schemaOption(options.schema);
+  if (stores !== undefined && (slot ?? schema) !== undefined)
+    throw new InvalidOptionError(
+      slot === undefined ? 'schema' : 'slot',
+      slot ?? schema,
+      'left out, because it concerns SQL',
+    );
+  const store: PublishStore<unknown> = stores?.publish ?? sqlStore(slot, schema);
   const bounds = {
     maxPayloadBytes: integerOption('maxPayloadBytes', options.maxPayloadBytes ?? 262_144, {
       min: 2,
@@ -139,7 +170,7 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
   };
   return {
     async publish(given, messages) {
-      const tx = ours(inSchema(transactionOption('tx', given, ...dialects), schema));
+      const tx = store.transactionOf(given);
       const many = Array.isArray(messages);
       const list = (many ? messages : [messages]) as readonly OutgoingMessage[];
       if (list.length > MAX_MESSAGES)
@@ -154,27 +185,42 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
         () => sendSpan(topics),
         async () => {
           const common = { ...traceHeaders(), ...headers?.() };
-          let rows: MessageRow[] = [];
+          let rows: StoredRow[] = [];
           for (const [index, message] of list.entries()) {
             const at = many ? `messages[${String(index)}]` : 'message';
-            const row = toRow(message, at, ids, bounds, common);
+            let row: StoredRow = toRow(message, at, ids, bounds, common);
+            const kept = store.keep(message.payload);
+            if (kept !== undefined) row = { ...row, kept };
             if (slot !== undefined) checkLoggable(row, at);
             rows.push(row);
-            if (schemas !== undefined) await checkPayload(schemas, message, at);
+            if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));
           }
-          if (numbered) rows = await numberMessages(tx, rows, runtime);
-          await (slot === undefined
-            ? insertMessages(tx, rows, order === 'commit')
-            : emitMessages(tx, slot, rows));
+          if (numbered) rows = await numberMessages((...args) => store.count(tx, ...args), rows, runtime);
+          await store.insert(tx, rows, order === 'commit');
           onPublish?.();
           return rows.map(({ id }) => id);
         },
       );
     },
     async status(connection) {
+      if (stores !== undefined) return storesOf(eventDatabaseOption(connection)).admin.status();
       if (slot !== undefined)
         throw new OutboxError('NO_TABLES', `the log cannot be counted; call outboxSlotStatus(db, '${slot}')`);
       return readStatus(ours(inSchema(connectionOption('connection', connection, ...DIALECTS), schema)));
     },
+  };
+}
+
+function sqlStore(
+  slot: string | undefined,
+  schema: string | undefined,
+): PublishStore<SqlTransaction<Dialect>> {
+  const dialects: readonly Dialect[] = slot === undefined ? DIALECTS : ['postgres'];
+  return {
+    transactionOf: (given) => ours(inSchema(transactionOption('tx', given, ...dialects), schema)),
+    keep: () => undefined,
+    arrived: ({ payload }) => JSON.parse(payload) as unknown,
+    count: countInSql,
+    insert: slot === undefined ? insertMessages : (tx, rows) => emitMessages(tx, slot, rows),
   };
 }

@@ -27,6 +27,7 @@ export async function checkPayload(
   schemas: Readonly<Record<string, PayloadSchema>>,
   { topic, payload }: { readonly topic: string; readonly payload: unknown },
   at: string,
+  sent: unknown = JSON.parse(JSON.stringify(payload)),
 ): Promise<void> {
   const schema = Object.hasOwn(schemas, topic) ? schemas[topic] : undefined;
   if (schema === undefined)
@@ -40,7 +41,6 @@ export async function checkPayload(
       'SCHEMA_VIOLATION',
       `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${problem}`,
     );
-  const sent: unknown = JSON.parse(JSON.stringify(payload));
   const received = isDeepStrictEqual(sent, payload) ? undefined : await readPayload(schema, sent);
   if (received?.problem !== undefined)
     throw new InvalidMessageError(

@@ -19,6 +19,18 @@ export interface Claim {
   readonly serial: number;
 }
 
+/** The claims of one relay, by the database's clock. */
+export interface Claims {
+  /** Takes those of the wanted claims that nobody else holds, in whole or in part. */
+  take(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<Claim[]>;
+  /** Renews the claims, and returns those that still hold. */
+  renew(claims: readonly Claim[], signal: AbortSignal): Promise<Claim[]>;
+  /** The present fence for each of the claims that was not removed. */
+  fences(claims: readonly Claim[]): Promise<Map<Claim, string>>;
+  /** Gives the claims up. A partition is free after its last one. */
+  release(claims: readonly Claim[]): Promise<void>;
+}
+
 /** A partition that is locked. */
 interface Locked {
   readonly partition: number;
@@ -30,8 +42,8 @@ interface Locked {
 type Text = string | Uint8Array;
 type Tx = SqlTransaction<Dialect>;
 
-/** The claims of one relay, by the database's clock. */
-export class ClaimStore {
+/** The claims of one relay in SQL. */
+export class ClaimStore implements Claims {
   readonly #db: SqlDatabase<Dialect>;
   readonly #owner: string;
   readonly #leaseMs: number;
@@ -47,7 +59,6 @@ export class ClaimStore {
     this.#leaseMs = Math.ceil(options.leaseMs);
   }
 
-  /** Takes those of the wanted claims that nobody else holds, in whole or in part. */
   take(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<Claim[]> {
     const serial = ++this.#serial;
     return this.#locking([...wanted.keys()], signal, async (tx, locked) => {
@@ -81,7 +92,6 @@ export class ClaimStore {
     });
   }
 
-  /** Renews the claims, and returns those that still hold. */
   renew(claims: readonly Claim[], signal: AbortSignal): Promise<Claim[]> {
     return this.#locking(partitionsOf(claims), signal, async (tx, locked) => {
       const held = this.#stillOurs(claims, locked);
@@ -94,7 +104,6 @@ export class ClaimStore {
     });
   }
 
-  /** The present fence for each of the claims that was not removed. */
   async fences(claims: readonly Claim[]): Promise<Map<Claim, string>> {
     const { rows } = await runPlain<{ number: unknown; serial_number: unknown; fence: number | string }>(
       this.#db,
@@ -113,7 +122,6 @@ export class ClaimStore {
     );
   }
 
-  /** Gives the claims up. A partition is free after its last one. */
   release(claims: readonly Claim[]): Promise<void> {
     return this.#locking(partitionsOf(claims), undefined, async (tx, locked) => {
       const held = this.#stillOurs(claims, locked);

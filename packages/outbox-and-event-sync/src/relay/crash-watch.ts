@@ -1,7 +1,4 @@
-import type { Dialect, SqlConnection } from '@quorate/sql';
 import { CrashNotes, type SharedText } from '../crashes/crash-notes.js';
-import { urgently } from '../history.js';
-import { runPlain } from '../plain-sql.js';
 import type { RelaySettings } from './relay-options.js';
 import type { Fetched } from './relay-store.js';
 
@@ -18,10 +15,10 @@ export class CrashWatch<T extends object> {
   #isOutdated = false;
   #refreshed: Promise<unknown> | undefined;
 
-  constructor(settings: RelaySettings<T>) {
-    const { db, runtime, policy, failures } = settings;
+  constructor(settings: RelaySettings<T>, record: SharedText) {
+    const { runtime, policy, failures } = settings;
     this.#settings = settings;
-    this.notes = new CrashNotes(notesIn(urgently(db)), {
+    this.notes = new CrashNotes(record, {
       runtime,
       maxAttempts: policy.maxAttempts,
       report(error) {
@@ -95,17 +92,4 @@ class CallNotes<T extends object> {
   end(fetched: Fetched<T>, hasEnded: boolean): void {
     if (this.#running.delete(fetched)) this.written = this.#notes.end(fetched.message, hasEnded);
   }
-}
-
-function notesIn(db: SqlConnection<Dialect>): SharedText {
-  return {
-    async read() {
-      const { rows } = await runPlain<{ notes: string }>(db, 'select notes from outbox_crash_notes');
-      return rows[0]?.notes ?? '';
-    },
-    async swap(expected, next) {
-      const text = 'update outbox_crash_notes set notes = ? where singleton = 1 and notes = ?';
-      return (await runPlain(db, text, [next, expected])).rowCount > 0;
-    },
-  };
 }

@@ -1,7 +1,6 @@
 import { type Health, onAbort, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { type Claim, type ClaimStore, SHARED } from './claims.js';
+import { type Claim, type Claims, SHARED } from './claims.js';
 import { planLeases } from '../core/assignment.js';
 import { planClaims, type TopicSet } from '../core/topics.js';
 import { LeaseLostError } from '../errors.js';
@@ -9,6 +8,7 @@ import { outboxEvents } from '../events.js';
 import type { Failures } from './failures.js';
 import { History, historyOf, setHistory } from '../history.js';
 import type { Fetched, Heartbeat, Judged, Leases, RelayStore, Settlement } from './relay-store.js';
+import type { RelayStores } from './relay-stores.js';
 
 /** The rest of the relay, as the keeper of the leases sees it. */
 export interface LeaseKeeperHooks {
@@ -38,8 +38,8 @@ const isClaim = (hold: Hold): hold is Claim => 'serial' in hold;
  */
 export class LeaseKeeper<T extends object> {
   readonly #store: RelayStore<T>;
-  readonly #claims: ClaimStore;
-  readonly #db: SqlDatabase<Dialect>;
+  readonly #claims: Claims;
+  readonly #readHistory: () => Promise<string>;
   readonly #topics: () => readonly string[] | null;
   readonly #runtime: Runtime;
   readonly #failures: Failures;
@@ -64,10 +64,8 @@ export class LeaseKeeper<T extends object> {
   #awaitsClaims = false;
 
   constructor(
-    store: RelayStore<T>,
-    claims: ClaimStore,
+    stores: RelayStores<T>,
     options: {
-      readonly db: SqlDatabase<Dialect>;
       readonly topics: () => readonly string[] | null;
       readonly runtime: Runtime;
       readonly failures: Failures;
@@ -76,9 +74,9 @@ export class LeaseKeeper<T extends object> {
     },
     hooks: LeaseKeeperHooks,
   ) {
-    this.#store = store;
-    this.#claims = claims;
-    this.#db = options.db;
+    this.#store = stores.messages;
+    this.#claims = stores.claims;
+    this.#readHistory = () => stores.readHistory();
     this.#topics = options.topics;
     this.#runtime = options.runtime;
     this.#failures = options.failures;
@@ -256,7 +254,7 @@ export class LeaseKeeper<T extends object> {
   /** The history of the server that has answered a heartbeat. When it ends, all partitions are dropped and taken again. */
   #follow(name: string): History {
     if (this.#history?.check(name) === true) return this.#history;
-    const history = new History(name, this.#db);
+    const history = new History(name, this.#readHistory);
     onAbort(history.signal, () => {
       const partitions = [...this.#held.keys()];
       if (partitions.some((partition) => this.#hooks.busy(partition)))

@@ -24,13 +24,14 @@ import { markReplaced } from './dedupe.js';
 import { type Hold, leasesOf } from './leases.js';
 import type { PageReader } from './page-reader.js';
 import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './pages.js';
-import { ParkedKeys, type Parking } from './parked-keys.js';
 import type { RelaySettings } from './relay-options.js';
-import { type Admission, type Fetched, fetchedMessage } from './relay-store.js';
+import type { Admission, Fetched } from './relay-store.js';
+import type { ParkedKeyStore, Parking, RelayStores } from './relay-stores.js';
 import type { TopicSettings } from './topic-options.js';
 
 /** The rest of the relay. */
 export interface LimitedTopicsHost<T extends object> {
+  readonly stores: RelayStores<T>;
   readonly pages: PageReader<T>;
   readonly inFlight: InFlight<Fetched<T>>;
   readonly courier: Courier<T>;
@@ -79,7 +80,7 @@ export class LimitedTopics<T extends object> {
   readonly #settings: RelaySettings<T>;
   readonly #host: LimitedTopicsHost<T>;
   readonly #limiter: Limiter;
-  readonly #parkedKeys: ParkedKeys<T>;
+  readonly #parkedKeys: ParkedKeyStore<T>;
   /** Notices handlers that keep their slots long after their time limit. */
   readonly #hangs: HealthTracker;
   readonly #lanes = new Map<string, Lane>();
@@ -93,10 +94,10 @@ export class LimitedTopics<T extends object> {
   #turns = 0;
 
   constructor(settings: RelaySettings<T>, host: LimitedTopicsHost<T>) {
-    const { db, runtime, leaseMs, failures } = settings;
+    const { runtime, leaseMs, failures } = settings;
     this.#settings = settings;
     this.#host = host;
-    this.#parkedKeys = new ParkedKeys(db);
+    this.#parkedKeys = host.stores.parkedKeys;
     this.#hangs = new HealthTracker(runtime, {
       stalledAfterMs: Infinity,
       report: (error) => {
@@ -104,7 +105,7 @@ export class LimitedTopics<T extends object> {
       },
     });
     this.#limiter = new Limiter({
-      db,
+      store: host.stores.limits,
       runtime,
       leaseMs,
       report: (error) => {
@@ -270,11 +271,9 @@ export class LimitedTopics<T extends object> {
     const each = Math.min(most, Math.min(...keyed) + 1);
     for (const parkedFor of this.#dueBuckets(lane).slice(0, MOST.parkedLimits)) {
       if (candidates.length >= most) break;
-      const rows = await this.#parkedKeys.read(lane.topic, parkedFor, partitions, each);
-      const free = rows.filter(({ keyHash }) => !busyKeys.has(Number(keyHash)));
-      candidates.push(
-        ...free.map((row) => ({ fetched: fetchedMessage<T>(row, leasesOf(holds)), parkedFor })),
-      );
+      const rows = await this.#parkedKeys.read(lane.topic, parkedFor, partitions, each, leasesOf(holds));
+      const free = rows.filter(({ keyHash }) => !busyKeys.has(keyHash));
+      candidates.push(...free.map((fetched) => ({ fetched, parkedFor })));
       // It goes to the end of the map, so that the limits take turns.
       lane.parked.delete(parkedFor);
       const dueAt = free.length > 0 ? 0 : this.#settings.runtime.monotonic() + BACKED_UP_MS;
@@ -333,7 +332,7 @@ export class LimitedTopics<T extends object> {
       sorted.toPark.push({ fetched, bucketId, forMs: this.#nextBlockMs() });
     };
     const marked = await markReplaced(
-      this.#settings.db,
+      this.#host.stores.dedupe,
       candidates.map(({ fetched }) => fetched),
     );
     const asking: (Candidate<T> & { readonly buckets: readonly Bucket[] })[] = [];

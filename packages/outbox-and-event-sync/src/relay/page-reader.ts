@@ -1,10 +1,9 @@
 /** Reads pages from the partitions that a relay holds, and finds out cheaply which of them have messages of a topic. */
-import type { Dialect, SqlConnection } from '@quorate/sql';
 import type { InFlight } from '../core/delivery.js';
 import { hasTopic, type TopicSet } from '../core/topics.js';
-import { listOf, runPlain } from '../plain-sql.js';
 import { type Hold, type LeaseKeeper, leasesOf } from './leases.js';
-import type { Fetched, RelayStore } from './relay-store.js';
+import type { Fetched } from './relay-store.js';
+import type { RelayStores } from './relay-stores.js';
 
 /** A page to read. */
 export interface PageWish {
@@ -16,19 +15,12 @@ export interface PageWish {
 
 /** The pages of one relay. */
 export class PageReader<T extends object> {
-  readonly #db: SqlConnection<Dialect>;
-  readonly #store: RelayStore<T>;
+  readonly #stores: RelayStores<T>;
   readonly #leases: LeaseKeeper<T>;
   readonly #inFlight: InFlight<Fetched<T>>;
 
-  constructor(
-    db: SqlConnection<Dialect>,
-    store: RelayStore<T>,
-    leases: LeaseKeeper<T>,
-    inFlight: InFlight<Fetched<T>>,
-  ) {
-    this.#db = db;
-    this.#store = store;
+  constructor(stores: RelayStores<T>, leases: LeaseKeeper<T>, inFlight: InFlight<Fetched<T>>) {
+    this.#stores = stores;
     this.#leases = leases;
     this.#inFlight = inFlight;
   }
@@ -58,7 +50,7 @@ export class PageReader<T extends object> {
     for (const group of groups.values()) {
       const topics = { only: group.topics.only, without: [...group.topics.without, ...withoutTopics] };
       const request = { ...group, ...flight, limit, topics, reader: topic ?? '' };
-      page.push(...(await this.#store.fetch(request, leasesOf(holds))));
+      page.push(...(await this.#stores.messages.fetch(request, leasesOf(holds))));
     }
     return page.sort((a, b) => b.priority - a.priority).slice(0, limit);
   }
@@ -71,11 +63,7 @@ export class PageReader<T extends object> {
     const found = new Map<string, Hold[]>();
     if (topics.length === 0 || holds.length === 0) return found;
     const partitions = holds.map(({ partition }) => partition);
-    const places = await (this.#db.dialect === 'postgres' ? findInPostgres : findPlain)(
-      this.#db,
-      topics,
-      partitions,
-    );
+    const places = await this.#stores.findTopics(topics, partitions);
     for (const topic of new Set(places.map((place) => place.topic))) {
       const filled = new Set(
         places.flatMap((place) => (place.topic === topic ? Number(place.partition) : [])),
@@ -87,51 +75,4 @@ export class PageReader<T extends object> {
     }
     return found;
   }
-}
-
-interface Place {
-  readonly topic: string;
-  readonly partition: number | string;
-}
-
-async function findInPostgres(
-  db: SqlConnection<Dialect>,
-  topics: readonly string[],
-  partitions: readonly number[],
-): Promise<readonly Place[]> {
-  const text = 'select topic, partition from outbox_find_topics($1::integer[], $2::text[])';
-  return (await db.query<Place>(text, [partitions, topics])).rows;
-}
-
-/** SQLite joins at most 500 queries in a union. */
-const TOPICS_AT_ONCE = 200;
-
-async function findPlain(
-  db: SqlConnection<Dialect>,
-  topics: readonly string[],
-  partitions: readonly number[],
-): Promise<Place[]> {
-  const index = db.dialect === 'mysql' ? 'force index (outbox_message_key)' : 'indexed by outbox_message_key';
-  const places: Place[] = [];
-  for (let from = 0; from < topics.length; from += TOPICS_AT_ONCE) {
-    const some = topics.slice(from, from + TOPICS_AT_ONCE);
-    // With EXISTS, MariaDB would read all messages.
-    const queries = some.map(
-      (_, at) => `select ${String(at)} as topic_at, p.\`partition\` from outbox_partition as p
-        cross join (select -1 as priority union all select 0 union all select 1) as l
-        where p.\`partition\` in (${listOf(partitions)}) and (
-          select 1 from outbox_message as m ${index}
-          where m.\`partition\` = p.\`partition\` and m.priority = l.priority and m.topic = ? limit 1
-        ) is not null`,
-    );
-    const { rows } = await runPlain<{ topic_at: unknown; partition: number }>(
-      db,
-      queries.join(' union all '),
-      some,
-    );
-    places.push(
-      ...rows.map(({ topic_at, partition }) => ({ topic: some[Number(topic_at)] ?? '', partition })),
-    );
-  }
-  return places;
 }

@@ -26,37 +26,37 @@ export interface KeyPlace {
 }
 
 /** The result of reading a bounded number of rows. */
-export interface Stretch {
+export interface Stretch<Row = MessageColumns> {
   /** Those that need not wait. Each key begins with its first message. */
-  readonly messages: readonly MessageColumns[];
+  readonly messages: readonly Row[];
   /** The last row, if the queue has to be read on by its keys. */
   readonly last: KeyPlace | undefined;
 }
 
 /** Reads up to `rows` rows of a queue in the order of its keys. */
-export type ReadByKeys = (
+export type ReadByKeys<Row> = (
   queue: Queue,
   after: KeyPlace,
   rows: number,
   request: PageRequest,
-) => Promise<Stretch>;
+) => Promise<Stretch<Row>>;
 
 const START: KeyPlace = { topic: '', key: '' };
 /** The fewest rows in a step, so that small pages do not pass over blocked keys one by one. */
 const MIN_ROWS = 200;
 
 /** Finds the messages behind the clogged heads of queues. */
-export class KeyWalk {
-  readonly #read: ReadByKeys;
+export class KeyWalk<Row extends Pick<MessageColumns, 'topic' | 'key' | 'keyHash'> = MessageColumns> {
+  readonly #read: ReadByKeys<Row>;
   /** Where the last full page of each queue ended, so that all keys get their turn. */
   readonly #ends = new Map<string, KeyPlace>();
 
-  constructor(read: ReadByKeys) {
+  constructor(read: ReadByKeys<Row>) {
     this.#read = read;
   }
 
   /** Adds messages of the keys that `page` does not have, until it is full. */
-  async fill(page: MessageColumns[], queue: Queue, request: PageRequest): Promise<void> {
+  async fill(page: Row[], queue: Queue, request: PageRequest): Promise<void> {
     const name = `${queue.partition} ${queue.priority} ${request.reader ?? ''}`;
     const end = this.#ends.get(name);
     this.#ends.delete(name);
@@ -68,7 +68,7 @@ export class KeyWalk {
           ...new Set(page.map(({ keyHash }) => Number(keyHash))),
         ];
         const rows = Math.max(MIN_ROWS, request.limit);
-        const { messages, last }: Stretch = await this.#read(queue, after, rows, {
+        const { messages, last }: Stretch<Row> = await this.#read(queue, after, rows, {
           ...request,
           keysInFlight,
         });

@@ -10,28 +10,20 @@ import { inPowersOfTwo } from '@quorate/sql/internal';
 import { listOf, runPlain, textOf } from '../plain-sql.js';
 import { sql } from '../sql.gen.js';
 import { type PlainColumns, plainMessage } from './plain-pages.js';
-import type { Fetched, MessageColumns } from './relay-store.js';
+import { type Fetched, fetchedMessage, type Leases, type MessageColumns } from './relay-store.js';
+import type { ParkedKeyStore, Parking } from './relay-stores.js';
 
 /** The reason of such blocks. The statements of `status` have it too. */
 const REASON = 'waits for a limit';
 
-/** A message, and the limit that it waits for. */
-export interface Parking<T extends object> {
-  readonly fetched: Fetched<T>;
-  readonly bucketId: string;
-  /** The time after which its block ends by itself. */
-  readonly forMs: number;
-}
-
 /** The blocks of keys that wait for limits. They only delay messages and never replace another block, so they need no fence. */
-export class ParkedKeys<T extends object> {
+export class ParkedKeys<T extends object> implements ParkedKeyStore<T> {
   readonly #db: SqlDatabase<Dialect>;
 
   constructor(db: SqlDatabase<Dialect>) {
     this.#db = db;
   }
 
-  /** The limits for which keys of a topic wait. */
   async buckets(topic: string, partitions: readonly number[]): Promise<string[]> {
     const { rows } = await runPlain<{ limit_id: string | Uint8Array }>(
       this.#db,
@@ -42,8 +34,17 @@ export class ParkedKeys<T extends object> {
     return rows.map(({ limit_id }) => textOf(limit_id));
   }
 
-  /** The first messages of the keys that wait for a limit: high priorities first, then the oldest. */
   async read(
+    topic: string,
+    bucketId: string,
+    partitions: readonly number[],
+    most: number,
+    leases: Leases,
+  ): Promise<Fetched<T>[]> {
+    return (await this.#read(topic, bucketId, partitions, most)).map((row) => fetchedMessage<T>(row, leases));
+  }
+
+  async #read(
     topic: string,
     bucketId: string,
     partitions: readonly number[],
@@ -64,7 +65,6 @@ export class ParkedKeys<T extends object> {
     return (await runPlain<PlainColumns>(db, text, values)).rows.flatMap(plainMessage);
   }
 
-  /** Blocks the keys of `parked`, after it has ended the blocks of `freed`. */
   async change(freed: readonly Fetched<T>[], parked: readonly Parking<T>[]): Promise<void> {
     if (freed.length + parked.length === 0) return;
     const { dialect } = this.#db;

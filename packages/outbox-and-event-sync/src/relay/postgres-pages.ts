@@ -28,18 +28,20 @@ const isReady = (row: Columns): row is Columns & MessageColumns => row.payload !
 
 /** Makes the function that reads a page: with one statement, unless a queue is clogged. */
 export function postgresPages(db: SqlConnection): (request: PageRequest) => Promise<MessageColumns[]> {
-  const walk = new KeyWalk(async ({ partition, priority }, after, depth, { keysInFlight, topics }) => {
-    const { rows } = await db.query<Columns>(KEYS, [
-      partition * 3 + priority,
-      after.topic,
-      after.key,
-      arrayOf(keysInFlight),
-      depth,
-      topics.only,
-      topics.without,
-    ]);
-    return { messages: rows.filter(isReady), last: rows.find(({ isLast }) => Number(isLast) === 1) };
-  });
+  const walk = new KeyWalk<MessageColumns>(
+    async ({ partition, priority }, after, depth, { keysInFlight, topics }) => {
+      const { rows } = await db.query<Columns>(KEYS, [
+        partition * 3 + priority,
+        after.topic,
+        after.key,
+        arrayOf(keysInFlight),
+        depth,
+        topics.only,
+        topics.without,
+      ]);
+      return { messages: rows.filter(isReady), last: rows.find(({ isLast }) => Number(isLast) === 1) };
+    },
+  );
   /** Each clogged queue takes a row of the answer. */
   let clogged = 0;
 

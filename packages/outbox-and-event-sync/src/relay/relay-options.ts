@@ -16,6 +16,9 @@ import { backoffDelayMs, backoffOptions, sleepAfterOption } from '@quorate/runti
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { databaseOption, listenerSourceOf, type OpenListener } from '@quorate/sql/internal';
 import type { CallShape, RetryPolicy } from '../core/delivery.js';
+import type { EventDatabase } from '../event-database.js';
+import type { KeepingValues } from '../json-values.js';
+import { hasStores } from '../stores.js';
 import { Failures } from './failures.js';
 import type { Topics } from '../message.js';
 import { DIALECTS } from '../plain-sql.js';
@@ -133,9 +136,20 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
   readonly hints?: (wake: () => void) => Promise<() => Promise<void>>;
 }
 
+/** Options of a relay on an {@link EventDatabase}. Without `pollMs`, it is woken by a change stream while it is idle. */
+export interface SessionRelayOptions<T extends object = Topics> extends Omit<
+  RelayOptions,
+  'db' | 'publish' | 'listener' | 'hints'
+> {
+  /** The database with the outbox. */
+  readonly db: EventDatabase;
+  /** See {@link RelayOptions.publish}. Dates and the database's own values arrive as they were given. */
+  readonly publish: PublishBatch<KeepingValues<T>> | TopicHandlers<KeepingValues<T>>;
+}
+
 /** Options with every default in place. */
 export interface RelaySettings<T extends object> {
-  readonly db: SqlDatabase<Dialect>;
+  readonly db: SqlDatabase<Dialect> | EventDatabase;
   readonly publish: PublishCall<T>;
   /** Undefined if one function takes all topics. */
   readonly handlers: HandlerTable | undefined;
@@ -155,7 +169,8 @@ export interface RelaySettings<T extends object> {
   readonly publishTimeoutMs: number;
   readonly keepPublishedMs: number;
   readonly listener: NotificationListener | undefined;
-  /** Set if the relay listens by itself. */
+  /** Whether the relay listens by itself, if its database lets it. */
+  readonly listensItself: boolean;
   readonly openListener: OpenListener | undefined;
   readonly sleepAfterMs: number;
 }
@@ -193,7 +208,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     onError: true,
     logger: true,
   });
-  databaseOption('db', db, ...DIALECTS);
+  if (!hasStores(options.db)) databaseOption('db', db, ...DIALECTS);
   if (options.listener !== undefined && db.dialect !== 'postgres')
     throw new InvalidOptionError('listener', options.listener, 'left out, because only PostgreSQL notifies');
   const owner = identifierOption('owner', options.owner ?? 'relay');
@@ -260,6 +275,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     publishTimeoutMs,
     keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
     listener,
+    listensItself,
     openListener: listensItself ? listenerSourceOf(db) : undefined,
     sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
   };

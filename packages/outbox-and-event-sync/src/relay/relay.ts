@@ -20,9 +20,7 @@ import {
   type Turn,
   worstHealth,
 } from '@quorate/runtime/internal';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase } from '@quorate/sql/internal';
-import { ClaimStore } from './claims.js';
 import { InFlight } from '../core/delivery.js';
 import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
 import { CrashWatch } from './crash-watch.js';
@@ -36,17 +34,24 @@ import { Pauses } from './pauses.js';
 import { type TopicAdmin, topicAdminOf } from '../admin/paused-topics.js';
 import type { Topics } from '../message.js';
 import type { RelayStatus, TableRelay } from './relay-contract.js';
-import { type RelayOptions, type RelaySettings, relaySettings } from './relay-options.js';
-import { nextDueMs } from './next-due.js';
-import { PlainRelayStore } from './plain-relay-store.js';
-import { PostgresRelayStore } from './postgres-relay-store.js';
-import { prunePublished, startPruning } from '../admin/published-messages.js';
-import type { Fetched, Judged, RelayStore, Settlement } from './relay-store.js';
+import {
+  type RelayOptions,
+  type RelaySettings,
+  relaySettings,
+  type SessionRelayOptions,
+} from './relay-options.js';
+import { startPruning } from '../admin/published-messages.js';
+import type { Fetched, Judged, Settlement } from './relay-store.js';
+import type { RelayStores } from './relay-stores.js';
+import { sqlRelayStores } from './sql-relay-stores.js';
+import { hasStores, storesOf } from '../stores.js';
 import { WakeUps } from './wake-ups.js';
 
 /** A relay, not yet started. Run one per process; any number share the work fairly, whatever their topics. */
-export function createRelay<T extends object = Topics>(options: RelayOptions<T>): TableRelay {
-  return new OutboxRelay<T>(relaySettings<T>(options));
+export function createRelay<T extends object = Topics>(options: SessionRelayOptions<T>): TableRelay;
+export function createRelay<T extends object = Topics>(options: RelayOptions<T>): TableRelay;
+export function createRelay(options: RelayOptions | SessionRelayOptions): TableRelay {
+  return new OutboxRelay(relaySettings(options as RelayOptions));
 }
 
 /** How late a scheduled message may be when the relay is never idle. */
@@ -55,7 +60,7 @@ const MAX_LATE_MS = 200;
 class OutboxRelay<T extends object> implements TableRelay {
   readonly topics: TopicAdmin;
   readonly #settings: RelaySettings<T>;
-  readonly #store: RelayStore<T>;
+  readonly #stores: RelayStores<T>;
   readonly #inFlight: InFlight<Fetched<T>>;
   readonly #courier: Courier<T>;
   readonly #crashes: CrashWatch<T>;
@@ -94,30 +99,33 @@ class OutboxRelay<T extends object> implements TableRelay {
   #searchAt = 0;
 
   constructor(given: RelaySettings<T>) {
-    const db = boundedDatabase(given.db, {
-      runtime: given.runtime,
-      statementTimeoutMs: given.timeoutMs,
-      // Our transactions run no code of the user, and the others must be able to renew their leases behind one that hangs.
-      idleTimeoutMs: renewalSchedule(given.leaseMs).turnTimeoutMs,
-      signal: this.#abandon.signal,
-    });
+    const { signal } = this.#abandon;
+    const db = hasStores(given.db)
+      ? given.db
+      : boundedDatabase(given.db, {
+          runtime: given.runtime,
+          statementTimeoutMs: given.timeoutMs,
+          // Our transactions run no code of the user, and the others must be able to renew their leases behind one that hangs.
+          idleTimeoutMs: renewalSchedule(given.leaseMs).turnTimeoutMs,
+          signal,
+        });
     const settings = { ...given, db };
+    const stores = hasStores(db)
+      ? storesOf(db).relay<T>({ ...settings, signal })
+      : sqlRelayStores<T>({ ...settings, db, wantsNotifications: () => this.#wakeUps.wantsNotifications });
+    this.#stores = stores;
     this.#settings = settings;
     this.#life = new HealthTracker(settings.runtime);
     this.#life.stopped();
     this.#idle = new IdleClock(settings.runtime, settings.sleepAfterMs);
-    this.#wakeUps = new WakeUps(settings, () => {
-      this.wake();
-    });
-    this.#store = isPostgres(db)
-      ? new PostgresRelayStore<T>({
-          ...settings,
-          db,
-          wantsNotifications: () => this.#wakeUps.wantsNotifications,
-        })
-      : new PlainRelayStore<T>({ ...settings, db });
+    this.#wakeUps = new WakeUps(
+      { ...settings, changes: given.listensItself ? stores.changes : undefined },
+      () => {
+        this.wake();
+      },
+    );
     this.#inFlight = new InFlight(settings.shape);
-    this.#crashes = new CrashWatch(settings);
+    this.#crashes = new CrashWatch(settings, stores.crashNotes);
     const source = {
       settle: (judged: readonly Judged<T>[]) => this.#settle(judged),
       isPaused: (topic: string) => this.#pauses.topics.has(topic),
@@ -134,7 +142,7 @@ class OutboxRelay<T extends object> implements TableRelay {
         this.#settings.failures.error('settle', error);
       });
     });
-    this.#leases = new LeaseKeeper(this.#store, new ClaimStore(settings), settings, {
+    this.#leases = new LeaseKeeper(stores, settings, {
       busy: (partition) => this.#inFlight.holds(partition),
       acquired: (partitions, isAfterCrash) => {
         this.#crashes.acquired(partitions, isAfterCrash);
@@ -146,8 +154,9 @@ class OutboxRelay<T extends object> implements TableRelay {
       },
       beforeHeartbeat: () => this.#pauses.beforeHeartbeat(),
     });
-    this.#pages = new PageReader(db, this.#store, this.#leases, this.#inFlight);
+    this.#pages = new PageReader(stores, this.#leases, this.#inFlight);
     this.#limited = new LimitedTopics(settings, {
+      stores,
       pages: this.#pages,
       inFlight: this.#inFlight,
       courier: this.#courier,
@@ -158,7 +167,7 @@ class OutboxRelay<T extends object> implements TableRelay {
         return this.#handOver(messages, holds);
       },
     });
-    this.topics = topicAdminOf(db, (topic, isPaused) => {
+    this.topics = topicAdminOf(stores.pausedTopics, (topic, isPaused) => {
       this.#pauses.changed(topic, isPaused);
     });
   }
@@ -189,7 +198,7 @@ class OutboxRelay<T extends object> implements TableRelay {
       },
     });
     this.#limited.start();
-    if (keepPublishedMs > 0) this.#pruning = startPruning(this.#settings);
+    if (keepPublishedMs > 0) this.#pruning = startPruning(this.#settings, this.#stores);
   }
 
   drain(): Promise<void>;
@@ -299,8 +308,8 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   async #join(signal: AbortSignal, takesAll: boolean): Promise<void> {
-    await this.#store.check();
-    await this.#store.buryRelays();
+    await this.#stores.messages.check();
+    await this.#stores.messages.buryRelays();
     if (this.#closed !== undefined) return;
     this.#hasJoined = true;
     await this.#leases.start(signal, takesAll);
@@ -318,7 +327,7 @@ class OutboxRelay<T extends object> implements TableRelay {
         await settleWithin(this.#settings.runtime, HANDOVER_MS, (this.#change = deferred()).promise);
       }
       let mayPrune = this.#settings.keepPublishedMs > 0;
-      while (mayPrune && limit?.stop.aborted !== true) mayPrune = await prunePublished(this.#settings);
+      while (mayPrune && limit?.stop.aborted !== true) mayPrune = await this.#stores.prunePublished();
     } finally {
       if (this.#closed === undefined) await this.#leave();
       resume?.();
@@ -401,10 +410,9 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   /** Messages that wait for a limit are due with its next slot. */
   async #nextDueMs(): Promise<number> {
-    const { db, topics } = this.#settings;
     const { closed, dueMs } = this.#limited.waits();
-    const open = topics()?.filter((topic) => !closed.includes(topic)) ?? null;
-    return Math.min(dueMs, await nextDueMs(db, open));
+    const open = this.#settings.topics()?.filter((topic) => !closed.includes(topic)) ?? null;
+    return Math.min(dueMs, await this.#stores.nextDueMs(open));
   }
 
   async #rejoin(signal: AbortSignal): Promise<void> {
@@ -415,7 +423,9 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   /** Puts scheduled messages that are due into the outbox, and sees to it that the next one is not late. */
   async #deliverDue(): Promise<number | undefined> {
-    const dueMs = await this.#store.deliverDue(this.#leases.usable().map(({ partition }) => partition));
+    const dueMs = await this.#stores.messages.deliverDue(
+      this.#leases.usable().map(({ partition }) => partition),
+    );
     if (dueMs !== undefined) this.#loop?.wake(dueMs);
     if (dueMs === 0) this.#limited.wake();
     this.#lookForDueAt = this.#settings.runtime.monotonic() + MAX_LATE_MS;
@@ -433,7 +443,7 @@ class OutboxRelay<T extends object> implements TableRelay {
       const turn = this.#pages.turnAfter(this.#lastPartition, await this.#worthReading(withoutTopics));
       await this.#crashes.prepare();
       const read = await this.#pages.read({ limit: request.limit, withoutTopics }, turn);
-      const page = await markReplaced(this.#settings.db, read);
+      const page = await markReplaced(this.#stores.dedupe, read);
       // Its turn was given up, so the page may be old.
       signal.throwIfAborted();
       this.#lastPartition = page.at(-1)?.partition ?? this.#lastPartition;
@@ -471,15 +481,11 @@ class OutboxRelay<T extends object> implements TableRelay {
     if (settlement.fenced + settlement.refused.length > 0) return settlement;
     const gone = judged.filter(({ verdict }) => verdict.do === 'ack' || verdict.do === 'bury');
     await forgetDedupeKeys(
-      this.#settings.db,
+      this.#stores.dedupe,
       gone.map(({ fetched }) => fetched),
     ).catch((error: unknown) => {
       this.#settings.failures.error('settle', error);
     });
     return settlement;
   }
-}
-
-function isPostgres(db: SqlDatabase<Dialect>): db is SqlDatabase<'postgres'> {
-  return db.dialect === 'postgres';
 }

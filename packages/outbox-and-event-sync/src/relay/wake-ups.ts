@@ -8,14 +8,19 @@
  *        ▲                                                                      │
  *        └────────── many notifications in a second, or a relay says so ────────┘
  *
+ * A change stream takes the same states: asking opens it, and it is closed while publishers are busy.
+ *
  * Notifications are only hints. A relay that misses one finds the message with its next poll.
  */
 import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { channelOf, type OpenListener, type OwnListener } from '@quorate/sql/internal';
+import type { EventDatabase } from '../event-database.js';
+import { hasStores } from '../stores.js';
 import type { Failures } from './failures.js';
 import { MIN_POLL_MS } from './pages.js';
 import type { NotificationListener } from './relay-options.js';
+import type { ChangeFeed } from './relay-stores.js';
 
 /** The longest pause of a relay that is notified. */
 export const NOTIFIED_POLL_MS = 5_000;
@@ -40,13 +45,14 @@ const TURN_OFF = `update outbox_settings set notify_until = '-infinity' where no
 
 /** The settings of a relay that its wake-ups depend on. */
 export interface WakeUpSettings {
-  readonly db: SqlDatabase<Dialect>;
+  readonly db: SqlDatabase<Dialect> | EventDatabase;
   readonly runtime: Runtime;
   readonly failures: Pick<Failures, 'error'>;
   readonly leaseMs: number;
   readonly pollMs: number;
   readonly listener: NotificationListener | undefined;
   readonly openListener: OpenListener | undefined;
+  readonly changes?: ChangeFeed | undefined;
 }
 
 /** The pauses of a relay, and the listener that cuts them short. */
@@ -75,7 +81,9 @@ export class WakeUps {
 
   /** Without notifications the relay is slower but just as correct, so nothing waits for them. Never rejects. */
   async listen(): Promise<void> {
-    const { db, listener, openListener, failures } = this.#settings;
+    const { db, listener, openListener, failures, changes } = this.#settings;
+    if (changes !== undefined && !this.#isClosed) this.#state = 'polling';
+    if (hasStores(db)) return;
     const channel = channelOf(db, 'quorate_outbox');
     try {
       if (openListener !== undefined) await this.#listenItself(openListener, channel);
@@ -119,7 +127,7 @@ export class WakeUps {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#state = 'deaf';
-    await Promise.all([this.#stopListening?.(), this.#own?.close()]);
+    await Promise.all([this.#stopListening?.(), this.#own?.close(), this.#settings.changes?.close()]);
   }
 
   /** Nobody asked for this listener, so its failures are not reported: the relay polls, and notices an outage by itself. */
@@ -147,7 +155,8 @@ export class WakeUps {
     const now = this.#settings.runtime.monotonic();
     if (now - this.#heard.since > BUSY.withinMs) this.#heard = { since: now, count: 0 };
     const isBusy = ++this.#heard.count === BUSY.notifications;
-    if (isBusy) void this.#settings.db.query(TURN_OFF).catch(() => undefined);
+    const { db, changes } = this.#settings;
+    if (isBusy) void (hasStores(db) ? changes?.close() : db.query(TURN_OFF).catch(() => undefined));
     if ((isBusy || payload === OFF) && this.#state !== 'deaf') {
       this.#state = 'polling';
       this.#askAt = now + REST_MS;
@@ -157,13 +166,26 @@ export class WakeUps {
   }
 
   async #ask(): Promise<void> {
-    const { db, runtime, leaseMs } = this.#settings;
+    const { runtime } = this.#settings;
     this.#state = 'asking';
     this.#askAt = runtime.monotonic() + REST_MS;
-    const answer = await db.query(ASK, [leaseMs]).catch(() => undefined);
+    const answer = await this.#request().catch(() => undefined);
     if ((this.#state as string) !== 'asking') return;
-    if (answer?.rows.length === 0) return this.close();
+    if (answer === false) return this.close();
     this.#state = answer === undefined ? 'polling' : 'notified';
     this.stayAlert(0);
+  }
+
+  /** Resolves with false if the database will never notify. */
+  async #request(): Promise<boolean> {
+    const { db, leaseMs, changes } = this.#settings;
+    if (!hasStores(db)) return (await db.query(ASK, [leaseMs])).rows.length > 0;
+    const hear = (): void => {
+      this.#hear('');
+    };
+    const lost = (): void => {
+      this.#hear(OFF);
+    };
+    return (await changes?.open(hear, lost)) ?? false;
   }
 }

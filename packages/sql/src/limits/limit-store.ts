@@ -25,8 +25,27 @@ export interface LockedBuckets {
   readonly askedAt: number;
 }
 
-/** Locks the rows of buckets, and stores the states that `change` leaves. `change` may be called again after a conflict. */
-export function changeBuckets<Result>(
+/** The buckets of a database. */
+export interface LimitStore {
+  /** Locks buckets, and stores the states that `change` leaves. `change` may be called again after a conflict. */
+  change<Result>(
+    ids: readonly string[],
+    clock: () => number,
+    change: (locked: LockedBuckets) => Result,
+  ): Promise<Result>;
+  /** Deletes some buckets that have expired, and returns whether there may be more. */
+  prune(): Promise<boolean>;
+}
+
+/** The buckets of a database with deadlines: see `boundedDatabase`. */
+export function sqlLimitStore(db: SqlDatabase<Dialect>): LimitStore {
+  return {
+    change: (ids, clock, change) => changeBuckets(db, ids, clock, change),
+    prune: () => pruneBuckets(db),
+  };
+}
+
+function changeBuckets<Result>(
   db: SqlDatabase<Dialect>,
   ids: readonly string[],
   clock: () => number,
@@ -61,8 +80,7 @@ export function changeBuckets<Result>(
   );
 }
 
-/** Deletes some rows that have expired, and returns whether there may be more. */
-export async function pruneBuckets(db: SqlDatabase<Dialect>): Promise<boolean> {
+async function pruneBuckets(db: SqlDatabase<Dialect>): Promise<boolean> {
   const isExpired = `expires_at < ${NOW_MS[db.dialect]}`;
   const { rows } = await db.query<{ id: string | Uint8Array }>(
     `select id from quorate_limit where ${isExpired} order by id limit ${String(PRUNED_AT_ONCE)}`,
@@ -78,6 +96,7 @@ function placesOf(values: readonly unknown[]): string {
   return values.map(() => '?').join();
 }
 
-function endOf({ holders, starts, waiters }: BucketState): number {
+/** The time at which a bucket expires. */
+export function endOf({ holders, starts, waiters }: BucketState): number {
   return Math.max(0, ...[...holders, ...starts, ...waiters].map(({ until }) => until));
 }

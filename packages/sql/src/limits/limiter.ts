@@ -7,15 +7,13 @@
  */
 import { type ErrorReporter, type Health, randomId, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop } from '@quorate/runtime/internal';
-import type { Dialect, SqlDatabase } from '../contract.js';
 import { type Bucket, BucketVisit, takeAll } from './bucket.js';
-import { changeBuckets, type LockedBuckets, pruneBuckets } from './limit-store.js';
+import type { LimitStore, LockedBuckets } from './limit-store.js';
 import { Permit } from './permit.js';
 
 /** Options of a {@link Limiter}. */
 export interface LimiterOptions {
-  /** A database with deadlines: see `boundedDatabase`. */
-  readonly db: SqlDatabase<Dialect>;
+  readonly store: LimitStore;
   readonly runtime: Runtime;
   /** The time for which the slots of a process that has vanished stay taken. */
   readonly leaseMs: number;
@@ -103,7 +101,7 @@ export class Limiter {
   }
 
   async #exchange(requests: readonly (readonly Bucket[])[]): Promise<(Permit | Refusal)[]> {
-    const { db, runtime, leaseMs } = this.#options;
+    const { store, runtime, leaseMs } = this.#options;
     const sentAt = runtime.monotonic();
     const due = [...this.#permits].filter(([, { renewedAt }]) => renewedAt <= sentAt - leaseMs / 4);
     const changes = this.#changes;
@@ -116,7 +114,7 @@ export class Limiter {
     let refusals: (Refusal | undefined)[];
     try {
       const clock = (): number => runtime.monotonic();
-      refusals = await changeBuckets(db, [...changes.keys()], clock, (locked) =>
+      refusals = await store.change([...changes.keys()], clock, (locked) =>
         this.#decide(locked, changes, held, requests),
       );
     } catch (error) {
@@ -189,9 +187,9 @@ export class Limiter {
   }
 
   async #prune(): Promise<void> {
-    const { db, runtime, report } = this.#options;
+    const { store, runtime, report } = this.#options;
     this.#pruneAt = Infinity;
-    const hasMore = await pruneBuckets(db).catch((error: unknown) => {
+    const hasMore = await store.prune().catch((error: unknown) => {
       report(error, 'deleting the rows of unused limits failed');
       return false;
     });

@@ -4,7 +4,7 @@
  */
 import type { ErrorReporter, Runtime, Timer } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { type Bucket, bucketsOf, Limiter, Permit, type Refusal } from '@quorate/sql/internal';
+import { type Bucket, bucketsOf, Limiter, Permit, type Refusal, sqlLimitStore } from '@quorate/sql/internal';
 import type { StepResult } from '../core/saga.js';
 import type { StepLimits } from '../definition/step.js';
 
@@ -45,7 +45,7 @@ export class RateLimits {
   ) {
     this.#runtime = runtime;
     this.#report = report;
-    this.#limiter = db && new Limiter({ db, runtime, leaseMs, report });
+    this.#limiter = db && new Limiter({ store: sqlLimitStore(db), runtime, leaseMs, report });
   }
 
   /** Calls `work` if the step's limits have room. */

@@ -1,0 +1,45 @@
+/** The reads and writes of the admin functions on a database that brings its own stores. All arguments are checked. */
+import type { StoredRow } from '../publish/publish-store.js';
+import type {
+  DeadMessage,
+  FindMessagesOptions,
+  FoundMessage,
+  MessageCount,
+  OutboxStatus,
+  PublishedFilter,
+  PublishedMessage,
+} from './admin-types.js';
+
+/** The topics that are paused in all relays. */
+export interface PausedTopicStore {
+  set(topic: string, isPaused: boolean): Promise<void>;
+  list(): Promise<string[]>;
+}
+
+/** A choice of published messages, with its times in milliseconds. */
+export interface PublishedChoice extends Omit<PublishedFilter, 'since' | 'until'> {
+  readonly since: number | undefined;
+  readonly until: number | undefined;
+}
+
+/** A published message as it was stored. */
+export type KeptRow = Pick<StoredRow, 'id' | 'topic' | 'key' | 'payload' | 'headers' | 'priority' | 'kept'>;
+
+/** The place in the dead letters after which a page begins. */
+export type DeadPlace = Pick<DeadMessage, 'partition' | 'seq' | 'id'>;
+
+/** See the functions of the same names. */
+export interface AdminStore {
+  readonly pausedTopics: PausedTopicStore;
+  status(): Promise<OutboxStatus>;
+  countMessages(withinMs: number | undefined): Promise<MessageCount[]>;
+  findMessages(options: FindMessagesOptions & { readonly limit: number }): Promise<FoundMessage[]>;
+  listDead(topic: string | undefined, after: DeadPlace, limit: number): Promise<DeadMessage[]>;
+  redrive(ids: readonly string[]): Promise<number>;
+  discardDead(ids: readonly string[]): Promise<number>;
+  /** Ends the wait of messages for their next attempt, and returns their number. A dead message keeps its key blocked. */
+  endBackoff(topic: string | undefined): Promise<number>;
+  findPublished(choice: PublishedChoice, limit: number): Promise<PublishedMessage[]>;
+  /** The messages that were kept before the first page, in their order. */
+  publishedPages(choice: PublishedChoice, size: number): AsyncIterable<readonly KeptRow[]>;
+}

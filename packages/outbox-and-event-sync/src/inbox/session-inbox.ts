@@ -1,0 +1,101 @@
+/** The inbox on a database that brings its own stores. Such a database has no savepoints. */
+import { asError, identifierOption, InvalidOptionError } from '@quorate/runtime';
+import type { PruneOptions } from '@quorate/sql';
+import { pruneInBatches } from '@quorate/sql/internal';
+import type { EventDatabase, Session, SessionOptions } from '../event-database.js';
+import { historyOf } from '../history.js';
+import { storesOf } from '../stores.js';
+import { identify, type InboxMessage, type KeySequence } from './key-gaps.js';
+import type { OnceResult } from './once-result.js';
+import { markNotBegun } from './work-not-begun.js';
+
+/** Lets each message take effect once, on the {@link EventDatabase} that it was made for. */
+export interface SessionInbox<Tx extends Session = Session> {
+  /**
+   * Runs `work` unless the consumer has taken the message (or id) before, as part of `tx`: the mark and the work's own writes
+   * commit together or not at all. Of two concurrent duplicates the second meets a conflict, and runs again.
+   *
+   * When `work` throws, **the whole transaction is rolled back**, also if the caller catches the error. A result other than
+   * `undefined` is stored and returned for duplicates.
+   */
+  once<R>(tx: Tx, message: string | InboxMessage, work: () => R | PromiseLike<R>): Promise<OnceResult<R>>;
+  /** Like {@link SessionInbox.once}, in a transaction of its own. After a conflict, `work` runs again. */
+  transaction<R>(
+    db: EventDatabase<Tx>,
+    message: string | InboxMessage,
+    work: (tx: Tx) => R | PromiseLike<R>,
+    options?: SessionOptions,
+  ): Promise<OnceResult<R>>;
+  /** Whether a committed transaction of this consumer took `messageId`. */
+  has(db: EventDatabase<Tx>, messageId: string): Promise<boolean>;
+  /** Removes the marks of this consumer that are older, and returns how many. A duplicate whose mark is gone takes effect again. */
+  prune(db: EventDatabase<Tx>, options: PruneOptions): Promise<number>;
+}
+
+/** The inbox of a consumer whose options are checked. */
+export function sessionInbox(
+  own: EventDatabase,
+  consumer: string,
+  checkGap: (sequence: KeySequence, last: number) => Promise<void>,
+): SessionInbox {
+  const store = storesOf(own).inbox(consumer);
+  const refuseOther = (db: unknown): void => {
+    if (db !== own) throw new InvalidOptionError('db', `another ${typeof db}`, 'the database of this inbox');
+  };
+
+  /** Marks the message and runs `work`. The caller undoes both if this throws. */
+  async function take<R>(
+    tx: Session,
+    { id, sequence }: ReturnType<typeof identify>,
+    work: () => R | PromiseLike<R>,
+  ): Promise<OnceResult<R>> {
+    const earlier = await store.mark(tx, id);
+    if (earlier !== undefined) return { outcome: 'duplicate', result: earlier.result as R };
+    if (sequence !== undefined)
+      await checkGap(sequence, await store.advance(tx, sequence.series, sequence.number));
+    const result = await work();
+    if (result !== undefined) await store.keep(tx, id, result);
+    return { outcome: 'executed', result };
+  }
+
+  return {
+    async once(given, message, work) {
+      const [tx, identity] = [store.transactionOf(given), identify(message)];
+      historyOf(message)?.signal.throwIfAborted();
+      try {
+        return await take(tx, identity, work);
+      } catch (error) {
+        await store.doom(tx);
+        throw error;
+      }
+    },
+    async transaction(db, message, work, options = {}) {
+      refuseOther(db);
+      const identity = identify(message);
+      const progress = { hasBegun: false };
+      const begin = (tx: Session): ReturnType<typeof work> => {
+        progress.hasBegun = true;
+        return work(tx);
+      };
+      try {
+        return await db.transaction((tx) => {
+          historyOf(message)?.signal.throwIfAborted();
+          return take(tx, identity, () => begin(tx));
+        }, options);
+      } catch (error) {
+        const isCallers = error instanceof InvalidOptionError || options.signal?.aborted === true;
+        // A refusal by `onGap` is the consumer's own failure.
+        if (!progress.hasBegun && !isCallers && identity.sequence === undefined) markNotBegun(asError(error));
+        throw error;
+      }
+    },
+    async has(db, messageId) {
+      refuseOther(db);
+      return store.has(identifierOption('messageId', messageId));
+    },
+    async prune(db, options) {
+      refuseOther(db);
+      return pruneInBatches(options, (olderThanMs, batchSize) => store.prune(olderThanMs, batchSize));
+    },
+  };
+}

@@ -1,0 +1,28 @@
+/** The writing of messages, as each kind of database does it. */
+import type { MessageRow } from '../message.js';
+
+/** The counter of the numbered messages of a topic, key and priority. */
+export interface KeyCounter {
+  /** The random name that the counter got with its first message. */
+  readonly series: string;
+  readonly last: number;
+}
+
+/** A message with the values of its payload that the store gives back as they are, such as dates. */
+export interface StoredRow extends MessageRow {
+  readonly kept?: unknown;
+}
+
+/** Writes messages inside the user's transaction. */
+export interface PublishStore<Tx> {
+  /** Throws unless `given` is a transaction under way. */
+  transactionOf(given: unknown): Tx;
+  /** Copies the values of a payload that the store gives back as they are. */
+  keep(payload: unknown): unknown;
+  /** The payload as a handler gets it. */
+  arrived(row: StoredRow): unknown;
+  /** Adds to the counter of `row`'s key. A counter that is new gets the name `series`. */
+  count(tx: Tx, row: MessageRow, by: number, series: string): Promise<KeyCounter>;
+  /** With `inCommitOrder`, the messages of a key get their places in the order of the commits. */
+  insert(tx: Tx, rows: readonly StoredRow[], inCommitOrder: boolean): Promise<void>;
+}

@@ -1,0 +1,82 @@
+/** All that a relay reads and writes. `sql-relay-stores.ts` has it for SQL. */
+import type { LimitStore } from '@quorate/sql/internal';
+import type { PausedTopicStore } from '../admin/admin-store.js';
+import type { SharedText } from '../crashes/crash-notes.js';
+import type { Claims } from './claims.js';
+import type { Fetched, Leases, RelayStore } from './relay-store.js';
+
+/** A partition that has messages of a topic. */
+export interface TopicPlace {
+  readonly topic: string;
+  readonly partition: number | string;
+}
+
+/** A message, and the limit that it waits for. */
+export interface Parking<T extends object> {
+  readonly fetched: Fetched<T>;
+  readonly bucketId: string;
+  /** The time after which its block ends by itself. */
+  readonly forMs: number;
+}
+
+/** The blocks of keys that wait for limits; see `parked-keys.ts`. They only delay messages, and never replace another block. */
+export interface ParkedKeyStore<T extends object> {
+  /** The limits for which keys of a topic wait. */
+  buckets(topic: string, partitions: readonly number[]): Promise<string[]>;
+  /** The first messages of the keys that wait for a limit: high priorities first, then the oldest. */
+  read(
+    topic: string,
+    bucketId: string,
+    partitions: readonly number[],
+    most: number,
+    leases: Leases,
+  ): Promise<Fetched<T>[]>;
+  /** Blocks the keys of `parked`, after it has ended the blocks of `freed`. */
+  change(freed: readonly Fetched<T>[], parked: readonly Parking<T>[]): Promise<void>;
+}
+
+/** The note on a message with a dedupe key. */
+export interface DedupeRow {
+  /** Rises within a dedupe key in the order of publishing. */
+  readonly seq: number;
+  readonly id: string;
+  readonly state: number;
+}
+
+/** The notes on messages with dedupe keys; see `dedupe.ts`. */
+export interface DedupeStore {
+  /** The rows of each hash, the earliest first. */
+  lines(hashes: readonly string[]): Promise<ReadonlyMap<string, readonly DedupeRow[]>>;
+  /** Sets the states of rows that `lines` has returned. */
+  mark(fetched: readonly DedupeRow[], replaced: readonly DedupeRow[]): Promise<void>;
+  /** Deletes the rows of messages that have left the outbox. Absent where a row leaves with its message. */
+  forget?(rows: readonly DedupeRow[]): Promise<void>;
+}
+
+/** A feed of hints that messages were committed. A relay that misses one finds the message with its next poll. */
+export interface ChangeFeed {
+  /** Resolves once commits are noticed, and with false if they never will be. `lost` is called when the feed ends by itself. */
+  open(hear: () => void, lost: () => void): Promise<boolean>;
+  /** Never rejects. The feed may be opened again. */
+  close(): Promise<void>;
+}
+
+/** The stores of one relay. */
+export interface RelayStores<T extends object> {
+  readonly messages: RelayStore<T>;
+  readonly claims: Claims;
+  readonly parkedKeys: ParkedKeyStore<T>;
+  readonly dedupe: DedupeStore;
+  readonly limits: LimitStore;
+  readonly crashNotes: SharedText;
+  readonly pausedTopics: PausedTopicStore;
+  readonly changes?: ChangeFeed | undefined;
+  /** Finds out which partitions have messages of the topics, at a cost that does not depend on the backlog. */
+  findTopics(topics: readonly string[], partitions: readonly number[]): Promise<readonly TopicPlace[]>;
+  /** The milliseconds until a message of `topics` is due, or `Infinity`; null stands for all topics that are not paused. */
+  nextDueMs(topics: readonly string[] | null): Promise<number>;
+  /** Deletes one batch of old published messages, and returns whether there may be more. */
+  prunePublished(): Promise<boolean>;
+  /** The name of the server's history, as a heartbeat would find it. */
+  readHistory(): Promise<string>;
+}

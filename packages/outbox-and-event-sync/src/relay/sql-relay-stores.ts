@@ -1,0 +1,56 @@
+/** The stores of a relay on PostgreSQL, MySQL, MariaDB and SQLite. */
+import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
+import { sqlLimitStore } from '@quorate/sql/internal';
+import { sqlPausedTopics } from '../admin/paused-topics.js';
+import { prunePublished } from '../admin/published-messages.js';
+import type { SharedText } from '../crashes/crash-notes.js';
+import { readHistory, urgently } from '../history.js';
+import { runPlain } from '../plain-sql.js';
+import { ClaimStore } from './claims.js';
+import { sqlDedupe } from './dedupe-rows.js';
+import { findTopics } from './find-topics.js';
+import { nextDueMs } from './next-due.js';
+import { ParkedKeys } from './parked-keys.js';
+import { PlainRelayStore } from './plain-relay-store.js';
+import { PostgresRelayStore } from './postgres-relay-store.js';
+import type { RelayStoreOptions } from './relay-store.js';
+import type { RelayStores } from './relay-stores.js';
+
+/** The stores on a database with deadlines. */
+export function sqlRelayStores<T extends object>(
+  options: RelayStoreOptions<SqlDatabase<Dialect>>,
+): RelayStores<T> {
+  const { db } = options;
+  return {
+    messages: isPostgres(db)
+      ? new PostgresRelayStore<T>({ ...options, db })
+      : new PlainRelayStore<T>(options),
+    claims: new ClaimStore(options),
+    parkedKeys: new ParkedKeys(db),
+    dedupe: sqlDedupe(db),
+    limits: sqlLimitStore(db),
+    crashNotes: notesIn(urgently(db)),
+    pausedTopics: sqlPausedTopics(db),
+    findTopics: (topics, partitions) => findTopics(db, topics, partitions),
+    nextDueMs: (topics) => nextDueMs(db, topics),
+    prunePublished: () => prunePublished(db, options.keepPublishedMs),
+    readHistory: () => readHistory(urgently(db)),
+  };
+}
+
+function isPostgres(db: SqlDatabase<Dialect>): db is SqlDatabase<'postgres'> {
+  return db.dialect === 'postgres';
+}
+
+function notesIn(db: SqlConnection<Dialect>): SharedText {
+  return {
+    async read() {
+      const { rows } = await runPlain<{ notes: string }>(db, 'select notes from outbox_crash_notes');
+      return rows[0]?.notes ?? '';
+    },
+    async swap(expected, next) {
+      const text = 'update outbox_crash_notes set notes = ? where singleton = 1 and notes = ?';
+      return (await runPlain(db, text, [next, expected])).rowCount > 0;
+    },
+  };
+}
