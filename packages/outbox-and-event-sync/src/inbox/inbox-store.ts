@@ -5,9 +5,9 @@ export interface InboxStore<Tx> {
   /** Throws unless `given` is a transaction under way. */
   transactionOf(given: unknown): Tx;
   /** Marks a message. If it was marked before, returns the result that was kept. */
-  mark(tx: Tx, id: string): Promise<{ readonly result: unknown } | undefined>;
+  mark(tx: Tx, id: string): Promise<{ readonly result?: string } | undefined>;
   /** Keeps the result of a marked message for its duplicates. */
-  keep(tx: Tx, id: string, result: unknown): Promise<void>;
+  keep(tx: Tx, id: string, result: string): Promise<void>;
   /** Raises the highest number of a series, and returns the one before; 0 for a new series. */
   advance(tx: Tx, series: string, number: number): Promise<number>;
   /** Makes sure that the transaction never commits. Never rejects. */

@@ -5,6 +5,7 @@ import { pruneInBatches } from '@quorate/sql/internal';
 import type { EventDatabase, Session, SessionOptions } from '../event-database.js';
 import { historyOf } from '../history.js';
 import { storesOf } from '../stores.js';
+import { resultCodec } from './inbox-result.js';
 import { identify, type InboxMessage, type KeySequence } from './key-gaps.js';
 import type { OnceResult } from './once-result.js';
 import { markNotBegun } from './work-not-begun.js';
@@ -50,11 +51,14 @@ export function sessionInbox(
     work: () => R | PromiseLike<R>,
   ): Promise<OnceResult<R>> {
     const earlier = await store.mark(tx, id);
-    if (earlier !== undefined) return { outcome: 'duplicate', result: earlier.result as R };
+    if (earlier !== undefined) {
+      const result = earlier.result === undefined ? undefined : resultCodec.parse(earlier.result);
+      return { outcome: 'duplicate', result: result as R };
+    }
     if (sequence !== undefined)
       await checkGap(sequence, await store.advance(tx, sequence.series, sequence.number));
     const result = await work();
-    if (result !== undefined) await store.keep(tx, id, result);
+    if (result !== undefined) await store.keep(tx, id, resultCodec.stringify('result', result));
     return { outcome: 'executed', result };
   }
 

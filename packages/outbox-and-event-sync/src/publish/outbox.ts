@@ -1,6 +1,8 @@
 import {
   booleanOption,
   choiceOption,
+  errorReporter,
+  type ErrorReportOptions,
   functionOption,
   integerOption,
   InvalidOptionError,
@@ -23,12 +25,13 @@ import { slotOption } from '../log/slot.js';
 import { idSource, type OutgoingMessage, type Topics, toRow } from '../message.js';
 import { DIALECTS } from '../plain-sql.js';
 import { checkPayload, type PayloadSchema } from './payload-schema.js';
+import { unknownFieldCheck } from './unknown-fields.js';
 import { sendSpan } from '../spans.js';
 import type { OutboxStatus } from '../admin/admin-types.js';
 import { readStatus } from '../admin/status.js';
 
-/** Options of {@link createOutbox}. */
-export interface OutboxOptions<T extends object = Topics> {
+/** Options of {@link createOutbox}. `onError` or `logger` is told once of each field of a message that `publish` does not know. */
+export interface OutboxOptions<T extends object = Topics> extends ErrorReportOptions {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
   /**
@@ -141,10 +144,13 @@ export function createOutbox(
     slot: true,
     schema: true,
     onPublish: true,
+    onError: true,
+    logger: true,
   });
   const { schemas, headers, onPublish } = options;
   if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
+  const checkFields = unknownFieldCheck(errorReporter(runtime, options));
   const ids = idSource(runtime);
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
   const numbered = booleanOption('numbered', options.numbered ?? false);
@@ -191,6 +197,7 @@ export function createOutbox(
             let row: StoredRow = toRow(message, at, ids, bounds, common);
             const kept = store.keep(message.payload);
             if (kept !== undefined) row = { ...row, kept };
+            checkFields(message);
             if (slot !== undefined) checkLoggable(row, at);
             rows.push(row);
             if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));
