@@ -1,4 +1,5 @@
 import type { SqlDatabase } from '@quorate/sql';
+import { sqlCrashNotes } from '../crashes/sql-crash-notes.js';
 import { CrashWatch } from '../relay/crash-watch.js';
 import type { RelaySettings } from '../relay/relay-options.js';
 import type { Fetched } from '../relay/relay-store.js';
@@ -17,8 +18,8 @@ export class ReplayWatch<T extends object> {
   readonly #sinceMs: number;
   #left: number;
 
-  constructor(settings: RelaySettings<T>, sinceMs: number) {
-    this.crashes = new CrashWatch(settings);
+  constructor(db: SqlDatabase, settings: RelaySettings<T>, sinceMs: number) {
+    this.crashes = new CrashWatch(settings, sqlCrashNotes(db));
     this.#sinceMs = sinceMs;
     this.#left = settings.maxInFlight;
   }
@@ -36,7 +37,7 @@ export async function replayWatch<T extends object>(
 ): Promise<ReplayWatch<T> | undefined> {
   const [row] = (await db.query<{ now_ms: unknown }>(FIND_NOTES)).rows;
   if (row === undefined) return undefined;
-  const watch = new ReplayWatch({ ...settings, db }, Number(row.now_ms));
+  const watch = new ReplayWatch(db, settings, Number(row.now_ms));
   await watch.crashes.notes.refresh();
   return watch;
 }

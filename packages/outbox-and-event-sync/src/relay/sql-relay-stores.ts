@@ -1,11 +1,10 @@
 /** The stores of a relay on PostgreSQL, MySQL, MariaDB and SQLite. */
-import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { sqlLimitStore } from '@quorate/sql/internal';
 import { sqlPausedTopics } from '../admin/paused-topics.js';
 import { prunePublished } from '../admin/published-messages.js';
-import type { SharedText } from '../crashes/crash-notes.js';
+import { sqlCrashNotes } from '../crashes/sql-crash-notes.js';
 import { readHistory, urgently } from '../history.js';
-import { runPlain } from '../plain-sql.js';
 import { ClaimStore } from './claims.js';
 import { sqlDedupe } from './dedupe-rows.js';
 import { findTopics } from './find-topics.js';
@@ -29,7 +28,7 @@ export function sqlRelayStores<T extends object>(
     parkedKeys: new ParkedKeys(db),
     dedupe: sqlDedupe(db),
     limits: sqlLimitStore(db),
-    crashNotes: notesIn(urgently(db)),
+    crashNotes: sqlCrashNotes(db),
     pausedTopics: sqlPausedTopics(db),
     findTopics: (topics, partitions) => findTopics(db, topics, partitions),
     nextDueMs: (topics) => nextDueMs(db, topics),
@@ -40,17 +39,4 @@ export function sqlRelayStores<T extends object>(
 
 function isPostgres(db: SqlDatabase<Dialect>): db is SqlDatabase<'postgres'> {
   return db.dialect === 'postgres';
-}
-
-function notesIn(db: SqlConnection<Dialect>): SharedText {
-  return {
-    async read() {
-      const { rows } = await runPlain<{ notes: string }>(db, 'select notes from outbox_crash_notes');
-      return rows[0]?.notes ?? '';
-    },
-    async swap(expected, next) {
-      const text = 'update outbox_crash_notes set notes = ? where singleton = 1 and notes = ?';
-      return (await runPlain(db, text, [next, expected])).rowCount > 0;
-    },
-  };
 }
