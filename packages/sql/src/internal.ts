@@ -28,3 +28,4 @@ export { bucketsOf, concurrencyOption, type Limit, rateLimitOption } from './lim
 export { LIMIT_TABLE } from './limits/limit-store.js';
 export { Limiter, type Refusal } from './limits/limiter.js';
 export { Permit } from './limits/permit.js';
+export { optionalRoutine } from './migrations/optional-routine.js';

@@ -30,9 +30,9 @@ export class UrgentSource implements SessionSource {
   }
 
   async acquire(signal: AbortSignal | undefined): Promise<Session> {
-    using race = linkSignals(signal);
-    const pooled = this.#source.acquire(race.signal);
+    const pooled = this.#source.acquire(signal);
     if (await this.#isAnsweredSoon(pooled)) return await pooled;
+    using race = linkSignals(signal);
     const offers = [pooled, this.#acquireSpare(race.signal)];
     // If both fail, the error of the user's pool is the one to show.
     const first = await Promise.any(offers).catch(() => pooled);

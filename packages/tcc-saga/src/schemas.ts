@@ -1,6 +1,7 @@
 import type { MigrationSet } from '@quorate/sql';
 import { LIMIT_TABLE } from '@quorate/sql/internal';
 import { sql } from './sql.gen.js';
+import { STORE_FUNCTION } from './stores/store-statement.js';
 
 /** The coordinator's table `saga_instance`, and those that belong to it: `migrate(db, tccSagaSchema)`. */
 export const tccSagaSchema: MigrationSet = {
@@ -31,6 +32,7 @@ export const tccSagaSchema: MigrationSet = {
       },
     },
     { id: 3, name: 'rate limits', sql: LIMIT_TABLE },
+    { id: 4, name: 'writes with a kept plan', sql: { postgres: STORE_FUNCTION, mysql: 'do 0', sqlite: 'select 1' } },
   ],
 };
 

@@ -1,7 +1,8 @@
 /** Claims and releases that take one statement, because nobody else wants their keys. */
 import type { BackendCall, ClaimRequest } from '@quorate/distributed-lock';
 import { coalesce } from '@quorate/runtime/internal';
-import { isDataError, type SqlConnection, sqlStateOf } from '@quorate/sql';
+import { isDataError, type SqlConnection } from '@quorate/sql';
+import { optionalRoutine } from '@quorate/sql/internal';
 import { type LeaseRead, type LeaseRow, soleHolderParts } from '../core/lease-row.js';
 import { type Found, readOf, readRow } from './lease-statements.js';
 import { keyBytes } from './lock-sql.js';
@@ -35,10 +36,6 @@ export interface Shortcuts {
 }
 
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
-/** A function or its schema does not exist. */
-const NOT_MIGRATED = new Set<string | undefined>(['42883', '3F000']);
-/** The batches that do without the functions, before those are tried again. */
-const BATCHES_WITHOUT = 1_000;
 
 /** Whether nobody waits for the answer any more. */
 export const isGivenUp = (call: BackendCall): boolean => call.aborted ?? call.signal.aborted;
@@ -53,18 +50,7 @@ export function shortcutsOn(db: SqlConnection): Shortcuts {
     taken: undefined,
   });
   if (db.dialect === 'postgres') {
-    let without = 0;
-    /** Resolves with `undefined` until the third migration has run. */
-    const ifMigrated = async <T>(run: () => Promise<T>): Promise<T | undefined> => {
-      if (without-- > 0) return undefined;
-      try {
-        return await run();
-      } catch (error) {
-        if (!NOT_MIGRATED.has(sqlStateOf(error))) throw error;
-        without = BATCHES_WITHOUT;
-        return undefined;
-      }
-    };
+    const ifMigrated = optionalRoutine();
     return {
       take: coalesce(
         async (claims: readonly Take[]) =>

@@ -1,4 +1,4 @@
-import { abortable, deadline, type Deferred, deferred, errorCode, type Runtime } from '@quorate/runtime';
+import { abortable, deadline, type Deferred, deferred, errorCode, type Runtime, type Timer } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Outcome } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../errors.js';
@@ -25,7 +25,9 @@ const UNCLAIMED_MS = 5_000;
 export class Waiters {
   readonly #options: WaitersOptions;
   readonly #waiting = new Map<string, { readonly calls: Set<Deferred<Outcome>>; warned: boolean }>();
-  /** Runs while somebody waits, and keeps the process alive. */
+  /** Starts the polls. Most waits end before it, and a loop costs far more than a timer. */
+  #firstPoll: Timer | undefined;
+  /** Runs while somebody waits. Like the timer, it keeps the process alive. */
   #polls: Loop | undefined;
 
   constructor(options: WaitersOptions) {
@@ -43,11 +45,12 @@ export class Waiters {
     const entry = this.#waiting.get(id) ?? { calls: new Set(), warned: false };
     entry.calls.add(call);
     this.#waiting.set(id, entry);
-    this.#polls ??= this.#startPolls();
+    const { runtime, pollMs } = this.#options;
+    this.#firstPoll ??= runtime.setTimer(pollMs, () => (this.#polls = this.#startPolls()), { keepAlive: true });
     const limit =
       timeoutMs === undefined
         ? undefined
-        : deadline(this.#options.runtime, timeoutMs, { signal, what: `waiting for saga ${id}` });
+        : deadline(runtime, timeoutMs, { signal, what: `waiting for saga ${id}` });
     try {
       return await abortable(call.promise, limit?.signal ?? signal);
     } finally {
@@ -78,7 +81,8 @@ export class Waiters {
   /** Resolves when no poll is in flight. */
   async stopPolls(): Promise<void> {
     const polls = this.#polls;
-    this.#polls = undefined;
+    this.#firstPoll?.cancel();
+    this.#firstPoll = this.#polls = undefined;
     await polls?.stop(Infinity);
   }
 
@@ -96,7 +100,6 @@ export class Waiters {
     return startLoop({
       runtime,
       what: 'asking for the end of sagas',
-      firstDelayMs: pollMs,
       turnTimeoutMs: 2 * timeoutMs,
       backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
       report: (error) => {

@@ -1,10 +1,11 @@
 import { createHash } from 'node:crypto';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { HISTORY_SQL, ours, rowsWith, withSchema } from '@quorate/sql/internal';
+import { HISTORY_SQL, optionalRoutine, ours, rowsWith, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
+import { STORE, STORE_CALL } from './store-statement.js';
 import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
 import { sql } from '../sql.gen.js';
 import {
@@ -44,7 +45,6 @@ const BEGIN_AT_ONCE = BEGIN.replace(
   `where set_config('lock_timeout', '20ms', true) is not null\non conflict`,
 );
 const CLAIM = withHistory(sql.claim);
-const STORE = withHistory(sql.store);
 
 /** A number, as text if the user's pool does not parse it. */
 type Numeric = number | string;
@@ -98,7 +98,12 @@ export class PostgresStore implements Store {
       dialect: db.dialect,
       query: (text, values) => db.query(text, values, { urgent: true }),
     };
-    this.store = coalesce((rows) => storeRows(urgent, rows), BATCHES);
+    const ifMigrated = optionalRoutine();
+    this.store = coalesce(
+      async (rows) => (await ifMigrated(() => storeRows(urgent, rows, STORE_CALL))) ?? storeRows(urgent, rows),
+      BATCHES,
+    );
+    // A missing function would end the transaction of these two.
     this.storeWith = storeWithHooks(db, options, storeRows);
     this.storeAfter = storeAfterWork(db, options, storeRows);
   }
@@ -319,8 +324,9 @@ function digestOf(state: string): string {
 async function storeRows(
   connection: SqlConnection<Dialect>,
   rows: readonly CheckedRow[],
+  statement = STORE,
 ): Promise<(Stored | undefined)[]> {
-  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(STORE, [
+  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(statement, [
     rows.map((row) => row.id),
     rows.map((row) => row.fence),
     rows.map((row) => row.why),
