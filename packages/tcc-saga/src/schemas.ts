@@ -32,7 +32,11 @@ export const tccSagaSchema: MigrationSet = {
       },
     },
     { id: 3, name: 'rate limits', sql: LIMIT_TABLE },
-    { id: 4, name: 'writes with a kept plan', sql: { postgres: STORE_FUNCTION, mysql: 'do 0', sqlite: 'select 1' } },
+    {
+      id: 4,
+      name: 'writes with a kept plan',
+      sql: { postgres: STORE_FUNCTION, mysql: 'do 0', sqlite: 'select 1' },
+    },
   ],
 };
 

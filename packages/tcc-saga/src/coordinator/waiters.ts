@@ -1,4 +1,12 @@
-import { abortable, deadline, type Deferred, deferred, errorCode, type Runtime, type Timer } from '@quorate/runtime';
+import {
+  abortable,
+  deadline,
+  type Deferred,
+  deferred,
+  errorCode,
+  type Runtime,
+  type Timer,
+} from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Outcome } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../errors.js';
@@ -46,7 +54,9 @@ export class Waiters {
     entry.calls.add(call);
     this.#waiting.set(id, entry);
     const { runtime, pollMs } = this.#options;
-    this.#firstPoll ??= runtime.setTimer(pollMs, () => (this.#polls = this.#startPolls()), { keepAlive: true });
+    this.#firstPoll ??= runtime.setTimer(pollMs, () => (this.#polls = this.#startPolls()), {
+      keepAlive: true,
+    });
     const limit =
       timeoutMs === undefined
         ? undefined

@@ -100,7 +100,8 @@ export class PostgresStore implements Store {
     };
     const ifMigrated = optionalRoutine();
     this.store = coalesce(
-      async (rows) => (await ifMigrated(() => storeRows(urgent, rows, STORE_CALL))) ?? storeRows(urgent, rows),
+      async (rows) =>
+        (await ifMigrated(() => storeRows(urgent, rows, STORE_CALL))) ?? storeRows(urgent, rows),
       BATCHES,
     );
     // A missing function would end the transaction of these two.

@@ -1,0 +1,78 @@
+import { migrate, type SqlDatabase } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { createCoordinator, defineSaga, tccSagaSchema } from '@quorate/tcc-saga';
+import { freshDatabase } from '@quorate/testing';
+import pg from 'pg';
+import { expect, it } from 'vitest';
+import { CountingDatabase } from './support.js';
+
+const [BEGIN, CALL, STATEMENT] = ['insert into saga_instance', 'select at, mail,', 'with given as'];
+
+const checkout = defineSaga('checkout', async (s) => {
+  for (const name of ['a', 'b', 'c']) await s.step(name, { run: () => name });
+  return 'done';
+});
+
+/** One connection, so that all statements share its plans and its counters. */
+async function stage(migrations = tccSagaSchema.migrations) {
+  const database = await freshDatabase('postgres');
+  const client = new pg.Client({ connectionString: database.url });
+  await client.connect();
+  const db: SqlDatabase = pgDatabase(client);
+  await migrate(db, { ...tccSagaSchema, migrations });
+  const counting = new CountingDatabase(db);
+  const errors: unknown[] = [];
+  const coordinator = createCoordinator({
+    db: counting,
+    definitions: [checkout],
+    pollMs: 3_600_000,
+    leaseMs: 3_600_000,
+    onError: (error) => errors.push(error),
+  });
+  await coordinator.start();
+  return {
+    db,
+    errors,
+    /** Runs a saga, and returns its statements that succeeded. */
+    async run(id: string): Promise<string[]> {
+      counting.statements.length = 0;
+      await coordinator.begin(checkout, { id, input: undefined });
+      expect(await coordinator.wait(id)).toMatchObject({ status: 'completed', result: 'done' });
+      return [...counting.statements];
+    },
+    async [Symbol.asyncDispose]() {
+      await coordinator.close();
+      await client.end();
+      await database[Symbol.asyncDispose]();
+    },
+  };
+}
+
+it('writes a saga of three steps with four statements, whose plan from an empty table suits a large one', async () => {
+  await using on = await stage();
+  await on.db.query('vacuum analyze saga_instance');
+  await on.db.query('alter table saga_instance set (autovacuum_enabled = off)');
+  expect(await on.run('first')).toEqual([BEGIN, CALL, CALL, CALL]);
+  await on.db.query(`insert into saga_instance
+    (id, definition, version, shape, status, input, state, deadline_ms, next_run_at, fence, attempts)
+    select n, 'other', 1, '', 'running', '1', '{}', 0, now(), 0, 0 from generate_series(1, 2000) as n`);
+
+  // The counters of an open transaction are not reset meanwhile.
+  await on.db.query('begin');
+  const rowsRead = async (): Promise<number> => {
+    const { rows } = await on.db.query(`select sum(pg_stat_get_xact_tuples_returned(oid)) as count
+      from pg_class where relname like 'saga_instance%'`);
+    return Number(rows[0]?.['count']);
+  };
+  const before = await rowsRead();
+  await on.run('second');
+  expect((await rowsRead()) - before).toBeGreaterThan(0);
+  expect((await rowsRead()) - before).toBeLessThan(100);
+  expect(on.errors).toEqual([]);
+});
+
+it('writes with the plain statement until the migration of the function has run', async () => {
+  await using on = await stage(tccSagaSchema.migrations.slice(0, 3));
+  expect(await on.run('first')).toEqual([BEGIN, STATEMENT, STATEMENT, STATEMENT]);
+  expect(on.errors).toEqual([]);
+});
