@@ -9,6 +9,8 @@ import { sql } from '../sql.gen.js';
 const MOVE_AFTER = { busy: 5_000, idle: 2_000 };
 /** The pause after a check, as a multiple of its duration, which grows behind an old snapshot. */
 const CHECK_PAUSE = { factor: 100, maxMs: 30_000 };
+/** The pause between two checks while no message is deleted. With the wait for a heartbeat, it stays below half a minute. */
+const IDLE_CHECK_MS = 25_000;
 
 /** The last number that was drawn, and the numbering that it belongs to. */
 interface LastNumber {
@@ -36,6 +38,7 @@ export class QueueStart {
   #deleted = MOVE_AFTER.busy;
   #noted: (LastNumber & { readonly writers: ReadonlySet<string> }) | undefined;
   #checkAt = Number.NEGATIVE_INFINITY;
+  #idleUntil = Number.NEGATIVE_INFINITY;
 
   constructor(query: SqlConnection['query'], runtime: Runtime) {
     this.#query = query;
@@ -44,6 +47,7 @@ export class QueueStart {
 
   deleted(count: number): void {
     this.#deleted += count;
+    this.#idleUntil = Number.NEGATIVE_INFINITY;
   }
 
   looked(partitions: readonly number[]): void {
@@ -62,7 +66,8 @@ export class QueueStart {
   /** Looks for messages below the start. Never rejects: the next check tries again. */
   async checkIfDue(): Promise<void> {
     const from = this.#runtime.monotonic();
-    if (from < this.#checkAt || this.#partitions.length === 0) return;
+    if (from < Math.max(this.#checkAt, this.#idleUntil) || this.#partitions.length === 0) return;
+    this.#idleUntil = from + IDLE_CHECK_MS;
     this.#checkAt = Number.POSITIVE_INFINITY;
     await this.#query('select outbox_check_start($1::integer[])', [this.#partitions]).catch(() => undefined);
     const now = this.#runtime.monotonic();
