@@ -644,19 +644,23 @@ CREATE OR REPLACE FUNCTION outbox_fetch_heads(wanted integer[], in_flight intege
  SET enable_bitmapscan TO 'off'
  SET enable_seqscan TO 'off'
  SET enable_sort TO 'off'
- SET plan_cache_mode TO 'force_custom_plan'
+ SET plan_cache_mode TO 'force_generic_plan'
  SET jit TO 'off'
 AS $function$
 #variable_conflict use_column
 declare
   present text := outbox_numbering();
-  -- The planner then skips the check of each message's key.
   nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
   starts bigint[] := array(
     select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
     from unnest(wanted) as w (partition)
   );
+  ignored text;
 begin
+  -- Only a plan that knows the keys in flight looks them up in a hash table.
+  if cardinality(in_flight) > 16 or not nothing_blocked then
+    ignored := set_config('plan_cache_mode', 'force_custom_plan', true);
+  end if;
   return query
   select m.partition, m.priority, m.seq, m.key_hash, m.id, m.topic, m.key, case when m.ready then m.payload end, m.headers,
     m.attempts, m.created_at, not m.ready
@@ -1133,7 +1137,7 @@ begin
 end
 $function$;
 
-CREATE OR REPLACE FUNCTION saga_instance_store(text[], bigint[], text[], text[], text[], text[], text[], integer[], double precision[], integer[], text[], integer[], text[], text[], text[], text[], text[], text[], text[], text[], text[])
+CREATE OR REPLACE FUNCTION saga_instance_store(text[], bigint[], text[], text[], text[], text[], text[], integer[], double precision[], integer[], text[], integer[], text[], text[], text[], text[], text[], text[], text[], text[], text[], text)
  RETURNS TABLE(at integer, mail text, locked integer)
  LANGUAGE plpgsql
  SET enable_bitmapscan TO 'off'
@@ -1184,7 +1188,7 @@ with given as (
     and not (u.status = 'completed' and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
     -- The database still has all that the writer remembers: see `Basis`. The coalesce keeps these out of the join's keys.
     and coalesce(
-      s.lease_owner = u.owner and (u.server is null or u.server = extract(epoch from pg_postmaster_start_time())::text)
+      s.lease_owner = u.owner and (u.server is null or u.server = $22)
       and (s.status, encode(sha256(convert_to(s.state::text, 'UTF8')), 'hex'))
         in ((u.confirmed_status, u.confirmed_state), (u.unanswered_status, u.unanswered_state))
       and s.mail_count >= u.mail_count and strpos(s.mail, u.last_message) > 0

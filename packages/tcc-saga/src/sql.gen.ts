@@ -479,9 +479,10 @@ create table saga_instance_gate (
 );`,
   'saga-4.postgres': `-- The write of a saga's state. It is a function because planning its statement takes longer than running it, and a function
 -- keeps its plan behind any pooler. The plan must also suit a table that has grown since, so it never reads a whole table.
+-- The last parameter names the server's history.
 create function saga_instance_store(
   text[], bigint[], text[], text[], text[], text[], text[], integer[], float8[], integer[], text[], integer[], text[], text[],
-  text[], text[], text[], text[], text[], text[], text[]
+  text[], text[], text[], text[], text[], text[], text[], text
 )
 returns table (at integer, mail text, locked integer)
 language plpgsql
