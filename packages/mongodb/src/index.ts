@@ -1,7 +1,11 @@
-export {
-  type MongoDatabase,
-  mongoDatabase,
-  type MongoDatabaseOptions,
-  type MongooseConnection,
-} from './database.js';
+export { type MongoDatabase, mongoDatabase, type MongooseConnection } from './database.js';
 export type { MongoTransactionOptions } from './transaction.js';
+export type { MongoDatabaseOptions } from './handle.js';
+export type { MongoLocksOptions } from './locks/backend.js';
+export {
+  dropMongoFenceGuard,
+  mongoFenceGuard,
+  mongoLocks,
+  pruneLocks,
+  raiseLockFences,
+} from './locks/locks.js';

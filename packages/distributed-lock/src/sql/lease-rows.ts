@@ -25,14 +25,13 @@ import {
   systemRuntime,
   type Timer,
 } from '@quorate/runtime';
-import { isRetryable, type ServerDialect, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import type { ServerDialect, SqlDatabase } from '@quorate/sql';
 import { databaseOption, ours } from '@quorate/sql/internal';
 import { KnownRows } from '../core/known-rows.js';
 import { type LeaseOperation, type LeaseRead, runOnLease } from '../core/lease-row.js';
-import { raiseFloor, warnOfSetback } from './fence-history.js';
-import { isGivenUp, type Shortcuts, shortcutsOn } from './lease-shortcuts.js';
-import { readRow, writeRow } from './lease-statements.js';
-import { asSqlLockError } from './lock-sql.js';
+import { warnOfSetback } from './fence-history.js';
+import { isGivenUp } from './lease-shortcuts.js';
+import { type LeaseTable, type OpenLeaseTable, sqlLeaseTable } from './lease-table.js';
 import { QueueWatch } from './queue-watch.js';
 
 /**
@@ -99,8 +98,15 @@ export function leaseRows(
     throw new InvalidOptionError('listener', listener, 'a PgListener, such as that of pgListener(pool)');
   if (listener !== undefined && given.dialect !== 'postgres')
     throw new InvalidOptionError('listener', listener, 'left out: only PostgreSQL notifies');
-  if (timeoutMs !== undefined) numberOption('timeoutMs', timeoutMs, { min: 1, max: 2 ** 31 - 1 });
-  return new LeaseRows(ours(given), runtime, listener, timeoutMs);
+  return new LeaseRows(sqlLeaseTable(ours(given)), runtime, listener, timeoutMs);
+}
+
+/** Lease rows in a database that speaks no SQL. Waiting claims poll. */
+export function leaseRowsOn(
+  open: OpenLeaseTable,
+  { runtime = systemRuntime, timeoutMs }: LeaseRowsOptions,
+): LockBackend {
+  return new LeaseRows(open, runtime, undefined, timeoutMs);
 }
 
 const MIN_TIMEOUT_MS = 1_000;
@@ -148,8 +154,7 @@ class LeaseRows implements LockBackend {
   readonly name = 'lease-rows';
   readonly capabilities: LockCapabilities;
   readonly silenceAdvice = ADVICE;
-  readonly #db: SqlConnection;
-  readonly #shortcuts: Shortcuts;
+  readonly #table: LeaseTable;
   readonly #known = new KnownRows();
   readonly #runtime: Runtime;
   readonly #listener: HandOverListener | undefined;
@@ -161,21 +166,17 @@ class LeaseRows implements LockBackend {
   #longestLeaseMs: number | undefined;
 
   constructor(
-    db: SqlDatabase,
+    open: OpenLeaseTable,
     runtime: Runtime,
     listener: HandOverListener | undefined,
     timeoutMs: number | undefined,
   ) {
+    if (timeoutMs !== undefined) numberOption('timeoutMs', timeoutMs, { min: 1, max: 2 ** 31 - 1 });
     // A caller that gives up does not end its statement: the core has to learn whether it took effect.
     const { signal } = this.#closing;
     const fitting = (): number =>
       Math.min(Math.max((this.#longestLeaseMs ?? Infinity) / 3, MIN_TIMEOUT_MS), MAX_TIMEOUT_MS);
-    this.#db = {
-      dialect: db.dialect,
-      query: (text, values) =>
-        db.query(text, values, { signal, timeoutMs: timeoutMs ?? fitting(), urgent: true }),
-    };
-    this.#shortcuts = shortcutsOn(this.#db);
+    this.#table = open(signal, () => timeoutMs ?? fitting());
     this.#runtime = runtime;
     this.#listener = listener;
     this.#channel = `quorate_lock_${randomId(runtime)}`;
@@ -238,7 +239,7 @@ class LeaseRows implements LockBackend {
 
   #newWaiting(key: string): Waiting {
     const watches = new Map<string, ClaimWatch>();
-    const readState = async (): Promise<string> => (await readRow(this.#db, key)).row?.state ?? '';
+    const readState = async (): Promise<string> => (await this.#table.read(key)).row?.state ?? '';
     const queue =
       this.#listener === undefined ? new QueueWatch(key, watches, this.#runtime, readState) : undefined;
     return { watches, timer: undefined, queue };
@@ -302,7 +303,7 @@ class LeaseRows implements LockBackend {
         taken.map(({ run }) => run),
         (owner) => (waiting?.watches.has(owner) === true ? listens : undefined),
       );
-      if (round.write !== undefined && !(await writeRow(this.#db, key, read, round))) return 'unwritten';
+      if (round.write !== undefined && !(await this.#table.write(key, read, round))) return 'unwritten';
       this.#known.note(key, { ...read, row: round.write ?? read.row }, sentAtMs);
       taken.forEach(({ resolve }, index) => {
         resolve(round.results[index]);
@@ -310,8 +311,8 @@ class LeaseRows implements LockBackend {
       this.#ringAt(key, round.nextExpiryMs === undefined ? undefined : round.nextExpiryMs - read.nowMs);
       this.#waiting.get(key)?.queue?.saw((round.write ?? read.row)?.state ?? '');
     } catch (error) {
-      if (isRetryable(error)) return 'unwritten';
-      const told = asSqlLockError(key, error);
+      if (this.#table.isRetryable(error)) return 'unwritten';
+      const told = this.#table.explain(key, error);
       for (const { reject } of taken) reject(told);
     }
     return 'done';
@@ -325,7 +326,7 @@ class LeaseRows implements LockBackend {
     const seen = this.#known.fenceOf(key);
     if (shortcut !== undefined && 'release' in shortcut) {
       const row = this.#known.heldAlone(key, shortcut.release.owner, sentAtMs);
-      if (row !== undefined && (await this.#shortcuts.free({ key, row }))) {
+      if (row !== undefined && (await this.#table.free({ key, row }))) {
         // With the holder's fence: a release that a crash takes back is no setback.
         this.#known.note(key, { row: { fence: row.fence, state: '' }, floor: 0, nowMs: 0 }, sentAtMs);
         alone?.resolve('released');
@@ -335,8 +336,8 @@ class LeaseRows implements LockBackend {
     const claim = shortcut !== undefined && 'claim' in shortcut ? shortcut.claim : undefined;
     const { read, taken: row } =
       claim !== undefined && alone !== undefined
-        ? await this.#shortcuts.take({ request: claim, leastFence: seen, call: alone.call })
-        : { read: await readRow(this.#db, key), taken: undefined };
+        ? await this.#table.take({ request: claim, leastFence: seen, call: alone.call })
+        : { read: await this.#table.read(key), taken: undefined };
     if (claim !== undefined && row !== undefined) {
       this.#known.note(key, { ...read, row }, sentAtMs);
       alone?.resolve({ state: 'granted', fence: row.fence, validMs: claim.leaseMs });
@@ -344,7 +345,7 @@ class LeaseRows implements LockBackend {
     }
     const found = Math.max(read.row?.fence ?? 0, read.floor);
     if (found >= seen) return read;
-    await raiseFloor(this.#db, seen);
+    await this.#table.raiseFloor(seen);
     warnOfSetback(found, seen, taken[0]?.call.report);
     return 'unwritten';
   }

@@ -2,7 +2,7 @@ import { deferred } from '@quorate/runtime';
 import { type CommandStartedEvent, Long } from 'mongodb';
 import mongoose from 'mongoose';
 import { expect, test } from 'vitest';
-import { handleOf } from '../../src/database.js';
+import { handleOf } from '../../src/handle.js';
 import { mongoDatabase } from '../../src/index.js';
 import { testDatabase } from './server.js';
 

@@ -10,6 +10,7 @@
  */
 import { InvalidOptionError } from '../errors/errors.js';
 import { describeError } from '../errors/thrown-values.js';
+import { bsonRules, bsonTypeOf } from './bson-values.js';
 
 /** A value that cannot be stored, now or at a later attempt. Code `INVALID_OPTION`. */
 export class UnstorableValueError extends InvalidOptionError {
@@ -32,7 +33,8 @@ export interface SuperJson {
 }
 
 /**
- * Keeps JSON, undefined, bigint, NaN, the infinities, -0, Date, Map, Set, URL, RegExp, Buffer, ArrayBuffer and typed arrays.
+ * Keeps JSON, undefined, bigint, NaN, the infinities, -0, Date, Map, Set, URL, RegExp, Buffer, ArrayBuffer and typed arrays,
+ * and in a process that uses MongoDB the values of `bson-values.ts`.
  * An instance of another class becomes the result of its `toJSON`, or else its own enumerable fields. As in JSON, nested
  * functions and symbols are left out, and an object that occurs twice becomes two.
  */
@@ -160,6 +162,7 @@ function leafOf(value: object): object | undefined {
   if (tag === 'Date') return new Date((value as Date).getTime());
   if (tag === 'RegExp') return new RegExp(value as RegExp);
   if (value instanceof URL) return new URL(value);
+  if (bsonTypeOf(value) !== undefined) return value;
   return tag === 'ArrayBuffer' || (ArrayBuffer.isView(value) && tag !== 'DataView') ? value : undefined;
 }
 
@@ -239,5 +242,6 @@ function rules(): Record<string, Rule> {
       deserialize: (json) => Uint8Array.from(listOf(json)).buffer,
     },
     ...Object.fromEntries(arrays),
+    ...bsonRules(),
   };
 }

@@ -1,0 +1,41 @@
+/** The statements of lease rows, behind one interface for SQL and for other databases. */
+import { isRetryable, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import type { LeaseRead, LeaseRound } from '../core/lease-row.js';
+import { raiseFloor } from './fence-history.js';
+import { type Shortcuts, shortcutsOn } from './lease-shortcuts.js';
+import { readRow, writeRow } from './lease-statements.js';
+import { asSqlLockError } from './lock-sql.js';
+
+/** The rows of all keys, and the floor of their fences. */
+export interface LeaseTable extends Shortcuts {
+  read(key: string): Promise<LeaseRead>;
+  /** Writes the outcome of a round, unless the row has changed since it was read. Resolves with whether it did. */
+  write(key: string, read: LeaseRead, round: LeaseRound<unknown>): Promise<boolean>;
+  /** Lifts the floor above the server's clock in microseconds, and above `seen`. */
+  raiseFloor(seen: number): Promise<void>;
+  /** Whether a statement failed only because somebody else was quicker. */
+  isRetryable(error: unknown): boolean;
+  /** The error that callers get in place of the driver's. */
+  explain(key: string, error: unknown): unknown;
+}
+
+/** Opens a table whose statements end with `signal`, and after `timeoutMs()`. */
+export type OpenLeaseTable = (signal: AbortSignal, timeoutMs: () => number) => LeaseTable;
+
+/** The table `quorate_lock`. */
+export function sqlLeaseTable(pool: SqlDatabase): OpenLeaseTable {
+  return (signal, timeoutMs) => {
+    const db: SqlConnection = {
+      dialect: pool.dialect,
+      query: (text, values) => pool.query(text, values, { signal, timeoutMs: timeoutMs(), urgent: true }),
+    };
+    return {
+      ...shortcutsOn(db),
+      read: (key) => readRow(db, key),
+      write: (key, read, round) => writeRow(db, key, read, round),
+      raiseFloor: (seen) => raiseFloor(db, seen),
+      isRetryable,
+      explain: asSqlLockError,
+    };
+  };
+}

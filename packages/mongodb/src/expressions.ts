@@ -1,0 +1,26 @@
+// Parts of aggregation expressions.
+
+/** The server's time in milliseconds since 1970. It is the same throughout one statement. */
+export const NOW_MS = { $toLong: '$$NOW' } as const;
+
+/** The server's time after a delay, which may be negative. */
+export function nowPlus(delayMs: number): object {
+  return { $add: [NOW_MS, Math.ceil(delayMs)] };
+}
+
+/** A value in an expression. Without this, a text that begins with `$` would name a field. */
+export function literal(value: unknown): object {
+  return { $literal: value };
+}
+
+/** The fields of a `$set` stage that writes these values, and removes those that are undefined. */
+export function literals(fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
+  return Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => [name, value === undefined ? '$$REMOVE' : literal(value)]),
+  );
+}
+
+/** Whether the string in a field, such as `$mail`, contains a text. */
+export function contains(field: string, text: string): object {
+  return { $gte: [{ $indexOfBytes: [field, literal(text)] }, 0] };
+}
