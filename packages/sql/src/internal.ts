@@ -28,3 +28,4 @@ export { bucketsOf, concurrencyOption, type Limit, rateLimitOption } from './lim
 export { endOf, LIMIT_TABLE, type LimitStore, sqlLimitStore } from './limits/limit-store.js';
 export { Limiter, type Refusal } from './limits/limiter.js';
 export { Permit } from './limits/permit.js';
+export { optionalRoutine } from './migrations/optional-routine.js';
