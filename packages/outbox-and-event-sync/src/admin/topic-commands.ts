@@ -1,8 +1,7 @@
 /** The commands that pause and resume a topic. */
 import { OutboxNotMigratedError, topicAdmin } from '@quorate/outbox-and-event-sync';
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { withDatabase } from '@quorate/sql/internal/open-database';
+import { type CommandDatabase, withOutbox } from './command-database.js';
 
 function action(method: 'pause' | 'resume', summary: string): CliCommand {
   return {
@@ -12,7 +11,7 @@ function action(method: 'pause' | 'resume', summary: string): CliCommand {
       topic: { value: 'TOPIC', required: true, help: `the topic to ${method}` },
     },
     run: (values) =>
-      withDatabase(values, async (db) => {
+      withOutbox(values, async (db) => {
         const topics = topicAdmin(db);
         await topics[method](values['topic'] ?? '');
         return { paused: await topics.paused() };
@@ -21,7 +20,7 @@ function action(method: 'pause' | 'resume', summary: string): CliCommand {
 }
 
 /** The paused topics for `status`, which also runs before an upgrade has migrated the tables. */
-export function pausedTopics(db: SqlDatabase<Dialect>): Promise<string[]> {
+export function pausedTopics(db: CommandDatabase): Promise<string[]> {
   return topicAdmin(db)
     .paused()
     .catch((error: unknown) => {
@@ -37,6 +36,6 @@ export const topicCommands: Readonly<Record<string, CliCommand>> = {
   paused: {
     summary: 'Lists the topics that are paused.',
     options: { ...DATABASE_OPTIONS },
-    run: (values) => withDatabase(values, async (db) => ({ paused: await topicAdmin(db).paused() })),
+    run: (values) => withOutbox(values, async (db) => ({ paused: await topicAdmin(db).paused() })),
   },
 };
