@@ -85,9 +85,8 @@ function row(server: keyof typeof BROKERS, side: Side, partitioned = false): Row
     ...(server === 'sqs' && { slow: true }),
     async start(site) {
       const { name, copy, timeoutMs, tell, defer } = site;
-      const open: Open = BROKERS[server];
-      const near = await open(site, site.url, { timeoutMs, onError: tell }, side);
-      const far = await open(site, site.directUrl, { onError() {} }, side);
+      const near = await BROKERS[server](site, site.url, { timeoutMs, onError: tell }, side);
+      const far = await BROKERS[server](site, site.directUrl, { onError() {} }, side);
       const ended = new AbortController();
       defer(() => (ended.abort(), far.close({ drainMs: 0 })));
       const [publisher, subscriber] = side === 'publisher' ? [near, far] : [far, near];

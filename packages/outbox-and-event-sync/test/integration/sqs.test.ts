@@ -58,7 +58,7 @@ async function scene({ onTestFinished }: TestContext) {
       (await broker.publish(messages, new AbortController().signal)).map(codeOf),
     queueUrl: async () =>
       (await admin.sqs.send(new GetQueueUrlCommand({ QueueName: `${PREFIX}-${group}.fifo` }))).QueueUrl,
-    open(options: SqsBrokerOptions = {}, middleware?: Middleware): Broker {
+    open: (options: SqsBrokerOptions = {}, middleware?: Middleware): Broker => {
       const clients = sqsClients(url);
       for (const client of middleware === undefined ? [] : [clients.sqs, clients.sns as unknown as SQSClient])
         client.middlewareStack.add((next, { commandName = '' }) => async (args) => {
