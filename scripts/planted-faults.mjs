@@ -6,7 +6,7 @@
 // { what, package, file, find, replace, found, scenario }. `package` is the core's own unless it is given. With
 // `scenario` the fault must show within 500 seeds of that simulation, which is in stack.scenario.ts beside the list, or
 // in the file that the fault or the list names as `scenarioFile`.
-// Without it, within a minute of
+// Without it, within a minute of processor time in
 // calls of `run(core, seed, fault)`, exported by the list: it runs one seed of a simulation with the exports of the copy,
 // and throws or rejects if it finds a fault.
 import { spawnSync } from 'node:child_process';
@@ -23,10 +23,11 @@ import {
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
-const LIMIT_MS = 60_000;
-/** The most seeds of a scenario, and a limit for a machine that is busy. */
+/** Seeds and processor time, so that a busy machine finds the same faults as an idle one. */
 const LIMIT_SEEDS = 500;
-const SCENARIO_LIMIT_MS = 1_800_000;
+const LIMIT_CPU_S = 60;
+/** Ends a search whose fault makes a core run forever. */
+const HANG_MS = 1_800_000;
 const packages = join(import.meta.dirname, '..', 'packages');
 const listOf = (core) => join(packages, core, 'test', 'simulation', 'planted-faults.ts');
 
@@ -57,7 +58,7 @@ async function report(wanted) {
         [...process.execArgv, self, '--search', core, String(at), copy],
         {
           encoding: 'utf8',
-          timeout: fault.scenario === undefined ? LIMIT_MS : SCENARIO_LIMIT_MS,
+          timeout: HANG_MS,
           killSignal: 'SIGKILL',
         },
       );
@@ -77,11 +78,11 @@ async function search(core, at, copy) {
   const { faults, run, scenarioFile = 'stack.scenario.ts' } = await import(pathToFileURL(listOf(core)).href);
   const fault = faults[at];
   if (fault.scenario !== undefined) {
-    await searchScenario(copy, core, fault.scenarioFile ?? scenarioFile, fault.scenario);
+    await searchScenario(copy, core, fault.scenarioFile ?? scenarioFile, fault);
     return;
   }
   const planted = await import(pathToFileURL(join(copy, core, 'src', 'index.ts')).href);
-  for (let seed = 1; ; seed++) {
+  for (let seed = 1; process.cpuUsage().user < LIMIT_CPU_S * 1_000_000; seed++) {
     try {
       await run(planted, seed, fault);
     } catch (error) {
@@ -91,14 +92,17 @@ async function search(core, at, copy) {
   }
 }
 
-async function searchScenario(copy, core, file, name) {
+async function searchScenario(copy, core, file, { scenario: name, found }) {
   const of = (...path) => import(pathToFileURL(join(copy, ...path)).href);
   const { scenarios } = await of(core, 'test', 'simulation', file);
-  const { runSeeds } = await of('simulator', 'src', 'index.ts');
+  const { runSeed } = await of('simulator', 'src', 'index.ts');
   const scenario = scenarios.find((one) => one.name === name);
-  const last = (await runSeeds(scenario, { from: 1, count: LIMIT_SEEDS })).at(-1);
-  if (last.failure !== undefined) tell(last.seed, last.failure);
-  else console.error(`${LIMIT_SEEDS} seeds of ${name} did not find it`);
+  for (let seed = 1; seed <= LIMIT_SEEDS; seed++) {
+    // A fault may first show in a milder way, such as a cluster that makes no progress.
+    const { failure } = await runSeed(scenario, seed);
+    if (failure !== undefined && found.test(String(failure.message ?? failure))) return tell(seed, failure);
+  }
+  console.error(`${LIMIT_SEEDS} seeds of ${name} did not find it`);
 }
 
 function tell(seed, error) {

@@ -3,9 +3,10 @@ import type { FaultKind, Simulation } from '@quorate/simulator';
 
 /**
  * Moments at which a crash does the most harm: a node has just become the leader, so others have only a part of what it
- * sent; or it has just promised something to another node, and the disk may not have it yet.
+ * sent; or a leader has just committed for the first time, perhaps entries of earlier leaders; or a node has just promised
+ * something to another node, and the disk may not have it yet.
  */
-export type FragileMoment = 'leads' | 'promises';
+export type FragileMoment = 'leads' | 'commits' | 'promises';
 
 /** Tells listeners about fragile moments. */
 export class FragileMoments {
@@ -44,7 +45,10 @@ export function crashAt(moments: FragileMoments, wanted: FragileMoment): FaultKi
   };
 }
 
-/** While it lasts, a new leader reaches nobody for a while, so that only its own log has what it appends. */
+/**
+ * While it lasts, a new leader reaches nobody for a while: at once, so that only its own log has what it appends, or from its
+ * first commit on, so that the next leader has to keep what this one did not tell it.
+ */
 export function isolateLeaders(moments: FragileMoments): FaultKind {
   const name = 'isolation of a node that leads';
   return {
@@ -56,10 +60,12 @@ export function isolateLeaders(moments: FragileMoments): FaultKind {
         name,
         begin: () =>
           moments.listen((moment, id) => {
-            if (moment !== 'leads' || dice() < 0.5) return;
-            simulation.after(dice() * 5, () => {
+            if (moment === 'promises') return;
+            const isolate = (): void => {
               simulation.after(dice() * forMs, simulation.network.isolate(id, 'both'));
-            });
+            };
+            if (moment === 'commits') isolate();
+            else if (dice() < 0.5) simulation.after(dice() * 5, isolate);
           }),
       };
     },

@@ -51,6 +51,8 @@ export class Stack<M, S extends CoreStatus> {
   readonly moments = new FragileMoments();
   /** The latest term that each node has led. */
   readonly #led = new Map<string, Term>();
+  /** The commit index with which each leader began, until it commits itself. */
+  readonly #inherited = new Map<string, number>();
   readonly #lives = new Map<string, Life>();
 
   constructor(
@@ -95,10 +97,14 @@ export class Stack<M, S extends CoreStatus> {
 
   #notice(core: ConsensusCore<M, S>, { persist, sendAfterPersist }: Effects<M>): void {
     const { id } = core;
-    const { leader, term } = core.status();
+    const { leader, term, commit } = core.status();
     if (leader === id && this.#led.get(id) !== term) {
       this.#led.set(id, term);
+      this.#inherited.set(id, commit);
       this.moments.notify('leads', id);
+    } else if (leader === id && commit > (this.#inherited.get(id) ?? Infinity)) {
+      this.#inherited.delete(id);
+      this.moments.notify('commits', id);
     } else if (persist?.state !== undefined && persist.entries.length === 0 && sendAfterPersist.length > 0) {
       this.moments.notify('promises', id);
     }

@@ -82,7 +82,7 @@ export const faults: readonly PlantedFault[] = [
     file: 'session-machine.ts',
     find: 'results.set(reader.varint(), this.#results().decode(reader.bytes()));',
     replace: 'this.#results().decode([reader.varint(), reader.bytes()][1] as Uint8Array);',
-    found: /State Machine Safety|linearizable/,
+    found: /State Machine Safety|linearizab/,
   },
   {
     what: 'the name of another cluster is taken for one more of its own',

@@ -1,6 +1,6 @@
 import { memoryStore } from '@quorate/replication-adapters';
 import { backup, BackupError, type BackupStorage, restore } from '@quorate/replication-adapters/backup';
-import { describeError, sleep } from '@quorate/runtime';
+import { describeError, type Runtime, sleep } from '@quorate/runtime';
 import type { Simulation } from '@quorate/simulator';
 import { copyOf } from '../changing-disk.js';
 import { valueOf } from './history-ledger.js';
@@ -30,14 +30,29 @@ export function backUpRegularly(
   world: World,
   id: string,
   mayGoBack: boolean,
+  isEager: boolean,
 ): () => boolean {
   const { ledger, mode } = world;
   const disk = world.disks.get(id) ?? memoryStore();
   const storage = memoryStorage();
   const saved = new Map<string, string | undefined>();
+  let eagerLeft = isEager ? 6 : 0;
+  const pause = async (runtime: Runtime): Promise<void> => {
+    const pauseMs = runtime.random() * 1_500;
+    if (eagerLeft === 0) return sleep(runtime, pauseMs);
+    const head = async (): Promise<string> =>
+      JSON.stringify(await disk.load().then(({ last, notes }) => [last?.seq, notes]));
+    const before = await head();
+    for (let waitedMs = 0; waitedMs < pauseMs; waitedMs += 2) {
+      await sleep(runtime, 2);
+      if (world.faults.length === 0 || (await head()) === before) continue;
+      eagerLeft--;
+      return;
+    }
+  };
   simulation.node('backups', async ({ runtime }) => {
     // eslint-disable-next-line @typescript-eslint/no-confusing-void-expression -- the pause follows every pass
-    for (; ; await sleep(runtime, runtime.random() * 1_500)) {
+    for (; ; await pause(runtime)) {
       const [before, faults] = [await copyOf(disk), world.faults.length];
       const options = { runtime, full: runtime.random() < 0.2 };
       const failure = await backup(

@@ -53,6 +53,8 @@ export interface HistoryPlan {
   readonly modes: readonly Mode[];
   /** Whether the first node is backed up regularly. It is the one whose store changes. */
   readonly backups?: boolean;
+  /** Whether backups also begin as soon as the changed store is written to, which is while it is refilled. */
+  readonly eager?: boolean;
 }
 
 export function historyScenario(plan: HistoryPlan): Scenario {
@@ -76,7 +78,7 @@ export function historyScenario(plan: HistoryPlan): Scenario {
       if (plan.backups === true) {
         // A group is known by its origin, and a storage by its first backup.
         await simulation.runFor(1_500);
-        const hasBackup = backUpRegularly(simulation, world, 'n1', kind === 'set-back');
+        const hasBackup = backUpRegularly(simulation, world, 'n1', kind === 'set-back', plan.eager === true);
         await simulation.runUntil(hasBackup, 30_000);
       }
 

@@ -6,5 +6,6 @@ const modes = ['primary', 'quorum', 'multi-primary', 'causal'] as const;
 export const scenarios = [
   ...modes.map((mode) => historyScenario({ name: `history-${mode}`, modes: [mode] })),
   historyScenario({ name: 'history-backup', modes, backups: true }),
+  historyScenario({ name: 'history-backup-refill', modes, backups: true, eager: true }),
   consensusScenario,
 ];

@@ -28,19 +28,23 @@ const IDS = [...FIRST, 'n4', 'n5', 'n6'];
 const CALL = { timeoutMs: 600 };
 const CHANGE_MS = 1_500;
 
-export const consensusMembersScenario: Scenario = {
-  name: 'members-consensus',
+const scenario = (name: string, cutsPower: boolean): Scenario => ({
+  name,
   options: { network: { sessionTimeoutMs: 300 } },
   async run(simulation) {
     const world = new World(simulation);
     await simulation.runUntil(() => world.isWarm(), 30_000);
     if (simulation.random() < 0.3) world.loseMember();
-    for (let n = 0; n < 2; n++) void world.operate();
+    for (let n = 0; n < 2; n++) void world.operate(cutsPower);
     const faults = ['crash', 'pause', 'partition', 'isolate', 'clog', 'reset'] as const;
     if (simulation.random() < 0.9) nemesis(simulation, { durationMs: FAULTS_MS, nodes: IDS, faults });
     await twoPhases(simulation, { faultsMs: FAULTS_MS, withinMs: 60_000, progress: () => world.converge() });
   },
-};
+});
+
+export const consensusMembersScenario = scenario('members-consensus', false);
+/** The power also fails at the moment when a change is acknowledged. */
+export const powerCutScenario = scenario('members-consensus-power', true);
 
 class World {
   readonly #ledger = new Ledger();
@@ -74,7 +78,7 @@ class World {
     this.#switchOff(this.#pick(FIRST));
   }
 
-  async operate(): Promise<void> {
+  async operate(cutsPower: boolean): Promise<void> {
     const { simulation } = this;
     for (;;) {
       await simulation.sleep(simulation.random() * 800);
@@ -83,9 +87,22 @@ class World {
       await this.#insist(change);
       this.#members = [...this.#members, ...change.add].filter((id) => !change.remove.includes(id));
       for (const id of change.remove) this.#switchOff(id);
+      if (cutsPower && simulation.random() < 0.4) this.#cutPower();
       // As if the answer had been lost.
       if (simulation.random() < 0.3) await this.#insist(change);
       this.#removable = [...this.#removable, ...change.add];
+    }
+  }
+
+  /** All nodes lose what they have not stored, and what is on its way to them, such as the news that a change is committed. */
+  #cutPower(): void {
+    for (const id of IDS) {
+      const machine = this.simulation.nodes.get(id);
+      if (machine?.up !== true) continue;
+      machine.crash();
+      this.simulation.after(this.simulation.random() * 100, () => {
+        if (!machine.up) machine.start();
+      });
     }
   }
 

@@ -1,9 +1,10 @@
-import { consensusMembersScenario } from './members-consensus.js';
+import { consensusMembersScenario, powerCutScenario } from './members-consensus.js';
 import { replacementScenario } from './members-replacement.js';
 import { membersScenario } from './members-world.js';
 
 export const scenarios = [
   ...(['primary', 'quorum', 'multi-primary', 'causal'] as const).map(membersScenario),
   consensusMembersScenario,
+  powerCutScenario,
   replacementScenario,
 ];

@@ -41,7 +41,7 @@ export const faults = [
     file: 'backup/source.ts',
     find: "return 'is still being filled from the other members';",
     replace: 'return undefined;',
-    scenario: 'history-backup',
+    scenario: 'history-backup-refill',
     found: /backup: it has/,
   },
   {
@@ -83,7 +83,7 @@ export const faults = [
     find: 'await createKvClient(this.log).delete(FORMER_MEMBER, options);',
     replace: 'await Promise.resolve(options);',
     scenarioFile: 'members.scenario.ts',
-    scenario: 'members-consensus',
+    scenario: 'members-consensus-power',
     found: /VIOLATION: (progress|members|errors)/,
   },
   {
