@@ -32,7 +32,13 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
     const all = relay({
       ...QUICK_HEARTBEATS,
       publish: (messages) =>
-        Promise.resolve(messages.map((one) => (rest.add(one.topic), take(one), 'published'))),
+        Promise.resolve(
+          messages.map((one) => {
+            rest.add(one.topic);
+            take(one);
+            return 'published';
+          }),
+        ),
     });
     await round(0);
     await first.start();
