@@ -19,9 +19,11 @@ import {
   DATABASE_OPTIONS,
   runCli,
 } from '@quorate/runtime/internal/cli';
-import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
+import { migrate } from '@quorate/sql';
 import { withDatabase } from '@quorate/sql/internal/open-database';
 import { ours } from '@quorate/sql/internal';
+import { hasStores, storesOf } from './stores.js';
+import { type CommandDatabase, withOutbox } from './admin/command-database.js';
 import { columns } from './admin/columns.js';
 import { NEVER, runPlain } from './plain-sql.js';
 import { groupCommands } from './admin/group-commands.js';
@@ -44,8 +46,10 @@ const status: CliCommand = {
   summary: 'Counts messages, and shows how old the oldest is and which relays are alive.',
   options: { ...database },
   run: (values) =>
-    withDatabase(values, async (db) => {
-      const { relays, unhandledTopics, ...counts } = await createOutbox().status(db);
+    withOutbox(values, async (db) => {
+      const { relays, unhandledTopics, ...counts } = await (hasStores(db)
+        ? createOutbox({ db }).status(db)
+        : createOutbox().status(db));
       const texts = {
         relays: relays.join(', '),
         unhandledTopics: unhandledTopics.join(', '),
@@ -67,7 +71,7 @@ const list: CliCommand = {
     limit: { value: 'NUMBER', help: 'how many at most, 100 by default' },
   },
   run: (values) =>
-    withDatabase(values, async (db) => {
+    withOutbox(values, async (db) => {
       const found = await find(db, values);
       if (values['json'] === undefined)
         return columns(found, ['id', 'state', 'topic', 'key', 'attempts', 'reason']);
@@ -92,7 +96,7 @@ const show: CliCommand = {
   summary: 'Shows all of one message.',
   options: { ...database, id },
   run: (values) =>
-    withDatabase(values, async (db) => {
+    withOutbox(values, async (db) => {
       const message = await one(db, values['id']);
       const { createdAt, publishedAt } = message;
       return {
@@ -121,7 +125,7 @@ const replay: CliCommand = {
     'With --published, publishes kept messages again under new ids; all filters but --topic need it.',
   options: { ...database, ...filters, id: { value: 'ID', help: 'only this message' } },
   run: (values) =>
-    withDatabase(values, async (db) => {
+    withOutbox(values, async (db) => {
       if (values['published'] !== undefined) {
         const filter = publishedFilter(values);
         if (Object.values(filter).every((value) => value === undefined))
@@ -195,7 +199,7 @@ interface Listed extends Omit<FoundMessage, 'state' | 'attempts' | 'reason'> {
   readonly publishedAt?: number;
 }
 
-async function find(db: SqlDatabase<Dialect>, values: Values): Promise<Listed[]> {
+async function find(db: CommandDatabase, values: Values): Promise<Listed[]> {
   const { id, topic, key, content, state, published } = values;
   const limit = Number(values['limit'] ?? 100);
   if (published === undefined) {
@@ -232,7 +236,8 @@ function refuse(values: Values, names: readonly string[], expected: string): voi
 }
 
 /** Ends the wait of messages for their next attempt, and returns their number. A dead message keeps its key blocked. */
-async function endBackoff(db: SqlDatabase<Dialect>, topic: string | undefined): Promise<number> {
+async function endBackoff(db: CommandDatabase, topic: string | undefined): Promise<number> {
+  if (hasStores(db)) return storesOf(db).admin.endBackoff(topic);
   const [never, parameter] = db.dialect === 'postgres' ? [`'infinity'`, '$1'] : [NEVER, '?'];
   const text = `delete from outbox_key_block where until > {now} and until < ${never} and topic = coalesce(${parameter}, topic)`;
   const { rowCount } = await (db.dialect === 'postgres'
@@ -241,7 +246,7 @@ async function endBackoff(db: SqlDatabase<Dialect>, topic: string | undefined): 
   return rowCount;
 }
 
-async function one(db: SqlDatabase<Dialect>, id = ''): Promise<Listed> {
+async function one(db: CommandDatabase, id = ''): Promise<Listed> {
   const found = (await find(db, { id }))[0] ?? (await find(db, { id, published: 'true' }))[0];
   if (found === undefined) throw new InvalidOptionError('--id', id, 'a message that list shows');
   return found;
@@ -249,10 +254,10 @@ async function one(db: SqlDatabase<Dialect>, id = ''): Promise<Listed> {
 
 function onDead(
   values: Values,
-  run: (db: SqlDatabase<Dialect>, ids: readonly string[]) => Promise<number>,
+  run: (db: CommandDatabase, ids: readonly string[]) => Promise<number>,
   done: string,
 ): Promise<Readonly<Record<string, string>>> {
-  return withDatabase(values, async (db) => {
+  return withOutbox(values, async (db) => {
     const { id: wanted, state } = await one(db, values['id']);
     if ((await run(db, [wanted])) === 0)
       throw new InvalidOptionError('--id', wanted, `a dead message, and this one is ${state}`);

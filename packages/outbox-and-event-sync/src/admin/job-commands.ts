@@ -1,7 +1,7 @@
 /** The commands of `quorate job` and `quorate-outbox job`. */
 import { jobAdmin } from '@quorate/outbox-and-event-sync';
 import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
-import { withDatabase } from '@quorate/sql/internal/open-database';
+import { withOutbox } from './command-database.js';
 import { columns } from './columns.js';
 
 const name: CliOption = { value: 'NAME', required: true, help: 'the name of the job, as list shows it' };
@@ -14,7 +14,7 @@ function action(method: 'runNow' | 'pause' | 'resume' | 'remove', done: string, 
     summary,
     options: { ...DATABASE_OPTIONS, name },
     run: (values) =>
-      withDatabase(values, async (db) => {
+      withOutbox(values, async (db) => {
         const job = values['name'] ?? '';
         await jobAdmin(db)[method](job);
         return { [job]: done };
@@ -28,7 +28,7 @@ export const jobCommands: Readonly<Record<string, CliCommand>> = {
     summary: 'Lists the jobs with their next tick, their last outcome, and what is wrong with them.',
     options: { ...DATABASE_OPTIONS },
     run: (values) =>
-      withDatabase(values, async (db) => {
+      withOutbox(values, async (db) => {
         const jobs = await jobAdmin(db).list();
         if (values['json'] !== undefined) return { jobs };
         const rows = jobs.map((job) => ({
@@ -47,7 +47,7 @@ export const jobCommands: Readonly<Record<string, CliCommand>> = {
       limit: { value: 'NUMBER', help: 'how many at most, 20 by default' },
     },
     run: (values) =>
-      withDatabase(values, async (db) => {
+      withOutbox(values, async (db) => {
         const runs = await jobAdmin(db).runs(values['name'] ?? '', { limit: Number(values['limit'] ?? 20) });
         if (values['json'] !== undefined) return { runs };
         const rows = runs.map((run) => ({ ...run, tick: timeOf(run.tickAt), ms: run.durationMs }));
