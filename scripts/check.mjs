@@ -1,5 +1,5 @@
 // `npm run check`: every gate but the tests. This is their only list; .ci/run uses it too.
-// `--except <gate>` leaves one out. All gates run even if one fails, so that one run shows everything that is wrong.
+// Each `--except <gate>` leaves one out. All gates run even if one fails, so that one run shows everything that is wrong.
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -17,14 +17,15 @@ const GATES = [
   'check:lint',
 ];
 
-const { except } = parseArgs({ options: { except: { type: 'string' } } }).values;
-if (except !== undefined && !GATES.includes(except)) {
-  console.error(`--except takes one of ${GATES.join(', ')}; got ${except}`);
+const { except = [] } = parseArgs({ options: { except: { type: 'string', multiple: true } } }).values;
+const unknown = except.find((gate) => !GATES.includes(gate));
+if (unknown !== undefined) {
+  console.error(`--except takes one of ${GATES.join(', ')}; got ${unknown}`);
   process.exit(2);
 }
 
 const failed = [];
-for (const gate of GATES.filter((one) => one !== except)) {
+for (const gate of GATES.filter((one) => !except.includes(one))) {
   console.log(`\n==> ${gate}`);
   const started = process.uptime();
   const { status } = spawnSync('npm', ['run', '--silent', gate], {
