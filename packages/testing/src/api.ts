@@ -3,6 +3,7 @@ import type { ServiceName } from './descriptor.js';
 import { type Instance, type InstanceOptions, startInstance } from './instance.js';
 import { descriptorOf, ServiceRegistry } from './registry.js';
 import { sourceOf } from './source.js';
+import { nextPostgresTemplate } from './templates.js';
 
 /** The servers of a process that runs on its own, such as a benchmark. */
 const ownServices = new ServiceRegistry();
@@ -24,5 +25,9 @@ export async function service(name: ServiceName): Promise<string> {
  */
 export async function isolated(name: ServiceName, options: InstanceOptions = {}): Promise<Instance> {
   const descriptor = descriptorOf(name);
-  return startInstance(descriptor, await (askBroker('source', name) ?? sourceOf(descriptor)), options);
+  const source = await (askBroker('source', name) ?? sourceOf(descriptor));
+  return startInstance(descriptor, source, {
+    ...(name === 'postgres' && nextPostgresTemplate()),
+    ...options,
+  });
 }

@@ -4,6 +4,7 @@ import { startBroker } from './broker.js';
 import { memoryFolder } from './memory-folder.js';
 import { provisionFor } from './provision.js';
 import { Supervisor } from './supervised.js';
+import { TEMPLATES_VARIABLE, templatesFolder } from './templates.js';
 
 /** Vitest's hook around a run: lends servers to its test files, then stops them and says which were used. */
 export default async function setup({ vitest }: TestProject): Promise<() => Promise<void>> {
@@ -15,7 +16,9 @@ export default async function setup({ vitest }: TestProject): Promise<() => Prom
   const folder = await Supervisor.shared().folder('quorate-tests-', undefined, TMPDIR ?? memoryFolder());
   chmodSync(folder, 0o755);
   process.env['TMPDIR'] = folder;
+  process.env[TEMPLATES_VARIABLE] = await templatesFolder();
   return async () => {
+    Reflect.deleteProperty(process.env, TEMPLATES_VARIABLE);
     if (TMPDIR === undefined) delete process.env['TMPDIR'];
     else process.env['TMPDIR'] = TMPDIR;
     for (const { name, version, origin, startedInMs } of await broker.close()) {

@@ -21,7 +21,7 @@ const NOBODY: Account = { uid: 65_534, gid: 65_534 };
 export interface InstanceOptions {
   /** Settings of the server by name, such as `{ max_connections: '5' }`. */
   readonly settings?: Readonly<Record<string, string>>;
-  /** PostgreSQL and MySQL servers of one process that give the same name here start from copies of one data folder, which saves seconds. */
+  /** PostgreSQL and MySQL servers of one test run or process that give the same name here start from copies of one data folder, which saves seconds. */
   readonly template?: string;
 }
 
@@ -115,7 +115,7 @@ class PrivateInstance implements Instance {
       for (const command of plan.initialise ?? []) await supervisor.run(command, account);
     };
     if (template === undefined || plan.initialise === undefined) await initialise();
-    else await fromTemplate(`${descriptor.name} ${template}`, folder, account, initialise);
+    else await fromTemplate(`${source.program} ${template}`, folder, account, initialise);
     return new PrivateInstance(descriptor, source, plan, folder, account, undefined);
   }
 

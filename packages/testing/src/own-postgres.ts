@@ -3,6 +3,7 @@ import pg from 'pg';
 import { type Instance, type InstanceOptions, startInstance } from './instance.js';
 import { postgres } from './services/postgres.js';
 import { fetchedPostgres, ServiceUnavailableError, wantsNewest } from './source.js';
+import { nextPostgresTemplate } from './templates.js';
 
 /** Options of {@link startPostgres}. */
 export interface PostgresOptions extends InstanceOptions {
@@ -35,7 +36,7 @@ export async function startPostgres({
       ? await fetchedPostgres()
       : ({ kind: 'program', origin: 'local binary', program: local } as const);
   if (source === undefined) throw new ServiceUnavailableError(postgres, 'this platform');
-  const instance = await startInstance(postgres, source, options);
+  const instance = await startInstance(postgres, source, { ...nextPostgresTemplate(), ...options });
   try {
     await createDatabases(instance.url, databases);
   } catch (error) {

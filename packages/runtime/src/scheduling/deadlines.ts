@@ -140,7 +140,7 @@ export class Deadlines {
     this.#timer = this.#runtime.setTimer(dueMs - this.#runtime.monotonic(), () => {
       this.#timer = undefined;
       this.#timerDueMs = Infinity;
-      this.#context.runInAsyncScope(() => this.#expire());
+      this.#context.runInAsyncScope(() => this.#expire(), this);
     });
   }
 
