@@ -2,7 +2,6 @@ import { existsSync } from 'node:fs';
 import { mkdir, rename, writeFile } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';
 import { QuorateError, randomId, systemRuntime } from '@quorate/runtime';
-import { build } from 'esbuild';
 
 /** Packages with so many small modules that they only load quickly as part of the program. */
 const TAKEN_IN = /^(@quorate\/|typebox($|\/)|@fastify\/type-provider-typebox$)/;
@@ -29,6 +28,7 @@ async function compile(program: string): Promise<string> {
   // Below the workspace, so that modules left out of the file are found as they are from the sources.
   const folder = join(workspace, 'node_modules', '.cache', 'compiled');
   const file = join(folder, `${relative(workspace, program).replaceAll(/[^\w.-]/g, '-')}.mjs`);
+  const { build } = await import('esbuild');
   const { outputFiles } = await build({
     entryPoints: [program],
     outfile: file,

@@ -3,9 +3,10 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { randomId, systemRuntime } from '@quorate/runtime';
-import { Redis } from 'ioredis';
-import { createPool, type Pool, type RowDataPacket } from 'mysql2/promise';
+import type { Redis } from 'ioredis';
+import type { Pool, RowDataPacket } from 'mysql2/promise';
 import pg from 'pg';
+import { loadIoredis, loadMysql2 } from './clients.js';
 
 /** A client with one connection. Disposing it closes the client. */
 export interface Counted<Client> extends AsyncDisposable {
@@ -49,7 +50,7 @@ export function countedPostgres(url: string): Counted<pg.Pool> {
 
 /** Counts the rows that MariaDB or MySQL reads. MariaDB also tells of index entries that it passes over. */
 export function countedMysql(url: string): Counted<Pool> {
-  const pool = createPool({ uri: url, connectionLimit: 1 });
+  const pool = loadMysql2().createPool({ uri: url, connectionLimit: 1 });
   const total = async (): Promise<number> => {
     const [rows] = await pool.query<RowDataPacket[]>(
       `show session status where variable_name like 'Handler_read%' or variable_name = 'Handler_icp_attempts'`,
@@ -107,6 +108,7 @@ export function countedSqlite<Client extends Sqlite>(open: (file: string) => Cli
 
 /** Counts commands and the elements of their replies, also inside scripts. Duplicates of the client are not counted. */
 export function countedRedis(url: string): Counted<Redis> {
+  const { Redis } = loadIoredis();
   const client = new Redis(url);
   const reader = new Redis(url);
   const counter = `counted:${randomId(systemRuntime)}`;

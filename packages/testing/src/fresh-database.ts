@@ -1,7 +1,7 @@
 import { randomId, sleep, systemRuntime } from '@quorate/runtime';
-import { createConnection } from 'mysql2/promise';
 import pg from 'pg';
 import { service } from './api.js';
+import { loadMysql2 } from './clients.js';
 import { withMongo } from './services/mongodb.js';
 
 /** An empty database of its own on the shared server. */
@@ -48,7 +48,7 @@ const onPostgres = {
 
 const onMysql = {
   async run(url: string, statement: string): Promise<void> {
-    const connection = await createConnection({ uri: url });
+    const connection = await loadMysql2().createConnection({ uri: url });
     try {
       await connection.query(statement);
     } finally {

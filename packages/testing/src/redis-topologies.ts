@@ -1,5 +1,6 @@
 import { sleep, systemRuntime } from '@quorate/runtime';
-import { Redis } from 'ioredis';
+import type { Redis } from 'ioredis';
+import { loadIoredis } from './clients.js';
 import { isolated } from './api.js';
 import type { Instance } from './instance.js';
 
@@ -123,6 +124,7 @@ async function orStopped<T>(instances: readonly Instance[], work: () => Promise<
 }
 
 async function withClient<T>(port: number, work: (client: Redis) => Promise<T>): Promise<T> {
+  const { Redis } = loadIoredis();
   const client = new Redis(port, '127.0.0.1', { retryStrategy: () => null });
   client.on('error', () => undefined);
   try {

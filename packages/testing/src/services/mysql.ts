@@ -1,5 +1,6 @@
 import { basename, join } from 'node:path';
-import { createConnection, type RowDataPacket } from 'mysql2/promise';
+import type { RowDataPacket } from 'mysql2/promise';
+import { loadMysql2 } from '../clients.js';
 import { type Plan, type ServiceDescriptor, which } from '../descriptor.js';
 
 /** Names the `mysqld` of MySQL that private instances run instead of MariaDB. */
@@ -61,7 +62,7 @@ export const mysql: ServiceDescriptor = {
   },
   url: (port) => `mysql://root@127.0.0.1:${String(port)}/mysql`,
   async probe(url) {
-    const connection = await createConnection({ uri: url, connectTimeout: 5_000 });
+    const connection = await loadMysql2().createConnection({ uri: url, connectTimeout: 5_000 });
     try {
       const [rows] = await connection.query<RowDataPacket[]>('select version() as version');
       return String(rows[0]?.['version']);

@@ -1,4 +1,4 @@
-import { Redis } from 'ioredis';
+import { loadIoredis } from '../clients.js';
 import { join } from 'node:path';
 import { type ServiceDescriptor, which } from '../descriptor.js';
 
@@ -28,6 +28,7 @@ export const redis: ServiceDescriptor = {
   },
   url: (port) => `redis://127.0.0.1:${String(port)}`,
   async probe(url) {
+    const { Redis } = loadIoredis();
     const client = new Redis(url, { lazyConnect: true, retryStrategy: () => null, connectTimeout: 5_000 });
     client.on('error', () => undefined);
     try {
