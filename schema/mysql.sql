@@ -208,6 +208,15 @@ create table quorate_entry (
   primary key (name, seq)
 ) engine = InnoDB;
 
+create table quorate_idempotency_key (
+  id varbinary(64) not null,
+  fingerprint varbinary(64) not null,
+  response longtext character set utf8mb4,
+  expires_at bigint not null,
+  key quorate_idempotency_expiry (expires_at),
+  primary key (id)
+) engine = InnoDB;
+
 create table quorate_limit (
   id varbinary(64) not null,
   state mediumtext character set utf8mb4 not null,

@@ -263,6 +263,15 @@ create table quorate_entry (
 );
 CREATE INDEX quorate_entry_key ON quorate_entry USING btree (name, key, seq DESC);
 
+create table quorate_idempotency_key (
+  id text not null,
+  fingerprint text not null,
+  response text,
+  expires_at bigint not null,
+  constraint quorate_idempotency_key_pkey PRIMARY KEY (id)
+);
+CREATE INDEX quorate_idempotency_expiry ON quorate_idempotency_key USING btree (expires_at);
+
 create table quorate_limit (
   id text not null,
   state text not null,

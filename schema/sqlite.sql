@@ -178,6 +178,17 @@ CREATE TABLE quorate_entry (
 ) without rowid;
 CREATE INDEX quorate_entry_key on quorate_entry (name, entry_key, seq);
 
+CREATE TABLE quorate_idempotency_key (
+  -- SHA-256 of the scope and the key.
+  id text not null primary key,
+  -- SHA-256 of the request.
+  fingerprint text not null,
+  response text,
+  -- Milliseconds since the Unix epoch.
+  expires_at integer not null
+);
+CREATE INDEX quorate_idempotency_expiry on quorate_idempotency_key (expires_at);
+
 CREATE TABLE quorate_limit (
   id text primary key,
   state text not null,

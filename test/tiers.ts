@@ -30,6 +30,8 @@ const SLOW: readonly RegExp[] = [
   // Commands, the inspector, and what follows PostgreSQL's log.
   /\/integration\/(cli|group-commands|inspect|inspector|inspector-databases|orms-on-a-branch)\./,
   /\/integration\/(pg-changes|follow-postgres|database-target|sync-values)\./,
+  // Web frameworks, and idempotency keys on database servers.
+  /^packages\/http\/test\/integration\//,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];

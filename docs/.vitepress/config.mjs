@@ -38,6 +38,7 @@ const sidebar = [
       task('Set up a service', 'quorate', 'nestjs'),
       task('Send events and run jobs', 'outbox-and-event-sync'),
       task('Run sagas', 'tcc-saga'),
+      task('Handle requests and webhooks', 'http'),
       task('Take locks', 'distributed-lock'),
       task('Work with SQL', 'sql'),
       task('Commit in several databases', 'atomic-commit'),

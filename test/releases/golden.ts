@@ -12,6 +12,7 @@ import { crashNoteStores } from './stores/crash-notes.js';
 import { functionStores } from './stores/function-sagas.js';
 import { groupBackupStores } from './stores/group-backups.js';
 import { groupStores } from './stores/groups.js';
+import { idempotencyKeyStores } from './stores/idempotency-keys.js';
 import { jobStores } from './stores/jobs.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
@@ -34,6 +35,7 @@ const STORES = [
   functionStores,
   groupBackupStores,
   groupStores,
+  idempotencyKeyStores,
   jobStores,
   lockStores,
   logStores,

@@ -7,6 +7,8 @@ export const config = {
   redisUrl: env['REDIS_URL'] ?? 'redis://localhost',
   /** The HTTP API of those who send mails and charge cards. */
   providerUrl: env['PROVIDER_URL'] ?? 'http://localhost:4000',
+  /** Signs the webhooks of the payment provider. Without it, all webhooks are refused. */
+  webhookSecret: env['WEBHOOK_SECRET'],
   /** When open invoices are reported: every night at three. */
   reportAt: env['REPORT_AT'] ?? '0 3 * * *',
 };

@@ -120,7 +120,8 @@ async function checkClient(db: SqlDatabase<Dialect>, runtime: Runtime, report: E
 
 async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<void> {
   const limit = { timeoutMs: CHECK_TIMEOUT_MS, what: 'checking the tables' };
-  const parts = Object.entries(tablesOf(db.dialect));
+  // Only a service that takes idempotency keys needs their table, and its first request says so.
+  const parts = Object.entries(tablesOf(db.dialect)).filter(([part]) => part !== 'idempotency');
   const behind = await withDeadline(runtime, limit, (signal) => missingMigrations(db, parts, signal));
   if (behind.length > 0)
     throw new QuorateError(

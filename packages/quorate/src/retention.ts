@@ -1,5 +1,6 @@
 import { pruneLeases } from '@quorate/distributed-lock/postgres';
-import { integerOption, optionNames } from '@quorate/runtime';
+import { pruneIdempotencyKeys } from '@quorate/http';
+import { errorCode, integerOption, optionNames } from '@quorate/runtime';
 import type { Dialect, PruneOptions, SqlDatabase } from '@quorate/sql';
 import { type Coordinator, pruneBarrier } from '@quorate/tcc-saga';
 import type { RetainedInboxes } from './retained-inboxes.js';
@@ -29,7 +30,10 @@ export interface Retention {
 }
 
 /** The numbers of rows that were deleted. */
-export type Pruned = Readonly<Record<'sagas' | 'inbox' | 'locks' | 'barrier', number>>;
+export type Pruned = Readonly<Record<'sagas' | 'inbox' | 'locks' | 'barrier', number>> & {
+  /** Present if any idempotency keys had expired. Each has the `keepMs` of the route that stored it. */
+  readonly idempotencyKeys?: number;
+};
 
 interface Tables {
   readonly db: SqlDatabase<Dialect>;
@@ -68,7 +72,7 @@ export async function prune(
   const pruned = { sagas: 0, inbox: 0, locks: 0, barrier: 0 };
   const errors: unknown[] = [];
   const run = async (
-    part: keyof Pruned,
+    part: keyof typeof pruned,
     remove: (options: PruneOptions) => Promise<number>,
     olderThanMs = ages[`${part}Ms`],
   ): Promise<void> => {
@@ -85,6 +89,11 @@ export async function prune(
     await run('inbox', (options) => inbox.prune(db, options), keepMs);
   if (db.dialect !== 'sqlite') await run('locks', (options) => pruneLeases(db as SqlDatabase, options));
   await run('barrier', (options) => pruneBarrier(db, options));
+  const idempotencyKeys = await pruneIdempotencyKeys(db, signal && { signal }).catch((error: unknown) => {
+    // With `migrate: false`, a service that takes no keys need not have their table.
+    if (errorCode(error) !== 'SCHEMA_MISSING') errors.push(error);
+    return 0;
+  });
   if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors, 'pruning failed');
-  return pruned;
+  return idempotencyKeys > 0 ? { ...pruned, idempotencyKeys } : pruned;
 }

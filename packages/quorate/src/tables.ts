@@ -1,4 +1,5 @@
 import { lockSchema } from '@quorate/distributed-lock/postgres';
+import { idempotencySchema } from '@quorate/http';
 import { inboxSchema, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { type Dialect, isUndefinedTable, type MigrationSet, type SqlDatabase } from '@quorate/sql';
 import { prepareSet } from '@quorate/sql/internal';
@@ -15,6 +16,7 @@ export function tablesOf(dialect: Dialect): Record<string, MigrationSet> {
     inbox: inboxSchema,
     sagas: tccSagaSchema,
     barrier: barrierSchema,
+    idempotency: idempotencySchema,
   };
 }
 

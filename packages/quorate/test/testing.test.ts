@@ -1,6 +1,7 @@
 import { PGlite } from '@electric-sql/pglite';
 import Database from 'better-sqlite3';
 import { saga } from 'quorate';
+import { createIdempotency } from 'quorate/http';
 import { testQuorate, type TestQuorateOptions } from 'quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -80,5 +81,22 @@ describe.each(['SQLite', 'PGlite'])('testQuorate on %s', { timeout: 120_000 }, (
     expect(await q.prune()).toEqual({ sagas: 0, inbox: 0, locks: 0, barrier: 0 });
     await q.advance(2 * DAY_MS);
     expect(await q.prune()).toEqual({ sagas: 1, inbox: 1, locks: 0, barrier: 0 });
+  });
+
+  it('prunes each idempotency key after the time that its route has chosen', async () => {
+    await using q = await open({ retention: false });
+    const request = new Request('http://shop.test', { method: 'POST', headers: { 'idempotency-key': 'k' } });
+    await createIdempotency({ db: q.db }).run(request, { scope: 'ann' }, () => new Response());
+    await createIdempotency({ db: q.db, keepMs: 7 * DAY_MS }).run(
+      request,
+      { scope: 'bob' },
+      () => new Response(),
+    );
+    const pruned = [];
+    for (const days of [0.9, 0.2, 5, 1]) {
+      await q.advance(days * DAY_MS);
+      pruned.push((await q.prune()).idempotencyKeys);
+    }
+    expect(pruned).toEqual([undefined, 1, undefined, 1]);
   });
 });

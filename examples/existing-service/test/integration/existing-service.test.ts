@@ -5,9 +5,12 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { claimPorts, type FreshDatabase, freshDatabase, isolated } from '@quorate/testing';
 import { Pool } from 'pg';
+import { sleep, systemRuntime } from 'quorate/runtime';
+import { Webhook } from 'standardwebhooks';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 
 const folder = join(import.meta.dirname, '../..');
+const WEBHOOK_SECRET = `whsec_${btoa('a secret for this test alone')}`;
 
 /** The mail and card provider. It counts what it is asked for. */
 class Provider {
@@ -85,6 +88,7 @@ describe.each([
         env: {
           ...process.env,
           PORT: String(port),
+          WEBHOOK_SECRET,
           DATABASE_URL: database.url,
           REDIS_URL: redis.url,
           PROVIDER_URL: providerUrl,
@@ -103,14 +107,14 @@ describe.each([
     await database.drop();
   });
 
-  const post = async (replica: number, path: string, body?: object): Promise<number> => {
-    const response = await fetch(`${urls[replica] ?? ''}${path}`, {
+  const send = (replica: number, path: string, body?: object, headers = {}): Promise<Response> =>
+    fetch(`${urls[replica] ?? ''}${path}`, {
       method: 'POST',
-      headers: { 'content-type': 'application/json', connection: 'close' },
+      headers: { 'content-type': 'application/json', connection: 'close', ...headers },
       body: JSON.stringify(body ?? {}),
     });
-    return response.status;
-  };
+  const post = async (...request: Parameters<typeof send>): Promise<number> =>
+    (await send(...request)).status;
 
   it(
     guarded ? 'send a mail also if the provider was down' : 'lose a mail if the provider is down',
@@ -154,6 +158,58 @@ describe.each([
     await expect.poll(() => provider.count('/mails'), { timeout: 60_000 }).toBe(before + 11);
     expect(process.uptime() - begunAt).toBeGreaterThanOrEqual(2);
   });
+
+  it.runIf(guarded)('send one receipt for a payment that is reported three times', async () => {
+    const [payment, at] = [{ type: 'invoice.paid', data: { invoice: 2 } }, new Date()];
+    const headers = {
+      'webhook-id': 'payment-1',
+      'webhook-timestamp': String(Math.floor(at.getTime() / 1_000)),
+      'webhook-signature': new Webhook(WEBHOOK_SECRET).sign('payment-1', at, JSON.stringify(payment)),
+    };
+    const deliveries = [0, 1, 0].map((replica) => post(replica, '/webhooks/payments', payment, headers));
+    expect(await Promise.all(deliveries)).toEqual([204, 204, 204]);
+    await expect
+      .poll(async () => (await pool.query('select 1 from invoices.outbox_message')).rowCount)
+      .toBe(0);
+    expect(provider.calls.filter(({ body }) => body['text'] === 'Invoice 2 is paid')).toHaveLength(1);
+  });
+
+  it.runIf(guarded)(
+    'take each order once from a client that repeats it while a replica is killed',
+    async () => {
+      /** Tries the replicas in turn until one has the answer. */
+      const order = async (cents: number, first: number): Promise<unknown> => {
+        const headers = { 'idempotency-key': `order-${String(cents)}`, 'x-customer': 'dee' };
+        for (let replica = first; ; replica = 1 - replica) {
+          const answer = await send(replica, '/orders', { cents }, headers)
+            .then(async (response) => ({ status: response.status, body: await response.json() }))
+            .catch(() => undefined);
+          if (answer?.status === 201) return answer.body;
+          expect(answer?.status ?? 409).toBe(409);
+          await sleep(systemRuntime, 50);
+        }
+      };
+      const orderAll = (count: number, first: number): Promise<unknown[]> =>
+        Promise.all(Array.from({ length: count }, (_, cents) => order(cents, first)));
+
+      // The replica dies with four orders committed, and four in the middle of their transactions.
+      const answered = await orderAll(4, 0);
+      const blocker = await pool.connect();
+      await blocker.query('begin; lock table invoice in share mode');
+      const interrupted = orderAll(8, 0);
+      const waiting = `select 1 from pg_stat_activity where datname = current_database() and wait_event = 'relation'`;
+      await expect.poll(async () => (await pool.query(waiting)).rowCount).toBe(4);
+      replicas.shift()?.kill('SIGKILL');
+      const repeated = orderAll(12, 1);
+      await blocker.query('rollback');
+      blocker.release();
+
+      const answers = await Promise.all([interrupted, repeated]);
+      const later = await orderAll(12, 1);
+      const { rows } = await pool.query(`select * from invoice where customer = 'dee' order by cents`);
+      expect([answered, ...answers, later]).toEqual([rows.slice(0, 4), rows.slice(0, 8), rows, rows]);
+    },
+  );
 
   it('end on SIGTERM', async () => {
     const ends = replicas.map((replica) => once(replica, 'exit'));

@@ -16,6 +16,7 @@ import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { namedLockBackend } from 'quorate/distributed-lock/mysql';
 import { fenceGuard, sessionLockBackend, transactionLock } from 'quorate/distributed-lock/postgres';
 import { createSqlLog, sqlLogSchema } from 'quorate/durable-log/sql';
+import { createIdempotency, pruneIdempotencyKeys } from 'quorate/http';
 import { createBatchInbox, createRelay, listDead, redrive } from 'quorate/outbox-and-event-sync';
 import { postgresBroker, queueSchema } from 'quorate/outbox-and-event-sync/postgres';
 import { reconcile, sqlTable } from 'quorate/outbox-and-event-sync/sync';
@@ -87,6 +88,24 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
     await using unlimited = await open(stack, { events: { [topic]: handle } });
     await unlimited.drain();
     expect(handled).toEqual([1, 2, 3]);
+  },
+
+  async 'idempotency keys'(stack) {
+    await using q = await open(stack);
+    const idempotency = createIdempotency({ transaction: (work) => stack.transaction((tx) => work(tx, tx)) });
+    const scope = unique();
+    const send = async (status: number): Promise<unknown[]> => {
+      const request = new Request('http://shop.test', {
+        method: 'POST',
+        headers: { 'idempotency-key': 'k' },
+      });
+      const answer = (): Response => new Response(BYTES, { status, headers: { etag: '"ü"' } });
+      const response = await idempotency.run(request, { scope }, answer);
+      return [response.status, response.headers.get('etag'), Buffer.from(await response.arrayBuffer())];
+    };
+    const answers = [await send(500), await send(201), await send(202)];
+    expect(answers).toEqual([500, 201, 201].map((status) => [status, '"ü"', BYTES]));
+    expect(await pruneIdempotencyKeys(q.db)).toBe(0);
   },
 
   async inbox(stack) {

@@ -14,7 +14,7 @@ const SCHEMA = /^(?!pg_|sqlite_|sqlite$)[a-z][a-z0-9_]{0,29}$/;
 const OWN_NAME = new RegExp(
   '^(?:(?:outbox|inbox|queue)_\\w+|sync_position|quorate_lock(?:_floor|_guard|_fence|_since_crash|_check_fence|_take|_free)?|' +
     '(?:config_(?:change|entry|revision)|saga_instance|tx_(?:barrier|decision|log)|' +
-    'quorate_(?:entry|replica|limit|log|migration))(?:_\\w+)?)$',
+    'quorate_(?:entry|idempotency|replica|limit|log|migration))(?:_\\w+)?)$',
 );
 
 /**

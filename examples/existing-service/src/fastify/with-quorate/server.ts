@@ -6,6 +6,7 @@ import { quorate } from 'quorate';
 import { kyselyTransaction } from 'quorate/sql/kysely';
 import { config } from '../../config.js';
 import { chargeCard, sendMail, sendReport } from '../../providers.js';
+import { orders } from './orders.js';
 
 interface InvoiceTable {
   id: Generated<number>;
@@ -67,6 +68,7 @@ async function reportOpenInvoices(): Promise<void> {
   await sendReport(`${open.length} invoices are open`);
 }
 
+await app.register(orders, { db, q });
 await app.listen({ port: config.port });
 
 async function close(): Promise<void> {

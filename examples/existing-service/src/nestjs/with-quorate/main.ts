@@ -17,6 +17,7 @@ import { config } from '../../config.js';
 import { chargeCard, sendMail, sendReport } from '../../providers.js';
 import type { Invoice } from '../generated/client.js';
 import { PrismaService } from '../prisma.service.js';
+import { OrdersController } from './orders.js';
 
 @Injectable()
 class Invoices {
@@ -76,11 +77,11 @@ const pool = new Pool({ connectionString: config.databaseUrl });
     ScheduleModule.forRoot(),
     quorateModule({ db: pool, schema: 'invoices', onClosed: () => pool.end() }),
   ],
-  controllers: [InvoicesController],
+  controllers: [InvoicesController, OrdersController],
   providers: [Invoices, PrismaService],
 })
 class AppModule {}
 
-const app = await NestFactory.create(AppModule, { logger: ['error'] });
+const app = await NestFactory.create(AppModule, { logger: ['error'], rawBody: true });
 app.enableShutdownHooks();
 await app.listen(config.port);

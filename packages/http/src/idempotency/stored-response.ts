@@ -1,0 +1,56 @@
+/** A response as the table holds it. docs/reference/formats.md describes the format. */
+import { QuorateError } from '@quorate/runtime';
+import { readBody } from '../body.js';
+
+interface StoredResponse {
+  readonly v: number;
+  readonly status: number;
+  /** A list, because `Set-Cookie` can come several times. */
+  readonly headers: [name: string, value: string][];
+  /** In base64. */
+  readonly body: string;
+}
+
+const VERSION = 1;
+/** These describe one transfer, and the server sets them anew. */
+const TRANSFER_HEADERS = ['connection', 'content-length', 'keep-alive', 'trailer', 'transfer-encoding'];
+
+/** Reads a response to its end, and returns it as ASCII text, which no client's character set changes. */
+export async function encodeResponse(
+  response: Response,
+  maxBytes: number,
+  signal: AbortSignal,
+): Promise<string> {
+  // fetch() unpacks a body, and leaves the header that says it is packed.
+  const dropped = response.url === '' ? TRANSFER_HEADERS : [...TRANSFER_HEADERS, 'content-encoding'];
+  const headers = [...response.headers].filter(([name]) => !dropped.includes(name));
+  const bytesLeft = maxBytes - headers.flat().join('').length;
+  const body = await readBody(response, bytesLeft, signal);
+  if (body === undefined || bytesLeft < 0)
+    throw new QuorateError(
+      'RESPONSE_TOO_LARGE',
+      `the response has more than ${String(maxBytes)} bytes, so the request was rolled back; answer with less, or raise maxResponseBytes`,
+    );
+  const stored: StoredResponse = {
+    v: VERSION,
+    status: response.status,
+    headers,
+    body: body.toString('base64'),
+  };
+  return JSON.stringify(stored).replaceAll(
+    /[^ -~]/g,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+}
+
+/** Makes a new response from the result of {@link encodeResponse}. */
+export function decodeResponse(text: string): Response {
+  const { v, status, headers, body } = JSON.parse(text) as StoredResponse;
+  if (v !== VERSION)
+    throw new QuorateError(
+      'RESPONSE_UNREADABLE',
+      `the stored response has the format ${String(v)} of a later release; upgrade this process`,
+    );
+  // Statuses such as 204 refuse even an empty body.
+  return new Response(body === '' ? null : Buffer.from(body, 'base64'), { status, headers });
+}

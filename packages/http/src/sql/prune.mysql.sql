@@ -1,0 +1,4 @@
+delete from quorate_idempotency_key
+where expires_at < {now}
+order by expires_at
+limit {limit}

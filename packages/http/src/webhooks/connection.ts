@@ -1,0 +1,116 @@
+/**
+ * One POST to an address that a stranger chose. The name is resolved once, and the connection goes to an address that the guard
+ * has passed. So a name that resolves differently the second time (DNS rebinding) gains nothing.
+ */
+import { Resolver } from 'node:dns/promises';
+import { once } from 'node:events';
+import { type IncomingMessage, request } from 'node:http';
+import { connect, isIP, type Socket } from 'node:net';
+import { connect as connectTls, type SecureContext } from 'node:tls';
+import { NonRetryableError } from '@quorate/outbox-and-event-sync';
+import { abortable, deadline, onAbort, QuorateError, type Runtime } from '@quorate/runtime';
+
+/** Finds the IP addresses of a host. */
+export type Resolve = (hostname: string, signal: AbortSignal) => PromiseLike<readonly string[]>;
+
+/** Begins a TCP connection to an IP address, as `net.connect` does. The socket must emit `connect` or `error`. */
+export type Dial = (target: { readonly host: string; readonly port: number }) => Socket;
+
+/** How endpoints are reached. */
+export interface Network {
+  readonly isAllowed: (address: string) => boolean;
+  readonly resolve?: Resolve | undefined;
+  readonly dial?: Dial | undefined;
+  readonly secureContext: SecureContext;
+  readonly runtime: Runtime;
+}
+
+/** The part of a response that counts. Its body is never read. */
+export interface Answer {
+  readonly status: number;
+  readonly retryAfter: string | undefined;
+}
+
+/** An address that stays silent for this long gives way to the next one of its host. */
+const NEXT_ADDRESS_MS = 3_000;
+
+/** Sends a request on a connection of its own, which is closed afterwards. It follows no redirect. */
+export async function post(
+  network: Network,
+  url: URL,
+  content: { readonly headers: Readonly<Record<string, string>>; readonly body: Buffer },
+  signal: AbortSignal,
+): Promise<Answer> {
+  // URL has brought every spelling of an address, such as 0x7f.1, into the usual one.
+  const host = url.hostname.replace(/^\[(.*)\]$/, '$1');
+  const isSecure = url.protocol === 'https:';
+  const defaultPort = isSecure ? 443 : 80;
+  const addresses = await allowedAddresses(network, host, signal);
+  const plain = await connectToAny(network, addresses, Number(url.port || defaultPort), signal);
+  const name = isIP(host) === 0 && { servername: host };
+  const { secureContext } = network;
+  const socket = isSecure ? connectTls({ socket: plain, host, secureContext, ...name }) : plain;
+  try {
+    const { statusCode = 0, headers } = await new Promise<IncomingMessage>((resolve, reject) => {
+      const options = { protocol: 'http:', defaultPort, method: 'POST', headers: content.headers, signal };
+      request(url, { ...options, createConnection: () => socket }, resolve)
+        .on('error', reject)
+        .on('upgrade', resolve)
+        .end(content.body);
+    });
+    return { status: statusCode, retryAfter: headers['retry-after'] };
+  } finally {
+    socket.on('error', () => undefined).destroy();
+  }
+}
+
+async function allowedAddresses(network: Network, host: string, signal: AbortSignal): Promise<string[]> {
+  const { resolve = resolveByDns, isAllowed } = network;
+  const addresses = isIP(host) === 0 ? await resolve(host, signal) : [host];
+  const allowed = addresses.filter(isAllowed);
+  if (allowed.length > 0 || addresses.length === 0) return allowed;
+  const cause = new QuorateError(
+    'WEBHOOK_ADDRESS_REFUSED',
+    `${addresses.join(', ')} is not a public address; if webhooks may go there, list it in the option allow`,
+  );
+  throw new NonRetryableError(cause.message, { cause });
+}
+
+async function connectToAny(
+  { dial = connect, runtime }: Network,
+  addresses: readonly string[],
+  port: number,
+  signal: AbortSignal,
+): Promise<Socket> {
+  let failure: unknown = new Error('the host has no address');
+  for (const [index, host] of addresses.entries()) {
+    signal.throwIfAborted();
+    const isLast = index === addresses.length - 1;
+    using limit = isLast ? undefined : deadline(runtime, NEXT_ADDRESS_MS, { signal });
+    const socket = dial({ host, port }).on('error', () => undefined);
+    try {
+      await abortable(once(socket, 'connect'), limit?.signal ?? signal);
+      return socket;
+    } catch (error) {
+      socket.destroy();
+      failure = error;
+    }
+  }
+  throw failure;
+}
+
+/** Asks DNS itself. `dns.lookup` would let one silent name server block the few threads that all lookups of the process share. */
+export async function resolveByDns(
+  hostname: string,
+  signal: AbortSignal,
+  resolver = new Resolver({ timeout: 2_000, tries: 2 }),
+): Promise<string[]> {
+  if (hostname === 'localhost') return ['127.0.0.1', '::1'];
+  const stopListening = onAbort(signal, () => {
+    resolver.cancel();
+  });
+  const [v4, v6] = await Promise.allSettled([resolver.resolve4(hostname), resolver.resolve6(hostname)]);
+  stopListening();
+  if (v4.status === 'rejected' && v6.status === 'rejected') throw v4.reason;
+  return [v4, v6].flatMap((found) => (found.status === 'fulfilled' ? found.value : []));
+}

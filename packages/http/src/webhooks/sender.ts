@@ -1,0 +1,195 @@
+/** Sends the messages of an outbox topic as Standard Webhooks. The relay does the retries, the limits and the dead letters. */
+import { createSecureContext, type SecureContextOptions } from 'node:tls';
+import {
+  NonRetryableError,
+  RetryAfterError,
+  type TopicMessage,
+  type TopicOptions,
+} from '@quorate/outbox-and-event-sync';
+import {
+  type BackoffOptions,
+  describeError,
+  functionOption,
+  integerOption,
+  numberOption,
+  optionNames,
+  QuorateError,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { backoffDelayMs, backoffOptions, withDeadline } from '@quorate/runtime/internal';
+import { addressGuard } from './address-guard.js';
+import { type Dial, type Network, post, type Resolve } from './connection.js';
+import { keysOf, sign, type WebhookSecret } from './signature.js';
+
+/** Where the webhooks of one subscriber go. */
+export interface WebhookEndpoint {
+  /** Begins with `https:` or `http:`. */
+  readonly url: string;
+  /** With a list, each webhook has one signature for each secret. */
+  readonly secret: WebhookSecret;
+}
+
+/** Options of {@link sendWebhooks}. */
+export interface SendWebhooksOptions {
+  /**
+   * Finds the endpoint that the header `endpoint` of a message names. It is called for each attempt, so a new address or secret
+   * also applies to waiting messages. Without a result, the message becomes a dead letter.
+   */
+  readonly endpoint: (
+    id: string,
+  ) => WebhookEndpoint | null | undefined | PromiseLike<WebhookEndpoint | null | undefined>;
+  /** Called when an endpoint answers 410, before the message becomes a dead letter. Disable the endpoint here. */
+  readonly onGone?: (id: string) => unknown;
+  /**
+   * Addresses and ranges that are not public and may still be called, such as `10.1.0.0/16`.
+   * @defaultValue none
+   */
+  readonly allow?: readonly string[];
+  /**
+   * The time from resolving the name to the head of the response.
+   * @defaultValue 15_000
+   */
+  readonly timeoutMs?: number;
+  /**
+   * The most requests to one endpoint at a time, from all processes together.
+   * @defaultValue 4
+   */
+  readonly concurrencyPerEndpoint?: number;
+  /**
+   * Attempts before a message becomes a dead letter.
+   * @defaultValue 25, which take about three days
+   */
+  readonly maxAttempts?: number;
+  /**
+   * The growth of the delay between attempts.
+   * @defaultValue from 5 seconds to 12 hours
+   */
+  readonly backoff?: BackoffOptions;
+  /** Options of TLS, such as `ca` for a private authority, or `cert` and `key` of a client certificate. */
+  readonly tls?: SecureContextOptions;
+  /**
+   * Finds the addresses of a host. The guard checks the result.
+   * @defaultValue asks DNS, and does not read /etc/hosts
+   */
+  readonly resolve?: Resolve;
+  /**
+   * Connects to an address that the guard has passed.
+   * @defaultValue `net.connect`
+   */
+  readonly dial?: Dial;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+type Message = TopicMessage<string, unknown>;
+
+const OPTIONS = {
+  endpoint: true,
+  onGone: true,
+  allow: true,
+  timeoutMs: true,
+  concurrencyPerEndpoint: true,
+  maxAttempts: true,
+  backoff: true,
+  tls: true,
+  resolve: true,
+  dial: true,
+  runtime: true,
+} as const;
+const HOUR_MS = 3_600_000;
+const MAX_RETRY_AFTER_MS = 24 * HOUR_MS;
+/** The time for `endpoint` and `onGone`, beside that of the request. */
+const CALLBACKS_MS = 30_000;
+
+/**
+ * The handler and the options of a topic whose messages are sent as webhooks. The payload is the body, and the header `endpoint`
+ * names the receiver. Each message is sent until it gets a status of 2xx or becomes a dead letter. It can arrive more than once,
+ * always with the same `webhook-id`.
+ */
+export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
+  const { runtime = systemRuntime, onGone, resolve, dial } = optionNames('options', options, OPTIONS);
+  const findEndpoint = functionOption('endpoint', options.endpoint);
+  for (const [name, given] of Object.entries({ onGone, resolve, dial }))
+    if (given !== undefined) functionOption(name, given);
+  const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 15_000, { min: 1, max: HOUR_MS });
+  const limit = integerOption('concurrencyPerEndpoint', options.concurrencyPerEndpoint ?? 4, { min: 1 });
+  const backoff = backoffOptions(options.backoff, { minMs: 5_000, maxMs: 12 * HOUR_MS });
+  const secureContext = createSecureContext(options.tls);
+  const network: Network = { isAllowed: addressGuard(options.allow), resolve, dial, secureContext, runtime };
+
+  async function handle(message: Message, signal: AbortSignal): Promise<void> {
+    const id = message.headers['endpoint'];
+    if (id === undefined) throw new NonRetryableError('a webhook needs the header "endpoint"');
+    const name = `the endpoint ${JSON.stringify(id)}`;
+    const endpoint = await findEndpoint(id);
+    if (endpoint === undefined || endpoint === null)
+      throw new NonRetryableError(`${name} is unknown or disabled`);
+    const url = urlOf(name, endpoint.url);
+    const content = signedContent(message, endpoint.secret, runtime.now());
+
+    const { status, retryAfter } = await withDeadline(
+      runtime,
+      { timeoutMs, what: 'the request', signal },
+      (limited) => post(network, url, content, limited),
+    ).catch((cause: unknown) => {
+      if (cause instanceof NonRetryableError) throw cause;
+      throw new QuorateError('WEBHOOK_UNREACHABLE', `${name} did not answer: ${describeError(cause)}`, {
+        cause,
+      });
+    });
+    if (status >= 200 && status < 300) return;
+
+    const cause = new QuorateError('WEBHOOK_REJECTED', `${name} answered with the status ${String(status)}`);
+    if (status === 410) {
+      await onGone?.(id);
+      throw new NonRetryableError(cause.message, { cause });
+    }
+    const askedMs = retryAfterMs(retryAfter, runtime.now());
+    if (askedMs === undefined) throw cause;
+    // Never sooner than the backoff, or "Retry-After: 1" would use up all attempts within a minute.
+    const ownMs = backoffDelayMs(runtime, message.attempts + 1, backoff);
+    throw new RetryAfterError(Math.max(askedMs, ownMs), { cause });
+  }
+
+  return {
+    handle,
+    concurrency: { limit, key: ({ headers }) => headers['endpoint'] ?? '' },
+    maxAttempts: options.maxAttempts ?? 25,
+    backoff,
+    timeoutMs: timeoutMs + CALLBACKS_MS,
+  };
+}
+
+/** The error does not show the address, which may hold a password. */
+function urlOf(name: string, text: string): URL {
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (url?.protocol === 'https:' || url?.protocol === 'http:') return url;
+  throw new NonRetryableError(`${name} has no URL that begins with https: or http:`);
+}
+
+function signedContent(
+  message: Message,
+  secret: WebhookSecret,
+  nowMs: number,
+): { headers: Record<string, string>; body: Buffer } {
+  const body = Buffer.from(message.payloadJson ?? JSON.stringify(message.payload));
+  // A full stop separates the signed parts, so the id must have none.
+  const id = encodeURIComponent(message.id).replaceAll('.', '%2E');
+  const timestamp = String(Math.floor(nowMs / 1_000));
+  const headers = {
+    'content-type': 'application/json',
+    'user-agent': 'quorate-webhooks',
+    'webhook-id': id,
+    'webhook-timestamp': timestamp,
+    'webhook-signature': sign(keysOf(secret), id, timestamp, body),
+  };
+  return { headers, body };
+}
+
+/** The delay that a `Retry-After` of seconds or of a date asks for, up to a day. */
+function retryAfterMs(header: string | undefined, nowMs: number): number | undefined {
+  if (header === undefined) return undefined;
+  const ms = /^\d+$/.test(header) ? Number(header) * 1_000 : Date.parse(header) - nowMs;
+  return Number.isNaN(ms) ? undefined : Math.min(ms, MAX_RETRY_AFTER_MS);
+}

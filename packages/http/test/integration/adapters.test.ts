@@ -1,0 +1,234 @@
+import { once } from 'node:events';
+import type { Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { gzipSync } from 'node:zlib';
+import { Controller, Post, Req, Res } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
+import { deferred, describeError } from '@quorate/runtime';
+import { migrate } from '@quorate/sql';
+import express from 'express';
+import { fastify, type FastifyRequest } from 'fastify';
+import { Webhook } from 'standardwebhooks';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { expressHandler } from '../../src/express.js';
+import { fastifyHandler, keepRawBodies } from '../../src/fastify.js';
+import { createIdempotency, createWebhookSecret, receiveWebhooks } from '../../src/index.js';
+import { type NestRequest, type NestResponse, respond } from '../../src/nestjs.js';
+import { effects, openDatabase } from '../databases.js';
+
+const COOKIES = ['a=1; Expires=Mon, 21 Oct 2030 07:28:00 GMT', 'b=2'];
+const secret = createWebhookSecret();
+const opened = await openDatabase('sqlite');
+const { db } = opened;
+await migrate(db, inboxSchema);
+afterAll(() => opened[Symbol.asyncDispose]());
+
+let answer: (request: Request) => Response | Promise<Response>;
+const idempotency = createIdempotency({ db, maxRequestBytes: 1_000 });
+const orders = (request: Request): Promise<Response> =>
+  idempotency.run(request, { scope: 'ann' }, async (tx, copy) => {
+    await tx.query(`insert into effect values ('order')`);
+    return answer(copy);
+  });
+const webhooks = receiveWebhooks({
+  db,
+  secret,
+  inbox: createInbox({ consumer: 'payments' }),
+  handle: (tx) => tx.query(`insert into effect values ('payment')`),
+});
+
+beforeEach(async () => {
+  for (const table of ['effect', 'inbox_seen', 'quorate_idempotency_key'])
+    await db.query(`delete from ${table}`);
+  answer = async (request) =>
+    Response.json(await request.json(), { status: 201, headers: COOKIES.map((one) => ['set-cookie', one]) });
+});
+
+/** Each application has `/orders`, `/hooks`, and middleware that sets a cookie. */
+const APPLICATIONS: Record<string, () => Promise<Server>> = {
+  'Express without a parser': () => onExpress([]),
+  'Express with a parser': () => onExpress([express.json()]),
+  async Fastify() {
+    const app = fastify();
+    app.addHook('onRequest', async (_, reply) => void reply.header('set-cookie', 'session=1'));
+    app.post(
+      '/orders',
+      fastifyHandler((request, _: FastifyRequest) => orders(request)),
+    );
+    app.post('/parsed-hooks', fastifyHandler(webhooks));
+    await app.register((plugin, _, done) => {
+      keepRawBodies(plugin);
+      plugin.post('/hooks', fastifyHandler(webhooks));
+      done();
+    });
+    await app.listen({ port: 0, host: '127.0.0.1' });
+    return app.server;
+  },
+  async NestJS() {
+    class Routes {
+      orders(req: NestRequest, res: NestResponse): Promise<void> {
+        return respond(req, res, orders);
+      }
+      hooks(req: NestRequest, res: NestResponse): Promise<void> {
+        return respond(req, res, webhooks);
+      }
+    }
+    for (const name of ['orders', 'hooks']) {
+      Req()(Routes.prototype, name, 0);
+      Res()(Routes.prototype, name, 1);
+      Post(name)(Routes.prototype, name, Object.getOwnPropertyDescriptor(Routes.prototype, name) ?? {});
+    }
+    Controller()(Routes);
+    const root = {
+      module: class Root {
+        readonly name = 'root';
+      },
+      controllers: [Routes],
+    };
+    const app = await NestFactory.create(root, { rawBody: true, logger: false, abortOnError: false });
+    app.use(session);
+    return (await app.listen(0, '127.0.0.1')) as Server;
+  },
+};
+
+const session: express.RequestHandler = (_, res, next) => {
+  res.setHeader('set-cookie', 'session=1');
+  next();
+};
+
+async function onExpress(parsers: express.RequestHandler[]): Promise<Server> {
+  const app = express().use(session);
+  app.post('/hooks', expressHandler(webhooks));
+  app.post(
+    '/orders',
+    ...parsers,
+    expressHandler((request, _: express.Request) => orders(request)),
+  );
+  app.post('/parsed-hooks', express.json(), expressHandler(webhooks));
+  // Like parsers of multipart forms, which keep the files out of the body.
+  app.post(
+    '/uploads',
+    express.raw({ type: '*/*' }),
+    (req, _, next) => {
+      req.body = {};
+      next();
+    },
+    expressHandler(orders),
+  );
+  app.use(((error, _, res, _next) =>
+    res.status(500).send(describeError(error))) as express.ErrorRequestHandler);
+  const server = app.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  return server;
+}
+
+describe.each(Object.entries(APPLICATIONS))('%s', (name, start) => {
+  let server: Server;
+  beforeAll(async () => {
+    server = await start();
+  });
+  afterAll(() => {
+    server.close().closeAllConnections();
+  });
+  const post = (
+    path: string,
+    body: string | Buffer | null,
+    headers = {},
+    signal?: AbortSignal,
+  ): Promise<Response> =>
+    fetch(`http://127.0.0.1:${String((server.address() as AddressInfo).port)}${path}`, {
+      method: 'POST',
+      body,
+      headers: {
+        ...(body !== null && { 'content-type': 'application/json' }),
+        'idempotency-key': 'k',
+        connection: 'close',
+        ...headers,
+      },
+      signal: signal ?? null,
+    });
+  const hook = (path: string): Promise<Response> => {
+    const [body, at] = ['{ "paid": 1.0 }', new Date()];
+    return post(path, body, {
+      'webhook-id': 'm',
+      'webhook-timestamp': String(Math.floor(at.getTime() / 1_000)),
+      'webhook-signature': new Webhook(secret).sign('m', at, body),
+    });
+  };
+
+  it('replays a response with all its cookies, and tells another request apart', async () => {
+    for (const replayed of [null, 'true']) {
+      const response = await post('/orders', '{"item":"lämp"}');
+      expect([response.status, await response.json()]).toEqual([201, { item: 'lämp' }]);
+      expect(response.headers.getSetCookie()).toEqual(['session=1', ...COOKIES]);
+      expect(response.headers.get('idempotent-replayed')).toBe(replayed);
+    }
+    expect((await post('/orders', '{"item":"desk"}')).status).toBe(422);
+    expect((await post('/orders?gift', '{"item":"lämp"}')).status).toBe(422);
+    expect(await effects(db)).toEqual(['order']);
+  });
+
+  it('takes a request and a response without a body', async () => {
+    answer = () => new Response(null, { status: 204 });
+    expect([(await post('/orders', null)).status, (await post('/orders', null)).status]).toEqual([204, 204]);
+    expect(await effects(db)).toEqual(['order']);
+  });
+
+  it('replays a compressed response, and one that fetch has unpacked', async () => {
+    answer = () => new Response(gzipSync('packed'), { headers: { 'content-encoding': 'gzip' } });
+    const fetched = await post('/orders', null);
+    answer = () => fetched;
+    for (const key of ['k', 'passed-on', 'passed-on'])
+      expect(await (await post('/orders', null, { 'idempotency-key': key })).text()).toBe('packed');
+  });
+
+  it('finishes a request whose client has gone, and has its response for the repeat', async () => {
+    const [client, gone] = [new AbortController(), deferred()];
+    server.once('request', (_, response) => response.once('close', gone.resolve));
+    answer = async () => {
+      client.abort();
+      await gone.promise;
+      return new Response('first');
+    };
+    await expect(post('/orders', '{}', {}, client.signal)).rejects.toThrow(/abort/);
+    await expect.poll(async () => (await post('/orders', '{}')).text()).toBe('first');
+    expect(await effects(db)).toEqual(['order']);
+  });
+
+  it('hands an error to the framework, after the rollback', async () => {
+    answer = () => Promise.reject(new Error('sold out'));
+    expect([(await post('/orders', '{}')).status, await effects(db)]).toEqual([500, []]);
+  });
+
+  it('answers 413 to a large body', async () => {
+    const response = await post('/orders', JSON.stringify({ note: 'x'.repeat(5_000) }));
+    expect([response.status, await response.json()]).toMatchObject([413, { code: 'REQUEST_TOO_LARGE' }]);
+  });
+
+  it('verifies a webhook on its exact bytes', async () => {
+    expect([(await hook('/hooks')).status, (await hook('/hooks')).status]).toEqual([204, 204]);
+    expect(await effects(db)).toEqual(['payment']);
+  });
+
+  if (name !== 'NestJS')
+    it('says that a parser has taken the bytes of a webhook', async () => {
+      const response = await hook('/parsed-hooks');
+      expect([response.status, await response.text()]).toEqual([
+        500,
+        expect.stringContaining('RAW_BODY_MISSING'),
+      ]);
+    });
+
+  if (name === 'Express with a parser') {
+    it('takes a compressed request for the same as a plain one', async () => {
+      await post('/orders', gzipSync('{"n":1}'), { 'content-encoding': 'gzip' });
+      expect(await (await post('/orders', '{"n":1}')).json()).toEqual({ n: 1 });
+    });
+
+    it('does not compare uploads without their files', async () => {
+      const response = await post('/uploads', 'file', { 'content-type': 'multipart/form-data; boundary=b' });
+      expect(await response.text()).toContain('RAW_BODY_MISSING');
+    });
+  }
+});

@@ -1,0 +1,40 @@
+// An idempotency key with its response. A later release must compute the same id and fingerprint, and replay the same bytes.
+import assert from 'node:assert/strict';
+import type { Dialect } from '@quorate/sql';
+import type { Site } from '../site.js';
+import { DIALECTS, hex, HOUR_MS, ORDER, type Store } from '../store.js';
+
+const BODY = Uint8Array.of(0, 39, 92, 128, 255);
+const COOKIES = ['a=é; Expires=Mon, 21 Oct 2030 07:28:00 GMT', 'b=2'];
+
+async function send(site: Site, dialect: Dialect, order: unknown, answer: () => Response): Promise<Response> {
+  const kit = await import('@quorate/http');
+  const db = await site.database(dialect, kit.idempotencySchema);
+  const request = new Request('http://shop.test/orders?gift=1', {
+    method: 'POST',
+    headers: { 'idempotency-key': '"order \\"1\\""' },
+    body: JSON.stringify(order),
+  });
+  const idempotency = kit.createIdempotency({ db, keepMs: 100 * 365 * 24 * HOUR_MS });
+  const response = await idempotency.run(request, { scope: ORDER.customer }, answer);
+  assert.equal(await kit.pruneIdempotencyKeys(db), 0);
+  return response;
+}
+
+const idempotencyKeys = (dialect: Dialect): Store => ({
+  name: `idempotency-keys-${dialect}`,
+  since: 4,
+  async write(site) {
+    const headers = COOKIES.map((cookie) => ['set-cookie', cookie]);
+    await send(site, dialect, ORDER, () => new Response(BODY, { status: 201, headers }));
+  },
+  async read(site) {
+    const never = (): never => assert.fail('the request ran again');
+    const repeat = await send(site, dialect, ORDER, never);
+    const body = hex(new Uint8Array(await repeat.arrayBuffer()));
+    assert.deepEqual([repeat.status, repeat.headers.getSetCookie(), body], [201, COOKIES, hex(BODY)]);
+    assert.equal((await send(site, dialect, 'another', never)).status, 422);
+  },
+});
+
+export const idempotencyKeyStores: Store[] = DIALECTS.map(idempotencyKeys);
