@@ -2,6 +2,7 @@
 export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './scheduling/bounded-waits.js';
 export { FairShare, type FairShareOptions, type Slot } from './scheduling/fair-share.js';
+export { Quarantine } from './scheduling/quarantine.js';
 export { worstHealth } from './health/health.js';
 export {
   type Debt,
@@ -31,6 +32,7 @@ export {
   type Validator,
 } from './values/standard-schema.js';
 export { type EncodedValue, UnstorableValueError, ValueCodec } from './values/value-codec.js';
+export { keepBsonValues } from './values/bson-values.js';
 export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
 export { stackTraceOf } from './errors/stack-trace.js';
 export { isOutage } from './errors/outage.js';
