@@ -1,5 +1,6 @@
 // For the toolkit's commands alone. An entry of its own, so that bundlers of services never meet its imports of drivers.
 import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
+import { processWide } from '@quorate/runtime/internal';
 import { type Dialect, isUndefinedTable, type SqlDatabase } from '@quorate/sql';
 import { whereTablesAre } from '@quorate/sql/internal';
 
@@ -84,6 +85,41 @@ export async function withDatabase<T>(
   } finally {
     await close();
   }
+}
+
+/** Opens a MongoDB database for as long as `work` takes. */
+export type WithMongo = <T>(url: string, work: (db: never) => Promise<T>) => Promise<T>;
+
+const others = (): { withMongo?: WithMongo } => processWide('sql#openers', () => ({}));
+
+/** Lets {@link withAnyDatabase} open MongoDB. The command `quorate` calls this, because it alone has `@quorate/mongodb`. */
+export function provideMongo(withMongo: WithMongo): void {
+  others().withMongo = withMongo;
+}
+
+/** Whether an address is one of MongoDB. */
+export function isMongoUrl(url: string): boolean {
+  return /^mongodb(\+srv)?:/i.test(url);
+}
+
+/** Like {@link withDatabase}, for commands that also work on MongoDB. `work` then gets the result of `mongoDatabase()`. */
+export async function withAnyDatabase<T>(
+  values: Readonly<Record<string, string>>,
+  work: (db: SqlDatabase<Dialect>) => Promise<T>,
+  workOnMongo: (db: never) => Promise<T>,
+): Promise<T> {
+  const { database: url = '', schema } = values;
+  if (!isMongoUrl(url)) return withDatabase(values, work);
+  const { withMongo } = others();
+  if (withMongo === undefined)
+    throw new InvalidOptionError(
+      '--database',
+      'mongodb:…',
+      'an SQL database; for MongoDB use the command quorate',
+    );
+  if (schema !== undefined)
+    throw new InvalidOptionError('--schema', schema, 'left out on MongoDB; name the database in the address');
+  return withMongo(url, workOnMongo);
 }
 
 function opened(database: SqlDatabase<Dialect>, close: () => Promise<void>): OpenedDatabase {
