@@ -11,6 +11,7 @@ Developer Guide:
 - Connections are kept alive, so that they can fall silent.
 """
 
+import collections
 import functools
 import io
 import re
@@ -33,7 +34,9 @@ FORBIDDEN = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 DEDUPLICATION_SECONDS = 300
 POLL_SECONDS = 0.25
 
-turn = threading.Condition()
+turn = threading.Lock()
+# By the name of a queue, the long polls that wait for its next change.
+polls = collections.defaultdict(lambda: threading.Condition(turn))
 sent_at = {}
 
 
@@ -60,12 +63,13 @@ def receive_message(original, self, name, count, wait_seconds, *rest):
         left = until - time.monotonic()
         if messages or left <= 0:
             return messages
-        turn.wait(min(left, POLL_SECONDS))
+        polls[name].wait(min(left, POLL_SECONDS))
 
 
 @wraps(SQSBackend)
 def change_message_visibility(original, self, queue_name, receipt_handle, visibility_timeout):
     check_receipt(self.get_queue(queue_name), receipt_handle)
+    polls[queue_name].notify_all()
     return original(self, queue_name, receipt_handle, visibility_timeout)
 
 
@@ -73,6 +77,7 @@ def change_message_visibility(original, self, queue_name, receipt_handle, visibi
 def delete_message(original, self, handle):
     if handle not in self.deleted_messages:
         check_receipt(self, handle)
+    polls[self.name].notify_all()
     return original(self, handle)
 
 
@@ -83,8 +88,8 @@ def add_message(original, self, message):
         if name in sent_at and now - sent_at[name] < DEDUPLICATION_SECONDS:
             return
         sent_at[name] = now
-    with self._messages_lock:
-        self._messages.append(message)
+    self._messages.append(message)
+    polls[self.name].notify_all()
 
 
 @wraps(SNSBackend)
@@ -94,10 +99,11 @@ def publish(original, self, message, *rest, **named):
     return original(self, message, *rest, **named)
 
 
-# These pure functions take more than half of the time of a request.
+# Moto's own versions of these functions take more than half of the time of a request.
 MODULES = list(moto.backends.list_of_moto_modules())
 moto.backends.list_of_moto_modules = lambda: MODULES
 moto.sqs.models.camelcase_to_underscores = functools.cache(moto.sqs.models.camelcase_to_underscores)
+moto.sqs.models.unix_time_millis = lambda: time.time() * 1000
 moto.core.responses.method_names_from_class = functools.cache(moto.core.responses.method_names_from_class)
 
 application = DomainDispatcherApplication(create_backend_app)
@@ -130,8 +136,6 @@ class Handler(BaseHTTPRequestHandler):
         head = []
         with turn:
             text = b"".join(application(environ, lambda *given: head.extend(given)))
-            if not self.headers.get("X-Amz-Target", "").endswith("ReceiveMessage"):
-                turn.notify_all()
         self.answer(head[0], head[1], text)
 
     def answer(self, status, headers, body):
