@@ -1,9 +1,5 @@
-export {
-  barrier,
-  type BarrierResult,
-  type CancelBarrierResult,
-  pruneBarrier,
-} from './participant/barrier.js';
+export { barrier, pruneBarrier } from './participant/barrier.js';
+export type { BarrierResult, CancelBarrierResult } from './participant/guard.js';
 export type { BarrierCall } from './participant/barrier-call.js';
 export type {
   BeginOptions,
@@ -14,6 +10,7 @@ export type {
   ListFilter,
   MessageOptions,
   SagaHandle,
+  SessionCoordinatorOptions,
   SignalOptions,
   WaitOptions,
 } from './coordinator/contract.js';
@@ -106,6 +103,7 @@ export {
   type Participant,
   participant,
   type ParticipantOptions,
+  type SessionParticipantOptions,
 } from './participant/participant.js';
 export { type RequestTransport, transportHandler, transportParticipant } from './participant/transport.js';
 export {
@@ -138,5 +136,6 @@ export type {
 export type { StepKind } from './definition/step-kinds.js';
 export type { DiagramFormat } from './operations/diagram.js';
 export { describeInstance, drawInstance } from './operations/timeline.js';
+export type { SagaDatabase, Session } from './saga-database.js';
 export { barrierSchema, tccSagaSchema } from './schemas.js';
 export * from './deprecated.js';

@@ -1,2 +1,7 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
-export type * from './stores/store.js';
+export { barrierRows } from './core/barrier.js';
+export { instancesOf, placeOf, SURVEY } from './operations/survey.js';
+export { type FirstCall, guard } from './participant/guard.js';
+export { chooseAdmitted } from './stores/admission.js';
+export type { SagaStores } from './stores/saga-stores.js';
+export * from './stores/store.js';

@@ -3,6 +3,7 @@ import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } f
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition, InputOf, OutcomeOf, SignalsOf } from '../definition/definition.js';
 import type { Instance } from '../operations/instance.js';
+import type { SagaDatabase, Session } from '../saga-database.js';
 import type { MemoryStore } from '../stores/memory-store.js';
 
 /** Options of {@link createCoordinator}. */
@@ -75,8 +76,17 @@ export interface CoordinatorOptions extends ErrorReportOptions {
   readonly pagedSteps?: boolean;
 }
 
+/** Options of {@link createCoordinator} on MongoDB. */
+export interface SessionCoordinatorOptions<Tx extends Session = Session> extends Omit<
+  CoordinatorOptions,
+  'db'
+> {
+  /** The result of `mongoDatabase()`. Its collections are created at their first use. */
+  readonly db: SagaDatabase<Tx>;
+}
+
 /** Options for beginning an instance. */
-export interface BeginOptions<Input> {
+export interface BeginOptions<Input, Tx = SqlTransaction<Dialect>> {
   /**
    * Stored as at most 1 MiB of JSON. Date, bigint, Map, Set, bytes and undefined keep their types; an instance of another class
    * becomes its data.
@@ -99,7 +109,7 @@ export interface BeginOptions<Input> {
    * A transaction of the caller's on the coordinator's database: the instance begins when it commits, or never.
    * After the commit call {@link Coordinator.wake} or {@link Coordinator.wait}, which spares the wait for the poll.
    */
-  readonly tx?: SqlTransaction<Dialect>;
+  readonly tx?: Tx;
 }
 
 /** The result of {@link Coordinator.begin}. */
@@ -135,15 +145,15 @@ export interface ListFilter {
 }
 
 /** Options of a message to a saga. */
-export interface MessageOptions {
+export interface MessageOptions<Tx = SqlTransaction<Dialect>> {
   /** The sender's name, for the audit trail. At most 255 bytes. */
   readonly by?: string;
   /** A transaction of the caller's on the coordinator's database. */
-  readonly tx?: SqlTransaction<Dialect>;
+  readonly tx?: Tx;
 }
 
 /** Options of a signal. */
-export interface SignalOptions extends MessageOptions {
+export interface SignalOptions<Tx = SqlTransaction<Dialect>> extends MessageOptions<Tx> {
   /**
    * Signals of one name with the same key count once, such as the deliveries of one webhook. A repeat resolves without an effect,
    * also after the saga has ended. A loop remembers the last 1000 keys of its earlier runs. At most 255 bytes.
@@ -165,21 +175,21 @@ export interface ForceEndOptions {
 }
 
 /** One saga with the types of its definition. Its calls reject with `SagaConflictError` if the id belongs to another definition. */
-export interface SagaHandle<Definition> {
+export interface SagaHandle<Definition, Tx = SqlTransaction<Dialect>> {
   readonly id: string;
   /** See {@link Coordinator.signal}. */
   signal<Name extends keyof SignalsOf<Definition> & string>(
     name: Name,
     ...rest: undefined extends SignalsOf<Definition>[Name]
-      ? [payload?: SignalsOf<Definition>[Name], options?: SignalOptions]
-      : [payload: SignalsOf<Definition>[Name], options?: SignalOptions]
+      ? [payload?: SignalsOf<Definition>[Name], options?: SignalOptions<Tx>]
+      : [payload: SignalsOf<Definition>[Name], options?: SignalOptions<Tx>]
   ): Promise<void>;
   /** See {@link Coordinator.wait}. */
   wait(options?: WaitOptions): Promise<OutcomeOf<Definition>>;
 }
 
-/** Runs TCCs and sagas to their end. Made by {@link createCoordinator}. */
-export interface Coordinator extends AsyncDisposable {
+/** Runs TCCs and sagas to their end. Made by {@link createCoordinator}. `Tx` is the type of a caller's transaction. */
+export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposable {
   /** Its name in the table and in events. */
   readonly owner: string;
   /**
@@ -212,7 +222,7 @@ export interface Coordinator extends AsyncDisposable {
    */
   begin<Definition extends AnyDefinition>(
     definition: Definition,
-    options: BeginOptions<InputOf<Definition>>,
+    options: BeginOptions<InputOf<Definition>, Tx>,
   ): Promise<BeginResult>;
   /** The current state of an instance; undefined if there is none. One query. */
   status(id: string): Promise<Instance | undefined>;
@@ -237,26 +247,26 @@ export interface Coordinator extends AsyncDisposable {
    * @throws SagaNotFoundError if there is no such saga, or it has ended
    * @throws TccSagaError with the code `TOO_MANY_SIGNALS` if its present run has 1000 messages; orders still get through
    */
-  signal(id: string, name: string, payload?: unknown, options?: SignalOptions): Promise<void>;
+  signal(id: string, name: string, payload?: unknown, options?: SignalOptions<Tx>): Promise<void>;
   /** `signal` and `wait` for one saga, with the names, payloads and result that its definition declares. It sends no query itself. */
-  handle<Definition extends AnyDefinition>(definition: Definition, id: string): SagaHandle<Definition>;
+  handle<Definition extends AnyDefinition>(definition: Definition, id: string): SagaHandle<Definition, Tx>;
   /**
    * Cancels a saga: its steps are compensated, unless its pivot is done. `wait` tells which.
    * For a TCC that is still trying, the deadline passes now.
    * @throws SagaNotFoundError as {@link Coordinator.signal}
    */
-  cancel(id: string, options?: MessageOptions): Promise<void>;
+  cancel(id: string, options?: MessageOptions<Tx>): Promise<void>;
   /**
    * Tries the steps of a saga again at once that wait for another attempt, or whose compensation is stuck.
    * @throws SagaNotFoundError as {@link Coordinator.signal}
    */
-  retry(id: string, options?: MessageOptions): Promise<void>;
+  retry(id: string, options?: MessageOptions<Tx>): Promise<void>;
   /**
    * Takes a step that fails for done, or its compensation while the saga goes back: somebody saw to it by hand.
    * @throws TccSagaError with the code `UNKNOWN_STEP`, or `NOTHING_TO_SKIP` if the step has not begun or is done
    * @throws SagaNotFoundError as {@link Coordinator.signal}
    */
-  skip(id: string, step: string, options?: MessageOptions): Promise<void>;
+  skip(id: string, step: string, options?: MessageOptions<Tx>): Promise<void>;
   /**
    * Ends a hopeless saga as it stands, and records who did so and why. No step, compensation or hook runs, and no coordinator needs
    * to hold its definition. A step in flight may still take effect. Its running children are cancelled, and its parent goes on.

@@ -15,8 +15,8 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { describeValue, drainOption, limitedDrain, sleepAfterOption } from '@quorate/runtime/internal';
-import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { boundedDatabase, databaseOption, pruneInBatches, transactionOption } from '@quorate/sql/internal';
+import type { Dialect, PruneOptions, SqlTransaction } from '@quorate/sql';
+import { pruneInBatches } from '@quorate/sql/internal';
 import type {
   BeginOptions,
   BeginResult,
@@ -26,6 +26,7 @@ import type {
   ListFilter,
   MessageOptions,
   SagaHandle,
+  SessionCoordinatorOptions,
   SignalOptions,
   WaitOptions,
 } from './contract.js';
@@ -36,7 +37,7 @@ import { isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
-import { poolQueueOf } from './pool-queue.js';
+import { PoolQueue } from './pool-queue.js';
 import { Failures } from './failures.js';
 import { derivedId, firstRow } from './first-row.js';
 import { heldCopy, keyOf } from './held-definitions.js';
@@ -44,10 +45,9 @@ import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { offerSurvey } from '../operations/survey-sagas.js';
 import { type StoredMessage, storedSignal } from '../stores/mail.js';
-import { MemoryStore } from '../stores/memory-store.js';
 import { checkSignal, checkSkip } from './message-checks.js';
-import { PortableStore } from '../stores/portable-store.js';
-import { PostgresStore } from '../stores/postgres-store.js';
+import type { Session } from '../saga-database.js';
+import { type Backend, backendOf } from './backend.js';
 import { pagedRecord, withSteps } from '../stores/pages.js';
 import {
   type BeginRow,
@@ -62,16 +62,24 @@ import { RateLimits } from './rate-limits.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
+/** Makes a coordinator over MongoDB. Its calls take a session where those over SQL take a transaction. */
+export function createCoordinator<Tx extends Session>(
+  options: SessionCoordinatorOptions<Tx>,
+): Coordinator<Tx>;
 /**
  * Makes a coordinator of sagas and TCC transactions over an SQL database. Several on several machines share the work.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
-export function createCoordinator(options: CoordinatorOptions): Coordinator {
+export function createCoordinator(options: CoordinatorOptions): Coordinator;
+export function createCoordinator(
+  options: CoordinatorOptions | SessionCoordinatorOptions,
+): Coordinator<never> {
   return new TccCoordinator(options);
 }
 
 class TccCoordinator implements Coordinator {
   readonly owner: string;
+  readonly #backend: Backend;
   readonly #store: Store;
   readonly #runtime: Runtime;
   readonly #definitions = new Map<string, AnyDefinition>();
@@ -84,7 +92,7 @@ class TccCoordinator implements Coordinator {
   readonly #abandon = new AbortController();
   #closing: Promise<void> | undefined;
 
-  constructor(options: CoordinatorOptions) {
+  constructor(options: CoordinatorOptions | SessionCoordinatorOptions) {
     optionNames('options', options, {
       db: true,
       definitions: true,
@@ -114,15 +122,19 @@ class TccCoordinator implements Coordinator {
       timeoutMs,
       idleTimeoutMs: Math.max(this.#leaseMs, 1_000),
     };
+    const backend = (this.#backend = backendOf(options.db, limits));
     // The calls of users go on working after `close`.
-    this.#store = storeOf(options.db, limits);
-    offerSurvey(this, options.db, this.#store, limits);
+    this.#store = backend.store();
+    offerSurvey(this, this.#runtime, backend.survey);
     const report = errorReporter(this.#runtime, options);
-    const db =
-      options.db instanceof MemoryStore ? undefined : bounded(options.db, limits, this.#abandon.signal);
-    this.#rateLimits = new RateLimits(db, this.#runtime, this.#leaseMs, report);
+    this.#rateLimits = new RateLimits(
+      backend.buckets?.(this.#abandon.signal),
+      this.#runtime,
+      this.#leaseMs,
+      report,
+    );
     const background = {
-      store: storeOf(options.db, limits, this.#abandon.signal),
+      store: backend.store(this.#abandon.signal),
       runtime: this.#runtime,
       failures: new Failures(this.owner, report, this.#runtime),
       pollMs,
@@ -137,7 +149,7 @@ class TccCoordinator implements Coordinator {
       ...background,
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
       rateLimits: this.#rateLimits,
-      poolQueue: poolQueueOf(options.db, this.#runtime, wake),
+      poolQueue: new PoolQueue(this.#runtime, backend.joinQueue, wake),
       owner: this.owner,
       leaseMs: this.#leaseMs,
       concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
@@ -193,7 +205,7 @@ class TccCoordinator implements Coordinator {
     optionNames('options', options, { input: true, id: true, dedupeKey: true, delayMs: true, tx: true });
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey } = options;
-    if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
+    if (tx !== undefined) this.#backend.checkTransaction(tx);
     const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
     const isNamed = options.id !== undefined || dedupeKey !== undefined;
     const row: Omit<BeginRow, 'lease'> = {
@@ -415,7 +427,7 @@ class TccCoordinator implements Coordinator {
     check?: (found: StoredInstance) => unknown,
   ): Promise<void> {
     const { by, tx } = optionNames('options', options, { by: true, tx: true });
-    if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
+    if (tx !== undefined) this.#backend.checkTransaction(tx);
     if (by !== undefined) identifierOption('by', by);
     identifierOption('id', id);
     const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
@@ -469,24 +481,6 @@ class TccCoordinator implements Coordinator {
 }
 
 const ENDED: readonly Instance['status'][] = ['completed', 'compensated', 'confirmed', 'cancelled'];
-
-function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, signal?: AbortSignal): Store {
-  if (db instanceof MemoryStore) return db;
-  const own = bounded(db, options, signal);
-  return own.dialect === 'postgres'
-    ? new PostgresStore(own as SqlDatabase, options)
-    : new PortableStore(own, options);
-}
-
-function bounded(
-  db: SqlDatabase<Dialect>,
-  options: StoreOptions,
-  signal?: AbortSignal,
-): SqlDatabase<Dialect> {
-  const { timeoutMs: statementTimeoutMs, idleTimeoutMs } = options;
-  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
-  return boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });
-}
 
 /** An instance that was inserted with its first claim made. */
 function claimedBy(row: Omit<BeginRow, 'lease'>, nowMs: number): ClaimedInstance {

@@ -7,8 +7,6 @@
  * definitions take up no more sagas. Afterwards they begin with a few, and double that number while the queue stays short.
  */
 import { type Runtime, sleep, type Timer } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { MemoryStore } from '../stores/memory-store.js';
 
 /** Attempts that end within this time cost no look at the pool. It is also the pause between two looks at a free pool. */
 const SLOW_ATTEMPT_MS = 500;
@@ -20,7 +18,7 @@ const MAX_STRETCH = 10;
 const FIRST_GRANT = 8;
 
 /** Waits for a connection of the pool, and gives it back. */
-type JoinQueue = (signal: AbortSignal) => Promise<unknown>;
+export type JoinQueue = (signal: AbortSignal) => Promise<unknown>;
 
 /** A clock that stands still while the pool has a long queue, and the room that this queue leaves for more work. */
 export class PoolQueue {
@@ -124,14 +122,4 @@ export class PoolQueue {
       if (!wasLong) await sleep(this.#runtime, SLOW_ATTEMPT_MS, { signal }).catch(() => undefined);
     }
   }
-}
-
-/** Watches the pool of `db`. `onRoom` is called when slow definitions may take up sagas again. */
-export function poolQueueOf(
-  db: SqlDatabase<Dialect> | MemoryStore,
-  runtime: Runtime,
-  onRoom: () => void,
-): PoolQueue {
-  if (db instanceof MemoryStore) return new PoolQueue(runtime, undefined, onRoom);
-  return new PoolQueue(runtime, async (signal) => db.session(() => Promise.resolve(), { signal }), onRoom);
 }

@@ -21,15 +21,15 @@ import type { RateLimits } from './rate-limits.js';
 import { History } from './history.js';
 import type { PoolQueue } from './pool-queue.js';
 import type { Survivors } from './survivors.js';
-import { RolledBack } from '../stores/step-transaction.js';
-import type {
-  BeginRow,
-  CheckedRow,
-  ClaimedInstance,
-  EndHook,
-  Store,
-  Stored,
-  StoreRow,
+import {
+  type BeginRow,
+  type CheckedRow,
+  type ClaimedInstance,
+  type EndHook,
+  RolledBack,
+  type Store,
+  type Stored,
+  type StoreRow,
 } from '../stores/store.js';
 
 /** Ids that coordinators make are trace ids, too; those that callers choose need not be. */

@@ -67,7 +67,7 @@ export interface TccOutcome<Input = unknown, Outputs = Readonly<Record<string, u
 }
 
 /** Options of {@link defineTcc}. */
-export interface TccOptions<Input, Outputs extends object> {
+export interface TccOptions<Input, Outputs extends object, Tx = SqlTransaction> {
   /** Names the definition in the database: at most 255 bytes, the same in every process. */
   readonly name: string;
   /**
@@ -97,9 +97,9 @@ export interface TccOptions<Input, Outputs extends object> {
    * Runs in the transaction that ends a confirmed saga: what it writes through `tx` is committed with the end or not
    * at all. It may run again after a rollback. When it throws, the end is rolled back and tried again later.
    */
-  onConfirmed?(tx: SqlTransaction, saga: TccOutcome<Input, Outputs>): unknown;
+  onConfirmed?(tx: Tx, saga: TccOutcome<Input, Outputs>): unknown;
   /** Like {@link TccOptions.onConfirmed}, for a cancelled saga. */
-  onCancelled?(tx: SqlTransaction, saga: TccOutcome<Input, Outputs>): unknown;
+  onCancelled?(tx: Tx, saga: TccOutcome<Input, Outputs>): unknown;
 }
 
 /** A checked definition. Made by {@link defineTcc}. */
@@ -161,9 +161,13 @@ const BRANCH_NAME = /^[A-Za-z][A-Za-z0-9_-]{0,63}$/;
  * `Input` is the type of the input and `Outputs` those of the tries' results, by branch; both travel as JSON.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
-export function defineTcc<Input = unknown, Outputs extends object = Record<string, unknown>>(
-  options: TccOptions<Input, Outputs>,
-): TccDefinition<Input, Outputs> {
+export function defineTcc<
+  Input = unknown,
+  Outputs extends object = Record<string, unknown>,
+  Tx = SqlTransaction,
+>(given: TccOptions<Input, Outputs, Tx>): TccDefinition<Input, Outputs> {
+  // A coordinator only passes the transaction on.
+  const options = given as TccOptions<Input, Outputs>;
   // Definitions are accepted as options, so that a copy with changes can be made of one.
   optionNames<Partial<TccDefinition<Input, Outputs>>>('options', options, {
     name: true,

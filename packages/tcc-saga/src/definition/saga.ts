@@ -52,7 +52,7 @@ export interface SagaOptions {
   readonly deadlineMs?: number;
 }
 
-type Hook<Input, Outputs> = (tx: SqlTransaction, saga: SagaOutcome<Input, Outputs>) => unknown;
+type Hook<Input, Outputs, Tx = SqlTransaction> = (tx: Tx, saga: SagaOutcome<Input, Outputs>) => unknown;
 
 /** A step as the coordinator runs it. Types are checked where it is defined. */
 export interface SagaStep extends StepPlan {
@@ -102,7 +102,7 @@ export interface AnySaga {
  * The definition of a saga. Each method returns a new definition and leaves this one as it is, so that a saga can never be part
  * of itself.
  */
-export interface SagaDefinition<Input, Outputs extends object> extends AnySaga {
+export interface SagaDefinition<Input, Outputs extends object, Tx = SqlTransaction> extends AnySaga {
   /** Carries the types; never set. */
   readonly types?: { readonly input: Input; readonly outputs: Outputs };
 
@@ -113,35 +113,35 @@ export interface SagaDefinition<Input, Outputs extends object> extends AnySaga {
   step<Name extends string, Output>(
     name: Name,
     options: StepOptions<Input, Outputs, Output>,
-  ): SagaDefinition<Input, Outputs & Readonly<Record<Name, Output>>>;
+  ): SagaDefinition<Input, Outputs & Readonly<Record<Name, Output>>, Tx>;
 
   /**
    * Adds branches that go on at the same time. `split` gets this definition, and returns one continuation of it for each
    * branch. The next step begins when all branches are over.
    */
   parallel<const Branches extends readonly AnySaga[]>(
-    split: (branch: SagaDefinition<Input, Outputs>) => Branches,
-  ): SagaDefinition<Input, Outputs & Intersection<OutputsIn<Branches[number]>>>;
+    split: (branch: SagaDefinition<Input, Outputs, Tx>) => Branches,
+  ): SagaDefinition<Input, Outputs & Intersection<OutputsIn<Branches[number]>>, Tx>;
 
   /**
    * Adds the steps of another saga. Its results are under `name`; it is compensated with this one, and its own version,
    * deadline and hooks do not count.
    */
-  nested<Name extends string, InnerInput, InnerOutputs extends object>(
+  nested<Name extends string, InnerInput, InnerOutputs extends object, InnerTx = SqlTransaction>(
     name: Name,
-    definition: SagaDefinition<InnerInput, InnerOutputs>,
+    definition: SagaDefinition<InnerInput, InnerOutputs, InnerTx>,
     options: {
       /** Makes the other saga's input. It only looks at its arguments, because it is asked for each step. */
       readonly input: (context: { readonly input: Input; readonly outputs: Outputs }) => InnerInput;
       readonly when?: (context: { readonly input: Input; readonly outputs: Outputs }) => boolean;
     },
-  ): SagaDefinition<Input, Outputs & Readonly<Record<Name, InnerOutputs>>>;
+  ): SagaDefinition<Input, Outputs & Readonly<Record<Name, InnerOutputs>>, Tx>;
 
   /** Waits for so many milliseconds. A saga that waits takes up no memory. */
   sleep(
     name: string,
     delayMs: number | ((context: { readonly input: Input; readonly outputs: Outputs }) => number),
-  ): SagaDefinition<Input, Outputs>;
+  ): SagaDefinition<Input, Outputs, Tx>;
 
   /**
    * Waits until somebody calls `coordinator.signal(id, name, payload)`, which may already have happened. The payload is the
@@ -150,15 +150,15 @@ export interface SagaDefinition<Input, Outputs extends object> extends AnySaga {
   waitFor<Name extends string, Payload = unknown>(
     name: Name,
     options?: WaitForOptions<Payload>,
-  ): SagaDefinition<Input, Outputs & Readonly<Record<Name, Payload>>>;
+  ): SagaDefinition<Input, Outputs & Readonly<Record<Name, Payload>>, Tx>;
 
   /**
    * Runs `hook` in the transaction that ends a completed saga: what it writes through `tx` is committed with the end or not at
    * all. It may run again after a rollback.
    */
-  onCompleted(hook: Hook<Input, Outputs>): SagaDefinition<Input, Outputs>;
+  onCompleted(hook: Hook<Input, Outputs, Tx>): SagaDefinition<Input, Outputs, Tx>;
   /** Like {@link SagaDefinition.onCompleted}, for a compensated saga. */
-  onCompensated(hook: Hook<Input, Outputs>): SagaDefinition<Input, Outputs>;
+  onCompensated(hook: Hook<Input, Outputs, Tx>): SagaDefinition<Input, Outputs, Tx>;
 }
 
 type OutputsIn<Saga> = Saga extends { readonly types?: { readonly outputs: infer Outputs } }
@@ -180,10 +180,10 @@ const MAX_STEPS = 1_000;
  * `Input` is the type of its input; the types of the results follow from the steps.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
-export function saga<Input = unknown>(
+export function saga<Input = unknown, Tx = SqlTransaction>(
   name: string,
   options: SagaOptions = {},
-): SagaDefinition<Input, object> {
+): SagaDefinition<Input, object, Tx> {
   optionNames('options', options, { version: true, deadlineMs: true });
   return new Definition({
     name: identifierOption('name', name),
@@ -192,7 +192,7 @@ export function saga<Input = unknown>(
     steps: [],
     ends: [],
     hooks: {},
-  }) as unknown as SagaDefinition<Input, object>;
+  }) as unknown as SagaDefinition<Input, object, Tx>;
 }
 
 interface Parts extends Omit<AnySaga, 'shape'> {

@@ -29,16 +29,16 @@ export interface FunctionStepOptions<Input, Output>
 }
 
 /** Options of {@link SagaContext.transaction}. */
-export interface TransactionStepOptions<Input, Output> extends StepSettings {
+export interface TransactionStepOptions<Input, Output, Tx = SqlTransaction> extends StepSettings {
   /** Does the work through `tx`. It may run again after a rollback, but commits once. */
-  readonly run: (tx: SqlTransaction, context: StepContext<Input, Outputs, 'run'>) => Output | Promise<Output>;
+  readonly run: (tx: Tx, context: StepContext<Input, Outputs, 'run'>) => Output | Promise<Output>;
   /**
    * Undoes the work through `tx`. It is called only if the work was committed, and commits once.
    * @defaultValue there is nothing to undo
    */
   readonly compensate?:
     | ((
-        tx: SqlTransaction,
+        tx: Tx,
         context: CompensationContext<Input, Outputs, Output> & { readonly output: Output },
       ) => unknown)
     | 'none';
@@ -91,8 +91,9 @@ export const CONTINUES: unique symbol = Symbol.for('quorate.saga.continues');
  * different names.
  *
  * `Signals` has the payload of each signal by its name. Write it in the type of `s`, and `waitFor` and `coordinator.handle` check both.
+ * `Tx` is the type of a transaction of the coordinator's database: `ClientSession` on MongoDB.
  */
-export interface SagaContext<Input = unknown, Signals extends object = AnySignals> {
+export interface SagaContext<Input = unknown, Signals extends object = AnySignals, Tx = SqlTransaction> {
   /** The id of the saga. */
   readonly id: string;
   /** The answer of {@link SagaContext.waitFor} when no signal came in time. */
@@ -104,7 +105,7 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
    */
   step<Output>(name: string, options: FunctionStepOptions<Input, Output>): Promise<Output>;
   /** A step in the coordinator's database. It commits together with its record, so it happens exactly once without a barrier. */
-  transaction<Output>(name: string, options: TransactionStepOptions<Input, Output>): Promise<Output>;
+  transaction<Output>(name: string, options: TransactionStepOptions<Input, Output, Tx>): Promise<Output>;
   /**
    * Begins another function saga, once, and resolves with its result. It rejects with `BranchRefused` if the child is compensated.
    * The coordinator must hold its definition.
@@ -175,13 +176,13 @@ export interface FunctionSagaOutcome<Input = unknown, Result = unknown> extends 
 }
 
 /** Options of {@link defineSaga}. */
-export interface FunctionSagaOptions<Input, Result> extends SagaOptions {
+export interface FunctionSagaOptions<Input, Result, Tx = SqlTransaction> extends SagaOptions {
   /** @defaultValue no limit */
   readonly limit?: SagaLimit<Input>;
   /** Runs in the transaction that ends a completed saga, unless it goes on as a new run. It may run again after a rollback. */
-  readonly onCompleted?: (tx: SqlTransaction, saga: FunctionSagaOutcome<Input, Result>) => unknown;
+  readonly onCompleted?: (tx: Tx, saga: FunctionSagaOutcome<Input, Result>) => unknown;
   /** Like {@link FunctionSagaOptions.onCompleted}, for a compensated saga. */
-  readonly onCompensated?: (tx: SqlTransaction, saga: FunctionSagaOutcome<Input, Result>) => unknown;
+  readonly onCompensated?: (tx: Tx, saga: FunctionSagaOutcome<Input, Result>) => unknown;
 }
 
 /** A saga that is an async function. Made by {@link defineSaga}. Its `steps` are empty, because only a run knows them. */

@@ -1,5 +1,6 @@
 /** Checks the definition of a function saga. */
 import { functionOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import type { SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition } from '../definition/definition.js';
 import { type AnySaga, saga } from '../definition/saga.js';
 import type {
@@ -19,10 +20,15 @@ export const FUNCTION_SHAPE = '()';
  * that were done, in reverse order. It runs on the same coordinator as a declared {@link saga}.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
-export function defineSaga<Input = unknown, Result = unknown, Signals extends object = AnySignals>(
+export function defineSaga<
+  Input = unknown,
+  Result = unknown,
+  Signals extends object = AnySignals,
+  Tx = SqlTransaction,
+>(
   name: string,
-  body: (s: SagaContext<Input, Signals>, input: Input) => Promise<Result>,
-  options: FunctionSagaOptions<NoInfer<Input>, NoInfer<Exclude<Result, Continuation>>> = {},
+  body: (s: SagaContext<Input, Signals, Tx>, input: Input) => Promise<Result>,
+  options: FunctionSagaOptions<NoInfer<Input>, NoInfer<Exclude<Result, Continuation>>, NoInfer<Tx>> = {},
 ): FunctionSaga<Input, Exclude<Result, Continuation>, Omit<Signals, never>> {
   const { limit, onCompleted, onCompensated, ...common } = optionNames('options', options, {
     version: true,

@@ -1,19 +1,9 @@
 // Chooses the survey of a coordinator: statements on its table, or else its `list`.
 import { type Runtime, systemRuntime } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { processWide } from '@quorate/runtime/internal';
 import type { Coordinator, ListFilter } from '../coordinator/contract.js';
-import { MemoryStore } from '../stores/memory-store.js';
-import type { Store } from '../stores/store.js';
 import type { Instance } from './instance.js';
-import {
-  placeOf,
-  type SagaSurvey,
-  type StatusCount,
-  SURVEY,
-  type SurveyFilter,
-  tableSurvey,
-} from './survey.js';
+import { placeOf, type SagaSurvey, type StatusCount, SURVEY, type SurveyFilter } from './survey.js';
 
 type Lister = Pick<Coordinator, 'list'>;
 
@@ -33,13 +23,10 @@ export function surveySagas(coordinator: Pick<Coordinator, 'list'>): SagaSurvey 
 /** Lets {@link surveySagas} reach the store of a coordinator. */
 export function offerSurvey(
   coordinator: Lister,
-  db: SqlDatabase<Dialect> | MemoryStore,
-  store: Store,
-  { runtime, timeoutMs }: { readonly runtime: Runtime; readonly timeoutMs: number },
+  runtime: Runtime,
+  survey: (() => SagaSurvey) | undefined,
 ): void {
-  surveys.set(coordinator, () =>
-    db instanceof MemoryStore ? listSurvey(coordinator, runtime) : tableSurvey(db, store, timeoutMs),
-  );
+  surveys.set(coordinator, survey ?? (() => listSurvey(coordinator, runtime)));
 }
 
 function listSurvey(coordinator: Lister, runtime: Runtime): SagaSurvey {

@@ -129,18 +129,10 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
       `select id from saga_instance where {where} order by ${order} ${range}`,
       conditions,
     );
-    const ids = rows.map(({ id }) => textOf(id));
-    const found = ids.length === 0 ? [] : await store.find({ ids, limit: ids.length });
-    const byId = new Map<string, Instance>();
-    for (const one of found) {
-      // One saga whose older steps cannot be read hides no other.
-      const whole = await withSteps(store, one).catch((error: unknown) => ({
-        ...one,
-        error: describeError(error),
-      }));
-      byId.set(one.id, instanceOf(whole));
-    }
-    return ids.flatMap((id) => byId.get(id) ?? []);
+    return instancesOf(
+      store,
+      rows.map(({ id }) => textOf(id)),
+    );
   }
 
   /** The end of the last instance of a window, in whole milliseconds; undefined if the window reaches the beginning. */
@@ -239,6 +231,24 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
       });
     },
   };
+}
+
+/** The instances with these ids, in this order. */
+export async function instancesOf(
+  store: Pick<Store<never>, 'find' | 'pages'>,
+  ids: readonly string[],
+): Promise<Instance[]> {
+  const found = ids.length === 0 ? [] : await store.find({ ids, limit: ids.length });
+  const byId = new Map<string, Instance>();
+  for (const one of found) {
+    // One saga whose older steps cannot be read hides no other.
+    const whole = await withSteps(store, one).catch((error: unknown) => ({
+      ...one,
+      error: describeError(error),
+    }));
+    byId.set(one.id, instanceOf(whole));
+  }
+  return ids.flatMap((id) => byId.get(id) ?? []);
 }
 
 /** Reads the `next` of a page of ended instances: a time before which they ended, and the number to skip. */

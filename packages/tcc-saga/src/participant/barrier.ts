@@ -8,26 +8,18 @@ import {
   transactionOption,
   withSchema,
 } from '@quorate/sql/internal';
-import { type BarrierCall, callOption } from './barrier-call.js';
-import { barrierRows, barrierVerdict, isSuspended } from '../core/barrier.js';
-import { SuspendedError } from '../errors.js';
+import type { BarrierCall } from './barrier-call.js';
+import {
+  type BarrierResult,
+  type BarrierRows,
+  type CancelBarrierResult,
+  type FirstCall,
+  guard,
+} from './guard.js';
+import { barrierRows } from '../core/barrier.js';
+import { isSagaDatabase, type SagaDatabase } from '../saga-database.js';
 import { sql } from '../sql.gen.js';
-import { codec, MAX_JSON_BYTES } from '../values.js';
-
-/** The outcome of a guarded try or confirm. */
-export interface BarrierResult<T> {
-  /** `executed`: the work ran now. `duplicate`: it had run before. */
-  readonly outcome: 'executed' | 'duplicate';
-  /** The work's result; for a duplicate a copy of that of the first run. */
-  readonly result: T;
-}
-
-/** The outcome of a guarded call that may be a cancel. */
-export interface CancelBarrierResult<T> {
-  /** Besides those of {@link BarrierResult}, `empty`: no try has run and none ever will, so the work did not run. */
-  readonly outcome: 'executed' | 'duplicate' | 'empty';
-  readonly result: T | undefined;
-}
+import { storesOf } from '../stores/saga-stores.js';
 
 /**
  * Runs `work` inside the participant's transaction `tx` at most once per (gid, branch, op, seq), and in an order that
@@ -35,7 +27,7 @@ export interface CancelBarrierResult<T> {
  *
  * - a call that arrives again does not run, and returns the answer of the first one;
  * - a cancel whose try has not run does not run (empty compensation), and forbids the try;
- * - a try after its cancel throws {@link SuspendedError} (suspension); roll back and answer with that refusal.
+ * - a try after its cancel throws `SuspendedError` (suspension); roll back and answer with that refusal.
  *
  * For a step of a saga, read its run for the try and its compensation for the cancel.
  *
@@ -67,18 +59,7 @@ export async function barrier<T>(
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>> {
   transactionOption('tx', tx, ...DIALECTS);
-  const key = callOption(call);
-  switch (barrierVerdict(await enter(tx, key))) {
-    case 'empty':
-      return { outcome: 'empty', result: undefined };
-    case 'occupied': {
-      const first = await readFirst(tx, key);
-      if (isSuspended(key.op, first.reason)) throw new SuspendedError(key.gid, key.branch);
-      return { outcome: 'duplicate', result: first.result as T | undefined };
-    }
-    case 'execute':
-      return { outcome: 'executed', result: await execute(tx, key, work) };
-  }
+  return guard(SQL_BARRIER, tx, call, work);
 }
 
 /**
@@ -86,7 +67,11 @@ export async function barrier<T>(
  * rows are gone runs as if it were the first: choose the deadline of your sagas, plus how long they may be retried, plus the
  * longest time in which a late call can still arrive. A week is a safe start.
  */
-export async function pruneBarrier(db: SqlConnection<Dialect>, options: PruneOptions): Promise<number> {
+export async function pruneBarrier(
+  db: SqlConnection<Dialect> | SagaDatabase,
+  options: PruneOptions,
+): Promise<number> {
+  if (isSagaDatabase(db)) return pruneInBatches(options, storesOf(db).barrier.prune);
   const { dialect } = connectionOption('db', db, ...DIALECTS);
   return pruneInBatches(options, async (olderThanMs, batchSize) => {
     const text = sql[`barrier-prune.${dialect}`].replace('{limit}', String(batchSize));
@@ -95,6 +80,15 @@ export async function pruneBarrier(db: SqlConnection<Dialect>, options: PruneOpt
 }
 
 type Key = Required<BarrierCall>;
+
+const SQL_BARRIER: BarrierRows<SqlConnection<Dialect>> = {
+  enter,
+  readFirst,
+  keep: (tx, { gid, branch, op, seq }, text) =>
+    ours(tx).query(sql[`barrier-keep.${tx.dialect}`], [text, gid, branch, op, seq]),
+  leave: (tx, { gid, branch, op, seq }) =>
+    ours(tx).query(sql[`barrier-leave.${tx.dialect}`], [gid, branch, op, seq]),
+};
 
 /** Inserts those rows of the call that are missing, and returns how many. */
 async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key): Promise<number> {
@@ -116,7 +110,7 @@ async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key):
 async function readFirst(
   tx: SqlConnection<Dialect>,
   { gid, branch, op, seq }: Key,
-): Promise<{ readonly reason: string; readonly result: unknown }> {
+): Promise<FirstCall | undefined> {
   const rows = rowsWith(
     await ours(tx).query<{ reason: string; result: string | null }>(sql[`barrier-read.${tx.dialect}`], [
       gid,
@@ -127,26 +121,5 @@ async function readFirst(
     'reason',
     'result',
   );
-  const first = rows[0];
-  // A cancel that found only its try's row in place: somebody deleted rows by hand. Treat it as one that ran.
-  if (first === undefined) return { reason: op, result: undefined };
-  return { reason: first.reason, result: first.result === null ? undefined : codec.parse(first.result) };
-}
-
-async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | PromiseLike<T>): Promise<T> {
-  const { gid, branch, op, seq } = key;
-  try {
-    const result = await work();
-    if (result !== undefined) {
-      const text = codec.stringify(`the result of the ${op} of branch ${branch}`, result, MAX_JSON_BYTES);
-      await ours(tx).query(sql[`barrier-keep.${tx.dialect}`], [text, gid, branch, op, seq]);
-    }
-    return result;
-  } catch (error) {
-    // A caller that catches this and commits all the same must not leave a row that says the work was done.
-    await ours(tx)
-      .query(sql[`barrier-leave.${tx.dialect}`], [gid, branch, op, seq])
-      .catch(() => undefined);
-    throw error;
-  }
+  return rows[0];
 }

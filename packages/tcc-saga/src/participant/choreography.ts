@@ -19,7 +19,7 @@ import {
 import type { Dialect, ServerDialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { databaseOption, DIALECTS, workLimits } from '@quorate/sql/internal';
 import { BranchRefused } from '../errors.js';
-import { decideOnce } from './participant.js';
+import { decideOnce, sqlSite } from './participant.js';
 import { decodeFields, encodeFields, isObject } from '../values.js';
 
 /** The payload of every event of a choreography. It carries the whole state of its saga, as JSON. */
@@ -135,8 +135,7 @@ function join<Input, D extends Dialect>(
   };
   const forward = (event: Event) =>
     decideOnce(
-      db,
-      limits,
+      sqlSite(db, limits),
       { gid: event.gid, branch, op: 'run' },
       async (tx) => {
         const output = await run(tx, decode(event));
@@ -147,12 +146,12 @@ function join<Input, D extends Dialect>(
       (tx, reason) => passBack(tx, { ...event, refusal: { step, reason } }),
     );
   const backward = (event: Event) =>
-    decideOnce(db, limits, { gid: event.gid, branch, op: 'compensate' }, async (tx) => {
+    decideOnce(sqlSite(db, limits), { gid: event.gid, branch, op: 'compensate' }, async (tx) => {
       await compensate?.(tx, decode(event));
       await passBack(tx, event);
     });
   const complete = (event: Event) =>
-    decideOnce(db, limits, { gid: event.gid, branch, op: 'confirm' }, (tx) =>
+    decideOnce(sqlSite(db, limits), { gid: event.gid, branch, op: 'confirm' }, (tx) =>
       onCompleted?.(tx, decode(event)),
     );
   const on =

@@ -13,9 +13,12 @@ import {
 } from '@quorate/sql/internal';
 import type { BarrierCall } from './barrier-call.js';
 import { barrier } from './barrier.js';
+import { type CancelBarrierResult, guard } from './guard.js';
 import { type BarrierOp, undoOf } from '../core/barrier.js';
 import type { TccBranch } from '../definition/definition.js';
 import { BranchRefused } from '../errors.js';
+import { isSagaDatabase, type SagaDatabase, type Session } from '../saga-database.js';
+import { storesOf } from '../stores/saga-stores.js';
 import { codec, decodeFields, encodeFields } from '../values.js';
 
 /** A call of a participant, and the body of a request to it, as JSON. It is a call for `barrier`. */
@@ -59,6 +62,27 @@ export interface ParticipantOptions<Input, Output, D extends Dialect = ServerDia
   readonly compensate?: Operation<Input, unknown, D>;
 }
 
+/** The operations of a {@link participant} on MongoDB, which get a session. */
+export interface SessionParticipantOptions<Input, Output, Tx> {
+  /** See {@link ParticipantOptions.parse}. */
+  readonly parse?: (input: unknown) => Input;
+  /**
+   * The time for each commit, and the time after which a transaction that met a conflict does not run again, in milliseconds.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
+  readonly try?: (tx: Tx, call: BranchRequest<Input>) => Output | Promise<Output>;
+  readonly confirm?: (tx: Tx, call: BranchRequest<Input>) => unknown;
+  readonly cancel?: (tx: Tx, call: BranchRequest<Input>) => unknown;
+  readonly run?: (tx: Tx, call: BranchRequest<Input>) => Output | Promise<Output>;
+  readonly compensate?: (tx: Tx, call: BranchRequest<Input>) => unknown;
+}
+
+/** Makes a participant on MongoDB, with the same guarantees as on SQL. */
+export function participant<Input = unknown, Output = unknown, Tx extends Session = Session>(
+  db: SagaDatabase<Tx>,
+  options: SessionParticipantOptions<Input, Output, Tx>,
+): Participant<Input, Output>;
 /**
  * Makes a participant whose operations each run in a transaction of `db`, behind the barrier (migrate `barrierSchema` first).
  * However calls are repeated or reordered, each takes effect once, and a cancel or compensation only runs if its try or run did.
@@ -71,8 +95,12 @@ export interface ParticipantOptions<Input, Output, D extends Dialect = ServerDia
 export function participant<Input = unknown, Output = unknown, D extends Dialect = ServerDialect>(
   db: SqlDatabase<D>,
   options: ParticipantOptions<Input, Output, D>,
+): Participant<Input, Output>;
+export function participant<Input, Output, Tx>(
+  db: SqlDatabase<Dialect> | SagaDatabase,
+  options: SessionParticipantOptions<Input, Output, Tx>,
 ): Participant<Input, Output> {
-  databaseOption('db', db, ...DIALECTS);
+  if (!isSagaDatabase(db)) databaseOption('db', db, ...DIALECTS);
   optionNames('options', options, {
     parse: true,
     timeoutMs: true,
@@ -84,6 +112,7 @@ export function participant<Input = unknown, Output = unknown, D extends Dialect
   });
   const { parse = (input) => input as Input, timeoutMs, ...operations } = options;
   const limits = workLimits(timeoutMs);
+  const site = (isSagaDatabase(db) ? sessionSite(db, limits) : sqlSite(db, limits)) as Site<Tx>;
   const ops = Object.keys(operations) as BarrierOp[];
   const needed: BarrierOp[] = 'run' in operations ? [] : ['try', 'confirm', 'cancel'];
   for (const op of [...needed, ...ops]) functionOption(op, operations[op]);
@@ -92,11 +121,11 @@ export function participant<Input = unknown, Output = unknown, D extends Dialect
     const operation = operations[choiceOption('op', call.op, ops)];
     const values = encodeFields('the call', { input: call.input, outputs: call.outputs });
     // A transaction may run again, and each run gets the values that were given.
-    const work = (tx: SqlTransaction<D>): unknown => {
+    const work = (tx: Tx): unknown => {
       const { input, outputs } = decodeFields(values) as unknown as BranchRequest;
       return operation?.(tx, { ...call, input: parsed(parse, input), outputs });
     };
-    const { result, refused } = await decideOnce(db, limits, call, work);
+    const { result, refused } = await decideOnce(site, call, work);
     if (refused !== undefined) throw new BranchRefused(refused);
     return result as Output;
   };
@@ -116,16 +145,34 @@ interface Verdict {
   readonly refused?: string;
 }
 
+/** The transactions of a database, and its barrier. */
+interface Site<Tx> {
+  transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
+  barrier<T>(tx: Tx, call: BarrierCall, work: () => T | PromiseLike<T>): Promise<CancelBarrierResult<T>>;
+}
+
+/** The site of an SQL database. */
+export function sqlSite<D extends Dialect>(db: SqlDatabase<D>, limits: WorkLimits): Site<SqlTransaction<D>> {
+  return { transaction: (work) => workTransaction(db, limits, work), barrier };
+}
+
+function sessionSite(db: SagaDatabase, { statementTimeoutMs: timeoutMs }: WorkLimits): Site<Session> {
+  const rows = storesOf(db).barrier;
+  return {
+    transaction: (work) => db.transaction(work, { timeoutMs }),
+    barrier: (tx, call, work) => guard(rows, tx, call, work),
+  };
+}
+
 /** Runs `work` behind the barrier. All copies of a call get one verdict; `onRefused` commits with a refusal. */
-export async function decideOnce<D extends Dialect>(
-  db: SqlDatabase<D>,
-  limits: WorkLimits,
+export async function decideOnce<Tx>(
+  site: Site<Tx>,
   call: BarrierCall,
-  work: (tx: SqlTransaction<D>) => unknown,
-  onRefused?: (tx: SqlTransaction<D>, reason: string) => Promise<unknown>,
+  work: (tx: Tx) => unknown,
+  onRefused?: (tx: Tx, reason: string) => Promise<unknown>,
 ): Promise<Verdict> {
-  const once = async (decide: (tx: SqlTransaction<D>) => Promise<Verdict | undefined>): Promise<Verdict> =>
-    (await workTransaction(db, limits, (tx) => barrier(tx, call, () => decide(tx)))).result ?? {};
+  const once = async (decide: (tx: Tx) => Promise<Verdict | undefined>): Promise<Verdict> =>
+    (await site.transaction((tx) => site.barrier(tx, call, () => decide(tx)))).result ?? {};
   const undo = undoOf(call.op);
   try {
     return await once(async (tx) => {
@@ -139,7 +186,7 @@ export async function decideOnce<D extends Dialect>(
     if (undo === undefined || !(error instanceof BranchRefused)) throw error;
     // If a copy of the call succeeded since the rollback, this is a duplicate and returns its result.
     return once(async (tx) => {
-      await barrier(tx, { ...call, op: undo }, () => undefined);
+      await site.barrier(tx, { ...call, op: undo }, () => undefined);
       await onRefused?.(tx, error.reason);
       return { refused: error.reason };
     });

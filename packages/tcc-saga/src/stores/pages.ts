@@ -80,7 +80,7 @@ export function rememberingReader(store: Store): PageReader {
 
 /** The instance with all of its steps. It needs a query only if it has pages. `read` is the way to get those. */
 export async function withSteps<Found extends { readonly id: string; readonly record: InstanceRecord }>(
-  store: Store,
+  store: Pick<Store, 'pages'>,
   found: Found,
   read: PageReader = (id, count) => store.pages(id, count),
 ): Promise<Found> {

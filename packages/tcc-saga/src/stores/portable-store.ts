@@ -87,7 +87,6 @@ type Big = number | string;
  * moment. A writer learns of new messages with its next renewal.
  */
 export class PortableStore implements Store {
-  readonly dialects: readonly Dialect[];
   readonly begin: Store['begin'];
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
@@ -100,7 +99,6 @@ export class PortableStore implements Store {
   constructor(db: SqlDatabase<Dialect>, options: StoreOptions) {
     this.#options = options;
     this.#db = db;
-    this.dialects = [db.dialect];
     this.#sql = DIALECTS[db.dialect === 'mysql' ? 'mysql' : 'sqlite'];
     this.begin = coalesce(
       // A transaction would cost a single row five more round trips on MySQL.

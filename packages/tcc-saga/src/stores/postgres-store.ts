@@ -66,7 +66,6 @@ interface InstanceRow {
 
 /** The table `saga_instance` in PostgreSQL. Calls of one moment share a statement, and with it a commit. */
 export class PostgresStore implements Store {
-  readonly dialects = ['postgres'] as const;
   readonly begin: Store['begin'];
   readonly beginNamed: Store['begin'];
   readonly store: Store['store'];

@@ -18,10 +18,7 @@ import {
 } from '@quorate/sql';
 import { isDefiniteCommitFailure, ours, workTransaction } from '@quorate/sql/internal';
 import { limitsOf, type Write } from './end-hooks.js';
-import type { CheckedRow, Store, Stored, StoreOptions } from './store.js';
-
-/** A transaction has certainly not committed. Its `cause` says why. */
-export class RolledBack extends Error {}
+import { type CheckedRow, RolledBack, type Store, type Stored, type StoreOptions } from './store.js';
 
 interface Settings {
   readonly role: string;

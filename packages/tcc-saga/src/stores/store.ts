@@ -1,5 +1,5 @@
 import type { Runtime } from '@quorate/runtime';
-import { renewalSchedule } from '@quorate/runtime/internal';
+import { renewalSchedule, shareIdentity } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 
 /**
@@ -116,7 +116,14 @@ export interface CheckedRow extends StoreRow {
 }
 
 /** Work in a transaction, and the write that commits with it. */
-export type RowWork = (tx: SqlTransaction) => Promise<CheckedRow>;
+export type RowWork<Tx = SqlTransaction> = (tx: Tx) => Promise<CheckedRow>;
+
+/** A transaction has certainly not committed. Its `cause` says why. */
+export class RolledBack extends Error {
+  static {
+    shareIdentity(this, 'tcc-saga#RolledBack');
+  }
+}
 
 /** The effect of a write. */
 export interface Stored {
@@ -142,7 +149,7 @@ export function renewalTimeoutMs({ timeoutMs }: StoreOptions, leaseMs: number): 
 }
 
 /** Runs in the transaction of an instance's last write. */
-export type EndHook = (tx: SqlTransaction) => unknown;
+export type EndHook<Tx = SqlTransaction> = (tx: Tx) => unknown;
 
 /** An instance as it stands in the database. */
 export interface StoredInstance extends Omit<
@@ -210,11 +217,9 @@ export interface InstanceFilter {
 
 /**
  * Where instances are kept. Every time in it is the store's own; no clock of a client enters. All coordinators of one store share
- * the work.
+ * the work. `Connection` is the type of a caller's transaction, and `Tx` that of the store's own. A coordinator only passes them on.
  */
-export interface Store {
-  /** The dialects of the transactions that it takes. */
-  readonly dialects: readonly Dialect[];
+export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction> {
   /** The server that answered the last insert. */
   readonly server?: string | undefined;
   /** Inserts an instance, and returns the time; undefined when its id or dedupe key is taken. */
@@ -225,11 +230,11 @@ export interface Store {
    */
   readonly beginNamed?: (row: BeginRow) => Promise<number | undefined>;
   /** Like `begin`, but alone: in a transaction of the caller's, or without one in a statement of its own. */
-  beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined>;
+  beginIn(connection: Connection | undefined, row: BeginRow): Promise<number | undefined>;
   /** Writes an instance's state; undefined when the fence has moved on, or the basis is gone. */
   readonly store: (row: CheckedRow) => Promise<Stored | undefined>;
   /** Like `store`, in one transaction with `hook`, which runs after the write. Rejects if the hook does. */
-  readonly storeWith: (row: CheckedRow, hook: EndHook) => Promise<Stored | undefined>;
+  readonly storeWith: (row: CheckedRow, hook: EndHook<Tx>) => Promise<Stored | undefined>;
   /**
    * Runs `work`, then writes its row, in one transaction. Undefined, and rolled back, when the fence has moved on. The row is
    * not locked meanwhile, so signals and renewals get through. After a conflict it calls `work` again, and may then hold the
@@ -237,17 +242,17 @@ export interface Store {
    */
   readonly storeAfter: (
     held: Pick<HeldInstance, 'id' | 'fence'>,
-    work: RowWork,
+    work: RowWork<Tx>,
   ) => Promise<Stored | undefined>;
   /** The first `count` pages of an instance's steps, without those before `from`. */
   pages(id: string, count: number, from?: number): Promise<string[]>;
   /** Makes an instance due, or ends its next pause at once if somebody works on it. */
-  nudge(tx: SqlConnection<Dialect> | undefined, id: string): Promise<void>;
+  nudge(tx: Connection | undefined, id: string): Promise<void>;
   /** Makes as many queued sagas of a definition due as its limits allow. */
   admit(definition: string, limits: Limits): Promise<void>;
   /** The instance that has this id or dedupe key. */
   findBegun(
-    connection: SqlConnection<Dialect> | undefined,
+    connection: Connection | undefined,
     row: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>,
   ): Promise<{ readonly id: string; readonly definition: string } | undefined>;
   /** Claims up to `limit` instances that are due, of these definitions only; without `retries` only those never tried. */
@@ -271,14 +276,9 @@ export interface Store {
    * Adds a message to an instance that has not ended, and makes it due if nobody works on it; false if there is none, or it has
    * `limit` messages already, by default `MAX_MESSAGES`.
    */
-  post(
-    connection: SqlConnection<Dialect> | undefined,
-    id: string,
-    message: string,
-    limit?: number,
-  ): Promise<boolean>;
+  post(connection: Connection | undefined, id: string, message: string, limit?: number): Promise<boolean>;
   /** The oldest first. In a caller's transaction, it finds what that has begun. */
-  find(filter: InstanceFilter, connection?: SqlConnection<Dialect>): Promise<StoredInstance[]>;
+  find(filter: InstanceFilter, connection?: Connection): Promise<StoredInstance[]>;
   /** Deletes up to `limit` instances that ended longer ago, and returns how many. With `ids`, only these. */
   prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number>;
   /** The instances that ended longer ago, in the order of their ends, from a position on. */

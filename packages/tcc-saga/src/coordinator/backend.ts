@@ -1,0 +1,73 @@
+/** The parts of a coordinator that depend on its kind of database. */
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import {
+  boundedDatabase,
+  databaseOption,
+  type LimitStore,
+  sqlLimitStore,
+  transactionOption,
+} from '@quorate/sql/internal';
+import { type SagaSurvey, tableSurvey } from '../operations/survey.js';
+import { isSagaDatabase, type SagaDatabase } from '../saga-database.js';
+import { MemoryStore } from '../stores/memory-store.js';
+import { PortableStore } from '../stores/portable-store.js';
+import { PostgresStore } from '../stores/postgres-store.js';
+import { storesOf } from '../stores/saga-stores.js';
+import type { Store, StoreOptions } from '../stores/store.js';
+import type { JoinQueue } from './pool-queue.js';
+
+/** A database, as a coordinator uses it. A `signal` gives up the statements in flight. */
+export interface Backend {
+  readonly store: (signal?: AbortSignal) => Store;
+  /** Throws unless a caller's `tx` is a transaction that the store takes. */
+  readonly checkTransaction: (tx: unknown) => unknown;
+  /** Without buckets, nothing is limited. */
+  readonly buckets?: (signal: AbortSignal) => LimitStore;
+  /** Without a survey, the coordinator's `list` answers. */
+  readonly survey?: () => SagaSurvey;
+  readonly joinQueue?: JoinQueue;
+}
+
+/** Checks the option `db`. */
+export function backendOf(
+  db: SqlDatabase<Dialect> | MemoryStore | SagaDatabase,
+  options: StoreOptions,
+): Backend {
+  if (db instanceof MemoryStore)
+    return {
+      store: () => db,
+      checkTransaction: (tx) => transactionOption('tx', tx as never, ...db.dialects),
+    };
+  return isSagaDatabase(db) ? sessionBackend(db, options) : sqlBackend(db, options);
+}
+
+function sqlBackend(db: SqlDatabase<Dialect>, options: StoreOptions): Backend {
+  const { timeoutMs, idleTimeoutMs } = options;
+  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
+  const bounded = (signal?: AbortSignal): SqlDatabase<Dialect> =>
+    boundedDatabase(db, { statementTimeoutMs: timeoutMs, idleTimeoutMs, signal });
+  const store = (signal?: AbortSignal): Store =>
+    db.dialect === 'postgres'
+      ? new PostgresStore(bounded(signal) as SqlDatabase, options)
+      : new PortableStore(bounded(signal), options);
+  return {
+    store,
+    checkTransaction: (tx) => transactionOption('tx', tx as never, db.dialect),
+    buckets: (signal) => sqlLimitStore(bounded(signal)),
+    survey: () => tableSurvey(db, store(), timeoutMs),
+    joinQueue: async (signal) => db.session(() => Promise.resolve(), { signal }),
+  };
+}
+
+function sessionBackend(db: SagaDatabase, options: StoreOptions): Backend {
+  const stores = storesOf(db);
+  return {
+    // The coordinator names the transactions of SQL, but only passes them on.
+    store: (signal) => stores.store(options, signal) as unknown as Store,
+    checkTransaction: (tx) => {
+      stores.checkTransaction(tx);
+    },
+    buckets: (signal) => stores.buckets(options, signal),
+    survey: () => stores.survey(options),
+  };
+}
