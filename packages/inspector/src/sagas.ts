@@ -56,8 +56,8 @@ const isEnd = (word: string): boolean => ENDS.some((ends) => ends.includes(word 
  * that a saga waits for.
  */
 export function sagaPanel(
-  coordinator: Pick<Coordinator, 'list' | 'retry' | 'cancel'> &
-    Partial<Pick<Coordinator, 'status' | 'skip' | 'forceEnd' | 'signal'>>,
+  coordinator: Pick<Coordinator<never>, 'list' | 'retry' | 'cancel'> &
+    Partial<Pick<Coordinator<never>, 'status' | 'skip' | 'forceEnd' | 'signal'>>,
 ): Panel {
   const survey = surveySagas(coordinator);
   const minutes = lastHour(survey);
@@ -130,7 +130,7 @@ function payloadOf(input = ''): unknown {
 }
 
 /** Only the page of a saga offers it, so that no selection ends many at once. */
-function forcedEnd(forceEnd: Coordinator['forceEnd']): PanelAction {
+function forcedEnd(forceEnd: Coordinator<never>['forceEnd']): PanelAction {
   return {
     right: 'sagas.force-end',
     title: 'end by force',

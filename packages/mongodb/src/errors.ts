@@ -1,6 +1,8 @@
 // Errors of the driver, recognised by their shape: this package loads no driver, and Mongoose may bring a copy of its own.
 
 const DUPLICATE_KEY = 11_000;
+const WRITE_CONFLICT = 112;
+const NO_SUCH_TRANSACTION = 251;
 
 /** The number by which the server names an error. */
 export function serverCode(error: unknown): number | undefined {
@@ -22,4 +24,14 @@ export function hasLabel(error: unknown, label: string): boolean {
 /** Whether a transaction did not commit, and may succeed when it runs again from its start. */
 export function isTransient(error: unknown): boolean {
   return hasLabel(error, 'TransientTransactionError');
+}
+
+/** Whether a transaction wrote a document that another has written since its snapshot, or has not committed yet. */
+export function isWriteConflict(error: unknown): boolean {
+  return serverCode(error) === WRITE_CONFLICT;
+}
+
+/** Whether a statement found that the server had aborted its transaction. */
+export function isAborted(error: unknown): boolean {
+  return serverCode(error) === NO_SUCH_TRANSACTION;
 }

@@ -9,3 +9,4 @@ export {
   pruneLocks,
   raiseLockFences,
 } from './locks/locks.js';
+export { mongoBarrier } from './sagas/barrier.js';

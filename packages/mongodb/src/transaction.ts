@@ -92,7 +92,8 @@ async function commit(
   }
 }
 
-function endedByWork(): QuorateError {
+/** The error for a function that has ended the transaction that it was given. */
+export function endedByWork(): QuorateError {
   return new QuorateError(
     'TRANSACTION_ENDED',
     'the function committed or aborted the transaction that it was given; return to commit it, or throw to roll it back',

@@ -11,7 +11,7 @@ import {
   runCli,
 } from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
-import { withDatabase } from '@quorate/sql/internal/open-database';
+import { withAnyDatabase, withDatabase } from '@quorate/sql/internal/open-database';
 import {
   type AnyDefinition,
   barrierSchema,
@@ -23,6 +23,7 @@ import {
   type Instance,
   type ListFilter,
   replayDefinitions,
+  type SagaDatabase,
   SagaNotFoundError,
   TccSagaError,
   tccSagaSchema,
@@ -212,15 +213,22 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
 
 type Values = Readonly<Record<string, string>>;
 
-function withCoordinator<T>(values: Values, work: (coordinator: Coordinator) => Promise<T>): Promise<T> {
+function withCoordinator<T>(
+  values: Values,
+  work: (coordinator: Coordinator<never>) => Promise<T>,
+): Promise<T> {
   // Never started, so it claims nothing.
-  return withDatabase(values, (db) => work(createCoordinator({ db })));
+  return withAnyDatabase(
+    values,
+    (db) => work(createCoordinator({ db })),
+    (db: SagaDatabase) => work(createCoordinator({ db })),
+  );
 }
 
 /** Sends an order to one saga, or to all that fit. Only sagas in one of `statuses` can take it. */
 function order(
   values: Values,
-  send: (coordinator: Coordinator, id: string, options: { readonly by: string }) => Promise<unknown>,
+  send: (coordinator: Coordinator<never>, id: string, options: { readonly by: string }) => Promise<unknown>,
   statuses: readonly Instance['status'][] = UNDER_WAY,
 ): Promise<Record<string, string>> {
   const isFiltered = Object.keys(filters).some((name) => values[name] !== undefined);
@@ -356,7 +364,7 @@ async function loadHistories(values: Values): Promise<readonly CheckedInstance[]
 }
 
 /** All sagas that have not ended. A check of only some of them must not pass for a whole one. */
-async function underWay(coordinator: Coordinator): Promise<Instance[]> {
+async function underWay(coordinator: Coordinator<never>): Promise<Instance[]> {
   const limit = 100_000;
   const found = await coordinator.list({ unfinished: true, limit });
   if (found.length < limit) return found;

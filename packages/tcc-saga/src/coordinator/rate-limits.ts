@@ -3,8 +3,14 @@
  * does before a retry.
  */
 import type { ErrorReporter, Runtime, Timer } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { type Bucket, bucketsOf, Limiter, Permit, type Refusal, sqlLimitStore } from '@quorate/sql/internal';
+import {
+  type Bucket,
+  bucketsOf,
+  Limiter,
+  type LimitStore,
+  Permit,
+  type Refusal,
+} from '@quorate/sql/internal';
 import type { StepResult } from '../core/saga.js';
 import type { StepLimits } from '../definition/step.js';
 
@@ -37,15 +43,10 @@ export class RateLimits {
   #requests: Request[] = [];
   #isAsking = false;
 
-  constructor(
-    db: SqlDatabase<Dialect> | undefined,
-    runtime: Runtime,
-    leaseMs: number,
-    report: ErrorReporter,
-  ) {
+  constructor(store: LimitStore | undefined, runtime: Runtime, leaseMs: number, report: ErrorReporter) {
     this.#runtime = runtime;
     this.#report = report;
-    this.#limiter = db && new Limiter({ store: sqlLimitStore(db), runtime, leaseMs, report });
+    this.#limiter = store && new Limiter({ store, runtime, leaseMs, report });
   }
 
   /** Calls `work` if the step's limits have room. */

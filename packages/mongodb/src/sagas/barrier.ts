@@ -1,0 +1,35 @@
+// The barrier on MongoDB, as users call it.
+import type { BarrierCall, BarrierResult, CancelBarrierResult } from '@quorate/tcc-saga';
+import { guard } from '@quorate/tcc-saga/internal';
+import type { ClientSession } from 'mongodb';
+import type { MongoDatabase } from '../database.js';
+import { handleOf } from '../handle.js';
+import { barrierOf } from './barrier-rows.js';
+
+/**
+ * Runs `work` inside the transaction of `session` at most once per (gid, branch, op, seq), with the outcomes of `barrier` of
+ * `@quorate/tcc-saga`. Of two calls of one branch that overlap, one meets a write conflict: run its transaction again, as
+ * `withTransaction` does by itself. Let errors of this function end the transaction.
+ * @throws SuspendedError for a try or run after its cancel or compensation
+ */
+export function mongoBarrier<T>(
+  db: MongoDatabase,
+  session: ClientSession,
+  call: BarrierCall<'try' | 'confirm' | 'run'>,
+  work: () => T | PromiseLike<T>,
+): Promise<BarrierResult<T>>;
+export function mongoBarrier<T>(
+  db: MongoDatabase,
+  session: ClientSession,
+  call: BarrierCall,
+  work: () => T | PromiseLike<T>,
+): Promise<CancelBarrierResult<T>>;
+export async function mongoBarrier<T>(
+  db: MongoDatabase,
+  session: ClientSession,
+  call: BarrierCall,
+  work: () => T | PromiseLike<T>,
+): Promise<CancelBarrierResult<T>> {
+  const handle = handleOf(db);
+  return guard(barrierOf(handle), handle.sessionOf(session, 'mongoBarrier'), call, work);
+}

@@ -1,0 +1,84 @@
+// The first write of a saga. A duplicate key would abort the caller's whole transaction, so nothing here inserts: it upserts.
+import { type BeginRow, queueKeyOf, stateOf, versionColumn } from '@quorate/tcc-saga/internal';
+import type { ClientSession } from 'mongodb';
+import { isDuplicateKey } from '../errors.js';
+import { literals, NOW_MS, nowPlus } from '../expressions.js';
+import type { Access } from './access.js';
+import { keyId, one } from './documents.js';
+
+/** `Store.beginIn`. */
+export async function begin(
+  access: Access,
+  session: ClientSession | undefined,
+  row: BeginRow,
+): Promise<number | undefined> {
+  const { id, definition, dedupeKey } = row;
+  if (dedupeKey === undefined) return upsert(access, session, row);
+  if (session === undefined) return access.transaction((own) => begin(access, own, row));
+  const key = { _id: keyId(definition, dedupeKey) };
+  if ((await access.run(session, (o) => access.keys.findOne(key, o))) !== null) return undefined;
+  const nowMs = await upsert(access, session, row);
+  // If another transaction has taken the key since the snapshot, this is a write conflict, and the transaction runs again.
+  if (nowMs !== undefined)
+    await access.run(session, (o) =>
+      access.keys.updateOne(key, { $set: { saga: id } }, { ...o, upsert: true }),
+    );
+  return nowMs;
+}
+
+/** `Store.findBegun`. */
+export async function findBegun(
+  access: Access,
+  session: ClientSession | undefined,
+  { id, definition, dedupeKey }: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>,
+): Promise<{ readonly id: string; readonly definition: string } | undefined> {
+  const found = await access.run(session, (o) =>
+    access.sagas.findOne(one(id), { ...o, projection: { definition: 1 } }),
+  );
+  if (found !== null) return { id, definition: found.definition };
+  if (dedupeKey === undefined) return undefined;
+  const key = await access.run(session, (o) => access.keys.findOne({ _id: keyId(definition, dedupeKey) }, o));
+  return key === null ? undefined : { id: key.saga, definition };
+}
+
+async function upsert(
+  access: Access,
+  session: ClientSession | undefined,
+  row: BeginRow,
+): Promise<number | undefined> {
+  const { id, definition, shape, input, record, dedupeKey, lease } = row;
+  const limitKey = queueKeyOf(row);
+  const claims = lease === undefined ? 0 : 1;
+  const fresh = {
+    ...literals({ ...one(id), open: true, definition, version: versionColumn(row), shape, input, dedupeKey }),
+    ...literals({
+      status: record.status,
+      reason: record.reason,
+      state: stateOf(record),
+      mail: '',
+      mailCount: 0,
+    }),
+    ...literals({ limitMs: Math.ceil(row.deadlineMs), owner: lease?.owner, fence: claims, attempts: claims }),
+    ...(limitKey !== undefined && literals({ queued: 1, limitKey })),
+    ...(!row.deferred && { deadlineMs: nowPlus(row.deadlineMs) }),
+    nextRunMs: nowPlus(lease?.leaseMs ?? row.delayMs),
+    createdMs: NOW_MS,
+  };
+  const unlessBegun = [{ $replaceWith: { $cond: [{ $gt: ['$createdMs', 0] }, '$$ROOT', fresh] } }];
+  try {
+    const { value, lastErrorObject } = await access.run(session, (o) =>
+      access.sagas.findOneAndUpdate(one(id), unlessBegun, {
+        ...o,
+        upsert: true,
+        returnDocument: 'after',
+        projection: { createdMs: 1 },
+        includeResultMetadata: true,
+      }),
+    );
+    return lastErrorObject?.['updatedExisting'] === true ? undefined : value?.createdMs;
+  } catch (error) {
+    // Two upserts outside of transactions may both find nothing.
+    if (session === undefined && isDuplicateKey(error)) return undefined;
+    throw error;
+  }
+}

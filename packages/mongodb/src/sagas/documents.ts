@@ -1,0 +1,146 @@
+/**
+ * The documents of sagas. A saga and its pages of steps are in one collection with one shard key, so they are always on the same
+ * shard. Users' values are JSON text, so no key in them is ever read as an operator.
+ */
+import {
+  type ClaimedInstance,
+  recordOf,
+  type StoredInstance,
+  UNSTORABLE,
+  versionAndTurn,
+} from '@quorate/tcc-saga/internal';
+import type { Document } from 'mongodb';
+import type { CollectionSet } from '../collections.js';
+
+export const SAGAS = 'quorate_saga';
+export const KEYS = 'quorate_saga_key';
+export const GATES = 'quorate_saga_gate';
+
+const OPEN = { open: true };
+
+/** The collections of a coordinator. */
+export const SAGA_COLLECTIONS: CollectionSet = {
+  name: 'quorate_saga',
+  version: 1,
+  collections: [
+    {
+      name: SAGAS,
+      shardKey: { saga: 'hashed' },
+      indexes: [
+        { name: 'due', key: { definition: 1, version: 1, nextRunMs: 1 }, partialFilterExpression: OPEN },
+        { name: 'open', key: { open: 1, createdMs: 1, _id: 1 }, partialFilterExpression: OPEN },
+        {
+          name: 'queue',
+          key: { definition: 1, queued: 1, limitKey: 1, createdMs: 1 },
+          partialFilterExpression: { ...OPEN, queued: { $gte: 0 } },
+        },
+        {
+          name: 'created',
+          key: { createdMs: 1, _id: 1 },
+          partialFilterExpression: { createdMs: { $gte: 0 } },
+        },
+        { name: 'ended', key: { endedMs: 1, _id: 1 }, partialFilterExpression: { endedMs: { $gte: 0 } } },
+        { name: 'dedupe', key: { dedupeKey: 1 }, sparse: true },
+      ],
+    },
+    // A sharded collection can have no unique index on another field than its shard key.
+    { name: KEYS, shardKey: { _id: 'hashed' } },
+    { name: GATES },
+  ],
+};
+
+/** An instance. The fields are the columns of `saga_instance` in SQL, and one that would be null is left out. */
+export interface SagaDocument {
+  _id: string;
+  /** The id again, as the shard key. */
+  saga: string;
+  /** Set until it ends. */
+  open?: true;
+  definition: string;
+  version: number;
+  shape: string;
+  status: string;
+  reason?: string;
+  input: string;
+  state: string;
+  error?: string;
+  dedupeKey?: string;
+  limitMs: number;
+  deadlineMs?: number;
+  nextRunMs: number;
+  owner?: string;
+  fence: number;
+  attempts: number;
+  mail: string;
+  mailCount: number;
+  /** The nudges since the last claim. */
+  nudges?: number;
+  /** Counts the writes whose only purpose is to lock the document. */
+  locks?: number;
+  queued?: 0 | 1;
+  limitKey?: string;
+  hasPages?: true;
+  createdMs: number;
+  endedMs?: number;
+}
+
+/** A document with the server's time. */
+export type Timed = SagaDocument & { nowMs: number };
+
+/** Step records that no longer change. */
+export interface PageDocument {
+  _id: { saga: string; page: number };
+  saga: string;
+  steps: string;
+}
+
+/** The saga that has a dedupe key. */
+export interface KeyDocument {
+  _id: string;
+  saga: string;
+}
+
+/** The status that users see, as an expression: see `shownStatus`. */
+export const SHOWN_STATUS = {
+  $cond: [
+    { $and: [{ $eq: ['$status', 'running'] }, { $eq: [{ $indexOfBytes: ['$error', UNSTORABLE] }, 0] }] },
+    'stuck',
+    '$status',
+  ],
+};
+
+/** Selects one saga. The shard key sends the statement to its shard alone. */
+export function one(id: string): { _id: string; saga: string } {
+  return { _id: id, saga: id };
+}
+
+/** Selects several sagas, on their shards alone. */
+export function several(ids: readonly string[]): Document {
+  return { _id: { $in: ids }, saga: { $in: ids } };
+}
+
+/** Selects the pages of a saga from `from` up to but not including `to`. */
+export function pagesOf(saga: string, from = 0, to = Number.MAX_SAFE_INTEGER): Document {
+  return { _id: { $gte: { saga, page: from }, $lt: { saga, page: to } }, saga };
+}
+
+/** The `_id` of a {@link KeyDocument}. */
+export function keyId(definition: string, dedupeKey: string): string {
+  return JSON.stringify([definition, dedupeKey]);
+}
+
+/** The fields that a claimed and a stored instance share. */
+export function instanceOf(found: SagaDocument): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
+  const { _id: id, definition, version, shape, attempts, mail, mailCount } = found;
+  return {
+    ...{ id, definition, shape, attempts, mail, mailCount },
+    ...versionAndTurn({ version, queued: found.queued ?? null }),
+    input: JSON.parse(found.input) as unknown,
+    record: recordOf(found.status, found.reason ?? null, found.state),
+  };
+}
+
+export function storedInstanceOf(found: Timed): StoredInstance {
+  const { error, owner, dedupeKey, createdMs, deadlineMs, nextRunMs, endedMs, nowMs } = found;
+  return { ...instanceOf(found), error, owner, dedupeKey, createdMs, deadlineMs, nextRunMs, endedMs, nowMs };
+}

@@ -1,0 +1,190 @@
+// Claims, renewals and releases. None of them waits for a saga that an open transaction has written.
+import {
+  type ClaimedInstance,
+  type HeldInstance,
+  inBothFormats,
+  msUntilDue,
+  type Renewal,
+  renewalTimeoutMs,
+  type Versioned,
+} from '@quorate/tcc-saga/internal';
+import type { ClientSession, Document } from 'mongodb';
+import { literal, NOW_MS, nowPlus } from '../expressions.js';
+import type { Access } from './access.js';
+import { instanceOf, one, type SagaDocument, several, type Timed } from './documents.js';
+
+/** A claim looks at so many more sagas than it wants, since other coordinators may be claiming the first ones. */
+const SPARE_CANDIDATES = 32;
+
+const IS_DUE = { $expr: { $lte: ['$nextRunMs', NOW_MS] } };
+
+/** The arguments of `Store.claim`. */
+export interface Claim {
+  readonly owner: string;
+  readonly definitions: readonly Versioned[];
+  readonly limit: number;
+  readonly leaseMs: number;
+  readonly retries: boolean;
+}
+
+/** `Store.claim`. With nothing due it costs one statement. */
+export async function claim(access: Access, wanted: Claim): Promise<ClaimedInstance[]> {
+  const { definitions, limit, retries } = wanted;
+  if (definitions.length === 0) return [];
+  const untried = retries ? {} : { attempts: 0 };
+  // The limit comes before the test of the time, so that the scan does not go on through the sagas that sleep.
+  const candidates = await access.read<{ _id: string }>(undefined, 'due', [
+    ...firstDue(definitions, limit + SPARE_CANDIDATES, untried),
+    { $match: IS_DUE },
+    { $project: { _id: 1 } },
+  ]);
+  const ids = candidates.map(({ _id }) => _id);
+  const claimed: ClaimedInstance[] = [];
+  try {
+    while (ids.length > 0 && claimed.length < limit) {
+      const next = ids.splice(0, limit - claimed.length);
+      const won = await access.skippingLocked(next, (session, some) => take(access, session, some, wanted));
+      claimed.push(...won);
+    }
+  } catch (error) {
+    // The claims that have committed must reach their runs. The next poll meets the failure again, and reports it.
+    if (claimed.length === 0) throw error;
+  }
+  return claimed;
+}
+
+async function take(
+  access: Access,
+  session: ClientSession,
+  ids: readonly string[],
+  wanted: Claim,
+): Promise<ClaimedInstance[]> {
+  const due = await access.read<Timed>(session, '_id_', [
+    { $match: { ...several(ids), open: true, ...IS_DUE, ...(!wanted.retries && { attempts: 0 }) } },
+    { $set: { nowMs: NOW_MS } },
+    { $sort: { nextRunMs: 1 } },
+  ]);
+  const [first] = due;
+  if (first === undefined) return [];
+  const { nowMs } = first;
+  await access.updateAll(session, several(due.map(({ _id }) => _id)), {
+    owner: literal(wanted.owner),
+    fence: { $add: ['$fence', 1] },
+    attempts: { $add: ['$attempts', 1] },
+    nudges: '$$REMOVE',
+    nextRunMs: nowPlus(wanted.leaseMs),
+    deadlineMs: { $ifNull: ['$deadlineMs', { $add: [nowMs, '$limitMs'] }] },
+  });
+  return due.map((found) => ({
+    ...instanceOf(found),
+    state: found.state,
+    fence: found.fence + 1,
+    attempts: found.attempts + 1,
+    nowMs,
+    remainingMs: found.deadlineMs === undefined ? found.limitMs : found.deadlineMs - nowMs,
+  }));
+}
+
+/** `Store.renew`. */
+export async function renew(all: Access, held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
+  const access = all.within(renewalTimeoutMs(all.options, leaseMs));
+  const answers = await access.skippingLocked(held, async (session, some) => {
+    const found = await access.read<Pick<SagaDocument, '_id' | 'fence' | 'open' | 'owner' | 'mailCount'>>(
+      session,
+      '_id_',
+      [
+        { $match: several(some.map(({ id }) => id)) },
+        { $project: { fence: 1, open: 1, owner: 1, mailCount: 1 } },
+      ],
+    );
+    const byId = new Map(found.map((saga) => [saga._id, saga]));
+    const renewals: Renewal[] = [];
+    for (const { id, fence, mailCount } of some) {
+      const saga = byId.get(id);
+      const isOurs = saga?.fence === fence && saga.open === true;
+      // Without an owner it was paused meanwhile, and keeps its time.
+      const renewed = isOurs && saga.owner !== undefined;
+      const mail = renewed && saga.mailCount > mailCount ? await mailOf(access, session, id) : undefined;
+      renewals.push({ id, renewed, lost: !isOurs, mail });
+    }
+    const ours = renewals.filter(({ renewed }) => renewed).map(({ id }) => id);
+    if (ours.length > 0) await access.updateAll(session, several(ours), { nextRunMs: nowPlus(leaseMs) });
+    return renewals;
+  });
+  const byId = new Map(answers.map((answer) => [answer.id, answer]));
+  return held.map(({ id }) => byId.get(id) ?? { id, renewed: false, lost: false, mail: undefined });
+}
+
+async function mailOf(access: Access, session: ClientSession, id: string): Promise<string | undefined> {
+  return (await access.run(session, (o) => access.sagas.findOne(one(id), { ...o, projection: { mail: 1 } })))
+    ?.mail;
+}
+
+/** `Store.release`. */
+export async function release(
+  access: Access,
+  held: readonly Pick<HeldInstance, 'id' | 'fence'>[],
+): Promise<void> {
+  await access.skippingLocked(held, async (session, some) => {
+    const ours = {
+      $or: some.map(({ id, fence }) => ({ _id: id, fence })),
+      open: true,
+      owner: { $exists: true },
+    };
+    await access.updateAll(
+      session,
+      { ...several(some.map(({ id }) => id)), ...ours },
+      { nextRunMs: NOW_MS, owner: '$$REMOVE', attempts: { $subtract: ['$attempts', 1] } },
+    );
+    return some;
+  });
+}
+
+/** `Store.reopen`. A claim that the database has lost is counted now, so that its steps are known to be in doubt. */
+export function reopen(
+  access: Access,
+  { id, fence }: Pick<HeldInstance, 'id' | 'fence'>,
+  owner: string,
+  graceMs: number,
+): Promise<boolean> {
+  const unclaimed = [
+    { owner, fence: { $lte: fence } },
+    { owner: { $exists: false }, fence: { $lt: fence } },
+  ];
+  const spared = { $concat: ['{"spared":true,', { $substrBytes: ['$state', 1, -1] }] };
+  return access.update(
+    undefined,
+    { ...one(id), open: true, $or: unclaimed },
+    {
+      attempts: { $add: ['$attempts', { $toInt: { $lt: ['$fence', fence] } }] },
+      fence: literal(fence),
+      owner: '$$REMOVE',
+      state: { $cond: [{ $eq: ['$shape', ''] }, '$state', spared] },
+      nextRunMs: NOW_MS,
+      deadlineMs: {
+        $cond: [{ $gt: ['$deadlineMs', 0] }, { $max: ['$deadlineMs', nowPlus(graceMs)] }, '$$REMOVE'],
+      },
+    },
+  );
+}
+
+/** `Store.nextDueMs`. */
+export async function nextDueMs(access: Access, definitions: readonly Versioned[]): Promise<number> {
+  if (definitions.length === 0) return Infinity;
+  const [first] = await access.read<Pick<Timed, 'nextRunMs' | 'nowMs'>>(undefined, 'due', [
+    ...firstDue(definitions, 1),
+    { $project: { nextRunMs: 1, nowMs: NOW_MS } },
+  ]);
+  return first === undefined ? Infinity : msUntilDue(first.nextRunMs, first.nowMs);
+}
+
+/** The stages that merge the index entries of these definitions in the order of their times. */
+function firstDue(definitions: readonly Versioned[], limit: number, condition: Document = {}): Document[] {
+  const each = inBothFormats(definitions).map(({ name, version }) => ({
+    open: true,
+    definition: name,
+    version,
+    ...condition,
+  }));
+  return [{ $match: { $or: each } }, { $sort: { nextRunMs: 1 } }, { $limit: limit }];
+}

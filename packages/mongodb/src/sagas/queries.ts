@@ -1,0 +1,164 @@
+// Finds sagas, and removes old ones.
+import {
+  type InstanceFilter,
+  type OldInstance,
+  type OldPosition,
+  recordOf,
+  type StoredInstance,
+} from '@quorate/tcc-saga/internal';
+import type { ClientSession, Document } from 'mongodb';
+import { contains, literal, NOW_MS, nowPlus } from '../expressions.js';
+import type { Access } from './access.js';
+import {
+  keyId,
+  pagesOf,
+  type SagaDocument,
+  several,
+  SHOWN_STATUS,
+  storedInstanceOf,
+  type Timed,
+} from './documents.js';
+
+/** A transaction that prunes stays far below the server's limits of time and size. */
+const PRUNED_AT_ONCE = 500;
+
+/** `Store.find`. */
+export async function find(
+  access: Access,
+  session: ClientSession | undefined,
+  filter: InstanceFilter,
+): Promise<StoredInstance[]> {
+  const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished = false, text, limit } = filter;
+  const tests = [
+    ...(statuses === undefined ? [] : [{ $in: [SHOWN_STATUS, literal(statuses)] }]),
+    ...(olderThanMs === undefined ? [] : [{ $lte: ['$createdMs', nowPlus(-olderThanMs)] }]),
+  ];
+  const selected = {
+    createdMs: { $gte: 0 },
+    ...(ids !== undefined && several(ids)),
+    // `$eq` keeps an object from a caller without types from acting as an operator.
+    ...(definition !== undefined && { definition: { $eq: definition } }),
+    ...(dedupeKey !== undefined && { dedupeKey: { $eq: dedupeKey } }),
+    ...(unfinished && { open: true }),
+    ...(tests.length > 0 && { $expr: { $and: tests } }),
+  };
+  const found = await access.read<Timed>(session, indexFor(filter), [
+    { $match: selected },
+    ...(text === undefined ? [] : [{ $match: await withText(access, session, text) }]),
+    { $sort: { createdMs: 1, _id: 1 } },
+    { $limit: Math.max(1, limit) },
+    { $set: { nowMs: NOW_MS } },
+  ]);
+  return found.slice(0, limit).map(storedInstanceOf);
+}
+
+function indexFor({ ids, dedupeKey, unfinished }: InstanceFilter): string {
+  if (ids !== undefined) return '_id_';
+  if (dedupeKey !== undefined) return 'dedupe';
+  return unfinished === true ? 'open' : 'created';
+}
+
+/** Selects the sagas that have a text in their input, their state or their pages. It reads all pages. */
+async function withText(access: Access, session: ClientSession | undefined, text: string): Promise<Document> {
+  const paged = await access.read<{ _id: string }>(session, '_id_', [
+    { $match: { _id: { $type: 'object' }, $expr: contains('$steps', text) } },
+    { $group: { _id: '$saga' } },
+  ]);
+  return {
+    $or: [
+      { $expr: contains('$input', text) },
+      { $expr: contains('$state', text) },
+      { _id: { $in: paged.map(({ _id }) => _id) } },
+    ],
+  };
+}
+
+/** `Store.oldest`. It reads the state only of sagas that may be tied to others. */
+export async function oldest(
+  access: Access,
+  olderThanMs: number,
+  from: OldPosition,
+  limit: number,
+): Promise<OldInstance[]> {
+  const isTied = { $or: [contains('$state', '"continuedAs":'), contains('$state', '"parent":')] };
+  const found = await access.read<Required<Pick<SagaDocument, '_id' | 'status' | 'state' | 'endedMs'>>>(
+    undefined,
+    'ended',
+    [
+      ...endedBefore(olderThanMs, from, limit),
+      { $project: { status: 1, endedMs: 1, state: { $cond: [isTied, '$state', '{}'] } } },
+    ],
+  );
+  return found.map(({ _id, status, state, endedMs }) => ({
+    id: _id,
+    endedMs,
+    record: recordOf(status, null, state),
+  }));
+}
+
+/** `Store.prune`. A saga goes together with its pages and its dedupe key. */
+export async function prune(
+  access: Access,
+  olderThanMs: number,
+  limit: number,
+  ids?: readonly string[],
+): Promise<number> {
+  const left = [
+    ...(ids ?? (await oldest(access, olderThanMs, { endedMs: 0, skip: 0 }, limit)).map(({ id }) => id)),
+  ];
+  let count = 0;
+  while (left.length > 0 && count < limit) {
+    const next = left.splice(0, Math.min(PRUNED_AT_ONCE, limit - count));
+    count += (
+      await access.skippingLocked(next, (session, some) => remove(access, session, olderThanMs, some))
+    ).length;
+  }
+  return count;
+}
+
+async function remove(
+  access: Access,
+  session: ClientSession,
+  olderThanMs: number,
+  ids: readonly string[],
+): Promise<unknown[]> {
+  const old = await access.read<Pick<SagaDocument, '_id' | 'definition' | 'dedupeKey' | 'hasPages'>>(
+    session,
+    '_id_',
+    [
+      {
+        $match: {
+          ...several(ids),
+          endedMs: { $gte: 0 },
+          $expr: { $lt: ['$endedMs', nowPlus(-olderThanMs)] },
+        },
+      },
+      { $project: { definition: 1, dedupeKey: 1, hasPages: 1 } },
+    ],
+  );
+  if (old.length === 0) return [];
+  const pages = old.flatMap(({ _id, hasPages }) => (hasPages === true ? [pagesOf(_id)] : []));
+  const keys = old.flatMap(({ definition, dedupeKey }) =>
+    dedupeKey === undefined ? [] : [keyId(definition, dedupeKey)],
+  );
+  const filters = [several(old.map(({ _id }) => _id)), ...pages];
+  await access.run(session, (o) =>
+    access.sagas.bulkWrite(
+      filters.map((filter) => ({ deleteMany: { filter, hint: '_id_' } })),
+      o,
+    ),
+  );
+  if (keys.length > 0) await access.run(session, (o) => access.keys.deleteMany({ _id: { $in: keys } }, o));
+  return old;
+}
+
+/** The limit comes before the test of the time, so that the scan does not go on through younger sagas. */
+function endedBefore(olderThanMs: number, { endedMs, skip }: OldPosition, limit: number): Document[] {
+  return [
+    { $match: { endedMs: { $gte: endedMs } } },
+    { $sort: { endedMs: 1, _id: 1 } },
+    { $skip: skip },
+    { $limit: limit },
+    { $match: { $expr: { $lt: ['$endedMs', nowPlus(-olderThanMs)] } } },
+  ];
+}

@@ -1,0 +1,101 @@
+// The saga store on MongoDB.
+import { describeValue } from '@quorate/runtime/internal';
+import { TccSagaError } from '@quorate/tcc-saga';
+import { MAX_MESSAGES, stateOf, type Store } from '@quorate/tcc-saga/internal';
+import type { ClientSession } from 'mongodb';
+import { literal, literals, NOW_MS } from '../expressions.js';
+import type { Access } from './access.js';
+import { admit } from './admission.js';
+import { begin, findBegun } from './begins.js';
+import { one, type PageDocument, pagesOf } from './documents.js';
+import { claim, nextDueMs, release, renew, reopen } from './leases.js';
+import { find, oldest, prune } from './queries.js';
+import { store, storeAfter, storeWith } from './writes.js';
+
+/** A document holds 16 MB. Signals may fill half of it, so that orders and the saga's own state still fit. */
+const MAX_MAIL_BYTES = 8 * 2 ** 20;
+
+/** Makes a saga due now, unless a coordinator works on it. */
+const WAKE = {
+  nextRunMs: { $cond: [{ $gt: ['$owner', null] }, '$nextRunMs', { $min: ['$nextRunMs', NOW_MS] }] },
+};
+
+/** The store of one coordinator. Its transactions are sessions. */
+export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
+  return {
+    begin: (row) => begin(access, undefined, row),
+    beginIn: (session, row) => begin(access, session, row),
+    findBegun: (session, row) => findBegun(access, session, row),
+    store: (row) => store(access, row),
+    storeWith: (row, hook) => storeWith(access, row, hook),
+    storeAfter: (held, work) => storeAfter(access, held, work),
+    claim: (owner, definitions, limit, leaseMs, retries) =>
+      claim(access, { owner, definitions, limit, leaseMs, retries }),
+    renew: (held, leaseMs) => renew(access, held, leaseMs),
+    release: (held) => release(access, held),
+    reopen: (held, owner, graceMs) => reopen(access, held, owner, graceMs),
+    nextDueMs: (definitions) => nextDueMs(access, definitions),
+    admit: (definition, limits) => admit(access, definition, limits),
+    post: (session, id, message, limit = MAX_MESSAGES) => post(access, session, { id, message, limit }),
+    find: (filter, session) => find(access, session, filter),
+    oldest: (olderThanMs, from, limit) => oldest(access, olderThanMs, from, limit),
+    prune: (olderThanMs, limit, ids) => prune(access, olderThanMs, limit, ids),
+    async pages(id, count, from = 0) {
+      const pipeline = [{ $match: pagesOf(id, from, count) }, { $sort: { _id: 1 } }];
+      return (await access.read<PageDocument>(undefined, '_id_', pipeline)).map(({ steps }) => steps);
+    },
+    async nudge(session, id) {
+      // A count and not a flag: an update that changes nothing would not conflict with a claim that clears the flag meanwhile.
+      await access.update(
+        session,
+        { ...one(id), open: true },
+        { nudges: { $add: [{ $ifNull: ['$nudges', 0] }, 1] }, ...WAKE },
+      );
+    },
+    async amendEnded(id, record) {
+      await access.update(
+        undefined,
+        { ...one(id), open: { $exists: false } },
+        literals({ state: stateOf(record) }),
+      );
+    },
+    endByForce: ({ id, status, reason, error, message }) =>
+      access.update(
+        undefined,
+        { ...one(id), open: true },
+        {
+          ...literals({ status, reason, error, owner: undefined, open: undefined }),
+          ...appended(message),
+          fence: { $add: ['$fence', 1] },
+          endedMs: NOW_MS,
+        },
+      ),
+  };
+}
+
+async function post(
+  access: Access,
+  session: ClientSession | undefined,
+  { id, message, limit }: { id: string; message: string; limit: number },
+): Promise<boolean> {
+  const takesMore = { ...one(id), open: true, mailCount: { $lt: limit } } as const;
+  const changes = { ...appended(message), ...WAKE };
+  if (limit > MAX_MESSAGES) return access.update(session, takesMore, changes);
+  const size = { $strLenBytes: '$mail' };
+  const room = MAX_MAIL_BYTES - Buffer.byteLength(message);
+  if (await access.update(session, { ...takesMore, $expr: { $lt: [size, room] } }, changes)) return true;
+  const isFull = { ...takesMore, $expr: { $gte: [size, room] } };
+  if (
+    (await access.run(session, (o) => access.sagas.findOne(isFull, { ...o, projection: { _id: 1 } }))) ===
+    null
+  )
+    return false;
+  throw new TccSagaError(
+    'TOO_MANY_SIGNALS',
+    `the signals of saga ${describeValue(id)} would take more than 8 MiB, and this one was not stored; send references to large payloads, or let the function return s.continueAs(input)`,
+  );
+}
+
+function appended(message: string): object {
+  return { mail: { $concat: ['$mail', literal(`${message}\n`)] }, mailCount: { $add: ['$mailCount', 1] } };
+}

@@ -1,0 +1,20 @@
+// Everything that `@quorate/tcc-saga` asks of a database.
+import type { SagaStores } from '@quorate/tcc-saga/internal';
+import type { ClientSession } from 'mongodb';
+import type { Handle } from '../handle.js';
+import { limitStore } from '../limits.js';
+import { Access } from './access.js';
+import { barrierOf } from './barrier-rows.js';
+import { sagaStore } from './store.js';
+import { MongoSurvey } from './survey.js';
+
+/** The member `quorateSagas` of a database. */
+export function sagaStores(handle: Handle): SagaStores<ClientSession> {
+  return {
+    store: (options, signal) => sagaStore(new Access(handle, options, signal)),
+    checkTransaction: (tx) => void handle.sessionOf(tx, 'the option tx'),
+    buckets: ({ timeoutMs }, signal) => limitStore(handle, { timeoutMs, signal }),
+    survey: (options) => new MongoSurvey(new Access(handle, options)),
+    barrier: barrierOf(handle),
+  };
+}

@@ -1,0 +1,164 @@
+/**
+ * The fenced writes of a saga's state: alone, before a hook, or after a step in the same transaction.
+ *
+ * A transaction reads one snapshot, and fails if it writes a document that has changed since. A renewal or a signal may change the
+ * saga while its step runs. The step then runs once more with the saga locked from the start, so that nobody can change it.
+ */
+import { QuorateError } from '@quorate/runtime';
+import {
+  type CheckedRow,
+  type EndHook,
+  type HeldInstance,
+  RolledBack,
+  type RowWork,
+  type Stored,
+} from '@quorate/tcc-saga/internal';
+import type { ClientSession, Document } from 'mongodb';
+import { isAborted, isTransient, isWriteConflict } from '../errors.js';
+import { contains, literals, NOW_MS, nowPlus } from '../expressions.js';
+import { endedByWork } from '../transaction.js';
+import type { Access } from './access.js';
+import { one, several } from './documents.js';
+
+const LOCKED: Stored = { mail: undefined, locked: true };
+
+/** `Store.store`. Most writes take one statement, which waits while an open transaction has written the saga. */
+export function store(access: Access, row: CheckedRow): Promise<Stored | undefined> {
+  const isSimple = row.page === undefined && row.basis.ended.length === 0;
+  return isSimple ? write(access, undefined, row) : storeWith(access, row, () => undefined);
+}
+
+/** `Store.storeWith`. */
+export async function storeWith(
+  access: Access,
+  row: CheckedRow,
+  hook: EndHook<ClientSession>,
+): Promise<Stored | undefined> {
+  const locked = new Error('another transaction has written the saga');
+  try {
+    return await access.transaction(async (session) => {
+      const stored = await write(access, session, row).catch((error: unknown) => {
+        throw isWriteConflict(error) ? locked : error;
+      });
+      if (stored !== undefined && stored.locked !== true) await hook(session);
+      return stored;
+    });
+  } catch (error) {
+    if (error === locked) return LOCKED;
+    throw explained(error);
+  }
+}
+
+/** `Store.storeAfter`. */
+export async function storeAfter(
+  access: Access,
+  { id, fence }: Pick<HeldInstance, 'id' | 'fence'>,
+  work: RowWork<ClientSession>,
+): Promise<Stored | undefined> {
+  const ours = { ...one(id), fence, open: true } as const;
+  const fenced = new Error('another coordinator has the saga, or may have');
+  const progress = { hasWorked: false, commits: false, locksFirst: false };
+  try {
+    return await access.transaction(async (session) => {
+      progress.commits = false;
+      // The driver begins a transaction with its first statement. That one is ours, so an outage costs the step no attempt.
+      const isOurs = progress.locksFirst
+        ? await access.update(session, ours, { locks: { $add: [{ $ifNull: ['$locks', 0] }, 1] } })
+        : (await access.run(session, (o) => access.sagas.findOne(ours, { ...o, projection: { _id: 1 } }))) !==
+          null;
+      if (!isOurs) throw fenced;
+      progress.hasWorked = true;
+      const row = await work(session);
+      // Outside of a transaction, the write would record work that was rolled back.
+      if (!session.inTransaction()) throw endedByWork();
+      const stored = await write(access, session, row).catch((error: unknown) => {
+        progress.locksFirst ||= isWriteConflict(error);
+        throw error;
+      });
+      if (stored === undefined || stored.locked === true) throw fenced;
+      progress.commits = true;
+      return stored;
+    });
+  } catch (error) {
+    if (error === fenced) return undefined;
+    if (progress.hasWorked && (!progress.commits || isTransient(error)))
+      throw new RolledBack('the transaction was rolled back', { cause: explained(error) });
+    throw error;
+  }
+}
+
+/** Adds the likely cause to the error of a transaction that the server has aborted again and again. */
+function explained(error: unknown): unknown {
+  if (!isAborted(error)) return error;
+  return new QuorateError(
+    'TRANSACTION_ABORTED',
+    'MongoDB has aborted the transaction. It does so after any failed write, such as a duplicate key, even if the error is ' +
+      'caught, and after 60 seconds; use an upsert, or let the error leave the function',
+    { cause: error },
+  );
+}
+
+/** Writes the state, if the fence and the basis hold. */
+async function write(
+  access: Access,
+  session: ClientSession | undefined,
+  row: CheckedRow,
+): Promise<Stored | undefined> {
+  const { id, fence, page, basis, mailCount } = row;
+  if (basis.ended.length > 0) {
+    const reopened = { ...several(basis.ended), open: true } as const;
+    const options = { hint: '_id_', projection: { _id: 1 } };
+    if ((await access.run(session, (o) => access.sagas.findOne(reopened, { ...o, ...options }))) !== null)
+      return undefined;
+  }
+  const projection = { mail: { $cond: [{ $gt: ['$mailCount', mailCount] }, '$mail', '$$REMOVE'] } };
+  const found: { mail?: string } | null = await access.run(session, (o) =>
+    access.sagas.findOneAndUpdate(conditionOf(row), [{ $set: changesOf(row) }], { ...o, projection }),
+  );
+  if (found === null) {
+    if (row.record.status !== 'completed') return undefined;
+    // New messages may be the reason.
+    const withNews = { ...one(id), fence, open: true, mailCount: { $gt: mailCount } } as const;
+    const news = await access.run(session, (o) =>
+      access.sagas.findOne(withNews, { ...o, projection: { mail: 1 } }),
+    );
+    return news === null ? undefined : { mail: news.mail, locked: true };
+  }
+  if (page !== undefined) {
+    const place = { _id: { saga: id, page: page.at }, saga: id };
+    await access.run(session, (o) =>
+      access.pages.updateOne(place, { $set: { steps: page.text } }, { ...o, upsert: true }),
+    );
+  }
+  return { mail: found.mail };
+}
+
+/** The saga still has all that the writer remembers, and no cancellation that would keep it from completing. */
+function conditionOf({ id, fence, record, mailCount, basis }: CheckedRow): Document {
+  const { owner, confirmed, unanswered, lastMessage } = basis;
+  const known = unanswered === undefined ? [confirmed] : [confirmed, unanswered];
+  const isCancelled = { $and: [{ $gt: ['$mailCount', mailCount] }, contains('$mail', '"cancel"')] };
+  return {
+    ...one(id),
+    ...{ fence, open: true, owner, mailCount: { $gte: mailCount } },
+    $or: known.map(({ status, state }) => ({ status, state })),
+    $expr: {
+      $and: [contains('$mail', lastMessage), record.status === 'completed' ? { $not: [isCancelled] } : true],
+    },
+  };
+}
+
+function changesOf(row: CheckedRow): Document {
+  const { why, record, state, error, attempts, queueKey } = row;
+  const later = nowPlus(row.delayMs);
+  const hasNews = { $or: [{ $gt: ['$mailCount', row.mailCount] }, { $gt: ['$nudges', 0] }] };
+  return {
+    ...literals({ status: record.status, reason: record.reason, state, error, attempts }),
+    // A message that the writer does not know yet ends the pause before it begins.
+    nextRunMs: why === 'retry' ? { $cond: [hasNews, NOW_MS, later] } : later,
+    ...(why !== 'decision' && { owner: '$$REMOVE' }),
+    ...(why === 'end' && { open: '$$REMOVE', endedMs: NOW_MS }),
+    ...(queueKey !== undefined && literals({ queued: 1, limitKey: queueKey })),
+    ...(row.page !== undefined && literals({ hasPages: true })),
+  };
+}
