@@ -116,7 +116,11 @@ test("a saga begins with Mongoose's transaction or not at all, and a repeated be
   const order = saga<null, ClientSession>('order')
     .step('a', { run: () => 1, compensate: 'none' })
     .onCompleted((session) => add(session, 'completed', 1));
-  const front = createCoordinator({ db: mongoDatabase(connection), timeoutMs: 120_000 });
+  const front = createCoordinator({
+    db: mongoDatabase(connection),
+    definitions: [order],
+    timeoutMs: 120_000,
+  });
   const begin = (tx: ClientSession, dedupeKey: string): Promise<unknown> =>
     front.begin(order, { input: null, dedupeKey, tx });
   await expect(
@@ -138,7 +142,7 @@ test("a saga begins with Mongoose's transaction or not at all, and a repeated be
 
 test('a signal in an open transaction holds up its own saga and no other', async () => {
   const order = defineSaga('order', (s: Context) => s.step('a', { run: () => 1 }), { limit: { total: 5 } });
-  const front = createCoordinator({ db: site.database, timeoutMs: 120_000 });
+  const front = createCoordinator({ db: site.database, definitions: [order], timeoutMs: 120_000 });
   for (const id of ['first', 'held', 'last']) await front.begin(order, { id, input: null });
   await using session = site.client.startSession();
   session.startTransaction({ readPreference: 'primary' });
@@ -178,7 +182,7 @@ test("MongoDB's own values and keys with $ or dots come back as given: in inputs
 
 test('signals that would fill the document are refused, and the saga can still be cancelled', async () => {
   const order = defineSaga('order', (s: Context) => s.waitFor('never'));
-  const front = createCoordinator({ db: site.database, timeoutMs: 120_000 });
+  const front = createCoordinator({ db: site.database, definitions: [order], timeoutMs: 120_000 });
   await front.begin(order, { id: 'it', input: null });
   const send = (): Promise<void> => front.signal('it', 'note', 'x'.repeat(1_000_000));
   for (let sent = 0; sent < 8; sent++) await send();
