@@ -7,7 +7,7 @@ import type { Store } from '../stores/store.js';
 export class Survivors {
   readonly #store: Store;
   readonly #runtime: Runtime;
-  readonly #owed = new Set<{ readonly id: string; readonly survivor: Survivor }>();
+  readonly #owed = new Map<string, { readonly id: string; readonly survivor: Survivor }>();
   #isPosting = false;
 
   constructor(store: Store, runtime: Runtime) {
@@ -16,18 +16,19 @@ export class Survivors {
   }
 
   add(id: string, survivor: Survivor): void {
-    this.#owed.add({ id, survivor });
+    // On a full disk, claims may succeed for hours while notes fail. Those runs must not fill the saga's mail afterwards.
+    this.#owed.set(`${survivor.hadBegun ? String(survivor.fence) : 'unbegun'} ${id}`, { id, survivor });
   }
 
   /** Posts the messages that are owed. One that fails is left to the next call. Never rejects. */
   async post(): Promise<void> {
     if (this.#isPosting) return;
     this.#isPosting = true;
-    for (const owed of [...this.#owed]) {
+    for (const [key, owed] of [...this.#owed]) {
       const message: StoredMessage = { atMs: this.#runtime.now(), survivor: owed.survivor };
       try {
         await this.#store.post(undefined, owed.id, JSON.stringify(message));
-        this.#owed.delete(owed);
+        if (this.#owed.get(key) === owed) this.#owed.delete(key);
       } catch {
         // The worker's own statements report a database that fails.
       }

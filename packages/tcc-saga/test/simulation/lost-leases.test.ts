@@ -29,12 +29,13 @@ function cluster(kind: Kind, work: Work, { attempts = 5, processes = 2 } = {}) {
   let runtime!: Runtime;
   simulation.node('database', (process) => void (runtime = process.runtime));
   const store = memoryStore({ runtime });
-  const database = { isAway: false, losesClaims: false };
+  const database = { isAway: false, losesClaims: false, isFull: false };
   for (let at = 0; at < processes; at++)
     simulation.node(`node ${at}`, (process) => {
       const db = store.behind(async (what, access) => {
         await sleep(process.runtime, 1);
         if (database.isAway) throw new Error('the database is away');
+        if (what === 'store' && database.isFull) throw new Error('the table is full');
         const answer = await access();
         await sleep(process.runtime, 1);
         if (what === 'claim' && database.losesClaims) throw new Error('the answer was lost');
@@ -70,6 +71,14 @@ describe.each(['declared', 'function'] as const)('lost leases of a %s saga', (ki
     world.simulation.after(400_000, () => (world.database.losesClaims = false));
     const [ended] = await world.run(['a'], 430_000);
     expect([ended?.status, calls]).toEqual(['completed', 1]);
+  });
+
+  it('cost no attempt on a full disk, where a claim fits and a write does not', async () => {
+    const world = cluster(kind, () => Promise.resolve());
+    world.database.isFull = true;
+    world.simulation.after(200_000, () => (world.database.isFull = false));
+    const [ended] = await world.run(['a'], 230_000);
+    expect(ended?.status).toBe('completed');
   });
 
   it.each([1, 2])('cost no attempt in outages, with %i processes', async (processes) => {
