@@ -219,7 +219,9 @@ it('aborts its publisher when the database is killed, and delivers again after t
 
 it('gives up a message that ends its process, where the database has the table for notes', async () => {
   await migrate(db, outboxSchema);
-  onTestFinished(async () => void (await db.query('drop schema public cascade; create schema public')));
+  onTestFinished(async () => {
+    await db.query('drop schema public cascade; create schema public');
+  });
   await publish(
     message('before', 'a'),
     message('killer', 'b'),
@@ -232,7 +234,7 @@ it('gives up a message that ends its process, where the database has the table f
   for (; dead.length === 0; deaths++) {
     expect(deaths).toBeLessThan(5);
     // A process that dies is played by a relay whose database refuses everything from then on.
-    const ended = gate();
+    const ended = gate<'died' | 'set aside'>();
     let isDead = false;
     const refuse = (): Promise<never> => Promise.reject(new Error('dead'));
     const mortal: SqlDatabase = {
@@ -243,17 +245,16 @@ it('gives up a message that ends its process, where the database has the table f
     };
     const t = (received: Message): unknown => {
       isDead ||= received.payload === 'killer';
-      if (!isDead) return arrived.add(received);
-      ended.open();
-      return never;
+      if (isDead) ended.open('died');
+      else arrived.add(received);
+      return isDead ? never : undefined;
     };
     const deadLetter = ({ payload }: Message, error: unknown): void => {
       dead.push([payload, errorCode(error)]);
-      ended.open();
+      ended.open('set aside');
     };
     const relay = await start({ db: mortal, publish: { t }, deadLetter });
-    await ended.opened;
-    if (dead.length === 0) await relay.close({ drainMs: 0 });
+    if ((await ended.opened) === 'died') await relay.close({ drainMs: 0 });
   }
   const seen = new Set<unknown>();
   for (let count = 1; seen.size < 3; count++) seen.add((await payloads(count))[count - 1]);
