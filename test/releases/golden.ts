@@ -24,6 +24,7 @@ import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
 import { steeredSagaStores } from './stores/steered-sagas.js';
 import { topicStores } from './stores/topics.js';
+import { watchedSagaStores } from './stores/watched-sagas.js';
 
 const STORES = [
   answerStores,
@@ -46,6 +47,7 @@ const STORES = [
   sagaStores,
   schemaStores,
   steeredSagaStores,
+  watchedSagaStores,
   topicStores,
 ].flat();
 
