@@ -22,6 +22,7 @@ const SLOW: readonly RegExp[] = [
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|own-listener|published-messages|relay-drain|relay-failures|scarce-connections)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads)\./,
   /\/topic-options\./,
+  /\/integration\/resting\./,
   // MongoDB, which comes from conda-forge.
   /^packages\/mongodb\/test\/integration\//,
   // Minutes of virtual time for each part.

@@ -32,7 +32,8 @@ export interface CoordinatorOptions extends ErrorReportOptions {
   readonly leaseMs?: number;
   /**
    * How often it looks for instances that others began or gave up, in milliseconds; sooner after a hint.
-   * @defaultValue 1000
+   * Left out, an idle coordinator on a pool of `pg` listens for notifications on a further connection, and looks less often.
+   * @defaultValue 1000; 5000 while it is idle and notified
    */
   readonly pollMs?: number;
   /**

@@ -136,6 +136,7 @@ class TccCoordinator implements Coordinator {
     this.#worker = new Worker({
       ...background,
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
+      restsWhenIdle: (options.pollMs ?? options.sleepAfterMs) === undefined,
       rateLimits: this.#rateLimits,
       poolQueue: poolQueueOf(options.db, this.#runtime, wake),
       owner: this.owner,

@@ -21,7 +21,7 @@ import { isFunctionSaga } from '../function/define.js';
 import { FunctionRun } from './function-run.js';
 import type { Run, RunHost } from './run.js';
 import { SagaRun } from './saga-run.js';
-import type { ClaimedInstance } from '../stores/store.js';
+import { type ClaimedInstance, type News, REST_MS } from '../stores/store.js';
 import { Survivors } from './survivors.js';
 import { TccRun } from './tcc-run.js';
 
@@ -29,6 +29,8 @@ import { TccRun } from './tcc-run.js';
 export interface WorkerOptions extends Omit<RunHost, 'quarantine' | 'survivors'> {
   readonly pollMs: number;
   readonly sleepAfterMs: number;
+  /** Whether it may poll less often while it is idle and the store notifies it. */
+  readonly restsWhenIdle: boolean;
   readonly timeoutMs: number;
   readonly concurrency: number;
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
@@ -104,6 +106,7 @@ export class Worker {
       },
       turn: async (turn) => {
         asked = this.#firstPoll;
+        if (store.news !== undefined && (await this.#mayRest(store.news))) return REST_MS;
         const claimed = await this.#claimDue(turn);
         asked.resolve();
         // More may have become due meanwhile.
@@ -205,7 +208,7 @@ export class Worker {
 
   /** An instance was inserted in a transaction that may commit at any time: poll again soon, then less and less often. */
   expect(): void {
-    this.#idleClock.stir();
+    this.#stir();
     this.#expectMs = EXPECT_MS;
     this.#polls?.wake(EXPECT_MS);
   }
@@ -213,26 +216,48 @@ export class Worker {
   /** Something may become due later. Polls that had ended because of `sleepAfterMs` go on. */
   stayAwake(): void {
     if (this.#idleClock.isSleepy) this.#polls?.wake(this.#options.pollMs);
-    this.#idleClock.stir();
+    this.#stir();
   }
 
   /** Something may be due: polls now. */
   wake(): void {
-    this.#idleClock.stir();
+    this.#stir();
     this.#polls?.wake();
   }
 
   /** Lets runs go on for `drainMs`, and hands the rest over. Resolves with whether the store answered in time. */
   async close(drainMs: number, alsoAwaited: () => Promise<void>): Promise<boolean> {
-    const { runtime } = this.#options;
+    const { runtime, store } = this.#options;
     this.#closing = true;
     this.#options.failures.runs.close();
     this.#firstPoll.resolve();
     const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
     if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
-    const handOvers = this.#handOverAll();
-    const rest = [polled, this.#renewals?.stop(CLOSE_GRACE_MS), this.#idle(), alsoAwaited()];
+    const handOvers = this.#handOverAll().then(() => store.news?.flush());
+    const rest = [
+      polled,
+      this.#renewals?.stop(CLOSE_GRACE_MS),
+      this.#idle(),
+      store.news?.close(),
+      alsoAwaited(),
+    ];
     return settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([handOvers, ...rest]));
+  }
+
+  #stir(): void {
+    this.#idleClock.stir();
+    this.#options.store.news?.stir();
+  }
+
+  /** Nothing notifies of room for a queued saga, so a worker with limits never rests. */
+  async #mayRest(news: News): Promise<boolean> {
+    const { restsWhenIdle, leaseMs } = this.#options;
+    if (!restsWhenIdle || !this.#isIdle()) return false;
+    const definitions = this.#options.definitions();
+    if (definitions.some(isLimited)) return false;
+    return news.mayRest(definitions, leaseMs, () => {
+      this.expect();
+    });
   }
 
   #room(name: string): number {

@@ -1,9 +1,18 @@
 import { createHash } from 'node:crypto';
+import { systemRuntime } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { HISTORY_SQL, optionalRoutine, ours, rowsWith, withSchema } from '@quorate/sql/internal';
+import {
+  HISTORY_SQL,
+  listenerSourceOf,
+  optionalRoutine,
+  ours,
+  rowsWith,
+  withSchema,
+} from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
+import { PostgresNews } from './postgres-news.js';
 import { storeAfterWork } from './step-transaction.js';
 import { STORE, STORE_CALL } from './store-statement.js';
 import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
@@ -25,6 +34,7 @@ import {
   recordOf,
   type Renewal,
   renewalTimeoutMs,
+  REST_MS,
   stateOf,
   type Store,
   type Stored,
@@ -72,6 +82,7 @@ export class PostgresStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
+  readonly news: PostgresNews | undefined;
   server: string | undefined;
   readonly #db: SqlDatabase;
   readonly #options: StoreOptions;
@@ -79,8 +90,14 @@ export class PostgresStore implements Store {
   constructor(db: SqlDatabase, options: StoreOptions) {
     this.#options = options;
     this.#db = db;
-    this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(db, rows), BATCHES);
-    const atOnce = coalesce((rows: readonly BeginRow[]) => this.#insert(db, rows, BEGIN_AT_ONCE), BATCHES);
+    // Notifications arrive in real time.
+    const open = options.runtime === systemRuntime ? listenerSourceOf(db) : undefined;
+    this.news = open && new PostgresNews(db, options.runtime, open);
+    this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(undefined, rows), BATCHES);
+    const atOnce = coalesce(
+      (rows: readonly BeginRow[]) => this.#insert(undefined, rows, BEGIN_AT_ONCE),
+      BATCHES,
+    );
     // The answer to a batch names only ids, so it cannot say which of two rows with one id went in.
     const batched = new Set<string>();
     this.beginNamed = async (row) => {
@@ -99,18 +116,24 @@ export class PostgresStore implements Store {
       query: (text, values) => db.query(text, values, { urgent: true }),
     };
     const ifMigrated = optionalRoutine();
-    this.store = coalesce(
-      async (rows) =>
+    const store = coalesce(
+      async (rows: readonly CheckedRow[]) =>
         (await ifMigrated(() => storeRows(urgent, rows, STORE_CALL))) ?? storeRows(urgent, rows),
       BATCHES,
     );
+    this.store = async (row) => {
+      const stored = await store(row);
+      // Coordinators that rest find a longer pause before it ends. The run must end before anybody claims it again.
+      if (row.why === 'retry' && row.delayMs < REST_MS) void this.news?.announce();
+      return stored;
+    };
     // A missing function would end the transaction of these two.
     this.storeWith = storeWithHooks(db, options, storeRows);
     this.storeAfter = storeAfterWork(db, options, storeRows);
   }
 
   async beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
-    const [inserted] = await this.#insert(ours(connection ?? this.#db, this.#db), [row]);
+    const [inserted] = await this.#insert(connection, [row]);
     return inserted;
   }
 
@@ -181,7 +204,9 @@ export class PostgresStore implements Store {
   }
 
   async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
-    await this.#db.query(sql.release, [held.map((one) => one.id), held.map((one) => one.fence)]);
+    await this.#announced(
+      this.#db.query(sql.release, [held.map((one) => one.id), held.map((one) => one.fence)]),
+    );
   }
 
   async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
@@ -194,8 +219,8 @@ export class PostgresStore implements Store {
     message: string,
     limit: number = MAX_MESSAGES,
   ): Promise<boolean> {
-    const { rows } = await ours(connection ?? this.#db, this.#db).query(sql.post, [id, message, limit]);
-    return rows.length > 0;
+    const posted = ours(connection ?? this.#db, this.#db).query(sql.post, [id, message, limit]);
+    return (await this.#announced(posted, connection)).rows.length > 0;
   }
 
   admit(definition: string, limits: Limits): Promise<void> {
@@ -217,7 +242,7 @@ export class PostgresStore implements Store {
   }
 
   async nudge(tx: SqlConnection<Dialect> | undefined, id: string): Promise<void> {
-    await ours(tx ?? this.#db, this.#db).query(sql.nudge, [id]);
+    await this.#announced(ours(tx ?? this.#db, this.#db).query(sql.nudge, [id]), tx);
   }
 
   async pages(id: string, count: number, from = 0): Promise<string[]> {
@@ -271,11 +296,21 @@ export class PostgresStore implements Store {
   }
 
   #insert(
-    connection: SqlConnection<Dialect>,
+    tx: SqlConnection<Dialect> | undefined,
     rows: readonly BeginRow[],
     statement = BEGIN,
   ): Promise<(number | undefined)[]> {
-    return insertRows(connection, statement, rows, (server) => (this.server = server));
+    const connection = ours(tx ?? this.#db, this.#db);
+    const inserted = insertRows(connection, statement, rows, (server) => (this.server = server));
+    return rows.some(({ lease }) => lease === undefined) ? this.#announced(inserted, tx) : inserted;
+  }
+
+  /** Tells other coordinators of a write. An open transaction does not wait for that: it may hold the pool's last connection. */
+  async #announced<T>(write: Promise<T>, tx?: SqlConnection<Dialect>): Promise<T> {
+    const result = await write;
+    const announced = this.news?.announce();
+    if (tx === undefined) await announced;
+    return result;
   }
 }
 

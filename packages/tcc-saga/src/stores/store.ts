@@ -208,6 +208,20 @@ export interface InstanceFilter {
   readonly limit: number;
 }
 
+/** The pause between two polls of a coordinator that rests. */
+export const REST_MS = 5_000;
+
+/** Notifications of work that other processes have made due; see `postgres-news.ts`. */
+export interface News {
+  /** Whether the coordinator may skip this claim, and pause for `REST_MS`. `wake` is called when that no longer holds. */
+  mayRest(definitions: readonly Versioned[], leaseMs: number, wake: () => void): Promise<boolean>;
+  /** The coordinator has work, or expects some. */
+  stir(): void;
+  /** Resolves when this store has sent its last notification. Never rejects. */
+  flush(): Promise<void>;
+  close(): Promise<void>;
+}
+
 /**
  * Where instances are kept. Every time in it is the store's own; no clock of a client enters. All coordinators of one store share
  * the work.
@@ -217,6 +231,8 @@ export interface Store {
   readonly dialects: readonly Dialect[];
   /** The server that answered the last insert. */
   readonly server?: string | undefined;
+  /** Without it, an idle coordinator keeps polling at its usual interval. */
+  readonly news?: News | undefined;
   /** Inserts an instance, and returns the time; undefined when its id or dedupe key is taken. */
   readonly begin: (row: BeginRow) => Promise<number | undefined>;
   /**

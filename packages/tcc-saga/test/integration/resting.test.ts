@@ -1,0 +1,153 @@
+import { systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { inSchema, migrate } from '@quorate/sql';
+import { boundedDatabase, listenerSourceOf } from '@quorate/sql/internal';
+import { pgDatabase } from '@quorate/sql/pg';
+import { createCoordinator, defineSaga, tccSagaSchema } from '@quorate/tcc-saga';
+import { freshDatabase } from '@quorate/testing';
+import pg from 'pg';
+import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { PostgresNews } from '../../src/stores/postgres-news.js';
+
+const PATIENT = { timeout: 40_000, interval: 20 };
+const LIMITS = { statementTimeoutMs: 60_000, idleTimeoutMs: 60_000 };
+const LEASE_MS = 15_000;
+
+const database = await freshDatabase('postgres');
+const pool = new pg.Pool({ connectionString: database.url });
+const db = inSchema(pgDatabase(pool), 'shop');
+await migrate(db, tccSagaSchema);
+beforeEach(() => pool.query('delete from shop.saga_instance').then(() => undefined));
+afterAll(async () => {
+  await pool.end();
+  await database.drop();
+});
+
+const checkout = defineSaga('checkout', (s) => s.step('a', { run: () => 1 }));
+const listening = `from pg_stat_activity where datname = current_database() and query ~ '^(un)?listen "'`;
+const listeners = async () => (await pool.query(`select ${listening}`)).rowCount;
+
+/** The news of an idle coordinator, on a clock that the test moves. The listener has real time. */
+async function resting() {
+  const runtime = createVirtualRuntime();
+  const open = listenerSourceOf(db)!;
+  const news = new PostgresNews(boundedDatabase(db, LIMITS), runtime, (_, onLost) =>
+    open(systemRuntime, onLost),
+  );
+  onTestFinished(() => news.close());
+  const wake = vi.fn();
+  const mayRest = () => news.mayRest([checkout], LEASE_MS, wake);
+  const mayRestLater = async () => {
+    await runtime.advance(10_000);
+    return mayRest();
+  };
+  expect([await mayRest(), await mayRestLater()]).toEqual([false, false]);
+  await vi.waitUntil(() => wake.mock.calls.length > 0, PATIENT);
+  expect([await mayRest(), await mayRestLater()]).toEqual([false, true]);
+  wake.mockClear();
+  return {
+    news,
+    mayRest,
+    mayRestLater,
+    woken: () => vi.waitUntil(() => wake.mock.calls.length > 0, PATIENT),
+  };
+}
+
+/** A process that runs no worker. */
+function caller() {
+  const coordinator = createCoordinator({ db, definitions: [checkout] });
+  onTestFinished(() => coordinator.close());
+  return coordinator;
+}
+
+it('wakes for a saga that another process begins, and stays alert until it has committed', async () => {
+  const idle = await resting();
+  await db.transaction(async (tx) => {
+    await caller().begin(checkout, { input: undefined, tx });
+    await idle.woken();
+    expect(await idle.mayRest()).toBe(false);
+  });
+  expect(await idle.mayRestLater()).toBe(false);
+});
+
+it('rests beside a saga that is due in an hour, and wakes for its signal', async () => {
+  const { id } = await caller().begin(checkout, { input: undefined, delayMs: 3_600_000 });
+  const idle = await resting();
+  await caller().signal(id, 'paid');
+  await idle.woken();
+});
+
+it('wakes when a process that closes gives a saga back', async () => {
+  const hangs = vi.fn(() => new Promise<never>(() => undefined));
+  const slow = defineSaga('slow', (s) => s.step('a', { run: hangs, timeoutMs: 3_600_000 }));
+  await using leaving = createCoordinator({ db, definitions: [slow] });
+  await leaving.start();
+  await leaving.begin(slow, { input: undefined });
+  await vi.waitUntil(() => hangs.mock.calls.length > 0, PATIENT);
+  const idle = await resting();
+  await leaving.close({ drainMs: 0 });
+  await idle.woken();
+});
+
+it('does not rest while another process holds a lease, of which nobody has notified it', async () => {
+  const idle = await resting();
+  await pool.query(`insert into shop.saga_instance
+    (id, definition, version, shape, status, input, state, deadline_ms, next_run_at, lease_owner, fence, attempts)
+    values ('held', 'checkout', 1, '', 'running', '1', '{}', 0, now() + interval '15 seconds', 'dead', 1, 1)`);
+  expect(await idle.mayRestLater()).toBe(false);
+});
+
+it('wakes when its connection is lost, and rests again on a new one', async () => {
+  const idle = await resting();
+  await pool.query(`select pg_terminate_backend(pid) ${listening}`);
+  await idle.woken();
+  expect(await idle.mayRest()).toBe(false);
+  await vi.waitUntil(idle.mayRestLater, PATIENT);
+});
+
+it('shares one connection with other parts, which the last of them ends', async () => {
+  const [first, second] = [await resting(), await resting()];
+  await vi.waitUntil(async () => (await listeners()) === 1, PATIENT);
+  await first.news.close();
+  await caller().begin(checkout, { input: undefined });
+  await second.woken();
+  await second.news.close();
+  await vi.waitUntil(async () => (await listeners()) === 0, PATIENT);
+});
+
+it('sends one notification for all that a process makes due within two seconds', async () => {
+  const runtime = createVirtualRuntime();
+  const bounded = boundedDatabase(db, LIMITS);
+  const query = vi.spyOn(bounded, 'query');
+  const news = new PostgresNews(bounded, runtime, listenerSourceOf(db)!);
+  for (let tenths = 0; tenths < 40; tenths++) {
+    await news.announce();
+    await runtime.advance(100);
+  }
+  expect(query).toHaveBeenCalledTimes(2);
+});
+
+it(
+  'lets a coordinator with default options rest, and run what another process begins',
+  { timeout: 180_000 },
+  async () => {
+    const texts: string[] = [];
+    const own = pgDatabase(pool);
+    const query = own.query.bind(own);
+    own.query = (text, ...rest) => {
+      texts.push(text);
+      return query(text, ...rest);
+    };
+    await using worker = createCoordinator({ db: inSchema(own, 'shop'), definitions: [checkout] });
+    await worker.start();
+    // Two polls in a row without a claim.
+    const rests = () =>
+      texts.length > 2 && texts.slice(-2).every((text) => text.startsWith('select 1 as due'));
+    await vi.waitUntil(rests, { ...PATIENT, timeout: 120_000 });
+    const other = caller();
+    const { id } = await other.begin(checkout, { input: undefined });
+    expect(await other.wait(id)).toMatchObject({ status: 'completed', result: 1 });
+    await worker.close();
+    await vi.waitUntil(async () => (await listeners()) === 0, PATIENT);
+  },
+);
