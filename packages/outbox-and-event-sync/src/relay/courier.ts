@@ -1,14 +1,17 @@
 import {
   abortable,
   backoff,
-  type Deadline,
   deadline,
+  DeadlineError,
   deferred,
   type Health,
+  type LinkedSignal,
+  linkSignals,
   onAbort,
   sleep,
 } from '@quorate/runtime';
 import {
+  Deadlines,
   type DrainLimit,
   FairShare,
   HealthTracker,
@@ -36,7 +39,7 @@ import type { Fetched, Judged, Settlement } from './relay-store.js';
 interface Call<T extends object> {
   readonly messages: readonly Fetched<T>[];
   readonly slot: Slot;
-  readonly deadline: Deadline;
+  readonly deadline: LinkedSignal;
 }
 
 /** The source of the messages, as the courier sees it. */
@@ -75,6 +78,8 @@ export class Courier<T extends object> {
   readonly #inFlight: InFlight<Fetched<T>>;
   readonly #onSettled: () => void;
   readonly #slots: FairShare;
+  /** The time limits of all calls share one timer. */
+  readonly #deadlines: Deadlines;
   readonly #waiting = new Lanes<Fetched<T>>();
   readonly #writes: HealthTracker;
   readonly #publishes: HealthTracker;
@@ -104,6 +109,7 @@ export class Courier<T extends object> {
     this.#slots = new FairShare(settings.runtime, { limit: settings.concurrency }, () => {
       this.#pump();
     });
+    this.#deadlines = new Deadlines(settings.runtime);
     this.#quarantine = new Quarantine(settings.runtime, () => {
       this.#pump();
     });
@@ -203,6 +209,7 @@ export class Courier<T extends object> {
     this.#checkIdle();
     await this.#idle.promise;
     this.#publishes.stopped();
+    this.#deadlines.clear();
     drain[Symbol.dispose]();
   }
 
@@ -294,13 +301,16 @@ export class Courier<T extends object> {
   }
 
   async #carry(messages: readonly Fetched<T>[], slot: Slot): Promise<void> {
-    const { runtime, publish, handlers } = this.#settings;
+    const { publish, handlers } = this.#settings;
     const { topic = '', admission, partition = 0 } = messages[0] ?? {};
     // A topic's own time limit holds for each of its messages, and the call must not end before that.
     const ownMs = (handlers?.get(topic)?.timeoutMs ?? 0) * messages.length;
     const publishTimeoutMs = Math.min(MAX_TIMER_MS, this.#settings.publishTimeoutMs + ownMs);
-    const what = handlers === undefined ? 'publish' : `the handler of ${describeValue(topic)}`;
-    const limit = deadline(runtime, publishTimeoutMs, { what });
+    const limit = linkSignals();
+    const timer = this.#deadlines.setTimer(publishTimeoutMs, () => {
+      const what = handlers === undefined ? 'publish' : `the handler of ${describeValue(topic)}`;
+      limit.abort(new DeadlineError(publishTimeoutMs, what));
+    });
     const unwatch = onAbort(admission?.signal, () => {
       limit.abort(new LeaseLostError([partition]));
     });
@@ -349,7 +359,7 @@ export class Courier<T extends object> {
       if (!ours) rest = { failed: error };
     }
     for (const message of judge.unjudged()) report(message, rest);
-    limit[Symbol.dispose]();
+    timer.cancel();
     unwatch();
     admission?.cancel();
     if (notes !== undefined) await notes.written;
