@@ -39,7 +39,12 @@ async function ours(order: AnySaga): Promise<Contender> {
   const coordinator = createCoordinator({ db, definitions: [order] });
   coordinator.start();
   closers.push(() => coordinator.close());
-  return callers(WIDTH, async () => coordinator.wait((await coordinator.begin(order, { input: null })).id));
+  let ids = 0;
+  return callers(WIDTH, async () => {
+    const id = `${order.name}-${String(ids++)}`;
+    await coordinator.begin(order, { id, input: null });
+    await coordinator.wait(id);
+  });
 }
 
 async function dbos(): Promise<Contender> {

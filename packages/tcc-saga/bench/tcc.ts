@@ -3,7 +3,10 @@
  *
  * Two branches that do nothing, so that what is measured is the coordination. A private PostgreSQL with fsync on.
  */
+import { strict as assert } from 'node:assert';
+import { createHash } from 'node:crypto';
 import { migrate } from '@quorate/sql';
+import { HISTORY_SQL } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';
 import {
   type Coordinator,
@@ -15,6 +18,7 @@ import {
 import { isolated } from '@quorate/testing';
 import { Pool } from 'pg';
 import { sql } from '../src/sql.gen.js';
+import { STORE } from '../src/stores/store-statement.js';
 import { bareCommits, callers, type Contender, contest } from './contest.js';
 
 const WIDTH = 16;
@@ -45,6 +49,8 @@ function tcc(hooks: Pick<TccDefinition, 'onConfirmed'>, hooksPerCommit: number):
 
 const tried = { try: 'succeeded', second: 'pending' };
 const state = JSON.stringify({ stock: tried, money: tried });
+const digest = createHash('sha256').update(state).digest('hex');
+const BEGIN = sql.begin.replace('{history}', HISTORY_SQL.postgres);
 let ids = 0;
 
 /** The coordinator's three statements on its own table, each with a commit of its own. */
@@ -55,9 +61,14 @@ async function byHand(): Promise<void> {
       text,
       values.map((value) => [value]),
     );
-  await run(sql.begin, id, 'x', 1, '', 'trying', 'null', state, null, 60_000, 15_000, 'me', false);
-  await run(sql.store, id, 1, 'decision', 'confirming', null, state, null, 1, 15_000, 0);
-  await run(sql.store, id, 1, 'end', 'confirmed', null, state, null, 1, 0, 0);
+  const write = async (why: string, before: string, status: string, delayMs: number): Promise<void> => {
+    const row = [id, 1, why, status, null, state, null, 1, delayMs, 0, null, null, null];
+    const { rowCount } = await run(STORE, ...row, 'me', before, digest, null, null, '', null, null);
+    assert.equal(rowCount, 1);
+  };
+  await run(BEGIN, id, 'x', 1, '', 'trying', 'null', state, null, 60_000, 15_000, 'me', false, null);
+  await write('decision', 'trying', 'confirming', 15_000);
+  await write('end', 'confirming', 'confirmed', 0);
 }
 
 const empty = { onConfirmed: () => undefined };
