@@ -215,6 +215,23 @@ describe('scheduled jobs', () => {
     expect(await admin.runs('report')).toMatchObject([{ outcome: 'failed' }]);
   });
 
+  it('let a suspect begin beside another one that hangs', async () => {
+    const { replicaOf, advance, admin } = await stage();
+    for (let life = 0; life < 3; life++) {
+      const line = { isCut: false, losesAnswer: false };
+      const report = life < 2 ? never : () => undefined;
+      await replicaOf(
+        { hanging: { everyMs: HOUR, run: never }, report: { everyMs: HOUR, run: report } },
+        line,
+      ).start();
+      await advance(life === 0 ? HOUR + MINUTE : MINUTE);
+      line.isCut = life < 2;
+    }
+    expect(await admin.runs('report')).not.toMatchObject([{ outcome: 'succeeded' }]);
+    await advance(11 * MINUTE);
+    expect(await admin.runs('report')).toMatchObject([{ outcome: 'succeeded' }]);
+  });
+
   it('spare the neighbour of a job that kills its process', async () => {
     const { replicaOf, advance, runtime, admin } = await stage();
     for (let life = 0; life < 4; life++) {

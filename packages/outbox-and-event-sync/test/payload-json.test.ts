@@ -34,3 +34,8 @@ it('has the text only where it is needed, and not for a payload that was changed
   });
   expect(stringifyPayload({ ...parsePayload('[9007199254740993]'), payload: [1] })).toBe('[1]');
 });
+
+it('takes an envelope whose payload is nested too deeply for the message of a stranger', () => {
+  const text = `{"id":"1","key":"k","payload":${'['.repeat(100_000)}${']'.repeat(100_000)}}`;
+  expect(fromEnvelope(Buffer.from(text), 'orders')).toMatchObject({ id: '', payload: JSON.stringify(text) });
+});

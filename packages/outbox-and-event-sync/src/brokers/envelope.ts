@@ -11,17 +11,21 @@ export function toEnvelope({ id, key, createdAt, headers, payload }: BrokerRecor
 /** The message in a text of {@link toEnvelope}. Other bytes become a message without an id, which no handler gets. */
 export function fromEnvelope(bytes: Uint8Array, topic: string): BrokerRecord {
   const text = Buffer.from(bytes).toString();
-  let parsed: unknown;
   try {
-    parsed = JSON.parse(text);
+    const record = readEnvelope(text, topic);
+    if (record !== undefined) return record;
   } catch {
-    parsed = undefined;
+    // No JSON, or a payload that is nested too deeply to be written again.
   }
+  return { id: '', topic, key: '', payload: JSON.stringify(text), headers: {}, createdAt: 0 };
+}
+
+function readEnvelope(text: string, topic: string): BrokerRecord | undefined {
+  const parsed: unknown = JSON.parse(text);
   const { id, key, createdAt, headers, payload } = (
     typeof parsed === 'object' && parsed !== null ? parsed : {}
   ) as Readonly<Record<string, unknown>>;
-  if (typeof id !== 'string' || typeof key !== 'string')
-    return { id: '', topic, key: '', payload: JSON.stringify(text), headers: {}, createdAt: 0 };
+  if (typeof id !== 'string' || typeof key !== 'string') return undefined;
   return {
     id,
     topic,

@@ -169,7 +169,7 @@ class JobScheduler {
   #loop: Loop | undefined;
   #isPrepared = false;
   /** The job with a suspect of crashes at work here. Other suspects wait, so that its crash does not end them too. */
-  #suspect: Known | undefined;
+  #suspect: { readonly known: Known; readonly aloneUntil: number } | undefined;
   #closed: Promise<void> | undefined;
 
   constructor(options: SchedulerOptions) {
@@ -408,7 +408,8 @@ class JobScheduler {
         adoptCalendar(row, job.calendar, this.#surveys?.first ?? row.now);
         const takesWork = this.#closed === undefined && stop?.aborted !== true;
         if (takesWork) takeTicks(row, job.name, job);
-        const waits = (this.#suspect ?? known) !== known && row.state.runs.some(isSuspect);
+        const other = this.#suspect?.known === known ? undefined : this.#suspect;
+        const waits = row.now < (other?.aloneUntil ?? 0) && row.state.runs.some(isSuspect);
         const run = takesWork && !waits ? claimRun(row, job, token, leaseMs) : undefined;
         mayHaveClaimed ||= run !== undefined;
         planWake(row.state, job);
@@ -431,7 +432,7 @@ class JobScheduler {
     if (!visited?.run?.claim) return {};
     const { id, tickAt, starts, manual, claim } = visited.run;
     const tick = { job: job.name, at: tickAt, id, attempt: starts, manual };
-    if (isSuspect(visited.run)) this.#suspect = known;
+    if (isSuspect(visited.run)) this.#suspect = { known, aloneUntil: visited.now + ALONE_MS };
     const ended = this.#attempt(known, { tick, claim, sentAtMs }, cutOff);
     this.#attempts.add(ended);
     void ended.then(() => this.#attempts.delete(ended));
@@ -444,11 +445,14 @@ class JobScheduler {
         ? await attempt({ ...this.#context, cutOff }, known.job, claimed)
         : UNSTARTED;
     known.owed.set(claimed.claim.token, outcome);
-    if (this.#suspect === known) this.#suspect = undefined;
+    if (this.#suspect?.known === known) this.#suspect = undefined;
     if (this.#closed === undefined) this.#visitSoon(known);
     else await this.#writeOwed(known);
   }
 }
+
+/** The longest time for which a suspect of a crash keeps other suspects waiting. */
+const ALONE_MS = 600_000;
 
 const UNSTARTED: Outcome = { is: 'unstarted' };
 

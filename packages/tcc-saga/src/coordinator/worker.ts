@@ -106,7 +106,10 @@ export class Worker {
       },
       turn: async (turn) => {
         asked = this.#firstPoll;
-        if (store.news !== undefined && (await this.#mayRest(store.news))) return REST_MS;
+        if (store.news !== undefined && (await this.#mayRest(store.news))) {
+          asked.resolve();
+          return REST_MS;
+        }
         const claimed = await this.#claimDue(turn);
         asked.resolve();
         // More may have become due meanwhile.
@@ -134,11 +137,12 @@ export class Worker {
     this.#draining = true;
     try {
       while (limit?.stop.aborted !== true) {
-        const wasIdle = this.#isIdle();
+        // The quarantine opens a moment after its last suspect has ended, and nothing is claimed until then.
+        const wasIdle = this.#isIdle() && this.#options.quarantine.isOpen;
         const claimed = await this.#claimDue();
         if (!this.isWorking()) throw new CoordinatorClosedError('drain');
         if (wasIdle && claimed === 0 && this.#isIdle()) return;
-        if (!this.#isIdle())
+        if (!this.#isIdle() || !this.#options.quarantine.isOpen)
           await abortable((this.#freed ??= deferred()).promise, limit?.stop).catch(() => undefined);
       }
       // A worker that was started keeps its runs.

@@ -122,8 +122,9 @@ function changeNotes(
   return withSteps(record, changed);
 }
 
+/** A step stays watched without notes, until it answers: it may only have waited for a rate limit. */
 function withNotes(step: StepRecord, watchedBy: readonly number[]): StepRecord {
-  return watchedBy.length === 0 ? without(step, 'watchedBy') : { ...step, watchedBy };
+  return { ...step, watchedBy };
 }
 
 function withSteps(record: SagaRecord, changed: ReadonlyMap<string, StepRecord>): SagaRecord {

@@ -13,18 +13,20 @@ function oneStep(
   kind: Kind,
   attempts: number,
   run: (id: string, attempt: number) => Promise<unknown>,
+  more = {},
 ): AnySaga {
   const step = {
     run: ({ gid, attempt }: { readonly gid: string; readonly attempt: number }) => run(gid, attempt),
     compensate: () => undefined,
     retry: { attempts },
     timeoutMs: 60_000,
+    ...more,
   };
   return kind === 'declared' ? saga('it').step('work', step) : defineSaga('it', (s) => s.step('work', step));
 }
 
 /** Processes with default options on one store. One that dies is restarted after a second. */
-function cluster(kind: Kind, work: Work, { attempts = 5, processes = 2 } = {}) {
+function cluster(kind: Kind, work: Work, { attempts = 5, processes = 2, step = {} } = {}) {
   const simulation = new Simulation({ seed: 48 });
   let runtime!: Runtime;
   simulation.node('database', (process) => void (runtime = process.runtime));
@@ -41,7 +43,7 @@ function cluster(kind: Kind, work: Work, { attempts = 5, processes = 2 } = {}) {
         if (what === 'claim' && database.losesClaims) throw new Error('the answer was lost');
         return answer;
       });
-      const definitions = [oneStep(kind, attempts, (id, attempt) => work(id, process, attempt))];
+      const definitions = [oneStep(kind, attempts, (id, attempt) => work(id, process, attempt), step)];
       void createCoordinator({ db, definitions, runtime: process.runtime, onError: () => undefined }).start();
     });
   const client = createCoordinator({ db: store, runtime });
@@ -49,6 +51,8 @@ function cluster(kind: Kind, work: Work, { attempts = 5, processes = 2 } = {}) {
   return {
     simulation,
     database,
+    store,
+    runtime,
     kill(process: SimProcess): Promise<never> {
       process.exit();
       simulation.after(1_000, () => simulation.nodes.get(process.id)?.start());
@@ -140,6 +144,32 @@ describe.each(['declared', 'function'] as const)('lost leases of a %s saga', (ki
       'its process died',
       expected,
     ]);
+  });
+
+  it('end a step that kills its process and waits for its rate limit in between', async () => {
+    const step = { rateLimit: { name: 'partner', limit: 1, perMs: 60_000 } };
+    const world = cluster(kind, (_, process) => world.kill(process), { step });
+    const [ended] = await world.run(['a'], 600_000);
+    expect([ended?.status, ended?.steps['work']?.error]).toEqual(['compensated', 'its process died']);
+  });
+
+  it('let a drain go on with the backlog after a suspect', async () => {
+    let deaths = 0;
+    const work: Work = (_, process) => {
+      if (++deaths < 3) return world.kill(process);
+      process.exit();
+      return new Promise(() => undefined);
+    };
+    const world = cluster(kind, work, { processes: 1 });
+    await world.run(['suspect'], 120_000);
+    const definition = oneStep(kind, 5, () => Promise.resolve());
+    const { store: db, runtime } = world;
+    const drainer = createCoordinator({ db, runtime, definitions: [definition], concurrency: 1 });
+    await drainer.begin(definition, { id: 'next', input: undefined });
+    const drained = drainer.drain();
+    await world.simulation.runFor(1_000);
+    await drained;
+    expect([deaths, (await drainer.status('next'))?.status]).toEqual([3, 'completed']);
   });
 
   it.each([0, 300])('spare the neighbours of steps that kill their process after %i ms', async (afterMs) => {

@@ -8,11 +8,14 @@ import { BATCH_ENTRIES } from './requests.js';
 const PAGE = { messages: 1_000, characters: 2 ** 25 } as const;
 /** Only a long poll that comes back empty shows that a queue has no more. */
 const WAIT_MS = 1_000;
+/** While messages keep coming, no poll is empty. SQS may answer a poll from a part of the queue, so one with only new ones proves nothing. */
+const POLLS_OF_NEW_ONES = 5;
 
 /** The messages of a topic in a queue. One that was removed and has come back is not shown again. */
 export async function* waitingIn(receipts: Receipts, topic: string): AsyncGenerator<WaitingRecord> {
   const removed = new Set<string>();
   const begunAtMs = receipts.options.requests.runtime.now();
+  let pollsOfNewOnes = 0;
   try {
     for (let isLast = false; !isLast;) {
       const page: Receipt[] = [];
@@ -20,8 +23,9 @@ export async function* waitingIn(receipts: Receipts, topic: string): AsyncGenera
         const more = await receipts.receive(BATCH_ENTRIES, WAIT_MS);
         for (const { message } of more) characters += message.Body?.length ?? 0;
         page.push(...more);
-        // While messages keep coming, no poll is empty.
-        isLast = more.length < BATCH_ENTRIES && more.every((one) => sentAt(one) > begunAtMs);
+        const hasOnlyNewOnes = more.length < BATCH_ENTRIES && more.every((one) => sentAt(one) > begunAtMs);
+        pollsOfNewOnes = hasOnlyNewOnes ? pollsOfNewOnes + 1 : 0;
+        isLast = more.length === 0 || pollsOfNewOnes >= POLLS_OF_NEW_ONES;
       }
       const removedBefore = new Set(removed);
       for (const { message, signal, remove } of page.sort((a, b) => sentAt(a) - sentAt(b))) {
