@@ -1,7 +1,7 @@
 import { PGlite } from '@electric-sql/pglite';
 import Database from 'better-sqlite3';
-import { saga } from 'quorate';
-import { createIdempotency } from 'quorate/http';
+import { defineSaga, saga } from 'quorate';
+import { createIdempotency, receiveWebhooks } from 'quorate/http';
 import { testQuorate, type TestQuorateOptions } from 'quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -81,6 +81,26 @@ describe.each(['SQLite', 'PGlite'])('testQuorate on %s', { timeout: 120_000 }, (
     expect(await q.prune()).toEqual({ sagas: 0, inbox: 0, locks: 0, barrier: 0 });
     await q.advance(2 * DAY_MS);
     expect(await q.prune()).toEqual({ sagas: 1, inbox: 1, locks: 0, barrier: 0 });
+  });
+
+  it('signals a saga once for a webhook that comes twice', async () => {
+    const payments: unknown[] = [];
+    const order = defineSaga('order', async (s) => {
+      const both = [await s.waitFor('paid'), await s.waitFor('paid')];
+      await s.step('note', { run: () => payments.push(...both) });
+    });
+    await using q = await open({ sagas: [order] });
+    const { id } = await q.coordinator.begin(order, { input: undefined });
+    const receive = receiveWebhooks({
+      db: q.db,
+      inbox: q.inbox('payments'),
+      verify: (body) => ({ id: String(body), payload: String(body) }),
+      handle: (tx, { payload }) => q.coordinator.signal(id, 'paid', payload, { tx }),
+    });
+    for (const body of ['a', 'a', 'b'])
+      await receive(new Request('http://shop.test', { method: 'POST', body }));
+    await q.drain();
+    expect(payments).toEqual(['a', 'b']);
   });
 
   it('prunes each idempotency key after the time that its route has chosen', async () => {

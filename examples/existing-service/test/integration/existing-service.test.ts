@@ -160,7 +160,7 @@ describe.each([
   });
 
   it.runIf(guarded)('send one receipt for a payment that is reported three times', async () => {
-    const [payment, at] = [{ type: 'invoice.paid', data: { invoice: 2 } }, new Date()];
+    const [payment, at] = [{ type: 'invoice.paid', data: { invoice: 2 } }, new Date(systemRuntime.now())];
     const headers = {
       'webhook-id': 'payment-1',
       'webhook-timestamp': String(Math.floor(at.getTime() / 1_000)),

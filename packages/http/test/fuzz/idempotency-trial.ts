@@ -54,7 +54,7 @@ export async function idempotencyTrial(
       plans.map((plan) =>
         // A request that crashes has a process of its own.
         send(
-          (plan.fault === undefined && replicas.get(plan.keepHours)) ||
+          (plan.fault === undefined ? replicas.get(plan.keepHours) : undefined) ??
             replica(crashing(db, plan.fault), plan.keepHours),
           plan,
         ),

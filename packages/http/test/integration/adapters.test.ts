@@ -2,13 +2,13 @@ import { once } from 'node:events';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { gzipSync } from 'node:zlib';
-import { Controller, Post, Req, Res } from '@nestjs/common';
+import { Controller, type NestApplicationOptions, Post, Req, Res } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
-import { deferred, describeError } from '@quorate/runtime';
+import { deferred, describeError, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import express from 'express';
-import { fastify, type FastifyRequest } from 'fastify';
+import { fastify } from 'fastify';
 import { Webhook } from 'standardwebhooks';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { expressHandler } from '../../src/express.js';
@@ -52,10 +52,7 @@ const APPLICATIONS: Record<string, () => Promise<Server>> = {
   async Fastify() {
     const app = fastify();
     app.addHook('onRequest', async (_, reply) => void reply.header('set-cookie', 'session=1'));
-    app.post(
-      '/orders',
-      fastifyHandler((request, _: FastifyRequest) => orders(request)),
-    );
+    app.post('/orders', fastifyHandler(orders));
     app.post('/parsed-hooks', fastifyHandler(webhooks));
     await app.register((plugin, _, done) => {
       keepRawBodies(plugin);
@@ -86,7 +83,8 @@ const APPLICATIONS: Record<string, () => Promise<Server>> = {
       },
       controllers: [Routes],
     };
-    const app = await NestFactory.create(root, { rawBody: true, logger: false, abortOnError: false });
+    const options: NestApplicationOptions = { rawBody: true, logger: false, abortOnError: false };
+    const app = await NestFactory.create(root, options);
     app.use(session);
     return (await app.listen(0, '127.0.0.1')) as Server;
   },
@@ -100,11 +98,7 @@ const session: express.RequestHandler = (_, res, next) => {
 async function onExpress(parsers: express.RequestHandler[]): Promise<Server> {
   const app = express().use(session);
   app.post('/hooks', expressHandler(webhooks));
-  app.post(
-    '/orders',
-    ...parsers,
-    expressHandler((request, _: express.Request) => orders(request)),
-  );
+  app.post('/orders', ...parsers, expressHandler(orders));
   app.post('/parsed-hooks', express.json(), expressHandler(webhooks));
   // Like parsers of multipart forms, which keep the files out of the body.
   app.post(
@@ -116,8 +110,10 @@ async function onExpress(parsers: express.RequestHandler[]): Promise<Server> {
     },
     expressHandler(orders),
   );
-  app.use(((error, _, res, _next) =>
-    res.status(500).send(describeError(error))) as express.ErrorRequestHandler);
+  app.use(((error, _, res, next) => {
+    if (res.headersSent) next(error);
+    else res.status(500).send(describeError(error));
+  }) as express.ErrorRequestHandler);
   const server = app.listen(0, '127.0.0.1');
   await once(server, 'listening');
   return server;
@@ -149,7 +145,7 @@ describe.each(Object.entries(APPLICATIONS))('%s', (name, start) => {
       signal: signal ?? null,
     });
   const hook = (path: string): Promise<Response> => {
-    const [body, at] = ['{ "paid": 1.0 }', new Date()];
+    const [body, at] = ['{ "paid": 1.0 }', new Date(systemRuntime.now())];
     return post(path, body, {
       'webhook-id': 'm',
       'webhook-timestamp': String(Math.floor(at.getTime() / 1_000)),

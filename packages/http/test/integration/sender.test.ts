@@ -10,9 +10,9 @@ import { text } from 'node:stream/consumers';
 import { createOutbox, createRelay, listDead, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { deferred, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
+import { Authority } from '@quorate/testing/certificates';
 import { Webhook } from 'standardwebhooks';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { Authority } from '../../../transport/test/integration/certificates.js';
 import { createWebhookSecret, sendWebhooks, type SendWebhooksOptions } from '../../src/index.js';
 import { resolveByDns } from '../../src/webhooks/connection.js';
 import { openDatabase } from '../databases.js';
@@ -247,7 +247,13 @@ describe('with a relay', () => {
       endpoint: (id) => (id === 'unknown' ? undefined : { url: `http://hooks.test/${id}`, secret }),
       ...options,
     });
-    const relay = createRelay({ db, publish: { webhook }, pollMs: 10, onError: () => undefined });
+    const relay = createRelay({
+      db,
+      publish: { webhook },
+      pollMs: 10,
+      leaseMs: 600_000,
+      onError: () => undefined,
+    });
     await relay.start();
     try {
       await check(async () =>

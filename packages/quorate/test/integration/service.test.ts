@@ -71,6 +71,8 @@ describe.each(['postgres', 'mysql'] as const)('a service on %s', (kind) => {
       run: () => q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'ordered', payload: 7 })),
       compensate: 'none',
     });
+    // A service that takes no idempotency keys starts and prunes without their table.
+    await run(`drop table billing${kind === 'postgres' ? '.' : '_'}quorate_idempotency_key`);
     await using q = await quorate({
       db: pool,
       schema: 'billing',

@@ -5,7 +5,7 @@ import { createTransport, type Transport } from '@quorate/transport';
 import { conformance, type ConformanceNetwork, type GarbageKind } from '@quorate/transport/conformance';
 import { createTcpLink, tcpEvents, type TcpAuth } from '@quorate/transport/tcp';
 import { encodeFrame, FrameKind } from '../../src/core/frame.js';
-import { Authority } from './certificates.js';
+import { Authority } from '@quorate/testing/certificates';
 import { SECRET } from './tcp-nodes.js';
 import { Proxy } from './tcp-proxy.js';
 

@@ -5,7 +5,7 @@ import { afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createTcpLink, type TcpLinkOptions, type TcpTlsOptions } from '@quorate/transport/tcp';
-import { Authority, type Identity } from './certificates.js';
+import { Authority, type Identity } from '@quorate/testing/certificates';
 import { type Node, Nodes, SECRET } from './tcp-nodes.js';
 
 const nodes = new Nodes();
