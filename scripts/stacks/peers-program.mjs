@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import Redis from 'ioredis';
 import { defineSaga, quorate } from 'quorate';
+import { main } from 'quorate/cli';
 import { serviceInterceptor } from 'quorate/config-and-naming/undici';
 import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { redisStore } from 'quorate/replication-adapters/redis';
@@ -41,6 +42,21 @@ for (const found of [await store.get('ü'), (await store.read(0, 1_000))[0], (aw
   assert.deepEqual({ ...found, value: Buffer.from(found.value) }, entry);
 await redis.quit();
 console.log('ok    ioredis keeps the store of a replica');
+
+// These commands import the client themselves.
+async function command(...args) {
+  const lines = [];
+  const write = (line) => lines.push(line);
+  await main(args, { output: { out: write, error: write } });
+  return lines.join('\n');
+}
+const doctor = ['doctor', '--database', process.env.DATABASE_URL, '--redis', process.env.REDIS_URL];
+assert.match(await command(...doctor), /this Redis is a primary/);
+assert.match(
+  await command('replica', 'status', '--database', process.env.REDIS_URL, '--name', 'none'),
+  /the name of a store in this database/,
+);
+console.log('ok    ioredis serves quorate doctor and quorate replica');
 
 const server = createServer((request, response) => response.end(request.url)).listen(0, '127.0.0.1');
 await once(server, 'listening');

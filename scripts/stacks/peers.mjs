@@ -9,7 +9,7 @@ import semver from 'semver';
 import { manifestOf, published, root, run, versionOf } from '../packed.mjs';
 import { freshFolder, inProject, install, tarball } from './project.mjs';
 
-const RUN = ['better-sqlite3', 'ioredis', 'undici'];
+const RUN = ['better-sqlite3', 'ioredis', 'pg', 'undici'];
 /** It needs a newer `@openfeature/core` than the oldest SDK does, so the two cannot share a project. */
 const APART = '@openfeature/flagd-core';
 
@@ -77,6 +77,9 @@ for (const age of ['oldest', 'newest']) {
   // Before version 13 the driver of SQLite has to be compiled, and the suite runs that version.
   const withSqlite = age === 'newest' ? ['--sqlite'] : [];
   process.stdout.write(
-    await inProject(project, [node, 'program.mjs', ...withSqlite], { REDIS_URL: await service('redis') }),
+    await inProject(project, [node, 'program.mjs', ...withSqlite], {
+      DATABASE_URL: await service('postgres'),
+      REDIS_URL: await service('redis'),
+    }),
   );
 }

@@ -28,11 +28,12 @@ function eviction(memory: string): Finding {
 }
 
 async function info(url: string, section: string, timeoutMs: number): Promise<string> {
-  const { Redis } = await import('ioredis').catch((cause: unknown) => {
+  const ioredis = await import('ioredis').catch((cause: unknown) => {
     if (errorCode(cause)?.endsWith('MODULE_NOT_FOUND') !== true) throw cause;
     throw new QuorateError('DRIVER_MISSING', 'this check needs a driver: npm install ioredis', { cause });
   });
-  const redis = new Redis(url, { retryStrategy: () => null, commandTimeout: timeoutMs });
+  // Early versions of ioredis 5 have no export named `Redis`.
+  const redis = new ioredis.default.default(url, { retryStrategy: () => null, commandTimeout: timeoutMs });
   // The event has the reason, such as a wrong password. The command only says that the connection is closed.
   const reasons: Error[] = [];
   redis.on('error', (error: Error) => reasons.push(error));

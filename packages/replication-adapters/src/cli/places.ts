@@ -39,7 +39,8 @@ export async function withStore<T>(
 ): Promise<T> {
   const { database: url = '', name = 'default', prefix } = flags;
   if (/^rediss?:/i.test(url)) {
-    const { Redis } = await library('ioredis', import('ioredis'));
+    // Early versions of ioredis 5 have no export named `Redis`.
+    const Redis = (await library('ioredis', import('ioredis'))).default.default;
     const { redisStore } = await import('@quorate/replication-adapters/redis');
     const client = new Redis(url, { retryStrategy: () => null, lazyConnect: true });
     let failure: unknown;
