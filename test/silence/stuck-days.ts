@@ -49,8 +49,8 @@ const SAMPLE_MS = 500;
 const WORK_MS = 4_000;
 /** Longer than it takes to stall. */
 const LASTING_MS = 32_000;
-/** A saga that is stuck counts for two minutes. */
-const BACK_WITHIN_MS = 130_000;
+/** The longest pause between two attempts is a minute. */
+const BACK_WITHIN_MS = 70_000;
 
 /**
  * Idle, busy, the bad day, and its cure. Health is sampled throughout, so a status that flickers fails. The part is idle,

@@ -94,7 +94,11 @@ export class Failures {
     const reason = reasons.join('; ') || 'unknown';
     const what = `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} attempts`;
     const cure = 'Fix the cause, then retry it with `quorate saga retry` or in the inspector';
-    this.runs.failed(definition, 'stuck', new TccSagaError('SAGA_STUCK', `${what}: ${reason}. ${cure}`));
+    this.runs.failed(
+      definition,
+      `stuck ${id}`,
+      new TccSagaError('SAGA_STUCK', `${what}: ${reason}. ${cure}`),
+    );
     this.#report(reason, what);
   }
 

@@ -36,6 +36,11 @@ export class RunHealth {
     if (this.#failures.hasProblems) this.#failures.has(`${definition}\n${piece}`);
   }
 
+  /** This saga is not stuck, or no longer. The success of other sagas says nothing about it. */
+  movedOn(definition: string, id: string): void {
+    if (this.#failures.hasProblems) this.succeeded(definition, `stuck ${id}`);
+  }
+
   /** A write succeeded. It does not end the failure of another kind of write, which is the piece `store <why>`. */
   stored(definition: string, why: string): void {
     if (this.#failures.hasProblems)

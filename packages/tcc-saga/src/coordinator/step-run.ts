@@ -16,6 +16,7 @@ import { markOfLast, messageOf, readMail, type StoredMessage } from '../stores/m
 import { hasPages, joinPages, pagedRecord, Pager, rememberingReader, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
 import { inputOf, type StoredOutput, storedOutput } from '../values.js';
+import type { StuckEvent } from '../events.js';
 import { afterReopening } from './history.js';
 import { Run, type RunHost, type Saved } from './run.js';
 
@@ -124,6 +125,8 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     const result = await this.save(row, hook);
     if (this.isStopped()) return 'stopped';
     if (typeof result === 'string') return result;
+    if (this.#stuckStatus(record) === undefined)
+      this.host.failures.runs.movedOn(this.definition.name, this.id);
     if (why === 'decision') {
       this.decided(row, result.mail);
     } else if (why === 'retry') {
@@ -234,10 +237,17 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     });
   }
 
-  #reportStuck(record: SagaRecord): void {
-    const attempts = failuresIn(record);
+  /** The status with which the saga is reported as stuck; undefined if it is not stuck. */
+  #stuckStatus(record: SagaRecord): StuckEvent['status'] | undefined {
     const status = unstorableIn(record) === undefined ? record.status : 'stuck';
-    if (isSagaOver(status) || (attempts < this.host.stuckAfter && status !== 'stuck')) return;
+    if (isSagaOver(status)) return undefined;
+    return status === 'stuck' || failuresIn(record) >= this.host.stuckAfter ? status : undefined;
+  }
+
+  #reportStuck(record: SagaRecord): void {
+    const status = this.#stuckStatus(record);
+    if (status === undefined) return;
+    const attempts = failuresIn(record);
     const errors = stepValues(record, (step) => step.compensationError ?? step.error);
     if (this.instanceError !== undefined) errors[''] = this.instanceError;
     const { name: definition } = this.definition;

@@ -146,6 +146,7 @@ export class TccRun extends Run {
       this.#apply(advance(this.#machine, { type: 'end-failed' }));
       return;
     }
+    if (why !== 'retry') this.host.failures.runs.movedOn(this.instance.definition, this.id);
     switch (why) {
       case 'decision':
         this.#attempt = 1;
