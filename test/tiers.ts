@@ -28,7 +28,7 @@ const SLOW: readonly RegExp[] = [
   /^packages\/replication-adapters\/test\/simulation\/backup\./,
   /\/integration\/(fail-over|ways-out|refusals|recover|handler-starts|relay-isolation|key-gaps)\./,
   // Commands, the inspector, and what follows PostgreSQL's log.
-  /\/integration\/(cli|group-commands|inspect|inspector|inspector-databases|orms-on-a-branch)\./,
+  /\/integration\/(cli|group-commands|inspect|inspector|inspector-databases|orms-on-a-branch|prisma-settings)\./,
   /\/integration\/(pg-changes|follow-postgres|database-target|sync-values)\./,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,

@@ -8,6 +8,7 @@ import {
   type SqlConnection,
   type SqlDatabase,
   type SqlResult,
+  type SqlTransaction,
   toSafeInteger,
 } from '@quorate/sql';
 
@@ -29,21 +30,42 @@ export interface ConformanceOptions {
   readonly runner: ConformanceRunner;
 }
 
-interface Place {
-  readonly db: SqlDatabase<Dialect>;
-  readonly open: () => SqlDatabase<Dialect>;
+/** The adapter that {@link transactionConformance} checks. */
+export interface TransactionConformanceOptions extends ConformanceOptions {
+  /** Runs `work` in a transaction of the ORM on the database of `open`, and hands it the adapter's handle. */
+  readonly transaction: <T>(work: (tx: SqlTransaction<Dialect>) => Promise<T>) => Promise<T>;
 }
 
+interface Place extends Pick<TransactionConformanceOptions, 'open' | 'transaction'> {
+  readonly db: SqlDatabase<Dialect>;
+}
+
+type Checks = Readonly<Record<string, (place: Place) => Promise<void>>>;
+
 /** Registers the checks that every `SqlDatabase` must pass: one `it` for each, in a `describe`. */
-export function conformance({ name, open, runner }: ConformanceOptions): void {
-  runner.describe(`${name}: conformance of a SqlDatabase`, () => {
+export function conformance(options: ConformanceOptions): void {
+  register('a SqlDatabase', { ...transactionChecks, ...databaseChecks }, options);
+}
+
+/** Registers the checks that an adapter of an ORM's transactions must pass. They are a part of {@link conformance}. */
+export function transactionConformance(options: TransactionConformanceOptions): void {
+  register('a SqlTransaction', transactionChecks, options, options.transaction);
+}
+
+function register(
+  subject: string,
+  checks: Checks,
+  { name, open, runner }: ConformanceOptions,
+  transaction?: Place['transaction'],
+): void {
+  runner.describe(`${name}: conformance of ${subject}`, () => {
     for (const [title, check] of Object.entries(checks)) {
       runner.it(title, async () => {
         const db = open();
         await db.query('drop table if exists conformance_account');
         await db.query('create table conformance_account (id integer primary key, balance integer not null)');
         try {
-          await check({ db, open });
+          await check({ db, open, transaction: transaction ?? ((work) => db.transaction(work)) });
         } finally {
           await db.query('drop table conformance_account');
         }
@@ -52,25 +74,17 @@ export function conformance({ name, open, runner }: ConformanceOptions): void {
   });
 }
 
-const checks: Readonly<Record<string, (place: Place) => Promise<void>>> = {
-  async 'answers with rows and their number, and binds values'({ db }) {
-    equal((await insert(db, [1, 10], [2, 20])).rowCount, 2);
-    const { rows, rowCount } = await run<{ balance: unknown }>(
-      db,
-      'select balance from conformance_account where id = ?',
-      1,
-    );
-    equal([rows.map(({ balance }) => toSafeInteger(balance)), rowCount], [[10], 1]);
-    equal((await run(db, 'update conformance_account set balance = 0 where id = ?', 3)).rowCount, 0);
-    const text = `it's "quoted"; drop table conformance_account`;
-    const echo = await run<{ text: unknown }>(db, `select coalesce(?, 'none') as text`, text);
-    equal(echo.rows[0]?.text, text);
-  },
+const transactionChecks: Checks = {
+  'a transaction answers with rows and their number, and binds values': ({ transaction }) =>
+    transaction(answersAndBinds),
 
-  async 'a transaction is committed when its work resolves, and rolled back when it throws'({ db }) {
-    equal(await db.transaction(async (tx) => (await insert(tx, [1, 1])).rowCount), 1);
+  async 'a transaction is committed when its work resolves, and rolled back when it throws'({
+    db,
+    transaction,
+  }) {
+    equal(await transaction(async (tx) => (await insert(tx, [1, 1])).rowCount), 1);
     const failure = new Error('no');
-    const attempt = db.transaction(async (tx) => {
+    const attempt = transaction(async (tx) => {
       await insert(tx, [2, 2]);
       throw failure;
     });
@@ -78,8 +92,8 @@ const checks: Readonly<Record<string, (place: Place) => Promise<void>>> = {
     equal(await balances(db), [1]);
   },
 
-  async 'a savepoint undoes its own effects and no others'({ db }) {
-    await db.transaction(async (tx) => {
+  async 'a savepoint undoes its own effects and no others'({ db, transaction }) {
+    await transaction(async (tx) => {
       await insert(tx, [1, 1]);
       const failed = tx.savepoint(async (inner) => {
         await insert(inner, [2, 2]);
@@ -92,8 +106,8 @@ const checks: Readonly<Record<string, (place: Place) => Promise<void>>> = {
     equal(await balances(db), [1, 4]);
   },
 
-  async 'statements beside a savepoint or after the end of their transaction do not run'({ db }) {
-    const late = await db.transaction(async (tx) => {
+  async 'statements beside a savepoint do not run'({ db, transaction }) {
+    await transaction(async (tx) => {
       const [begun, decided] = [deferred(), deferred()];
       const savepoint = tx.savepoint(async (inner) => {
         await insert(inner, [1, 1]);
@@ -104,10 +118,21 @@ const checks: Readonly<Record<string, (place: Place) => Promise<void>>> = {
       equal(codeOf(await failureOf(insert(tx, [2, 2]))), 'SAVEPOINT_BUSY');
       decided.resolve();
       await savepoint;
-      return tx;
     });
-    equal(codeOf(await failureOf(insert(late, [3, 3]))), 'TRANSACTION_ENDED');
     equal(await balances(db), [1]);
+  },
+
+  'errors in a transaction are recognised': ({ transaction }) =>
+    transaction((tx) => recognisesErrors((statement) => tx.savepoint(statement))),
+};
+
+const databaseChecks: Checks = {
+  'answers with rows and their number, and binds values': ({ db }) => answersAndBinds(db),
+
+  async 'statements after the end of their transaction do not run'({ db }) {
+    const late = await db.transaction((tx) => Promise.resolve(tx));
+    equal(codeOf(await failureOf(insert(late, [1, 1]))), 'TRANSACTION_ENDED');
+    equal(await balances(db), []);
   },
 
   async 'concurrent serializable transactions lose no update'({ db, open }) {
@@ -156,12 +181,7 @@ const checks: Readonly<Record<string, (place: Place) => Promise<void>>> = {
     equal(await balances(db), [1]);
   },
 
-  async 'errors are recognised'({ db }) {
-    await insert(db, [1, 1]);
-    const twice = await failureOf(insert(db, [1, 1]));
-    equal([isUniqueViolation(twice), isUndefinedTable(twice), isRetryable(twice)], [true, false, false]);
-    equal(isUndefinedTable(await failureOf(db.query('select * from conformance_nowhere'))), true);
-  },
+  'errors are recognised': ({ db }) => recognisesErrors((statement) => statement(db)),
 
   async 'of several callers of a migration, one runs it'({ db, open }) {
     const script =
@@ -181,6 +201,33 @@ const checks: Readonly<Record<string, (place: Place) => Promise<void>>> = {
     }
   },
 };
+
+async function answersAndBinds(connection: SqlConnection<Dialect>): Promise<void> {
+  equal((await insert(connection, [1, 10], [2, 20])).rowCount, 2);
+  const { rows, rowCount } = await run<{ balance: unknown }>(
+    connection,
+    'select balance from conformance_account where id = ?',
+    1,
+  );
+  equal([rows.map(({ balance }) => toSafeInteger(balance)), rowCount], [[10], 1]);
+  equal((await run(connection, 'update conformance_account set balance = 0 where id = ?', 3)).rowCount, 0);
+  const text = `it's "quoted"; drop table conformance_account`;
+  const echo = await run<{ text: unknown }>(connection, `select coalesce(?, 'none') as text`, text);
+  equal(echo.rows[0]?.text, text);
+}
+
+/** `attempt` runs one statement so that its failure leaves the others alone. */
+async function recognisesErrors(
+  attempt: (statement: (connection: SqlConnection<Dialect>) => Promise<unknown>) => Promise<unknown>,
+): Promise<void> {
+  await attempt((connection) => insert(connection, [1, 1]));
+  const twice = await failureOf(attempt((connection) => insert(connection, [1, 1])));
+  equal([isUniqueViolation(twice), isUndefinedTable(twice), isRetryable(twice)], [true, false, false]);
+  const nowhere = await failureOf(
+    attempt((connection) => connection.query('select * from conformance_nowhere')),
+  );
+  equal(isUndefinedTable(nowhere), true);
+}
 
 function run<Row>(
   connection: SqlConnection<Dialect>,

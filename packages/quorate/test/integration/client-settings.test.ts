@@ -23,7 +23,7 @@ import { quorate } from 'quorate';
 import { createBatchInbox } from 'quorate/outbox-and-event-sync';
 import { describeError, randomId, systemRuntime } from 'quorate/runtime';
 import { adoptTransaction, type Dialect, inSchema, type SqlDatabase, type SqlTransaction } from 'quorate/sql';
-import { conformance } from 'quorate/sql/conformance';
+import { conformance, transactionConformance } from 'quorate/sql/conformance';
 import { drizzleTransaction } from 'quorate/sql/drizzle';
 import { knexTransaction } from 'quorate/sql/knex';
 import { kyselyTransaction } from 'quorate/sql/kysely';
@@ -239,6 +239,14 @@ const plainDatabases = {
   postgres: pgDatabase(pgPool(), { schema: 'orm' }),
   mysql: mysqlDatabase(mysqlPool(), { schema: 'orm' }),
 };
+
+for (const [name, dialect, transaction] of ORMS)
+  transactionConformance({
+    name,
+    runner: { describe, it },
+    open: () => plainDatabases[dialect],
+    transaction,
+  });
 
 describe.each(ORMS)('a transaction of %s', (_, dialect, transaction) => {
   const stack: Stack = {
