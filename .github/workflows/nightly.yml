@@ -53,6 +53,17 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends chromium
       - run: npm run test:examples
 
+  silence:
+    name: The whole silence matrix, with refused accounts on every server
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: node:20-bookworm
+      options: --shm-size=1g --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: npm run test:silent-servers
+
   stacks:
     name: The tarball in the stacks that people have
     runs-on: ubuntu-24.04
@@ -63,7 +74,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ['test:nextjs', 'test:bundled-function', 'check:peers', 'check:manual-commands']
+        script:
+          [
+            'test:nextjs',
+            'test:bundled-function',
+            'check:peers',
+            'check:manual-commands',
+            'check:migration-tools',
+          ]
     steps:
       - uses: actions/checkout@v4
       - run: npm run ${{ matrix.script }}

@@ -5,6 +5,7 @@ import { afterAll, expect, it, vi } from 'vitest';
 import { missingRows } from '../silence/coverage.js';
 import {
   accountServerOf,
+  isGuarded,
   throughRefusals,
   throughSilence,
   throughTakeover,
@@ -32,7 +33,7 @@ for (const file of readdirSync(join(import.meta.dirname, 'silence')).filter((nam
       record(await throughSilence(row));
     });
     const server = accountServerOf(row);
-    if (server !== undefined)
+    if (server !== undefined && (isWhole || !isGuarded(server)))
       it.concurrent(`${name} tells the truth when its account is refused`, async () => {
         refusals.set(name, await throughRefusals(row, server));
       });
@@ -56,6 +57,9 @@ if (chosen === '') {
 }
 
 afterAll(() => {
-  const columns = ['writes', 'logins'].flatMap((what) => [`told of refused ${what}`, `back with ${what}`]);
+  const columns = ['writes', 'reads', 'logins'].flatMap((what) => [
+    `told of refused ${what}`,
+    `back with ${what}`,
+  ]);
   if (isWhole) console.log(`${tableOf(results)}\n\n${tableOf(refusals, columns)}`);
 });

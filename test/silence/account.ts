@@ -9,6 +9,12 @@ export interface Account {
   /** The address with this account's name and password. */
   readonly url: string;
   readonly mayWrite: (isAllowed: boolean) => Promise<unknown>;
+  /** For brokers, where a right to read is separate. */
+  readonly mayRead?: (isAllowed: boolean) => Promise<unknown>;
+  /** The server drops a session's messages while the account may not read or log in, so only new work is done afterwards. */
+  readonly dropsUnread?: boolean;
+  /** The part's last error, in its health or to `onError`, must name the refusal with these words. */
+  readonly cause?: RegExp;
   /** A refusal also ends its connections. */
   readonly mayLogIn: (isAllowed: boolean) => Promise<unknown>;
 }

@@ -1,6 +1,7 @@
 // The silent days that every row goes through, and what must hold on each.
 import { describeError, sleep, systemRuntime } from '@quorate/runtime';
-import { ACCOUNTS, openAccount } from './account.js';
+import { type Account, ACCOUNTS, openAccount } from './account.js';
+import { GUARDED } from './guarded-servers.js';
 import { probe } from './probes.js';
 import type { Row, Running } from './row.js';
 import { LEASE_MS, openWorld, TIMEOUT_MS } from './site.js';
@@ -82,19 +83,36 @@ export async function throughTakeover(row: Row): Promise<Timings> {
   return timings;
 }
 
+type AccountServer = keyof typeof ACCOUNTS | keyof typeof GUARDED;
+
+/** Whether accounts of this kind need a server that is started for them. */
+export const isGuarded = (server: string): server is keyof typeof GUARDED => Object.hasOwn(GUARDED, server);
+
 /** The kind of server, if the row goes through {@link throughRefusals}. */
-export function accountServerOf({ server, withoutRefusals }: Row): keyof typeof ACCOUNTS | undefined {
-  const isKnown = typeof server === 'string' && Object.hasOwn(ACCOUNTS, server);
-  return isKnown && withoutRefusals === undefined ? (server as keyof typeof ACCOUNTS) : undefined;
+export function accountServerOf({ server, withoutRefusals }: Row): AccountServer | undefined {
+  const isKnown = typeof server === 'string' && (Object.hasOwn(ACCOUNTS, server) || isGuarded(server));
+  return isKnown && withoutRefusals === undefined ? (server as AccountServer) : undefined;
 }
 
 /**
- * The server answers, and refuses the part's account: first its writes, then its logins. Either the work gets done all the
- * same, or the part says that it cannot, and keeps saying so.
+ * The server answers, and refuses the part's account: its writes, on a broker its reads, and then its logins. Either the work
+ * gets done all the same, or the part says that it cannot, and keeps saying so.
  */
-export async function throughRefusals(row: Row, server: keyof typeof ACCOUNTS): Promise<Timings> {
-  await using world = await openWorld(row);
-  const account = await openAccount(server, world.directUrl, world.name, world.defer);
+export async function throughRefusals(row: Row, server: AccountServer): Promise<Timings> {
+  if (!isGuarded(server)) {
+    await using world = await openWorld(row);
+    return await refuse(row, world, await openAccount(server, world.directUrl, world.name, world.defer));
+  }
+  await using guarded = await GUARDED[server]();
+  await using world = await openWorld({ ...row, server: () => Promise.resolve(guarded.directUrl) });
+  return await refuse(row, world, guarded);
+}
+
+async function refuse(
+  row: Row,
+  world: Awaited<ReturnType<typeof openWorld>>,
+  account: Account,
+): Promise<Timings> {
   const { given, relay, told } = await world.site(0, account.url);
   const part = await start(row, given, relay);
   const { timings, expect } = expectations(part, told);
@@ -105,13 +123,20 @@ export async function throughRefusals(row: Row, server: keyof typeof ACCOUNTS): 
 
   for (const [what, allow] of [
     ['writes', account.mayWrite],
+    ['reads', account.mayRead],
     ['logins', account.mayLogIn],
   ] as const) {
+    if (allow === undefined) continue;
     told.length = 0;
     await allow(false);
-    const isDone = await part.work();
+    let isDone = await part.work();
     const admits = () => told.length > 0 && !isWorking();
-    const isSettled = () => admits() || isDone();
+    const isSettled = async () => {
+      if (admits() || account.cause === undefined) return admits() || isDone();
+      // These servers may serve an open session for a moment longer, so the work keeps coming.
+      if (await isDone()) isDone = await part.work();
+      return false;
+    };
     await expect(`told of refused ${what}`, toldWithinMs, isSettled).catch(() => undefined);
     // A success of another kind, such as a poll, gets its chance to hide the refusal.
     let ticks = 0;
@@ -119,9 +144,16 @@ export async function throughRefusals(row: Row, server: keyof typeof ACCOUNTS): 
     if (ticks * TICK_MS <= LEASE_MS) {
       await expect(`done, though it calls itself healthy with refused ${what}`, backWithinMs, isDone);
       timings[`told of refused ${what}`] = NaN;
+    } else {
+      const namesCause = () =>
+        [part.health().lastError, told.at(-1)].some(
+          (error) => account.cause?.test(describeError(error)) !== false,
+        );
+      await expect(`naming the cause of refused ${what}`, toldWithinMs, namesCause);
     }
     await allow(true);
-    await expect(`back with ${what}`, backWithinMs, async () => (await isDone()) && isWorking());
+    const goesOn = what !== 'writes' && account.dropsUnread === true ? await part.work() : isDone;
+    await expect(`back with ${what}`, backWithinMs, async () => (await goesOn()) && isWorking());
   }
   return timings;
 }
@@ -153,8 +185,9 @@ function expectations(part: Running, told: readonly unknown[]) {
     for (let ticks = 0; !(await holds()); ticks++) {
       if (ticks * TICK_MS >= boundMs) {
         const errors = [...new Set(told.map((error) => describeError(error, 200)))].slice(-5).join('\n  ');
+        const { status, lastError } = part.health();
         throw new Error(
-          `not "${what}" within ${boundMs} ms; it is ${part.health().status}, and told:\n  ${errors}`,
+          `not "${what}" within ${boundMs} ms; it is ${status} with ${describeError(lastError)}, and told:\n  ${errors}`,
         );
       }
       await sleep(systemRuntime, TICK_MS);

@@ -27,8 +27,8 @@ export interface Row {
   readonly toldWithinMs?: number;
   readonly backWithinMs?: number;
   /**
-   * The reason why the row is left out of the days on which its account loses its rights. Other rows on PostgreSQL, MySQL and
-   * Redis go through them.
+   * The reason why the row is left out of the days on which its account loses its rights. Other rows on a shared server go
+   * through them.
    */
   readonly withoutRefusals?: string;
   /** Runs only in `npm run test:silent-servers`. For rows that take more than 40 s or a lot of CPU. */

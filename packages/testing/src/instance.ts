@@ -43,6 +43,8 @@ export interface Instance extends AsyncDisposable {
   resume(): Promise<void>;
   /** Starts the server again on its port and its data, after ending it when it runs. */
   restart(): Promise<void>;
+  /** Replaces the settings and sends SIGHUP, on which NATS and Mosquitto read them again. Does not wait for that. */
+  reload(options: InstanceOptions): Promise<void>;
 }
 
 /** The part of a descriptor that a private instance needs. */
@@ -80,6 +82,8 @@ class PrivateInstance implements Instance {
   version = 'unknown';
   #process: SupervisedProcess | undefined;
   #stopped = false;
+  /** Writes the server's files for these settings. A container has none. */
+  #configure: ((settings: Readonly<Record<string, string>>) => Promise<Plan>) | undefined;
 
   private constructor(
     private readonly descriptor: Startable,
@@ -106,10 +110,16 @@ class PrivateInstance implements Instance {
       const container = new Container(folder, descriptor.name, ports[0]);
       return new PrivateInstance(descriptor, source, container.plan, folder, undefined, container);
     }
-    const plan = { ...descriptor.plan({ program: source.program, folder, ports, settings }), port: ports[0] };
-    for (const [name, text] of Object.entries(plan.files ?? {})) await writeFile(join(folder, name), text);
+    const configure = async (settings: Readonly<Record<string, string>>): Promise<Plan> => {
+      const plan = descriptor.plan({ program: source.program, folder, ports, settings });
+      for (const [name, text] of Object.entries(plan.files ?? {})) await writeFile(join(folder, name), text);
+      return plan;
+    };
+    const plan = { ...(await configure(settings)), port: ports[0] };
     for (const command of plan.initialise ?? []) await supervisor.run(command, account);
-    return new PrivateInstance(descriptor, source, plan, folder, account, undefined);
+    const instance = new PrivateInstance(descriptor, source, plan, folder, account, undefined);
+    instance.#configure = configure;
+    return instance;
   }
 
   get port(): number {
@@ -185,6 +195,11 @@ class PrivateInstance implements Instance {
     if (this.#stopped) throw new QuorateError('SERVICE_STOPPED', `this ${this.descriptor.name} was stopped`);
     await this.#process?.stop(STOP_GRACE_MS);
     await this.start();
+  }
+
+  async reload({ settings = {} }: InstanceOptions): Promise<void> {
+    await this.#configure?.(settings);
+    process.kill(this.pid, 'SIGHUP');
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -33,7 +33,10 @@ export class TransportHealth {
 
   health(): Health {
     this.#update();
-    return worstHealth(this.life.health(), this.#peers.health(), this.#link.health?.());
+    const link = this.#link.health?.();
+    // A link in trouble knows why its peers are lost.
+    const peers = link === undefined || link.status === 'working' ? this.#peers.health() : undefined;
+    return worstHealth(this.life.health(), peers, link);
   }
 
   /** A peer that the link has forgotten is no longer missed. */

@@ -1,6 +1,5 @@
 import { connect as connectSocket } from 'node:net';
 import { jetstream } from '@nats-io/jetstream';
-import { connect as connectNats } from '@nats-io/transport-node';
 import type { Broker, BrokerOptions, Message } from '@quorate/outbox-and-event-sync';
 import { kafkaBroker, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
 import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
@@ -14,6 +13,7 @@ import { connect as connectAmqp } from 'amqplib';
 import { Redis } from 'ioredis';
 import kafkajs from 'kafkajs';
 import { connect as connectMqtt } from 'mqtt';
+import { loginOf, natsAt } from '../../silence/clients.js';
 import type { Row, Site } from '../../silence/row.js';
 
 type Open = (site: Site, url: string, options: BrokerOptions) => Broker | Promise<Broker>;
@@ -26,11 +26,8 @@ const BROKERS = {
   },
   redis: ({ name, leaseMs }, url, options) =>
     redisBroker(new Redis(url, { lazyConnect: true }), { ...options, prefix: name, leaseMs }),
-  async nats({ name, leaseMs, defer }, url, options) {
-    const connection = await connectNats({ servers: url, pingInterval: 2_000, maxReconnectAttempts: -1 });
-    defer(() => connection.close());
-    return natsBroker(jetstream(connection), { ...options, stream: name, leaseMs });
-  },
+  nats: async ({ name, leaseMs, defer }, url, options) =>
+    natsBroker(jetstream(await natsAt(url, defer)), { ...options, stream: name, leaseMs }),
   mqtt: ({ name, leaseMs }, url, options) =>
     mqttBroker((settings) => connectMqtt(url, settings), { ...options, prefix: name, leaseMs }),
   rabbitmq: ({ name, leaseMs }, url, options) =>
@@ -43,12 +40,14 @@ const BROKERS = {
   kafka({ directUrl, leaseMs }, url, options) {
     // Clients go to the address that the server names, so each socket is led to the relay.
     const socketFactory = ({ onConnect }: { onConnect: () => void }) =>
-      connectSocket(Number(url.split(':')[1]), '127.0.0.1', onConnect);
+      connectSocket(Number(url.split(':').at(-1)), '127.0.0.1', onConnect);
+    const login = loginOf(url);
     const kafka = new kafkajs.Kafka({
       brokers: [directUrl],
       requestTimeout: 5_000,
       logLevel: kafkajs.logLevel.NOTHING,
       socketFactory,
+      ...(login && { sasl: { mechanism: 'plain', ...login } }),
     });
     return kafkaBroker(kafkajsClient(kafka), { ...options, sessionTimeoutMs: leaseMs });
   },

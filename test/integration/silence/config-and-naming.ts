@@ -10,9 +10,9 @@ import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { createTransport } from '@quorate/transport';
 import { createTcpLink, type TcpLinkOptions } from '@quorate/transport/tcp';
-import { Etcd3 } from 'etcd3';
 import { Redis } from 'ioredis';
 import { z } from 'zod';
+import { etcdAt } from '../../silence/clients.js';
 import type { Row, Site } from '../../silence/row.js';
 
 const pollMs = 500;
@@ -69,11 +69,9 @@ const BACKENDS = {
       return redisBackend(client, { prefix: name, pollMs, ...(isOwn && { timeoutMs }) });
     }),
   etcd: ({ url, directUrl, name, timeoutMs, defer }: Site): Backend[] =>
-    [url, directUrl].map((hosts) => {
-      const client = new Etcd3({ hosts });
-      defer(() => client.close());
-      return etcdBackend(client, { prefix: `${name}/`, ...(hosts === url && { timeoutMs }) });
-    }),
+    [url, directUrl].map((hosts) =>
+      etcdBackend(etcdAt(hosts, defer), { prefix: `${name}/`, ...(hosts === url && { timeoutMs }) }),
+    ),
 };
 
 export const rows: Row[] = (['postgres', 'redis', 'etcd', 'replicated-log'] as const).flatMap(

@@ -15,8 +15,8 @@ import { pgListener } from '@quorate/sql/pg';
 import { cuttingRelay, isolated } from '@quorate/testing';
 import { createBrokerLink, createTransport } from '@quorate/transport';
 import { redisBus } from '@quorate/transport/redis';
-import { Etcd3 } from 'etcd3';
 import { Redis } from 'ioredis';
+import { etcdAt } from '../../silence/clients.js';
 import type { Row, Site } from '../../silence/row.js';
 
 const pause = () => sleep(systemRuntime, 100);
@@ -135,11 +135,9 @@ export const rows: Row[] = [
   locksRow({ backend: 'redlock', server: threeServers }, (site) =>
     redlockBackend(site.url.split(',').map((url) => redisAt(url, site, { socketTimeout: site.timeoutMs }))),
   ),
-  locksRow({ backend: 'etcd', server: 'etcd', takeover: {} }, ({ url, timeoutMs, defer }) => {
-    const client = new Etcd3({ hosts: new URL(url).origin });
-    defer(() => client.close());
-    return etcdBackend({ client, timeoutMs });
-  }),
+  locksRow({ backend: 'etcd', server: 'etcd', takeover: {} }, ({ url, timeoutMs, defer }) =>
+    etcdBackend({ client: etcdAt(url, defer), timeoutMs }),
+  ),
   locksRow({ backend: 'postgres, lease rows', server: 'postgres', takeover: {} }, async (site) =>
     postgres.leaseRowBackend(await migrated(site)),
   ),

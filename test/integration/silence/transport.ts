@@ -1,5 +1,4 @@
 import { once } from 'node:events';
-import { connect as connectNats } from '@nats-io/transport-node';
 import { freePorts } from '@quorate/testing';
 import { type Bus, createBrokerLink, createTransport, type Link } from '@quorate/transport';
 import { mqttBus } from '@quorate/transport/mqtt';
@@ -14,18 +13,20 @@ import { Redis } from 'ioredis';
 import { connectAsync } from 'mqtt';
 import { WebSocket, WebSocketServer } from 'ws';
 import { Publisher, Subscriber } from 'zeromq';
+import { natsAt } from '../../silence/clients.js';
 import type { Row, Running, Site } from '../../silence/row.js';
 
 const parts = ['Transport', 'Link', 'TcpLink', 'Bus'];
 const freePort = async () => `tcp://127.0.0.1:${(await freePorts(1)).join()}`;
 const portOf = (url: string) => Number(new URL(url).port);
 
-/** The near node is behind the relay. Its work is to receive what the far one sends until it has. */
+/** The near node is behind the relay. Its work is to send back what the far one sends, which repeats it until then. */
 async function pair({ defer, tell }: Site, nearLink: Link, farLink: Link): Promise<Running> {
   const [near, far] = [createTransport(nearLink), createTransport(farLink)];
   defer(() => far.close({ drainMs: 0 }));
   let received = 0;
-  near.subscribe('job', ({ body }) => void (received = body[0] ?? 0));
+  near.subscribe('job', ({ body }) => void near.send('far', 'done', body));
+  far.subscribe('done', ({ body }) => void (received = body[0] ?? 0));
   near.onPeer((event) => {
     if (event.type === 'down') tell(event);
   });
@@ -58,13 +59,12 @@ const BROKERS = {
     defer(() => redis.disconnect());
     return Promise.resolve(redisBus(redis));
   },
-  async nats(url: string, { defer }: Site) {
-    const connection = await connectNats({ servers: url, pingInterval: 2_000, maxReconnectAttempts: -1 });
-    defer(() => connection.close());
-    return natsBus(connection);
-  },
+  nats: async (url: string, { defer }: Site) => natsBus(await natsAt(url, defer)),
   async mqtt(url: string, { defer }: Site) {
-    const client = (await connectAsync(url, { keepalive: 4 })).on('error', () => {});
+    const client = (await connectAsync(url, { keepalive: 4, reconnectOnConnackError: true })).on(
+      'error',
+      () => {},
+    );
     defer(() => client.endAsync(true));
     return mqttBus(client);
   },

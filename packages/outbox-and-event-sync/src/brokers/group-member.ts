@@ -8,6 +8,7 @@ import {
   type Runtime,
 } from '@quorate/runtime';
 import {
+  HealthTracker,
   type HeldLease,
   holdLease,
   type Loop,
@@ -48,6 +49,8 @@ export interface MemberPort {
   readonly missing?: () => Promise<readonly string[]>;
   /** Ends the messages of failures, where only the user's client can reconnect: the setting that makes it do so. */
   readonly advice?: string;
+  /** Trouble that makes no call fail, such as a broker that silently withholds messages. */
+  readonly health?: () => Health;
 }
 
 /** Standbys poll for the lease this often. */
@@ -74,6 +77,8 @@ export class GroupMember implements DriverConsumer {
   /** The length of the leases that this member takes. */
   readonly #termMs: number;
   readonly #pollMs: number;
+  /** Has the loss of the lease until receiving has ended, which may take as long as a call that gets no answer. */
+  readonly #loss: HealthTracker;
   #tenure: Tenure | undefined;
   /** Whether the broker may have forgotten the group. */
   #isInDoubt = false;
@@ -88,6 +93,7 @@ export class GroupMember implements DriverConsumer {
     this.#termMs = divides ? PARTITION_LEASE_SHARE * leaseMs : leaseMs;
     this.#pollMs = divides ? Math.min(POLL_MS, Math.max(MIN_POLL_MS, leaseMs / POLLS_IN_LEASE)) : POLL_MS;
     this.#token = randomId(runtime);
+    this.#loss = new HealthTracker(runtime);
     this.#loop = startLoop({
       runtime,
       what: 'receiving',
@@ -114,10 +120,16 @@ export class GroupMember implements DriverConsumer {
     if (this.#tenure?.lease.isHeld() !== true) this.#tenure = this.#begin(sentAtMs);
     const { signal: held } = this.#tenure.held;
     using open = linkSignals(stopping, held);
+    const ignore = onAbort(held, () => {
+      this.#loss.failed(held.reason);
+    });
     try {
       if (!open.signal.aborted) await this.port.receive(open.signal, held, progress);
     } catch (error) {
       if (!held.aborted) throw error;
+    } finally {
+      ignore();
+      this.#loss.succeeded();
     }
     if (held.aborted) throw held.reason;
     this.#isInDoubt = true;
@@ -196,7 +208,12 @@ export class GroupMember implements DriverConsumer {
 
   readonly health = (): Health => {
     const lease = this.#tenure?.lease;
-    return worstHealth(this.#loop.health(), lease?.isHeld() === true ? lease.health() : undefined);
+    return worstHealth(
+      this.#loop.health(),
+      lease?.isHeld() === true ? lease.health() : undefined,
+      this.#loss.health(),
+      this.port.health?.(),
+    );
   };
 
   readonly checkLease = (): void => void this.#tenure?.lease.isHeld();

@@ -1,8 +1,9 @@
 // Whether somebody holds the session of a group. The holder subscribes to marker topics, and the server says of each message
 // whether anybody has subscribed to it. That proves nothing while another client watches `#`, or on a server that never says
 // so. There the holder is asked, and counts only if it answers.
-import { deferred, randomId, type Runtime } from '@quorate/runtime';
-import { settleWithin } from '@quorate/runtime/internal';
+import { deferred, type Health, randomId, type Runtime } from '@quorate/runtime';
+import { HealthTracker, settleWithin } from '@quorate/runtime/internal';
+import { BrokerError } from '@quorate/outbox-and-event-sync';
 import type { Line } from './mqtt-line.js';
 
 /** Finds the holders of sessions. */
@@ -17,8 +18,9 @@ export class Presence {
   ) {}
 
   /** Makes the line the holder of the markers, for as long as it is connected. */
-  async hold(line: Line, markers: readonly string[]): Promise<void> {
+  async hold(line: Line, markers: readonly string[], received: () => void): Promise<void> {
     await line.listen(markers, (replyTo) => {
+      received();
       if (replyTo.startsWith(`${this.root}/`) && /\/[\w-]+\/answer$/.test(replyTo) && !/[#+]/.test(replyTo))
         line.publish(replyTo, '').catch(() => undefined); // `lost` tells
     });
@@ -49,4 +51,33 @@ export class Presence {
     await line.ignore(replyTo);
     return hasAnswered;
   }
+}
+
+/** This many renewals in a row must be confirmed and not delivered. The last one may still be on its way. */
+const MISSED_RENEWALS = 3;
+
+/** A holder receives its own renewals. When they stay away, the server withholds messages, which MQTT does without an error. */
+export class RenewalEchoes {
+  readonly #health: HealthTracker;
+  #missed = 0;
+
+  constructor(runtime: Runtime, report: (error: Error) => void) {
+    this.#health = new HealthTracker(runtime, { report });
+  }
+
+  confirmed(marker: string): void {
+    if (++this.#missed < MISSED_RENEWALS) return;
+    const message =
+      `the MQTT server does not deliver ${marker} to this member, so it may drop the group's messages too. Check that this ` +
+      'client may publish and subscribe, and publish again what the group has missed';
+    this.#health.lacks('deliveries', new BrokerError('BROKER_REFUSED', message));
+  }
+
+  /** A message has arrived, or this member is no longer the holder. */
+  readonly reset = (): void => {
+    this.#missed = 0;
+    this.#health.has('deliveries');
+  };
+
+  readonly health = (): Health => this.#health.health();
 }

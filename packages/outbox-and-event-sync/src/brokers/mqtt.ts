@@ -38,7 +38,7 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
 import { Line, type MqttBrokerClient, type MqttMessage } from './mqtt-line.js';
-import { Presence } from './mqtt-presence.js';
+import { Presence, RenewalEchoes } from './mqtt-presence.js';
 import { timeoutOption } from './timeout.js';
 import { widening } from './window.js';
 
@@ -255,8 +255,10 @@ class MqttDriver implements BrokerDriver {
     let presence: Line | undefined;
     let isHolder = false;
     let receiving: Line | undefined;
+    const echoes = new RenewalEchoes(this.runtime, request.failed);
 
     return {
+      health: echoes.health,
       lease: async (token, forMs) => {
         if (forMs === 0) {
           await presence?.close();
@@ -264,13 +266,18 @@ class MqttDriver implements BrokerDriver {
         }
         if (presence === undefined || presence.lost.aborted) {
           isHolder = false;
+          echoes.reset();
           // Always the same id, so that the server forgets an older connection of this member.
           presence = await this.#open({ clientId: `${session.id}/${token}`, receiveMaximum: 65_535 });
         }
         // The confirmation shows that the server still has this connection.
-        if (isHolder) return presence.publish(session.markerOf(''), '').then(() => true);
+        if (isHolder) {
+          await presence.publish(session.markerOf(''), '');
+          echoes.confirmed(session.markerOf(''));
+          return true;
+        }
         if (await this.#presence.isHeld(presence, [session.markerOf('')])) return false;
-        await this.#presence.hold(presence, ['', ...topics].map(session.markerOf));
+        await this.#presence.hold(presence, ['', ...topics].map(session.markerOf), echoes.reset);
         isHolder = true;
         return true;
       },

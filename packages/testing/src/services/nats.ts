@@ -11,13 +11,13 @@ export const nats: ServiceDescriptor = {
   locate: (folder) => which('nats-server', folder),
   plan: ({ program, folder, ports, settings }) => ({
     files: {
-      conf: Object.entries({ host: '127.0.0.1', ...settings })
+      conf: Object.entries({ host: '127.0.0.1', jetstream: `{ store_dir: "${folder}" }`, ...settings })
         .map(([name, value]) => `${name}: ${value}\n`)
         .join(''),
     },
     run: {
       command: program,
-      args: ['-c', join(folder, 'conf'), '-p', String(ports[0]), '-js', '-sd', folder],
+      args: ['-c', join(folder, 'conf'), '-p', String(ports[0])],
     },
   }),
   url: (port) => `nats://127.0.0.1:${String(port)}`,

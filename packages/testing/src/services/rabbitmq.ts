@@ -18,7 +18,7 @@ export const rabbitmq: ServiceDescriptor = {
     const program = which('rabbitmq-server', folder);
     return program === '/usr/sbin/rabbitmq-server' && existsSync(BEHIND_WRAPPER) ? BEHIND_WRAPPER : program;
   },
-  plan: ({ program, folder, ports: [port, distribution = 0, mapper = 0] }) => {
+  plan: ({ program, folder, ports: [port, distribution = 0, mapper = 0], settings }) => {
     const env = {
       // conda-forge's Erlang lies beside the program.
       PATH: [dirname(program), process.env['PATH']].join(delimiter),
@@ -32,10 +32,16 @@ export const rabbitmq: ServiceDescriptor = {
       RABBITMQ_MNESIA_BASE: join(folder, 'mnesia'),
       RABBITMQ_LOG_BASE: join(folder, 'log'),
       RABBITMQ_CONF_ENV_FILE: join(folder, 'none'),
+      ...(Object.keys(settings).length > 0 && { RABBITMQ_CONFIG_FILE: join(folder, 'rabbitmq.conf') }),
       RABBITMQ_ENABLED_PLUGINS_FILE: join(folder, 'plugins'),
     };
     return {
-      files: { plugins: '[].\n' },
+      files: {
+        plugins: 'management.tcp.port' in settings ? '[rabbitmq_management].\n' : '[].\n',
+        'rabbitmq.conf': Object.entries(settings)
+          .map(([name, value]) => `${name} = ${value}\n`)
+          .join(''),
+      },
       run: { command: program, args: [], env },
       cleanup: { command: 'epmd', args: ['-port', String(mapper), '-kill'], env },
     };

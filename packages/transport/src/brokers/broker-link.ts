@@ -196,6 +196,9 @@ class BrokerLink implements Link {
       up: () => {
         this.#announce();
       },
+      refused: (error) => {
+        this.#watch.refused(error);
+      },
     });
     await this.#check.step(subscribed, 'is down, or refuses this client or its subscriptions');
     if (this.#bus.echoes === true) {

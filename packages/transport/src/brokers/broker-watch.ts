@@ -1,4 +1,4 @@
-import type { ErrorReporter, Health, Runtime } from '@quorate/runtime';
+import { describeError, type ErrorReporter, type Health, type Runtime } from '@quorate/runtime';
 import { HealthTracker, worstHealth } from '@quorate/runtime/internal';
 import type { NodeId } from '../contract.js';
 import { TransportError } from '../errors.js';
@@ -25,6 +25,8 @@ export class BrokerWatch {
   #missed = 0;
   #patience = 1;
   #supersededAt: readonly NodeId[] = [];
+  /** The broker's last refusal since a heartbeat came back. */
+  #refusal: unknown;
 
   constructor(runtime: Runtime, bus: Bus, heartbeatMs: number, report: ErrorReporter) {
     this.#bus = bus;
@@ -49,9 +51,17 @@ export class BrokerWatch {
   #countMiss(problem: Error | undefined): void {
     if (++this.#missed <= this.#allowedMisses * this.#patience) return;
     const silentMs = (this.#missed - 1) * this.#heartbeatMs;
-    const advice = this.#bus.advice === undefined ? '' : `; ${this.#bus.advice}`;
+    const cause = this.#refusal;
+    const why =
+      cause === undefined
+        ? this.#bus.advice
+        : `check the login of this client and its rights to publish and subscribe: ${describeError(cause)}`;
+    const advice = why === undefined ? '' : `; ${why}`;
     const message = `the broker has delivered none of this node's heartbeats for ${String(silentMs)} ms${advice}`;
-    const error = new TransportError('BROKER_UNUSABLE', message, { definite: false });
+    const error = new TransportError('BROKER_UNUSABLE', message, {
+      definite: false,
+      ...(cause !== undefined && { cause }),
+    });
     this.#missed = 0;
     this.#patience = Math.min(MAX_PATIENCE, 2 * this.#patience);
     this.#health.failed(problem ?? error);
@@ -59,8 +69,13 @@ export class BrokerWatch {
     this.#bus.reconnect?.();
   }
 
+  refused(error: unknown): void {
+    this.#refusal = error;
+  }
+
   /** A message of this node has come back. */
   echoed(): void {
+    this.#refusal = undefined;
     this.#missed = 0;
     this.#patience = 1;
     this.#health.succeeded();

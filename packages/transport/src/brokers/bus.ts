@@ -13,7 +13,7 @@ export interface Bus {
   readonly echoes?: boolean;
   /** Ends that report, where only the user's client can reconnect: the settings that make it do so. */
   readonly advice?: string;
-  /** Replaces the connections that the adapter opened, because they have fallen silent. */
+  /** Heartbeats stay away. Replaces the connections that the adapter opened, or subscribes again on a client that it was given. */
   reconnect?(): void;
   /**
    * Why messages cannot pass, if the adapter knows: its client has given up, or a server refuses it. The link asks at each
@@ -39,4 +39,6 @@ export interface BusEvents {
   down(subject?: string): void;
   /** It is back, and the subscriptions too. */
   up(): void;
+  /** The broker has refused a login, a subscription or a message. If heartbeats then stay away, the link names this as the cause. */
+  refused?(error: unknown): void;
 }

@@ -45,9 +45,12 @@ const busesOf = /* @__PURE__ */ processWide(
 
 class MqttBus implements Bus {
   readonly echoes = true;
-  readonly advice = 'the client replaces a silent connection after its keepalive, so set it to a few seconds';
+  readonly advice =
+    'the broker drops forbidden messages silently, so check that this client may publish and subscribe. The client replaces ' +
+    'a silent connection after its keepalive, so set it to a few seconds';
   readonly #listeners: [string, (...args: never[]) => void][] = [];
   #topics: string[] = [];
+  #events: BusEvents | undefined;
 
   constructor(
     readonly client: MqttClientLike,
@@ -65,15 +68,22 @@ class MqttBus implements Bus {
     this.#listen('close', () => {
       events.down();
     });
+    this.#events = events;
     this.#listen('connect', () => {
-      this.#subscribe().then(
-        () => {
-          events.up();
-        },
-        () => undefined, // the connection is lost again
-      );
+      this.reconnect();
     });
+    this.#listen('error', this.#failed);
   }
+
+  /** Subscribes again: the broker may have refused the last attempt. */
+  reconnect(): void {
+    if (this.client.connected) this.#subscribe().then(() => this.#events?.up(), this.#failed);
+  }
+
+  /** The broker's refusals have a reason code. Other errors mean that the connection is lost. */
+  readonly #failed = (error: { readonly code?: unknown }): void => {
+    if (typeof error.code === 'number') this.#events?.refused?.(error);
+  };
 
   async #subscribe(): Promise<void> {
     await this.client.subscribeAsync(this.#topics, { qos: 0 });

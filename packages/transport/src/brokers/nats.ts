@@ -14,7 +14,7 @@ export interface NatsClient {
     options: { callback: (error: Error | null, message: { readonly data: Uint8Array }) => void },
   ): { unsubscribe(): void };
   flush(): Promise<void>;
-  status(): AsyncIterable<{ readonly type: string }>;
+  status(): AsyncIterable<{ readonly type: string; readonly error?: unknown; readonly data?: unknown }>;
   isClosed(): boolean;
 }
 
@@ -29,6 +29,7 @@ class NatsBus implements Bus {
     'the client replaces a silent connection after three times its pingInterval, so set that to a few seconds';
   readonly maxBytes: number;
   #subscriptions: { unsubscribe(): void }[] = [];
+  #subscribe: (() => void) | undefined;
   #open = false;
 
   constructor(readonly connection: NatsClient) {
@@ -36,13 +37,13 @@ class NatsBus implements Bus {
   }
 
   async start(subjects: readonly string[], events: BusEvents): Promise<void> {
-    this.#subscriptions = subjects.map((subject) =>
-      this.connection.subscribe(subject, {
-        callback: (error, message) => {
-          if (error === null) events.message(message.data);
-        },
-      }),
-    );
+    const callback = (error: Error | null, message: { readonly data: Uint8Array }): void => {
+      if (error === null) events.message(message.data);
+    };
+    this.#subscribe = () => {
+      this.#subscriptions = subjects.map((subject) => this.connection.subscribe(subject, { callback }));
+    };
+    this.#subscribe();
     await this.connection.flush();
     this.#open = true;
     void this.#watch(events);
@@ -50,10 +51,22 @@ class NatsBus implements Bus {
 
   /** The client subscribes again by itself. */
   async #watch(events: BusEvents): Promise<void> {
-    for await (const { type } of this.connection.status()) {
+    for await (const { type, error, data } of this.connection.status()) {
       if (!this.#open) return;
       if (type === 'disconnect') events.down();
       if (type === 'reconnect') events.up();
+      // Version 2 of the client has only a code, in `data`.
+      if (type === 'error') events.refused?.(error ?? data);
+    }
+  }
+
+  /** The client ends a subscription that the server refuses, and does not ask again when the right is back. */
+  reconnect(): void {
+    try {
+      for (const subscription of this.#subscriptions) subscription.unsubscribe();
+      this.#subscribe?.();
+    } catch {
+      // The connection is closed or draining.
     }
   }
 

@@ -51,6 +51,10 @@ export function rabbitmqBus(connect: () => Promise<AmqpConnection>, options: Rab
   return new RabbitmqBus(connect, options.runtime ?? systemRuntime);
 }
 
+/** amqplib gives a refused login no code, so its text has to tell. */
+const isRefusal = (error: unknown): boolean =>
+  error instanceof Error && /ACCESS.REFUSED|NOT.ALLOWED/.test(error.message);
+
 class RabbitmqBus implements Bus {
   readonly echoes = true;
   readonly maxBytes = MAX_BYTES;
@@ -89,6 +93,7 @@ class RabbitmqBus implements Bus {
       turn,
       // Later failures show as heartbeats that do not come back, which the link reports.
       report: (error) => {
+        if (isRefusal(error)) events.refused?.(error);
         if (first !== undefined) void this.#loop?.stop(0);
         first?.reject(error);
       },
@@ -115,7 +120,10 @@ class RabbitmqBus implements Bus {
       });
       const channel = await connection.createChannel();
       // The server ends a channel on which it refuses something.
-      channel.on('error', lose);
+      channel.on('error', (error?: unknown) => {
+        if (isRefusal(error)) events.refused?.(error);
+        lose();
+      });
       return channel;
     };
     const both = async (): Promise<AmqpChannel> => {

@@ -167,6 +167,20 @@ describe('start says that the broker', () => {
   });
 });
 
+it('names a subscription that NATS takes away, and subscribes again when the right is back', async (test) => {
+  const settingsFor = (subscribe: string) => ({
+    authorization: `{ users: [{ user: u, password: p, permissions: { subscribe: "${subscribe}" } }] }`,
+    no_auth_user: 'u',
+  });
+  const server = await serverOf(test, 'nats', settingsFor('>'));
+  const node = await nodeAt(test, 'nats', server.url, { onError: () => undefined });
+  await node.start();
+  await server.reload({ settings: settingsFor('other') });
+  await until(() => /Permissions Violation for Subscription/.test(String(node.health().lastError)));
+  await server.reload({ settings: settingsFor('>') });
+  await until(() => node.health().status === 'working');
+});
+
 it('promises no more than the limit that NATS announces', async (test) => {
   const { url } = await serverOf(test, 'nats', { max_payload: '100000' });
   await expect(nodeAt(test, 'nats', url, { maxPayload: 100_000 })).rejects.toThrow('maxPayload');

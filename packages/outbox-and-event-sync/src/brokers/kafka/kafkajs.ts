@@ -67,11 +67,18 @@ export function kafkajsClient(kafka: KafkaFactory): KafkaClient {
         },
       );
       consumer.on('consumer.crash', (event: { payload: { error: unknown } }) => {
-        request.ended(event.payload.error);
+        request.ended(explained(event.payload.error, request.group));
       });
       return memberOf(consumer, request, { fromBeginning: true }, { autoCommit: false });
     },
   };
+}
+
+/** KafkaJS drops the broker's answer when it asks for a group's coordinator, so a refusal looks like a missing server. */
+function explained(error: unknown, group: string): unknown {
+  if (!(error instanceof Error) || error.name !== 'KafkaJSGroupCoordinatorNotFound') return error;
+  const message = `the group's coordinator is down, or this client is not authorized to read group ${JSON.stringify(group)}`;
+  return new Error(message, { cause: error });
 }
 
 /** The code with which librdkafka announces an assignment. */
