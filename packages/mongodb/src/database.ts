@@ -1,0 +1,43 @@
+// The way in: the user's database, with the stores of every part.
+import { InvalidOptionError } from '@quorate/runtime';
+import type { ClientSession, Db, MongoClient } from 'mongodb';
+import { Handle, type MongoDatabaseOptions } from './handle.js';
+import type { MongoTransactionOptions } from './transaction.js';
+
+/** A connection of Mongoose. It need not be open yet, but it must have been given its address. */
+export interface MongooseConnection {
+  readonly name: string;
+  getClient(): unknown;
+}
+
+/** A MongoDB database for events, sagas, locks and jobs. It owns no connection, so there is nothing to close. */
+export interface MongoDatabase {
+  readonly dialect: 'mongodb';
+  /** The driver's database, as you gave it. */
+  readonly db: Db;
+  /**
+   * Runs `work` in a transaction that reads one snapshot and commits on a majority. Pass the session to each operation.
+   * The transaction is rolled back if `work` throws. After a write conflict or an election, `work` runs again.
+   * If the server does not confirm the commit in time, the error has the code `UNKNOWN_OUTCOME`.
+   */
+  transaction<T>(work: (session: ClientSession) => Promise<T>, options?: MongoTransactionOptions): Promise<T>;
+}
+
+/**
+ * Wraps a database of the driver, or a connection of Mongoose. The toolkit's own statements go to the primary with majority
+ * concerns, whatever the client's defaults are. Nothing is sent before a part is used.
+ */
+export function mongoDatabase(
+  db: Db | MongooseConnection,
+  options: MongoDatabaseOptions = {},
+): MongoDatabase {
+  return new Handle(driverDatabase(db), options);
+}
+
+function driverDatabase(given: Db | MongooseConnection): Db {
+  const loose = Object(given) as Partial<Db & MongooseConnection>;
+  if (typeof loose.databaseName === 'string' && typeof loose.collection === 'function') return given as Db;
+  const client = loose.getClient?.() as MongoClient | null | undefined;
+  if (client !== undefined && client !== null) return client.db(loose.name ?? undefined);
+  throw new InvalidOptionError('db', given, 'client.db(name), or a connection of Mongoose after connect()');
+}
