@@ -24,7 +24,8 @@ const TOOLS = [
 const COMPARING = {
   'drizzle-kit push': { postgres: ['kept', 'kept'], mysql: ['dropped', 'kept'], sqlite: ['dropped', 'kept'] },
   'prisma db push': { postgres: ['kept'], sqlite: ['offered', 'kept'] },
-  'prisma migrate dev': { postgres: ['kept'], sqlite: ['offered', 'kept'] },
+  // On SQLite this engine cannot create its own table of migrations for this command.
+  'prisma migrate dev': { postgres: ['kept'] },
   'mikro-orm schema:update': {
     postgres: ['dropped', 'kept'],
     mysql: ['dropped', 'kept'],
