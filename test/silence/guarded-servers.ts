@@ -171,7 +171,10 @@ async function kafka(): Promise<Guarded> {
     url: as(USER, `kafka://127.0.0.1:${gate.port}`),
     directUrl,
     cause: /authoriz|authentication failed/i,
-    ...switches((rights) => Promise.resolve(gate.allow(rights))),
+    ...switches((rights) => {
+      gate.allow(rights);
+      return Promise.resolve();
+    }),
     [Symbol.asyncDispose]: gate.close,
   };
 }

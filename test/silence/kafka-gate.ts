@@ -51,7 +51,11 @@ export async function kafkaGate(broker: string, first: Rights) {
       rights = next;
       if (!rights.logIn) endAll();
     },
-    close: () => new Promise<void>((resolve) => (listener.close(() => resolve()), endAll())),
+    close: () =>
+      new Promise<void>((resolve) => {
+        listener.close(() => resolve());
+        endAll();
+      }),
   };
 }
 

@@ -176,7 +176,7 @@ it('names a subscription that NATS takes away, and subscribes again when the rig
   const node = await nodeAt(test, 'nats', server.url, { onError: () => undefined });
   await node.start();
   await server.reload({ settings: settingsFor('other') });
-  await until(() => /Permissions Violation for Subscription/.test(String(node.health().lastError)));
+  await until(() => String(node.health().lastError).includes('Permissions Violation for Subscription'));
   await server.reload({ settings: settingsFor('>') });
   await until(() => node.health().status === 'working');
 });
