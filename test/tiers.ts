@@ -11,17 +11,18 @@ export type Project = 'unit' | 'simulation' | 'integration' | 'silence';
 const SLOW: readonly RegExp[] = [
   // Whole programs: the examples, but for one run of the demo, and the manual's snippets, and the data of all releases.
   /^examples\/.*\/integration\/(?!demo-run\.)/,
-  /^test\/integration\/(snippets|tutorial|three-processes|silence|chaos|bench|portable|schemas|schema-option|lint|releases)\./,
+  /^test\/integration\/(snippets|saga-stores|tutorial|three-processes|silence|chaos|bench|portable|schemas|schema-option|lint|releases)\./,
   /^packages\/(testing|nestjs|simulator)\/test\/integration\//,
   /\/integration\/(browser|system)\./,
   // Kills, outages and clusters.
   /\/integration\/.*(crash|kill|chaos|faults|outage|bad-days|silent|cuts|switch-over|cluster|sentinel|topologies|galera)/,
   // Further clients and servers, beside the run of a conformance kit on each backend.
-  /\/integration\/(client-settings|loaded-twice|drain|redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|redis-target|tcp-members)\./,
+  /\/integration\/(client-settings|loaded-twice|drain|redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|sqs|sqs-conformance|redis-target|tcp-members)\./,
   // Large amounts of data, and waits in real time.
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|own-listener|published-messages|relay-drain|relay-failures|scarce-connections)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads)\./,
   /\/topic-options\./,
+  /\/integration\/resting\./,
   // MongoDB, which comes from conda-forge.
   /^packages\/mongodb\/test\/integration\//,
   // Minutes of virtual time for each part.
@@ -30,7 +31,7 @@ const SLOW: readonly RegExp[] = [
   /^packages\/replication-adapters\/test\/simulation\/backup\./,
   /\/integration\/(fail-over|ways-out|refusals|recover|handler-starts|relay-isolation|key-gaps)\./,
   // Commands, the inspector, and what follows PostgreSQL's log.
-  /\/integration\/(cli|group-commands|inspect|inspector|inspector-databases|orms-on-a-branch)\./,
+  /\/integration\/(cli|group-commands|inspect|inspector|inspector-databases|orms-on-a-branch|prisma-settings)\./,
   /\/integration\/(pg-changes|follow-postgres|database-target|sync-values)\./,
   // Web frameworks, and idempotency keys on database servers.
   /^packages\/http\/test\/integration\//,
