@@ -3,8 +3,8 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { type Instance, isolated, startStandby } from '@quorate/testing';
 import pg from 'pg';
-import type { Engine, Row } from './engine.js';
-import { until } from './waiting.js';
+import type { Engine, Pooler, Row } from './engine.js';
+import { pause, until } from './waiting.js';
 
 async function query(url: string, statements: readonly string[]): Promise<Row[]> {
   const client = new pg.Client({ connectionString: url }).on('error', () => undefined);
@@ -29,6 +29,37 @@ function untilRow(server: Instance, what: string, select: string): Promise<void>
   return until(what, async () => (await sql(server, select)).length > 0);
 }
 
+/** Starts the pooler again if it ends by itself, as systemd would. A cancel request can crash PgBouncer 1.18. */
+function supervised(pooler: Instance): Pooler {
+  const state = { isKilled: false, isStopped: false };
+  let restarted = Promise.resolve();
+  const watch = async (): Promise<void> => {
+    for (; !state.isStopped; await restarted) {
+      await pause(200);
+      if (state.isKilled || pooler.isRunning) continue;
+      restarted = pooler.log().then((log) => {
+        console.log(`PgBouncer ended by itself, and is started again: ${log.split('\n').at(-1) ?? ''}`);
+        return pooler.restart();
+      });
+    }
+  };
+  const watching = watch();
+  return {
+    port: pooler.port,
+    async kill() {
+      state.isKilled = true;
+      await restarted;
+      if (pooler.isRunning) await pooler.kill();
+      return () => pooler.restart().then(() => void (state.isKilled = false));
+    },
+    async [Symbol.asyncDispose]() {
+      state.isStopped = true;
+      await watching;
+      await pooler.stop();
+    },
+  };
+}
+
 export const postgres: Engine = {
   serial: 'bigserial',
   asBank: ['set role bank'],
@@ -47,15 +78,7 @@ export const postgres: Engine = {
   startStandby,
   async startPooler(port) {
     const settings = { upstream: urlAt(port), default_pool_size: '12', server_login_retry: '1' };
-    const pooler = await isolated('pgbouncer', { settings });
-    return {
-      port: pooler.port,
-      async kill() {
-        await pooler.kill();
-        return () => pooler.restart();
-      },
-      [Symbol.asyncDispose]: () => pooler.stop(),
-    };
+    return supervised(await isolated('pgbouncer', { settings }));
   },
   async catchUp(primary, standby) {
     const [position] = await sql(primary, 'select pg_current_wal_flush_lsn() as lsn');

@@ -36,6 +36,10 @@ export interface Instance extends AsyncDisposable {
   readonly startedInMs: number;
   /** The process; of a container, the `docker` command that holds it. A restart gives a new one. */
   readonly pid: number;
+  /** False after it was killed, and if it has ended by itself. */
+  readonly isRunning: boolean;
+  /** The last lines that the server printed. */
+  log(): Promise<string>;
   /** Ends the server and removes its data. */
   stop(): Promise<void>;
   /** Ends the server and all its processes with SIGKILL, as a power failure would. Its data stays. */
@@ -137,6 +141,10 @@ class PrivateInstance implements Instance {
     return this.#running().pid;
   }
 
+  get isRunning(): boolean {
+    return this.#process !== undefined;
+  }
+
   async start(): Promise<void> {
     const server = await Supervisor.shared().start(
       {
@@ -170,7 +178,6 @@ class PrivateInstance implements Instance {
     }
   }
 
-  /** The last lines that the server printed. */
   async log(): Promise<string> {
     const text = await readFile(join(this.folder, 'server.log'), 'utf8').catch(() => '');
     return text.split('\n').slice(-30).join('\n').trim();
