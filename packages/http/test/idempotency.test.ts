@@ -180,3 +180,24 @@ it.each([{ db: undefined }, { keepMs: 0 }, { ttl: 1 }, { maxRequestBytes: -1 }, 
     expect(() => createIdempotency({ db: opened.db, ...options } as never)).toThrow(/INVALID_OPTION/);
   },
 );
+
+it('an upload whose transaction runs again is not committed without its body', async () => {
+  const twice = createIdempotency<unknown>({
+    transaction: async (work) => {
+      const rolledBack = opened.db.transaction((tx) =>
+        work(tx).then(() => Promise.reject(new Error('deadlock'))),
+      );
+      await rolledBack.catch(() => undefined);
+      return opened.db.transaction(work);
+    },
+  });
+  const upload = twice.run(
+    post('k', { body: 'bytes' }),
+    { ...ann, fingerprint: 'f' },
+    async (_, { body }) => {
+      await body?.pipeTo(new WritableStream());
+      return created();
+    },
+  );
+  await expect(upload).rejects.toMatchObject({ code: 'REQUEST_BODY_USED' });
+});

@@ -134,3 +134,10 @@ it.each([undefined, '', [], 'whsec_', 'whsec_hidden', 'whpk_hiddenhiddenhiddenhi
     expect(() => receiver({ secret: given as string })).toThrow(/^INVALID_OPTION(?!.*hidden)/);
   },
 );
+
+it('refuses a signature that is borrowed by moving the start of the body into the id', async () => {
+  const seconds = String(NOW_MS / 1_000);
+  const headers = { 'webhook-id': `msg_1.${seconds}.name` };
+  const response = await receiver()(delivery({ signed: `name.${seconds}.rest`, body: 'rest', headers }));
+  expect([response.status, await effects(opened.db)]).toEqual([400, []]);
+});

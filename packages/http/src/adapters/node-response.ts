@@ -1,5 +1,6 @@
 /** Sends a `Response` through a Node framework, so that its middleware and hooks still apply. */
 import type { OutgoingHttpHeader } from 'node:http';
+import { lastingHeaders } from '../transfer-headers.js';
 
 /** A response of Express or `node:http`. */
 export interface NodeResponse {
@@ -25,7 +26,7 @@ const LISTS = ['set-cookie', 'vary'];
 export async function send(response: Response, target: NodeResponse | FastifyReplyLike): Promise<void> {
   const body = response.body === null ? undefined : Buffer.from(await response.arrayBuffer());
   target.statusCode = response.status;
-  for (const [name, own] of response.headers) {
+  for (const [name, own] of response.url === '' ? response.headers : lastingHeaders(response)) {
     const earlier = LISTS.includes(name) ? target.getHeader(name) : undefined;
     const value = earlier === undefined ? own : [earlier, own].flat().map(String);
     if ('setHeader' in target) target.setHeader(name, value);

@@ -7,6 +7,7 @@ import {
   integerOption,
   InvalidOptionError,
   optionNames,
+  QuorateError,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
@@ -159,7 +160,15 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
 
       // A transaction may run again, and each run needs a body that was not read.
       const isRead = fingerprint === undefined && request.body !== null;
-      const copy = (): Request => (isRead ? new Request(url, { method, headers, body: content }) : request);
+      const wasUsed = request.bodyUsed;
+      const copy = (): Request => {
+        if (isRead) return new Request(url, { method, headers, body: content });
+        if (wasUsed || !request.bodyUsed) return request;
+        throw new QuorateError(
+          'REQUEST_BODY_USED',
+          'the transaction has to run again, but its first run has read the body; it was rolled back, so the client can repeat the request',
+        );
+      };
       const respond = async (tx: Tx): Promise<Response> => checkResponse(await work(tx, copy()));
       if (key === undefined)
         return respondIn(transaction, async (_, tx) => {

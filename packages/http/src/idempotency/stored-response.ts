@@ -1,6 +1,7 @@
 /** A response as the table holds it. docs/reference/formats.md describes the format. */
 import { QuorateError } from '@quorate/runtime';
 import { readBody } from '../body.js';
+import { lastingHeaders } from '../transfer-headers.js';
 
 interface StoredResponse {
   readonly v: number;
@@ -12,8 +13,6 @@ interface StoredResponse {
 }
 
 const VERSION = 1;
-/** These describe one transfer, and the server sets them anew. */
-const TRANSFER_HEADERS = ['connection', 'content-length', 'keep-alive', 'trailer', 'transfer-encoding'];
 
 /** Reads a response to its end, and returns it as ASCII text, which no client's character set changes. */
 export async function encodeResponse(
@@ -21,9 +20,7 @@ export async function encodeResponse(
   maxBytes: number,
   signal: AbortSignal,
 ): Promise<string> {
-  // fetch() unpacks a body, and leaves the header that says it is packed.
-  const dropped = response.url === '' ? TRANSFER_HEADERS : [...TRANSFER_HEADERS, 'content-encoding'];
-  const headers = [...response.headers].filter(([name]) => !dropped.includes(name));
+  const headers = lastingHeaders(response);
   const bytesLeft = maxBytes - headers.flat().join('').length;
   const body = await readBody(response, bytesLeft, signal);
   if (body === undefined || bytesLeft < 0)

@@ -149,7 +149,9 @@ function standardVerifier<Payload>(
     const [id = '', timestamp = '', signature = ''] = ['id', 'timestamp', 'signature'].map(
       (name) => headers.get(`webhook-${name}`) ?? '',
     );
-    if (!/^[ -~]{1,255}$/.test(id) || !/^\d+$/.test(timestamp) || signature === '')
+    // The signed text is `id.timestamp.body`, so an id with a timestamp in it could borrow the signature of another webhook.
+    const isId = /^[ -~]{1,255}$/.test(id) && !/\.\d{10}\./.test(id);
+    if (!isId || !/^\d+$/.test(timestamp) || signature === '')
       return refusal(
         'WEBHOOK_HEADERS_INVALID',
         'send webhook-id (1 to 255 characters of ASCII), webhook-timestamp (seconds) and webhook-signature',

@@ -180,6 +180,13 @@ describe.each(Object.entries(APPLICATIONS))('%s', (name, start) => {
       expect(await (await post('/orders', null, { 'idempotency-key': key })).text()).toBe('packed');
   });
 
+  it('passes on a refusal that fetch has unpacked', async () => {
+    answer = () => new Response(gzipSync('no'), { status: 402, headers: { 'content-encoding': 'gzip' } });
+    const fetched = await post('/orders', null);
+    answer = () => fetched;
+    expect(await (await post('/orders', null)).text()).toBe('no');
+  });
+
   it('finishes a request whose client has gone, and has its response for the repeat', async () => {
     const [client, gone] = [new AbortController(), deferred()];
     server.once('request', (_, response) => response.once('close', gone.resolve));

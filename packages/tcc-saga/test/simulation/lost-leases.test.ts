@@ -2,6 +2,7 @@ import { type Runtime, sleep } from '@quorate/runtime';
 import { type SimProcess, Simulation } from '@quorate/simulator';
 import { type AnySaga, createCoordinator, defineSaga, memoryStore, saga } from '@quorate/tcc-saga';
 import { describe, expect, it } from 'vitest';
+import { afterLostLeases, withNoteOf, withoutNoteOf } from '../../src/core/lost-leases.js';
 
 /** Longer than the default lease. */
 const OUTAGE_MS = 20_000;
@@ -13,20 +14,18 @@ function oneStep(
   kind: Kind,
   attempts: number,
   run: (id: string, attempt: number) => Promise<unknown>,
-  more = {},
 ): AnySaga {
   const step = {
     run: ({ gid, attempt }: { readonly gid: string; readonly attempt: number }) => run(gid, attempt),
     compensate: () => undefined,
     retry: { attempts },
     timeoutMs: 60_000,
-    ...more,
   };
   return kind === 'declared' ? saga('it').step('work', step) : defineSaga('it', (s) => s.step('work', step));
 }
 
 /** Processes with default options on one store. One that dies is restarted after a second. */
-function cluster(kind: Kind, work: Work, { attempts = 5, processes = 2, step = {} } = {}) {
+function cluster(kind: Kind, work: Work, { attempts = 5, processes = 2 } = {}) {
   const simulation = new Simulation({ seed: 48 });
   let runtime!: Runtime;
   simulation.node('database', (process) => void (runtime = process.runtime));
@@ -43,7 +42,7 @@ function cluster(kind: Kind, work: Work, { attempts = 5, processes = 2, step = {
         if (what === 'claim' && database.losesClaims) throw new Error('the answer was lost');
         return answer;
       });
-      const definitions = [oneStep(kind, attempts, (id, attempt) => work(id, process, attempt), step)];
+      const definitions = [oneStep(kind, attempts, (id, attempt) => work(id, process, attempt))];
       void createCoordinator({ db, definitions, runtime: process.runtime, onError: () => undefined }).start();
     });
   const client = createCoordinator({ db: store, runtime });
@@ -146,13 +145,6 @@ describe.each(['declared', 'function'] as const)('lost leases of a %s saga', (ki
     ]);
   });
 
-  it('end a step that kills its process and waits for its rate limit in between', async () => {
-    const step = { rateLimit: { name: 'partner', limit: 1, perMs: 60_000 } };
-    const world = cluster(kind, (_, process) => world.kill(process), { step });
-    const [ended] = await world.run(['a'], 600_000);
-    expect([ended?.status, ended?.steps['work']?.error]).toEqual(['compensated', 'its process died']);
-  });
-
   it('let a drain go on with the backlog after a suspect', async () => {
     let deaths = 0;
     const work: Work = (_, process) => {
@@ -184,4 +176,11 @@ describe.each(['declared', 'function'] as const)('lost leases of a %s saga', (ki
       ids.map((id) => (id.startsWith('killer') ? 'compensated' : 'completed')),
     );
   });
+});
+
+it('a step stays watched when its saga pauses before it could begin, as for a rate limit', () => {
+  const running = { status: 'running', steps: { work: { state: 'running' } } } as const;
+  const { record, watched } = afterLostLeases(running, { count: 1, survivors: [] });
+  const paused = withoutNoteOf(2, withNoteOf(2, record, watched));
+  expect(afterLostLeases(paused, { count: 0, survivors: [] }).watched).toEqual(['work']);
 });
