@@ -1,6 +1,7 @@
 // The way in: the user's database, with the stores of every part.
 import { InvalidOptionError } from '@quorate/runtime';
 import type { ClientSession, Db, MongoClient } from 'mongodb';
+import { eventStores } from './events/stores.js';
 import { Handle, type MongoDatabaseOptions } from './handle.js';
 import type { MongoTransactionOptions } from './transaction.js';
 
@@ -15,6 +16,8 @@ export interface MongoDatabase {
   readonly dialect: 'mongodb';
   /** The driver's database, as you gave it. */
   readonly db: Db;
+  /** The stores of events, inboxes and jobs. Their shape is private to the toolkit. */
+  readonly quorateEvents: object;
   /**
    * Runs `work` in a transaction that reads one snapshot and commits on a majority. Pass the session to each operation.
    * The transaction is rolled back if `work` throws. After a write conflict or an election, `work` runs again.
@@ -31,7 +34,8 @@ export function mongoDatabase(
   db: Db | MongooseConnection,
   options: MongoDatabaseOptions = {},
 ): MongoDatabase {
-  return new Handle(driverDatabase(db), options);
+  const handle = new Handle(driverDatabase(db), options);
+  return Object.assign(handle, { quorateEvents: eventStores(handle) });
 }
 
 function driverDatabase(given: Db | MongooseConnection): Db {

@@ -1,0 +1,80 @@
+/**
+ * Wakes an idle relay by a change stream.
+ *
+ * The stream carries no messages and keeps no position. Each one begins at the present, and the relay looks at the collection
+ * whenever a stream begins or ends. So nothing is lost when the server has dropped the history that a stream needs.
+ */
+import type { ChangeFeed } from '@quorate/outbox-and-event-sync/internal';
+import { deferred, linkSignals } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
+import { serverCode } from '../errors.js';
+import { EXISTS } from './layout.js';
+import type { Statements } from './statements.js';
+
+/** New messages, and those that were redriven or unblocked. */
+const PIPELINE = [
+  {
+    $match: {
+      $or: [
+        { operationType: 'insert', 'fullDocument.id': EXISTS },
+        { operationType: 'update', 'updateDescription.updatedFields.rank': EXISTS },
+      ],
+    },
+  },
+  { $project: { _id: 1 } },
+];
+/** The server answers at least this often, which shows that the connection lives. */
+const ANSWER_MS = 5_000;
+/** A stream keeps a connection of the pool to itself. */
+const MIN_POOL = 5;
+/** The role may not watch, or the server cannot. */
+const REFUSALS = new Set<number | undefined>([13, 115, 40573]);
+
+/** The feed of one relay. */
+export function changeFeed(statements: Statements): ChangeFeed {
+  let stop = new AbortController();
+  return {
+    async open(hear, lost) {
+      const { maxPoolSize } = statements.handle.own.client.options;
+      if (maxPoolSize !== 0 && maxPoolSize < MIN_POOL) return false;
+      stop.abort();
+      const { signal } = (stop = new AbortController());
+      const opened = deferred<boolean>();
+      const begun = (): void => {
+        opened.resolve(true);
+        hear();
+      };
+      watch(statements, signal, begun, hear).catch((error: unknown) => {
+        if (REFUSALS.has(serverCode(error))) opened.resolve(false);
+        else opened.reject(error);
+        if (!signal.aborted) lost();
+      });
+      return opened.promise;
+    },
+    close() {
+      stop.abort();
+      return Promise.resolve();
+    },
+  };
+}
+
+/** Rejects when the stream ends, for whatever reason. */
+async function watch(
+  statements: Statements,
+  stop: AbortSignal,
+  begun: () => void,
+  hear: () => void,
+): Promise<never> {
+  const { handle, messages, timeoutMs } = statements;
+  using ended = linkSignals(stop, statements.signal);
+  const options = { maxAwaitTimeMS: ANSWER_MS, signal: ended.signal };
+  const stream = messages.watch(PIPELINE, options).once('resumeTokenChanged', begun);
+  const limit = { timeoutMs: ANSWER_MS + timeoutMs, what: 'the change stream', signal: ended.signal };
+  try {
+    for (;;) if ((await withDeadline(handle.runtime, limit, () => stream.tryNext())) !== null) hear();
+  } finally {
+    // Drops a connection that is silent.
+    ended.abort();
+    stream.close().catch(() => undefined);
+  }
+}

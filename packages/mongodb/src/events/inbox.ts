@@ -1,0 +1,63 @@
+/** The marks of an inbox. They are written by upserts, because a duplicate key would abort the user's transaction. */
+import type { InboxStore } from '@quorate/outbox-and-event-sync/internal';
+import type { ClientSession } from 'mongodb';
+import { doom } from '../doom.js';
+import { literal } from '../expressions.js';
+import type { DriverOptions, Handle } from '../handle.js';
+import { INBOX, INBOX_SET, lineOf, NOW } from './layout.js';
+
+/** A mark, or the highest number of a series. */
+interface Entry {
+  _id: string;
+  consumer?: string;
+  at?: number;
+  result?: string;
+  last?: number;
+}
+
+/** The store of one consumer. */
+export function inboxStore(handle: Handle, consumer: string): InboxStore<ClientSession> {
+  const entries = handle.collection<Entry>(INBOX);
+  const run = <T>(
+    what: string,
+    work: (o: DriverOptions) => Promise<T>,
+    session?: ClientSession,
+  ): Promise<T> => handle.runIn(INBOX_SET, what, work, { session });
+  const markOf = (id: string): { _id: string } => ({ _id: lineOf(consumer, id) });
+  return {
+    transactionOf: (given) => handle.sessionOf(given, 'once'),
+    async mark(session, id) {
+      const update = [{ $set: { consumer: literal(consumer), at: { $ifNull: ['$at', NOW] } } }];
+      const before = await run(
+        'marking a message',
+        (o) => entries.findOneAndUpdate(markOf(id), update, { ...o, upsert: true }),
+        session,
+      );
+      return before ?? undefined;
+    },
+    async keep(session, id, result) {
+      await run('keeping a result', (o) => entries.updateOne(markOf(id), { $set: { result } }, o), session);
+    },
+    async advance(session, series, last) {
+      const filter = markOf(lineOf('', series));
+      const before = await run(
+        'checking for gaps',
+        (o) => entries.findOneAndUpdate(filter, { $max: { last } }, { ...o, upsert: true }),
+        session,
+      );
+      return before?.last ?? 0;
+    },
+    doom: (session) => doom(handle, session, INBOX),
+    has: async (id) => (await run('reading the inbox', (o) => entries.findOne(markOf(id), o))) !== null,
+    async prune(olderThanMs, limit) {
+      const what = 'pruning the inbox';
+      const old = { consumer, at: { $lte: (await handle.serverTime()) - olderThanMs } };
+      const found = await run(what, (o) =>
+        entries.find(old, { ...o, projection: { _id: 1 }, limit }).toArray(),
+      );
+      if (found.length === 0) return 0;
+      const filter = { _id: { $in: found.map(({ _id }) => _id) }, ...old };
+      return (await run(what, (o) => entries.deleteMany(filter, { ...o, hint: '_id_' }))).deletedCount;
+    },
+  };
+}

@@ -1,0 +1,113 @@
+/**
+ * Writes messages inside the user's transaction.
+ *
+ * One statement first writes the lock of each key, and then each message with a tick of the server's logical clock. A second
+ * transaction can write that lock only if it began after the first committed, so the ticks of a key rise in the order of the
+ * commits. MongoDB does not let the second one wait: it aborts, and its caller runs it again.
+ */
+import { InvalidMessageError } from '@quorate/outbox-and-event-sync';
+import {
+  dedupeHash,
+  DedupeState,
+  type PublishStore,
+  type StoredRow,
+} from '@quorate/outbox-and-event-sync/internal';
+import { randomId } from '@quorate/runtime';
+import type { AnyBulkWriteOperation, ClientSession } from 'mongodb';
+import type { Handle } from '../handle.js';
+import { type KeptValue, keptValuesOf, withKeptValues } from './kept-values.js';
+import { byPartition, lineOf, OUTBOX, OUTBOX_SET, partitionOf } from './layout.js';
+
+/** A message, a lock or a counter. */
+interface Entry {
+  _id: string | number;
+  partition: number;
+  [field: string]: unknown;
+}
+
+/** The most locks, which are never deleted. A multiple of the partitions, so that the keys of a lock have one partition. */
+const LOCKS = 2 ** 20;
+/** Leaves room for the kept values in a document of 16 MB. */
+const MAX_BYTES = 4 * 2 ** 20;
+const TICK = { $type: 'timestamp' } as const;
+
+/** The store of publishers. */
+export function publishStore(handle: Handle): PublishStore<ClientSession> {
+  const entries = handle.collection<Entry>(OUTBOX);
+  const nextId = idsOf(handle);
+  return {
+    transactionOf: (given) => handle.sessionOf(given, 'publish'),
+    keep: keptValuesOf,
+    arrived: ({ payload, kept }) => withKeptValues(JSON.parse(payload), kept as KeptValue[] | undefined),
+    async count(session, { topic, key, keyHash, priority }, by, series) {
+      const counters = handle.collection<{ _id: string; partition: number; series: string; last: number }>(
+        OUTBOX,
+      );
+      const filter = { _id: lineOf(lineOf(topic, key), String(priority)), partition: partitionOf(keyHash) };
+      const update = { $setOnInsert: { series }, $inc: { last: by } };
+      const counter = await handle.runIn(
+        OUTBOX_SET,
+        'numbering messages',
+        (o) => counters.findOneAndUpdate(filter, update, { ...o, upsert: true }),
+        { session },
+      );
+      return { series: counter?.series ?? series, last: (counter?.last ?? 0) + by };
+    },
+    async insert(session, rows, inCommitOrder) {
+      const locked = inCommitOrder
+        ? rows.filter(({ ordered, deliverAt }) => ordered && deliverAt === undefined)
+        : [];
+      const locks = [...new Set(locked.map(({ keyHash }) => (keyHash >>> 0) % LOCKS))].map((lock) => ({
+        _id: lock,
+        partition: partitionOf(lock),
+        update: { $inc: { writes: 1 } },
+      }));
+      const messages = rows.map((row) => ({
+        _id: nextId(),
+        partition: partitionOf(row.keyHash),
+        update: updateOf(row),
+      }));
+      const writes = byPartition([...locks, ...messages]).map(
+        ({ update, ...filter }) =>
+          ({ updateOne: { filter, update, upsert: true } }) as AnyBulkWriteOperation<Entry>,
+      );
+      if (writes.length > 0)
+        await handle.runIn(
+          OUTBOX_SET,
+          'publishing',
+          (o) => entries.bulkWrite(writes, { ...o, ordered: true }),
+          { session },
+        );
+    },
+  };
+}
+
+/** Ids that rise within a process, which keeps their index compact. Two messages may have the same id of the user's. */
+function idsOf({ runtime }: Handle): () => string {
+  let prefix: string | undefined;
+  let count = 0;
+  return () => (prefix ??= randomId(runtime).slice(0, 20)) + (count++).toString(36).padStart(8, '0');
+}
+
+/** An upsert, because an insert cannot read the server's clock. */
+function updateOf(row: StoredRow): object {
+  const { id, topic, key, keyHash, priority, payload, headers, kept, deliverAt, dedupeKey } = row;
+  if (payload.length * 3 > MAX_BYTES && Buffer.byteLength(payload) > MAX_BYTES)
+    throw new InvalidMessageError(
+      'MESSAGE_TOO_LARGE',
+      `a payload takes ${Buffer.byteLength(payload)} bytes of JSON, and MongoDB has room for ${MAX_BYTES}; ` +
+        'store it elsewhere and publish where it is',
+    );
+  return {
+    $setOnInsert: {
+      ...{ id, topic, key, line: lineOf(topic, key), keyHash, priority, payload, headers, attempts: 0 },
+      ...(kept !== undefined && { kept }),
+      ...(deliverAt === undefined ? { rank: 1 - priority } : { dueAt: deliverAt }),
+      ...(dedupeKey !== undefined && {
+        dedupe: dedupeHash(topic, dedupeKey),
+        dedupeState: DedupeState.waiting,
+      }),
+    },
+    $currentDate: { createdAt: true, seq: TICK, ...(dedupeKey !== undefined && { dedupeSeq: TICK }) },
+  };
+}

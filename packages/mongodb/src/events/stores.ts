@@ -1,0 +1,21 @@
+/** The stores that `@quorate/outbox-and-event-sync` finds on a MongoDB database. */
+import type { EventStores } from '@quorate/outbox-and-event-sync/internal';
+import type { ClientSession } from 'mongodb';
+import type { Handle } from '../handle.js';
+import { adminStore } from './admin.js';
+import { inboxStore } from './inbox.js';
+import { jobStore } from './jobs.js';
+import { publishStore } from './publish.js';
+import { relayStores } from './relay-stores.js';
+import { Statements } from './statements.js';
+
+/** Sends nothing. Each store sets its collections up at its first use. */
+export function eventStores(handle: Handle): EventStores<ClientSession> {
+  return {
+    publish: publishStore(handle),
+    admin: adminStore(new Statements(handle)),
+    relay: (options) => relayStores(handle, options),
+    inbox: (consumer) => inboxStore(handle, consumer),
+    jobs: (limits) => jobStore(new Statements(handle, limits)),
+  };
+}

@@ -1,0 +1,284 @@
+// What is particular to events on MongoDB. event-stores.test.ts has the rules of all databases.
+import { mongoDatabase } from '@quorate/mongodb';
+import {
+  createInbox,
+  createOutbox,
+  createRelay,
+  findMessages,
+  type OutgoingMessage,
+  RetryAfterError,
+  type SessionRelayOptions,
+  type TableRelay,
+} from '@quorate/outbox-and-event-sync';
+import { deferred, systemRuntime } from '@quorate/runtime';
+import { Binary, type CommandStartedEvent, Decimal128, Long, ObjectId, UUID } from 'mongodb';
+import mongoose from 'mongoose';
+import { afterAll, beforeAll, beforeEach, describe, expect, expectTypeOf, it, onTestFinished } from 'vitest';
+import { z } from 'zod';
+import { numbers, PATIENT } from '../../../outbox-and-event-sync/test/stores/stage.js';
+import { eventStores } from '../../src/events/stores.js';
+import { handleOf } from '../../src/handle.js';
+import { eventsTrial } from '../fuzz/events-trial.js';
+import { type TestDatabase, testDatabase } from './server.js';
+
+let world: TestDatabase;
+let commands: CommandStartedEvent[] = [];
+
+beforeAll(async () => {
+  world = await testDatabase({ monitorCommands: true }, { timeoutMs: 50_000 });
+  world.client.on('commandStarted', (event) => commands.push(event));
+  await relayOf({ t: () => undefined }, {}, false).drain();
+});
+beforeEach(async () => {
+  for (const name of ['quorate_outbox', 'quorate_outbox_state']) await world.db.collection(name).deleteMany();
+});
+afterAll(() => world[Symbol.asyncDispose]());
+
+function publish(...messages: OutgoingMessage[]): Promise<string[]> {
+  const db = world.database;
+  return db.transaction((session) => createOutbox({ db }).publish(session, messages));
+}
+
+function relayOf(
+  handlers: SessionRelayOptions['publish'],
+  options: Partial<SessionRelayOptions> = {},
+  closes = true,
+): TableRelay {
+  const relay = createRelay({
+    db: world.database,
+    publish: handlers,
+    leaseMs: 60_000,
+    onError: () => undefined,
+    ...options,
+  });
+  if (closes) onTestFinished(() => relay.close({ drainMs: 0 }));
+  return relay;
+}
+
+describe('payloads', () => {
+  it('come back with their dates and BSON values, also through a schema', async () => {
+    const db = world.database;
+    const payload = {
+      at: new Date(5),
+      $set: { 'a.b': [new ObjectId(), new Decimal128('1.10')], toString: Long.fromNumber(7) },
+      uuid: new UUID(),
+      bytes: new Binary(Buffer.from('abc')),
+      lookalike: { _bsontype: 'ObjectId', $oid: 'x', $date: 1, at: new Date(0).toISOString() },
+    };
+    const schemas = { t: z.looseObject({ uuid: z.instanceof(UUID) }), u: z.date() };
+    await db.transaction((tx) =>
+      createOutbox({ db, schemas }).publish(tx, [
+        { topic: 't', payload },
+        { topic: 'u', payload: new Date(9) },
+      ]),
+    );
+    expect((await findMessages(db, { topic: 't' }))[0]?.payload).toStrictEqual(payload);
+    const arrived: Record<string, unknown> = {};
+    await using relay = createRelay<{ t: typeof payload; u: Date }>({
+      db,
+      publish: {
+        t(message) {
+          expectTypeOf(message.payload.at).toEqualTypeOf<Date>();
+          expectTypeOf(message.payload.uuid).toEqualTypeOf<UUID>();
+          arrived['t'] = message.payload;
+        },
+        u: (message) => (arrived['u'] = message.payload.getTime()),
+      },
+    });
+    await relay.drain();
+    expect(arrived).toStrictEqual({ t: payload, u: 9 });
+  });
+
+  it('are refused if a document could not hold them', async () => {
+    const outbox = createOutbox({ db: world.database, maxPayloadBytes: 2 ** 25 });
+    const published = world.database.transaction((tx) =>
+      outbox.publish(tx, { topic: 't', payload: 'x'.repeat(2 ** 22) }),
+    );
+    await expect(published).rejects.toMatchObject({ code: 'MESSAGE_TOO_LARGE' });
+  });
+});
+
+describe("the user's own session", () => {
+  it('is refused without a transaction', async () => {
+    await using session = world.client.startSession();
+    const published = createOutbox({ db: world.database }).publish(session, { topic: 't', payload: 1 });
+    await expect(published).rejects.toMatchObject({ code: 'NOT_IN_TRANSACTION' });
+  });
+
+  it('takes one statement for a lock and any number of messages', async () => {
+    commands = [];
+    await publish(...numbers(50).map((n) => ({ topic: 't', key: `k${n}`, payload: n })));
+    expect(commands.map(({ commandName }) => commandName)).toEqual(['update', 'commitTransaction']);
+  });
+
+  it("runs again in the driver's withTransaction when another transaction has its key", async () => {
+    const outbox = createOutbox({ db: world.database });
+    const [holds, conflicted] = [deferred(), deferred()];
+    const first = world.database.transaction(async (session) => {
+      await outbox.publish(session, { topic: 't', key: 'k', payload: 'first' });
+      holds.resolve();
+      await conflicted.promise;
+    });
+    await holds.promise;
+    let runs = 0;
+    await using session = world.client.startSession();
+    await session.withTransaction(async () => {
+      if (++runs === 2) conflicted.resolve();
+      await outbox.publish(session, { topic: 't', key: 'k', payload: 'second' });
+    });
+    await first;
+    const arrived: unknown[] = [];
+    await relayOf({ t: ({ payload }) => arrived.push(payload) }).drain();
+    expect(arrived).toEqual(['first', 'second']);
+  });
+
+  it("may be Mongoose's, and a document may be the payload", async () => {
+    const connection = await mongoose.createConnection(world.url).asPromise();
+    onTestFinished(() => connection.close());
+    const Order = connection.model('Order', new mongoose.Schema({ at: Date }));
+    await Order.init();
+    const db = mongoDatabase(connection);
+    const order = new Order({ at: new Date(5) });
+    await connection.transaction(async (session) => {
+      await order.save({ session });
+      await createOutbox({ db }).publish(session, { topic: 't', key: order.id, payload: order });
+    });
+    const arrived: unknown[] = [];
+    await relayOf({ t: ({ payload }) => arrived.push(payload) }, { db }).drain();
+    expect(arrived).toStrictEqual([{ _id: order._id, at: new Date(5), __v: 0 }]);
+  });
+
+  it('takes no further write after the work of an inbox has thrown, and returns ids to duplicates', async () => {
+    const db = world.database;
+    const inbox = createInbox({ db, consumer: 'c' });
+    const notes = await world.db.createCollection('notes');
+    const goesOn = db.transaction(
+      async (session) => {
+        await inbox.once(session, 'm', () => Promise.reject(new Error('no'))).catch(() => undefined);
+        await notes.insertOne({}, { session });
+      },
+      { retries: 0 },
+    );
+    await expect(goesOn).rejects.toMatchObject({ codeName: 'NoSuchTransaction' });
+    expect(await notes.countDocuments()).toBe(0);
+    const result = { id: new ObjectId(), price: new Decimal128('1.10') };
+    await inbox.transaction(db, 'm', () => result);
+    expect(await inbox.transaction(db, 'm', () => 0)).toStrictEqual({ outcome: 'duplicate', result });
+  });
+});
+
+describe('a relay', () => {
+  it('is woken by a change stream, and opens another when the server ends it', async () => {
+    // The stream that waits is the relay's only `getMore`.
+    const cursors = (): string[] => [
+      ...new Set(commands.flatMap(({ command }) => ('getMore' in command ? String(command['getMore']) : []))),
+    ];
+    const stream = eventStores(handleOf(world.database));
+    const limits = { runtime: systemRuntime, timeoutMs: 50_000, signal: new AbortController().signal };
+    const { changes } = stream.relay({
+      ...limits,
+      owner: 'o',
+      leaseMs: 1,
+      keepPublishedMs: 0,
+      topics: () => null,
+    });
+    let heard = 0;
+    expect(
+      await changes?.open(
+        () => heard++,
+        () => undefined,
+      ),
+    ).toBe(true);
+    await publish({ topic: 'u', key: 'k', payload: 0 });
+    await expect.poll(() => heard, PATIENT).toBe(2);
+    await changes?.close();
+
+    commands = [];
+    const arrived: unknown[] = [];
+    await relayOf({ t: ({ payload }) => arrived.push(payload) }).start();
+    await expect.poll(cursors, PATIENT).toHaveLength(1);
+    const kill = { killCursors: 'quorate_outbox', cursors: cursors().map((id) => Long.fromString(id)) };
+    await world.db.command(kill);
+    await publish({ topic: 't', payload: 1 });
+    await expect.poll(() => [arrived, cursors().length > 1], PATIENT).toEqual([[1], true]);
+  });
+
+  it('writes nothing down for a partition that another relay has taken', async () => {
+    await publish({ topic: 't', payload: 1 });
+    const [begun, gate] = [deferred(), deferred()];
+    const slow = relayOf({ t: () => (begun.resolve(), gate.promise) });
+    await slow.start();
+    await begun.promise;
+    slow.pause();
+    await world.db.collection('quorate_outbox_state').deleteMany();
+    gate.resolve();
+    await expect.poll(() => slow.status().inFlight, PATIENT).toBe(0);
+    expect(await findMessages(world.database)).toHaveLength(1);
+  });
+
+  it('makes a dead letter of a message that has ended three processes', async () => {
+    const [id] = await publish({ topic: 't', key: 'k', payload: 1 });
+    const state = world.db.collection<{ _id: string; state: string }>('quorate_outbox_state');
+    for (let deaths = 0; deaths < 4; deaths++) {
+      const begun = deferred();
+      const relay = relayOf({ t: () => (begun.resolve(), deferred().promise) });
+      await relay.start();
+      await begun.promise;
+      const found = await state.find().toArray();
+      await relay.close({ drainMs: 0 });
+      // A process that died here would have left this behind, after the end of its leases.
+      for (const one of found)
+        await state.replaceOne(
+          { _id: one._id },
+          { ...one, state: one.state.replaceAll(/"until":[1-9]\d+/g, `"until":${systemRuntime.now() - 1}`) },
+        );
+    }
+    await relayOf({ t: () => expect.unreachable() }).drain();
+    expect(await findMessages(world.database)).toMatchObject([
+      { id, state: 'dead', reason: expect.stringContaining('HANDLER_CRASHED') as string },
+    ]);
+  });
+
+  it('examines no more for ten times the backlog, dead letters and scheduled messages', async () => {
+    const costs: number[] = [];
+    for (const size of [250, 2_500]) {
+      await world.db.collection('quorate_outbox').deleteMany();
+      const many = (message: object): OutgoingMessage[] =>
+        numbers(size).map((payload) => ({ topic: 't', payload, ...message }));
+      await publish(
+        ...many({ key: 'stuck' }),
+        ...many({ deliverAt: Date.UTC(2100, 0) }),
+        ...many({ topic: 'dead' }),
+      );
+      await world.db
+        .collection('quorate_outbox')
+        .updateMany({ topic: 'dead' }, { $set: { diedAt: 1, until: 2 ** 50 }, $unset: { rank: 1 } });
+      const relay = relayOf(
+        {
+          t: () => Promise.reject(new RetryAfterError(3_600_000)),
+          u: () => undefined,
+          l: { handle: () => undefined, concurrency: 5 },
+        },
+        { batchSize: 20 },
+      );
+      await relay.drain();
+      await publish(...['u', 'l'].map((topic) => ({ topic, key: 'stuck', payload: 0 })));
+      await world.db.command({ profile: 2 });
+      await relay.drain();
+      await world.db.command({ profile: 0 });
+      const profile = world.db.collection<{ keysExamined?: number; docsExamined?: number }>('system.profile');
+      const entries = await profile.find().toArray();
+      await profile.drop();
+      costs.push(
+        Math.max(...entries.map(({ keysExamined = 0, docsExamined = 0 }) => keysExamined + docsExamined)),
+      );
+      expect(await findMessages(world.database, { state: 'waiting' })).toEqual([]);
+    }
+    expect(costs[0]).toBeGreaterThan(0);
+    expect(costs[1]).toBeLessThanOrEqual(1.1 * (costs[0] ?? 0));
+  });
+
+  it('loses, repeats and reorders nothing in a random history', async () => {
+    expect((await eventsTrial(1, { db: world.db, steps: 9 }))['committed']).toBeGreaterThan(0);
+  }, 180_000);
+});

@@ -1,0 +1,76 @@
+// A database as the kits of the stores see it, and the few helpers that they share.
+import {
+  createInbox,
+  createOutbox,
+  createRelay,
+  type EventDatabase,
+  type InboxOptions,
+  type Outbox,
+  type OutgoingMessage,
+  type Session,
+  type SessionInbox,
+  type SessionOutboxOptions,
+  type SessionRelayOptions,
+  type TableRelay,
+  type Topics,
+} from '@quorate/outbox-and-event-sync';
+import { onTestFinished } from 'vitest';
+
+/** An empty database. One of SQL plays the part too, because every function under test takes both kinds. */
+export interface Subject {
+  readonly db: EventDatabase;
+  /** Writes a note of the user's own in a transaction. */
+  note(tx: Session, text: string): Promise<unknown>;
+  /** The committed notes, sorted. */
+  notes(): Promise<string[]>;
+}
+
+/** The parts on a subject. Relays are closed when the test ends. */
+export class Stage {
+  readonly db: EventDatabase;
+  readonly #own: { readonly db: EventDatabase };
+
+  constructor(readonly subject: Subject) {
+    this.db = subject.db;
+    this.#own = ('quorateEvents' in (this.db as object) ? { db: this.db } : {}) as never;
+  }
+
+  outbox(options: Omit<SessionOutboxOptions, 'db'> = {}): Outbox<Topics, Session, EventDatabase> {
+    return createOutbox({ ...options, ...this.#own });
+  }
+
+  inbox(options: InboxOptions): SessionInbox {
+    return createInbox({ ...options, ...this.#own });
+  }
+
+  publish(...messages: OutgoingMessage[]): Promise<string[]> {
+    return this.db.transaction((tx) => this.outbox().publish(tx, messages));
+  }
+
+  status(): ReturnType<Outbox['status']> {
+    return this.outbox().status(this.db);
+  }
+
+  relay(publish: SessionRelayOptions['publish'], options: Partial<SessionRelayOptions> = {}): TableRelay {
+    const quiet = { onError: () => undefined, leaseMs: 60_000, pollMs: 50 };
+    const relay = createRelay({ db: this.db, publish, ...quiet, ...options });
+    onTestFinished(() => relay.close({ drainMs: 0 }));
+    return relay;
+  }
+
+  /** Drains the outbox, and returns the payloads in the order of their arrival. */
+  async drain(options: Partial<SessionRelayOptions> = {}): Promise<unknown[]> {
+    const arrived: unknown[] = [];
+    await this.relay((messages) => {
+      arrived.push(...messages.map(({ payload }) => payload));
+      return Promise.resolve(messages.map(() => 'published' as const));
+    }, options).drain();
+    return arrived;
+  }
+}
+
+/** The numbers from zero. */
+export const numbers = (count: number): number[] => Array.from({ length: count }, (_, n) => n);
+
+/** For `expect.poll` and `vi.waitFor` on a loaded machine. */
+export const PATIENT = { timeout: 50_000, interval: 25 };
