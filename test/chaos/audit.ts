@@ -6,10 +6,13 @@ import { ACCOUNTS, type Fact, TICK_MS, type Witnessed } from './bank/protocol.js
 import { BROKEN_LIMITS } from './limits.js';
 import type { Site } from './site.js';
 
+/** A database with the bank's tables. */
+type Books = Pick<Site, 'engine' | 'sql'>;
+
 const ID = 'varchar(40)';
 const EXAMPLES = 4;
 
-export async function createTables(site: Site): Promise<void> {
+export async function createTables(site: Books): Promise<void> {
   const n = `n ${site.engine.serial} primary key`;
   const tables = {
     account: 'id int primary key, balance bigint',
@@ -53,7 +56,7 @@ export async function createTables(site: Site): Promise<void> {
 }
 
 /** The rows whose loss in a fail-over excuses something. */
-export async function rowsAtStake(site: Site): Promise<Witnessed['taken_back'][]> {
+export async function rowsAtStake(site: Books): Promise<Witnessed['taken_back'][]> {
   const rows = await site.sql(
     `select 'order' as kind, id from orders
      union all select kind, id from orders where kind = 'payout'
@@ -138,14 +141,14 @@ const WRONG = {
 };
 
 /** The number of events and sagas that are not finished. */
-export async function countOwed(site: Site): Promise<number> {
+export async function countOwed(site: Books): Promise<number> {
   const counts = Object.values(OWED).map((select) => `(select count(*) from (${select}) owed)`);
   const [row] = await site.sql(`select ${counts.join(' + ')} as total`);
   return Number(row?.['total']);
 }
 
 /** Stores what the runner has witnessed, and returns a sentence for each rule that is broken. */
-export async function audit(site: Site, facts: readonly Fact[]): Promise<string[]> {
+export async function audit(site: Books, facts: readonly Fact[]): Promise<string[]> {
   await site.sql('begin', ...facts.map(insertOf), 'commit');
   const findings: string[] = [];
   for (const [what, select] of Object.entries({ ...OWED, ...WRONG, ...BROKEN_LIMITS })) {

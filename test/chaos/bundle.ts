@@ -4,6 +4,7 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { build } from 'esbuild';
+import type { Database } from './bank/protocol.js';
 
 export const LAST_RELEASE = 'd158571b';
 
@@ -12,11 +13,15 @@ const root = join(import.meta.dirname, '../..');
 /** The replica's programs. Each is made when it is first needed, and serves any number of runs. */
 export class Programs implements Disposable {
   readonly #folder = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
-  #current: Promise<string> | undefined;
+  readonly #current = new Map<string, Promise<string>>();
   #lastRelease: Promise<string> | undefined;
 
-  current(): Promise<string> {
-    return (this.#current ??= bundle(join(import.meta.dirname, 'bank'), join(this.#folder, 'current.mjs')));
+  current(database: Database): Promise<string> {
+    const name = database === 'mongodb' ? 'mongodb-replica' : 'sql-replica';
+    const entry = join(import.meta.dirname, 'bank', `${name}.ts`);
+    const program = this.#current.get(name) ?? bundle(entry, join(this.#folder, `${name}.mjs`));
+    this.#current.set(name, program);
+    return program;
   }
 
   lastRelease(): Promise<string> {
@@ -41,12 +46,12 @@ function bundleLastRelease(folder: string): Promise<string> {
       join(tree, 'node_modules', name === 'quorate' ? '' : '@quorate', name),
     );
   cpSync(join(import.meta.dirname, 'bank'), join(tree, 'bank'), { recursive: true });
-  return bundle(join(tree, 'bank'), join(folder, 'release.mjs'));
+  return bundle(join(tree, 'bank/sql-replica.ts'), join(folder, 'release.mjs'));
 }
 
-async function bundle(bank: string, outfile: string): Promise<string> {
+async function bundle(entry: string, outfile: string): Promise<string> {
   await build({
-    entryPoints: [join(bank, 'replica.ts')],
+    entryPoints: [entry],
     outfile,
     bundle: true,
     platform: 'node',

@@ -3,11 +3,12 @@ import { once } from 'node:events';
 import { parseArgs } from 'node:util';
 import { describeError, systemRuntime } from '@quorate/runtime';
 import { Programs } from './bundle.js';
-import { type FaultName, FAULTS } from './plan.js';
+import { type FaultName, faultsOn } from './plan.js';
 import { runChaos } from './run.js';
 
-const USAGE = `usage: npm run chaos -- [--database postgres|mysql] [--seed N] [--runs N] [--minutes N] [--faults a,b] [--warnings] [--keep]
-faults: ${FAULTS.join(', ')}`;
+const USAGE = `usage: npm run chaos -- [--database postgres|mysql|mongodb] [--seed N] [--runs N] [--minutes N] [--faults a,b] [--warnings] [--keep]
+faults: ${faultsOn('postgres').join(', ')}
+on MongoDB: ${faultsOn('mongodb').join(', ')}`;
 
 function refuse(problem: string): never {
   console.error(`${problem}\n${USAGE}`);
@@ -41,11 +42,13 @@ const flags = readFlags();
 const { database } = flags;
 const [firstSeed, runs, minutes] = [Number(flags.seed), Number(flags.runs), Number(flags.minutes)];
 const faults = flags.faults?.split(',') as FaultName[] | undefined;
-if (database !== 'postgres' && database !== 'mysql') refuse(`--database ${database} is unknown`);
+if (database !== 'postgres' && database !== 'mysql' && database !== 'mongodb')
+  refuse(`--database ${database} is unknown`);
 if (!/^\d{1,12}$/.test(flags.seed)) refuse(`--seed ${flags.seed} is not a whole number of up to 12 digits`);
 if (!/^[1-9]\d{0,3}$/.test(flags.runs)) refuse(`--runs ${flags.runs} is not a whole number from 1 to 9999`);
 if (!(minutes > 0 && minutes <= 60)) refuse(`--minutes ${flags.minutes} is not above 0 and at most 60`);
-for (const name of faults ?? []) if (!FAULTS.includes(name)) refuse(`the fault ${name} is unknown`);
+for (const name of faults ?? [])
+  if (!faultsOn(database).includes(name)) refuse(`the fault ${name} is unknown on ${database}`);
 
 using programs = new Programs();
 const failed: number[] = [];

@@ -1,6 +1,6 @@
 // Draws the faults of a run. The same seed gives the same plan, however fast the machine is.
 import { seededRandom } from '@quorate/runtime';
-import type { Role } from './bank/protocol.js';
+import type { Database, Role } from './bank/protocol.js';
 import { ROLES } from './fleet.js';
 
 const DATABASE_FAULTS = [
@@ -11,10 +11,16 @@ const DATABASE_FAULTS = [
   'read-only',
   'full-disk',
 ] as const;
+const MONGODB_FAULTS = ['step-down', 'primary-crash', 'primary-freeze', 'rollback', 'lost-answers'] as const;
 const REPLICA_FAULTS = ['freeze', 'wrong-clock', 'kill'] as const;
 
 export const FAULTS = [...DATABASE_FAULTS, ...REPLICA_FAULTS, 'upgrade'] as const;
-export type FaultName = (typeof FAULTS)[number];
+export type FaultName = (typeof FAULTS | typeof MONGODB_FAULTS)[number];
+
+/** The faults that a database can have. No release before this one runs on MongoDB. */
+export function faultsOn(database: Database): readonly FaultName[] {
+  return database === 'mongodb' ? [...MONGODB_FAULTS, ...REPLICA_FAULTS] : FAULTS;
+}
 
 export interface Fault {
   readonly name: Exclude<FaultName, 'upgrade'>;
@@ -83,6 +89,6 @@ export function drawPlan(seed: number, minutes: number, allowed: readonly FaultN
   return {
     pooled: shuffled(ROLES).slice(between(0, 2)),
     upgrade: upgrades ? shuffled(ROLES) : [],
-    lanes: [lane(DATABASE_FAULTS), lane(REPLICA_FAULTS)],
+    lanes: [lane([...DATABASE_FAULTS, ...MONGODB_FAULTS]), lane(REPLICA_FAULTS)],
   };
 }

@@ -6,7 +6,7 @@ import pg from 'pg';
 import type { Engine, Row } from './engine.js';
 import { until } from './waiting.js';
 
-async function query(url: string, statements: readonly string[]): Promise<Row[]> {
+export async function query(url: string, statements: readonly string[]): Promise<Row[]> {
   const client = new pg.Client({ connectionString: url }).on('error', () => undefined);
   await client.connect();
   try {

@@ -1,14 +1,14 @@
 // One run: start the bank, upgrade it, inflict the faults, wait for it to recover, close it, and audit the books.
 import { describeError, systemRuntime } from '@quorate/runtime';
-import { audit, countOwed, createTables } from './audit.js';
-import { type Database, LOCKS, type Role, trueTimeUs } from './bank/protocol.js';
+import { type Database, LOCKS, trueTimeUs } from './bank/protocol.js';
 import { LAST_RELEASE, type Programs } from './bundle.js';
 import { inflict, type World } from './faults.js';
 import { Fleet, ROLES } from './fleet.js';
+import { mongoVenue } from './mongodb.js';
 import { mysql } from './mysql.js';
-import { drawPlan, type Fault, type FaultName, type Plan } from './plan.js';
+import { drawPlan, type Fault, type FaultName, faultsOn, type Plan } from './plan.js';
 import { postgres } from './postgres.js';
-import { Site } from './site.js';
+import { sqlVenue } from './venue.js';
 import { PATIENCE_MS, pause } from './waiting.js';
 
 export interface ChaosOptions {
@@ -40,28 +40,26 @@ const MIXED_MS = 2_000;
 
 export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const { programs, database, seed, minutes, faults, log, onFailure } = options;
-  const plan = drawPlan(seed, minutes, faults);
+  const plan = drawPlan(seed, minutes, faults ?? faultsOn(database));
   const startedMs = systemRuntime.monotonic();
   const seconds = (atMs = systemRuntime.monotonic()): string => ((atMs - startedMs) / 1_000).toFixed(1);
   const say: Say = (line) => log?.(`${seconds().padStart(6)} s  ${line}`);
 
-  const program = await programs.current();
+  const program = await programs.current(database);
   const isOld = plan.upgrade.length > 0;
   const firstProgram = isOld ? await programs.lastRelease() : program;
-  await using site = await Site.start(database === 'postgres' ? postgres : mysql);
-  await createTables(site);
-  const urlOf = (role: Role): string =>
-    site.engine.urlAt((plan.pooled.includes(role) ? site.pooler : site.address).port);
-  await using fleet = new Fleet({ database, seed, urlOf });
-  const world = { site, fleet, program };
+  await using venue = await (database === 'mongodb'
+    ? mongoVenue()
+    : sqlVenue({ postgres, mysql }[database], plan.pooled));
+  await using fleet = new Fleet({ database, seed, urlOf: (role) => venue.urlOf(role) });
+  const world = { venue, fleet, program };
 
   fleet.facts.push({ table: 'clock', row: { true_us: trueTimeUs(), wall_ms: systemRuntime.now() } });
 
   const failures: string[] = [];
   try {
-    say(
-      `start on ${isOld ? LAST_RELEASE : 'the working tree'}; behind the pooler: ${plan.pooled.join(', ')}`,
-    );
+    const pooled = database === 'mongodb' ? '' : `; behind the pooler: ${plan.pooled.join(', ')}`;
+    say(`start on ${isOld ? LAST_RELEASE : 'the working tree'}${pooled}`);
     await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { isOld, retriesStart: false })));
     await untilAllWorks(fleet, isOld);
     await upgrade(plan, world, say);
@@ -77,11 +75,11 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     failures.push(describeError(error));
   }
 
-  const audited = await audit(site, fleet.facts).catch((error: unknown) => [
-    `no audit: ${describeError(error)}`,
-  ]);
+  const audited = await venue
+    .audit(fleet.facts)
+    .catch((error: unknown) => [`no audit: ${describeError(error)}`]);
   const findings = [...fleet.deaths, ...failures, ...audited];
-  if (findings.length > 0) await onFailure?.(site.engine.urlAt(site.primary.port), findings);
+  if (findings.length > 0) await onFailure?.(venue.url(), findings);
   const counts: Record<string, number> = {};
   for (const { table } of fleet.facts) counts[table] = (counts[table] ?? 0) + 1;
   const warnings = [...fleet.warnings].map(
@@ -136,7 +134,7 @@ function newestFee({ facts }: Fleet): number {
 }
 
 /** Ends the requests, and waits for as long as the owed work shrinks. The audit names what is left. */
-async function settle({ site, fleet }: World): Promise<void> {
+async function settle({ venue, fleet }: World): Promise<void> {
   const replicas = ROLES.map((role) => fleet.of(role));
   for (const replica of replicas) fleet.send(replica, { kind: 'rest' });
   await fleet.until('all requests are answered', () => replicas.every(({ isResting }) => isResting));
@@ -148,7 +146,7 @@ async function settle({ site, fleet }: World): Promise<void> {
   let [least, dueMs] = [Infinity, Infinity];
   while (least > 0 && systemRuntime.monotonic() < dueMs && fleet.deaths.length === 0) {
     await pause(1_000);
-    const owed = await countOwed(site);
+    const owed = await venue.countOwed();
     if (owed < least) [least, dueMs] = [owed, systemRuntime.monotonic() + PATIENCE_MS];
   }
   for (const replica of replicas)

@@ -3,7 +3,6 @@
 // An order publishes an event and begins a saga in one transaction. Handlers and steps take their time before and after they
 // write, so that every fault finds work in flight.
 import {
-  barrier,
   BranchRefused,
   defineSaga,
   type Job,
@@ -12,12 +11,10 @@ import {
   type QuorateOptions,
   saga,
 } from 'quorate';
-import type { SqlTransaction } from 'quorate/sql';
+import type { Books, Transaction } from './books.js';
 import { partnerTopic } from './partner.js';
 import { sleep, witness } from './process.js';
 import { ACCOUNTS, LOCKS, type Settings, TICK_MS, trueTimeUs } from './protocol.js';
-
-type Transaction = SqlTransaction<'postgres' | 'mysql' | 'sqlite'>;
 
 interface Order {
   readonly id: string;
@@ -36,11 +33,7 @@ export interface Bank {
   visitVault(): Promise<void>;
 }
 
-export async function openBank(
-  db: QuorateOptions['db'],
-  settings: Settings,
-  random: () => number,
-): Promise<Bank> {
+export async function openBank(books: Books, settings: Settings, random: () => number): Promise<Bank> {
   const below = (limit: number): number => Math.floor(random() * limit);
   const linger = (): Promise<void> => sleep(random() < 0.4 ? below(3_000) : below(100));
   let count = 0;
@@ -49,17 +42,24 @@ export async function openBank(
   /** Publishes an event, and notes it with its number within its key. */
   async function publish(tx: Transaction, topic: string, account: number): Promise<void> {
     const id = nextId();
-    await run(tx, 'update counter set seq = seq + 1 where id = ?', account);
-    await run(tx, 'insert into sent select ?, ?, id, seq from counter where id = ?', id, topic, account);
+    await books.noteSent(tx, id, topic, account);
     await q.outbox.publish(tx, { topic, key: String(account), payload: { id } });
   }
+
+  async function book(tx: Transaction, order: Order, step: Booking): Promise<void> {
+    const account = step.endsWith('debit') ? order.from : order.to;
+    const amount = step === 'debit' || step === 'uncredit' ? -order.amount : order.amount;
+    await books.addToBalance(tx, account, amount);
+    await books.insert(tx, 'ledger', { order_id: order.id, step, amount });
+  }
+
+  const end = (tx: Transaction, { input, status, errors }: Ended): Promise<void> =>
+    books.insert(tx, 'outcome', { order_id: input.id, status, errors: JSON.stringify(errors) });
 
   const receive: NonNullable<QuorateOptions['events']>[string] = async (message) => {
     const { id } = message.payload as { id: string };
     await linger();
-    await q
-      .inbox('books')
-      .transaction(q.db, message, (tx) => run(tx, 'insert into received (id) values (?)', id));
+    await q.inbox('books').transaction(q.db, message, (tx) => books.insert(tx, 'received', { id }));
     await linger();
   };
 
@@ -89,9 +89,9 @@ export async function openBank(
     },
   );
 
-  type Call = Parameters<typeof barrier>[1] & { readonly input: Order; readonly signal: AbortSignal };
+  type Call = Parameters<Books['barrier']>[1] & { readonly input: Order; readonly signal: AbortSignal };
   async function bookOnce(call: Call, step: Booking): Promise<void> {
-    await q.db.transaction((tx) => barrier(tx, call, () => book(tx, call.input, step)), {
+    await q.db.transaction((tx) => books.barrier(tx, call, () => book(tx, call.input, step)), {
       signal: call.signal,
     });
     await linger();
@@ -127,7 +127,7 @@ export async function openBank(
     backoff: { minMs: 100, maxMs: 1_000 },
     async run(signal, _lease, tick) {
       witnessTick('fee', tick);
-      await q.db.transaction((tx) => run(tx, 'insert into fee (tick_ms) values (?)', tick.at), { signal });
+      await q.db.transaction((tx) => books.insert(tx, 'fee', { tick_ms: tick.at }), { signal });
       await sleep(below(400));
     },
   };
@@ -141,7 +141,7 @@ export async function openBank(
     jobs: { interest, ...(!settings.isOld && { fee }) },
   };
   const q: Quorate = await quorate({
-    db,
+    db: books.db,
     sagas: [transfer, payout],
     ...(settings.role === 'web' ? { start: false } : work),
   });
@@ -158,14 +158,12 @@ export async function openBank(
       };
       const kind = random() < 0.7 ? 'transfer' : 'payout';
       await q.db.transaction(async (tx) => {
-        await run(
-          tx,
-          'insert into orders values (?, ?, ?, ?)',
-          input.id,
+        await books.insert(tx, 'orders', {
+          id: input.id,
           kind,
-          Number(input.isRefused),
-          MEMO,
-        );
+          is_refused: Number(input.isRefused),
+          memo: MEMO,
+        });
         await publish(tx, 'order.placed', input.from);
         if (!settings.isOld)
           await q.outbox.publish(tx, { topic: 'partner.told', payload: { branch: below(3) } });
@@ -190,22 +188,10 @@ export async function openBank(
 
 type Booking = 'debit' | 'undebit' | 'credit' | 'uncredit';
 
-async function book(tx: Transaction, order: Order, step: Booking): Promise<void> {
-  const account = step.endsWith('debit') ? order.from : order.to;
-  const amount = step === 'debit' || step === 'uncredit' ? -order.amount : order.amount;
-  await run(tx, 'update account set balance = balance + ? where id = ?', amount, account);
-  await run(tx, 'insert into ledger (order_id, step, amount) values (?, ?, ?)', order.id, step, amount);
-}
-
 interface Ended {
   readonly input: Order;
   readonly status: string;
   readonly errors: Readonly<Record<string, string>>;
-}
-
-function end(tx: Transaction, { input, status, errors }: Ended): Promise<void> {
-  const text = 'insert into outcome (order_id, status, errors) values (?, ?, ?)';
-  return run(tx, text, input.id, status, JSON.stringify(errors));
 }
 
 function attempt(order: Order, step: string, work: () => Promise<void>): Promise<void> {
@@ -215,9 +201,4 @@ function attempt(order: Order, step: string, work: () => Promise<void>): Promise
 
 function witnessTick(job: string, tick: Parameters<Job['run']>[2] | undefined): void {
   witness('tick_run', { job, tick_ms: tick?.at ?? 0, attempt: tick?.attempt ?? 0, from_us: trueTimeUs() });
-}
-
-async function run(tx: Transaction, text: string, ...values: unknown[]): Promise<void> {
-  let position = 0;
-  await tx.query(tx.dialect === 'postgres' ? text.replaceAll('?', () => `$${++position}`) : text, values);
 }

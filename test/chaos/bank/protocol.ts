@@ -1,6 +1,6 @@
 // What the runner and the replicas say to each other. Nothing here imports the product.
 
-export type Database = 'postgres' | 'mysql';
+export type Database = 'postgres' | 'mysql' | 'mongodb';
 
 /** `web` only serves requests, `worker` only handles events, sagas and jobs, and `both` does both. */
 export type Role = 'web' | 'worker' | 'both';

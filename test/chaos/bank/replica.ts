@@ -1,8 +1,7 @@
 // The program of one replica. It has no handler for uncaught errors or rejections: either one ends it, and fails the run.
-import { createPool } from 'mysql2/promise';
-import pg from 'pg';
 import { seededRandom } from 'quorate/runtime';
 import { type Bank, openBank } from './bank.js';
+import type { Books } from './books.js';
 import { adjustableClock, sleep, tell, warn } from './process.js';
 import type { Command, Settings } from './protocol.js';
 
@@ -30,22 +29,22 @@ process.once('SIGTERM', () => {
 process.once('disconnect', orphaned);
 if (!process.connected) orphaned();
 
-const pool =
-  settings.database === 'postgres'
-    ? new pg.Pool({ connectionString: settings.url, connectionTimeoutMillis: 20_000 })
-    : createPool(settings.url);
-const bank = await start();
-tell({ kind: 'ready' });
-await Promise.all([serve(), reportHealth()]);
-await bank.q.close();
-await pool.end();
-// Nothing may keep the process alive from here on.
-process.off('disconnect', orphaned).channel?.unref();
+/** Runs the bank until the process is asked to end. */
+export async function runReplica(open: (settings: Settings) => Books): Promise<void> {
+  const books = open(settings);
+  const bank = await start(books);
+  tell({ kind: 'ready' });
+  await Promise.all([serve(bank), reportHealth(bank)]);
+  await bank.q.close();
+  await books.close();
+  // Nothing may keep the process alive from here on.
+  process.off('disconnect', orphaned).channel?.unref();
+}
 
-async function start(): Promise<Bank> {
+async function start(books: Books): Promise<Bank> {
   for (;;) {
     try {
-      return await openBank(pool, settings, random);
+      return await openBank(books, settings, random);
     } catch (error) {
       if (!settings.retriesStart) throw error;
       warn(error, 'a start failed: ');
@@ -54,7 +53,7 @@ async function start(): Promise<Bank> {
   }
 }
 
-async function serve(): Promise<void> {
+async function serve(bank: Bank): Promise<void> {
   if (settings.role !== 'worker')
     await Promise.all([
       requests(ORDER_EVERY_MS, () => bank.placeOrder()),
@@ -78,7 +77,7 @@ async function requests(everyMs: number, request: () => Promise<void>): Promise<
   await Promise.all(open);
 }
 
-async function reportHealth(): Promise<void> {
+async function reportHealth(bank: Bank): Promise<void> {
   let last: string | undefined;
   while (!closing.signal.aborted) {
     const { status, lastError } = bank.q.health();

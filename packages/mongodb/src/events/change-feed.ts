@@ -1,8 +1,8 @@
 /**
  * Wakes an idle relay by a change stream.
  *
- * The stream carries no messages and keeps no position. Each one begins at the present, and the relay looks at the collection
- * whenever a stream begins or ends. So nothing is lost when the server has dropped the history that a stream needs.
+ * The stream carries no messages and keeps no position. Each one begins at the present, and the relay polls
+ * beside it: often while none is open, and rarely otherwise. So nothing is lost when the server has dropped the history that a stream needs.
  */
 import type { ChangeFeed } from '@quorate/outbox-and-event-sync/internal';
 import { deferred, linkSignals } from '@quorate/runtime';
@@ -13,6 +13,7 @@ import type { Statements } from './statements.js';
 
 /** New messages, and those that were redriven or unblocked. */
 const PIPELINE = [
+  { $changeStream: {} },
   {
     $match: {
       $or: [
@@ -40,11 +41,11 @@ export function changeFeed(statements: Statements): ChangeFeed {
       stop.abort();
       const { signal } = (stop = new AbortController());
       const opened = deferred<boolean>();
-      const begun = (): void => {
+      const answered = (hasChanged: boolean): void => {
         opened.resolve(true);
-        hear();
+        if (hasChanged) hear();
       };
-      watch(statements, signal, begun, hear).catch((error: unknown) => {
+      watch(statements, signal, answered).catch((error: unknown) => {
         if (REFUSALS.has(serverCode(error))) opened.resolve(false);
         else opened.reject(error);
         if (!signal.aborted) lost();
@@ -58,23 +59,22 @@ export function changeFeed(statements: Statements): ChangeFeed {
   };
 }
 
-/** Rejects when the stream ends, for whatever reason. */
+/** Rejects when the stream ends, for whatever reason. The driver's `watch` would resume it, and takes no signal. */
 async function watch(
   statements: Statements,
   stop: AbortSignal,
-  begun: () => void,
-  hear: () => void,
+  answered: (hasChanged: boolean) => void,
 ): Promise<never> {
   const { handle, messages, timeoutMs } = statements;
   using ended = linkSignals(stop, statements.signal);
-  const options = { maxAwaitTimeMS: ANSWER_MS, signal: ended.signal };
-  const stream = messages.watch(PIPELINE, options).once('resumeTokenChanged', begun);
+  const stream = messages.aggregate(PIPELINE, { maxAwaitTimeMS: ANSWER_MS, signal: ended.signal });
   const limit = { timeoutMs: ANSWER_MS + timeoutMs, what: 'the change stream', signal: ended.signal };
   try {
-    for (;;) if ((await withDeadline(handle.runtime, limit, () => stream.tryNext())) !== null) hear();
+    while (!stream.closed)
+      answered((await withDeadline(handle.runtime, limit, () => stream.tryNext())) !== null);
+    throw new Error('the server has ended the change stream');
   } finally {
-    // Drops a connection that is silent.
+    // Closes the cursor, and drops a connection that is silent.
     ended.abort();
-    stream.close().catch(() => undefined);
   }
 }

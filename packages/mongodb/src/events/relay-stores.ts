@@ -52,10 +52,12 @@ export function relayStores<T extends object>(handle: Handle, options: Options):
       for (const topic of topics) {
         const line = { $gt: lineOf(topic, ''), $lt: endOfTopic(topic) };
         const filter = { partition: { $in: partitions }, rank: { $in: RANKS }, line };
+        const options = { hint: BY.key, projection: { _id: 1 } };
         const found = await statements.run('looking for topics', (o) =>
-          statements.messages.distinct('partition', filter, { ...o, hint: BY.key }),
+          statements.messages.findOne(filter, { ...o, ...options }),
         );
-        places.push(...found.map((partition) => ({ topic, partition })));
+        // A page reads all partitions at once, so it would not help to know which of them have the topic.
+        if (found !== null) places.push(...partitions.map((partition) => ({ topic, partition })));
       }
       return places;
     },

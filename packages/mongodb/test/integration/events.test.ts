@@ -182,15 +182,13 @@ describe('a relay', () => {
       keepPublishedMs: 0,
       topics: () => null,
     });
-    let heard = 0;
-    expect(
-      await changes?.open(
-        () => heard++,
-        () => undefined,
-      ),
-    ).toBe(true);
+    const heard = deferred();
+    commands = [];
+    const opened = changes?.open(heard.resolve, () => undefined);
+    await expect.poll(cursors, PATIENT).toHaveLength(1);
     await publish({ topic: 'u', key: 'k', payload: 0 });
-    await expect.poll(() => heard, PATIENT).toBe(2);
+    await heard.promise;
+    expect(await opened).toBe(true);
     await changes?.close();
 
     commands = [];
@@ -241,7 +239,7 @@ describe('a relay', () => {
 
   it('examines no more for ten times the backlog, dead letters and scheduled messages', async () => {
     const costs: number[] = [];
-    for (const size of [250, 2_500]) {
+    for (const size of [200, 2_000]) {
       await world.db.collection('quorate_outbox').deleteMany();
       const many = (message: object): OutgoingMessage[] =>
         numbers(size).map((payload) => ({ topic: 't', payload, ...message }));
@@ -272,7 +270,10 @@ describe('a relay', () => {
       costs.push(
         Math.max(...entries.map(({ keysExamined = 0, docsExamined = 0 }) => keysExamined + docsExamined)),
       );
-      expect(await findMessages(world.database, { state: 'waiting' })).toEqual([]);
+      expect(await createOutbox({ db: world.database }).status(world.database)).toMatchObject({
+        pending: size,
+        dead: size,
+      });
     }
     expect(costs[0]).toBeGreaterThan(0);
     expect(costs[1]).toBeLessThanOrEqual(1.1 * (costs[0] ?? 0));

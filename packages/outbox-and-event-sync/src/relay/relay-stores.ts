@@ -71,7 +71,7 @@ export interface RelayStores<T extends object> {
   readonly crashNotes: SharedText;
   readonly pausedTopics: PausedTopicStore;
   readonly changes?: ChangeFeed | undefined;
-  /** Finds out which partitions have messages of the topics, at a cost that does not depend on the backlog. */
+  /** Finds out which partitions may have messages of the topics, at a cost that does not depend on the backlog. */
   findTopics(topics: readonly string[], partitions: readonly number[]): Promise<readonly TopicPlace[]>;
   /** The milliseconds until a message of `topics` is due, or `Infinity`; null stands for all topics that are not paused. */
   nextDueMs(topics: readonly string[] | null): Promise<number>;
