@@ -19,6 +19,12 @@ export function databaseOf(client: unknown): SqlDatabase<Dialect> {
   if (has('totalCount')) return pgDatabase(client as PgClient);
   if (has('getConnection')) return mysqlDatabase(client as MysqlClient);
   if (has('pragma')) return sqliteDatabase(client as SqliteClient);
+  if (has('databaseName') || has('getClient') || has('startSession'))
+    throw new InvalidOptionError(
+      'db',
+      'a client of MongoDB',
+      'mongoDatabase(client.db(name)) of quorate/mongodb',
+    );
   // An address or a client may hold a password.
   throw new InvalidOptionError(
     'db',

@@ -13,10 +13,12 @@ import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, qualify, textOf } from '@quorate/sql/internal';
 import type { Coordinator } from '@quorate/tcc-saga';
+import { type AnyDatabase, storesOf } from './any-database.js';
+import { isSessionDatabase } from './session-database.js';
 
 /** The parts whose tables are there. */
 export interface Shown {
-  readonly db: SqlDatabase<Dialect>;
+  readonly db: AnyDatabase;
   readonly runtime: Runtime;
   readonly hasOutbox: boolean;
   /** @defaultValue those of the tables, if there is an outbox */
@@ -32,10 +34,16 @@ const LIMITS = { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 };
 /** Sagas, outbox, jobs and locks; transactions in doubt; on PostgreSQL also the groups of its queue, and trials. */
 export function databasePanels(shown: Shown): Panel[] {
   const { db, runtime, hasOutbox, jobs, coordinator, locks, hasLeaseRows } = shown;
-  const bounded = boundedDatabase(db, LIMITS);
-  const server = db as SqlDatabase;
   const panels: Panel[] = [];
   if (coordinator !== undefined) panels.push(sagaPanel(coordinator));
+  if (isSessionDatabase(db)) {
+    const discover = (): Promise<string[]> => storesOf(db).heldKeys();
+    if (hasOutbox) panels.push(outboxPanel(db, { runtime }), jobPanel(jobs ?? jobAdmin(db)));
+    if (locks !== undefined) panels.push(lockPanel(locks, { runtime, ...(hasLeaseRows && { discover }) }));
+    return panels;
+  }
+  const bounded = boundedDatabase(db, LIMITS);
+  const server = db as SqlDatabase;
   if (hasOutbox) panels.push(outboxPanel(bounded, { runtime }), jobPanel(jobs ?? jobAdmin(db)));
   if (db.dialect === 'postgres')
     panels.push(groupPanel({ group: groupsOnDemand(server, runtime), groups: () => queueGroups(bounded) }));

@@ -36,7 +36,8 @@ import {
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
-import type { Quorate, QuorateOptions } from './contract.js';
+import { type AnyDatabase, asSql, placeOf, storesOf } from './any-database.js';
+import type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
 import { drainAll } from './drain.js';
 import { namingEvents, observed } from './events.js';
@@ -46,6 +47,7 @@ import { part } from './part-options.js';
 import { databasePanels } from './panels.js';
 import { RetainedInboxes } from './retained-inboxes.js';
 import { prune, RETENTION_JOB, retentionOf } from './retention.js';
+import { isSessionDatabase, type SessionDatabase } from './session-database.js';
 import { missingMigrations, tablesOf } from './tables.js';
 
 const OPTIONS = {
@@ -73,20 +75,41 @@ const CHECK_TIMEOUT_MS = 30_000;
 const RETENTION_SCHEDULE = { everyMs: 3_600_000, maxAttempts: 10 };
 
 /**
+ * Makes the collections, and starts locks, events, sagas and jobs on MongoDB. If you name the type of the events, name that of the
+ * database too: `quorate<Events, MongoDatabase>(…)`.
+ * @throws InvalidOptionError naming the option that cannot be honoured
+ * @throws QuorateError with the code `MONGODB_STANDALONE` for a server without transactions
+ */
+export function quorate<Events extends object = Topics, Db extends SessionDatabase = SessionDatabase>(
+  options: SessionQuorateOptions<Events, Db>,
+): Promise<SessionQuorate<Events, Db>>;
+/**
  * Makes the tables, and starts locks, events, sagas and jobs on one database.
  * @throws InvalidOptionError naming the option that cannot be honoured
  * @throws QuorateError with the code `SCHEMA_MISSING` if `migrate` is false and the tables are not there
  */
-export async function quorate<Events extends object = Topics>(
+export function quorate<Events extends object = Topics>(
   options: QuorateOptions<Events>,
-): Promise<Quorate<Events>> {
+): Promise<Quorate<Events>>;
+export async function quorate(
+  given: QuorateOptions | SessionQuorateOptions,
+): Promise<Quorate | SessionQuorate> {
+  const options = given as QuorateOptions;
   const { db, start = true, migrate: migrates = true } = optionNames('options', options, OPTIONS);
   booleanOption('start', start);
   booleanOption('migrate', migrates);
-  const q = join(inSchema(databaseOf(db), options.schema), options);
+  if (isSessionDatabase(db) && options.schema !== undefined)
+    throw new InvalidOptionError(
+      'schema',
+      options.schema,
+      'left out on MongoDB; give each service its own database',
+    );
+  const database = isSessionDatabase(given.db) ? given.db : inSchema(databaseOf(db), options.schema);
+  const q = join(database, options);
   const { runtime = systemRuntime, onError, logger, waitForDatabase = false } = options;
   const report = errorReporter(runtime, options);
   const prepare = async (): Promise<void> => {
+    if (isSessionDatabase(database)) return storesOf(database).setUp(migrates);
     await checkClient(q.db, runtime, report);
     if (!migrates) return checkTables(q.db, runtime);
     for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, { ...set, onError, logger });
@@ -132,9 +155,10 @@ async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<
 
 /** Makes the parts. Nothing runs yet, and the database is not asked. */
 function join<Events extends object>(
-  db: SqlDatabase<Dialect>,
+  database: AnyDatabase,
   options: QuorateOptions<Events>,
 ): Quorate<Events> {
+  const db = asSql(database);
   const { runtime = systemRuntime, onError, logger, retention = {}, sagas = [] } = options;
   const shared = { runtime, ...(onError && { onError }), ...(logger && { logger }) };
   const report = errorReporter(runtime, shared);
@@ -147,10 +171,8 @@ function join<Events extends object>(
     ...shared,
     client: lockClient(runtime),
   });
-  // Transactions of an ORM do not know the schema.
-  const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
   const outbox = part('outbox', options.outbox, (own) =>
-    createOutbox<Events>({ ...own, ...schema, ...shared, onPublish: () => relay?.expect() }),
+    createOutbox<Events>({ ...own, ...placeOf(db), ...shared, onPublish: () => relay?.expect() }),
   );
   const coordinator = part('coordinator', options.coordinator, (own) =>
     createCoordinator({ ...sleeps, ...own, ...shared, db, definitions: sagas }),
@@ -280,7 +302,8 @@ function join<Events extends object>(
   };
 }
 
-function leaseRows(db: SqlDatabase<Dialect>, runtime: Runtime): LockBackend {
+function leaseRows(db: AnyDatabase, runtime: Runtime): LockBackend {
+  if (isSessionDatabase(db)) return storesOf(db).lockBackend();
   if (db.dialect === 'sqlite')
     throw new InvalidOptionError(
       'lockBackend',
