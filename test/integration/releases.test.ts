@@ -5,6 +5,7 @@ import { afterAll, describe, expect, test } from 'vitest';
 import type { Surface } from '../../scripts/surface/model.ts';
 import type { Facts } from '../releases/answers/answers.js';
 import { GOLDEN, loadSaved, read, releases, storesOf, write } from '../releases/golden.js';
+import { mongoServiceStore } from '../releases/stores/mongodb-service.js';
 
 const redis = await isolated('redis');
 afterAll(() => redis.stop());
@@ -52,4 +53,9 @@ describe('with a driver that parses as little as it can', () => {
       await read(store, await write(store, options), options);
     },
   );
+});
+
+test('the collections of MongoDB are written, restored elsewhere and read', async () => {
+  const options = { redisUrl: redis.url };
+  await read(mongoServiceStore, await write(mongoServiceStore, options), options);
 });

@@ -14,6 +14,7 @@ import { groupBackupStores } from './stores/group-backups.js';
 import { groupStores } from './stores/groups.js';
 import { idempotencyKeyStores } from './stores/idempotency-keys.js';
 import { jobStores } from './stores/jobs.js';
+import { mongoServiceStore } from './stores/mongodb-service.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
 import { outboxStores } from './stores/outbox.js';
@@ -37,6 +38,7 @@ const STORES = [
   groupStores,
   idempotencyKeyStores,
   jobStores,
+  mongoServiceStore,
   lockStores,
   logStores,
   outboxStores,

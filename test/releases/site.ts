@@ -13,7 +13,14 @@ import {
   type SqlDatabase,
 } from '@quorate/sql';
 import { Redis } from 'ioredis';
+import type { Db } from 'mongodb';
 import { emptyDatabase, type Parsers } from '../stored/databases.js';
+import {
+  emptyMongo,
+  restoreCollections,
+  saveCollections,
+  type SavedCollection,
+} from './mongo-collections.js';
 import { restoreKeys, saveKeys, type SavedKey, withDeadlinesMoved } from './redis-keys.js';
 import { saveRows } from './table-rows.js';
 
@@ -27,6 +34,7 @@ export interface Saved {
   /** The release's `printMigrations`, and statements that put the rows in. */
   readonly sql?: { readonly dialect: Dialect; readonly tables: string; readonly rows: readonly string[] };
   readonly redis?: readonly SavedKey[];
+  readonly mongodb?: readonly SavedCollection[];
 }
 
 export interface SiteOptions {
@@ -45,6 +53,7 @@ export class Site implements AsyncDisposable {
   readonly #closing: (() => unknown)[] = [];
   #db: SqlDatabase<Dialect> | undefined;
   #redis: Redis | undefined;
+  #mongo: Db | undefined;
   readonly #scripts = new Set<string>();
 
   constructor(options: SiteOptions) {
@@ -83,6 +92,13 @@ export class Site implements AsyncDisposable {
     return client;
   }
 
+  /** The site's one database of MongoDB. */
+  async mongo(): Promise<Db> {
+    return (this.#mongo ??= await emptyMongo((close) => {
+      this.atEnd(close);
+    }));
+  }
+
   async save(note: unknown): Promise<Saved> {
     const files = readdirSync(this.folder, { recursive: true, encoding: 'utf8' })
       .filter((path) => statSync(join(this.folder, path)).isFile())
@@ -101,10 +117,11 @@ export class Site implements AsyncDisposable {
         },
       }),
       ...(this.#redis && { redis: await saveKeys(this.#redis) }),
+      ...(this.#mongo && { mongodb: await saveCollections(this.#mongo) }),
     };
   }
 
-  async restore({ savedAtMs, files = {}, sql, redis }: Saved): Promise<void> {
+  async restore({ savedAtMs, files = {}, sql, redis, mongodb }: Saved): Promise<void> {
     const ageMs = systemRuntime.now() - savedAtMs;
     this.runtime = { ...systemRuntime, now: () => systemRuntime.now() - ageMs };
     for (const [path, content] of Object.entries(files)) {
@@ -120,6 +137,7 @@ export class Site implements AsyncDisposable {
       });
     }
     if (redis !== undefined) await restoreKeys(await this.redis(), redis);
+    if (mongodb !== undefined) await restoreCollections(await this.mongo(), mongodb);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

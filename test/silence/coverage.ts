@@ -34,7 +34,12 @@ const EXEMPT = {
     'QuorateServer',
     'Session',
   ],
-  'they only join locks, relay and coordinator, which have rows': ['JoinedParts', 'Quorate', 'TestQuorate'],
+  'they only join locks, relay and coordinator, which have rows': [
+    'JoinedParts',
+    'Quorate',
+    'SessionQuorate',
+    'TestQuorate',
+  ],
   'they describe an object of the user': [
     'AmqpBrokerChannel',
     'AmqpBrokerConnection',

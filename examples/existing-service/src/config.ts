@@ -4,6 +4,7 @@ const { env } = process;
 export const config = {
   port: Number(env['PORT'] ?? 3000),
   databaseUrl: env['DATABASE_URL'] ?? 'postgres://localhost/invoices',
+  mongoUrl: env['MONGO_URL'] ?? 'mongodb://localhost/invoices?replicaSet=rs0',
   redisUrl: env['REDIS_URL'] ?? 'redis://localhost',
   /** The HTTP API of those who send mails and charge cards. */
   providerUrl: env['PROVIDER_URL'] ?? 'http://localhost:4000',

@@ -239,6 +239,7 @@ describe('a relay', () => {
 
   it('examines no more for ten times the backlog, dead letters and scheduled messages', async () => {
     const costs: number[] = [];
+    let dearest = '';
     for (const size of [200, 2_000]) {
       await world.db.collection('quorate_outbox').deleteMany();
       const many = (message: object): OutgoingMessage[] =>
@@ -267,16 +268,17 @@ describe('a relay', () => {
       const profile = world.db.collection<{ keysExamined?: number; docsExamined?: number }>('system.profile');
       const entries = await profile.find().toArray();
       await profile.drop();
-      costs.push(
-        Math.max(...entries.map(({ keysExamined = 0, docsExamined = 0 }) => keysExamined + docsExamined)),
-      );
+      const costOf = ({ keysExamined = 0, docsExamined = 0 }): number => keysExamined + docsExamined;
+      const [worst = {}] = entries.sort((a, b) => costOf(b) - costOf(a));
+      costs.push(costOf(worst));
+      dearest = JSON.stringify(worst);
       expect(await createOutbox({ db: world.database }).status(world.database)).toMatchObject({
         pending: size,
         dead: size,
       });
     }
     expect(costs[0]).toBeGreaterThan(0);
-    expect(costs[1]).toBeLessThanOrEqual(1.1 * (costs[0] ?? 0));
+    expect(costs[1], dearest).toBeLessThanOrEqual(1.1 * (costs[0] ?? 0));
   });
 
   it('loses, repeats and reorders nothing in a random history', async () => {
