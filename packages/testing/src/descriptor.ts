@@ -4,7 +4,17 @@ import type { Command } from './supervised.js';
 
 /** The servers that tests can ask for. `mysql` is MariaDB or MySQL. */
 export type ServiceName =
-  'postgres' | 'mysql' | 'redis' | 'rabbitmq' | 'nats' | 'mqtt' | 'kafka' | 'etcd' | 'mongodb' | 'pgbouncer';
+  | 'postgres'
+  | 'mysql'
+  | 'redis'
+  | 'rabbitmq'
+  | 'nats'
+  | 'mqtt'
+  | 'kafka'
+  | 'etcd'
+  | 'mongodb'
+  | 'pgbouncer'
+  | 'sqs';
 
 /** The place of a private instance. */
 interface Place {
@@ -42,6 +52,8 @@ export interface ServiceDescriptor {
   readonly brewFormula: string;
   /** The package of conda-forge that brings it, if there is one. */
   readonly condaPackage?: string;
+  /** Whether it is provided only when a test asks for it: few tests do, and most runs would install it in vain. */
+  readonly onDemand?: boolean;
   /**
    * The number of ports that an instance needs.
    * @defaultValue 1

@@ -148,6 +148,7 @@ class TccCoordinator implements Coordinator {
     this.#worker = new Worker({
       ...background,
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
+      restsWhenIdle: (options.pollMs ?? options.sleepAfterMs) === undefined,
       rateLimits: this.#rateLimits,
       poolQueue: new PoolQueue(this.#runtime, backend.joinQueue, wake),
       owner: this.owner,
