@@ -1,12 +1,12 @@
 // Random function sagas against a ledger: `npm run fuzz -- sagas --seed 1 --runs 1000`. An unhandled rejection ends the run.
 //
-// `--database postgres|mysql|sqlite` runs them in real time, `--lanes` of them side by side; a seed then fixes the program, but not
+// `--database postgres|mysql|sqlite|mongodb` runs them in real time, `--lanes` of them side by side; a seed then fixes the program, but not
 // the timing. `--no-helpers` leaves out the helpers that are awaited late or never, for runtimes without promise hooks.
 import { parseArgs } from 'node:util';
 import { choiceOption, integerOption } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type Conditions, failureOf } from './saga-trial.js';
-import { databaseLane } from './worlds.js';
+import { databaseLane, type Lanes } from './worlds.js';
 
 const { values } = parseArgs({
   options: {
@@ -21,7 +21,7 @@ const [first, runs] = [
   integerOption('--seed', Number(values.seed)),
   integerOption('--runs', Number(values.runs)),
 ];
-const database = choiceOption('--database', values.database, ['memory', 'postgres', 'mysql', 'sqlite']);
+const database = choiceOption('--database', values.database, ['memory', 'postgres', 'mysql', 'sqlite', 'mongodb']);
 let [next, failures] = [first, 0];
 
 async function work(conditions: Conditions): Promise<void> {
@@ -34,16 +34,25 @@ async function work(conditions: Conditions): Promise<void> {
   }
 }
 
+async function openLanes(): Promise<Lanes> {
+  if (database === 'mongodb') {
+    const { href } = new URL('../../../../test/mongodb/saga-lanes.ts', import.meta.url);
+    return ((await import(href)) as { openLanes: () => Lanes }).openLanes();
+  }
+  const { stores } = await import('../integration/open-stores.js');
+  const store = await stores[database]?.();
+  return { add: (lane) => databaseLane(store?.db as SqlDatabase<Dialect>, lane), close: async () => store?.close() };
+}
+
 if (database === 'memory') {
   await work({});
 } else {
-  const { stores } = await import('../integration/open-stores.js');
-  const store = await stores[database]?.();
+  const server = await openLanes();
   const lanes: Conditions[] = [];
   while (lanes.length < integerOption('--lanes', Number(values.lanes), { min: 1 }))
-    lanes.push({ open: await databaseLane(store?.db as SqlDatabase<Dialect>, lanes.length) });
+    lanes.push({ open: await server.add(lanes.length) });
   await Promise.all(lanes.map(work));
-  await store?.close();
+  await server.close();
 }
 console.log(
   `${String(next - first)} programs from seed ${String(first)} on ${database}: ${String(failures)} failed`,

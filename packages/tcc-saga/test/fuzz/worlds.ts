@@ -18,6 +18,13 @@ export interface World {
   readonly balances: () => Promise<ReadonlyMap<string, number>>;
 }
 
+/** A server on which programs run side by side. */
+export interface Lanes {
+  /** Makes room for one program at a time. Returns the function that empties it for the next. */
+  readonly add: (lane: number) => Promise<() => Promise<World>>;
+  readonly close: () => Promise<unknown>;
+}
+
 export function simulatedWorld(seed: number): World {
   const runtime = createVirtualRuntime({ seed });
   const [db, balances] = [memoryStore({ runtime }), new Map<string, number>()];
