@@ -38,6 +38,9 @@ const SLOW: readonly RegExp[] = [
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];
 
+/** Tests on replica sets and shards of MongoDB are in neither tier: only `npm run test:mongodb` runs them. */
+const CLUSTERS = 'packages/mongodb/test/clusters/';
+
 const FEW_SEEDS = '2';
 const root = join(import.meta.dirname, '..');
 /** Unset, all tests run with all their seeds. */
@@ -69,10 +72,12 @@ function testFiles(): string[] {
 function projectOf(file: string): Project {
   if (file === 'test/integration/silence.test.ts') return 'silence';
   if (file.includes('test/integration/')) return 'integration';
+  if (file.includes(CLUSTERS)) return 'integration';
   return file.includes('test/simulation/') ? 'simulation' : 'unit';
 }
 
 function isInTier(file: string): boolean {
+  if (file.includes(CLUSTERS)) return process.env['npm_lifecycle_event'] === 'test:mongodb';
   const isSlow = SLOW.some((pattern) => pattern.test(file));
   if (tier === 'quick') return !isSlow;
   if (tier !== 'slow' || isSlow) return true;

@@ -16,6 +16,7 @@ import { idempotencyKeyStores } from './stores/idempotency-keys.js';
 import { jobStores } from './stores/jobs.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
+import { mongodbStores } from './stores/mongodb.js';
 import { outboxStores } from './stores/outbox.js';
 import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
@@ -39,6 +40,7 @@ const STORES = [
   jobStores,
   lockStores,
   logStores,
+  mongodbStores,
   outboxStores,
   replicaGroupStores,
   replicaStores,

@@ -25,7 +25,7 @@ const pause = () => sleep(systemRuntime, 100);
 const listeners = new WeakMap<Site, ReturnType<typeof pgListener>>();
 
 /** A service that always wants to lead, and runs a scheduled job as its work. */
-function locksRow(
+export function locksRow(
   row: Omit<Row, 'parts' | 'start'> & { readonly parts?: readonly string[] },
   open: (site: Site) => LockBackend | Promise<LockBackend>,
 ): Row {

@@ -24,7 +24,7 @@ const onSql = (row: Omit<Row, 'backend' | 'server'>): Row[] =>
   (['postgres', 'mysql'] as const).map((server) => ({ ...row, backend: server, server }));
 
 /** A part without background work. Its caller repeats each call until it succeeds, as a coordinator or a broker does. */
-function called({ tell, copy }: Site, call: (id: string) => Promise<unknown>): Running {
+export function called({ tell, copy }: Site, call: (id: string) => Promise<unknown>): Running {
   const health = new HealthTracker(systemRuntime);
   // The first copy vanishes in its second call, and the next one repeats that call.
   let count = copy;

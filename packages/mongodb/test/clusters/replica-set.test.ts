@@ -1,0 +1,136 @@
+import { createLocks } from '@quorate/distributed-lock';
+import { retry, systemRuntime } from '@quorate/runtime';
+import {
+  type Instance,
+  type MongoReplicaSet,
+  startMongoReplicaSet,
+  startMongoStandalone,
+} from '@quorate/testing';
+import { type Db, type Document, MongoClient } from 'mongodb';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { mongoDatabase, mongoLocks } from '../../src/index.js';
+import { audit, openBank } from './bank.js';
+
+let set: MongoReplicaSet;
+beforeAll(async () => {
+  set = await startMongoReplicaSet();
+});
+afterAll(() => set[Symbol.asyncDispose]());
+
+/** The client prefers fast answers to safe ones. */
+function connect(name: string, url = set.url): Db {
+  const client = new MongoClient(url, { w: 1, appName: name, heartbeatFrequencyMS: 500 });
+  onTestFinished(() => client.close());
+  return client.db(name);
+}
+
+async function failPoint(member: Instance, name: string, mode: unknown, data: Document = {}): Promise<void> {
+  await using client = new MongoClient(member.url);
+  await client.db('admin').command({ configureFailPoint: name, mode, data });
+}
+
+const untilDone = <T>(work: () => Promise<T>): Promise<T> =>
+  retry(systemRuntime, work, { attempts: 100, maxMs: 500 });
+
+test('a standalone server is refused with the cure', async () => {
+  await using server = await startMongoStandalone();
+  const { coordinator } = openBank(mongoDatabase(connect('standalone', server.url)));
+  await expect(coordinator.list()).rejects.toThrow(/MONGODB_STANDALONE.*rs\.initiate/);
+});
+
+test('a commit whose answer is lost is repeated without the work, and a transaction that the server aborts runs again', async () => {
+  const db = connect('commits');
+  const rows = await db.createCollection('rows', { writeConcern: { w: 'majority' } });
+  const primary = await set.primary();
+  const runsOf = async (times: number, data: Document): Promise<number> => {
+    await failPoint(primary, 'failCommand', { times }, { ...data, appName: 'commits' });
+    let runs = 0;
+    await mongoDatabase(db).transaction((session) => rows.insertOne({ run: ++runs }, { session }), {
+      timeoutMs: 60_000,
+    });
+    return runs;
+  };
+  const commit = { failCommands: ['commitTransaction'] };
+  expect(await runsOf(4, { ...commit, closeConnection: true })).toBe(1);
+  expect(
+    await runsOf(2, {
+      ...commit,
+      writeConcernError: { code: 64, errmsg: 'waiting for replication timed out' },
+    }),
+  ).toBe(1);
+  expect(await runsOf(1, { ...commit, errorCode: 251 })).toBe(2);
+  expect(await runsOf(2, { failCommands: ['insert'], closeConnection: true })).toBe(3);
+  expect(await rows.countDocuments()).toBe(4);
+
+  await failPoint(
+    primary,
+    'failCommand',
+    { times: 1 },
+    { ...commit, blockConnection: true, blockTimeMS: 5_000, appName: 'commits' },
+  );
+  const late = mongoDatabase(db).transaction((session) => rows.insertOne({}, { session }), {
+    timeoutMs: 300,
+  });
+  await expect(late).rejects.toMatchObject({ code: 'UNKNOWN_OUTCOME' });
+});
+
+test('transfers commit exactly once through lost answers, an election, and a primary whose last writes are rolled back', async () => {
+  const db = connect('bank');
+  await db.createCollection('postings', { writeConcern: { w: 'majority' } });
+  const { coordinator, transfer } = openBank(mongoDatabase(db));
+  onTestFinished(() => coordinator.close({ drainMs: 0 }));
+  await coordinator.start();
+  const amounts = new Map<string, number>();
+  /** Begins ten transfers, has the fault strike while they run, and waits for their ends. */
+  async function during(fault: () => Promise<unknown>): Promise<void> {
+    const ids = Array.from({ length: 10 }, (_, at) => `transfer ${String(amounts.size + at)}`);
+    for (const [at, id] of ids.entries()) amounts.set(id, at + 1);
+    const begin = (id: string, input: number): Promise<unknown> =>
+      untilDone(() => coordinator.begin(transfer, { id, input }));
+    await Promise.all(ids.slice(0, 7).map((id, at) => begin(id, at + 1)));
+    await Promise.all([fault(), ...ids.slice(7).map((id, at) => begin(id, at + 8))]);
+    const ends = await Promise.all(ids.map((id) => untilDone(() => coordinator.wait(id))));
+    expect(ends.map(({ status }) => status)).toEqual(
+      ids.map((_, at) => (at % 5 === 4 ? 'compensated' : 'completed')),
+    );
+  }
+
+  const lostAnswers = {
+    failCommands: ['commitTransaction', 'findAndModify'],
+    closeConnection: true,
+    appName: 'bank',
+  };
+  const first = await set.primary();
+  await during(() => failPoint(first, 'failCommand', { times: 6 }, lostAnswers));
+  await during(() => untilDone(() => db.admin().command({ replSetStepDown: 5 })));
+
+  const doomed = await set.primary();
+  const others = set.members.filter((member) => member !== doomed);
+  const markers = db.collection('markers');
+  await during(async () => {
+    for (const other of others) await failPoint(other, 'stopReplProducer', 'alwaysOn');
+    await markers.insertOne({});
+    await doomed.kill();
+    for (const other of others) await failPoint(other, 'stopReplProducer', 'off');
+    await set.primary(others);
+  });
+  await doomed.restart();
+  // The marker was acknowledged by one member only, and shows that history was really lost.
+  expect(await markers.countDocuments()).toBe(0);
+  await audit(db, amounts);
+});
+
+test('a lock stays held through an election, and the next fence is higher', async () => {
+  const db = connect('locks');
+  await using locks = createLocks(mongoLocks(mongoDatabase(db)), { leaseMs: 120_000 });
+  await using rivals = createLocks(mongoLocks(mongoDatabase(connect('locks'))), { leaseMs: 120_000 });
+  const lease = await locks.acquire('key');
+  const primary = await set.primary();
+  await primary.kill();
+  await set.primary(set.members.filter((member) => member !== primary));
+  await primary.restart();
+  expect(await rivals.tryAcquire('key')).toBeUndefined();
+  await lease.release();
+  await using next = await rivals.acquire('key');
+  expect(next.fence).toBeGreaterThan(Number(lease.fence));
+});

@@ -1,0 +1,108 @@
+import { createLocks } from '@quorate/distributed-lock';
+import {
+  createCoordinator,
+  defineSaga,
+  pruneBarrier,
+  type SagaContext,
+  surveySagas,
+} from '@quorate/tcc-saga';
+import type { ClientSession, Db, Document } from 'mongodb';
+import { expect, test } from 'vitest';
+import { mongoBarrier, mongoLocks, pruneLocks } from '../../src/index.js';
+import { testDatabase } from './server.js';
+
+const FAR_MS = 4_000_000_000_000;
+
+/** Copies a document of a collection, with the fields that `change` gives. */
+async function multiply(
+  db: Db,
+  name: string,
+  filter: Document,
+  count: number,
+  change: (id: string) => Document,
+): Promise<void> {
+  const model = await db.collection(name).findOne(filter);
+  const copies = Array.from({ length: count }, (_, at) => `copy ${JSON.stringify(filter)} ${String(at)}`);
+  await db
+    .collection<{ _id: string }>(name)
+    .insertMany(copies.map((_id) => ({ ...model, _id, ...change(_id) })));
+}
+
+/** The index keys and documents that the server examines for the same work, beside `size` sagas, branches and keys of each kind. */
+async function examined(size: number): Promise<number> {
+  await using site = await testDatabase({}, { timeoutMs: 120_000 });
+  const { db, database } = site;
+  const body = async (s: SagaContext<null, Record<string, unknown>, ClientSession>): Promise<void> => {
+    const call = { gid: s.id, branch: 'b', op: 'run' } as const;
+    await s.transaction('a', {
+      run: (tx) => mongoBarrier(database, tx, call, () => 'x'.repeat(2_000)),
+      timeoutMs: 120_000,
+    });
+    await s.waitFor('go');
+  };
+  const order = defineSaga('order', body, { limit: { perKey: 1, key: () => 'own' } });
+  await using coordinator = createCoordinator({
+    db: database,
+    definitions: [order],
+    leaseMs: 900_000,
+    timeoutMs: 120_000,
+  });
+  await using locks = createLocks(mongoLocks(database), { leaseMs: 900_000 });
+  async function work(id: string): Promise<void> {
+    await coordinator.begin(order, { id, dedupeKey: id, input: null });
+    await coordinator.drain();
+    await coordinator.signal(id, 'go');
+    await coordinator.drain({});
+    expect(await coordinator.list({ dedupeKey: id })).toMatchObject([{ status: 'completed' }]);
+    await (await locks.acquire(id)).release();
+    await surveySagas(coordinator).named(id);
+    const recent = { olderThanMs: 3_600_000, batchSize: 10 };
+    await Promise.all([
+      coordinator.prune(recent),
+      pruneBarrier(database, recent),
+      pruneLocks(database, recent),
+    ]);
+  }
+  await work('first');
+  const saga =
+    (changes: Document) =>
+    (id: string): Document => ({ saga: id, dedupeKey: id, ...changes });
+  const unfinished = { open: true, endedMs: null, status: 'running', queued: null };
+  await multiply(db, 'quorate_saga', { _id: 'first' }, size, saga({}));
+  await multiply(
+    db,
+    'quorate_saga',
+    { dedupeKey: 'first' },
+    size,
+    saga({ ...unfinished, nextRunMs: FAR_MS }),
+  );
+  await multiply(
+    db,
+    'quorate_saga',
+    { saga: 'first', fence: { $gt: 0 } },
+    size,
+    saga({ ...unfinished, definition: 'other', nextRunMs: 1 }),
+  );
+  await multiply(db, 'quorate_barrier', {}, size, () => ({}));
+  await multiply(db, 'quorate_lock', { _id: 'first' }, size, () => ({}));
+
+  await db.command({ profile: 2 });
+  await work('second');
+  await db.command({ profile: 0 });
+  const statements = await db
+    .collection<{ keysExamined?: number; docsExamined?: number }>('system.profile')
+    .find()
+    .toArray();
+  return statements.reduce(
+    (sum, { keysExamined = 0, docsExamined = 0 }) => sum + keysExamined + docsExamined,
+    0,
+  );
+}
+
+test('a saga, a lock and pruning examine no more beside ten times as many ended, sleeping and foreign sagas', async () => {
+  const [few, many] = [await examined(200), await examined(2_000)];
+  expect(few).toBeGreaterThan(20);
+  // A poll more or less is a matter of timing. One scan of the larger set would add 2,000.
+  expect(many).toBeLessThan(few + 1_000);
+  process.stdout.write(`EXAMINED ${String([few, many])}\n`);
+});

@@ -1,0 +1,105 @@
+// Sagas, the barrier and locks in MongoDB. The documents and their indexes travel in the note, as Extended JSON.
+import assert from 'node:assert/strict';
+import type { MongoDatabase } from '@quorate/mongodb';
+import type { Coordinator, FunctionSaga, SagaContext } from '@quorate/tcc-saga';
+import type { ClientSession, Document, IndexDescription } from 'mongodb';
+import type { Site } from '../site.js';
+import { ORDER, type Store, until } from '../store.js';
+
+interface Note {
+  readonly collections: string;
+  readonly fence: number;
+}
+
+type Collections = { name: string; indexes: IndexDescription[]; documents: Document[] }[];
+
+const ID = '0123456789abcdef01234567';
+const CALL = { gid: 'order-1', branch: 'stock', op: 'try' } as const;
+
+async function open(site: Site): Promise<MongoDatabase> {
+  const { freshDatabase } = await import('@quorate/testing');
+  const { MongoClient } = await import('mongodb');
+  const fresh = await freshDatabase('mongodb');
+  const client = new MongoClient(fresh.url);
+  site.atEnd(() => client.close().then(() => fresh.drop()));
+  return (await import('@quorate/mongodb')).mongoDatabase(client.db());
+}
+
+/** `quote` has a result that fills a page. */
+async function coordinate(
+  db: MongoDatabase,
+  quote: string,
+): Promise<[Coordinator<ClientSession>, FunctionSaga]> {
+  const { createCoordinator, defineSaga } = await import('@quorate/tcc-saga');
+  const order = defineSaga(
+    'order',
+    async (s: SagaContext<unknown, Record<string, unknown>, ClientSession>, input) => [
+      input,
+      await s.transaction('quote', { run: () => quote.repeat(2_000) }),
+      await s.waitFor('paid'),
+    ],
+  );
+  return [createCoordinator({ db, definitions: [order] }), order];
+}
+
+async function nextFence(db: MongoDatabase): Promise<number> {
+  const { createLocks } = await import('@quorate/distributed-lock');
+  await using locks = createLocks((await import('@quorate/mongodb')).mongoLocks(db));
+  await using lease = await locks.acquire('report');
+  return Number(lease.fence);
+}
+
+const sagas: Store<Note> = {
+  name: 'sagas-and-locks-mongodb',
+  since: 4,
+  goldenOnly: true,
+  async write(site): Promise<Note> {
+    const { BSON, ObjectId } = await import('mongodb');
+    const { mongoBarrier, mongoFenceGuard } = await import('@quorate/mongodb');
+    const db = await open(site);
+    const [coordinator, order] = await coordinate(db, 'x');
+    await coordinator.begin(order, { id: 'it', dedupeKey: 'key', input: { ...ORDER, id: new ObjectId(ID) } });
+    await coordinator.drain();
+    await coordinator.close();
+    const fence = await nextFence(db);
+    await db.transaction((session) => mongoBarrier(db, session, CALL, () => ORDER));
+    await db.transaction((session) => mongoFenceGuard(db, session, 'report', fence));
+    const collections: Collections = [];
+    for (const one of await db.db.collections())
+      collections.push({
+        name: one.collectionName,
+        indexes: await one.indexes(),
+        documents: await one.find().toArray(),
+      });
+    return { collections: BSON.EJSON.stringify(collections, { relaxed: false }), fence };
+  },
+  async read(site, { collections, fence }) {
+    const { BSON, ObjectId } = await import('mongodb');
+    const { mongoBarrier, mongoFenceGuard } = await import('@quorate/mongodb');
+    const db = await open(site);
+    for (const { name, indexes, documents } of BSON.EJSON.parse(collections) as Collections) {
+      await db.db.command({ createIndexes: name, indexes });
+      if (documents.length > 0) await db.db.collection(name).insertMany(documents);
+    }
+    const [coordinator, order] = await coordinate(db, 'not run again');
+    site.atEnd(() => coordinator.close());
+    assert.deepEqual(await coordinator.begin(order, { dedupeKey: 'key', input: null }), {
+      id: 'it',
+      created: false,
+    });
+    await coordinator.signal('it', 'paid', 1);
+    await coordinator.start();
+    await until('the end of the saga', async () => (await coordinator.status('it'))?.status === 'completed');
+    const { result } = await coordinator.wait<typeof order>('it');
+    assert.deepEqual(result, [{ ...ORDER, id: new ObjectId(ID) }, 'x'.repeat(2_000), 1]);
+    const again = await db.transaction((session) => mongoBarrier(db, session, CALL, () => null));
+    assert.deepEqual(again, { outcome: 'duplicate', result: ORDER });
+    assert.ok((await nextFence(db)) > fence);
+    await assert.rejects(
+      db.transaction((session) => mongoFenceGuard(db, session, 'report', fence - 1)),
+      { code: 'LOCK_STALE_FENCE' },
+    );
+  },
+};
+
+export const mongodbStores: Store<Note>[] = [sagas];
