@@ -17,6 +17,7 @@ import { jobStores } from './stores/jobs.js';
 import { mongoServiceStore } from './stores/mongodb-service.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
+import { mongodbStores } from './stores/mongodb.js';
 import { outboxStores } from './stores/outbox.js';
 import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
@@ -41,6 +42,7 @@ const STORES = [
   mongoServiceStore,
   lockStores,
   logStores,
+  mongodbStores,
   outboxStores,
   replicaGroupStores,
   replicaStores,
