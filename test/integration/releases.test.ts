@@ -5,6 +5,7 @@ import { afterAll, describe, expect, test } from 'vitest';
 import type { Surface } from '../../scripts/surface/model.ts';
 import type { Facts } from '../releases/answers/answers.js';
 import { GOLDEN, loadSaved, read, releases, storesOf, write } from '../releases/golden.js';
+import { mongodbStores } from '../releases/stores/mongodb.js';
 import { mongoServiceStore } from '../releases/stores/mongodb-service.js';
 
 const redis = await isolated('redis');
@@ -55,7 +56,10 @@ describe('with a driver that parses as little as it can', () => {
   );
 });
 
-test('the collections of MongoDB are written, restored elsewhere and read', async () => {
-  const options = { redisUrl: redis.url };
-  await read(mongoServiceStore, await write(mongoServiceStore, options), options);
-});
+test.for([mongoServiceStore, ...mongodbStores])(
+  '$name is written, restored elsewhere and read',
+  async (store) => {
+    const options = { redisUrl: redis.url };
+    await read(store, await write(store, options), options);
+  },
+);

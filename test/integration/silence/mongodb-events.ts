@@ -1,25 +1,18 @@
-import { type MongoDatabase, mongoDatabase } from '@quorate/mongodb';
 import { createOutbox, createRelay, createScheduler } from '@quorate/outbox-and-event-sync';
-import { MongoClient } from 'mongodb';
 import { firstStart } from '../../silence/first-start.js';
-import type { Row, Site } from '../../silence/row.js';
-
-function open(site: Site, url: string): MongoDatabase {
-  const client = new MongoClient(url);
-  site.defer(() => client.close());
-  return mongoDatabase(client.db(site.name.replaceAll(/\W/g, '_')));
-}
+import type { Row } from '../../silence/row.js';
+import { databaseAt, emptyDatabase } from './mongodb.js';
 
 export const rows: Row[] = [
   {
     parts: ['Relay', 'TableRelay'],
     backend: 'mongodb',
-    server: 'mongodb',
-    // The slots of a limit are taken in a transaction, which has written its bucket by this statement.
-    takeover: { after: /quorate_limit[^]*expiresAt[^]*visits/ },
+    server: emptyDatabase,
+    slow: true,
+    takeover: {},
     async start(site) {
       const { copy, leaseMs, timeoutMs, tell } = site;
-      const [db, direct] = [open(site, site.url), open(site, site.directUrl)];
+      const [db, direct] = [databaseAt(site.url, site), databaseAt(site.directUrl, site)];
       const outbox = createOutbox({ db: direct });
       await outbox.status(direct);
       const seen = new Set<unknown>();
@@ -45,10 +38,11 @@ export const rows: Row[] = [
   {
     parts: ['Scheduler'],
     backend: 'mongodb',
-    server: 'mongodb',
+    server: emptyDatabase,
+    slow: true,
     async start(site) {
       const { leaseMs, timeoutMs, tell } = site;
-      const db = open(site, site.url);
+      const db = databaseAt(site.url, site);
       let runs = 0;
       const scheduler = await firstStart(site, async () => {
         const jobs = { count: { everyMs: 1_000, run: () => runs++ } };

@@ -10,7 +10,7 @@ import { called } from './tcc-saga.js';
 const AT_WORK = 'at work';
 const takeover = { after: new RegExp(AT_WORK) };
 
-async function emptyDatabase(defer: Site['defer']): Promise<string> {
+export async function emptyDatabase(defer: Site['defer']): Promise<string> {
   const fresh = await freshDatabase('mongodb');
   defer(() => fresh.drop());
   return fresh.url;
@@ -26,7 +26,7 @@ async function impatientServer(defer: Site['defer']): Promise<string> {
 }
 
 /** A client as docs/mongodb/setup.md sets it up. */
-function databaseAt(url: string, { timeoutMs, defer }: Site): MongoDatabase {
+export function databaseAt(url: string, { timeoutMs, defer }: Site): MongoDatabase {
   const client = new MongoClient(url, { connectTimeoutMS: 2 * timeoutMs, heartbeatFrequencyMS: timeoutMs });
   defer(() => client.close());
   return mongoDatabase(client.db(), { timeoutMs });

@@ -1,28 +1,20 @@
-// Sagas, the barrier and locks in MongoDB. The documents and their indexes travel in the note, as Extended JSON.
+// Sagas, the barrier and locks in MongoDB.
 import assert from 'node:assert/strict';
 import type { MongoDatabase } from '@quorate/mongodb';
 import type { Coordinator, FunctionSaga, SagaContext } from '@quorate/tcc-saga';
-import type { ClientSession, Document, IndexDescription } from 'mongodb';
+import type { ClientSession } from 'mongodb';
 import type { Site } from '../site.js';
 import { ORDER, type Store, until } from '../store.js';
 
 interface Note {
-  readonly collections: string;
   readonly fence: number;
 }
-
-type Collections = { name: string; indexes: IndexDescription[]; documents: Document[] }[];
 
 const ID = '0123456789abcdef01234567';
 const CALL = { gid: 'order-1', branch: 'stock', op: 'try' } as const;
 
 async function open(site: Site): Promise<MongoDatabase> {
-  const { freshDatabase } = await import('@quorate/testing');
-  const { MongoClient } = await import('mongodb');
-  const fresh = await freshDatabase('mongodb');
-  const client = new MongoClient(fresh.url);
-  site.atEnd(() => client.close().then(() => fresh.drop()));
-  return (await import('@quorate/mongodb')).mongoDatabase(client.db());
+  return (await import('@quorate/mongodb')).mongoDatabase(await site.mongo());
 }
 
 /** `quote` has a result that fills a page. */
@@ -54,7 +46,7 @@ const sagas: Store<Note> = {
   since: 4,
   goldenOnly: true,
   async write(site): Promise<Note> {
-    const { BSON, ObjectId } = await import('mongodb');
+    const { ObjectId } = await import('mongodb');
     const { mongoBarrier, mongoFenceGuard } = await import('@quorate/mongodb');
     const db = await open(site);
     const [coordinator, order] = await coordinate(db, 'x');
@@ -64,23 +56,12 @@ const sagas: Store<Note> = {
     const fence = await nextFence(db);
     await db.transaction((session) => mongoBarrier(db, session, CALL, () => ORDER));
     await db.transaction((session) => mongoFenceGuard(db, session, 'report', fence));
-    const collections: Collections = [];
-    for (const one of await db.db.collections())
-      collections.push({
-        name: one.collectionName,
-        indexes: await one.indexes(),
-        documents: await one.find().toArray(),
-      });
-    return { collections: BSON.EJSON.stringify(collections, { relaxed: false }), fence };
+    return { fence };
   },
-  async read(site, { collections, fence }) {
-    const { BSON, ObjectId } = await import('mongodb');
+  async read(site, { fence }) {
+    const { ObjectId } = await import('mongodb');
     const { mongoBarrier, mongoFenceGuard } = await import('@quorate/mongodb');
     const db = await open(site);
-    for (const { name, indexes, documents } of BSON.EJSON.parse(collections) as Collections) {
-      await db.db.command({ createIndexes: name, indexes });
-      if (documents.length > 0) await db.db.collection(name).insertMany(documents);
-    }
     const [coordinator, order] = await coordinate(db, 'not run again');
     site.atEnd(() => coordinator.close());
     assert.deepEqual(await coordinator.begin(order, { dedupeKey: 'key', input: null }), {

@@ -40,6 +40,8 @@ interface SnapshotRequest extends PageRequest {
 }
 
 const HEAD = { partition: 1, id: 1, topic: 1, key: 1, keyHash: 1 };
+/** With a list of ranks, the server would sort the whole backlog instead of merging the partitions. */
+const ANY_RANK = { rank: { $gte: 0 } };
 const WHAT = 'reading messages';
 
 /** The pages of one relay. The server merges the partitions, so a queue is one priority of all of them. */
@@ -61,13 +63,7 @@ export class Pages {
     try {
       const request = { ...given, session };
       const depth = partitions.reduce((sum, partition) => sum + (inFlight.get(partition) ?? 0), limit);
-      const { messages, last } = await this.#read(
-        request,
-        { rank: { $in: RANKS } },
-        BY.queue,
-        { rank: 1, seq: 1 },
-        depth,
-      );
+      const { messages, last } = await this.#read(request, ANY_RANK, BY.queue, { rank: 1, seq: 1 }, depth);
       const page = messages.slice(0, limit);
       for (const rank of last === undefined ? [] : RANKS)
         if (page.length < limit)

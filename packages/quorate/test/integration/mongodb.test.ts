@@ -94,7 +94,7 @@ it('joins events, sagas, locks, jobs, the inspector and the commands on one data
   const inspector = q.inspector({ token: 'a token for this test alone', enabled: true });
   for (const [panel, shown] of Object.entries({
     Outbox: 'e2',
-    Sagas: 's1',
+    Sagas: '"value":"completed","count":1',
     Jobs: 'report',
     Locks: lease.key,
   })) {
