@@ -66,8 +66,7 @@ export class Pages {
       const { messages, last } = await this.#read(request, ANY_RANK, BY.queue, { rank: 1, seq: 1 }, depth);
       const page = messages.slice(0, limit);
       for (const rank of last === undefined ? [] : RANKS)
-        if (page.length < limit)
-          await this.#walk.fill(page, { partition: partitions.length, priority: 1 - rank }, request);
+        if (page.length < limit) await this.#walk.fill(page, { partition: 0, priority: 1 - rank }, request);
       return (await this.#load(page, session)).map((document) => fetchedOf<T>(document, leases));
     } finally {
       await session.endSession();
