@@ -59,6 +59,7 @@ export function toCommonJs(code) {
 const SERVERS = {
   DATABASE_URL: async () => (await freshDatabase('postgres')).url,
   MYSQL_URL: async () => (await freshDatabase('mysql')).url,
+  MONGODB_URL: async () => (await freshDatabase('mongodb')).url,
   REDIS_URL: () => service('redis'),
   // Three independent servers, which end with this process.
   REDIS_URLS: async () =>

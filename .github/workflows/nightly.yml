@@ -53,6 +53,21 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends chromium
       - run: npm run test:examples
 
+  mongodb:
+    name: MongoDB with elections and shards
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+          cache: npm
+      # The tests take their servers from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+      - run: npm run test:mongodb
+      - run: npm run fuzz -- sagas --database mongodb --seed ${{ github.run_number }}001 --runs 500 --lanes 4
+
   stacks:
     name: The tarball in the stacks that people have
     runs-on: ubuntu-24.04

@@ -41,6 +41,7 @@ const sidebar = [
       task('Handle requests and webhooks', 'http'),
       task('Take locks', 'distributed-lock'),
       task('Work with SQL', 'sql'),
+      task('Work with MongoDB', 'mongodb'),
       task('Commit in several databases', 'atomic-commit'),
       task('Replicate data', 'replication-adapters'),
       group('Choose a protocol or placement', ...docs('guides/consensus', 'guides/choosing-a-placement')),

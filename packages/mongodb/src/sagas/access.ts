@@ -76,10 +76,11 @@ export class Access {
     work: (session: ClientSession, items: readonly Item[]) => Promise<readonly Result[]>,
   ): Promise<readonly Result[]> {
     if (items.length === 0) return [];
+    const locked = new Error('another transaction has written one of the sagas');
     try {
-      return await this.transaction((session) => work(session, items), 0);
+      return await this.transaction((session) => failingOnConflict(work(session, items), locked));
     } catch (error) {
-      if (!isWriteConflict(error)) throw error;
+      if (error !== locked) throw error;
     }
     if (items.length === 1) return [];
     // Halves need few transactions where one of many is locked.
@@ -93,4 +94,11 @@ export class Access {
     if (failure !== undefined && results.length === 0) throw failure.reason;
     return results;
   }
+}
+
+/** Replaces a write conflict by an error after which the transaction does not run again. */
+export function failingOnConflict<T>(work: Promise<T>, locked: Error): Promise<T> {
+  return work.catch((error: unknown) => {
+    throw isWriteConflict(error) ? locked : error;
+  });
 }

@@ -17,7 +17,7 @@ import type { ClientSession, Document } from 'mongodb';
 import { isAborted, isTransient, isWriteConflict } from '../errors.js';
 import { contains, literals, NOW_MS, nowPlus } from '../expressions.js';
 import { endedByWork } from '../transaction.js';
-import type { Access } from './access.js';
+import { type Access, failingOnConflict } from './access.js';
 import { one, several } from './documents.js';
 
 const LOCKED: Stored = { mail: undefined, locked: true };
@@ -37,9 +37,7 @@ export async function storeWith(
   const locked = new Error('another transaction has written the saga');
   try {
     return await access.transaction(async (session) => {
-      const stored = await write(access, session, row).catch((error: unknown) => {
-        throw isWriteConflict(error) ? locked : error;
-      });
+      const stored = await failingOnConflict(write(access, session, row), locked);
       if (stored !== undefined && stored.locked !== true) await hook(session);
       return stored;
     });

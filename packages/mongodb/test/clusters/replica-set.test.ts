@@ -18,8 +18,8 @@ beforeAll(async () => {
 afterAll(() => set[Symbol.asyncDispose]());
 
 /** The client prefers fast answers to safe ones. */
-function connect(name: string, url = set.url): Db {
-  const client = new MongoClient(url, { w: 1, appName: name, heartbeatFrequencyMS: 500 });
+function connect(name: string): Db {
+  const client = new MongoClient(set.url, { w: 1, appName: name, heartbeatFrequencyMS: 500 });
   onTestFinished(() => client.close());
   return client.db(name);
 }
@@ -34,7 +34,8 @@ const untilDone = <T>(work: () => Promise<T>): Promise<T> =>
 
 test('a standalone server is refused with the cure', async () => {
   await using server = await startMongoStandalone();
-  const { coordinator } = openBank(mongoDatabase(connect('standalone', server.url)));
+  await using client = new MongoClient(server.url);
+  const { coordinator } = openBank(mongoDatabase(client.db()));
   await expect(coordinator.list()).rejects.toThrow(/MONGODB_STANDALONE.*rs\.initiate/);
 });
 
@@ -102,7 +103,9 @@ test('transfers commit exactly once through lost answers, an election, and a pri
   };
   const first = await set.primary();
   await during(() => failPoint(first, 'failCommand', { times: 6 }, lostAnswers));
-  await during(() => untilDone(() => db.admin().command({ replSetStepDown: 5 })));
+  await during(() =>
+    untilDone(() => db.admin().command({ replSetStepDown: 5, secondaryCatchUpPeriodSecs: 4 })),
+  );
 
   const doomed = await set.primary();
   const others = set.members.filter((member) => member !== doomed);

@@ -86,3 +86,19 @@ test('every statement that names a saga goes to one shard: its begin, claims, st
   }
   expect(homes.size).toBe(2);
 });
+
+test('collections that have data are sharded later, and a process without the option goes on', async () => {
+  const order = defineSaga('order', (s) => s.waitFor('paid'));
+  const options = { definitions: [order], timeoutMs: 60_000 };
+  await using before = createCoordinator({ db: mongoDatabase(client.db('grown')), ...options });
+  await before.begin(order, { id: 'it', dedupeKey: 'key', input: null });
+  await using after = createCoordinator({
+    db: mongoDatabase(client.db('grown'), { sharded: true }),
+    ...options,
+  });
+  await after.signal('it', 'paid');
+  await before.drain();
+  expect(await after.status('it')).toMatchObject({ status: 'completed' });
+  const layout = client.db('config').collection<{ _id: string }>('collections');
+  expect(await layout.findOne({ _id: 'grown.quorate_saga' })).toMatchObject({ key: { saga: 'hashed' } });
+});

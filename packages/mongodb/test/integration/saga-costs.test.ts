@@ -104,5 +104,4 @@ test('a saga, a lock and pruning examine no more beside ten times as many ended,
   expect(few).toBeGreaterThan(20);
   // A poll more or less is a matter of timing. One scan of the larger set would add 2,000.
   expect(many).toBeLessThan(few + 1_000);
-  process.stdout.write(`EXAMINED ${String([few, many])}\n`);
 });
