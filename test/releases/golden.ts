@@ -25,6 +25,7 @@ import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
 import { steeredSagaStores } from './stores/steered-sagas.js';
 import { topicStores } from './stores/topics.js';
+import { watchedSagaStores } from './stores/watched-sagas.js';
 
 const STORES = [
   answerStores,
@@ -48,6 +49,7 @@ const STORES = [
   sagaStores,
   schemaStores,
   steeredSagaStores,
+  watchedSagaStores,
   topicStores,
 ].flat();
 
