@@ -68,6 +68,17 @@ jobs:
       - run: npm run test:mongodb
       - run: npm run fuzz -- sagas --database mongodb --seed ${{ github.run_number }}001 --runs 500 --lanes 4
 
+  silence:
+    name: The whole silence matrix, with refused accounts on every server
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: node:20-bookworm
+      options: --shm-size=1g --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: npm run test:silent-servers
+
   stacks:
     name: The tarball in the stacks that people have
     runs-on: ubuntu-24.04
@@ -78,7 +89,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ['test:nextjs', 'test:bundled-function', 'check:peers', 'check:manual-commands']
+        script:
+          [
+            'test:nextjs',
+            'test:bundled-function',
+            'check:peers',
+            'check:manual-commands',
+            'check:migration-tools',
+          ]
     steps:
       - uses: actions/checkout@v4
       - run: npm run ${{ matrix.script }}

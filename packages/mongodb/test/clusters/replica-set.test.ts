@@ -135,5 +135,5 @@ test('a lock stays held through an election, and the next fence is higher', asyn
   expect(await rivals.tryAcquire('key')).toBeUndefined();
   await lease.release();
   await using next = await rivals.acquire('key');
-  expect(next.fence).toBeGreaterThan(Number(lease.fence));
+  expect(next.fence).toBeGreaterThan(lease.fence);
 });

@@ -46,7 +46,7 @@ test('sagas spread over both shards, begin once for each dedupe key, commit once
   await using lease = await locks.acquire('key');
   const guarded = (): Promise<unknown> =>
     database.transaction(async (session) => {
-      await mongoFenceGuard(database, session, 'key', Number(lease.fence));
+      await mongoFenceGuard(database, session, 'key', lease.fence);
       return mongoBarrier(database, session, { gid: 'g', branch: 'b', op: 'try' }, () => 1);
     });
   expect([await guarded(), await guarded()]).toMatchObject([

@@ -200,7 +200,7 @@ test('children, loops, limits and rate limits work together, and pruning leaves 
         run: () => (running.most = Math.max(running.most, ++running.now)),
         rateLimit: { name: 'api', limit: 100, perMs: 100 },
       });
-      await s.step('leave', { run: () => void running.now-- });
+      await s.step('leave', { run: () => running.now-- });
       return 'x'.repeat(400 * n);
     },
     { limit: { total: 2 } },
