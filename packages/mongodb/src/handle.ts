@@ -9,7 +9,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { keepBsonValues, withDeadline } from '@quorate/runtime/internal';
+import { keepBsonValues, shareIdentity, withDeadline } from '@quorate/runtime/internal';
 import type { Binary, ClientSession, Collection, CollectionOptions, Db, DbOptions, Document } from 'mongodb';
 import {
   checkTopology,
@@ -72,20 +72,21 @@ const DEFAULT_TIMEOUT_MS = 10_000;
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 /** Building an index or sharding a collection takes longer than a statement. */
 const SET_UP_TIMEOUT_MS = 60_000;
-/** Marks a handle, also one that another copy of this package made. */
-const HANDLE = Symbol.for('@quorate/mongodb#Handle');
 
 /** The inside of a database that a user passed as the argument `name`. */
 export function handleOf(database: { readonly dialect: 'mongodb' }, name = 'db'): Handle {
-  if (!(HANDLE in Object(database))) {
+  if (!(database instanceof Handle)) {
     throw new InvalidOptionError(name, database, 'the result of mongoDatabase(client.db(name))');
   }
-  return database as Handle;
+  return database;
 }
 
 /** The inside of a `MongoDatabase`, which only this package uses. */
 export class Handle {
-  readonly [HANDLE] = true;
+  static {
+    shareIdentity(this, 'mongodb#Handle');
+  }
+
   readonly dialect = 'mongodb';
   readonly db: Db;
   readonly runtime: Runtime;

@@ -38,7 +38,7 @@ async function nextFence(db: MongoDatabase): Promise<number> {
   const { createLocks } = await import('@quorate/distributed-lock');
   await using locks = createLocks((await import('@quorate/mongodb')).mongoLocks(db));
   await using lease = await locks.acquire('report');
-  return Number(lease.fence);
+  return lease.fence;
 }
 
 const sagas: Store<Note> = {
