@@ -13,4 +13,4 @@ export const STORE_FUNCTION: string = sql['saga-4.postgres'].replace('{store}', 
 const PARAMETERS = Array.from({ length: 21 }, (_, at) => `$${String(at + 1)}`);
 
 /** Has the parameters, the effect and the result of {@link STORE}. */
-export const STORE_CALL: string = `select at, mail, locked from saga_instance_store(${PARAMETERS.join(', ')}, ${HISTORY_SQL.postgres})`;
+export const STORE_CALL = `select at, mail, locked from saga_instance_store(${PARAMETERS.join(', ')}, ${HISTORY_SQL.postgres})`;

@@ -16,6 +16,7 @@ const LEASE_MS = 15_000;
 const database = await freshDatabase('postgres');
 const pool = new pg.Pool({ connectionString: database.url });
 const db = inSchema(pgDatabase(pool), 'shop');
+const open = listenerSourceOf(db) ?? expect.fail('a pool of pg has a listener');
 await migrate(db, tccSagaSchema);
 beforeEach(() => pool.query('delete from shop.saga_instance').then(() => undefined));
 afterAll(async () => {
@@ -30,7 +31,6 @@ const listeners = async () => (await pool.query(`select ${listening}`)).rowCount
 /** The news of an idle coordinator, on a clock that the test moves. The listener has real time. */
 async function resting() {
   const runtime = createVirtualRuntime();
-  const open = listenerSourceOf(db)!;
   const news = new PostgresNews(boundedDatabase(db, LIMITS), runtime, (_, onLost) =>
     open(systemRuntime, onLost),
   );
@@ -77,15 +77,15 @@ it('rests beside a saga that is due in an hour, and wakes for its signal', async
   await idle.woken();
 });
 
-it('wakes when a process that closes gives a saga back', async () => {
-  const hangs = vi.fn(() => new Promise<never>(() => undefined));
-  const slow = defineSaga('slow', (s) => s.step('a', { run: hangs, timeoutMs: 3_600_000 }));
-  await using leaving = createCoordinator({ db, definitions: [slow] });
-  await leaving.start();
-  await leaving.begin(slow, { input: undefined });
-  await vi.waitUntil(() => hangs.mock.calls.length > 0, PATIENT);
+it('wakes when another process lets go of a saga for a short pause', async () => {
   const idle = await resting();
-  await leaving.close({ drainMs: 0 });
+  const napping = defineSaga('napping', async (s) => {
+    for (let naps = 0; naps < 100; naps++) await s.sleep('nap', 2_000);
+  });
+  await using other = createCoordinator({ db, definitions: [napping] });
+  await other.start();
+  // It begins with a lease, which notifies nobody.
+  await other.begin(napping, { input: undefined });
   await idle.woken();
 });
 
@@ -119,7 +119,7 @@ it('sends one notification for all that a process makes due within two seconds',
   const runtime = createVirtualRuntime();
   const bounded = boundedDatabase(db, LIMITS);
   const query = vi.spyOn(bounded, 'query');
-  const news = new PostgresNews(bounded, runtime, listenerSourceOf(db)!);
+  const news = new PostgresNews(bounded, runtime, open);
   for (let tenths = 0; tenths < 40; tenths++) {
     await news.announce();
     await runtime.advance(100);
