@@ -31,13 +31,16 @@ const SLOW: readonly RegExp[] = [
   /^packages\/replication-adapters\/test\/simulation\/backup\./,
   /\/integration\/(fail-over|ways-out|refusals|recover|handler-starts|relay-isolation|key-gaps)\./,
   // Commands, the inspector, and what follows PostgreSQL's log.
-  /\/integration\/(cli|group-commands|inspect|inspector|inspector-databases|orms-on-a-branch)\./,
+  /\/integration\/(cli|group-commands|inspect|inspector|inspector-databases|orms-on-a-branch|prisma-settings)\./,
   /\/integration\/(pg-changes|follow-postgres|database-target|sync-values)\./,
   // Web frameworks, and idempotency keys on database servers.
   /^packages\/http\/test\/integration\//,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];
+
+/** Tests on replica sets and shards of MongoDB are in neither tier: only `npm run test:mongodb` runs them. */
+const CLUSTERS = 'packages/mongodb/test/clusters/';
 
 const FEW_SEEDS = '2';
 const root = join(import.meta.dirname, '..');
@@ -70,10 +73,12 @@ function testFiles(): string[] {
 function projectOf(file: string): Project {
   if (file === 'test/integration/silence.test.ts') return 'silence';
   if (file.includes('test/integration/')) return 'integration';
+  if (file.includes(CLUSTERS)) return 'integration';
   return file.includes('test/simulation/') ? 'simulation' : 'unit';
 }
 
 function isInTier(file: string): boolean {
+  if (file.includes(CLUSTERS)) return process.env['npm_lifecycle_event'] === 'test:mongodb';
   const isSlow = SLOW.some((pattern) => pattern.test(file));
   if (tier === 'quick') return !isSlow;
   if (tier !== 'slow' || isSlow) return true;

@@ -16,6 +16,7 @@ import { idempotencyKeyStores } from './stores/idempotency-keys.js';
 import { jobStores } from './stores/jobs.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
+import { mongodbStores } from './stores/mongodb.js';
 import { outboxStores } from './stores/outbox.js';
 import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
@@ -24,6 +25,7 @@ import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
 import { steeredSagaStores } from './stores/steered-sagas.js';
 import { topicStores } from './stores/topics.js';
+import { watchedSagaStores } from './stores/watched-sagas.js';
 
 const STORES = [
   answerStores,
@@ -39,6 +41,7 @@ const STORES = [
   jobStores,
   lockStores,
   logStores,
+  mongodbStores,
   outboxStores,
   replicaGroupStores,
   replicaStores,
@@ -46,6 +49,7 @@ const STORES = [
   sagaStores,
   schemaStores,
   steeredSagaStores,
+  watchedSagaStores,
   topicStores,
 ].flat();
 

@@ -45,6 +45,7 @@ export async function runTransaction<T>(
     try {
       session.startTransaction({
         readConcern: { level: 'snapshot' },
+        // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- the driver only reads its fields
         writeConcern: { w: 'majority' },
         readPreference: 'primary',
         maxCommitTimeMS: Math.ceil(timeoutMs),
