@@ -46,7 +46,13 @@ export {
 } from './events.js';
 export { countMessages } from './admin/count-messages.js';
 export { findMessages } from './admin/find-messages.js';
-export { createInbox, type Inbox, type InboxOptions, type SessionInboxOptions } from './inbox/inbox.js';
+export {
+  createInbox,
+  createSessionInbox,
+  type Inbox,
+  type InboxOptions,
+  type SessionInboxOptions,
+} from './inbox/inbox.js';
 export type { OnceResult } from './inbox/once-result.js';
 export type { SessionInbox } from './inbox/session-inbox.js';
 export type { InboxMessage, KeyGap } from './inbox/key-gaps.js';

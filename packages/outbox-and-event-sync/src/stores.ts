@@ -43,9 +43,5 @@ export function storesOf(db: EventDatabase): EventStores {
 export function eventDatabaseOption(db: unknown): EventDatabase {
   if (hasStores(db)) return db;
   // A client may hold a password.
-  throw new InvalidOptionError(
-    'db',
-    `some ${typeof db}`,
-    'the result of mongoDatabase(), or left out on SQL',
-  );
+  throw new InvalidOptionError('db', `some ${typeof db}`, 'the result of mongoDatabase()');
 }

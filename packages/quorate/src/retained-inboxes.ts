@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
-import { createInbox, type Inbox } from '@quorate/outbox-and-event-sync';
+import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox-and-event-sync';
 import { type ErrorReporter, errorReporter, type ErrorReportOptions, type Runtime } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
@@ -76,7 +76,10 @@ export class RetainedInboxes {
   }
 
   #create(consumer: string): Inbox {
-    return createInbox({ consumer, ...this.#reporting, ...placeOf(this.#db) });
+    const [db, options] = [this.#db, { consumer, ...this.#reporting }];
+    // The parts are joined with the types of SQL; `SessionQuorate` gives users the true ones.
+    if (isSessionDatabase(db)) return createSessionInbox({ ...options, db }) as unknown as Inbox;
+    return createInbox({ ...options, ...placeOf(db) });
   }
 }
 

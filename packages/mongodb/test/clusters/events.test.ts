@@ -1,5 +1,10 @@
 import { mongoDatabase } from '@quorate/mongodb';
-import { createInbox, createOutbox, createRelay, createScheduler } from '@quorate/outbox-and-event-sync';
+import {
+  createSessionInbox,
+  createOutbox,
+  createRelay,
+  createScheduler,
+} from '@quorate/outbox-and-event-sync';
 import { deferred } from '@quorate/runtime';
 import { type Instance, startMongoCluster, startMongoReplicaSet, withMongo } from '@quorate/testing';
 import { type Document, MongoClient, ObjectId } from 'mongodb';
@@ -114,7 +119,7 @@ it('sends the work for one key to one of two shards', async () => {
     used.add(shards[0] ?? -1);
   }
   expect([used, (await outbox.status(db)).pending]).toEqual([new Set([0, 1]), 0]);
-  const inbox = createInbox({ db, consumer: 'c' });
+  const inbox = createSessionInbox({ db, consumer: 'c' });
   await inbox.has(db, 'm');
   expect(await writers('quorate_inbox', () => inbox.transaction(db, 'm', () => new ObjectId()))).toHaveLength(
     1,

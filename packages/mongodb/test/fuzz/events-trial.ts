@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { mongoDatabase } from '@quorate/mongodb';
 import {
-  createInbox,
+  createSessionInbox,
   createOutbox,
   createRelay,
   listDead,
@@ -54,7 +54,7 @@ export async function eventsTrial(seed: number, world: EventsWorld): Promise<Rec
   const pick = <T>(...values: T[]): T => values[below(values.length)] as T;
   const { steps = 12, sharded } = world;
   const db = mongoDatabase(world.db, { sharded });
-  const [outbox, inbox] = [createOutbox({ db }), createInbox({ db, consumer: `trial ${seed}` })];
+  const [outbox, inbox] = [createOutbox({ db }), createSessionInbox({ db, consumer: `trial ${seed}` })];
   for (const name of ['commits', 'effects']) await (await world.db.createCollection(name)).deleteMany();
   const stamp = (name: string, id: string, session: ClientSession): Promise<unknown> =>
     world.db

@@ -1,7 +1,7 @@
 // What is particular to events on MongoDB. event-stores.test.ts has the rules of all databases.
 import { mongoDatabase } from '@quorate/mongodb';
 import {
-  createInbox,
+  createSessionInbox,
   createOutbox,
   createRelay,
   findMessages,
@@ -150,7 +150,7 @@ describe("the user's own session", () => {
 
   it('takes no further write after the work of an inbox has thrown, and returns ids to duplicates', async () => {
     const db = world.database;
-    const inbox = createInbox({ db, consumer: 'c' });
+    const inbox = createSessionInbox({ db, consumer: 'c' });
     const notes = await world.db.createCollection('notes');
     const goesOn = db.transaction(
       async (session) => {

@@ -53,7 +53,7 @@ export interface InboxOptions extends ErrorReportOptions {
   readonly schema?: string | undefined;
 }
 
-/** Options of {@link createInbox} on an {@link EventDatabase}. */
+/** Options of {@link createSessionInbox}. */
 export interface SessionInboxOptions<Tx extends Session = Session> extends Omit<InboxOptions, 'schema'> {
   /** The database that keeps the marks. */
   readonly db: EventDatabase<Tx>;
@@ -141,17 +141,14 @@ const SQL = {
 } as const;
 
 /** An inbox for one consumer on MongoDB. */
-export function createInbox<Tx extends Session>(options: SessionInboxOptions<Tx>): SessionInbox<Tx>;
-/** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */
-export function createInbox(options: InboxOptions): Inbox;
-export function createInbox(options: InboxOptions | SessionInboxOptions): Inbox | SessionInbox {
-  if (!('db' in Object(options))) return sqlInbox(options);
+export function createSessionInbox<Tx extends Session>(options: SessionInboxOptions<Tx>): SessionInbox<Tx> {
   const names = { consumer: true, onGap: true, onError: true, logger: true, db: true } as const;
-  const { db, consumer } = optionNames('options', options as SessionInboxOptions, names);
+  const { db, consumer } = optionNames('options', options, names);
   return sessionInbox(eventDatabaseOption(db), identifierOption('consumer', consumer), gapCheck(options));
 }
 
-function sqlInbox(options: InboxOptions): Inbox {
+/** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */
+export function createInbox(options: InboxOptions): Inbox {
   optionNames('options', options, { consumer: true, onGap: true, onError: true, logger: true, schema: true });
   const checkGap = gapCheck(options);
   const consumer = identifierOption('consumer', options.consumer);

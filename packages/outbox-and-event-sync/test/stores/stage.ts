@@ -3,6 +3,7 @@ import {
   createInbox,
   createOutbox,
   createRelay,
+  createSessionInbox,
   type EventDatabase,
   type InboxOptions,
   type Outbox,
@@ -40,7 +41,9 @@ export class Stage {
   }
 
   inbox(options: InboxOptions): SessionInbox {
-    return createInbox({ ...options, ...this.#own });
+    return 'db' in (this.#own as object)
+      ? createSessionInbox({ ...options, db: this.db })
+      : (createInbox(options) as never);
   }
 
   publish(...messages: OutgoingMessage[]): Promise<string[]> {
