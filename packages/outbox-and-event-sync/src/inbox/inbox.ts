@@ -144,7 +144,8 @@ const SQL = {
 export function createSessionInbox<Tx extends Session>(options: SessionInboxOptions<Tx>): SessionInbox<Tx> {
   const names = { consumer: true, onGap: true, onError: true, logger: true, db: true } as const;
   const { db, consumer } = optionNames('options', options, names);
-  return sessionInbox(eventDatabaseOption(db), identifierOption('consumer', consumer), gapCheck(options));
+  eventDatabaseOption(db);
+  return sessionInbox(db, identifierOption('consumer', consumer), gapCheck(options));
 }
 
 /** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */

@@ -34,11 +34,11 @@ export interface SessionInbox<Tx extends Session = Session> {
 }
 
 /** The inbox of a consumer whose options are checked. */
-export function sessionInbox(
-  own: EventDatabase,
+export function sessionInbox<Tx extends Session>(
+  own: EventDatabase<Tx>,
   consumer: string,
   checkGap: (sequence: KeySequence, last: number) => Promise<void>,
-): SessionInbox {
+): SessionInbox<Tx> {
   const store = storesOf(own).inbox(consumer);
   const refuseOther = (db: unknown): void => {
     if (db !== own) throw new InvalidOptionError('db', `another ${typeof db}`, 'the database of this inbox');
@@ -77,7 +77,7 @@ export function sessionInbox(
       refuseOther(db);
       const identity = identify(message);
       const progress = { hasBegun: false };
-      const begin = (tx: Session): ReturnType<typeof work> => {
+      const begin = (tx: Tx): ReturnType<typeof work> => {
         progress.hasBegun = true;
         return work(tx);
       };
