@@ -3,7 +3,7 @@ import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } f
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition, InputOf, OutcomeOf, SignalsOf } from '../definition/definition.js';
 import type { Instance } from '../operations/instance.js';
-import type { SagaDatabase, Session } from '../saga-database.js';
+import type { SagaDatabase } from '../saga-database.js';
 import type { MemoryStore } from '../stores/memory-store.js';
 
 /** Options of {@link createCoordinator}. */
@@ -78,12 +78,9 @@ export interface CoordinatorOptions extends ErrorReportOptions {
 }
 
 /** Options of {@link createCoordinator} on MongoDB. */
-export interface SessionCoordinatorOptions<Tx extends Session = Session> extends Omit<
-  CoordinatorOptions,
-  'db'
-> {
+export interface SessionCoordinatorOptions extends Omit<CoordinatorOptions, 'db'> {
   /** The result of `mongoDatabase()`. Its collections are created at their first use. */
-  readonly db: SagaDatabase<Tx>;
+  readonly db: SagaDatabase;
 }
 
 /** Options for beginning an instance. */

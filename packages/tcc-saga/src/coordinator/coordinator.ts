@@ -62,18 +62,15 @@ import { RateLimits } from './rate-limits.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
-/** Makes a coordinator over MongoDB. Its calls take a session where those over SQL take a transaction. */
-export function createCoordinator<Tx extends Session>(
-  options: SessionCoordinatorOptions<Tx>,
-): Coordinator<Tx>;
 /**
- * Makes a coordinator of sagas and TCC transactions over an SQL database. Several on several machines share the work.
+ * Makes a coordinator of sagas and TCC transactions over an SQL database or MongoDB. Several on several machines share the work.
+ * Its calls take a transaction on SQL, and a session on MongoDB.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
-export function createCoordinator(options: CoordinatorOptions): Coordinator;
 export function createCoordinator(
+  // One signature without type parameters, so that TypeScript lets a definition's steps refer to their own coordinator.
   options: CoordinatorOptions | SessionCoordinatorOptions,
-): Coordinator<never> {
+): Coordinator<SqlTransaction<Dialect> | Session> {
   return new TccCoordinator(options);
 }
 
