@@ -25,6 +25,9 @@ const SLOW: readonly RegExp[] = [
   /\/integration\/resting\./,
   // MongoDB, which comes from conda-forge.
   /^packages\/mongodb\/test\/integration\//,
+  /\/integration\/mongodb\./,
+  // The kits of the stores on three dialects.
+  /^packages\/outbox-and-event-sync\/test\/integration\/stores\./,
   // Minutes of virtual time for each part.
   /^test\/simulation\/stuck\./,
   // The backup fuzzer.

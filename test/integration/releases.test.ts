@@ -5,6 +5,8 @@ import { afterAll, describe, expect, test } from 'vitest';
 import type { Surface } from '../../scripts/surface/model.ts';
 import type { Facts } from '../releases/answers/answers.js';
 import { GOLDEN, loadSaved, read, releases, storesOf, write } from '../releases/golden.js';
+import { mongodbStores } from '../releases/stores/mongodb.js';
+import { mongoServiceStore } from '../releases/stores/mongodb-service.js';
 
 const redis = await isolated('redis');
 afterAll(() => redis.stop());
@@ -53,3 +55,11 @@ describe('with a driver that parses as little as it can', () => {
     },
   );
 });
+
+test.for([mongoServiceStore, ...mongodbStores])(
+  '$name is written, restored elsewhere and read',
+  async (store) => {
+    const options = { redisUrl: redis.url };
+    await read(store, await write(store, options), options);
+  },
+);

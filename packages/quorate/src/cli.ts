@@ -1,4 +1,5 @@
 import { type CliOutput, runCli } from '@quorate/runtime/internal/cli';
+import { provideMongo } from '@quorate/sql/internal/open-database';
 
 /** Options of {@link main}. */
 export interface ProgramOptions {
@@ -94,6 +95,7 @@ export async function main(args: readonly string[], options: ProgramOptions): Pr
     output.out(version);
     return 0;
   }
+  provideMongo(async (url, work) => (await import('./commands/open-mongo.js')).withMongo(url, work));
   const command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined;
   if (command !== undefined) return command.run(rest, { ...output, program: 'quorate' }, program);
   const isHelp = name === '--help' || name === 'help';

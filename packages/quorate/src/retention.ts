@@ -1,9 +1,11 @@
 import { pruneLeases } from '@quorate/distributed-lock/postgres';
 import { pruneIdempotencyKeys } from '@quorate/http';
 import { errorCode, integerOption, optionNames } from '@quorate/runtime';
-import type { Dialect, PruneOptions, SqlDatabase } from '@quorate/sql';
+import type { PruneOptions, SqlDatabase } from '@quorate/sql';
 import { type Coordinator, pruneBarrier } from '@quorate/tcc-saga';
+import { type AnyDatabase, asSql, storesOf } from './any-database.js';
 import type { RetainedInboxes } from './retained-inboxes.js';
+import { isSessionDatabase } from './session-database.js';
 
 /** How long rows are kept, in milliseconds: at least a minute, or `Infinity` for ever. */
 export interface Retention {
@@ -36,7 +38,7 @@ export type Pruned = Readonly<Record<'sagas' | 'inbox' | 'locks' | 'barrier', nu
 };
 
 interface Tables {
-  readonly db: SqlDatabase<Dialect>;
+  readonly db: AnyDatabase;
   readonly coordinator: Coordinator;
   readonly inboxes: RetainedInboxes;
 }
@@ -86,14 +88,18 @@ export async function prune(
   await run('sagas', (options) => coordinator.prune(options));
   const retained = await inboxes.all(ages.inboxMs).catch((error: unknown) => void errors.push(error));
   for (const { inbox, keepMs } of retained ?? [])
-    await run('inbox', (options) => inbox.prune(db, options), keepMs);
-  if (db.dialect !== 'sqlite') await run('locks', (options) => pruneLeases(db as SqlDatabase, options));
-  await run('barrier', (options) => pruneBarrier(db, options));
-  const idempotencyKeys = await pruneIdempotencyKeys(db, signal && { signal }).catch((error: unknown) => {
-    // With `migrate: false`, a service that takes no keys need not have their table.
-    if (errorCode(error) !== 'SCHEMA_MISSING') errors.push(error);
-    return 0;
-  });
+    await run('inbox', (options) => inbox.prune(asSql(db), options), keepMs);
+  if (isSessionDatabase(db)) await run('locks', (options) => storesOf(db).pruneLocks(options));
+  else if (db.dialect !== 'sqlite') await run('locks', (options) => pruneLeases(db as SqlDatabase, options));
+  await run('barrier', (options) => pruneBarrier(asSql(db), options));
+  // Idempotency keys are kept in SQL only.
+  const idempotencyKeys = isSessionDatabase(db)
+    ? 0
+    : await pruneIdempotencyKeys(db, signal && { signal }).catch((error: unknown) => {
+        // With `migrate: false`, a service that takes no keys need not have their table.
+        if (errorCode(error) !== 'SCHEMA_MISSING') errors.push(error);
+        return 0;
+      });
   if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors, 'pruning failed');
   return idempotencyKeys > 0 ? { ...pruned, idempotencyKeys } : pruned;
 }

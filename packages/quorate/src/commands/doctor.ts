@@ -1,11 +1,12 @@
-import { describeError, systemRuntime } from '@quorate/runtime';
+import { describeError, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import { settleWithin, withDeadline } from '@quorate/runtime/internal';
 import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
-import { openDatabase } from '@quorate/sql/internal/open-database';
+import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
 import { type Check, databaseChecks, type Finding } from './checks.js';
 import { clientSettings } from './client-settings.js';
 import { clientTimeouts, UNCHECKED_CLIENTS } from './client-timeouts.js';
 import { closeClients, type ExportedClient, exportedClients } from './exported-clients.js';
+import { mongoChecks } from './mongo-checks.js';
 import { partOption, partsOf } from './parts.js';
 import { redisChecks } from './redis-checks.js';
 
@@ -28,13 +29,8 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
       },
     },
     async run({ database = '', schema, part, redis, clients, json }) {
-      await using opened = await openDatabase(database, { schema });
-      const db = opened.database;
-      const checks = databaseChecks(db, partsOf(db.dialect, part));
-      // Without an answer every check would say the same.
-      await withDeadline(systemRuntime, { timeoutMs: CHECK_TIMEOUT_MS, what: 'the database' }, (signal) =>
-        db.query('select 1', undefined, { signal }),
-      );
+      await using opened = await (isMongoUrl(database) ? checksOfMongo : checksOfSql)(database, schema, part);
+      const { checks } = opened;
       if (redis !== undefined) Object.assign(checks, redisChecks(redis, CHECK_TIMEOUT_MS));
       let exported: readonly ExportedClient[] = [];
       checks['client time-outs'] = async () =>
@@ -49,6 +45,32 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
   };
   const code = await runCli('quorate', { doctor: command }, ['doctor', ...args], output);
   return Object.values(findings).some(({ status }) => status === 'fail') ? 1 : code;
+}
+
+/** The checks of a database that stays open until this is disposed of. */
+interface OpenChecks extends AsyncDisposable {
+  readonly checks: Record<string, Check>;
+}
+
+async function checksOfSql(url: string, schema?: string, part?: string): Promise<OpenChecks> {
+  const { database: db, close } = await openDatabase(url, { schema });
+  try {
+    const checks = databaseChecks(db, partsOf(db.dialect, part));
+    // Without an answer every check would say the same.
+    await withDeadline(systemRuntime, { timeoutMs: CHECK_TIMEOUT_MS, what: 'the database' }, (signal) =>
+      db.query('select 1', undefined, { signal }),
+    );
+    return { checks, [Symbol.asyncDispose]: close };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+async function checksOfMongo(url: string, schema?: string, part?: string): Promise<OpenChecks> {
+  if (part !== undefined) throw new InvalidOptionError('--part', part, 'left out on MongoDB');
+  const opened = await (await import('./open-mongo.js')).openMongo(url, { schema });
+  return { ...opened, checks: mongoChecks(opened.database) };
 }
 
 async function attempt(name: string, check: Check): Promise<Finding> {

@@ -1,4 +1,4 @@
-import { createLocks } from '@quorate/distributed-lock';
+import { createLocks, type LockBackend } from '@quorate/distributed-lock';
 import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
 import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
 import { createInspector } from '@quorate/inspector';
@@ -6,8 +6,9 @@ import { integerOption, QuorateError, randomId, systemRuntime } from '@quorate/r
 import { withDeadline } from '@quorate/runtime/internal';
 import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
 import type { SqlDatabase } from '@quorate/sql';
-import { openDatabase } from '@quorate/sql/internal/open-database';
+import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
 import { createCoordinator } from '@quorate/tcc-saga';
+import { type AnyDatabase, asSql, storesOf } from '../any-database.js';
 import { databasePanels } from '../panels.js';
 import { missingMigrations, tablesOf } from '../tables.js';
 
@@ -26,20 +27,11 @@ export function inspect(args: readonly string[], output: CliOutput): Promise<num
     },
     async run({ database = '', schema, port = '0', rights = '', json }) {
       const listening = integerOption('--port', /^\d+$/.test(port) ? Number(port) : port, { max: 65_535 });
-      await using opened = await openDatabase(database, { schema, connections: 4 });
-      const db = opened.database;
-      const parts = Object.entries(tablesOf(db.dialect));
-      const behind = await withDeadline(systemRuntime, CHECK, (signal) =>
-        missingMigrations(db, parts, signal),
-      );
-      const old = behind.filter((one) => !one.endsWith(' from 1'));
-      if (old.length > 0)
-        output.error(`some views may fail, because migrations have not run: ${old.join(', ')}`);
-      const has = (part: string): boolean =>
-        parts.some(([name]) => name === part) && !behind.includes(`${part} from 1`);
-      const leaseRows = db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows;
-      await using coordinator = has('sagas') ? createCoordinator({ db }) : undefined;
-      await using locks = has('locks') ? createLocks(leaseRows(db as SqlDatabase)) : undefined;
+      const opening = isMongoUrl(database) ? mongoSource : sqlSource;
+      await using source = await opening(database, schema, output);
+      const { db, has } = source;
+      await using coordinator = has('sagas') ? createCoordinator({ db: asSql(db) }) : undefined;
+      await using locks = has('locks') ? createLocks(source.lockBackend()) : undefined;
       const shown = {
         db,
         runtime: systemRuntime,
@@ -75,6 +67,44 @@ export function inspect(args: readonly string[], output: CliOutput): Promise<num
     },
   };
   return runCli('quorate', { inspect: command }, ['inspect', ...args], output);
+}
+
+/** A database that stays open until this is disposed of. */
+interface Source extends AsyncDisposable {
+  readonly db: AnyDatabase;
+  /** Whether the tables of a part are there. */
+  readonly has: (part: string) => boolean;
+  lockBackend(): LockBackend;
+}
+
+async function sqlSource(url: string, schema: string | undefined, output: CliOutput): Promise<Source> {
+  const { database: db, close } = await openDatabase(url, { schema, connections: 4 });
+  const parts = Object.entries(tablesOf(db.dialect));
+  const behind = await withDeadline(systemRuntime, CHECK, (signal) =>
+    missingMigrations(db, parts, signal),
+  ).catch(closing(close));
+  const old = behind.filter((one) => !one.endsWith(' from 1'));
+  if (old.length > 0) output.error(`some views may fail, because migrations have not run: ${old.join(', ')}`);
+  const has = (part: string): boolean =>
+    parts.some(([name]) => name === part) && !behind.includes(`${part} from 1`);
+  const leaseRows = db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows;
+  return { db, has, lockBackend: () => leaseRows(db as SqlDatabase), [Symbol.asyncDispose]: close };
+}
+
+async function mongoSource(url: string, schema: string | undefined): Promise<Source> {
+  const { openMongo, refuseEmpty } = await import('./open-mongo.js');
+  const opened = await openMongo(url, { schema });
+  const db = opened.database;
+  await refuseEmpty(db).catch(closing(() => opened[Symbol.asyncDispose]()));
+  return { ...opened, db, has: () => true, lockBackend: () => storesOf(db).lockBackend() };
+}
+
+/** Closes a database before an error is thrown on. */
+function closing(close: () => PromiseLike<void>): (error: unknown) => Promise<never> {
+  return async (error) => {
+    await close();
+    throw error;
+  };
 }
 
 /** Resolves at the first SIGINT or SIGTERM. A second one ends the process as usual. */

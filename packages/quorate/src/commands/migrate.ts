@@ -1,7 +1,8 @@
 import { choiceOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, printGrants, printMigrations } from '@quorate/sql';
-import { openDatabase } from '@quorate/sql/internal/open-database';
+import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
+import { storesOf } from '../any-database.js';
 import { partOption, partsOf } from './parts.js';
 
 type Values = Readonly<Record<string, string>>;
@@ -15,6 +16,7 @@ export const migrateCommand: CliCommand = {
     ...DATABASE_OPTIONS,
     database: { ...DATABASE_OPTIONS.database, required: false },
     part: partOption,
+    sharded: { help: 'on MongoDB: also shards the collections' },
     print: { help: 'prints the migrations' },
     from: { value: 'N', help: 'with --print and one --part: only migration N and the later ones' },
     breakpoints: { help: "with --print: puts Drizzle's mark between statements" },
@@ -35,6 +37,8 @@ export const migrateCommand: CliCommand = {
     if (print !== undefined || role !== undefined) return printed(values);
     if (database === undefined)
       throw new InvalidOptionError('--database', database, 'given, or DATABASE_URL set');
+    if (isMongoUrl(database)) return migrateMongo(database, values);
+    if ('sharded' in values) throw new InvalidOptionError('--sharded', true, 'used with MongoDB');
     await using opened = await openDatabase(database, { schema });
     const ran: Record<string, { readonly applied: readonly number[] }> = {};
     for (const [name, set] of partsOf(opened.database.dialect, part))
@@ -42,6 +46,14 @@ export const migrateCommand: CliCommand = {
     return ran;
   },
 };
+
+async function migrateMongo(url: string, { schema, part, sharded }: Values): Promise<Values> {
+  if (part !== undefined) throw new InvalidOptionError('--part', part, 'left out on MongoDB');
+  const { openMongo } = await import('./open-mongo.js');
+  await using opened = await openMongo(url, { schema, sharded: sharded !== undefined });
+  await storesOf(opened.database).setUp(true);
+  return { collections: 'up to date' };
+}
 
 function printed(values: Values): string {
   const { schema, part, print, from, 'print-grants': role } = values;
