@@ -97,5 +97,5 @@ async function auditCopy(bank: Db, facts: readonly Fact[]): Promise<string[]> {
       inserts.push(`insert into ${table} (${Object.keys(row).join()}) values (${values.join()})`);
     }
   await copy.sql('begin', ...inserts, 'commit');
-  return audit(copy, facts);
+  return await audit(copy, facts);
 }
