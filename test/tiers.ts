@@ -25,6 +25,9 @@ const SLOW: readonly RegExp[] = [
   /\/integration\/resting\./,
   // MongoDB, which comes from conda-forge.
   /^packages\/mongodb\/test\/integration\//,
+  /\/integration\/mongodb\./,
+  // The kits of the stores on three dialects.
+  /^packages\/outbox-and-event-sync\/test\/integration\/stores\./,
   // Minutes of virtual time for each part.
   /^test\/simulation\/stuck\./,
   // The backup fuzzer.
@@ -38,6 +41,9 @@ const SLOW: readonly RegExp[] = [
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];
+
+/** Tests on replica sets and shards of MongoDB are in neither tier: only `npm run test:mongodb` runs them. */
+const CLUSTERS = 'packages/mongodb/test/clusters/';
 
 const FEW_SEEDS = '2';
 const root = join(import.meta.dirname, '..');
@@ -70,10 +76,12 @@ function testFiles(): string[] {
 function projectOf(file: string): Project {
   if (file === 'test/integration/silence.test.ts') return 'silence';
   if (file.includes('test/integration/')) return 'integration';
+  if (file.includes(CLUSTERS)) return 'integration';
   return file.includes('test/simulation/') ? 'simulation' : 'unit';
 }
 
 function isInTier(file: string): boolean {
+  if (file.includes(CLUSTERS)) return process.env['npm_lifecycle_event'] === 'test:mongodb';
   const isSlow = SLOW.some((pattern) => pattern.test(file));
   if (tier === 'quick') return !isSlow;
   if (tier !== 'slow' || isSlow) return true;

@@ -14,8 +14,10 @@ import { groupBackupStores } from './stores/group-backups.js';
 import { groupStores } from './stores/groups.js';
 import { idempotencyKeyStores } from './stores/idempotency-keys.js';
 import { jobStores } from './stores/jobs.js';
+import { mongoServiceStore } from './stores/mongodb-service.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
+import { mongodbStores } from './stores/mongodb.js';
 import { outboxStores } from './stores/outbox.js';
 import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
@@ -38,8 +40,10 @@ const STORES = [
   groupStores,
   idempotencyKeyStores,
   jobStores,
+  mongoServiceStore,
   lockStores,
   logStores,
+  mongodbStores,
   outboxStores,
   replicaGroupStores,
   replicaStores,

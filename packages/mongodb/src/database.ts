@@ -1,7 +1,9 @@
 // The way in: the user's database, with the stores of every part.
 import { InvalidOptionError } from '@quorate/runtime';
 import type { ClientSession, Db, MongoClient } from 'mongodb';
+import { eventStores } from './events/stores.js';
 import { Handle, type MongoDatabaseOptions } from './handle.js';
+import { databaseParts } from './parts.js';
 import { sagaStores } from './sagas/stores.js';
 import type { MongoTransactionOptions } from './transaction.js';
 
@@ -16,8 +18,12 @@ export interface MongoDatabase {
   readonly dialect: 'mongodb';
   /** The driver's database, as you gave it. */
   readonly db: Db;
+  /** The stores of events, inboxes and jobs. Their shape is private to the toolkit. */
+  readonly quorateEvents: object;
   /** The stores of sagas. Their shape is private to the toolkit. */
   readonly quorateSagas: object;
+  /** The stores that only `quorate()` uses, likewise. */
+  readonly quorateParts: object;
   /**
    * Runs `work` in a transaction that reads one snapshot and commits on a majority. Pass the session to each operation.
    * The transaction is rolled back if `work` throws. After a write conflict or an election, `work` runs again.
@@ -35,7 +41,11 @@ export function mongoDatabase(
   options: MongoDatabaseOptions = {},
 ): MongoDatabase {
   const handle = new Handle(driverDatabase(db), options);
-  return Object.assign(handle, { quorateSagas: sagaStores(handle) });
+  return Object.assign(handle, {
+    quorateEvents: eventStores(handle),
+    quorateSagas: sagaStores(handle),
+    quorateParts: databaseParts(handle),
+  });
 }
 
 function driverDatabase(given: Db | MongooseConnection): Db {

@@ -4,10 +4,14 @@ import type { Inspector, InspectorOptions } from '@quorate/inspector';
 import type {
   Inbox,
   JobAdmin,
+  KeepingValues,
   Outbox,
   OutboxOptions,
   Relay,
   RelayOptions,
+  SessionInbox,
+  SessionOutboxOptions,
+  SessionRelayOptions,
   TopicAdmin,
   TopicHandlers,
   Topics,
@@ -18,6 +22,7 @@ import type { AnyDefinition, Coordinator, CoordinatorOptions } from '@quorate/tc
 import type { DatabaseClient } from './database.js';
 import type { Job } from './jobs.js';
 import type { Pruned, Retention } from './retention.js';
+import type { SessionDatabase, SessionOf } from './session-database.js';
 
 /** What all parts get from {@link QuorateOptions}. */
 type Shared = 'db' | 'schema' | 'runtime' | 'onError' | 'logger';
@@ -115,4 +120,34 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
    * end the pool afterwards. Idempotent.
    */
   close(options?: { readonly drainMs?: number }): Promise<void>;
+}
+
+/** Options of {@link quorate} on MongoDB. */
+export interface SessionQuorateOptions<
+  Events extends object = Topics,
+  Db extends SessionDatabase = SessionDatabase,
+> extends Omit<QuorateOptions<Events>, 'db' | 'schema' | 'events' | 'outbox' | 'relay'> {
+  /** The result of `mongoDatabase()` of `quorate/mongodb`. Its client stays open. */
+  readonly db: Db;
+  /** See {@link QuorateOptions.events}. Dates and MongoDB's own values arrive as they were given. */
+  readonly events?: TopicHandlers<KeepingValues<Events>>;
+  /** Further options of `createOutbox`. */
+  readonly outbox?: Omit<SessionOutboxOptions<Events>, Shared | 'onPublish'>;
+  /** Further options of `createRelay`. */
+  readonly relay?: Omit<SessionRelayOptions<Events>, Shared | 'publish'>;
+}
+
+/** A {@link Quorate} on MongoDB: it takes a session wherever the other takes a transaction. */
+export interface SessionQuorate<
+  Events extends object = Topics,
+  Db extends SessionDatabase = SessionDatabase,
+> extends Omit<Quorate<Events>, 'db' | 'outbox' | 'coordinator' | 'inbox' | 'start'> {
+  /** The database, for transactions of your own. */
+  readonly db: Db;
+  readonly outbox: Outbox<Events, SessionOf<Db>, Db>;
+  readonly coordinator: Coordinator<SessionOf<Db>>;
+  /** See {@link Quorate.inbox}. */
+  inbox(consumer: string): SessionInbox<SessionOf<Db>>;
+  /** See {@link Quorate.start}. */
+  start(events?: TopicHandlers<KeepingValues<Events>>): Promise<void>;
 }

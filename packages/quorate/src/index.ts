@@ -1,8 +1,9 @@
-export type { Quorate, QuorateOptions } from './contract.js';
+export type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } from './contract.js';
 export type { DatabaseClient } from './database.js';
 export type { Job } from './jobs.js';
 export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
+export type { SessionDatabase, SessionOf } from './session-database.js';
 export { type SharedQuorate, sharedQuorate, type SharedQuorateOptions } from './shared-quorate.js';
 // What a service writes its handlers, sagas and probes with.
 export {

@@ -1,9 +1,13 @@
 import { AsyncResource } from 'node:async_hooks';
-import { createInbox, type Inbox } from '@quorate/outbox-and-event-sync';
+import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox-and-event-sync';
 import { type ErrorReporter, errorReporter, type ErrorReportOptions, type Runtime } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, textOf } from '@quorate/sql/internal';
+import { type AnyDatabase, placeOf, storesOf } from './any-database.js';
+import { isSessionDatabase } from './session-database.js';
+
+type Names = Pick<ReturnType<typeof storesOf>, 'retainInbox' | 'retainedInboxes'>;
 
 const INSERT = 'insert into outbox_retained_inbox (consumer, keep_ms) values';
 const UPSERT: Readonly<Record<Dialect, string>> = {
@@ -20,7 +24,8 @@ const REWRITE_MS = 600_000;
  * Each has its age there too, because services with another retention may share the tables.
  */
 export class RetainedInboxes {
-  readonly #db: SqlDatabase<Dialect>;
+  readonly #db: AnyDatabase;
+  readonly #names: Names;
   readonly #runtime: Runtime;
   readonly #reporting: ErrorReportOptions;
   readonly #report: ErrorReporter;
@@ -30,9 +35,10 @@ export class RetainedInboxes {
   readonly #outside = new AsyncResource('RetainedInboxes');
   #writes: Promise<unknown> = Promise.resolve();
 
-  constructor(db: SqlDatabase<Dialect>, runtime: Runtime, reporting: ErrorReportOptions, keepMs: number) {
+  constructor(db: AnyDatabase, runtime: Runtime, reporting: ErrorReportOptions, keepMs: number) {
     this.#keepMs = keepMs === Infinity ? null : keepMs;
-    this.#db = boundedDatabase(db, { runtime, statementTimeoutMs: TIMEOUT_MS, idleTimeoutMs: TIMEOUT_MS });
+    this.#db = db;
+    this.#names = isSessionDatabase(db) ? storesOf(db) : namesInSql(db, runtime);
     this.#runtime = runtime;
     this.#reporting = reporting;
     this.#report = errorReporter(runtime, reporting);
@@ -44,8 +50,7 @@ export class RetainedInboxes {
     this.#used.set(consumer, used);
     if (used.writeAt <= this.#runtime.monotonic()) {
       used.writeAt = this.#runtime.monotonic() + REWRITE_MS;
-      const write = (): Promise<unknown> =>
-        this.#db.transaction((tx) => tx.query(UPSERT[tx.dialect], [consumer, this.#keepMs]));
+      const write = (): Promise<unknown> => this.#names.retainInbox(consumer, this.#keepMs);
       this.#writes = this.#writes
         .then(() => this.#outside.runInAsyncScope(write))
         .catch((error: unknown) => {
@@ -57,12 +62,12 @@ export class RetainedInboxes {
 
   /** The inboxes of all replicas, each with the age at which its marks go. This replica's own have `ownMs`. */
   async all(ownMs: number): Promise<{ readonly inbox: Inbox; readonly keepMs: number }[]> {
-    const { rows } = await this.#db.query<{ consumer: string | Uint8Array; keep_ms: unknown }>(
-      'select consumer, keep_ms from outbox_retained_inbox',
-    );
-    const ages = new Map(rows.map((row) => [textOf(row.consumer), Number(row.keep_ms ?? Infinity)]));
+    const ages = await this.#names.retainedInboxes();
     for (const consumer of this.#used.keys()) ages.set(consumer, ownMs);
-    return [...ages].map(([consumer, keepMs]) => ({ inbox: this.#create(consumer), keepMs }));
+    return [...ages].map(([consumer, keepMs]) => ({
+      inbox: this.#create(consumer),
+      keepMs: keepMs ?? Infinity,
+    }));
   }
 
   /** Waits up to `waitMs` for the names that are being written. */
@@ -71,7 +76,24 @@ export class RetainedInboxes {
   }
 
   #create(consumer: string): Inbox {
-    const schema = this.#db.quorateSchema;
-    return createInbox({ consumer, ...this.#reporting, ...(schema !== undefined && { schema }) });
+    const [db, options] = [this.#db, { consumer, ...this.#reporting }];
+    // The parts are joined with the types of SQL; `SessionQuorate` gives users the true ones.
+    if (isSessionDatabase(db)) return createSessionInbox({ ...options, db }) as unknown as Inbox;
+    return createInbox({ ...options, ...placeOf(db) });
   }
+}
+
+function namesInSql(given: SqlDatabase<Dialect>, runtime: Runtime): Names {
+  const db = boundedDatabase(given, { runtime, statementTimeoutMs: TIMEOUT_MS, idleTimeoutMs: TIMEOUT_MS });
+  return {
+    async retainInbox(consumer, keepMs) {
+      await db.transaction((tx) => tx.query(UPSERT[tx.dialect], [consumer, keepMs]));
+    },
+    async retainedInboxes() {
+      const { rows } = await db.query<{ consumer: string | Uint8Array; keep_ms: unknown }>(
+        'select consumer, keep_ms from outbox_retained_inbox',
+      );
+      return new Map(rows.map((row) => [textOf(row.consumer), Number(row.keep_ms ?? Infinity)]));
+    },
+  };
 }

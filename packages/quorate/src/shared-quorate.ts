@@ -20,8 +20,9 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { processWide, settleWithin } from '@quorate/runtime/internal';
-import type { Quorate, QuorateOptions } from './contract.js';
+import type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } from './contract.js';
 import { quorate } from './quorate.js';
+import type { SessionDatabase } from './session-database.js';
 
 /** Options of {@link sharedQuorate}. */
 export interface SharedQuorateOptions {
@@ -38,9 +39,9 @@ export interface SharedQuorateOptions {
 }
 
 /** The way to the one instance of a process. Made by {@link sharedQuorate}. */
-export interface SharedQuorate<Events extends object = Topics> {
+export interface SharedQuorate<Events extends object = Topics, Instance = Quorate<Events>> {
   /** The instance, which the first call starts. Call it for each request. If the start fails, the next call tries again. */
-  get(): Promise<Quorate<Events>>;
+  get(): Promise<Instance>;
   /** A route for the probes of `healthHandler`. An instance that has not started yet is alive, but not ready. */
   healthRoute(options?: HealthHandlerOptions): (request: Request) => Promise<Response>;
   /** A route for the inspector, for GET and POST. Its options are checked at the first request. */
@@ -57,6 +58,12 @@ const RELOAD_DRAIN_MS = 1_000;
 /** How long a probe waits for an instance that is starting. */
 const PROBE_WAIT_MS = 500;
 
+/** Declares the one instance of this process that is called `name`, on MongoDB. */
+export function sharedQuorate<Events extends object = Topics, Db extends SessionDatabase = SessionDatabase>(
+  name: string,
+  setup: () => SessionQuorateOptions<Events, Db> | Promise<SessionQuorateOptions<Events, Db>>,
+  options?: SharedQuorateOptions,
+): SharedQuorate<Events, SessionQuorate<Events, Db>>;
 /**
  * Declares the one instance of this process that is called `name`. Nothing connects or runs until the first `get()`, and
  * `setup` is called only then.
@@ -65,15 +72,21 @@ const PROBE_WAIT_MS = 500;
 export function sharedQuorate<Events extends object = Topics>(
   name: string,
   setup: () => QuorateOptions<Events> | Promise<QuorateOptions<Events>>,
+  options?: SharedQuorateOptions,
+): SharedQuorate<Events>;
+export function sharedQuorate<Events extends object>(
+  name: string,
+  setup: () => unknown,
   options: SharedQuorateOptions = {},
-): SharedQuorate<Events> {
+): SharedQuorate<Events, unknown> {
   const {
     replace = process.env['NODE_ENV'] !== 'production',
     building = process.env['NEXT_PHASE'] === 'phase-production-build',
   } = optionNames('options', options, { replace: true, building: true });
   functionOption('setup', setup);
   booleanOption('building', building);
-  const open = async (): Promise<Quorate<Events>> => (building ? forBuild : quorate)(await setup());
+  const open = async (): Promise<Quorate<Events>> =>
+    (building ? forBuild : quorate)((await setup()) as QuorateOptions<Events>);
   const slot = processWide<Slot<Events>>(`quorate#shared/${identifierOption('name', name)}`, () => ({
     open,
     instance: undefined,

@@ -35,7 +35,7 @@ lockConformance({
 
 async function fenceOf(locks: Locks, key: string): Promise<number> {
   await using lease = await locks.acquire(key);
-  return Number(lease.fence);
+  return lease.fence;
 }
 
 async function age(site: TestDatabase): Promise<void> {
