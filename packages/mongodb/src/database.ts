@@ -49,9 +49,10 @@ export function mongoDatabase(
 }
 
 function driverDatabase(given: Db | MongooseConnection): Db {
-  const loose = Object(given) as Partial<Db & MongooseConnection>;
+  const loose = Object(given) as Partial<Db & MongooseConnection & { readonly $dbName: string }>;
   if (typeof loose.databaseName === 'string' && typeof loose.collection === 'function') return given as Db;
   const client = loose.getClient?.() as MongoClient | null | undefined;
-  if (client !== undefined && client !== null) return client.db(loose.name ?? undefined);
+  // Until it is connected, Mongoose has no `name`, and keeps its option `dbName` apart from the client.
+  if (client !== undefined && client !== null) return client.db(loose.name ?? loose.$dbName);
   throw new InvalidOptionError('db', given, 'client.db(name), or a connection of Mongoose after connect()');
 }

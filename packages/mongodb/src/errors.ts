@@ -26,6 +26,17 @@ export function isTransient(error: unknown): boolean {
   return hasLabel(error, 'TransientTransactionError');
 }
 
+/**
+ * Whether a commit that failed in this way may have taken effect. The driver sends a commit twice, and gives no label if it finds
+ * no server or connection for the second time.
+ */
+export function leavesCommitOpen(error: unknown): boolean {
+  const name = String((error as { name?: unknown } | null | undefined)?.name);
+  return (
+    hasLabel(error, 'UnknownTransactionCommitResult') || /ServerSelection|Network|Pool|WaitQueue/.test(name)
+  );
+}
+
 /** Whether a transaction wrote a document that another has written since its snapshot, or has not committed yet. */
 export function isWriteConflict(error: unknown): boolean {
   return serverCode(error) === WRITE_CONFLICT;

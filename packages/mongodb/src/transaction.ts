@@ -4,7 +4,7 @@
 import { abortable, backoff, deadline, QuorateError, type Runtime, sleep } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { ClientSession, MongoClient } from 'mongodb';
-import { hasLabel, isTransient } from './errors.js';
+import { isTransient, leavesCommitOpen } from './errors.js';
 
 /** How a transaction runs, and whether it runs again. */
 export interface MongoTransactionOptions {
@@ -79,7 +79,7 @@ async function commit(
         await abortable(session.commitTransaction(), limit.signal);
         return;
       } catch (error) {
-        if (!hasLabel(error, 'UnknownTransactionCommitResult')) throw error;
+        if (!leavesCommitOpen(error)) throw error;
       }
       await sleep(runtime, delays.nextMs(), { signal: limit.signal });
     }

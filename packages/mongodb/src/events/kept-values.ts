@@ -5,11 +5,14 @@
  * its path. The user's own driver writes and reads them, so they come back as instances of its classes.
  */
 import { types } from 'node:util';
+import type { Long } from 'mongodb';
 
 /** A value, and the names that lead to it. */
 export interface KeptValue {
   readonly path: readonly string[];
   readonly value: unknown;
+  /** Set for such a `Long`, because the integers of BSON have a sign. */
+  readonly unsigned?: true;
 }
 
 const KEPT_TYPES = new Set<unknown>(['ObjectId', 'Decimal128', 'Long', 'Binary']);
@@ -23,11 +26,11 @@ export function keptValuesOf(payload: unknown): KeptValue[] | undefined {
   const path: string[] = [];
   const visit = (given: unknown, mayConvert: boolean): void => {
     if (typeof given !== 'object' || given === null) return;
-    const { _bsontype, toJSON } = given as { readonly _bsontype?: unknown; readonly toJSON?: unknown };
+    const { _bsontype, toJSON, unsigned } = given as Readonly<Record<string, unknown>>;
     if (types.isDate(given)) kept.push({ path: [...path], value: new Date(given) });
     // A plain object with such a member is the user's data.
     else if (KEPT_TYPES.has(_bsontype) && !Object.hasOwn(given, '_bsontype'))
-      kept.push({ path: [...path], value: given });
+      kept.push({ path: [...path], value: given, ...(unsigned === true && { unsigned }) });
     else if (mayConvert && typeof toJSON === 'function') visit(toJSON.call(given, path.at(-1) ?? ''), false);
     else
       for (const [name, member] of Object.entries(given)) {
@@ -43,11 +46,11 @@ export function keptValuesOf(payload: unknown): KeptValue[] | undefined {
 /** Puts the values back into a payload that was just parsed, and returns it. */
 export function withKeptValues(parsed: unknown, kept: readonly KeptValue[] = []): unknown {
   const root = { payload: parsed };
-  for (const { path, value } of kept) {
+  for (const { path, value, unsigned } of kept) {
     let holder: unknown = root;
     let name = 'payload';
     for (const next of path) [holder, name] = [has(holder, name) ? holder[name] : undefined, next];
-    if (has(holder, name)) holder[name] = value;
+    if (has(holder, name)) holder[name] = unsigned ? (value as Long).toUnsigned() : value;
   }
   return root.payload;
 }

@@ -42,6 +42,8 @@ interface SnapshotRequest extends PageRequest {
 const HEAD = { partition: 1, id: 1, topic: 1, key: 1, keyHash: 1 };
 /** With a list of ranks, the server would sort the whole backlog instead of merging the partitions. */
 const ANY_RANK = { rank: { $gte: 0 } };
+/** The collection's own read concern would take the place of the session's. */
+const SNAPSHOT = { readConcern: { level: 'snapshot' } } as const;
 const WHAT = 'reading messages';
 
 /** The pages of one relay. The server merges the partitions, so a queue is one priority of all of them. */
@@ -82,7 +84,7 @@ export class Pages {
     depth: number,
   ): Promise<Stretch<Head>> {
     const { messages } = this.#statements;
-    const options = { projection: HEAD, hint, sort, limit: depth, batchSize: depth + 1 };
+    const options = { ...SNAPSHOT, projection: HEAD, hint, sort, limit: depth, batchSize: depth + 1 };
     const heads = await this.#statements.run(
       WHAT,
       (o) =>
@@ -102,7 +104,12 @@ export class Pages {
     if (heads.length === 0) return new Set();
     const lines = [...new Set(heads.map(({ topic, key }) => lineOf(topic, key)))];
     const filter = { partition: inPartitionsOf(heads), line: { $in: lines }, ...BLOCKS };
-    const options = { projection: { _id: 0, line: 1 }, hint: BY.block, batchSize: lines.length + 1 };
+    const options = {
+      ...SNAPSHOT,
+      projection: { _id: 0, line: 1 },
+      hint: BY.block,
+      batchSize: lines.length + 1,
+    };
     const blocks = await this.#statements.run(
       WHAT,
       (o) => this.#statements.messages.find(filter, { ...o, ...options }).toArray(),
@@ -114,7 +121,7 @@ export class Pages {
   async #load(page: readonly Head[], session: ClientSession): Promise<MessageDocument[]> {
     if (page.length === 0) return [];
     const filter = { partition: inPartitionsOf(page), _id: { $in: page.map(({ _id }) => _id) } };
-    const options = { ...AS_STORED, hint: '_id_', batchSize: page.length + 1 };
+    const options = { ...SNAPSHOT, ...AS_STORED, hint: '_id_', batchSize: page.length + 1 };
     const documents = await this.#statements.run(
       WHAT,
       (o) => this.#statements.messages.find(filter, { ...o, ...options }).toArray(),

@@ -22,6 +22,8 @@ export class Access {
     readonly handle: Handle,
     readonly options: StoreOptions,
     readonly signal?: AbortSignal,
+    /** The sagas that the open transactions of this coordinator's steps have locked. */
+    readonly lockedBySteps = new Set<string>(),
   ) {
     this.sagas = handle.collection(SAGAS);
     this.pages = handle.collection(SAGAS);
@@ -30,7 +32,7 @@ export class Access {
 
   /** The same collections with another deadline. */
   within(timeoutMs: number): Access {
-    return new Access(this.handle, { ...this.options, timeoutMs }, this.signal);
+    return new Access(this.handle, { ...this.options, timeoutMs }, this.signal, this.lockedBySteps);
   }
 
   /** Runs a statement, in the transaction of `session` if there is one. */

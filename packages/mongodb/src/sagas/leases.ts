@@ -32,19 +32,26 @@ export async function claim(access: Access, wanted: Claim): Promise<ClaimedInsta
   const { definitions, limit, retries } = wanted;
   if (definitions.length === 0) return [];
   const untried = retries ? {} : { attempts: 0 };
-  // The limit comes before the test of the time, so that the scan does not go on through the sagas that sleep.
-  const candidates = await access.read<{ _id: string }>(undefined, 'due', [
-    ...firstDue(definitions, limit + SPARE_CANDIDATES, untried),
-    { $match: IS_DUE },
-    { $project: { _id: 1 } },
-  ]);
-  const ids = candidates.map(({ _id }) => _id);
   const claimed: ClaimedInstance[] = [];
+  const seen: string[] = [];
   try {
-    while (ids.length > 0 && claimed.length < limit) {
-      const next = ids.splice(0, limit - claimed.length);
-      const won = await access.skippingLocked(next, (session, some) => take(access, session, some, wanted));
-      claimed.push(...won);
+    // A process that died in a transaction may have left all the first candidates locked.
+    for (let hasMore = true; hasMore && claimed.length < limit;) {
+      const unseen = seen.length === 0 ? {} : { _id: { $nin: seen } };
+      // The limit comes before the test of the time, so that the scan does not go on through the sagas that sleep.
+      const candidates = await access.read<{ _id: string }>(undefined, 'due', [
+        ...firstDue(definitions, limit + SPARE_CANDIDATES, { ...untried, ...unseen }),
+        { $match: IS_DUE },
+        { $project: { _id: 1 } },
+      ]);
+      const ids = candidates.map(({ _id }) => _id);
+      hasMore = ids.length === limit + SPARE_CANDIDATES;
+      seen.push(...ids);
+      while (ids.length > 0 && claimed.length < limit) {
+        const next = ids.splice(0, limit - claimed.length);
+        const won = await access.skippingLocked(next, (session, some) => take(access, session, some, wanted));
+        claimed.push(...won);
+      }
     }
   } catch (error) {
     // The claims that have committed must reach their runs. The next poll meets the failure again, and reports it.
@@ -112,7 +119,10 @@ export async function renew(all: Access, held: readonly HeldInstance[], leaseMs:
     return renewals;
   });
   const byId = new Map(answers.map((answer) => [answer.id, answer]));
-  return held.map(({ id }) => byId.get(id) ?? { id, renewed: false, lost: false, mail: undefined });
+  // Nobody can claim a saga that one of our own steps has locked.
+  return held.map(
+    ({ id }) => byId.get(id) ?? { id, renewed: access.lockedBySteps.has(id), lost: false, mail: undefined },
+  );
 }
 
 async function mailOf(access: Access, session: ClientSession, id: string): Promise<string | undefined> {

@@ -55,10 +55,11 @@ export async function storeAfter(
 ): Promise<Stored | undefined> {
   const ours = { ...one(id), fence, open: true } as const;
   const fenced = new Error('another coordinator has the saga, or may have');
-  const progress = { hasWorked: false, commits: false, locksFirst: false };
-  try {
-    return await access.transaction(async (session) => {
+  const progress = { hasWorked: false, commits: false, locksFirst: false, hasLocked: false };
+  const attempt = (): Promise<Stored> =>
+    access.transaction(async (session) => {
       progress.commits = false;
+      access.lockedBySteps.delete(id);
       // The driver begins a transaction with its first statement. That one is ours, so an outage costs the step no attempt.
       const isOurs = progress.locksFirst
         ? await access.update(session, ours, { locks: { $add: [{ $ifNull: ['$locks', 0] }, 1] } })
@@ -66,6 +67,8 @@ export async function storeAfter(
           null;
       if (!isOurs) throw fenced;
       progress.hasWorked = true;
+      progress.hasLocked = progress.locksFirst;
+      if (progress.hasLocked) access.lockedBySteps.add(id);
       const row = await work(session);
       // Outside of a transaction, the write would record work that was rolled back.
       if (!session.inTransaction()) throw endedByWork();
@@ -77,11 +80,19 @@ export async function storeAfter(
       progress.commits = true;
       return stored;
     });
+  try {
+    // A long step has used up the time for repeats, and still gets its run with the lock.
+    return await attempt().catch((error: unknown) => {
+      if (progress.locksFirst && !progress.hasLocked && isTransient(error)) return attempt();
+      throw error;
+    });
   } catch (error) {
     if (error === fenced) return undefined;
     if (progress.hasWorked && (!progress.commits || isTransient(error)))
       throw new RolledBack('the transaction was rolled back', { cause: explained(error) });
     throw error;
+  } finally {
+    access.lockedBySteps.delete(id);
   }
 }
 

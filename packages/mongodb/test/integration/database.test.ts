@@ -107,3 +107,26 @@ test("Mongoose's session is accepted inside a transaction; one without a transac
     await connection.close();
   }
 });
+
+test("Mongoose's option dbName counts before it has connected", async () => {
+  await using site = await testDatabase();
+  const connection = mongoose.createConnection(site.url, { dbName: 'elsewhere' });
+  const { databaseName } = mongoDatabase(connection).db;
+  await (await connection.asPromise()).close();
+  expect(databaseName).toBe('elsewhere');
+});
+
+test('a commit whose repeat finds no server is asked for again', async () => {
+  await using site = await testDatabase();
+  const collection = await site.db.createCollection<Counter>('counters');
+  await site.database.transaction(async (session) => {
+    const commit = session.commitTransaction.bind(session);
+    session.commitTransaction = async () => {
+      session.commitTransaction = commit;
+      await commit();
+      throw Object.assign(new Error('no primary'), { name: 'MongoServerSelectionError' });
+    };
+    await collection.updateOne({ _id: 'a' }, { $inc: { n: 1 } }, { session, upsert: true });
+  });
+  expect(await collection.find().toArray()).toEqual([{ _id: 'a', n: 1 }]);
+});

@@ -55,6 +55,18 @@ function relayOf(
   return relay;
 }
 
+it('reads a page from one snapshot', async () => {
+  await publish({ topic: 't', payload: 1 });
+  commands = [];
+  await relayOf({ t: () => undefined }).drain();
+  const [heads, ...others] = commands
+    .map(({ command }) => command)
+    .filter(({ find, readConcern }) => find === 'quorate_outbox' && readConcern?.level === 'snapshot');
+  expect(heads?.['projection']).toHaveProperty('keyHash');
+  const times = others.slice(0, 2).map(({ readConcern }) => readConcern.atClusterTime);
+  expect(times).toEqual([expect.anything(), times[0]]);
+});
+
 describe('payloads', () => {
   it('come back with their dates and BSON values, also through a schema', async () => {
     const db = world.database;
@@ -62,6 +74,7 @@ describe('payloads', () => {
       at: new Date(5),
       $set: { 'a.b': [new ObjectId(), new Decimal128('1.10')], toString: Long.fromNumber(7) },
       uuid: new UUID(),
+      largest: Long.MAX_UNSIGNED_VALUE,
       bytes: new Binary(Buffer.from('abc')),
       lookalike: { _bsontype: 'ObjectId', $oid: 'x', $date: 1, at: new Date(0).toISOString() },
     };

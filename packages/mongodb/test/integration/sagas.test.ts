@@ -1,4 +1,4 @@
-import { deferred } from '@quorate/runtime';
+import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import {
   type AnyDefinition,
   BranchRefused,
@@ -337,4 +337,32 @@ test('the barrier lets racing copies of tries and cancels leave nothing, answers
       ),
     )
     .toBe(0);
+});
+
+test('a transaction that lasts longer than the lease and the time for repeats commits once', async () => {
+  const slow = defineSaga('slow', (s: Context) =>
+    s.transaction('add', {
+      run: async (session: ClientSession) => {
+        await add(session, 'slow', 1);
+        await sleep(systemRuntime, 7_000);
+      },
+      timeoutMs: 120_000,
+    }),
+  );
+  const coordinator = coordinate([slow], { leaseMs: 6_000, timeoutMs: 5_000 });
+  await coordinator.begin(slow, { id: 'slow', input: undefined });
+  expect([(await coordinator.wait('slow')).status, await balances()]).toEqual(['completed', { slow: 1 }]);
+});
+
+test('sagas that an open transaction has locked keep no later one waiting', async () => {
+  const quick = defineSaga('quick', (s) => s.step('one', { run: () => 1 }));
+  const beginner = createCoordinator({ db: site.database, definitions: [quick] });
+  for (let id = 0; id <= 40; id++) await beginner.begin(quick, { id: String(id), input: undefined });
+  await beginner.close();
+  await using session = site.client.startSession();
+  session.startTransaction();
+  const sagas = site.db.collection<{ _id: string; locks: number }>('quorate_saga');
+  await sagas.updateMany({ _id: { $ne: '40' } }, { $inc: { locks: 1 } }, { session });
+  expect(await coordinate([quick], { concurrency: 2 }).wait('40')).toMatchObject({ status: 'completed' });
+  expect(await sagas.countDocuments({ open: true }, { session, readPreference: 'primary' })).toBe(41);
 });
