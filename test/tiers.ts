@@ -25,7 +25,7 @@ const SLOW: readonly RegExp[] = [
   /\/integration\/resting\./,
   // MongoDB, which comes from conda-forge.
   /^packages\/mongodb\/test\/integration\//,
-  /\/integration\/mongodb\./,
+  /\/integration\/mongodb[.-]/,
   // The kits of the stores on three dialects.
   /^packages\/outbox-and-event-sync\/test\/integration\/stores\./,
   // Minutes of virtual time for each part.

@@ -24,7 +24,7 @@ export async function saveCollections(db: Db): Promise<SavedCollection[]> {
     const documents = await collection.find({}, { promoteValues: false }).toArray();
     saved.push({
       name: collection.collectionName,
-      indexes: (await collection.indexes()) as IndexDescription[],
+      indexes: await collection.indexes(),
       documents: documents.map((document) => EJSON.serialize(document, { relaxed: false })),
     });
   }

@@ -145,7 +145,7 @@ const TICKS_PER_SECOND = 2 ** 21;
 
 /** A timestamp as a safe integer that never falls. */
 export function numberOf(seq: Timestamp): number {
-  return (seq.high >>> 0) * TICKS_PER_SECOND + Math.min(seq.low >>> 0, TICKS_PER_SECOND - 1);
+  return seq.t * TICKS_PER_SECOND + Math.min(seq.i, TICKS_PER_SECOND - 1);
 }
 
 /** The same items with those of a partition together, so that a router sends each shard few batches. */

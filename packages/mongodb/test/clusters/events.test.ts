@@ -9,7 +9,7 @@ import { deferred } from '@quorate/runtime';
 import { type Instance, startMongoCluster, startMongoReplicaSet, withMongo } from '@quorate/testing';
 import { type Document, MongoClient, ObjectId } from 'mongodb';
 import { expect, it } from 'vitest';
-import { numbers, PATIENT } from '../../../outbox-and-event-sync/test/stores/stage.js';
+import { numbers, PATIENT } from '../integration/event-support.js';
 import { eventsTrial } from '../fuzz/events-trial.js';
 
 const tell = (members: readonly Instance[], command: Document): Promise<unknown> =>

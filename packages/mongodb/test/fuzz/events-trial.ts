@@ -169,7 +169,8 @@ export async function eventsTrial(seed: number, world: EventsWorld): Promise<Rec
   addRelay(TOPICS);
   const endAt = systemRuntime.monotonic() + CALM_MS;
   // The counts are not read at one moment, so a message between two states could be missed once.
-  for (let empty = 0; empty < 2; await sleep(systemRuntime, 100)) {
+  for (let empty = 0; empty < 2;) {
+    await sleep(systemRuntime, 100);
     empty = (await isEmpty().catch(() => false)) ? empty + 1 : 0;
     if (systemRuntime.monotonic() > endAt) empty = 2 * faults.push('messages are left');
   }

@@ -1,4 +1,4 @@
-// What is particular to events on MongoDB. event-stores.test.ts has the rules of all databases.
+// What is particular to events on MongoDB. test/integration/mongodb-event-stores.test.ts has the rules of all databases.
 import { mongoDatabase } from '@quorate/mongodb';
 import {
   createSessionInbox,
@@ -15,7 +15,7 @@ import { Binary, type CommandStartedEvent, Decimal128, Long, ObjectId, UUID } fr
 import mongoose from 'mongoose';
 import { afterAll, beforeAll, beforeEach, describe, expect, expectTypeOf, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
-import { numbers, PATIENT } from '../../../outbox-and-event-sync/test/stores/stage.js';
+import { numbers, PATIENT } from './event-support.js';
 import { eventStores } from '../../src/events/stores.js';
 import { handleOf } from '../../src/handle.js';
 import { eventsTrial } from '../fuzz/events-trial.js';

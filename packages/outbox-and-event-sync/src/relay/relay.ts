@@ -49,6 +49,7 @@ import { WakeUps } from './wake-ups.js';
 
 /** A relay, not yet started. Run one per process; any number share the work fairly, whatever their topics. */
 export function createRelay<T extends object = Topics>(options: SessionRelayOptions<T>): TableRelay;
+// eslint-disable-next-line @typescript-eslint/unified-signatures -- a union would leave the parameters of handlers untyped
 export function createRelay<T extends object = Topics>(options: RelayOptions<T>): TableRelay;
 export function createRelay(options: RelayOptions | SessionRelayOptions): TableRelay {
   return new OutboxRelay(relaySettings(options as RelayOptions));

@@ -146,9 +146,11 @@ export function jobKit(open: Open): void {
     const { db } = await open();
     const name = '$job.a';
     let runs = 0;
-    const jobs = { [name]: { cron: '0 0 29 2 *', run: () => void runs++ } };
+    const jobs = { [name]: { cron: '0 0 29 2 *', run: () => runs++ } };
     const schedulers = numbers(3).map(() => createScheduler({ db, jobs, timeoutMs: 50_000 }));
-    onTestFinished(async () => void (await Promise.all(schedulers.map((one) => one.close()))));
+    onTestFinished(async () => {
+      await Promise.all(schedulers.map((one) => one.close()));
+    });
     await Promise.all(schedulers.map((one) => one.prepare()));
     const admin = jobAdmin(db);
     for (let round = 1; round <= 2; round++) {

@@ -1,6 +1,7 @@
 /** Opens MongoDB for a command, with the driver of the user's project. */
 import { type MongoDatabase, mongoDatabase } from '@quorate/mongodb';
-import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
+import { errorCode, InvalidOptionError, QuorateError, systemRuntime } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
 
 /** A database that was opened for one command. */
 export interface OpenedMongo extends AsyncDisposable {
@@ -34,7 +35,9 @@ export async function openMongo(
 
 /** Parts set their collections up at their first use, which a mistyped name must not cause. */
 export async function refuseEmpty({ db }: MongoDatabase): Promise<void> {
-  if ((await db.collection('quorate_migrations').findOne({}, { timeoutMS: CONNECT_TIMEOUT_MS })) !== null)
+  const versions = db.collection('quorate_migrations');
+  const limit = { timeoutMs: CONNECT_TIMEOUT_MS, what: 'the database' };
+  if ((await withDeadline(systemRuntime, limit, (signal) => versions.findOne({}, { signal }))) !== null)
     return;
   throw new QuorateError(
     'SCHEMA_MISSING',

@@ -1,7 +1,6 @@
-import type { ClientSession } from 'mongodb';
 import { afterAll } from 'vitest';
-import { describeStores } from '../../../outbox-and-event-sync/test/stores/kit.js';
-import { type TestDatabase, testDatabase } from './server.js';
+import { describeStores } from '../../packages/outbox-and-event-sync/test/stores/kit.js';
+import { type TestDatabase, testDatabase } from '../../packages/mongodb/test/integration/server.js';
 
 let opened: TestDatabase | undefined;
 afterAll(() => opened?.[Symbol.asyncDispose]());
@@ -13,7 +12,7 @@ describeStores('MongoDB', async () => {
     if (collection.collectionName !== 'quorate_migrations') await collection.deleteMany();
   return {
     db: database,
-    note: (session, words) => notes.insertOne({ words }, { session: session as ClientSession }),
+    note: (session, words) => notes.insertOne({ words }, { session: session as never }),
     notes: async () => (await notes.find().toArray()).map(({ words }) => words).sort(),
   };
 });
