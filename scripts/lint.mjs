@@ -14,6 +14,8 @@ const TYPED = Object.entries(tseslint.plugin.rules)
   .filter(([, rule]) => rule.meta.docs.requiresTypeChecking)
   .map(([name]) => `@typescript-eslint/${name}`)
   .filter((name) => config.some(({ rules }) => (rules?.[name] ?? 'off') !== 'off'));
+/** As in tsconfig.json: the import of a class that Nest injects is not only a type. */
+const DECORATORS = { experimentalDecorators: true, emitDecoratorMetadata: true };
 
 const results = [withTypes(), await withoutTypes()];
 process.exitCode = results.every(Boolean) ? 0 : 1;
@@ -53,7 +55,7 @@ function oxlintConfig() {
 async function withoutTypes() {
   const eslint = new ESLint({
     cwd: root,
-    overrideConfig: { languageOptions: { parserOptions: { project: false } } },
+    overrideConfig: { languageOptions: { parserOptions: { project: false, ...DECORATORS } } },
     // ESLint does not call a comment unused that turns off a rule which this filter leaves out.
     ruleFilter: ({ ruleId }) => !TYPED.includes(ruleId),
   });

@@ -34,13 +34,14 @@ function supervised(pooler: Instance): Pooler {
   const state = { isKilled: false, isStopped: false };
   let restarted = Promise.resolve();
   const watch = async (): Promise<void> => {
-    for (; !state.isStopped; await restarted) {
+    while (!state.isStopped) {
       await pause(200);
       if (state.isKilled || pooler.isRunning) continue;
       restarted = pooler.log().then((log) => {
         console.log(`PgBouncer ended by itself, and is started again: ${log.split('\n').at(-1) ?? ''}`);
         return pooler.restart();
       });
+      await restarted;
     }
   };
   const watching = watch();

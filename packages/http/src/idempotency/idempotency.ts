@@ -163,7 +163,7 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
       const wasUsed = request.bodyUsed;
       const copy = (): Request => {
         if (isRead) return new Request(url, { method, headers, body: content });
-        if (wasUsed || !request.bodyUsed) return request;
+        if (request.bodyUsed === wasUsed) return request;
         throw new QuorateError(
           'REQUEST_BODY_USED',
           'the transaction has to run again, but its first run has read the body; it was rolled back, so the client can repeat the request',

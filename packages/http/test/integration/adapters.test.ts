@@ -51,7 +51,10 @@ const APPLICATIONS: Record<string, () => Promise<Server>> = {
   'Express with a parser': () => onExpress([express.json()]),
   async Fastify() {
     const app = fastify();
-    app.addHook('onRequest', async (_, reply) => void reply.header('set-cookie', 'session=1'));
+    app.addHook('onRequest', (_, reply, done) => {
+      void reply.header('set-cookie', 'session=1');
+      done();
+    });
     app.post('/orders', fastifyHandler(orders));
     app.post('/parsed-hooks', fastifyHandler(webhooks));
     await app.register((plugin, _, done) => {

@@ -17,7 +17,7 @@ const tell = (members: readonly Instance[], command: Document): Promise<unknown>
 
 it('keeps events through a rollback, a step-down and the loss of the history of change streams', async () => {
   await using set = await startMongoReplicaSet({ electionTimeoutMs: 3_000 });
-  await using client = await new MongoClient(set.url, { w: 1 }).connect();
+  await using client = await new MongoClient(set.url, { writeConcern: { w: 1 } }).connect();
   const rollBack = async (meanwhile: () => Promise<unknown>): Promise<void> => {
     const primary = await set.primary();
     const others = set.members.filter((member) => member !== primary);

@@ -19,7 +19,11 @@ afterAll(() => set[Symbol.asyncDispose]());
 
 /** The client prefers fast answers to safe ones. */
 function connect(name: string): Db {
-  const client = new MongoClient(set.url, { w: 1, appName: name, heartbeatFrequencyMS: 500 });
+  const client = new MongoClient(set.url, {
+    writeConcern: { w: 1 },
+    appName: name,
+    heartbeatFrequencyMS: 500,
+  });
   onTestFinished(() => client.close());
   return client.db(name);
 }

@@ -15,7 +15,7 @@ const counters = { name: 'counters', version: 1, collections: [{ name: 'counters
 
 test('our statements use the primary, majority concerns and plain numbers, whatever the client prefers', async () => {
   await using site = await testDatabase({
-    w: 1,
+    writeConcern: { w: 1 },
     readConcernLevel: 'available',
     readPreference: 'secondary',
     promoteValues: false,
