@@ -36,10 +36,12 @@ function worldOf(db: Db): World {
     db: mongoDatabase(db) as never,
     connect: (isAlive) => mortal(db, isAlive) as never,
     pass: (ms) => sleep(systemRuntime, ms),
-    post: (tx, entry, amount) => postings.insertOne({ entry, amount }, { session: tx as unknown as ClientSession }),
+    post: (tx, entry, amount) =>
+      postings.insertOne({ entry, amount }, { session: tx as unknown as ClientSession }),
     async balances() {
       const totals = new Map<string, number>();
-      for await (const { entry, amount } of postings.find()) totals.set(entry, (totals.get(entry) ?? 0) + amount);
+      for await (const { entry, amount } of postings.find())
+        totals.set(entry, (totals.get(entry) ?? 0) + amount);
       return totals;
     },
   };
@@ -56,6 +58,7 @@ function mortal(db: Db, isAlive: () => boolean): MongoDatabase {
   const handle = handleOf(database);
   const [run, transaction] = [handle.run.bind(handle), handle.transaction.bind(handle)];
   handle.run = (what, work, limits) => whileAlive(() => run(what, work, limits));
-  handle.transaction = (work, options) => whileAlive(() => transaction((tx) => whileAlive(() => work(tx)), options));
+  handle.transaction = (work, options) =>
+    whileAlive(() => transaction((tx) => whileAlive(() => work(tx)), options));
   return database;
 }

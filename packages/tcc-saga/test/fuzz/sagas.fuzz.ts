@@ -21,7 +21,13 @@ const [first, runs] = [
   integerOption('--seed', Number(values.seed)),
   integerOption('--runs', Number(values.runs)),
 ];
-const database = choiceOption('--database', values.database, ['memory', 'postgres', 'mysql', 'sqlite', 'mongodb']);
+const database = choiceOption('--database', values.database, [
+  'memory',
+  'postgres',
+  'mysql',
+  'sqlite',
+  'mongodb',
+]);
 let [next, failures] = [first, 0];
 
 async function work(conditions: Conditions): Promise<void> {
@@ -41,7 +47,10 @@ async function openLanes(): Promise<Lanes> {
   }
   const { stores } = await import('../integration/open-stores.js');
   const store = await stores[database]?.();
-  return { add: (lane) => databaseLane(store?.db as SqlDatabase<Dialect>, lane), close: async () => store?.close() };
+  return {
+    add: (lane) => databaseLane(store?.db as SqlDatabase<Dialect>, lane),
+    close: async () => store?.close(),
+  };
 }
 
 if (database === 'memory') {
