@@ -19,6 +19,12 @@ import {
   type StoreRow,
 } from '../stores/store.js';
 
+const mayHaveLostCommits = (): TccSagaError =>
+  new TccSagaError(
+    'SAGA_HISTORY_LOST',
+    'the database has restarted or failed over, and may have lost its last commits; sagas go on from what it has, and repeat the steps that were in flight',
+  );
+
 /** The writes of one run, as far as it knows their outcome. */
 export class History {
   readonly #instance: ClaimedInstance;
@@ -87,10 +93,7 @@ export class History {
       await store.post(undefined, id, JSON.stringify(cancel));
     }
     if (!(await store.reopen(this.#instance, this.#owner, graceMs))) return undefined;
-    return new TccSagaError(
-      'SAGA_HISTORY_LOST',
-      'the database has restarted or failed over, and may have lost its last commits; sagas go on from what it has, and repeat the steps that were in flight',
-    );
+    return mayHaveLostCommits();
   }
 }
 
