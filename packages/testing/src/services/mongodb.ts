@@ -31,6 +31,7 @@ export const mongod: ServiceDescriptor = {
   variable: 'MONGODB_URL',
   brewFormula: 'mongodb/brew/mongodb-community',
   condaPackage: 'mongodb',
+  onDemand: true,
   locate: (folder) => which('mongod', folder),
   plan: ({ program, folder, ports: [port], settings }) => ({
     initialise: [{ command: 'mkdir', args: [join(folder, 'data')] }],
