@@ -17,7 +17,8 @@ async function openWatched(site: Site, dialect: Dialect, ship: () => Promise<str
   });
   site.atEnd(() => coordinator.close({ drainMs: 0 }));
   await coordinator.start();
-  return { db, coordinator, order };
+  const { ours } = await import('@quorate/sql/internal');
+  return { db: ours(db), coordinator, order };
 }
 
 const watched = (dialect: Dialect): Store => ({
