@@ -65,7 +65,9 @@ export class BucketVisit {
     const place = waiters.findIndex((waiter) => waiter.owner === owner);
     const ahead = place < 0 ? waiters : waiters.slice(0, place);
     const share = Math.max(1, Math.floor(bucket.limit / (waiters.length + (place < 0 ? 1 : 0))));
-    this.#reserved = share * ahead.filter(({ since }) => since <= now - STARVED_MS).length;
+    // A waiter that comes back much later expects no slot before then. One is free only because the limit was raised.
+    const soon = ahead.filter(({ until }) => until <= now + POLL_MS.max + LATE_MS);
+    this.#reserved = share * soon.filter(({ since }) => since <= now - STARVED_MS).length;
   }
 
   /** Counts work that began at least `ageMs` ago against a rate limit. */
