@@ -77,7 +77,7 @@ export const HEADLINES = [
   {
     subject: 'tcc-saga',
     what: 'a saga of three steps, 32 at a time',
-    needs: 'a declared saga, not a function',
+    needs: 'a declared saga without an `id`',
     against: 'four bare commits',
     table: /^Sagas of three/,
     row: '@quorate/tcc-saga',

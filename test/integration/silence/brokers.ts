@@ -74,7 +74,9 @@ const BROKERS = {
 function row(server: keyof typeof BROKERS, side: Side, partitioned = false): Row {
   return {
     parts:
-      side === 'publisher' ? ['Broker', 'BrokerDriver'] : ['Subscription', 'DriverConsumer', 'GroupMember'],
+      side === 'publisher'
+        ? ['Broker', 'BrokerDriver']
+        : ['Subscription', 'DriverConsumer', 'GroupMember', 'MemberPort'],
     backend: server,
     server: server === 'sqs' ? async () => awsAddress(await service('sqs'), AWS_SERVICE[side]) : server,
     ...(side === 'subscriber' && { takeover: {} }),

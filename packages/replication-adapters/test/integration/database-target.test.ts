@@ -66,7 +66,7 @@ async function followThroughCrash(plant: (target: PostgresTarget) => PostgresTar
   await replica.query('create table product (id int primary key, name text)');
 
   const target = mariadbTarget(replica);
-  let refused = 0;
+  let [streamed, refused] = [0, 0];
   const stop = new AbortController();
   const following = followPostgres({
     connect: () =>
@@ -76,10 +76,13 @@ async function followThroughCrash(plant: (target: PostgresTarget) => PostgresTar
     target: plant({
       ...target,
       apply: (batch) =>
-        target.apply(batch).catch((error: unknown) => {
-          if (batch.changes.length > 0) refused++;
-          throw error;
-        }),
+        target.apply(batch).then(
+          () => void (streamed += batch.snapshot ? 0 : batch.changes.length),
+          (error: unknown) => {
+            if (batch.changes.length > 0) refused++;
+            throw error;
+          },
+        ),
     }),
     signal: stop.signal,
     onError: () => refused++,
@@ -98,6 +101,8 @@ async function followThroughCrash(plant: (target: PostgresTarget) => PostgresTar
     return (rows as unknown[]).length;
   };
   await expect.poll(rowsIn).toBeGreaterThan(50);
+  // The first load may have all those rows, and a load that is cut off begins anew.
+  await expect.poll(() => streamed).toBeGreaterThan(0);
   await copy.kill();
   const killedAt = written;
   await expect.poll(() => written).toBeGreaterThan(killedAt + 100);
