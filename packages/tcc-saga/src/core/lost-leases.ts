@@ -23,7 +23,7 @@ export interface Survivor {
   readonly hadBegun: boolean;
 }
 
-/** The facts of a claim that tell of earlier runs. */
+/** The lost leases of a saga, as a claim finds them in its row and its mail. */
 export interface LostLeases {
   /** The number of leases that were lost since the last write. */
   readonly count: number;
