@@ -28,6 +28,11 @@ export const SAGA_COLLECTIONS: CollectionSet = {
       shardKey: { saga: 'hashed' },
       indexes: [
         { name: 'due', key: { definition: 1, version: 1, nextRunMs: 1 }, partialFilterExpression: OPEN },
+        {
+          name: 'untried',
+          key: { definition: 1, version: 1, nextRunMs: 1, attempts: 1 },
+          partialFilterExpression: { ...OPEN, attempts: 0 },
+        },
         { name: 'open', key: { open: 1, createdMs: 1, _id: 1 }, partialFilterExpression: OPEN },
         {
           name: 'queue',

@@ -31,7 +31,7 @@ export interface Claim {
 export async function claim(access: Access, wanted: Claim): Promise<ClaimedInstance[]> {
   const { definitions, limit, retries } = wanted;
   if (definitions.length === 0) return [];
-  const untried = retries ? {} : { attempts: 0 };
+  const [index, untried] = retries ? ['due', {}] : ['untried', { attempts: 0 }];
   const claimed: ClaimedInstance[] = [];
   const seen: string[] = [];
   try {
@@ -39,7 +39,7 @@ export async function claim(access: Access, wanted: Claim): Promise<ClaimedInsta
     for (let hasMore = true; hasMore && claimed.length < limit;) {
       const unseen = seen.length === 0 ? {} : { _id: { $nin: seen } };
       // The limit comes before the test of the time, so that the scan does not go on through the sagas that sleep.
-      const candidates = await access.read<{ _id: string }>(undefined, 'due', [
+      const candidates = await access.read<{ _id: string }>(undefined, index, [
         ...firstDue(definitions, limit + SPARE_CANDIDATES, { ...untried, ...unseen }),
         { $match: IS_DUE },
         { $project: { _id: 1 } },

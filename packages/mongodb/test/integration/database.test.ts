@@ -1,5 +1,6 @@
 import { deferred } from '@quorate/runtime';
-import { type CommandStartedEvent, Long } from 'mongodb';
+import { cuttingRelay } from '@quorate/testing';
+import { type CommandStartedEvent, Long, MongoClient } from 'mongodb';
 import mongoose from 'mongoose';
 import { expect, test } from 'vitest';
 import { handleOf } from '../../src/handle.js';
@@ -129,4 +130,20 @@ test('a commit whose repeat finds no server is asked for again', async () => {
     await collection.updateOne({ _id: 'a' }, { $inc: { n: 1 } }, { session, upsert: true });
   });
   expect(await collection.find().toArray()).toEqual([{ _id: 'a', n: 1 }]);
+});
+
+test("with socketTimeoutMS, a commit on a silent connection gives the pool's only place back, and takes effect once", async () => {
+  await using site = await testDatabase();
+  const direct = await site.db.createCollection<Counter>('counters');
+  await using relay = await cuttingRelay(site.url);
+  // The driver's monitor must not be the one that closes the connection.
+  const options = { maxPoolSize: 1, socketTimeoutMS: 1_000, connectTimeoutMS: 600_000 };
+  await using client = await new MongoClient(relay.url, options).connect();
+  const all = client.db().collection<Counter>('counters');
+  let cuts = 0;
+  await mongoDatabase(client.db(), { timeoutMs: 50_000 }).transaction(async (session) => {
+    await all.updateOne({ _id: 'a' }, { $inc: { n: 1 } }, { session, upsert: true });
+    if (cuts++ === 0) relay.cut();
+  });
+  expect(await direct.find().toArray()).toEqual([{ _id: 'a', n: 1 }]);
 });

@@ -1,4 +1,5 @@
 import { createLocks } from '@quorate/distributed-lock';
+import { systemRuntime } from '@quorate/runtime';
 import {
   createCoordinator,
   defineSaga,
@@ -8,7 +9,10 @@ import {
 } from '@quorate/tcc-saga';
 import type { ClientSession, Db, Document } from 'mongodb';
 import { expect, test } from 'vitest';
+import { handleOf } from '../../src/handle.js';
 import { mongoBarrier, mongoLocks, pruneLocks } from '../../src/index.js';
+import { Access } from '../../src/sagas/access.js';
+import { claim } from '../../src/sagas/leases.js';
 import { testDatabase } from './server.js';
 
 const FAR_MS = 4_000_000_000_000;
@@ -86,8 +90,13 @@ async function examined(size: number): Promise<number> {
   await multiply(db, 'quorate_barrier', {}, size, () => ({}));
   await multiply(db, 'quorate_lock', { _id: 'first' }, size, () => ({}));
 
+  return await examinedBy(db, () => work('second'));
+}
+
+/** The index keys and documents that the server examines during `work`. */
+async function examinedBy(db: Db, work: () => Promise<void>): Promise<number> {
   await db.command({ profile: 2 });
-  await work('second');
+  await work();
   await db.command({ profile: 0 });
   const statements = await db
     .collection<{ keysExamined?: number; docsExamined?: number }>('system.profile')
@@ -104,4 +113,29 @@ test('a saga, a lock and pruning examine no more beside ten times as many ended,
   expect(few).toBeGreaterThan(20);
   // A poll more or less is a matter of timing. One scan of the larger set would add 2,000.
   expect(many).toBeLessThan(few + 1_000);
+});
+
+/** The cost of a claim that leaves retries out, beside `size` of them, half of which are due. */
+async function examinedForUntried(size: number): Promise<number> {
+  await using site = await testDatabase({}, { timeoutMs: 120_000 });
+  const order = defineSaga('order', () => Promise.resolve());
+  await using coordinator = createCoordinator({ db: site.database, definitions: [order], timeoutMs: 120_000 });
+  await coordinator.begin(order, { id: 'new', input: null });
+  let count = 0;
+  await multiply(site.db, 'quorate_saga', { _id: 'new' }, size, (saga) => ({
+    saga,
+    attempts: 1,
+    nextRunMs: count++ % 2 === 0 ? 1 : FAR_MS,
+  }));
+  const options = { runtime: systemRuntime, hooksPerCommit: 1, timeoutMs: 120_000, idleTimeoutMs: 120_000 };
+  const wanted = { owner: 'us', definitions: [order], limit: 5, leaseMs: 900_000, retries: false };
+  return await examinedBy(site.db, async () => {
+    expect(await claim(new Access(handleOf(site.database), options), wanted)).toMatchObject([{ id: 'new' }]);
+  });
+}
+
+test('a claim of untried sagas examines no more beside ten times as many that wait for a retry', async () => {
+  const [few, many] = [await examinedForUntried(100), await examinedForUntried(1_000)];
+  expect(few).toBeGreaterThan(0);
+  expect(many).toBeLessThan(few + 50);
 });
