@@ -11,7 +11,7 @@ import { mongoDatabase } from '@quorate/mongodb';
 import { createOutbox, createRelay } from '@quorate/outbox-and-event-sync';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
-import { installPeers, median, ratio, readable, reportTable } from '@quorate/testing/bench';
+import { installPeers, median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
 import { type ClientSession, MongoClient } from 'mongodb';
 
 /** The members of Agenda that are used here. */
@@ -28,9 +28,19 @@ interface Agenda {
 }
 
 const { quick } = parseArgs({ options: { quick: { type: 'boolean' } } }).values;
-const { rounds, roundMs, backlog } = quick
-  ? { rounds: 1, roundMs: 500, backlog: 500 }
-  : { rounds: 5, roundMs: 2_000, backlog: 10_000 };
+const { rounds, roundMs, backlog, drainMs } = quick
+  ? { rounds: 1, roundMs: 500, backlog: 500, drainMs: 4_000 }
+  : { rounds: 5, roundMs: 2_000, backlog: 10_000, drainMs: 10_000 };
+/** Agenda locks jobs one by one, and each poll starts another loop that competes for them. The best pace depends on the machine. */
+const PACES = [
+  { lockLimit: 20, processEvery: 25 },
+  { lockLimit: 50, processEvery: 100 },
+  { lockLimit: 100, processEvery: 100 },
+  { lockLimit: 100, processEvery: 250 },
+  { lockLimit: 200, processEvery: 500 },
+  { lockLimit: 100, processEvery: 1_000 },
+] as const;
+type Pace = (typeof PACES)[number];
 const NOTE = 'x'.repeat(160);
 
 const peers = installPeers(join(import.meta.dirname, '..'), {
@@ -49,8 +59,8 @@ const { Agenda, MongoBackend } = (await import(pathToFileURL(loader).href)) as {
   MongoBackend: new (options: object) => object;
 };
 
-await using server = await isolated('mongodb');
-await using client = await new MongoClient(server.url).connect();
+const server = await isolated('mongodb');
+const client = await new MongoClient(server.url).connect();
 const db = mongoDatabase(client.db(), { timeoutMs: 60_000 });
 const outbox = createOutbox({ db });
 const [orders, plain] = [
@@ -91,10 +101,16 @@ for (const width of [1, 16])
     'an event without a key': second((session) => publish(session), width),
     ...(width > 1 && { 'events that all have one key': second(publish, width, 1) }),
   });
+const pace = await bestPace();
 await compare(`A backlog of ${backlog.toLocaleString('en')} events on MongoDB`, {
-  Agenda: drainAgenda,
+  Agenda: () => drainAgenda(pace, drainMs),
   Quorate: drainOurs,
 });
+reportNote(`Agenda locked up to ${pace.lockLimit} jobs, and polled every ${pace.processEvery} ms.`);
+await client.close();
+await server.stop();
+// Each job of Agenda leaves a timer of five minutes behind.
+process.exit();
 
 /** Runs interleaved rounds after one that warms up. */
 async function compare(
@@ -115,17 +131,20 @@ async function compare(
   reportTable(title, Object.fromEntries(rows));
 }
 
-/** The time runs from the start until the database has no work left. Each message must have arrived once. */
+/** The time runs from the start until the database has no work left, or for `limitMs`. No message may be lost or arrive twice. */
 async function timed(
   arrived: readonly number[],
   start: () => Promise<void>,
   left: () => Promise<number>,
+  limitMs = Infinity,
 ): Promise<number> {
   const from = systemRuntime.monotonic();
+  const hasTime = (): boolean => systemRuntime.monotonic() < from + limitMs;
   await start();
-  while (arrived.length < backlog || (await left()) > 0) await sleep(systemRuntime, 2);
-  const rate = (1_000 * backlog) / (systemRuntime.monotonic() - from);
-  assert.deepEqual([arrived.length, new Set(arrived).size], [backlog, backlog]);
+  while (hasTime() && (arrived.length < backlog || (await left()) > 0)) await sleep(systemRuntime, 2);
+  const rate = (1_000 * arrived.length) / (systemRuntime.monotonic() - from);
+  assert.ok(backlog - (await left()) <= arrived.length);
+  assert.equal(new Set(arrived).size, arrived.length);
   return rate;
 }
 
@@ -149,23 +168,43 @@ async function drainOurs(): Promise<number> {
   );
 }
 
-async function drainAgenda(): Promise<number> {
-  const backend = new MongoBackend({ address: server.url, collection: 'agenda', ensureIndex: true });
-  const agenda = new Agenda({ backend, processEvery: 100, maxConcurrency: 500, removeOnComplete: true });
+async function bestPace(): Promise<Pace> {
+  let best: { pace: Pace; rate: number } = { pace: PACES[0], rate: 0 };
+  for (const tried of PACES) {
+    const rate = await drainAgenda(tried, drainMs / 2);
+    if (rate > best.rate) best = { pace: tried, rate };
+  }
+  return best.pace;
+}
+
+async function drainAgenda({ lockLimit, processEvery }: Pace, limitMs: number): Promise<number> {
+  const jobs = client.db().collection(`agenda_${++made}`);
+  const backend = new MongoBackend({
+    mongo: client.db(),
+    collection: jobs.collectionName,
+    ensureIndex: true,
+  });
+  const agenda = new Agenda({ backend, processEvery, maxConcurrency: 500, removeOnComplete: true });
   const arrived: number[] = [];
   agenda.define('placed', ({ attrs }) => Promise.resolve(void arrived.push(attrs.data.n)), {
     concurrency: 500,
+    lockLimit,
   });
   await agenda.ready;
-  for (let from = 0; from < backlog; from += 100)
-    await Promise.all(
-      Array.from({ length: 100 }, (_, n) => agenda.now('placed', { n: from + n, note: NOTE })),
-    );
+  // The other jobs are copies of the first, which is much quicker to store.
+  await agenda.now('placed', { n: 0, note: NOTE });
+  const first = await jobs.findOne({}, { projection: { _id: 0 } });
+  await jobs.insertMany(
+    Array.from({ length: backlog - 1 }, (_, n) => ({ ...first, data: { n: n + 1, note: NOTE } })),
+  );
   const rate = await timed(
     arrived,
     () => agenda.start(),
-    () => client.db().collection('agenda').countDocuments(),
+    () => jobs.countDocuments(),
+    limitMs,
   );
   await agenda.stop();
+  // Its last statements must not slow the next contender down.
+  await sleep(systemRuntime, 1_000);
   return rate;
 }
