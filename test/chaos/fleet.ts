@@ -16,7 +16,7 @@ export interface Replica {
   health: string;
 }
 
-interface FleetOptions extends Pick<Settings, 'database' | 'seed'> {
+interface FleetOptions extends Pick<Settings, 'database' | 'seed' | 'orders'> {
   readonly urlOf: (role: Role) => string;
 }
 
@@ -42,13 +42,14 @@ export class Fleet implements AsyncDisposable {
 
   /** Starts a process, which takes over the role, and waits until it is ready. */
   async start(role: Role, program: string, how: Pick<Settings, 'isOld' | 'retriesStart'>): Promise<void> {
-    const { database, seed, urlOf } = this.#options;
+    const { database, seed, orders, urlOf } = this.#options;
     const number = this.#all.length + 1;
     const name = `${role}-${number}`;
     const settings: Settings = {
       name,
       role,
       database,
+      orders,
       url: urlOf(role),
       seed: seed * 1_000 + number,
       ...how,

@@ -2,11 +2,12 @@
 import { once } from 'node:events';
 import { parseArgs } from 'node:util';
 import { describeError, systemRuntime } from '@quorate/runtime';
+import { ORDERS_PER_SECOND } from './bank/protocol.js';
 import { Programs } from './bundle.js';
 import { type FaultName, faultsOn } from './plan.js';
 import { runChaos } from './run.js';
 
-const USAGE = `usage: npm run chaos -- [--database postgres|mysql|mongodb] [--seed N] [--runs N] [--minutes N] [--faults a,b] [--warnings] [--keep]
+const USAGE = `usage: npm run chaos -- [--database postgres|mysql|mongodb] [--seed N] [--runs N] [--minutes N] [--orders N] [--faults a,b] [--warnings] [--keep]
 faults: ${faultsOn('postgres').join(', ')}
 on MongoDB: ${faultsOn('mongodb').join(', ')}`;
 
@@ -23,6 +24,7 @@ function readFlags() {
         seed: { type: 'string', default: String(Math.floor(systemRuntime.random() * 1e9)) },
         runs: { type: 'string', default: '1' },
         minutes: { type: 'string', default: '1' },
+        orders: { type: 'string', default: String(ORDERS_PER_SECOND) },
         faults: { type: 'string' },
         warnings: { type: 'boolean', default: false },
         keep: { type: 'boolean', default: false },
@@ -41,22 +43,24 @@ async function keepOpen(url: string, findings: readonly string[]): Promise<void>
 const flags = readFlags();
 const { database } = flags;
 const [firstSeed, runs, minutes] = [Number(flags.seed), Number(flags.runs), Number(flags.minutes)];
+const orders = Number(flags.orders);
 const faults = flags.faults?.split(',') as FaultName[] | undefined;
 if (database !== 'postgres' && database !== 'mysql' && database !== 'mongodb')
   refuse(`--database ${database} is unknown`);
 if (!/^\d{1,12}$/.test(flags.seed)) refuse(`--seed ${flags.seed} is not a whole number of up to 12 digits`);
 if (!/^[1-9]\d{0,3}$/.test(flags.runs)) refuse(`--runs ${flags.runs} is not a whole number from 1 to 9999`);
 if (!(minutes > 0 && minutes <= 60)) refuse(`--minutes ${flags.minutes} is not above 0 and at most 60`);
+if (!(orders >= 0.1 && orders <= 100)) refuse(`--orders ${flags.orders} is not a number from 0.1 to 100`);
 for (const name of faults ?? [])
   if (!faultsOn(database).includes(name)) refuse(`the fault ${name} is unknown on ${database}`);
 
 using programs = new Programs();
 const failed: number[] = [];
 for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
-  const command = `npm run chaos -- --database ${database} --seed ${seed} --minutes ${minutes}`;
+  const command = `npm run chaos -- --database ${database} --seed ${seed} --minutes ${minutes} --orders ${orders}`;
   console.log(faults === undefined ? command : `${command} --faults ${faults.join(',')}`);
   const onFailure = flags.keep ? keepOpen : undefined;
-  const options = { programs, database, seed, minutes, faults, log: console.log, onFailure } as const;
+  const options = { programs, database, seed, minutes, orders, faults, log: console.log, onFailure } as const;
   // A server that does not start must not keep the other seeds from running.
   const { findings, counts, warnings } = await runChaos(options).catch((error: unknown) => ({
     findings: [`the run broke off: ${describeError(error)}`],

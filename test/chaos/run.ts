@@ -1,6 +1,6 @@
 // One run: start the bank, upgrade it, inflict the faults, wait for it to recover, close it, and audit the books.
 import { describeError, systemRuntime } from '@quorate/runtime';
-import { type Database, LOCKS, trueTimeUs } from './bank/protocol.js';
+import { type Database, LOCKS, ORDERS_PER_SECOND, trueTimeUs } from './bank/protocol.js';
 import { LAST_RELEASE, type Programs } from './bundle.js';
 import { inflict, type World } from './faults.js';
 import { Fleet, ROLES } from './fleet.js';
@@ -17,6 +17,8 @@ export interface ChaosOptions {
   readonly seed: number;
   /** How long faults are drawn for. Starting and recovering come on top. */
   readonly minutes: number;
+  /** How many orders arrive in a second. */
+  readonly orders?: number;
   /** @defaultValue all */
   readonly faults?: readonly FaultName[] | undefined;
   readonly log?: (line: string) => void;
@@ -39,7 +41,7 @@ type Say = (line: string) => void;
 const MIXED_MS = 2_000;
 
 export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
-  const { programs, database, seed, minutes, faults, log, onFailure } = options;
+  const { programs, database, seed, minutes, orders = ORDERS_PER_SECOND, faults, log, onFailure } = options;
   const plan = drawPlan(seed, minutes, faults ?? faultsOn(database));
   const startedMs = systemRuntime.monotonic();
   const seconds = (atMs = systemRuntime.monotonic()): string => ((atMs - startedMs) / 1_000).toFixed(1);
@@ -51,7 +53,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   await using venue = await (database === 'mongodb'
     ? mongoVenue()
     : sqlVenue({ postgres, mysql }[database], plan.pooled));
-  await using fleet = new Fleet({ database, seed, urlOf: (role) => venue.urlOf(role) });
+  await using fleet = new Fleet({ database, seed, orders, urlOf: (role) => venue.urlOf(role) });
   const world = { venue, fleet, program };
 
   fleet.facts.push({ table: 'clock', row: { true_us: trueTimeUs(), wall_ms: systemRuntime.now() } });

@@ -7,6 +7,7 @@ export type Role = 'web' | 'worker' | 'both';
 
 export const ACCOUNTS = 20;
 export const LOCKS = ['vault/north', 'vault/south'] as const;
+export const ORDERS_PER_SECOND = 4;
 export const TICK_MS = 1_000;
 export const PARTNER = { perSecond: 4, atOnce: 2, atOnceForBranch: 1 } as const;
 
@@ -17,6 +18,8 @@ export interface Settings {
   readonly database: Database;
   readonly url: string;
   readonly seed: number;
+  /** The orders that reach the two servers together in a second. */
+  readonly orders: number;
   /** Whether a start that fails is tried again, as an orchestrator would do during an outage. */
   readonly retriesStart: boolean;
   /** Whether the program runs on the last release. */

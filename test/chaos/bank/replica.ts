@@ -5,7 +5,6 @@ import type { Books } from './books.js';
 import { adjustableClock, sleep, tell, warn } from './process.js';
 import type { Command, Settings } from './protocol.js';
 
-const ORDER_EVERY_MS = 500;
 const VAULT_EVERY_MS = 1_000;
 const HEALTH_EVERY_MS = 500;
 /** A server with this many open requests of one kind turns further ones away. */
@@ -56,7 +55,7 @@ async function start(books: Books): Promise<Bank> {
 async function serve(bank: Bank): Promise<void> {
   if (settings.role !== 'worker')
     await Promise.all([
-      requests(ORDER_EVERY_MS, () => bank.placeOrder()),
+      requests(2_000 / settings.orders, () => bank.placeOrder()),
       requests(VAULT_EVERY_MS, () => bank.visitVault()),
     ]);
   tell({ kind: 'resting' });
