@@ -1,3 +1,4 @@
+import { mongoDatabase } from '@quorate/mongodb';
 import { createOutbox, createRelay, createScheduler } from '@quorate/outbox-and-event-sync';
 import { firstStart } from '../../silence/first-start.js';
 import type { Row } from '../../silence/row.js';
@@ -12,7 +13,9 @@ export const rows: Row[] = [
     takeover: {},
     async start(site) {
       const { copy, leaseMs, timeoutMs, tell } = site;
-      const [db, direct] = [databaseAt(site.url, site), databaseAt(site.directUrl, site)];
+      const db = databaseAt(site.url, site);
+      // The publisher is not under test, and its first call builds the indexes.
+      const direct = mongoDatabase(databaseAt(site.directUrl, site).db, { timeoutMs: 60_000 });
       const outbox = createOutbox({ db: direct });
       await outbox.status(direct);
       const seen = new Set<unknown>();
