@@ -119,7 +119,11 @@ test('a saga, a lock and pruning examine no more beside ten times as many ended,
 async function examinedForUntried(size: number): Promise<number> {
   await using site = await testDatabase({}, { timeoutMs: 120_000 });
   const order = defineSaga('order', () => Promise.resolve());
-  await using coordinator = createCoordinator({ db: site.database, definitions: [order], timeoutMs: 120_000 });
+  await using coordinator = createCoordinator({
+    db: site.database,
+    definitions: [order],
+    timeoutMs: 120_000,
+  });
   await coordinator.begin(order, { id: 'new', input: null });
   let count = 0;
   await multiply(site.db, 'quorate_saga', { _id: 'new' }, size, (saga) => ({

@@ -9,11 +9,11 @@ import { type ExportedClient, read } from './exported-clients.js';
 
 /** The finding for all database clients among `clients`. */
 export async function clientSettings(clients: readonly ExportedClient[]): Promise<Finding> {
-  const databases = clients.filter(({ kind }) => kind !== 'redis');
+  const databases = clients.filter(({ kind }) => kind !== 'redis' && kind !== 'mongodb');
   const findings = await Promise.all(databases.map(settingsOf));
   const has = (status: Finding['status']): boolean => findings.some((one) => one.status === status);
   return finding(
-    findings.map(({ found }) => found).join('; ') || 'no database client is exported',
+    findings.map(({ found }) => found).join('; ') || 'no SQL client is exported',
     has('fail') ? 'fail' : has('note') ? 'note' : 'ok',
     findings.flatMap(({ mend }) => mend ?? []).join('; '),
   );

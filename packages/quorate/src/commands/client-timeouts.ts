@@ -12,6 +12,7 @@ interface ClientKind {
 
 const PG = 'give a Pool of pg connectionTimeoutMillis: 20_000';
 const MYSQL = 'give a pool of mysql2 connectTimeout: 20_000';
+const MONGODB = 'give a MongoClient socketTimeoutMS: 60_000';
 const REDIS = 'give ioredis socketTimeout: 5_000';
 
 const KINDS: readonly ClientKind[] = [
@@ -28,14 +29,17 @@ const KINDS: readonly ClientKind[] = [
     advice: `${REDIS} in redisOptions`,
   },
   { mark: 'defineCommand', setting: 'options.socketTimeout', advice: REDIS },
+  { mark: 'options.hosts', setting: 'options.socketTimeoutMS', advice: MONGODB },
 ];
 
 /** The finding without `--clients`. */
-export const UNCHECKED_CLIENTS: Finding = finding(
-  'not checked: they are set in your code',
-  'note',
-  `${PG}, and ${REDIS}; --clients FILE checks them`,
-);
+export function uncheckedClients(isMongo: boolean): Finding {
+  return finding(
+    'not checked: they are set in your code',
+    'note',
+    `${isMongo ? MONGODB : PG}, and ${REDIS}; --clients FILE checks them`,
+  );
+}
 
 /** The finding for those of `clients` that need a time-out. */
 export function clientTimeouts(clients: readonly ExportedClient[]): Finding {

@@ -4,7 +4,7 @@ import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quor
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
 import { type Check, databaseChecks, type Finding } from './checks.js';
 import { clientSettings } from './client-settings.js';
-import { clientTimeouts, UNCHECKED_CLIENTS } from './client-timeouts.js';
+import { clientTimeouts, uncheckedClients } from './client-timeouts.js';
 import { closeClients, type ExportedClient, exportedClients } from './exported-clients.js';
 import { mongoChecks } from './mongo-checks.js';
 import { partOption, partsOf } from './parts.js';
@@ -35,7 +35,7 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
       let exported: readonly ExportedClient[] = [];
       checks['client time-outs'] = async () =>
         clients === undefined
-          ? UNCHECKED_CLIENTS
+          ? uncheckedClients(isMongoUrl(database))
           : clientTimeouts((exported = await exportedClients(clients)));
       if (clients !== undefined) checks['client settings'] = () => clientSettings(exported);
       for (const [name, check] of Object.entries(checks)) findings[name] = await attempt(name, check);

@@ -6,7 +6,7 @@ import { InvalidOptionError } from '@quorate/runtime';
 /** A client, with the name of its export. */
 export interface ExportedClient {
   readonly name: string;
-  readonly kind: 'pg' | 'mysql2' | 'postgres' | 'redis';
+  readonly kind: 'pg' | 'mysql2' | 'postgres' | 'redis' | 'mongodb';
   readonly client: unknown;
 }
 
@@ -16,7 +16,9 @@ const MARKS = [
   ['getConnection', 'mysql2'],
   ['reserve', 'postgres'],
   ['defineCommand', 'redis'],
+  ['options.hosts', 'mongodb'],
 ] as const;
+const CLOSERS = { pg: 'end', mysql2: 'end', postgres: 'end', redis: 'disconnect', mongodb: 'close' } as const;
 
 /** Loads the module. The caller closes its clients with {@link closeClients}. */
 export async function exportedClients(file: string): Promise<ExportedClient[]> {
@@ -38,14 +40,14 @@ export async function exportedClients(file: string): Promise<ExportedClient[]> {
   throw new InvalidOptionError(
     '--clients',
     file,
-    'a module that exports pools of pg or mysql2, or clients of postgres or ioredis',
+    'a module that exports pools of pg or mysql2, or clients of postgres, mongodb or ioredis',
   );
 }
 
 /** Lets the process end. */
 export async function closeClients(clients: readonly ExportedClient[]): Promise<void> {
   for (const { kind, client } of clients)
-    await Reflect.apply(read(client, kind === 'redis' ? 'disconnect' : 'end') as () => unknown, client, []);
+    await Reflect.apply(read(client, CLOSERS[kind]) as () => unknown, client, []);
 }
 
 /** The member at a path such as `options.max`, if there is one. */

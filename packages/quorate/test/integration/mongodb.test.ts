@@ -1,10 +1,14 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { freshDatabase, type FreshDatabase } from '@quorate/testing';
 import { type ClientSession, MongoClient, ObjectId } from 'mongodb';
-import { defineSaga, NonRetryableError, quorate } from 'quorate';
+import { defineSaga, NonRetryableError, quorate, sharedQuorate } from 'quorate';
 import { main } from 'quorate/cli';
 import { type MongoDatabase, mongoDatabase } from 'quorate/mongodb';
 import type { SagaContext } from 'quorate/tcc-saga';
-import { afterAll, beforeAll, expect, expectTypeOf, it } from 'vitest';
+import { afterAll, beforeAll, expect, expectTypeOf, it, onTestFinished } from 'vitest';
 
 interface Events {
   placed: { order: ObjectId; at: Date };
@@ -88,6 +92,7 @@ it('joins events, sagas, locks, jobs, the inspector and the commands on one data
   await q.drain();
   expect([await mails.find().toArray(), reports]).toMatchObject([[payload], 1]);
   expect((await command('job', 'runs', '--name', 'report')).text).toContain('succeeded');
+  expect((await command('saga', 'list', '--status', 'completed')).text).toContain('s1');
   expect((await command('outbox', 'list', '--state', 'dead')).text).toContain('the van is broken');
 
   await using lease = await q.locks.acquire('nightly', { leaseMs: 600_000 });
@@ -122,3 +127,38 @@ it('joins events, sagas, locks, jobs, the inspector and the commands on one data
     .poll(() => other.prune().then(() => client.db().collection('quorate_inbox').countDocuments()))
     .toBe(0);
 }, 180_000);
+
+it('shares one instance between two evaluations of a module', async () => {
+  await using own = await freshDatabase('mongodb');
+  const db = mongoDatabase(client.db(new URL(own.url).pathname.slice(1)), { timeoutMs: 50_000 });
+  const arrived: unknown[] = [];
+  const events = { shipped: ({ payload }: { payload: string }) => arrived.push(payload) };
+  const evaluate = () =>
+    sharedQuorate<Pick<Events, 'shipped'>, MongoDatabase>('mongodb', () => ({ db, events, start: false }), {
+      replace: false,
+    });
+  await using q = await evaluate().get();
+  expect(await evaluate().get()).toBe(q);
+  await q.db.transaction((session) => q.outbox.publish(session, { topic: 'shipped', payload: 'lamp' }));
+  await q.drain();
+  expect(arrived).toEqual(['lamp']);
+}, 180_000);
+
+it("lets the doctor ask for the time-out that frees a silent commit's connection", async () => {
+  expect((await command('doctor')).text).toContain('give a MongoClient socketTimeoutMS');
+  const folder = mkdtempSync(join(tmpdir(), 'quorate-clients-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'clients.cjs');
+  const [driver, url] = [createRequire(import.meta.url).resolve('mongodb'), fresh.url].map((text) =>
+    JSON.stringify(text),
+  );
+  writeFileSync(
+    file,
+    `const { MongoClient } = require(${driver});
+    exports.bare = new MongoClient(${url});
+    exports.bounded = new MongoClient(${url}, { socketTimeoutMS: 60000 });`,
+  );
+  expect((await command('doctor', '--clients', file)).text).toMatch(
+    /^fail +client time-outs +bare has none, bounded has 60000 ms/m,
+  );
+});
