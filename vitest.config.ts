@@ -1,6 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { defaultServerConditions } from 'vite';
 import { defineConfig } from 'vitest/config';
+import { InTurns } from './test/sequencer.js';
 import { filesOf, SIMULATION_ENV } from './test/tiers.js';
 
 // Sources are read through a private export condition: a test needs no build. Node does not know the condition `module`, behind
@@ -31,6 +32,7 @@ export default defineConfig({
     experimental: { vcsProvider: './scripts/changed-files.mjs' },
     // Half of all files wait for servers and processes most of the time, and the others use the cores meanwhile.
     maxWorkers: 2 * availableParallelism(),
+    sequence: { sequencer: InTurns },
     // A change of these can break any test.
     forceRerunTriggers: ['**/package.json', '**/package-lock.json', '**/vitest.config.ts'],
     reporters: ['default', './scripts/vitest-summary.mjs'],
