@@ -13,6 +13,7 @@ import {
   type Coordinator,
   type EndedMinute,
   type Instance,
+  type MessageOptions,
   type SagaSurvey,
   type StatusCount,
   type SurveyFilter,
@@ -55,9 +56,9 @@ const isEnd = (word: string): boolean => ENDS.some((ends) => ends.includes(word 
  * `sagas.force-end`) ends a hopeless saga as it stands, and asks who does so and why; `signal` (right `sagas.signal`) sends a signal
  * that a saga waits for.
  */
-export function sagaPanel(
-  coordinator: Pick<Coordinator<never>, 'list' | 'retry' | 'cancel'> &
-    Partial<Pick<Coordinator<never>, 'status' | 'skip' | 'forceEnd' | 'signal'>>,
+export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
+  coordinator: Pick<Coordinator<Tx>, 'list' | 'retry' | 'cancel'> &
+    Partial<Pick<Coordinator<Tx>, 'status' | 'skip' | 'forceEnd' | 'signal'>>,
 ): Panel {
   const survey = surveySagas(coordinator);
   const minutes = lastHour(survey);
