@@ -1,4 +1,5 @@
 // The way in: the user's database, with the stores of every part.
+import type { Session } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { ClientSession, Db, MongoClient } from 'mongodb';
 import { eventStores } from './events/stores.js';
@@ -8,13 +9,17 @@ import { sagaStores } from './sagas/stores.js';
 import type { MongoTransactionOptions } from './transaction.js';
 
 /** A connection of Mongoose. It need not be open yet, but it must have been given its address. */
-export interface MongooseConnection {
+export interface MongooseConnection<Tx extends Session = ClientSession> {
   readonly name: string;
   getClient(): unknown;
+  startSession(): Promise<Tx>;
 }
 
-/** A MongoDB database for events, sagas, locks and jobs. It owns no connection, so there is nothing to close. */
-export interface MongoDatabase {
+/**
+ * A MongoDB database for events, sagas, locks and jobs. It owns no connection, so there is nothing to close.
+ * `Tx` is the type of its sessions, which differs from the driver's where Mongoose brings another version of the driver.
+ */
+export interface MongoDatabase<Tx extends Session = ClientSession> {
   readonly dialect: 'mongodb';
   /** The driver's database, as you gave it. */
   readonly db: Db;
@@ -29,13 +34,18 @@ export interface MongoDatabase {
    * The transaction is rolled back if `work` throws. After a write conflict or an election, `work` runs again.
    * If the server does not confirm the commit in time, the error has the code `UNKNOWN_OUTCOME`.
    */
-  transaction<T>(work: (session: ClientSession) => Promise<T>, options?: MongoTransactionOptions): Promise<T>;
+  transaction<T>(work: (session: Tx) => Promise<T>, options?: MongoTransactionOptions): Promise<T>;
 }
 
 /**
  * Wraps a database of the driver, or a connection of Mongoose. The toolkit's own statements go to the primary with majority
  * concerns, whatever the client's defaults are. Nothing is sent before a part is used.
  */
+export function mongoDatabase<Tx extends Session>(
+  db: MongooseConnection<Tx>,
+  options?: MongoDatabaseOptions,
+): MongoDatabase<Tx>;
+export function mongoDatabase(db: Db | MongooseConnection, options?: MongoDatabaseOptions): MongoDatabase;
 export function mongoDatabase(
   db: Db | MongooseConnection,
   options: MongoDatabaseOptions = {},

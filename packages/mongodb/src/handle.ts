@@ -68,6 +68,8 @@ const FIXED = {
 } as const satisfies CollectionOptions;
 
 const DEFAULT_TIMEOUT_MS = 10_000;
+/** Writers of one document cannot queue, so the last of many needs much longer than a statement. */
+const CONFLICTS_MS = 120_000;
 /** The longest delay of a timer, and the highest `maxTimeMS`. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 /** Building an index or sharding a collection takes longer than a statement. */
@@ -152,7 +154,8 @@ export class Handle {
     options: MongoTransactionOptions = {},
   ): Promise<T> {
     const timeoutMs = Math.min(options.timeoutMs ?? this.timeoutMs, MAX_TIMEOUT_MS);
-    return runTransaction(this.db.client, this.runtime, work, { ...options, timeoutMs });
+    const conflictsMs = options.timeoutMs ?? Math.max(timeoutMs, CONFLICTS_MS);
+    return runTransaction(this.db.client, this.runtime, work, { ...options, timeoutMs, conflictsMs });
   }
 
   /** Checks that a user passed a session of this client with an open transaction to the function `caller`. */

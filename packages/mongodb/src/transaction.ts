@@ -4,7 +4,7 @@
 import { abortable, backoff, deadline, QuorateError, type Runtime, sleep } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { ClientSession, MongoClient } from 'mongodb';
-import { isTransient, leavesCommitOpen } from './errors.js';
+import { isTransient, isWriteConflict, leavesCommitOpen } from './errors.js';
 
 /** How a transaction runs, and whether it runs again. */
 export interface MongoTransactionOptions {
@@ -12,7 +12,7 @@ export interface MongoTransactionOptions {
   readonly signal?: AbortSignal | undefined;
   /**
    * The time for the commit, and the time after which a transaction that met a conflict or an election does not run again.
-   * @defaultValue the `timeoutMs` of the database
+   * @defaultValue the `timeoutMs` of the database; conflicts get two minutes, as in the driver's `withTransaction`
    */
   readonly timeoutMs?: number | undefined;
   /**
@@ -22,7 +22,7 @@ export interface MongoTransactionOptions {
   readonly retries?: number | undefined;
 }
 
-type Limits = MongoTransactionOptions & { readonly timeoutMs: number };
+type Limits = MongoTransactionOptions & { readonly timeoutMs: number; readonly conflictsMs: number };
 
 const BACKOFF = { minMs: 4, maxMs: 250 };
 /** A caller waits this long for a rollback, so that its next transaction does not meet the locks of this one. */
@@ -35,9 +35,9 @@ export async function runTransaction<T>(
   work: (session: ClientSession) => Promise<T>,
   limits: Limits,
 ): Promise<T> {
-  const { signal, timeoutMs, retries = Number.POSITIVE_INFINITY } = limits;
+  const { signal, timeoutMs, conflictsMs, retries = Number.POSITIVE_INFINITY } = limits;
   const delays = backoff(runtime, BACKOFF);
-  const dueMs = runtime.monotonic() + timeoutMs;
+  const begunAt = runtime.monotonic();
   for (;;) {
     signal?.throwIfAborted();
     // Each attempt has a session of its own, so that a late statement of one attempt cannot join the next.
@@ -56,7 +56,10 @@ export async function runTransaction<T>(
       await commit(session, runtime, limits);
       return result;
     } catch (error) {
-      if (!isTransient(error) || delays.attempts >= retries || runtime.monotonic() >= dueMs) throw error;
+      if (!isTransient(error) || delays.attempts >= retries) throw error;
+      const isConflict = isWriteConflict(error);
+      if (runtime.monotonic() - begunAt >= (isConflict ? conflictsMs : timeoutMs))
+        throw isConflict && limits.retries === undefined ? endlessConflict(conflictsMs, error) : error;
     } finally {
       // Ending a session rolls its open transaction back.
       await settleWithin(runtime, ROLLBACK_WAIT_MS, session.endSession());
@@ -91,6 +94,15 @@ async function commit(
       { cause: error },
     );
   }
+}
+
+function endlessConflict(ms: number, cause: unknown): QuorateError {
+  return new QuorateError(
+    'TRANSACTION_CONFLICT',
+    `the transaction met other writers of the same document or message key for ${String(ms)} ms, and was rolled back; ` +
+      'let fewer transactions share it, keep them short, or give a longer timeoutMs',
+    { cause },
+  );
 }
 
 /** The error for a function that has ended the transaction that it was given. */

@@ -56,7 +56,8 @@ export async function openDatabase(url: string, options: OpenOptions = {}): Prom
   if (rest === '' || (scheme !== undefined && scheme !== 'sqlite' && scheme !== 'file')) {
     // The rest may hold a password.
     const shown = scheme === undefined ? url : `${scheme}:…`;
-    throw new InvalidOptionError(option, shown, 'a postgres:// or mysql:// address, or sqlite:FILE');
+    const hint = isMongoUrl(url) ? '; this command needs SQL, and quorate migrate sets up MongoDB' : '';
+    throw new InvalidOptionError(option, shown, `a postgres:// or mysql:// address, or sqlite:FILE${hint}`);
   }
   const { default: Database } = await driver('better-sqlite3', import('better-sqlite3'));
   const { sqliteDatabase } = await import('@quorate/sql/sqlite');

@@ -2,7 +2,7 @@
 import { StaleFenceError } from '@quorate/distributed-lock';
 import { sqlKeyOption } from '@quorate/distributed-lock/internal';
 import { integerOption } from '@quorate/runtime';
-import type { ClientSession, Collection } from 'mongodb';
+import type { Collection } from 'mongodb';
 import type { Handle } from '../handle.js';
 import { LOCK_COLLECTIONS } from './backend.js';
 
@@ -19,12 +19,7 @@ function guardsOf(handle: Handle): Collection<Guard> {
 }
 
 /** The function behind `mongoFenceGuard`. */
-export async function guardFence(
-  handle: Handle,
-  given: ClientSession,
-  key: string,
-  fence: number,
-): Promise<void> {
+export async function guardFence(handle: Handle, given: unknown, key: string, fence: number): Promise<void> {
   const session = handle.sessionOf(given, 'mongoFenceGuard');
   const _id = sqlKeyOption(key);
   // An update that changes nothing takes no lock, and would not meet a later holder's write. So each call counts itself.
@@ -39,7 +34,7 @@ export async function guardFence(
 }
 
 /** The function behind `dropMongoFenceGuard`. */
-export async function dropGuard(handle: Handle, given: ClientSession, key: string): Promise<boolean> {
+export async function dropGuard(handle: Handle, given: unknown, key: string): Promise<boolean> {
   const session = handle.sessionOf(given, 'dropMongoFenceGuard');
   const _id = sqlKeyOption(key);
   const { deletedCount } = await handle.runIn(

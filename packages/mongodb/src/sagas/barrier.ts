@@ -1,7 +1,7 @@
 // The barrier on MongoDB, as users call it.
+import type { Session } from '@quorate/outbox-and-event-sync';
 import type { BarrierCall, BarrierResult, CancelBarrierResult } from '@quorate/tcc-saga';
 import { guard } from '@quorate/tcc-saga/internal';
-import type { ClientSession } from 'mongodb';
 import type { MongoDatabase } from '../database.js';
 import { handleOf } from '../handle.js';
 import { barrierOf } from './barrier-rows.js';
@@ -13,20 +13,20 @@ import { barrierOf } from './barrier-rows.js';
  * @throws SuspendedError for a try or run after its cancel or compensation
  */
 export function mongoBarrier<T>(
-  db: MongoDatabase,
-  session: ClientSession,
+  db: MongoDatabase<Session>,
+  session: Session,
   call: BarrierCall<'try' | 'confirm' | 'run'>,
   work: () => T | PromiseLike<T>,
 ): Promise<BarrierResult<T>>;
 export function mongoBarrier<T>(
-  db: MongoDatabase,
-  session: ClientSession,
+  db: MongoDatabase<Session>,
+  session: Session,
   call: BarrierCall,
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>>;
 export async function mongoBarrier<T>(
-  db: MongoDatabase,
-  session: ClientSession,
+  db: MongoDatabase<Session>,
+  session: Session,
   call: BarrierCall,
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>> {

@@ -1,5 +1,5 @@
 import { deferred } from '@quorate/runtime';
-import { type CommandStartedEvent, Long } from 'mongodb';
+import { type ClientSession, type CommandStartedEvent, Long } from 'mongodb';
 import mongoose from 'mongoose';
 import { expect, test } from 'vitest';
 import { handleOf } from '../../src/handle.js';
@@ -49,6 +49,30 @@ test('transactions that conflict run again until each has committed once, and on
     expect(add(true)).rejects.toThrow('refused'),
   ]);
   expect(await all.findOne()).toMatchObject({ n: 8 });
+});
+
+test('conflicts outlast the deadline of a statement, and end with advice after a timeoutMs of the call', async () => {
+  await using site = await testDatabase();
+  const database = mongoDatabase(site.db, { timeoutMs: 1 });
+  const all = site.db.collection<Counter>('counters');
+  await all.insertOne({ _id: 'a', n: 0 });
+  const holder = site.db.client.startSession();
+  holder.startTransaction();
+  await all.updateOne({ _id: 'a' }, { $inc: { n: 1 } }, { session: holder });
+  const add = (session: ClientSession) => all.updateOne({ _id: 'a' }, { $inc: { n: 1 } }, { session });
+
+  await expect(database.transaction(add, { timeoutMs: 20 })).rejects.toMatchObject({
+    code: 'TRANSACTION_CONFLICT',
+    cause: { code: 112 },
+  });
+  let runs = 0;
+  const patient = database.transaction(async (session) => {
+    if (++runs === 5) throw new Error('still running');
+    await add(session);
+  });
+  await expect(patient).rejects.toThrow('still running');
+  await holder.endSession();
+  expect(await all.findOne()).toMatchObject({ n: 0 });
 });
 
 test('a signal rolls a transaction back, and a late statement of it writes nothing', async () => {

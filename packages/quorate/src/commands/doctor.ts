@@ -33,10 +33,12 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
       const { checks } = opened;
       if (redis !== undefined) Object.assign(checks, redisChecks(redis, CHECK_TIMEOUT_MS));
       let exported: readonly ExportedClient[] = [];
-      checks['client time-outs'] = async () =>
-        clients === undefined
-          ? UNCHECKED_CLIENTS
-          : clientTimeouts((exported = await exportedClients(clients)));
+      // The advice is for the clients of SQL and Redis.
+      if (!isMongoUrl(database) || (redis ?? clients) !== undefined)
+        checks['client time-outs'] = async () =>
+          clients === undefined
+            ? UNCHECKED_CLIENTS
+            : clientTimeouts((exported = await exportedClients(clients)));
       if (clients !== undefined) checks['client settings'] = () => clientSettings(exported);
       for (const [name, check] of Object.entries(checks)) findings[name] = await attempt(name, check);
       await settleWithin(systemRuntime, CHECK_TIMEOUT_MS, closeClients(exported));

@@ -1,0 +1,22 @@
+import type { ClientSession, Db } from 'mongodb';
+import type mongoose from 'mongoose';
+import { expectTypeOf, test } from 'vitest';
+import { type MongoDatabase, mongoDatabase, type mongoFenceGuard, type MongooseConnection } from '../src/index.js';
+
+/** A session of the copy of the driver that Mongoose installs if the service has another version. */
+interface OtherSession {
+  inTransaction(): boolean;
+  readonly ofAnotherDriver: true;
+}
+
+test('sessions have the type that the connection gives them', () => {
+  expectTypeOf((db: Db) => mongoDatabase(db)).returns.toEqualTypeOf<MongoDatabase<ClientSession>>();
+  expectTypeOf((db: mongoose.Connection) => mongoDatabase(db)).returns.toEqualTypeOf<
+    MongoDatabase<mongoose.ClientSession>
+  >();
+  const other = (db: MongooseConnection<OtherSession>) => mongoDatabase(db);
+  expectTypeOf(other).returns.toEqualTypeOf<MongoDatabase<OtherSession>>();
+  expectTypeOf<[MongoDatabase<OtherSession>, OtherSession, string, number]>().toExtend<
+    Parameters<typeof mongoFenceGuard>
+  >();
+});
