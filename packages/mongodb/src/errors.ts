@@ -23,7 +23,8 @@ export function hasLabel(error: unknown, label: string): boolean {
 
 /** Whether a transaction did not commit, and may succeed when it runs again from its start. */
 export function isTransient(error: unknown): boolean {
-  return hasLabel(error, 'TransientTransactionError');
+  const code = (error as { code?: unknown } | null | undefined)?.code;
+  return code === 'TRANSACTION_CONFLICT' || hasLabel(error, 'TransientTransactionError');
 }
 
 /**
