@@ -1,7 +1,12 @@
-import type { ClientSession, Db } from 'mongodb';
+import type { Db } from 'mongodb';
 import type mongoose from 'mongoose';
 import { expectTypeOf, test } from 'vitest';
-import { type MongoDatabase, mongoDatabase, type mongoFenceGuard, type MongooseConnection } from '../src/index.js';
+import {
+  type MongoDatabase,
+  mongoDatabase,
+  type mongoFenceGuard,
+  type MongooseConnection,
+} from '../src/index.js';
 
 /** A session of the copy of the driver that Mongoose installs if the service has another version. */
 interface OtherSession {
@@ -10,10 +15,8 @@ interface OtherSession {
 }
 
 test('sessions have the type that the connection gives them', () => {
-  expectTypeOf((db: Db) => mongoDatabase(db)).returns.toEqualTypeOf<MongoDatabase<ClientSession>>();
-  expectTypeOf((db: mongoose.Connection) => mongoDatabase(db)).returns.toEqualTypeOf<
-    MongoDatabase<mongoose.ClientSession>
-  >();
+  expectTypeOf((db: Db) => mongoDatabase(db)).returns.toEqualTypeOf<MongoDatabase>();
+  expectTypeOf((db: mongoose.Connection) => mongoDatabase(db)).returns.toEqualTypeOf<MongoDatabase>();
   const other = (db: MongooseConnection<OtherSession>) => mongoDatabase(db);
   expectTypeOf(other).returns.toEqualTypeOf<MongoDatabase<OtherSession>>();
   expectTypeOf<[MongoDatabase<OtherSession>, OtherSession, string, number]>().toExtend<
