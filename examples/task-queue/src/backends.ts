@@ -11,7 +11,7 @@ import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
 import { createTransport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
-import { randomId, systemRuntime } from '@quorate/runtime';
+import { errorCode, randomId, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -96,6 +96,10 @@ async function connectRaft({ id, ports, directory }: WorkerArguments): Promise<L
     transport,
     storage: createFileLog({ directory: `${directory}/${id}` }),
     stateMachine: machine,
+    // While a worker is frozen or starts again, the others may lack a leader for some time.
+    onError(error) {
+      if (errorCode(error.cause) !== 'NOT_LEADER') console.error(error);
+    },
   });
   const space = replicatedLockSpace({ log, machine });
   await transport.start();
