@@ -126,7 +126,7 @@ async function compare(
   const [first = []] = rates.values();
   const rows = [...rates].map(
     ([name, all]) =>
-      [name, { 'per second': readable(median(all)), 'of the first': ratio(all, first) }] as const,
+      [name, { 'per second': readable(median(all)), 'of the first': ratio(all, first).toFixed(2) }] as const,
   );
   reportTable(title, Object.fromEntries(rows));
 }
