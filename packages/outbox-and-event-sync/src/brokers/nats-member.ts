@@ -42,6 +42,7 @@ class TopicReader {
   /** The ids of the latest messages that were acknowledged. */
   #done = new Map<number, string>();
   #doneBefore = new Map<number, string>();
+  #turn: Promise<void> | undefined;
 
   constructor(
     readonly topic: string,
@@ -151,9 +152,19 @@ class TopicReader {
       this.request.deliver({
         record,
         signal: this.signal,
-        acknowledge,
+        acknowledge: () => this.#endOfTurn().then(acknowledge),
         redelivered: message.info.redelivered === true,
       });
+  }
+
+  /** The client writes to its socket in a microtask. Acknowledgements that wait for this share one write, instead of one each. */
+  #endOfTurn(): Promise<void> {
+    return (this.#turn ??= new Promise((resolve) => {
+      process.nextTick(() => {
+        this.#turn = undefined;
+        resolve();
+      });
+    }));
   }
 
   #inOrder(): JetStreamMessage[] {

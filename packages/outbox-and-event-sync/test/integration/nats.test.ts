@@ -1,10 +1,11 @@
+import { Socket } from 'node:net';
 import { jetstream } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { type JetStream, natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
-import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { message, NEVER, newName, placed, REFUSED, UNKNOWN, UNWANTED } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';
 
@@ -181,6 +182,20 @@ it('answers nothing for a message after another member has taken over', async ()
   await subscription.close();
   await connection.flush();
   expect(answers).toEqual([]);
+});
+
+it('acknowledges a backlog in few writes to the socket', async () => {
+  const stream = newName();
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  await broker.declare(['placed'], 'mailer');
+  await broker.publish(placed(1_000), NEVER);
+  const write = vi.spyOn(Socket.prototype, 'write');
+  onTestFinished(() => write.mockRestore());
+  await broker.subscribe(['placed'], 'mailer', () => undefined);
+  await expect.poll(async () => (await mailerOf(stream)).ack_floor.stream_seq).toBe(1_000);
+  const writes = write.mock.calls.filter(([bytes]) => Buffer.from(bytes).includes('+ACK')).length;
+  expect(writes).toBeGreaterThan(0);
+  expect(writes).toBeLessThan(250);
 });
 
 it('delivers a message however often it came back', async () => {
