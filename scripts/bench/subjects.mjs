@@ -76,8 +76,8 @@ export const HEADLINES = [
   },
   {
     subject: 'tcc-saga',
-    what: 'a saga of three steps, 32 at a time',
-    needs: 'a declared saga without an `id`',
+    what: 'a declared saga of three steps, 32 at a time',
+    needs: 'no option',
     against: 'four bare commits',
     table: /^Sagas of three/,
     row: '@quorate/tcc-saga',

@@ -62,7 +62,10 @@ const queues = [ours, await startAlone('graphile-worker'), await startAlone('pg-
 const dbos = await startAlone('DBOS');
 await measureIdle([...queues, dbos]);
 
-await measureRates('Orders with an event, 8 at a time', queues, (one) => one.run('orders', 8, roundMs));
+const plain = await startAlone('a plain row that nobody reads');
+await measureRates('Orders with an event, 8 at a time', [...queues, plain], (one) =>
+  one.run('orders', 8, roundMs),
+);
 await measureRates(`A backlog of ${backlog.toLocaleString('en')} events`, queues, (one) =>
   one.run('backlog', backlog),
 );
@@ -76,7 +79,7 @@ for (const width of [32, 1])
 const byHand = [await startAlone('two advisory lock calls'), await startAlone('two updates of a row')];
 await measureRates('Locks, in sequence', [ours, ...byHand], (one) => one.run('locks', roundMs / 2));
 
-for (const service of [...queues, dbos]) await service.run('verify');
+for (const service of [...queues, plain, dbos]) await service.run('verify');
 await endScripts();
 await admin.end();
 await server.stop();

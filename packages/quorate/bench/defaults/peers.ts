@@ -1,4 +1,4 @@
-/** The other libraries, and locks by hand. The two job queues are tuned for throughput as their manuals advise. */
+/** The other libraries, and baselines in plain `pg`. The two job queues are tuned for throughput as their manuals advise. */
 import { strict as assert } from 'node:assert';
 import type { Pool, PoolClient } from 'pg';
 import { type Contender, countRows, type Events, type Placed, type Site, STEPS } from './contract.js';
@@ -129,6 +129,18 @@ export async function startDbos({ url, pool, load, runStep }: Site): Promise<Con
       completed: () => countRows(pool, `dbos.workflow_status where status = 'SUCCESS'`),
     },
   };
+}
+
+/** The limit of every outbox: a second insert in the transaction. Nothing reads the row, and the event counts as handled at once. */
+export async function startPlainRows({ pool, handle }: Site): Promise<Contender> {
+  await pool.query('create table plain_events (seq bigserial primary key, payload jsonb not null)');
+  const insert = async (client: PoolClient, events: readonly Placed[]): Promise<void> => {
+    for (const event of events) {
+      await client.query('insert into plain_events (payload) values ($1)', [JSON.stringify(event)]);
+      handle?.(event);
+    }
+  };
+  return { events: { transaction: transactions(pool, insert), unfinished: () => Promise.resolve(0) } };
 }
 
 /** The fastest lock that PostgreSQL has. It writes nothing, so it has no fence, and it ends with its connection. */

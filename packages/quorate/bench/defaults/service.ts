@@ -1,7 +1,14 @@
 /** One service with one library, in a process of its own. It runs the workloads that its parent names. Any error ends it. */
 import { createRequire } from 'node:module';
 import { Pool } from 'pg';
-import { startAdvisoryLocks, startDbos, startGraphileWorker, startPgBoss, startRowLocks } from './peers.js';
+import {
+  startAdvisoryLocks,
+  startDbos,
+  startGraphileWorker,
+  startPgBoss,
+  startPlainRows,
+  startRowLocks,
+} from './peers.js';
 import { startQuorate } from './quorate.js';
 import { Ledger, Workloads } from './workloads.js';
 
@@ -10,6 +17,7 @@ const LIBRARIES = {
   'graphile-worker': startGraphileWorker,
   'pg-boss': startPgBoss,
   DBOS: startDbos,
+  'a plain row that nobody reads': startPlainRows,
   'two advisory lock calls': startAdvisoryLocks,
   'two updates of a row': startRowLocks,
 };
