@@ -26,8 +26,12 @@ for (const { name, folder, script } of subjects.filter(
     env: { ...process.env, BENCH_FINDINGS: file },
     stdio: ['ignore', 'inherit', 'inherit'],
   });
-  if (status === 0 && existsSync(file)) {
-    const reported = readFileSync(file, 'utf8')
+  const text = status === 0 && existsSync(file) ? readFileSync(file, 'utf8') : undefined;
+  if (text?.includes('NaN')) {
+    console.error(`The benchmark of ${name} lacks a peer that its ratios need; its section stays as it was.`);
+    process.exitCode = 1;
+  } else if (text !== undefined) {
+    const reported = text
       .trim()
       .split('\n')
       .map((line) => JSON.parse(line));

@@ -35,6 +35,9 @@ it('npm run bench renews the sections that it ran, and keeps the others and thos
   const page = run(1);
   expect(page).toMatch(/\| first \|\n\n## b.*\| second \|\n$/s);
   expect(run(2, 'c')).toBe(page);
+  // A ratio to a peer that is not installed.
+  define('packages/a', 'NaN');
+  expect(run(1, 'a')).toBe(page);
   expect(run(0, 'b', '--rounds', '3')).toMatch(
     /`npm run bench -- b --rounds 3`.*\| second --rounds 3 \|\n$/s,
   );

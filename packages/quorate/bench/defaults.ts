@@ -69,6 +69,7 @@ await measureRates('Orders with an event, 8 at a time', [...queues, plain], (one
 await measureRates(`A backlog of ${backlog.toLocaleString('en')} events`, queues, (one) =>
   one.run('backlog', backlog),
 );
+for (const service of queues) await vacuum(service);
 await measureLatency('Commit to handler, in the same process', queues, queues);
 const publishers = await Promise.all(queues.map(({ library }) => start(library, true)));
 await measureLatency('Commit to handler, from another process', publishers, queues);
@@ -91,15 +92,26 @@ async function startAlone(library: Library): Promise<Service> {
 }
 
 async function start(library: Library, onlyPublishes: boolean): Promise<Service> {
-  const url = new URL(`/${databaseOf(library)}`, server.url).href;
-  const setup: Setup = { library, url, peers, onlyPublishes };
+  const setup: Setup = { library, url: urlOf(library), peers, onlyPublishes };
   const child = runScript(new URL('defaults/service.ts', import.meta.url), setup, profile, node);
   await ask(child, undefined);
   return { library, run: (...command) => ask(child, command) as never };
 }
 
+function urlOf(library: Library): string {
+  return new URL(`/${databaseOf(library)}`, server.url).href;
+}
+
 function databaseOf(library: Library): string {
   return library.toLowerCase().replaceAll(/\W/g, '_');
+}
+
+/** Until the server removes the dead rows of a backlog by itself, a queue may have to read past them. */
+async function vacuum({ library }: Service): Promise<void> {
+  const client = new Client({ connectionString: urlOf(library) });
+  await client.connect();
+  await client.query('vacuum');
+  await client.end();
 }
 
 /** The server counts the statements, and then stops counting, which would slow the other measurements. */
