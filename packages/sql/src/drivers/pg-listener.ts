@@ -158,6 +158,8 @@ class Listener implements PgListener {
   readonly #loop: Loop;
   readonly #subscriptions = new Set<Subscription>();
   readonly #closing = new AbortController();
+  /** Each statement of a connection waits for the one before, because `pg` has deprecated its own queue. */
+  readonly #lastAnswers = new WeakMap<PgPoolClient, Promise<unknown>>();
   /** Resolves when nobody listens any more, and the connection is back in the pool. */
   #atWork: Deferred<void> | undefined;
   #current: Current | undefined;
@@ -373,8 +375,8 @@ class Listener implements PgListener {
       const limit = { timeoutMs: this.#selfTestMs, what: 'a notification to itself', signal };
       await withDeadline(this.#runtime, limit, () => arrived.promise).catch(async (error: unknown) => {
         signal.throwIfAborted();
-        // A connection that has gone silent is no sign of a pooler.
-        await this.#answer(client, 'select 1');
+        // A connection that has gone silent is no sign of a pooler. A pooler mostly passes this to the session that listens.
+        await this.#answer(client, `unlisten ${channel}`);
         throw new ListenUnavailableError(error);
       });
       await this.#answer(client, `unlisten ${channel}`);
@@ -406,7 +408,9 @@ class Listener implements PgListener {
   /** Runs a statement that has to be answered in time. */
   async #answer(client: PgPoolClient, statement: string, timeoutMs = this.#timeoutMs): Promise<void> {
     const limit = { timeoutMs, what: 'a statement of a listening connection' };
-    await withDeadline(this.#runtime, limit, () => client.query(statement));
+    const answer = Promise.resolve(this.#lastAnswers.get(client)).then(() => client.query(statement));
+    this.#lastAnswers.set(client, Promise.allSettled([answer]));
+    await withDeadline(this.#runtime, limit, () => answer);
   }
 
   /** Returns a connection without the channels that it listened on. */

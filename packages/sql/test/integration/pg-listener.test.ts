@@ -57,6 +57,26 @@ function nextState(state: ListenerEvent['state']): Promise<ListenerEvent> {
 }
 
 describe('a listener', () => {
+  test('sends one statement at a time, because pg has deprecated its queue', async () => {
+    const own = poolOf(database.url);
+    let most = 0;
+    own.on('connect', (client) => {
+      const query = client.query.bind(client) as (text: string) => Promise<unknown>;
+      let open = 0;
+      const counted = (text: string) => {
+        most = Math.max(most, ++open);
+        return query(text).finally(() => open--);
+      };
+      Object.assign(client, { query: counted });
+    });
+    const listener = pgListener(own);
+    await listener.listen('first', () => undefined);
+    const stops = await Promise.all(['a', 'b', 'c'].map((name) => listener.listen(name, () => undefined)));
+    await Promise.all([...stops.map((stop) => stop()), listener.close()]);
+    await own.end();
+    expect(most).toBe(1);
+  });
+
   test('hears its channels and no others, until it stops, and gives its connection back', async () => {
     // On a clock that stands still, stopping waits for the server however slow that is.
     await using listener = pgListener(pool, { runtime: createVirtualRuntime() });
@@ -245,6 +265,8 @@ describe('behind a transaction pooler', () => {
     const listener = pgListener(pooled, { selfTestMs: 300 });
     await expect(listener.listen('any', () => undefined)).rejects.toBeInstanceOf(ListenUnavailableError);
     await listener.close();
+    // The pooler hands out the session that it used last.
+    expect((await pooled.query('select pg_listening_channels()')).rows).toEqual([]);
 
     const db = pgDatabase(pooled);
     const migrations = [{ id: 1, name: 'pooled', sql: { postgres: 'create table pooled (n int)' } }];
