@@ -20,6 +20,8 @@ const run = promisify(execFile);
 const root = join(import.meta.dirname, '..');
 const work = mkdtempSync(join(tmpdir(), 'quorate-packages-'));
 const require = createRequire(import.meta.url);
+/** Nobody uses these without their peer. */
+const TYPED_BY_A_PEER = ['@quorate/mongodb'];
 let failures = 0;
 
 /** Runs a check and prints one line about it. If the check fails, prints the program's output too. */
@@ -97,6 +99,16 @@ try {
       await node(['--input-type=commonjs', '--eval', `require('${name}')`]);
     });
   }
+  await check('the types of the root entries need no driver, even without skipLibCheck', async () => {
+    const program = packages
+      .filter(({ name }) => !TYPED_BY_A_PEER.includes(name))
+      .map(({ name }, at) => `export * as entry${at} from '${name}';\n`);
+    const files = ['roots.mts', 'roots.cts'];
+    for (const file of files) writeFileSync(join(project, file), program.join(''));
+    const settings = ['--strict', '--noEmit', '--module', 'nodenext', '--types', 'node', '--typeRoots'];
+    const compiler = join(root, 'node_modules/typescript7/bin/tsc');
+    await node([compiler, ...settings, join(root, 'node_modules/@types'), ...files]);
+  });
   for (const [ending, load] of [
     ['js', 'await import'],
     ['cjs', 'require'],

@@ -1,15 +1,9 @@
 /** The two kinds of database, as the code that joins the parts sees them. */
-import type { DatabaseParts } from '@quorate/mongodb/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { isSessionDatabase, type SessionDatabase } from './session-database.js';
 
 /** One of SQL, or one that brings its own stores. */
 export type AnyDatabase = SqlDatabase<Dialect> | SessionDatabase;
-
-/** The stores of locks and of the retention. */
-export function storesOf(db: SessionDatabase): DatabaseParts {
-  return db.quorateParts as DatabaseParts;
-}
 
 /** For a function that has a signature for each kind, and behaves alike with both. */
 export function asSql(db: AnyDatabase): SqlDatabase<Dialect> {

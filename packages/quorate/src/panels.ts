@@ -13,7 +13,8 @@ import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, qualify, textOf } from '@quorate/sql/internal';
 import type { Coordinator } from '@quorate/tcc-saga';
-import { type AnyDatabase, storesOf } from './any-database.js';
+import type { AnyDatabase } from './any-database.js';
+import { storesOf } from './own-stores.js';
 import { isSessionDatabase } from './session-database.js';
 
 /** The parts whose tables are there. */

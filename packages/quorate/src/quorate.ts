@@ -36,7 +36,8 @@ import {
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
-import { type AnyDatabase, asSql, placeOf, storesOf } from './any-database.js';
+import { type AnyDatabase, asSql, placeOf } from './any-database.js';
+import { storesOf } from './own-stores.js';
 import type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
 import { drainAll } from './drain.js';

@@ -4,7 +4,8 @@ import { type ErrorReporter, errorReporter, type ErrorReportOptions, type Runtim
 import { settleWithin } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, textOf } from '@quorate/sql/internal';
-import { type AnyDatabase, placeOf, storesOf } from './any-database.js';
+import { type AnyDatabase, placeOf } from './any-database.js';
+import { storesOf } from './own-stores.js';
 import { isSessionDatabase } from './session-database.js';
 
 type Names = Pick<ReturnType<typeof storesOf>, 'retainInbox' | 'retainedInboxes'>;

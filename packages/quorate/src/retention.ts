@@ -3,7 +3,8 @@ import { pruneIdempotencyKeys } from '@quorate/http';
 import { errorCode, integerOption, optionNames } from '@quorate/runtime';
 import type { PruneOptions, SqlDatabase } from '@quorate/sql';
 import { type Coordinator, pruneBarrier } from '@quorate/tcc-saga';
-import { type AnyDatabase, asSql, storesOf } from './any-database.js';
+import { type AnyDatabase, asSql } from './any-database.js';
+import { storesOf } from './own-stores.js';
 import type { RetainedInboxes } from './retained-inboxes.js';
 import { isSessionDatabase } from './session-database.js';
 

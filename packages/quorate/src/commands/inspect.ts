@@ -8,7 +8,8 @@ import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quor
 import type { SqlDatabase } from '@quorate/sql';
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
 import { createCoordinator } from '@quorate/tcc-saga';
-import { type AnyDatabase, asSql, storesOf } from '../any-database.js';
+import { type AnyDatabase, asSql } from '../any-database.js';
+import { storesOf } from '../own-stores.js';
 import { databasePanels } from '../panels.js';
 import { missingMigrations, tablesOf } from '../tables.js';
 

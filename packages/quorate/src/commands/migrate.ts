@@ -2,7 +2,7 @@ import { choiceOption, integerOption, InvalidOptionError } from '@quorate/runtim
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, printGrants, printMigrations } from '@quorate/sql';
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
-import { storesOf } from '../any-database.js';
+import { storesOf } from '../own-stores.js';
 import { partOption, partsOf } from './parts.js';
 
 type Values = Readonly<Record<string, string>>;

@@ -2,7 +2,7 @@
 import type { MongoDatabase } from '@quorate/mongodb';
 import { describeError, errorCode } from '@quorate/runtime';
 import type { Document } from 'mongodb';
-import { storesOf } from '../any-database.js';
+import { storesOf } from '../own-stores.js';
 import { type Check, finding } from './checks.js';
 
 /** The oldest line of versions that the tests run on. */
