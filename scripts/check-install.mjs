@@ -120,8 +120,8 @@ async function useBundle(project) {
   await runSnippets(project, snippets);
   await inside(project, ['node_modules/.bin/quorate', '--version']);
   const entries = readdirSync(join(project, 'node_modules/quorate/dist/subpaths'))
-    // The API of OpenTelemetry is the one peer that a root entry needs.
-    .filter((file) => file.endsWith('.js') && file !== 'opentelemetry.js')
+    // The API of OpenTelemetry and the driver of MongoDB are the only peers that a root entry needs.
+    .filter((file) => file.endsWith('.js') && !['opentelemetry.js', 'mongodb.js'].includes(file))
     .map((file) => `quorate/${file.slice(0, -'.js'.length)}`);
   const program = ['quorate', ...entries]
     .map((entry, at) => `export * as entry${at} from '${entry}';\n`)
