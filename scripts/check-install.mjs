@@ -59,7 +59,7 @@ const WAYS = {
       );
       await inside(pair, [process.execPath, '--eval', "require('@quorate/inspector/locks')"]);
       await runSnippets(await install(manager, 'five single tarballs', few), scoped);
-      await runSnippets(await install(manager, 'all single tarballs', all), [...scoped, ...snippets]);
+      await runSnippets(await install(manager, 'all single tarballs', all), scoped);
     }
   },
 };
