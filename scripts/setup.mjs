@@ -60,6 +60,12 @@ function hasSqlite() {
   }
 }
 
+/** Points node-gyp at the headers beside the running Node, if it has them. Otherwise node-gyp downloads them. */
+function useLocalHeaders() {
+  const prefix = dirname(dirname(process.execPath));
+  if (existsSync(join(prefix, 'include/node/node.h'))) process.env.npm_config_nodedir ??= prefix;
+}
+
 function npm(what, ...args) {
   console.error(`[setup] ${what} ...`);
   const started = process.hrtime.bigint();
@@ -76,5 +82,6 @@ function npm(what, ...args) {
 
 if (!installed()) npm('installing dependencies with npm ci', 'ci', '--no-audit', '--no-fund');
 if (!process.argv.includes('--no-sqlite') && !hasSqlite()) {
+  useLocalHeaders();
   npm('fetching or compiling SQLite, this once', 'rebuild', 'better-sqlite3', '--ignore-scripts=false');
 }
