@@ -31,26 +31,17 @@ import {
   tracedToCaller,
 } from '@quorate/sql/internal';
 import { sparePoolOf } from './mysql2-spare.js';
+import {
+  type Done,
+  executePrepared,
+  type MysqlCallbackQueryable,
+  type Statement,
+} from './mysql2-statements.js';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
   query(statement: never): Promise<[unknown, unknown]>;
   execute(statement: never, values: never[]): Promise<[unknown, unknown]>;
-}
-
-/** One statement. Rows come as objects, whatever the pool was told. */
-interface Statement {
-  readonly sql: string;
-  readonly rowsAsArray: false;
-  readonly nestTables: false;
-}
-
-type Done = (error: unknown, result: unknown) => void;
-
-/** A connection with callbacks: that of `mysql2/promise` has one inside. */
-interface MysqlCallbackQueryable {
-  query(statement: Statement, done: Done): unknown;
-  execute(statement: Statement, values: never[], done: Done): unknown;
 }
 
 /** A connection of `mysql2/promise`. */
@@ -180,7 +171,7 @@ function runOn(client: MysqlQueryable): RunStatement {
       else resolve(result);
     };
     if (bound === undefined) inside.query(statement, settle);
-    else inside.execute(statement, bound, settle);
+    else executePrepared(inside, statement, bound, settle);
     return tracedToCaller(promise.then(resultOf));
   };
 }
