@@ -31,6 +31,8 @@ type Shared = 'db' | 'schema' | 'runtime' | 'onError' | 'logger';
 export interface QuorateOptions<Events extends object = Topics> extends ErrorReportOptions {
   /** A pool of `pg` or `mysql2`, a database of `better-sqlite3`, or the result of any adapter of `quorate/sql`. It stays open. */
   readonly db: DatabaseClient;
+  /** The name by which other services know this one, such as `orders`. All its replicas have the same, and it never changes. */
+  readonly service?: string;
   /**
    * Keeps the tables in this schema; on MySQL and SQLite it is a prefix. Give each service on a shared database its own.
    * @defaultValue that of `db`, or none

@@ -18,6 +18,7 @@ import {
   type ErrorReporter,
   errorReporter,
   type Health,
+  identifierOption,
   InvalidOptionError,
   numberOption,
   optionNames,
@@ -53,6 +54,7 @@ import { missingMigrations, tablesOf } from './tables.js';
 
 const OPTIONS = {
   db: true,
+  service: true,
   schema: true,
   events: true,
   sagas: true,
@@ -97,6 +99,7 @@ export async function quorate(
 ): Promise<Quorate | SessionQuorate> {
   const options = given as QuorateOptions;
   const { db, start = true, migrate: migrates = true } = optionNames('options', options, OPTIONS);
+  if (options.service !== undefined) identifierOption('service', options.service);
   booleanOption('start', start);
   booleanOption('migrate', migrates);
   if (isSessionDatabase(db) && options.schema !== undefined)

@@ -16,6 +16,7 @@ describe('quorate', () => {
   it.each([
     [{ db: 'postgres://ann:secret@host/shop' }, /^(?!.*secret).*db.*a pool of pg/],
     [{ lockBackend: undefined }, /lockBackend.*SQLite keeps no locks/],
+    [{ service: '' }, /: service must be/],
     [{ event: {} }, /event/],
     [{ events: { paid: 1 } }, /events\.paid/],
     [{ retention: { sagasMs: 30 } }, /retention\.sagasMs/],
