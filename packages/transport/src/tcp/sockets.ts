@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import {
   connect as tlsConnect,
@@ -121,6 +122,8 @@ export function connectTo(
 /** A server name for TLS: a host name, not an address. */
 const SERVER_NAME = /^(?=.*[A-Za-z])[A-Za-z0-9.-]+$/;
 
+const CERTIFICATE = /-----BEGIN [A-Z0-9 ]*CERTIFICATE-----/;
+
 /** Converts the options for OpenSSL. Throws `InvalidOptionError` if OpenSSL rejects them. */
 export function secureContext(tls: TcpTlsOptions): SecureContextOptions {
   const { ca, cert, key, passphrase, minVersion = 'TLSv1.3' } = tls;
@@ -128,12 +131,14 @@ export function secureContext(tls: TcpTlsOptions): SecureContextOptions {
     typeof part === 'string' ? part : Buffer.from(part);
   const authorities = typeof ca === 'string' || ca instanceof Uint8Array ? [ca] : ca;
   // OpenSSL skips whatever is not a certificate, and then trusts nobody.
-  if (!authorities.some((one) => /-----BEGIN [A-Z0-9 ]*CERTIFICATE-----/.test(pem(one).toString())))
+  if (!authorities.some((one) => CERTIFICATE.test(pem(one).toString())))
     throw new InvalidOptionError(
       'auth.tls.ca',
       'text without a certificate',
       'the PEM text of a certificate, as readFileSync gives it, and not its path',
     );
+  for (const one of authorities) checkWhole('auth.tls.ca', pem(one).toString());
+  checkWhole('auth.tls.cert', pem(cert).toString());
   const options: SecureContextOptions = {
     ca: authorities.map(pem),
     cert: pem(cert),
@@ -152,6 +157,20 @@ export function secureContext(tls: TcpTlsOptions): SecureContextOptions {
     );
   }
   return options;
+}
+
+/** Refuses a file that is cut off or damaged. OpenSSL would stop reading there without an error. */
+function checkWhole(option: string, text: string): void {
+  const refusal = (found: string): Error =>
+    new InvalidOptionError(option, found, 'whole certificates; read the file again once it is written');
+  if (/(?:^|\n)-{1,5}(?:B[A-Z0-9 ]*-{0,4})?$/.test(text)) throw refusal('text that ends within a marker');
+  const blocks = text.split(/(?=-----BEGIN )/).filter((block) => CERTIFICATE.test(block));
+  for (const [index, block] of blocks.entries())
+    try {
+      new X509Certificate(block);
+    } catch {
+      throw refusal(`text whose certificate ${String(index + 1)} is cut off or damaged`);
+    }
 }
 
 /** The other end's address and port, for people. */

@@ -56,13 +56,19 @@ describe('the end of a certificate', () => {
     expect(link.health?.()?.status).toBe('working');
   });
 
-  test('an expired certificate, or a path for the authority, is refused at the start and by setTls', async () => {
+  test('an expired or half-written certificate, or a path for the authority, is refused at the start and by setTls', async () => {
     const expired = { ca: authority.pem, ...(await authority.issueExpired({ type: 'dns', value: 'a' })) };
     const path = { cert: '', key: '', ...identities['a'], ca: 'certificates/ca.pem' };
     const a = await node('a');
     for (const [settings, problem] of [
       [expired, /auth\.tls\.cert.*expired at 2021/],
       [path, /auth\.tls\.ca.*not its path/],
+      [{ ...path, ca: authority.pem.slice(0, 300) }, /auth\.tls\.ca.*certificate 1 is cut off/],
+      [{ ...path, ca: `${authority.pem}\n${authority.pem.slice(0, 300)}` }, /certificate 2 is cut off/],
+      [
+        { ...path, ca: authority.pem, cert: `${path.cert}\n-----BEGIN CER` },
+        /auth\.tls\.cert.*within a marker/,
+      ],
     ] as const) {
       expect(() => createTcpLink({ self: 'a', clusterId: 'c', auth: { tls: settings } })).toThrow(problem);
       expect(() => a.link.setTls(settings)).toThrow(problem);
