@@ -105,6 +105,8 @@ function causesOf(
   }
   const origins = causes.map((headers) => propagation.extract(ROOT_CONTEXT, headers));
   const [first = ROOT_CONTEXT] = origins;
+  if (traceId !== undefined && trace.getSpanContext(first) === undefined)
+    return { parent: within(first, traceId, sagaSampleRatio), links: [] };
   if (causes.length === 1 && (kind !== 'consumer' || messages === 'parent'))
     return { parent: first, links: [] };
   const links = origins.flatMap((origin) => {

@@ -1,7 +1,6 @@
-import { AsyncResource } from 'node:async_hooks';
 import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox-and-event-sync';
 import { type ErrorReporter, errorReporter, type ErrorReportOptions, type Runtime } from '@quorate/runtime';
-import { settleWithin } from '@quorate/runtime/internal';
+import { detached, settleWithin } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, textOf } from '@quorate/sql/internal';
 import { type AnyDatabase, placeOf } from './any-database.js';
@@ -32,8 +31,6 @@ export class RetainedInboxes {
   readonly #report: ErrorReporter;
   readonly #used = new Map<string, { readonly inbox: Inbox; writeAt: number }>();
   readonly #keepMs: number | null;
-  /** `use` may be called inside a transaction, which the write must not be taken for a part of. */
-  readonly #outside = new AsyncResource('RetainedInboxes');
   #writes: Promise<unknown> = Promise.resolve();
 
   constructor(db: AnyDatabase, runtime: Runtime, reporting: ErrorReportOptions, keepMs: number) {
@@ -53,7 +50,8 @@ export class RetainedInboxes {
       used.writeAt = this.#runtime.monotonic() + REWRITE_MS;
       const write = (): Promise<unknown> => this.#names.retainInbox(consumer, this.#keepMs);
       this.#writes = this.#writes
-        .then(() => this.#outside.runInAsyncScope(write))
+        // `use` may be called inside a transaction, which the write must not be taken for a part of.
+        .then(() => detached(write))
         .catch((error: unknown) => {
           this.#report(error, `only this replica prunes the inbox ${JSON.stringify(consumer)} for now`);
         });

@@ -39,3 +39,4 @@ export { isOutage } from './errors/outage.js';
 export { processWide, shareIdentity } from './process-wide.js';
 export { type DrainLimit, limitedDrain } from './scheduling/drain.js';
 export { IdleClock, LONGEST_SLEEP_MS, sleepAfterOption } from './scheduling/idle-clock.js';
+export { detached, inRestoredContext } from './context.js';

@@ -36,7 +36,7 @@ describe('Deadlines', () => {
     expect(runtime.pendingTimers).toBe(0);
   });
 
-  it('runs callbacks in the async context of the table, not of the caller', async () => {
+  it('runs callbacks in nobody’s async context', async () => {
     const runtime = createVirtualRuntime();
     const context = new AsyncLocalStorage<string>();
     const deadlines = context.run('the maker', () => new Deadlines(runtime));
@@ -47,7 +47,7 @@ describe('Deadlines', () => {
       context.run('a caller', () => deadlines.add(entry, dueMs));
     }
     await context.run('the clock', () => runtime.advance(30));
-    expect(seen).toEqual(['the maker', 'the maker']);
+    expect(seen).toEqual([undefined, undefined]);
   });
 
   it('takes entries while others expire, and cancels its timer when cleared', async () => {

@@ -1,4 +1,5 @@
 import { platform } from '#platform';
+import { detached } from '../context.js';
 import { InvalidOptionError, QuorateError } from './errors.js';
 import { functionOption } from '../values/options.js';
 import { withoutRepeats } from './repeats.js';
@@ -43,7 +44,7 @@ export function errorReporter(
   /** An async function catches what a handler throws and what its promise rejects with. */
   const call = async (handle: () => unknown): Promise<void> => {
     try {
-      await handle();
+      await detached(handle);
     } catch (error) {
       warn(failure(error, 'onError or logger failed itself'));
     }

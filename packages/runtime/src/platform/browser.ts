@@ -66,7 +66,7 @@ export const platform: Platform = {
   },
   // Timers keep no page alive, and a page has no asynchronous context.
   unref: () => undefined,
-  context: () => ({ runInAsyncScope: (run, self) => run.call(self) }),
+  detached: (run) => run(),
   nextTurn: (run) => setTimeout(run),
   allocate: (size) => new WebBytes(size),
   view: (bytes) => new WebBytes(bytes.buffer as ArrayBuffer, bytes.byteOffset, bytes.byteLength),

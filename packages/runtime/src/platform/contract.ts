@@ -27,8 +27,8 @@ export interface Platform {
   readonly unref: (timer: NodeJS.Timeout) => void;
   /** Runs a function in a later turn of the event loop. */
   readonly nextTurn: (run: () => void) => void;
-  /** Remembers the caller's asynchronous context. */
-  readonly context: (name: string) => { runInAsyncScope<This>(run: (this: This) => void, self: This): void };
+  /** Runs a function in an empty asynchronous context. */
+  readonly detached: <T>(run: () => T) => T;
   /** Bytes with any content. */
   readonly allocate: (size: number) => Bytes;
   /** The same memory, without a copy. */

@@ -14,12 +14,27 @@ const symbols = Symbol as { dispose?: symbol; asyncDispose?: symbol };
 symbols.dispose ??= Symbol.for('nodejs.dispose');
 symbols.asyncDispose ??= Symbol.for('nodejs.asyncDispose');
 
+/**
+ * The context in which this module was loaded. That may be a request's, and Node has no call that makes an empty one, so the
+ * stores are cleared here. Node keeps them under the first name up to version 22, and under the second from 24 on.
+ */
+function rootContext(): AsyncResource {
+  const resource = new AsyncResource('quorate');
+  for (const key of Object.getOwnPropertySymbols(resource))
+    if (key.description === 'kResourceStore' || key.description === 'context_frame')
+      Reflect.set(resource, key, undefined);
+  return resource;
+}
+
+const root = /* @__PURE__ */ rootContext();
+
 export const platform: Platform = {
   clock: performance,
   randomBytes: (size) => new Uint8Array(randomBytes(size)),
   unref: (timer) => timer.unref(),
   nextTurn: (run) => setImmediate(run),
-  context: (name) => new AsyncResource(name),
+  // Each call has a resource of its own, because `enterWith` writes to the current one.
+  detached: (run) => root.runInAsyncScope(() => new AsyncResource('quorate')).runInAsyncScope(run),
   allocate: (size) => Buffer.allocUnsafe(size),
   view: (bytes) => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength),
   utf8Length: (text) => Buffer.byteLength(text),

@@ -1,5 +1,5 @@
-import { platform } from '#platform';
 import { popHeap, pushHeap } from '../collections/heap.js';
+import { detached } from '../context.js';
 import type { Runtime, Timer } from '../runtime.js';
 
 interface Bucket {
@@ -70,7 +70,7 @@ const MIN_SWEEP = 256;
  * again; the timer is set for the earliest bucket and, when that one turns out to be empty, simply set again for the
  * next that is not. A deadline never fires early, and late by less than a millisecond plus what the runtime's timer adds.
  *
- * `expired` runs in the async context in which the table was made: the timer belongs to all entries, not to the
+ * `expired` runs in an empty async context: the timer belongs to all entries, not to the
  * caller that added the first one.
  *
  * Invariant: `#heap` holds each bucket of `#buckets` once, the earliest first, and the timer is set for no later
@@ -83,7 +83,6 @@ export class Deadlines {
   #sweepAt = MIN_SWEEP;
   #timer: Timer | undefined;
   #timerDueMs = Infinity;
-  readonly #context = platform.context('quorate.Deadlines');
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -140,7 +139,7 @@ export class Deadlines {
     this.#timer = this.#runtime.setTimer(dueMs - this.#runtime.monotonic(), () => {
       this.#timer = undefined;
       this.#timerDueMs = Infinity;
-      this.#context.runInAsyncScope(() => this.#expire(), this);
+      detached(() => this.#expire());
     });
   }
 

@@ -4,6 +4,7 @@
  *     wait ──▶ turn ──resolves with a delay──▶ wait
  *               └────throws, or its deadline passes──▶ report ──▶ back off ──▶ turn
  */
+import { detached } from '../context.js';
 import { abortable, sleep } from './abort.js';
 import { Alarm } from './alarm.js';
 import { type Backoff, backoff, type BackoffOptions } from './backoff.js';
@@ -74,9 +75,9 @@ export interface Loop extends HealthSource {
   stop(drainMs: number): Promise<void>;
 }
 
-/** Starts a loop that survives every failure of its turns, and notices a turn that hangs. */
+/** Starts a loop that survives every failure of its turns, and notices a turn that hangs. It inherits no async context. */
 export function startLoop(options: LoopOptions): Loop {
-  return new BackgroundLoop(options);
+  return detached(() => new BackgroundLoop(options));
 }
 
 class BackgroundLoop implements Loop {

@@ -15,7 +15,7 @@ export interface SpanOptions {
   readonly causes?: readonly TraceHeaders[];
   /**
    * 32 hexadecimal digits that all spans of one long-running affair share, whichever process they are in. For operations
-   * without `causes`.
+   * whose `causes` name no trace.
    */
   readonly traceId?: string;
 }

@@ -1,5 +1,12 @@
 /** The coordinator as its users see it: options, calls and their guarantees. */
-import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
+import type {
+  DrainOptions,
+  DrainResult,
+  ErrorReportOptions,
+  Health,
+  RestoreContext,
+  Runtime,
+} from '@quorate/runtime';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition, InputOf, OutcomeOf, SignalsOf } from '../definition/definition.js';
 import type { Instance } from '../operations/instance.js';
@@ -75,6 +82,10 @@ export interface CoordinatorOptions extends ErrorReportOptions {
    * @defaultValue true
    */
   readonly pagedSteps?: boolean;
+  /** Makes headers for each `begin`, such as the tenant of the request that is being served. The trace context is added anyway. */
+  readonly headers?: () => Readonly<Record<string, string>>;
+  /** Wraps each step, compensation and hook, which otherwise run in an empty async context. It gets the instance's headers. */
+  readonly restoreContext?: RestoreContext;
 }
 
 /** Options of {@link createCoordinator} on MongoDB. */
@@ -103,6 +114,8 @@ export interface BeginOptions<Input, Tx = SqlTransaction<Dialect>> {
    * @defaultValue 0
    */
   readonly delayMs?: number;
+  /** Stored with the instance, its children and its next runs, for `restoreContext`. At most 16 KiB as JSON. */
+  readonly headers?: Readonly<Record<string, string>>;
   /**
    * A transaction of the caller's on the coordinator's database: the instance begins when it commits, or never.
    * After the commit call {@link Coordinator.wake} or {@link Coordinator.wait}, which spares the wait for the poll.

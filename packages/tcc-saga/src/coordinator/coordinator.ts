@@ -4,6 +4,7 @@ import {
   type DrainOptions,
   type DrainResult,
   errorReporter,
+  functionOption,
   type Health,
   identifierOption,
   integerOption,
@@ -30,7 +31,9 @@ import type {
   SignalOptions,
   WaitOptions,
 } from './contract.js';
+import { headersOfBegin } from './headers.js';
 import { forceEnd, postMessage } from './messages.js';
+import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './option-names.js';
 import { pruner } from './pruning.js';
 import { graphOf, rerunOfFunction, rerunRecord } from '../core/rerun.js';
 import { isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
@@ -82,6 +85,7 @@ class TccCoordinator implements Coordinator {
   readonly #definitions = new Map<string, AnyDefinition>();
   readonly #leaseMs: number;
   readonly #pagedSteps: boolean;
+  readonly #headers: () => unknown;
   readonly #waiters: Waiters;
   readonly #worker: Worker;
   readonly #rateLimits: RateLimits;
@@ -90,26 +94,12 @@ class TccCoordinator implements Coordinator {
   #closing: Promise<void> | undefined;
 
   constructor(options: CoordinatorOptions | SessionCoordinatorOptions) {
-    optionNames('options', options, {
-      db: true,
-      definitions: true,
-      runtime: true,
-      owner: true,
-      leaseMs: true,
-      pollMs: true,
-      sleepAfterMs: true,
-      timeoutMs: true,
-      concurrency: true,
-      stuckAfter: true,
-      hooksPerCommit: true,
-      pagedSteps: true,
-      onError: true,
-      logger: true,
-    });
+    optionNames('options', options, COORDINATOR_OPTIONS);
     this.#runtime = options.runtime ?? systemRuntime;
     this.owner = identifierOption('owner', options.owner ?? `coordinator-${randomId(this.#runtime)}`);
     this.#leaseMs = numberOption('leaseMs', options.leaseMs ?? 15_000, { min: 100, max: 86_400_000 });
     this.#pagedSteps = options.pagedSteps !== false;
+    this.#headers = functionOption('headers', options.headers ?? (() => undefined));
     const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
     for (const definition of options.definitions ?? []) this.register(definition);
     const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });
@@ -152,6 +142,7 @@ class TccCoordinator implements Coordinator {
       leaseMs: this.#leaseMs,
       concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
       stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
+      restoreContext: options.restoreContext && functionOption('restoreContext', options.restoreContext),
       definitions: () => [...this.#definitions.values()],
       definitionOf: (name, version) => this.#definitions.get(keyOf({ name, version })),
       begun: (row) => {
@@ -200,14 +191,15 @@ class TccCoordinator implements Coordinator {
   ): Promise<BeginResult> {
     this.#refuseWhenClosed('begin');
     const definition = heldCopy(given, this.#definitions);
-    optionNames('options', options, { input: true, id: true, dedupeKey: true, delayMs: true, tx: true });
+    optionNames('options', options, BEGIN_OPTIONS);
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
-    const { tx, dedupeKey } = options;
+    const { tx, dedupeKey, input } = options;
+    const headers = headersOfBegin(this.#headers(), options.headers);
     if (tx !== undefined) this.#backend.checkTransaction(tx);
     const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
     const isNamed = options.id !== undefined || dedupeKey !== undefined;
     const row: Omit<BeginRow, 'lease'> = {
-      ...(await firstRow(this.#runtime, definition, { id, input: options.input, paged: this.#pagedSteps })),
+      ...(await firstRow(this.#runtime, definition, { id, input, headers, paged: this.#pagedSteps })),
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
       delayMs,
       deferred: tx !== undefined || delayMs > 0,

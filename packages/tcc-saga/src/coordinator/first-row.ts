@@ -1,6 +1,7 @@
 /** The row with which an instance begins: by a caller, as a child, or as the next run of a function saga. */
 import { createHash } from 'node:crypto';
 import { identifierOption, randomId, type Runtime } from '@quorate/runtime';
+import { detached } from '@quorate/runtime/internal';
 import { initialSaga, type SagaRecord, type StepRecord } from '../core/saga.js';
 import { isWait } from '../core/step-table.js';
 import { initialRecord } from '../core/tcc.js';
@@ -12,16 +13,22 @@ import { Replay } from '../function/replay.js';
 import { pagedRecord } from '../stores/pages.js';
 import type { BeginRow, InstanceRecord } from '../stores/store.js';
 import { codec, inputOf, MAX_JSON_BYTES } from '../values.js';
+import { type SagaHeaders, withoutTrace } from './headers.js';
 
 /** The facts of an instance that is about to begin. */
 export interface Beginning {
   readonly id: string;
   readonly input: unknown;
+  /** A child and a next run get those of the run that begins them. */
+  readonly headers: SagaHeaders | undefined;
   /** Whether a declared saga gets the paged format. A function saga always does. */
   readonly paged?: boolean;
   readonly parent?: string | undefined;
   readonly firstRun?: string | undefined;
 }
+
+/** The facts in which a child and a next run differ. */
+export type Origin = Omit<Beginning, 'id' | 'headers'>;
 
 /** A row that anybody may claim once it is committed. It reads the input before its first await. */
 export async function firstRow(
@@ -29,12 +36,13 @@ export async function firstRow(
   definition: AnyDefinition,
   beginning: Beginning,
 ): Promise<BeginRow> {
-  const { id, paged = false, parent, firstRun } = beginning;
+  const { id, paged = false, parent, firstRun, headers: given = {} } = beginning;
+  const headers = firstRun === undefined ? given : withoutTrace(given);
   const { text: input, types: inputTypes } = codec.encode('input', beginning.input, MAX_JSON_BYTES);
   let record: InstanceRecord & { readonly inputTypes?: unknown };
   if (isFunctionSaga(definition)) {
     const copy = inputOf({ input: JSON.parse(input), record: { inputTypes } });
-    const first = await firstOfFunction(definition, id, copy, randomId(runtime));
+    const first = await detached(() => firstOfFunction(definition, id, copy, randomId(runtime)));
     record = pagedRecord({
       ...first,
       inputTypes,
@@ -52,7 +60,7 @@ export async function firstRow(
     definition: definition.name,
     version: definition.version,
     input,
-    record,
+    record: Object.keys(headers).length === 0 ? record : { ...record, headers },
     shape: 'steps' in definition ? definition.shape : '',
     dedupeKey: undefined,
     deadlineMs: definition.deadlineMs,

@@ -22,7 +22,7 @@ import type { BeginRow, EndHook, StoreRow } from '../stores/store.js';
 import { inputOf, storedOutput } from '../values.js';
 import { type ChildEnd, lookAtChildren, rowOfHeld, type Wanted } from './child-steps.js';
 import { beginNextRun, noteRecentRun, resultOfChild } from './children.js';
-import { type Beginning, derivedId } from './first-row.js';
+import { derivedId, type Origin } from './first-row.js';
 import { park, unpark } from './parked-replays.js';
 import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
@@ -372,9 +372,10 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   /** The row of a child or of the next run; undefined if there is a problem with it. */
-  async #rowOf(what: string, wanted: Wanted, facts: Omit<Beginning, 'id'>): Promise<BeginRow | undefined> {
+  async #rowOf(what: string, wanted: Wanted, facts: Origin): Promise<BeginRow | undefined> {
     const id = derivedId(`${what} of ${this.id} ${String(this.#record.seed)}`);
-    return rowOfHeld(this.host, wanted, { id, ...facts }).catch((error: unknown) => {
+    const { headers } = this.instance.record;
+    return rowOfHeld(this.host, wanted, { id, headers, ...facts }).catch((error: unknown) => {
       this.#problem = asError(error);
       return undefined;
     });

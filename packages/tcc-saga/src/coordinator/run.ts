@@ -1,15 +1,23 @@
 import {
+  type BackoffOptions,
   deferred,
   describeError,
   QuorateError,
-  type BackoffOptions,
+  type RestoreContext,
   retry,
   type Runtime,
   sleep,
   type Timer,
   withSpan,
 } from '@quorate/runtime';
-import { backoffDelayMs, type Debt, Lease, type Quarantine } from '@quorate/runtime/internal';
+import {
+  backoffDelayMs,
+  type Debt,
+  detached,
+  inRestoredContext,
+  Lease,
+  type Quarantine,
+} from '@quorate/runtime/internal';
 import type { SqlTransaction } from '@quorate/sql';
 import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
@@ -17,6 +25,7 @@ import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
 import { AttemptLimit, type AttemptTerms, lateAttempt } from './attempt-limit.js';
 import type { Failures } from './failures.js';
+import { spanOf } from './headers.js';
 import type { RateLimits } from './rate-limits.js';
 import { History } from './history.js';
 import type { PoolQueue } from './pool-queue.js';
@@ -32,9 +41,6 @@ import {
   type StoreRow,
 } from '../stores/store.js';
 
-/** Ids that coordinators make are trace ids, too; those that callers choose need not be. */
-const TRACE_ID = /^(?!0{16})[0-9a-f]{16}(?!0{16})[0-9a-f]{16}$/;
-
 /** The coordinator, as its runs see it. */
 export interface RunHost {
   readonly store: Store;
@@ -47,6 +53,7 @@ export interface RunHost {
   readonly owner: string;
   readonly leaseMs: number;
   readonly stuckAfter: number;
+  readonly restoreContext?: RestoreContext | undefined;
   readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
   readonly definitions: () => readonly AnyDefinition[];
   /** A run has begun another instance. */
@@ -231,7 +238,8 @@ export abstract class Run {
   protected async save(row: StoreRow, hook: EndHook | undefined): Promise<Saved> {
     this.#storing = true;
     this.#hooking = hook !== undefined;
-    const result = hook === undefined ? await this.#saveAlone(row) : await this.#saveWith(row, hook);
+    const result =
+      hook === undefined ? await this.#saveAlone(row) : await detached(() => this.#saveWith(row, hook));
     this.#storing = this.#hooking = false;
     // An end that a cancellation has overtaken is undone like one whose hook failed. The next claim follows the order.
     if (typeof result === 'object' && result.locked === true) return 'hook-failed';
@@ -340,7 +348,10 @@ export abstract class Run {
     this.hasInvoked = true;
     this.point('invoking', branch, op);
     try {
-      this.#traced(op, branch, () => call(controller.signal, progress)).then(answer.resolve, answer.reject);
+      this.#inContext(op, branch, () => call(controller.signal, progress)).then(
+        answer.resolve,
+        answer.reject,
+      );
       const result = await answer.promise;
       this.host.failures.runs.succeeded(this.instance.definition, `${op} ${branch}`);
       return result;
@@ -359,22 +370,12 @@ export abstract class Run {
     for (const controller of this.#attempts.keys()) controller.abort(reason);
   }
 
-  /** Calls an operation within a span. The spans of one instance are one trace, whichever processes they are in. */
-  #traced<T>(op: BarrierOp, branch: string, call: () => Promise<T>): Promise<T> {
-    const { definition } = this.instance;
+  /** Calls the user's code within a span, and in the context that the instance's headers stand for. */
+  #inContext<T>(op: BarrierOp | 'end', branch: string | undefined, call: () => Promise<T>): Promise<T> {
+    const { instance, host } = this;
     return withSpan(
-      () => ({
-        name: `${op} ${definition} ${branch}`,
-        kind: 'client',
-        attributes: {
-          'quorate.saga.id': this.id,
-          'quorate.saga.definition': definition,
-          'quorate.saga.step': branch,
-          'quorate.saga.operation': op,
-        },
-        ...(TRACE_ID.test(this.id) && { traceId: this.id }),
-      }),
-      call,
+      () => spanOf(instance, op, branch),
+      () => inRestoredContext(host.restoreContext, instance.record.headers ?? {}, call),
     );
   }
 
@@ -463,7 +464,7 @@ export abstract class Run {
     try {
       return await this.#whenUnlocked(row, (checked) =>
         this.host.store.storeWith(checked, async (tx) => {
-          await hook(tx);
+          await this.#inContext('end', undefined, async () => await hook(tx));
           this.host.failures.runs.succeeded(this.instance.definition, 'hook');
           this.point('hooked');
         }),

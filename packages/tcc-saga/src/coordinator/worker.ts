@@ -1,6 +1,7 @@
 import { abortable, type Deferred, deferred, errorCode, type Health } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  detached,
   type DrainLimit,
   FairShare,
   HealthTracker,
@@ -190,7 +191,7 @@ export class Worker {
       this.wake();
       return;
     }
-    await this.#renew([run]).catch((error: unknown) => {
+    await detached(() => this.#renew([run])).catch((error: unknown) => {
       this.#options.failures.error('renew', error);
     });
     // It paused meanwhile, and the message has made it due.
@@ -329,7 +330,7 @@ export class Worker {
   /** Runs claimed instances in the slots that were `reserved` for them. A worker that closes gives them back untouched. */
   async #takeUp(claimed: readonly ClaimedInstance[], reserved: number, sentAt: number): Promise<void> {
     const { store, failures } = this.#options;
-    if (!this.#closing) for (const instance of claimed) this.#adopt(instance, sentAt);
+    if (!this.#closing) for (const instance of claimed) detached(() => this.#adopt(instance, sentAt));
     else if (claimed.length > 0)
       await store.release(claimed).catch((error: unknown) => {
         // The leases run out by themselves.

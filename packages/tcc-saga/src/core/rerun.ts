@@ -21,8 +21,15 @@ export function rerunRecord(shape: string, ended: SagaRecord, rerun: SagaRerun):
     if (step === undefined || name === rerun.from || !isPast(step)) continue;
     if (after.every((earlier) => earlier in steps)) steps[name] = { ...step, inherited: true };
   }
-  const { inputTypes, kinds } = ended;
-  return { status: 'running', steps, rerun, inputTypes, ...(kinds !== undefined && { kinds }) };
+  const { inputTypes, kinds, headers } = ended;
+  return {
+    status: 'running',
+    steps,
+    rerun,
+    inputTypes,
+    ...(kinds !== undefined && { kinds }),
+    ...(headers && { headers }),
+  };
 }
 
 /**

@@ -117,6 +117,8 @@ export interface SagaRecord {
   readonly rerun?: SagaRerun;
   /** Notes on the types in the input. */
   readonly inputTypes?: unknown;
+  /** The context of the code that began it; left out if there is none. */
+  readonly headers?: Readonly<Record<string, string>>;
   /** The kinds of the steps when it began, a letter each. */
   readonly kinds?: string;
   /** The remaining fields are those of function sagas. This one is the source of their random values. */

@@ -28,6 +28,8 @@ export interface Instance {
   /** Why it turned back. */
   readonly reason: CancelReason | SagaReason | undefined;
   readonly input: unknown;
+  /** The headers with which it was begun, if any. */
+  readonly headers?: Readonly<Record<string, string>>;
   /** The branches of a TCC; none for a saga. */
   readonly branches: Readonly<Record<string, BranchRecord>>;
   /** The steps of a saga that have begun, in that order; none for a TCC. */
@@ -103,6 +105,7 @@ export function instanceOf(found: StoredInstance): Instance {
     status: shownStatus(status, error) as Instance['status'],
     reason,
     input: inputOf(found),
+    ...(found.record.headers && { headers: { ...found.record.headers } }),
     branches: withOutputs(branches),
     steps: withOutputs(steps),
     dedupeKey,

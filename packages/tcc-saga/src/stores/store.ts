@@ -3,12 +3,14 @@ import { renewalSchedule, shareIdentity } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 
 /**
- * The durable state of an instance: a `TccRecord` or a `SagaRecord`. Stores look only at these two fields; the others are
+ * The durable state of an instance: a `TccRecord` or a `SagaRecord`. Stores look only at status and reason; the others are
  * kept as one JSON value.
  */
 export interface InstanceRecord {
   readonly status: string;
   readonly reason?: string;
+  /** The context of the code that began it; left out if there is none. */
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** A row to insert. */
