@@ -206,9 +206,14 @@ export class LockLease implements ReadWriteLease {
     });
   }
 
+  /** Tells the holder that the locks are closing. The lease is still held and renewed. */
+  abort(): void {
+    if (this.#released === undefined) this.#lost.abort(new LockClosedError(this.key));
+  }
+
   /** Ends the lease because the locks are closed. */
   async shut(): Promise<void> {
-    if (this.#released === undefined) this.#lost.abort(new LockClosedError(this.key));
+    this.abort();
     await this[Symbol.asyncDispose]();
   }
 

@@ -1,6 +1,7 @@
 import {
   abortable,
   deadline,
+  deferred,
   functionOption,
   type Health,
   integerOption,
@@ -107,7 +108,8 @@ export interface Locks extends AsyncDisposable {
    */
   health(): Health;
   /**
-   * Ends all waits with `LockClosedError`, aborts and releases all held locks, and closes the backend. Idempotent;
+   * Ends all waits with `LockClosedError`, aborts and releases all held locks, and closes the backend. A lock under `using`
+   * is kept until its work has returned, for `drainMs` at most. Idempotent;
    * returns within `drainMs` (by default 5 seconds) and a second, whatever the backend does. A lock that could not be released
    * by then ends with its lease.
    */
@@ -137,6 +139,9 @@ class LocksOverBackend implements Locks {
   readonly #held = new Registry<LockLease>();
   /** Acquisitions under way, and the cleanup after those that were given up. */
   readonly #pending = new Registry<Promise<unknown>>();
+  /** The calls of `using` whose work runs. */
+  readonly #working = new Registry<{ readonly lease: Lease; readonly done: Promise<unknown> }>();
+  readonly #reentrant = createReentrant(this, (lease, run) => this.#keepDuring(lease, run));
   readonly #closing = new Cancellation();
   #closed: Promise<void> | undefined;
   /** Owners are unique: the random part among clients, the number among the claims of one. */
@@ -205,7 +210,7 @@ class LocksOverBackend implements Locks {
   }
 
   reentrant(): ReentrantLocks {
-    return createReentrant(this);
+    return this.#reentrant;
   }
 
   election(key: string, options: ElectionOptions = {}): Election {
@@ -249,7 +254,12 @@ class LocksOverBackend implements Locks {
     this.#shared.waits.close();
     const dueMs = runtime.monotonic() + drainMs;
     const isDrained = await settleWithin(runtime, drainMs, this.#releaseAll());
-    const leftMs = Math.max(dueMs - runtime.monotonic(), CLOSE_GRACE_MS);
+    const endMs = Math.max(dueMs, runtime.monotonic() + CLOSE_GRACE_MS);
+    if (this.#working.size > 0) {
+      const releases = this.#held.values.map((lease) => lease.shut());
+      await settleWithin(runtime, CLOSE_GRACE_MS / 2, Promise.all(releases));
+    }
+    const leftMs = Math.max(endMs - runtime.monotonic(), 1);
     using limit = deadline(runtime, leftMs, { what: 'closing the backend' });
     const closed = backend.close({ signal: limit.signal }).catch((error: unknown) => {
       report(error, `closing the locks on ${describeValue(backend.name)} failed`);
@@ -276,7 +286,25 @@ class LocksOverBackend implements Locks {
     await (await this.#try(PROBE_KEY, MUTEX, {}))?.release();
   }
 
+  /** Makes `close` wait for `run` before it releases the lease. */
+  async #keepDuring<T>(lease: Lease, run: () => Promise<T>): Promise<T> {
+    const done = deferred();
+    const forget = this.#working.add({ lease, done: done.promise });
+    try {
+      return await run();
+    } finally {
+      forget();
+      done.resolve();
+    }
+  }
+
+  /** Aborts every lease at once. One that `using` holds is renewed until its work has returned. */
   async #releaseAll(): Promise<void> {
+    const inUse = new Set(this.#working.values.map(({ lease }) => lease));
+    for (const lease of this.#held.values) lease.abort();
+    await Promise.all(this.#held.values.filter((lease) => !inUse.has(lease)).map((lease) => lease.shut()));
+    while (this.#working.size > 0) await Promise.all(this.#working.values.map(({ done }) => done));
+    // A reentrant `acquire` may have kept its share.
     await Promise.all(this.#held.values.map((lease) => lease.shut()));
     // An acquisition that ends may leave something to clean up.
     while (this.#pending.size > 0) await Promise.allSettled(this.#pending.values);
@@ -299,7 +327,8 @@ class LocksOverBackend implements Locks {
       using: async <T>(...rest: [Work<L, T>] | [O, Work<L, T>]): Promise<T> => {
         const [options, work] = rest.length === 1 ? [none, rest[0]] : rest;
         functionOption('work', work);
-        return runUnder(await acquire(options), work);
+        const lease = await acquire(options);
+        return this.#keepDuring(lease, () => runUnder(lease, work));
       },
     };
   }
@@ -337,7 +366,8 @@ class LocksOverBackend implements Locks {
     if (closing.isCancelled) throw new LockClosedError(key);
 
     const askedAtMs = runtime.monotonic();
-    const owner = `${this.#owners}${String(++this.#claims)}`;
+    // A scheduled job reads the owner of its lock. Without the `c`, the holder is `once`, which runs the tick in its place.
+    const owner = `${this.#owners}${wait.atLeastMs > 0 ? '' : 'c'}${String(++this.#claims)}`;
     const request = {
       key,
       owner,

@@ -27,28 +27,32 @@ interface Frame {
 
 type Frames = ReadonlyMap<string, Frame>;
 
-/** See `Locks.reentrant`. */
-export function createReentrant(locks: {
-  acquire(key: string, options?: AcquireOptions): Promise<Lease>;
-}): ReentrantLocks {
+/** See `Locks.reentrant`. `keepDuring` keeps a lease from `close` while its work runs. */
+export function createReentrant(
+  locks: {
+    acquire(key: string, options?: AcquireOptions): Promise<Lease>;
+  },
+  keepDuring: <T>(lease: Lease, run: () => Promise<T>) => Promise<T>,
+): ReentrantLocks {
   const context = new AsyncLocalStorage<Frames>();
-  const enter = (key: string): Lease | undefined => {
+  const heldFrame = (key: string): Frame | undefined => {
     const frame = context.getStore()?.get(key);
     if (frame === undefined || frame.holds === 0) return undefined;
     frame.lease.assertHeld();
-    return share(frame);
+    return frame;
   };
   return {
     async using<T>(key: string, ...rest: [Work<Lease, T>] | [AcquireOptions, Work<Lease, T>]): Promise<T> {
       const [options, work] = rest.length === 1 ? [{}, rest[0]] : rest;
-      const entered = enter(key);
-      if (entered !== undefined) return runUnder(entered, work);
-      const frame: Frame = { lease: await locks.acquire(key, options), holds: 0 };
+      const frame = heldFrame(key) ?? { lease: await locks.acquire(key, options), holds: 0 };
       const frames = new Map(context.getStore() ?? []).set(key, frame);
-      return runUnder(share(frame), (signal, lease) => context.run(frames, () => work(signal, lease)));
+      return keepDuring(frame.lease, () =>
+        runUnder(share(frame), (signal, lease) => context.run(frames, () => work(signal, lease))),
+      );
     },
     async acquire(key, options) {
-      return enter(key) ?? locks.acquire(key, options);
+      const frame = heldFrame(key);
+      return frame === undefined ? locks.acquire(key, options) : share(frame);
     },
   };
 }

@@ -23,7 +23,7 @@ export async function runUnder<L extends Lease, T>(lease: L, work: Work<L, T>): 
     await lease[Symbol.asyncDispose]();
     return result;
   }
-  // `close()` releases it in the middle of the work, and says so by the signal.
+  // `close()` has asked the work to stop, so its result may be that of half the work.
   const { signal } = lease;
   const reason: unknown = signal.reason;
   if (released === 'lost' || signal.aborted)

@@ -326,7 +326,39 @@ describe('upgrades', () => {
   });
 });
 
+describe.each(['plain', 'reentrant'])('closing under a %s using', (kind) => {
+  it.each([
+    ['until the work has returned', 7_000, 7_000],
+    ['no longer than drainMs', 60_000, 10_000],
+  ])('aborts the work at once, and keeps the lock %s', async (_, workMs, freeAtMs) => {
+    const [old, next] = [open(), open()];
+    let signal: AbortSignal | undefined;
+    const work = (kind === 'plain' ? old : old.reentrant())
+      .using('a', (given) => {
+        signal = given;
+        return sleep(runtime, workMs);
+      })
+      .catch((error: unknown) => error);
+    await runtime.advance(1);
+    const closed = old.close({ drainMs: 10_000 });
+    expect(signal?.reason).toBeInstanceOf(LockClosedError);
+    await runtime.advance(freeAtMs - 100);
+    expect(await next.tryAcquire('a')).toBeUndefined();
+    await runtime.advance(200);
+    await closed;
+    expect(await next.tryAcquire('a')).toBeDefined();
+    await runtime.advance(workMs);
+    expect(await work).toBeInstanceOf(LockClosedError);
+  });
+});
+
 describe('reentrant locks', () => {
+  it('are the same for each call of reentrant()', async () => {
+    const locks = open();
+    const inner = () => locks.reentrant().using('a', { waitMs: 0 }, () => 'ran');
+    expect(await locks.reentrant().using('a', inner)).toBe('ran');
+  });
+
   it('can be entered again inside, and are released by the last user', async () => {
     const locks = open();
     const again = locks.reentrant();

@@ -7,11 +7,19 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { type Lease, type Locks, LockUnsupportedError, type Work } from '@quorate/distributed-lock';
 import { RetryAfterError, type ScheduledJob, SkipTickError, type Tick } from '@quorate/outbox-and-event-sync';
-import { linkSignals, onAbort, QuorateError, randomId, type Runtime } from '@quorate/runtime';
+import {
+  type ErrorReporter,
+  linkSignals,
+  onAbort,
+  QuorateError,
+  randomId,
+  type Runtime,
+} from '@quorate/runtime';
 import type { Job } from './jobs.js';
 
-/** The beginning of the owners of our locks. Releases without rows for jobs have none. */
 const OWNER_PREFIX = 'quorate-';
+/** The owner of a lock that `once` has taken, or an earlier release, whose owners all look like this. */
+const TICK_OWNER = /-\d+$/;
 
 /** The `client` of one replica's locks. It is unique, because elections tell leaders apart by it. */
 export function lockClient(runtime: Runtime): string {
@@ -26,14 +34,17 @@ const RETRY_MS = 1_000;
 export class JobLocks {
   readonly #locks: Locks;
   readonly #runtime: Runtime;
+  readonly #report: ErrorReporter;
   readonly #tryAcquire: Locks['tryAcquire'];
   /** The lease of the job that the calling code belongs to. */
   readonly #current = new AsyncLocalStorage<Lease>();
-  readonly #running = new Set<Lease>();
+  /** The leases of running jobs, each with the calls of `using` that share it. */
+  readonly #running = new Map<Lease, Set<Promise<unknown>>>();
   readonly #lingering = new Map<string, Lease>();
 
   /** Changes `locks`, so that a job that asks for its own lock gets it at once. */
-  constructor(locks: Locks, runtime: Runtime) {
+  constructor(locks: Locks, runtime: Runtime, report: ErrorReporter) {
+    this.#report = report;
     this.#locks = locks;
     this.#runtime = runtime;
     const [acquire, using] = [locks.acquire.bind(locks), locks.using.bind(locks)];
@@ -41,8 +52,7 @@ export class JobLocks {
     locks.acquire = (key, options) => this.#own(key) ?? acquire(key, options);
     locks.tryAcquire = (key, options) => this.#own(key) ?? this.#tryAcquire(key, options);
     locks.using = <T>(key: string, ...rest: unknown[]): Promise<T> =>
-      this.#own(key)?.then((lease) => (rest.at(-1) as Work<Lease, T>)(lease.signal, lease)) ??
-      using(key, ...(rest as [Work<Lease, T>]));
+      this.#share(key, rest.at(-1) as Work<Lease, T>) ?? using(key, ...(rest as [Work<Lease, T>]));
   }
 
   /** The jobs as a scheduler takes them. An invalid job is passed on, for the scheduler to refuse. */
@@ -59,7 +69,8 @@ export class JobLocks {
     using stop = linkSignals(signal, lease.signal);
     // A job that ignores its signal must not keep the next tick out.
     const ignore = onAbort(signal, () => void lease[Symbol.asyncDispose]());
-    this.#running.add(lease);
+    const shares = new Set<Promise<unknown>>();
+    this.#running.set(lease, shares);
     try {
       stop.signal.throwIfAborted();
       await this.#current.run(lease, () => job.run(stop.signal, lease, tick));
@@ -69,6 +80,8 @@ export class JobLocks {
       // The scheduler repeats such a run without using an attempt.
       throw new QuorateError('JOB_INTERRUPTED', `${tick.id} has lost the lock of its job`, { cause });
     } finally {
+      // The job may have left work under its lock that it did not wait for.
+      while (shares.size > 0) await Promise.allSettled(shares);
       ignore();
       this.#running.delete(lease);
       // While it is enabled, every promise of the process costs more.
@@ -81,26 +94,30 @@ export class JobLocks {
   async #take({ overlap }: Job, tick: Tick): Promise<Lease> {
     const key = overlap === 'allow' ? tick.id : tick.job;
     let cause: unknown = `the lock ${JSON.stringify(key)} is taken`;
-    let isOlderRelease = false;
+    let runsElsewhere = false;
     try {
       await this.#lingering.get(key)?.[Symbol.asyncDispose]();
       const lease = await this.#tryAcquire(key);
       if (lease !== undefined) return lease;
-      isOlderRelease = tick.attempt === 1 && !tick.manual && (await this.#isHeldByOlderRelease(key));
+      runsElsewhere = tick.attempt === 1 && !tick.manual && (await this.#isHeldForTick(key));
     } catch (error) {
       cause = error;
     }
-    if (isOlderRelease) throw new SkipTickError('a replica of an earlier release holds the lock of this job');
-    throw new RetryAfterError(RETRY_MS, { cause, usesAttempt: false });
+    if (!runsElsewhere) throw new RetryAfterError(RETRY_MS, { cause, usesAttempt: false });
+    const skip = new SkipTickError(
+      'a replica that uses once(), or one of an earlier release, holds the lock of this job',
+    );
+    this.#report(skip, `the tick ${JSON.stringify(tick.id)} is skipped here`);
+    throw skip;
   }
 
-  /** True also if the backend cannot tell. */
-  async #isHeldByOlderRelease(key: string): Promise<boolean> {
+  /** False if the backend cannot tell: a tick that runs twice is better than one that is lost. */
+  async #isHeldForTick(key: string): Promise<boolean> {
     try {
       const { holders } = await this.#locks.inspect(key);
-      return holders.some(({ owner }) => !owner.startsWith(OWNER_PREFIX));
+      return holders.some(({ owner }) => !owner.startsWith(OWNER_PREFIX) && TICK_OWNER.test(owner));
     } catch (error) {
-      if (error instanceof LockUnsupportedError) return true;
+      if (error instanceof LockUnsupportedError) return false;
       throw error;
     }
   }
@@ -114,6 +131,15 @@ export class JobLocks {
       if (this.#lingering.get(lease.key) === lease) this.#lingering.delete(lease.key);
       void lease[Symbol.asyncDispose]();
     });
+  }
+
+  /** Runs `work` under the lease of the calling job, if that has this key. */
+  #share<T>(key: string, work: Work<Lease, T>): Promise<T> | undefined {
+    const held = this.#current.getStore();
+    const done = this.#own(key)?.then((lease) => work(lease.signal, lease));
+    if (held === undefined || done === undefined) return undefined;
+    const shares = this.#running.get(held)?.add(done);
+    return done.finally(() => shares?.delete(done));
   }
 
   /** The lease of the calling job if it has this key, in a form that cannot release it. */

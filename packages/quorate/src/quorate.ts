@@ -190,7 +190,7 @@ function join<Events extends object>(
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
   const pruning = { ...RETENTION_SCHEDULE, run: (signal: AbortSignal) => prune(tables, ages, signal) };
-  const jobLocks = new JobLocks(locks, runtime);
+  const jobLocks = new JobLocks(locks, runtime, report);
   const ownJobs = retention === false ? {} : { [RETENTION_JOB]: pruning };
   const jobs = createScheduler({
     ...shared,

@@ -1,5 +1,5 @@
 import Database from 'better-sqlite3';
-import { type Job, type Quorate, quorate, type QuorateOptions } from 'quorate';
+import { defineSaga, type Job, type Quorate, quorate, type QuorateOptions } from 'quorate';
 import { createLocks } from 'quorate/distributed-lock';
 import { once } from 'quorate/distributed-lock/cron';
 import { memoryLockSpace } from 'quorate/distributed-lock/memory';
@@ -91,11 +91,39 @@ describe('the jobs of quorate', () => {
     },
   );
 
-  it('wait for other code that holds their lock', async () => {
+  it('do not pass their lock on to a saga that they begin', async () => {
     const { runtime, replica } = stage();
+    const seen: string[] = [];
+    const bill = defineSaga('bill', (s) =>
+      s.step('bill', { run: () => q.locks.using('billing', () => seen.push('step')) }),
+    );
+    const run = async () => {
+      await q.coordinator.begin(bill, { input: undefined });
+      await sleep(runtime, 2_000);
+      seen.push('job');
+    };
+    await using q: Quorate = await replica({ sagas: [bill], jobs: { billing: { everyMs: DAY, run } } });
+    await q.jobs.runNow('billing');
+    for (let turn = 0; turn < 50; turn++) await runtime.advance(100);
+    expect(seen).toEqual(['job', 'step']);
+  });
+
+  it('keep their lock for work under it that they did not wait for', async () => {
+    const { runtime, replica } = stage();
+    const run = () => void q.locks.using('report', () => sleep(runtime, MINUTE));
+    await using q: Quorate = await replica({ jobs: { report: { everyMs: 5 * MINUTE, run } } });
+    await runtime.advance(5.5 * MINUTE);
+    expect(await q.locks.tryAcquire('report')).toBeUndefined();
+    await runtime.advance(MINUTE);
+    expect(await q.locks.tryAcquire('report')).toBeDefined();
+  });
+
+  it.each(['a request', 'a script'])('wait for %s that holds their lock', async (holder) => {
+    const { runtime, space, replica } = stage();
+    await using script = createLocks(space.backend(), { runtime });
     let runs = 0;
     await using q = await replica({ jobs: { report: { everyMs: 5 * MINUTE, run: () => runs++ } } });
-    const lease = await q.locks.acquire('report');
+    const lease = await (holder === 'a script' ? script : q.locks).acquire('report');
     await runtime.advance(6 * MINUTE);
     expect([runs, q.health().lastError?.message]).toEqual([
       0,
