@@ -22,8 +22,10 @@ import { outboxStores } from './stores/outbox.js';
 import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
 import { s3Stores } from './stores/s3.js';
+import { sagaBranchStores } from './stores/saga-branches.js';
 import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
+import { sqsStore } from './stores/sqs.js';
 import { steeredSagaStores } from './stores/steered-sagas.js';
 import { topicStores } from './stores/topics.js';
 import { watchedSagaStores } from './stores/watched-sagas.js';
@@ -48,8 +50,10 @@ const STORES = [
   replicaGroupStores,
   replicaStores,
   s3Stores,
+  sagaBranchStores,
   sagaStores,
   schemaStores,
+  sqsStore,
   steeredSagaStores,
   watchedSagaStores,
   topicStores,

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, wr
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { gunzipSync, gzipSync } from 'node:zlib';
+import type { MongoDatabase } from '@quorate/mongodb';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import {
   type Dialect,
@@ -97,6 +98,11 @@ export class Site implements AsyncDisposable {
     return (this.#mongo ??= await emptyMongo((close) => {
       this.atEnd(close);
     }));
+  }
+
+  /** The same database, as the toolkit takes it. */
+  async mongoDatabase(): Promise<MongoDatabase> {
+    return (await import('@quorate/mongodb')).mongoDatabase(await this.mongo(), { timeoutMs: 60_000 });
   }
 
   async save(note: unknown): Promise<Saved> {

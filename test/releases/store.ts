@@ -20,6 +20,8 @@ export interface Store<Note = never> {
 }
 
 export const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
+export const DATABASES = [...DIALECTS, 'mongodb'] as const;
+export type Database = (typeof DATABASES)[number];
 export const SERVERS = ['postgres', 'mysql'] as const;
 export const HOUR_MS = 3_600_000;
 /** A value that a careless conversion would change. */

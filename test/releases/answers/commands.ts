@@ -80,6 +80,16 @@ export async function messages(site: Site, answers: Answers): Promise<void> {
     await answers.run(outbox, `quorate-outbox ${command} --database ${answers.placeholder('db', url)}`);
 }
 
+export async function steering(site: Site, answers: Answers): Promise<void> {
+  const { db, url } = openSqlite(site, 'shop');
+  await withSagas(site, db);
+  await withMessages(db);
+  const database = `--database ${answers.placeholder('db', url)}`;
+  for (const command of ['pause --topic order', 'paused', 'resume --topic order'])
+    await answers.run(outbox, `quorate-outbox ${command} ${database}`);
+  await answers.run(saga, `quorate-saga force-end --id stuck --why refunded --by ann ${database}`);
+}
+
 export async function groupsAndCopies(site: Site, answers: Answers): Promise<void> {
   const [source, copy] = [await openPostgres(site), await openPostgres(site)];
   const [from, to] = [answers.placeholder('source', source.url), answers.placeholder('copy', copy.url)];

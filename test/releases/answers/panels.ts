@@ -25,7 +25,8 @@ import { randomId, retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import type { Site } from '../site.js';
-import { HOUR_MS } from '../store.js';
+import { HOUR_MS, until } from '../store.js';
+import { openOutbox } from '../stores/outbox.js';
 import type { Answers } from './answers.js';
 import { openPostgres } from './databases.js';
 
@@ -36,6 +37,22 @@ export async function panels(site: Site, answers: Answers): Promise<void> {
   const all = [eventFeed()];
   for (const make of [ofConfiguration, ofConsumers, ofLocks, ofNodes, ofTransactions])
     all.push(...(await make(site)));
+  await askAll(site, answers, all);
+}
+
+export async function jobs(site: Site, answers: Answers): Promise<void> {
+  const { jobPanel } = await import('@quorate/inspector/jobs');
+  const { kit, db } = await openOutbox(site, 'sqlite');
+  const run = (): Promise<void> => Promise.reject(new Error('no rate'));
+  const scheduler = kit.createScheduler({ db, onError, jobs: { report: { cron: '0 0 29 2 *', run } } });
+  site.atEnd(() => scheduler.close());
+  await scheduler.start();
+  await scheduler.runNow('report');
+  await until('the run', async () => (await scheduler.runs('report')).length > 0);
+  await askAll(site, answers, [jobPanel(scheduler)]);
+}
+
+async function askAll(site: Site, answers: Answers, all: readonly Panel[]): Promise<void> {
   const rights = [
     ...new Set(all.flatMap(({ actions = {} }) => Object.values(actions).map(({ right }) => right))),
   ];

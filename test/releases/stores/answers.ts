@@ -9,7 +9,7 @@ type Calls = (site: Site, answers: Answers) => Promise<void>;
 const routes = () => import('../answers/routes.js');
 const commands = () => import('../answers/commands.js');
 
-function answersOf(name: string, load: () => Promise<Calls>): Store<Facts> {
+function answersOf(name: string, load: () => Promise<Calls>, since = 3): Store<Facts> {
   const ask = async (site: Site): Promise<Facts> => {
     const [calls, answers] = [await load(), new Answers(site)];
     await calls(site, answers);
@@ -17,7 +17,7 @@ function answersOf(name: string, load: () => Promise<Calls>): Store<Facts> {
   };
   return {
     name: `answers-of-${name}`,
-    since: 3,
+    since,
     goldenOnly: true,
     async write({ options }) {
       // Only the answers are kept, so the calls get a site of their own.
@@ -42,4 +42,6 @@ export const answerStores: Store[] = [
   answersOf('database-commands', async () => (await commands()).databases),
   answersOf('replica-commands', async () => (await commands()).replicas),
   answersOf('log-commands', async () => (await commands()).logs),
+  answersOf('steering-commands', async () => (await commands()).steering, 4),
+  answersOf('inspector-jobs', async () => (await import('../answers/panels.js')).jobs, 4),
 ];

@@ -1,8 +1,10 @@
 // The notes that relays leave on a message whose handler ends their processes.
 import assert from 'node:assert/strict';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { DIALECTS, type Store, until } from '../store.js';
-import { openOutbox, order } from './outbox.js';
+import { restoreCollections, saveCollections } from '../mongo-collections.js';
+import type { Site } from '../site.js';
+import { type Database, DATABASES, type Store, until } from '../store.js';
+import { openEvents, order } from './outbox.js';
 
 /** The next relay waits this long for the leases of a killed one. */
 const LEASE_MS = 1_500;
@@ -23,36 +25,45 @@ function killable(db: SqlDatabase<Dialect>, isKilled: () => boolean): SqlDatabas
   });
 }
 
+/** Runs `work`, and undoes what it wrote to MongoDB. */
+async function withoutTrace(site: Site, work: () => Promise<void>): Promise<void> {
+  const db = await site.mongo();
+  const before = await saveCollections(db);
+  await work();
+  for (const { name } of before) await db.collection(name).deleteMany({});
+  await restoreCollections(db, before);
+}
+
 /** A message that has reached the limit of crashes, and is not a dead letter yet. */
-const crashNotes = (dialect: Dialect): Store<string[]> => ({
-  name: `crash-notes-${dialect}`,
+const crashNotes = (kind: Database): Store<string[]> => ({
+  name: `crash-notes-${kind}`,
   since: 4,
   serverTimes: true,
   goldenOnly: true,
   async write(site) {
-    const { kit, db } = await openOutbox(site, dialect);
-    const publish = (key: string) => db.transaction((tx) => kit.createOutbox().publish(tx, order(key, 1)));
-    const poison = await publish('poison');
+    const { kit, db, publish } = await openEvents(site, kind);
+    const poison = await publish([order('poison', 1)]);
     // The first crash leaves no note: it makes the next relays watch.
     for (let crash = 0; crash <= CRASHES; crash++) {
       let isKilled = false;
       const relay = kit.createRelay({
-        db: killable(db, () => isKilled),
+        db: db.dialect === 'mongodb' ? db : killable(db, () => isKilled),
         leaseMs: LEASE_MS,
         pollMs: 10,
         onError: ignore,
         publish: { order: () => ((isKilled = true), new Promise<never>(ignore)) },
       });
-      site.atEnd(() => relay.close({ drainMs: 0 }));
+      const close = (): Promise<void> => relay.close({ drainMs: 0 });
+      site.atEnd(close);
       await relay.start();
       await until('the handler', () => isKilled);
-      await relay.close({ drainMs: 0 });
+      await (kind === 'mongodb' ? withoutTrace(site, close) : close());
     }
     assert.deepEqual(await kit.listDead(db), []);
-    return [...poison, ...(await publish('innocent'))];
+    return [...poison, ...(await publish([order('innocent', 1)]))];
   },
   async read(site, [poison, innocent]) {
-    const { kit, db } = await openOutbox(site, dialect);
+    const { kit, db, pending } = await openEvents(site, kind);
     const sent = new Set<string>();
     const relay = kit.createRelay({
       db,
@@ -63,7 +74,7 @@ const crashNotes = (dialect: Dialect): Store<string[]> => ({
     });
     site.atEnd(() => relay.close());
     await relay.start();
-    await until('the messages', async () => (await kit.createOutbox().status(db)).pending === 0);
+    await until('the messages', async () => (await pending()) === 0);
     assert.deepEqual([...sent], [innocent]);
     const [letter] = await kit.listDead(db);
     assert.equal(letter?.id, poison);
@@ -71,4 +82,4 @@ const crashNotes = (dialect: Dialect): Store<string[]> => ({
   },
 });
 
-export const crashNoteStores: Store[] = DIALECTS.map(crashNotes);
+export const crashNoteStores: Store[] = DATABASES.map(crashNotes);

@@ -2,10 +2,9 @@
 import assert from 'node:assert/strict';
 import type { JobRun, ScheduledJob, Tick } from '@quorate/outbox-and-event-sync';
 import { sleep } from '@quorate/runtime';
-import type { Dialect } from '@quorate/sql';
 import type { Site } from '../site.js';
-import { DIALECTS, HOUR_MS, ORDER, type Store, until } from '../store.js';
-import { openOutbox } from './outbox.js';
+import { type Database, DATABASES, HOUR_MS, ORDER, type Store, until } from '../store.js';
+import { openEvents } from './outbox.js';
 
 /** A reader waits this long for the lease of the killed process. */
 const LEASE_MS = 3_000;
@@ -18,8 +17,8 @@ interface Note {
   readonly history: readonly JobRun[];
 }
 
-async function openScheduler(site: Site, dialect: Dialect, run: ScheduledJob['run'], leaseMs: number) {
-  const { kit, db } = await openOutbox(site, dialect);
+async function openScheduler(site: Site, kind: Database, run: ScheduledJob['run'], leaseMs: number) {
+  const { kit, db } = await openEvents(site, kind);
   const scheduler = kit.createScheduler({
     db,
     leaseMs,
@@ -35,11 +34,11 @@ async function openScheduler(site: Site, dialect: Dialect, run: ScheduledJob['ru
 }
 
 /** A job with a run in flight, a paused one, and one that has succeeded and then failed. */
-const jobs = (dialect: Dialect): Store<Note> => ({
-  name: `jobs-${dialect}`,
+const jobs = (kind: Database): Store<Note> => ({
+  name: `jobs-${kind}`,
   since: 4,
   serverTimes: true,
-  goldenOnly: dialect !== 'sqlite',
+  goldenOnly: kind !== 'sqlite',
   async write(site) {
     let inFlight: Tick | undefined;
     let runsByHand = 0;
@@ -49,7 +48,7 @@ const jobs = (dialect: Dialect): Store<Note> => ({
       inFlight = tick;
       await sleep(site.runtime, HOUR_MS, { signal });
     };
-    const { scheduler } = await openScheduler(site, dialect, run, LEASE_MS);
+    const { scheduler } = await openScheduler(site, kind, run, LEASE_MS);
     await scheduler.pause('paused');
     await scheduler.start();
     for (const count of [1, 2]) {
@@ -63,7 +62,7 @@ const jobs = (dialect: Dialect): Store<Note> => ({
   async read(site, { inFlight, firstPausedAt, history }) {
     const ticks: Tick[] = [];
     const ticksOf = (name: string): Tick[] => ticks.filter(({ job }) => job === name);
-    const { scheduler, admin } = await openScheduler(site, dialect, (_, tick) => ticks.push(tick), 120_000);
+    const { scheduler, admin } = await openScheduler(site, kind, (_, tick) => ticks.push(tick), 120_000);
     const [busy, failing, paused] = await admin.list();
     assert.equal(busy?.nextTickAt, inFlight.at + 1_000);
     assert.deepEqual(
@@ -100,4 +99,4 @@ const jobs = (dialect: Dialect): Store<Note> => ({
   },
 });
 
-export const jobStores: Store[] = DIALECTS.map(jobs);
+export const jobStores: Store[] = DATABASES.map(jobs);

@@ -13,10 +13,6 @@ interface Note {
 const ID = '0123456789abcdef01234567';
 const CALL = { gid: 'order-1', branch: 'stock', op: 'try' } as const;
 
-async function open(site: Site): Promise<MongoDatabase> {
-  return (await import('@quorate/mongodb')).mongoDatabase(await site.mongo());
-}
-
 /** `quote` has a result that fills a page. */
 async function coordinate(
   db: MongoDatabase,
@@ -48,7 +44,7 @@ const sagas: Store<Note> = {
   async write(site): Promise<Note> {
     const { ObjectId } = await import('mongodb');
     const { mongoBarrier, mongoFenceGuard } = await import('@quorate/mongodb');
-    const db = await open(site);
+    const db = await site.mongoDatabase();
     const [coordinator, order] = await coordinate(db, 'x');
     await coordinator.begin(order, { id: 'it', dedupeKey: 'key', input: { ...ORDER, id: new ObjectId(ID) } });
     await coordinator.drain();
@@ -61,7 +57,7 @@ const sagas: Store<Note> = {
   async read(site, { fence }) {
     const { ObjectId } = await import('mongodb');
     const { mongoBarrier, mongoFenceGuard } = await import('@quorate/mongodb');
-    const db = await open(site);
+    const db = await site.mongoDatabase();
     const [coordinator, order] = await coordinate(db, 'not run again');
     site.atEnd(() => coordinator.close());
     assert.deepEqual(await coordinator.begin(order, { dedupeKey: 'key', input: null }), {

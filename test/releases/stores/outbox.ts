@@ -1,12 +1,42 @@
 import { systemRuntime } from '@quorate/runtime';
 import assert from 'node:assert/strict';
+import type { OutgoingMessage } from '@quorate/outbox-and-event-sync';
 import type { Dialect } from '@quorate/sql';
 import type { Site } from '../site.js';
-import { DIALECTS, hex, HOUR_MS, ORDER, schemaOf, SERVERS, sinceOn, type Store, until } from '../store.js';
+import {
+  type Database,
+  DATABASES,
+  DIALECTS,
+  hex,
+  HOUR_MS,
+  ORDER,
+  schemaOf,
+  SERVERS,
+  sinceOn,
+  type Store,
+  until,
+} from '../store.js';
 
 export async function openOutbox(site: Site, dialect: Dialect) {
   const kit = await import('@quorate/outbox-and-event-sync');
   return { kit, db: await site.database(dialect, schemaOf(kit, 'outbox', 'quorate_outbox')) };
+}
+
+type Publish = (messages: readonly OutgoingMessage[], options?: { numbered: boolean }) => Promise<string[]>;
+
+/** Like `openOutbox`, on any database. Each call of `publish` is one transaction. */
+export async function openEvents(site: Site, kind: Database) {
+  const kit = await import('@quorate/outbox-and-event-sync');
+  if (kind === 'mongodb') {
+    const db = await site.mongoDatabase();
+    const publish: Publish = (messages, options) =>
+      db.transaction((tx) => kit.createOutbox({ ...options, db }).publish(tx, messages));
+    return { kit, db, publish, pending: async () => (await kit.createOutbox({ db }).status(db)).pending };
+  }
+  const { db } = await openOutbox(site, kind);
+  const publish: Publish = (messages, options) =>
+    db.transaction((tx) => kit.createOutbox(options).publish(tx, messages));
+  return { kit, db, publish, pending: async () => (await kit.createOutbox().status(db)).pending };
 }
 
 export const order = (key: string, step: number) => ({
@@ -72,14 +102,13 @@ const outbox = (dialect: Dialect): Store<string[]> => ({
 });
 
 /** A message that was kept after publishing, a scheduled one, one of high priority, and numbered keys. */
-const outboxOptions = (dialect: Dialect): Store => ({
-  name: `outbox-options-${dialect}`,
-  since: 2,
+const outboxOptions = (kind: Database): Store => ({
+  name: `outbox-options-${kind}`,
+  since: kind === 'mongodb' ? 4 : 2,
   serverTimes: true,
   async write(site) {
-    const { kit, db } = await openOutbox(site, dialect);
-    const numbered = kit.createOutbox({ numbered: true });
-    await db.transaction((tx) => numbered.publish(tx, order('a', 1)));
+    const { kit, db, publish, pending } = await openEvents(site, kind);
+    await publish([order('a', 1)], { numbered: true });
     const relay = kit.createRelay({
       db,
       pollMs: 10,
@@ -87,24 +116,21 @@ const outboxOptions = (dialect: Dialect): Store => ({
       publish: { order: () => undefined },
     });
     await relay.start();
-    await until('the message', async () => (await numbered.status(db)).pending === 0);
+    await until('the message', async () => (await pending()) === 0);
     await relay.close();
-    await db.transaction(async (tx) => {
-      await numbered.publish(tx, order('a', 2));
-      await kit.createOutbox().publish(tx, [
-        { ...order('urgent', 1), priority: 'high' },
-        { ...order('later', 1), deliverAt: systemRuntime.now() + HOUR_MS },
-      ]);
-    });
+    await publish([order('a', 2)], { numbered: true });
+    await publish([
+      { ...order('urgent', 1), priority: 'high' },
+      { ...order('later', 1), deliverAt: systemRuntime.now() + HOUR_MS },
+    ]);
   },
   async read(site) {
-    const { kit, db } = await openOutbox(site, dialect);
+    const { kit, db, publish, pending } = await openEvents(site, kind);
     assert.deepEqual(
       (await kit.findPublished(db, {})).map(({ payload }) => payload),
       [order('a', 1).payload],
     );
-    const numbered = kit.createOutbox({ numbered: true });
-    await db.transaction((tx) => numbered.publish(tx, order('a', 3)));
+    await publish([order('a', 3)], { numbered: true });
     const sent: string[] = [];
     const relay = kit.createRelay({
       db,
@@ -116,7 +142,7 @@ const outboxOptions = (dialect: Dialect): Store => ({
     });
     site.atEnd(() => relay.close());
     await relay.start();
-    await until('the messages', async () => (await numbered.status(db)).pending === 0);
+    await until('the messages', async () => (await pending()) === 0);
     assert.deepEqual(sent, ['urgent -', 'a 2', 'a 3']);
     assert.deepEqual(
       (await kit.findMessages(db, {})).map(({ key, state }) => [key, state]),
@@ -296,7 +322,8 @@ const syncFrame: Store<string> = {
 };
 
 export const outboxStores: Store[] = [
-  ...DIALECTS.flatMap((dialect) => [outbox(dialect), outboxOptions(dialect)]),
+  ...DIALECTS.map(outbox),
+  ...DATABASES.map(outboxOptions),
   ...([...DIALECTS, 'redis'] as const).flatMap((kind) => [inbox(kind), inboxNumbers(kind)]),
   queue('postgres'),
   queue('redis'),

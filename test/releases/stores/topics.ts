@@ -1,42 +1,41 @@
 // The options of topics: limits in use, a key that waits for one, a pause, and dedupe keys.
 import assert from 'node:assert/strict';
-import type { Dialect } from '@quorate/sql';
 import type { Site } from '../site.js';
-import { DIALECTS, HOUR_MS, ORDER, type Store } from '../store.js';
-import { openOutbox } from './outbox.js';
+import { type Database, DATABASES, HOUR_MS, ORDER, type Store } from '../store.js';
+import { openEvents } from './outbox.js';
 
 /** The longest period. Its slots stay taken for a year after a release wrote them. */
 const YEAR_MS = 366 * 24 * HOUR_MS;
 
-async function openTopics(site: Site, dialect: Dialect, limit: number) {
-  const { kit, db } = await openOutbox(site, dialect);
+async function openTopics(site: Site, kind: Database, limit: number) {
+  const { kit, db, publish } = await openEvents(site, kind);
   const seen: unknown[] = [];
   const handle = ({ payload }: { readonly payload: unknown }): unknown => seen.push(payload);
   const rateLimit = { limit, perMs: YEAR_MS, key: () => ORDER.customer };
   const relay = kit.createRelay({ db, publish: { limited: { handle, rateLimit }, paused: handle } });
   site.atEnd(() => relay.close({ drainMs: 0 }));
-  return { kit, db, relay, seen };
+  return { publish, relay, seen };
 }
 
-const topics = (dialect: Dialect): Store<null> => ({
-  name: `topics-${dialect}`,
+const topics = (kind: Database): Store<null> => ({
+  name: `topics-${kind}`,
   since: 4,
   serverTimes: true,
-  goldenOnly: dialect !== 'sqlite',
+  goldenOnly: kind !== 'sqlite',
   async write(site) {
-    const { kit, db, relay } = await openTopics(site, dialect, 1);
+    const { publish, relay } = await openTopics(site, kind, 1);
     await relay.topics.pause('paused');
     const messages = [
       ...[1, 2, 3].map((payload) => ({ topic: 'limited', key: 'k', payload })),
       ...['replaced', 'latest'].map((payload) => ({ topic: 'paused', dedupeKey: ORDER.customer, payload })),
     ];
-    await db.transaction((tx) => kit.createOutbox().publish(tx, messages));
+    await publish(messages);
     await relay.drain();
     return null;
   },
   async read(site) {
     // One of the two slots was used before.
-    const { relay, seen } = await openTopics(site, dialect, 2);
+    const { relay, seen } = await openTopics(site, kind, 2);
     await relay.drain();
     assert.deepEqual(seen, [2]);
     await relay.topics.resume('paused');
@@ -45,4 +44,4 @@ const topics = (dialect: Dialect): Store<null> => ({
   },
 });
 
-export const topicStores: Store[] = DIALECTS.map(topics);
+export const topicStores: Store[] = DATABASES.map(topics);
