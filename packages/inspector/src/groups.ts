@@ -3,6 +3,7 @@ import type { Broker, DeadLetter } from '@quorate/outbox-and-event-sync';
 import { choiceOption, describeError, errorCode, InvalidOptionError } from '@quorate/runtime';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, spellings } from './filters.js';
+import { traceIdOf } from './trace-id.js';
 import { counted } from './words.js';
 
 /** A consumer group, and the topics that it takes. */
@@ -305,5 +306,6 @@ function letterItem(
     data: { Payload: payload, Headers: headers },
     actions: [{ name: 'redrive' }],
     keys: [key],
+    traceId: traceIdOf(headers),
   };
 }

@@ -16,6 +16,7 @@ import {
 } from '@quorate/runtime';
 import { Access } from './access.js';
 import { fetchHandler } from './fetch-handler.js';
+import { frameReader } from './frame.js';
 import { Overview } from './overview.js';
 import type { Panel, PanelAction } from './panel.js';
 import {
@@ -35,6 +36,10 @@ export interface InspectorOptions {
   readonly token: string;
   /** The tables that the page shows. */
   readonly panels: readonly Panel[];
+  /** The name of the service, for the title of the page. */
+  readonly service?: string;
+  /** The address of a trace in your tracing tool, such as `https://jaeger.example/trace/{traceId}`. @defaultValue ids are plain text */
+  readonly traceUrl?: string;
   /**
    * The rights of people with this token, such as `outbox.retry`. For people with other rights make a second inspector with a
    * token of its own. A right that no action of `panels` takes is refused.
@@ -114,6 +119,8 @@ export function createInspector(options: InspectorOptions): Inspector {
   optionNames('options', options, {
     token: true,
     panels: true,
+    service: true,
+    traceUrl: true,
     rights: true,
     enabled: true,
     parts: true,
@@ -144,6 +151,7 @@ export function createInspector(options: InspectorOptions): Inspector {
   for (const [name, part] of Object.entries(parts as Record<string, { health?: unknown } | undefined>))
     if (typeof part?.health !== 'function')
       throw new InvalidOptionError(`parts.${name}`, part, 'an object with a method health()');
+  const readFrame = frameReader(options, runtime);
   const stops = options.panels.map((panel) => panel.start?.());
   const closing = new AbortController();
   // Every viewer listens.
@@ -175,6 +183,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     else if (name !== null) reply(response, 404, 'no such panel');
     else if (query.has('overview')) await watch(response, () => overview.read(), REFRESH_MS);
     else if (key !== null) await watch(response, () => readFollowed(options.panels, key, runtime));
+    else if (query.has('frame')) reply(response, 200, JSON.stringify(await readFrame()));
     else if (query.has('panels'))
       reply(response, 200, JSON.stringify(options.panels.map((one) => describePanel(one, mayRun))));
     else await serveFile(query.get('file') ?? 'index.html', response);

@@ -30,6 +30,7 @@ import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
 import { pageFromStart } from './panel.js';
 import { mapInTurns } from './turns.js';
+import { traceIdOf } from './trace-id.js';
 import { counted } from './words.js';
 import { RecentFailures } from './recent-failures.js';
 
@@ -92,7 +93,9 @@ export function outboxPanel(db: Database, options: { readonly runtime?: Runtime 
     }),
     find: (text, request) => list(db, text, request),
     async item(id) {
-      const [found] = await findMessages(db, { id, limit: 1 });
+      // An event and its copy for the broker have one id. A dead letter needs a person, so it comes first.
+      const copies = await findMessages(db, { id, limit: FOLLOWED });
+      const found = copies.find(({ state }) => state === 'dead') ?? copies[0];
       const message = found ?? (await findPublished(db, { id, limit: 1 })).map(deliveredOf)[0];
       return message && { ...itemOf(message), attempts: failures.of(id) };
     },
@@ -358,5 +361,6 @@ function itemOf({
     data: { Payload: payload, Headers: headers },
     actions: actionsOf(state).map((name) => ({ name })),
     keys: [key],
+    traceId: traceIdOf(headers),
   };
 }

@@ -72,6 +72,7 @@ export function itemView(id: string, item: PanelItem): ItemView {
     text: cut(item.text ?? '', MAX_DETAIL),
     actions,
     keys: [...new Set(keys)],
+    traceId: item.traceId,
   };
 }
 

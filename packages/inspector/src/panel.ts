@@ -123,6 +123,8 @@ export interface PanelItem {
   readonly actions?: readonly ItemAction[] | undefined;
   /** Business keys that lead to related items of all panels. */
   readonly keys?: readonly string[] | undefined;
+  /** The id of its trace. With the inspector's option `traceUrl` it becomes a link. */
+  readonly traceId?: string | undefined;
 }
 
 /** Rows that need attention, or that failed for one cause. */
@@ -230,6 +232,8 @@ export interface Panel {
   readonly report?: () => PanelReport | undefined | Promise<PanelReport | undefined>;
   /** Reads figures for the overview's charts, by their titles. It is also called while nobody looks: see `sampleMs`. */
   readonly measure?: () => Readonly<Record<string, number>> | Promise<Readonly<Record<string, number>>>;
+  /** Whether the service uses this part; otherwise it gets no tab. Called when the page is opened. @defaultValue true */
+  readonly isUsed?: () => boolean | Promise<boolean>;
   /** Actions by their name. */
   readonly actions?: Readonly<Record<string, PanelAction>>;
   /** Begins to record, if the panel has to; returns a function that ends it. Called once, by `createInspector`. */

@@ -28,6 +28,14 @@ export interface ActionView {
   readonly allowed: boolean;
 }
 
+/** The answer to `?frame`. */
+export interface FrameView {
+  readonly service: string | undefined;
+  readonly traceUrl: string | undefined;
+  /** The panels that get no tab. */
+  readonly unused: readonly string[];
+}
+
 /** An element of the answer to `?panels`. */
 export interface PanelView {
   readonly name: string;
@@ -82,6 +90,7 @@ export interface ItemView {
   readonly text: string;
   readonly actions: readonly ItemAction[];
   readonly keys: readonly string[];
+  readonly traceId: string | undefined;
 }
 
 /** A message of `?panel=NAME&item=ID`. */

@@ -1,6 +1,6 @@
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import type { PanelView } from '../../src/wire.js';
+import type { FrameView, PanelView } from '../../src/wire.js';
 import { type Route, useRoute } from '../route.js';
 import { Empty } from './empty.js';
 import { FollowPage } from './follow-page.js';
@@ -9,8 +9,13 @@ import { ListPage } from './list-page.js';
 import { OverviewPage } from './overview-page.js';
 import { Sidebar } from './sidebar.js';
 
+interface Props {
+  readonly panels: readonly PanelView[];
+  readonly frame: FrameView;
+}
+
 /** The whole page: the navigation, and the view that the address names. */
-export function App({ panels }: { readonly panels: readonly PanelView[] }): JSX.Element {
+export function App({ panels, frame }: Props): JSX.Element {
   const route = useRoute();
   const place = JSON.stringify([route.panel, route.item, route.query['follow']]);
   const main = useRef<HTMLElement>(null);
@@ -24,15 +29,15 @@ export function App({ panels }: { readonly panels: readonly PanelView[] }): JSX.
   }, [place]);
   return (
     <>
-      <Sidebar panels={panels} route={route} />
+      <Sidebar panels={panels} frame={frame} route={route} />
       <main key={place} ref={main} tabIndex={-1}>
-        {viewOf(panels, route)}
+        {viewOf({ panels, frame }, route)}
       </main>
     </>
   );
 }
 
-function viewOf(panels: readonly PanelView[], { panel: name, item, query }: Route): JSX.Element {
+function viewOf({ panels, frame }: Props, { panel: name, item, query }: Route): JSX.Element {
   const { follow } = query;
   if (name === undefined && follow !== undefined) return <FollowPage panels={panels} followed={follow} />;
   if (name === undefined) {
@@ -49,6 +54,6 @@ function viewOf(panels: readonly PanelView[], { panel: name, item, query }: Rout
   return item === undefined ? (
     <ListPage panel={panel} query={query} />
   ) : (
-    <ItemPage panel={panel} id={item} query={query} />
+    <ItemPage panel={panel} id={item} query={query} traceUrl={frame.traceUrl} />
   );
 }

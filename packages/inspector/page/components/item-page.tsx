@@ -19,10 +19,11 @@ interface Props {
   readonly panel: PanelView;
   readonly id: string;
   readonly query: Route['query'];
+  readonly traceUrl: string | undefined;
 }
 
 /** One saga, message, lock or other row: its state, the cause, the actions that fit, and all that is known of it. */
-export function ItemPage({ panel, id, query }: Props): JSX.Element {
+export function ItemPage({ panel, id, query, traceUrl }: Props): JSX.Element {
   const live = useLive<ItemMessage>({ ...query, panel: panel.name, item: id });
   const acting = useActions(panel.name, live.refresh);
   // A message that is delivered while somebody reads it does not vanish under their eyes.
@@ -70,7 +71,7 @@ export function ItemPage({ panel, id, query }: Props): JSX.Element {
         </section>
       )}
       <ActionFeedback acting={acting} />
-      {item && <Facts item={item} />}
+      {item && <Facts item={item} traceUrl={traceUrl} />}
       {item && item.timeline.length > 0 && (
         <Card title="Timeline">
           <Timeline spans={item.timeline} />

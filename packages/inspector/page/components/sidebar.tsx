@@ -1,15 +1,16 @@
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import type { PanelView } from '../../src/wire.js';
+import type { FrameView, PanelView } from '../../src/wire.js';
 import { go, hrefOf, type Route } from '../route.js';
 
 interface Props {
   readonly panels: readonly PanelView[];
+  readonly frame: FrameView;
   readonly route: Route;
 }
 
 /** The links to the overview and the panels, and the field that follows a business key. `/` jumps to that field. */
-export function Sidebar({ panels, route }: Props): JSX.Element {
+export function Sidebar({ panels, frame, route }: Props): JSX.Element {
   const field = useRef<HTMLInputElement>(null);
   const followed = route.query['follow'];
   useEffect(() => {
@@ -44,7 +45,7 @@ export function Sidebar({ panels, route }: Props): JSX.Element {
           <circle cx="5.5" cy="17.5" r="4.5" />
           <circle cx="18.5" cy="17.5" r="3.75" class="absent" />
         </svg>
-        Quorate
+        {frame.service ?? 'Quorate'}
       </p>
       {panels.some(({ follows }) => follows) && (
         <form role="search" onSubmit={submit}>
@@ -58,7 +59,9 @@ export function Sidebar({ panels, route }: Props): JSX.Element {
       )}
       <nav aria-label="Panels">
         {link(undefined)}
-        {panels.map(({ name }) => link(name))}
+        {panels
+          .filter(({ name }) => name === route.panel || !frame.unused.includes(name))
+          .map(({ name }) => link(name))}
       </nav>
     </header>
   );

@@ -64,6 +64,35 @@ describe('the page', () => {
     await page.close();
   });
 
+  it('names its service, hides the tabs of unused parts, and links a message to its trace', async () => {
+    const traceId = '4bf92f3577b34da6a3ce929d0e0e4736';
+    const db = await databaseWithDead([{}]);
+    await db.query(`update outbox_dead set headers = '{"traceparent":"00-${traceId}-00f067aa0ba902b7-01"}'`);
+    const panel = (name: string, isUsed: () => Promise<boolean>): Panel => ({
+      name,
+      columns: [],
+      read: () => ({ rows: [] }),
+      isUsed,
+    });
+    const panels = [
+      outboxPanel(db),
+      panel('Unused', () => Promise.resolve(false)),
+      panel('Down', () => Promise.reject(new Error('down'))),
+    ];
+    const options = { token: TOKEN, service: 'stock', panels };
+    expect(() => createInspector({ ...options, traceUrl: 'trace/{traceId}' })).toThrow('traceUrl must be');
+    const inspector = createInspector({ ...options, traceUrl: 'https://traces.example/{traceId}' });
+    const { page } = await enter(await inspector.listen(0), '#Outbox');
+    await page.locator('tbody tr').getByRole('link').click();
+    expect(await page.getByRole('link', { name: traceId }).getAttribute('href')).toBe(
+      `https://traces.example/${traceId}`,
+    );
+    expect(await page.title()).toBe('stock · Quorate inspector');
+    expect(await page.locator('.sidebar nav a').allTextContents()).toEqual(['Overview', 'Outbox', 'Down']);
+    await inspector.close();
+    await page.close();
+  });
+
   it('shows values with their types and failed attempts with their stack, and sends a signal', async () => {
     const refund = defineSaga('refund', async (s) => {
       const retry = { attempts: 3, minMs: 1, maxMs: 1 };
