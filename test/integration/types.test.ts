@@ -1,12 +1,11 @@
 // The type checker covers the source alone. Tests of types are checked here: files that use `expectTypeOf` as a whole,
 // and elsewhere each `ts-expect-error`.
-import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { compilerFolder, typeErrorsOf } from '../type-errors.js';
 
 const root = join(import.meta.dirname, '../..');
-const UNUSED_EXPECTATION = 'error TS2578';
 
 function typeTests(): string[] {
   const folders = ['packages', 'examples'].flatMap((group) =>
@@ -24,8 +23,7 @@ function typeTests(): string[] {
 }
 
 it('the expectations about types hold, and wrong ones are noticed', () => {
-  mkdirSync(join(root, 'node_modules/.cache'), { recursive: true });
-  const folder = mkdtempSync(join(root, 'node_modules/.cache/types-'));
+  const folder = compilerFolder();
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const [wrongType, noError] = [join(folder, 'wrong-type.mts'), join(folder, 'no-error.mts')];
   writeFileSync(
@@ -35,25 +33,7 @@ it('the expectations about types hold, and wrong ones are noticed', () => {
   writeFileSync(noError, `// @ts-expect-error\nexport const fine = 1;`);
   const files = [...typeTests(), wrongType, noError];
   expect(files.length).toBeGreaterThan(4);
-  const config = {
-    extends: join(root, 'tsconfig.json'),
-    compilerOptions: { incremental: false, tsBuildInfoFile: null },
-    include: [],
-    files,
-  };
-  writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(config));
-
-  const compiler = join(root, 'node_modules/typescript7/bin/tsc');
-  const { stdout } = spawnSync(process.execPath, [compiler, '-p', folder, '--pretty', 'false'], {
-    cwd: root,
-    encoding: 'utf8',
-  });
-
-  const failures = (file: string): string[] => {
-    const errors = stdout.split('\n').filter((line) => line.startsWith(`${relative(root, file)}(`));
-    const isWhole = readFileSync(file, 'utf8').includes('expectTypeOf');
-    return errors.filter((line) => isWhole || line.includes(UNUSED_EXPECTATION));
-  };
-  expect([failures(wrongType).length, failures(noError).length], stdout).toEqual([1, 1]);
-  expect(files.slice(0, -2).flatMap(failures)).toEqual([]);
+  const errors = typeErrorsOf(...files);
+  expect(errors.slice(-2).map(({ length }) => length)).toEqual([1, 1]);
+  expect(errors.slice(0, -2).flat()).toEqual([]);
 });

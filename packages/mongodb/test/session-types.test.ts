@@ -1,6 +1,7 @@
 import type { Db } from 'mongodb';
 import type mongoose from 'mongoose';
-import { expectTypeOf, test } from 'vitest';
+import { expect, expectTypeOf, test } from 'vitest';
+import { typeErrorsOf } from '../../../test/type-errors.js';
 import {
   type MongoDatabase,
   mongoDatabase,
@@ -22,4 +23,5 @@ test('sessions have the type that the connection gives them', () => {
   expectTypeOf<[MongoDatabase<OtherSession>, OtherSession, string, number]>().toExtend<
     Parameters<typeof mongoFenceGuard>
   >();
+  expect(typeErrorsOf(import.meta.filename)).toEqual([[]]);
 });

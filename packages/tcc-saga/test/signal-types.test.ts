@@ -1,5 +1,6 @@
 import { type Coordinator, defineSaga, type SagaContext } from '@quorate/tcc-saga';
-import { expectTypeOf, it } from 'vitest';
+import { expect, expectTypeOf, it } from 'vitest';
+import { typeErrorsOf } from '../../../test/type-errors.js';
 
 const declared = defineSaga('declared', (s: SagaContext<string, { paid: number }>) => s.waitFor('paid'));
 const plain = defineSaga('plain', (s) => s.waitFor<number>('paid'));
@@ -15,4 +16,5 @@ it('a handle checks the signals that a saga declares, and takes any if it declar
     return (await coordinator.handle(declared, 'a').wait()).result;
   };
   expectTypeOf(use).returns.resolves.toEqualTypeOf<number | undefined>();
+  expect(typeErrorsOf(import.meta.filename)).toEqual([[]]);
 });
