@@ -57,7 +57,8 @@ export function toCommonJs(code) {
 }
 
 const SERVERS = {
-  DATABASE_URL: async () => (await freshDatabase('postgres')).url,
+  DATABASE_URL: async (code) =>
+    (await freshDatabase('postgres', { twoPhase: code.includes('sqlParticipant') })).url,
   MYSQL_URL: async () => (await freshDatabase('mysql')).url,
   MONGODB_URL: async () => (await freshDatabase('mongodb')).url,
   REDIS_URL: () => service('redis'),
@@ -76,7 +77,7 @@ const SERVERS = {
 export async function environmentOf(code) {
   const environment = {};
   for (const [variable, provide] of Object.entries(SERVERS)) {
-    if (code.includes(variable)) environment[variable] = await provide();
+    if (code.includes(variable)) environment[variable] = await provide(code);
   }
   return environment;
 }

@@ -6,7 +6,7 @@ services:
     environment: { POSTGRES_HOST_AUTH_METHOD: trust }
     command: >-
       postgres -c fsync=off -c max_connections=300
-      -c max_prepared_transactions=64 -c wal_level=logical
+      -c max_prepared_transactions=${QUORATE_PREPARED} -c wal_level=logical
     ports: ['127.0.0.1:${QUORATE_PORT}:5432']
   mysql:
     image: mariadb:11

@@ -32,8 +32,8 @@ import { unused } from './growth.js';
 import { range } from './store-subjects.js';
 
 /** A database with one connection, and a table `effect`. */
-async function openCounted(dialect: ServerDialect) {
-  const fresh = await freshDatabase(dialect);
+async function openCounted(dialect: ServerDialect, twoPhase = false) {
+  const fresh = await freshDatabase(dialect, { twoPhase });
   const relay = await countingRelay(fresh.url);
   const { database, close } = await openDatabase(relay.url, { connections: 1 });
   await database.query('create table effect (n int)');
@@ -119,8 +119,8 @@ export async function roundTripsOn(dialect: ServerDialect): Promise<Record<strin
     );
   }
   {
-    await using first = await openCounted(dialect);
-    await using second = await openCounted(dialect);
+    await using first = await openCounted(dialect, true);
+    await using second = await openCounted(dialect, true);
     const [a, b] = [sqlParticipant('a', first.db), sqlParticipant('b', second.db)];
     // Servers list the prepared transactions of all their databases.
     const name = `trips-${process.pid}`;

@@ -30,7 +30,10 @@ import pg from 'pg';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { PrismaClient } from '../../examples/existing-service/src/nestjs/generated/client.js';
 
-const [left, right] = await Promise.all([freshDatabase('postgres'), freshDatabase('mysql')]);
+const [left, right] = await Promise.all([
+  freshDatabase('postgres', { twoPhase: true }),
+  freshDatabase('mysql'),
+]);
 const pools = {
   postgres: new pg.Pool({ connectionString: left.url }),
   mysql: createPool({ uri: right.url }),

@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { PrismaClient } from '../../examples/existing-service/src/nestjs/generated/client.js';
 import { IN_TRANSACTIONS, ON_SERVERS, type Stack } from '../../packages/quorate/test/clients/main-paths.js';
 
-const database = await freshDatabase('postgres');
+const database = await freshDatabase('postgres', { twoPhase: true });
 const pools: pg.Pool[] = [];
 afterAll(async () => {
   await Promise.all(pools.map((pool) => pool.end()));

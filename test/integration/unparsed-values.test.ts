@@ -12,11 +12,11 @@ import { createOutboxSlot, outboxSlotStatus } from '@quorate/outbox-and-event-sy
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { pgChanges } from '@quorate/sql/pg-changes';
-import { isolated } from '@quorate/testing';
+import { isolated, TWO_PHASE } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, expect, test } from 'vitest';
 
-const server = await isolated('postgres');
+const server = await isolated('postgres', { settings: TWO_PHASE });
 const settings = { connectionString: server.url, types: { getTypeParser: () => String } };
 const pool = new pg.Pool(settings).on('error', () => undefined);
 const db = pgDatabase(pool);

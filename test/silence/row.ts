@@ -16,6 +16,8 @@ export interface Row {
    */
   readonly server:
     ServiceName | ((defer: Site['defer']) => Promise<string | (CuttingRelay & { directUrl: string })>);
+  /** Whether the shared server must allow two-phase commit. */
+  readonly twoPhase?: boolean;
   /** Starts one copy of the part, as its README does. */
   start(site: Site): Promise<Running>;
   /**

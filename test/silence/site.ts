@@ -14,7 +14,7 @@ export const TIMEOUT_MS = 1_500;
 export async function openWorld(row: Row) {
   const cleanUps: (() => unknown)[] = [];
   const defer = (cleanUp: () => unknown) => void cleanUps.unshift(cleanUp);
-  const server = await startServer(row.server, defer);
+  const server = await startServer(row, defer);
   const directUrl = typeof server === 'string' ? server : server.directUrl;
   const name = `silence${randomId(systemRuntime).slice(0, 12)}`;
   const direct = lazy(() => openPool(directUrl, defer));
@@ -54,10 +54,10 @@ export async function openWorld(row: Row) {
   };
 }
 
-async function startServer(server: Row['server'], defer: Site['defer']) {
+async function startServer({ server, twoPhase = false }: Row, defer: Site['defer']) {
   if (typeof server === 'function') return server(defer);
   if (server !== 'postgres' && server !== 'mysql') return service(server);
-  const database = await freshDatabase(server);
+  const database = await freshDatabase(server, { twoPhase });
   defer(() => database.drop());
   return database.url;
 }

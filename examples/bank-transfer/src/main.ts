@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { describeError, sleep, systemRuntime } from '@quorate/runtime';
-import { claimPorts, compiled, isolated } from '@quorate/testing';
+import { claimPorts, compiled, isolated, TWO_PHASE } from '@quorate/testing';
 import {
   audit,
   type Bank,
@@ -50,7 +50,7 @@ async function main(): Promise<number> {
   if (!(rounds >= 1 && seconds > 0)) throw new Error('rounds and seconds must be numbers above zero');
 
   console.log('Starting PostgreSQL and MariaDB…');
-  await using left = await isolated('postgres');
+  await using left = await isolated('postgres', { settings: TWO_PHASE });
   await using right = await isolated('mysql');
   const servers: BankUrls = { postgres: left.url, mysql: right.url };
   const bank = openBank(servers);

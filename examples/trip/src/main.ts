@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { barrierSchema, createCoordinator, tccSagaSchema } from '@quorate/tcc-saga';
-import { compiled, isolated } from '@quorate/testing';
+import { compiled, startPostgres } from '@quorate/testing';
 import { Pool } from 'pg';
 import { TABLES, tripSaga } from './trip.js';
 
 const program = await compiled(join(import.meta.dirname, 'worker.ts'));
-const server = await isolated('postgres');
+const server = await startPostgres();
 const pool = new Pool({ connectionString: server.url });
 // The pool does not wait for its sockets to close, and the server may be quicker.
 pool.on('error', () => undefined);

@@ -21,7 +21,7 @@ import { deferred, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
-import { isolated } from '@quorate/testing';
+import { isolated, TWO_PHASE } from '@quorate/testing';
 import { reportTable } from '@quorate/testing/bench';
 import { createPool } from 'mysql2/promise';
 import { Pool } from 'pg';
@@ -30,7 +30,7 @@ const ROUNDS = 5;
 const ROUND_MS = 500;
 const WIDTHS = [1, 32];
 
-await using postgres = await isolated('postgres', { settings: { fsync: 'on' } });
+await using postgres = await isolated('postgres', { settings: { fsync: 'on', ...TWO_PHASE } });
 await using mariadb = await isolated('mysql', { settings: { 'innodb-flush-log-at-trx-commit': '1' } });
 const directory = await mkdtemp(join(tmpdir(), 'decisions-'));
 

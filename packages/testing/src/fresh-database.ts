@@ -1,6 +1,6 @@
 import { randomId, sleep, systemRuntime } from '@quorate/runtime';
 import pg from 'pg';
-import { service } from './api.js';
+import { service, type ServiceOptions } from './api.js';
 import { loadMysql2 } from './clients.js';
 import { withMongo } from './services/mongodb.js';
 
@@ -13,8 +13,11 @@ export interface FreshDatabase extends AsyncDisposable {
 }
 
 /** Creates an empty database on the shared server, for one test file or one test. */
-export async function freshDatabase(kind: 'postgres' | 'mysql' | 'mongodb'): Promise<FreshDatabase> {
-  const server = await service(kind);
+export async function freshDatabase(
+  kind: 'postgres' | 'mysql' | 'mongodb',
+  options?: ServiceOptions,
+): Promise<FreshDatabase> {
+  const server = await service(kind, options);
   const name = `quorate_test_${randomId(systemRuntime).slice(0, 16)}`;
   const dialect = { postgres: onPostgres, mysql: onMysql, mongodb: onMongodb }[kind];
   // MongoDB creates a database with its first collection.
@@ -65,11 +68,12 @@ const onMongodb = {
   },
 };
 
-async function withPostgres(url: string, work: (client: pg.Client) => Promise<unknown>): Promise<void> {
+/** Runs `work` with a client of its own. */
+export async function withPostgres<T>(url: string, work: (client: pg.Client) => Promise<T>): Promise<T> {
   const client = new pg.Client({ connectionString: url });
   await client.connect();
   try {
-    await work(client);
+    return await work(client);
   } finally {
     await client.end();
   }

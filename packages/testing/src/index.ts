@@ -23,6 +23,7 @@ export {
 } from './mongo-topologies.js';
 export { type OwnPostgres, type PostgresOptions, startPostgres } from './own-postgres.js';
 export { claimPorts, freePorts } from './ports.js';
+export { TWO_PHASE } from './services/postgres.js';
 export { withMongo } from './services/mongodb.js';
 export { type InstalledPrisma, installPrisma } from './prisma.js';
 export { startRabbitmqCluster } from './rabbitmq-cluster.js';

@@ -114,7 +114,7 @@ class PrivateInstance implements Instance {
     const folder = await supervisor.folder(`quorate-${descriptor.name}-`, account);
     const ports = (await freePorts(descriptor.ports ?? 1)) as [number, ...number[]];
     if (source.kind === 'container') {
-      const container = new Container(folder, descriptor.name, ports[0]);
+      const container = new Container(folder, descriptor.name, ports[0], settings);
       return new PrivateInstance(descriptor, source, container.plan, folder, undefined, container);
     }
     const configure = async (settings: Readonly<Record<string, string>>): Promise<Plan> => {
@@ -233,13 +233,13 @@ class Container {
   readonly plan: Plan & Pick<Instance, 'port'>;
   readonly #compose: (...args: string[]) => { command: string; args: string[]; env: Record<string, string> };
 
-  constructor(folder: string, service: string, port: number) {
+  constructor(folder: string, service: string, port: number, settings: Readonly<Record<string, string>>) {
     const project = folder.slice(folder.lastIndexOf('/') + 1).toLowerCase();
     const file = join(import.meta.dirname, '..', 'compose.yaml');
     this.#compose = (...args) => ({
       command: 'docker',
       args: ['compose', '-p', project, '-f', file, ...args],
-      env: { QUORATE_PORT: String(port) },
+      env: { QUORATE_PORT: String(port), QUORATE_PREPARED: settings['max_prepared_transactions'] ?? '0' },
     });
     this.plan = {
       port,

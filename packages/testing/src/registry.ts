@@ -1,6 +1,6 @@
 import { choiceOption, systemRuntime } from '@quorate/runtime';
 import type { ServiceDescriptor, ServiceName } from './descriptor.js';
-import { type Instance, startInstance } from './instance.js';
+import { type Instance, type InstanceOptions, startInstance } from './instance.js';
 import { etcd } from './services/etcd.js';
 import { kafka } from './services/kafka.js';
 import { mongodb } from './services/mongodb.js';
@@ -8,7 +8,7 @@ import { mqtt } from './services/mqtt.js';
 import { mysql } from './services/mysql.js';
 import { nats } from './services/nats.js';
 import { pgbouncer } from './services/pgbouncer.js';
-import { postgres } from './services/postgres.js';
+import { postgres, TWO_PHASE } from './services/postgres.js';
 import { rabbitmq } from './services/rabbitmq.js';
 import { redis } from './services/redis.js';
 import { sqs } from './services/sqs.js';
@@ -45,16 +45,21 @@ export interface SharedService {
   readonly instance?: Instance;
 }
 
+/** The name of a second shared PostgreSQL, which allows two-phase commit. */
+export const TWO_PHASE_POSTGRES = 'postgres-two-phase';
+
 /** The servers that one run shares, each started when first asked for. */
 export class ServiceRegistry {
-  readonly #services = new Map<ServiceName, Promise<SharedService>>();
+  readonly #services = new Map<string, Promise<SharedService>>();
 
   get(name: string): Promise<SharedService> {
-    const descriptor = descriptorOf(name);
-    let service = this.#services.get(descriptor.name);
+    let service = this.#services.get(name);
     if (service === undefined) {
-      service = provide(descriptor);
-      this.#services.set(descriptor.name, service);
+      service =
+        name === TWO_PHASE_POSTGRES
+          ? provide(postgres, { settings: TWO_PHASE })
+          : provide(descriptorOf(name));
+      this.#services.set(name, service);
     }
     return service;
   }
@@ -69,7 +74,7 @@ export class ServiceRegistry {
   }
 }
 
-async function provide(descriptor: ServiceDescriptor): Promise<SharedService> {
+async function provide(descriptor: ServiceDescriptor, options?: InstanceOptions): Promise<SharedService> {
   const { name, variable } = descriptor;
   const url = process.env[variable];
   if (url !== undefined && url !== '') {
@@ -83,7 +88,7 @@ async function provide(descriptor: ServiceDescriptor): Promise<SharedService> {
       startedInMs: Math.round(systemRuntime.monotonic() - started),
     };
   }
-  const instance = await startInstance(descriptor, await sourceOf(descriptor));
+  const instance = await startInstance(descriptor, await sourceOf(descriptor), options);
   const { version, origin, startedInMs } = instance;
   return { name, url: instance.url, version, origin, startedInMs, instance };
 }

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import { askBroker } from './broker.js';
+import { withPostgres } from './fresh-database.js';
 import { type Instance, startInstance } from './instance.js';
 import { postgres } from './services/postgres.js';
 import { ServiceUnavailableError, sourceOf } from './source.js';
@@ -8,6 +9,10 @@ import { ServiceUnavailableError, sourceOf } from './source.js';
 export async function startStandby(primary: Pick<Instance, 'url'>): Promise<Instance> {
   const source = await (askBroker('source', 'postgres') ?? sourceOf(postgres));
   if (source.kind === 'container') throw new ServiceUnavailableError(postgres, 'a replica');
+  // A standby refuses to start with less than its primary has.
+  const { rows } = await withPostgres(primary.url, (client) =>
+    client.query<Record<string, string>>('show max_prepared_transactions'),
+  );
   return startInstance(
     {
       ...postgres,
@@ -22,5 +27,6 @@ export async function startStandby(primary: Pick<Instance, 'url'>): Promise<Inst
       }),
     },
     source,
+    { settings: { ...rows[0] } },
   );
 }

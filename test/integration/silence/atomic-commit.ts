@@ -92,6 +92,7 @@ const rowsOn = (server: Server): Row[] => [
     withoutRefusals,
     backend: server,
     server,
+    twoPhase: true,
     // Both branches have voted, and on MariaDB belong to connections that stay open.
     takeover: { after: /commit prepared|xa commit/ },
     async start(site) {
@@ -104,6 +105,7 @@ const rowsOn = (server: Server): Row[] => [
     withoutRefusals,
     backend: `${server} as last resource`,
     server,
+    twoPhase: true,
     // The last resource has not committed, and holds its row.
     takeover: { after: /prepare transaction|xa prepare/ },
     async start(site) {
@@ -117,6 +119,7 @@ const rowsOn = (server: Server): Row[] => [
     withoutRefusals,
     backend: server,
     server,
+    twoPhase: true,
     takeover: { after: /prepare transaction|xa prepare/ },
     async start(site) {
       await createAccounts(site);
@@ -145,6 +148,7 @@ const rowsOn = (server: Server): Row[] => [
     parts: ['LogFollower'],
     backend: server,
     server,
+    twoPhase: true,
     takeover: { after: /update account/ },
     async start(site) {
       const { db, directDb, name, copy, timeoutMs, tell, defer } = site;
@@ -193,6 +197,7 @@ export const rows: Row[] = [
     parts: ['TransactionManager'],
     backend: 'postgres for the decisions alone',
     server: 'postgres',
+    twoPhase: true,
     async start(site) {
       await createAccounts(site);
       return managing(site, databases({ ...site, db: site.directDb }), sqlDecisions(site.db()));
@@ -203,6 +208,7 @@ export const rows: Row[] = [
     withoutRefusals,
     backend: 'postgres with decisions in a log',
     server: 'postgres',
+    twoPhase: true,
     slow: true,
     async start(site) {
       await createAccounts(site);
@@ -214,6 +220,7 @@ export const rows: Row[] = [
     withoutRefusals,
     backend: 'postgres',
     server: 'postgres',
+    twoPhase: true,
     async start(site) {
       await createAccounts(site);
       const [here, there] = await transports(site);

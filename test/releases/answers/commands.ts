@@ -116,7 +116,7 @@ export async function groupsAndCopies(site: Site, answers: Answers): Promise<voi
 
 export async function databases(site: Site, answers: Answers): Promise<void> {
   // A prepared transaction would hold up the replication slots of other tests on a shared server.
-  const server = await isolated('postgres');
+  const server = await isolated('postgres', { settings: { max_prepared_transactions: '64' } });
   site.atEnd(() => server.stop());
   const url = answers.placeholder('db', server.url);
   await answers.run(quorate, `quorate migrate --database ${url}`);

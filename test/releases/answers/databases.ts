@@ -19,7 +19,7 @@ export function openSqlite(site: Site, name: string): { db: SqlDatabase<'sqlite'
 }
 
 export async function openPostgres(site: Site): Promise<{ db: SqlDatabase<'postgres'>; url: string }> {
-  const fresh = await freshDatabase('postgres');
+  const fresh = await freshDatabase('postgres', { twoPhase: true });
   const pool = new pg.Pool({ connectionString: fresh.url });
   site.atEnd(() => fresh.drop());
   site.atEnd(() => pool.end());

@@ -61,7 +61,10 @@ export function openBank(urls: BankUrls): Bank {
 
 /** Makes a new bank on the shared servers. */
 export async function newBank(): Promise<Bank> {
-  const [left, right] = await Promise.all([freshDatabase('postgres'), freshDatabase('mysql')]);
+  const [left, right] = await Promise.all([
+    freshDatabase('postgres', { twoPhase: true }),
+    freshDatabase('mysql'),
+  ]);
   const bank = openBank({ postgres: left.url, mysql: right.url });
   await fillBank(bank);
   return {

@@ -9,7 +9,7 @@ import { errorCode } from '@quorate/runtime';
 import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
-import { freshDatabase, isolated, startStandby } from '@quorate/testing';
+import { freshDatabase, isolated, startStandby, TWO_PHASE } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import { Pool } from 'pg';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -64,7 +64,7 @@ describe('a transaction is refused before it begins', () => {
   });
 
   it('by a standby', async () => {
-    await using primary = await isolated('postgres');
+    await using primary = await isolated('postgres', { settings: TWO_PHASE });
     await using standby = await startStandby(primary);
     await onPostgres(standby.url, async (db) => {
       const orders = sqlParticipant('orders', db);
@@ -93,7 +93,7 @@ describe('a transaction is refused before it begins', () => {
   it.each(['postgres', 'mysql'] as const)(
     'where the table of decisions in %s is missing, or is that of another version',
     async (kind) => {
-      const database = await freshDatabase(kind);
+      const database = await freshDatabase(kind, { twoPhase: true });
       const pool =
         kind === 'postgres'
           ? new Pool({ connectionString: database.url })

@@ -4,7 +4,7 @@ import { createMemoryLog } from '@quorate/durable-log';
 import { errorCode } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
-import { isolated } from '@quorate/testing';
+import { isolated, TWO_PHASE } from '@quorate/testing';
 import { Pool } from 'pg';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Bank, fillBank, openBank, transfer, uniqueName } from './bank.fixture.js';
@@ -16,7 +16,10 @@ let servers: { readonly orders: Server; readonly stock: Server };
 let bank: Bank;
 
 beforeAll(async () => {
-  const [orders, stock] = await Promise.all([isolated('postgres'), isolated('mysql')]);
+  const [orders, stock] = await Promise.all([
+    isolated('postgres', { settings: TWO_PHASE }),
+    isolated('mysql'),
+  ]);
   servers = { orders, stock };
   bank = openBank({ postgres: orders.url, mysql: stock.url });
   await fillBank(bank);

@@ -1,12 +1,15 @@
 // PostgreSQL while its operators work on it (seen with version 15).
 import { createTransactionManager, OutcomeUnknownError, sqlDecisions } from '@quorate/atomic-commit';
-import { freshDatabase, isolated } from '@quorate/testing';
+import { freshDatabase, isolated, TWO_PHASE } from '@quorate/testing';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { fillBank, openBank, transfer, uniqueName } from './bank.fixture.js';
 
 /** A bank on a server of its own, where a setting changes between the votes and the decision. */
 async function changingBeforeDecision(setting: string, value: string) {
-  const [server, database] = await Promise.all([isolated('postgres'), freshDatabase('mysql')]);
+  const [server, database] = await Promise.all([
+    isolated('postgres', { settings: TWO_PHASE }),
+    freshDatabase('mysql'),
+  ]);
   const bank = openBank({ postgres: server.url, mysql: database.url });
   await fillBank(bank);
   const set = async (to: string): Promise<void> => {

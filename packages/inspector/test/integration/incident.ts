@@ -23,7 +23,7 @@ const onError = () => undefined;
 
 /** A shop on PostgreSQL in which one thing of each kind has gone wrong. `note` is in the input and payloads of order-1041. */
 export async function startIncident(token: string, note: string) {
-  const fresh = await freshDatabase('postgres');
+  const fresh = await freshDatabase('postgres', { twoPhase: true });
   const pool = new pg.Pool({ connectionString: fresh.url }).on('error', onError);
   const db = pgDatabase(pool);
   for (const set of [tccSagaSchema, outboxSchema, decisionSchema]) await migrate(db, set);

@@ -89,7 +89,7 @@ it('polls without a word behind a pooler that swallows notifications', async () 
 });
 
 it('asks for no notifications where a transaction that publishes may be prepared', async () => {
-  await using database = await freshDatabase('postgres');
+  await using database = await freshDatabase('postgres', { twoPhase: true });
   const listening = new Collector<unknown>();
   onTestFinished(pgEvents.listener.subscribe((event) => listening.add(event)));
   await using on = await stage(database.url);

@@ -9,7 +9,7 @@ import { newName } from './broker-messages.js';
 import { useRelays } from './relay-fixture.js';
 import { Collector, QUICK_HEARTBEATS } from './support.js';
 
-const fixture = useRelays();
+const fixture = useRelays({ twoPhase: true });
 const { publish, relay, events, drained, cleanup } = fixture;
 
 /** Enough for the start to move twice. */

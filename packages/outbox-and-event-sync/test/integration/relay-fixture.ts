@@ -37,8 +37,8 @@ export interface RelayFixture<Database extends AnyOutboxDatabase = OutboxDatabas
 }
 
 /** Call it once per file, outside of the tests; what it returns belongs to the test that runs. */
-export function useRelays(): RelayFixture {
-  return useRelaysOf(outboxDatabase);
+export function useRelays({ twoPhase = false } = {}): RelayFixture {
+  return useRelaysOf(() => outboxDatabase(undefined, twoPhase));
 }
 
 /** The same for a database of any dialect, once per `describe`. */

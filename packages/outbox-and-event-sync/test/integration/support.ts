@@ -26,8 +26,8 @@ export interface OutboxDatabase extends AnyOutboxDatabase {
 }
 
 /** An outbox in the database that most tests use. */
-export async function outboxDatabase(partitions = 8): Promise<OutboxDatabase> {
-  const database = await freshDatabase('postgres');
+export async function outboxDatabase(partitions = 8, twoPhase = false): Promise<OutboxDatabase> {
+  const database = await freshDatabase('postgres', { twoPhase });
   const pool = new pg.Pool({ connectionString: database.url, max: 20 });
   // Dropping the database may end connections that the pool has released and not yet closed.
   pool.on('error', () => {});

@@ -44,7 +44,10 @@ import {
   type Stack,
 } from '../clients/main-paths.js';
 
-const servers = { postgres: await freshDatabase('postgres'), mysql: await freshDatabase('mysql') };
+const servers = {
+  postgres: await freshDatabase('postgres', { twoPhase: true }),
+  mysql: await freshDatabase('mysql'),
+};
 const closing: (() => unknown)[] = [];
 afterAll(async () => {
   await Promise.allSettled(closing.map(async (close) => await close()));

@@ -4,18 +4,20 @@ import pg from 'pg';
 import { homebrewPrefixes, type ServiceDescriptor, which } from '../descriptor.js';
 
 /**
- * Open to everything that the packages use, and without waiting for the disk: what was committed survives the
- * death of the server, which tests bring about, but not that of the machine.
+ * The server does not wait for the disk: what was committed survives its death, which tests bring about, but not that of
+ * the machine. A setting that makes the packages take another path does not belong here: a test asks for it.
  */
 const SETTINGS = {
   fsync: 'off',
   full_page_writes: 'off',
   max_connections: '300',
-  max_prepared_transactions: '64',
   wal_level: 'logical',
   // A standby may be made while others write a lot.
   wal_keep_size: '256MB',
 };
+
+/** The settings for two-phase commit, which PostgreSQL has turned off by default. */
+export const TWO_PHASE = { max_prepared_transactions: '64' } as const;
 
 /** PostgreSQL with a superuser `postgres` that needs no password, on 127.0.0.1 only. */
 export const postgres: ServiceDescriptor = {

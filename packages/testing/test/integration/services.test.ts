@@ -17,7 +17,7 @@ async function ask(url: string, text: string): Promise<unknown[]> {
   }
 }
 
-test('the shared PostgreSQL takes prepared transactions and logical decoding, and listens on 127.0.0.1 only', async () => {
+test('the shared PostgreSQL takes logical decoding, prepared transactions only on request, and listens on 127.0.0.1 only', async () => {
   const url = await service('postgres');
   expect(await service('postgres')).toBe(url);
   expect(
@@ -26,7 +26,10 @@ test('the shared PostgreSQL takes prepared transactions and logical decoding, an
       `select current_setting('max_prepared_transactions')::int, current_setting('wal_level'),
        current_setting('max_connections')::int, current_setting('listen_addresses')`,
     ),
-  ).toEqual([64, 'logical', 300, '127.0.0.1']);
+  ).toEqual([0, 'logical', 300, '127.0.0.1']);
+  expect(await ask(await service('postgres', { twoPhase: true }), 'show max_prepared_transactions')).toEqual([
+    '64',
+  ]);
 });
 
 test('a fresh PostgreSQL database is empty, and gone once dropped, even with a client in it', async () => {
@@ -113,7 +116,7 @@ test("a PostgreSQL of a process's own has the databases asked for", async () => 
   await using server = await startPostgres({ databases: ['orders', 'Odd "name"'] });
   expect(await ask(server.database('orders'), 'select current_database()')).toEqual(['orders']);
   expect(await ask(server.database('Odd "name"'), 'select current_database()')).toEqual(['Odd "name"']);
-  expect(await ask(server.database(), 'show max_prepared_transactions')).toEqual(['64']);
+  expect(await ask(server.database(), 'show max_prepared_transactions')).toEqual(['0']);
 });
 
 test('a recent PostgreSQL does not come from the programs of this machine', async () => {
