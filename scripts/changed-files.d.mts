@@ -1,2 +1,1 @@
-/** The test files that use one of these files, directly or through others. */
-export function testsThatUse(root: string, changed: readonly string[]): string[];
+export function testSelector(root: string): (changed: readonly string[]) => string[];

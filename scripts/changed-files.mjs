@@ -4,10 +4,12 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { namesIn } from './named-files.mjs';
 
-const SCANNED = /\.(?:[cm]?[jt]s|md)$/;
-/** A string that can be an import or a path; `${…}` in it stands for anything. */
-const NAME = /['"`]((?:[\w@./-]|\$\{[^}]*\})+)['"`]/g;
+const SCANNED = /\.(?:[cm]?[jt]sx?|md)$/;
+/** Only the tests that use this file can be broken through an import of types. */
+const COMPILER = 'test/type-errors.ts';
+const ALL_TYPE_TESTS = 'test/integration/types.test.ts';
 /** The end of a path: a file with its ending, or anything in a folder. */
 const END = /\w\/\*$|\.[a-z]{2,4}$/;
 
@@ -20,16 +22,28 @@ function findChangedFiles({ root, changedSince }) {
       ? git(root, 'diff', '--name-only', '--relative', `${changedSince}...HEAD`)
       : []),
   ];
-  return [...changed, ...testsThatUse(root, changed)];
+  return [...changed, ...testSelector(root)(changed)];
 }
 
 export default { findChangedFiles };
 
-/** The test files that use one of these files, directly or through others. */
-export function testsThatUse(root, changed) {
-  const users = usersOf(root, git(root, 'ls-files', '--cached', '--others', '--exclude-standard'));
-  const affected = new Set(changed);
-  for (const file of affected) for (const user of users.get(file) ?? []) affected.add(user);
+/** Returns the function that lists the test files which use one of some files, directly or through others. */
+export function testSelector(root) {
+  const files = git(root, 'ls-files', '--cached', '--others', '--exclude-standard');
+  const { users, typeUsers } = usersOf(root, files);
+  const compiling = testsAbove([COMPILER], users);
+  return (changed) => [
+    ...new Set([
+      ...testsAbove(changed, users),
+      ...testsAbove(changed, users, typeUsers).filter((test) => compiling.includes(test)),
+    ]),
+  ];
+}
+
+function testsAbove(files, ...graphs) {
+  const affected = new Set(files);
+  for (const file of affected)
+    for (const users of graphs) for (const user of users.get(file) ?? []) affected.add(user);
   return [...affected].filter((file) => file.endsWith('.test.ts'));
 }
 
@@ -37,30 +51,45 @@ function git(root, ...args) {
   return execFileSync('git', args, { cwd: root, encoding: 'utf8' }).split('\n').filter(Boolean);
 }
 
-/** Maps each file to the files that name it. */
+/** Maps each file to the files that name it, and to those that import its types alone. */
 function usersOf(root, files) {
   const known = new Set(files);
   const users = new Map(files.map((file) => [file, new Set()]));
+  const typeUsers = new Map(files.map((file) => [file, new Set()]));
   const entries = new Map();
+  const privates = new Map();
   const workspaces = [];
   for (const file of files.filter((one) => /^(?:packages|examples)\/[^/]+\/package\.json$/.test(one))) {
-    const { name, exports = {} } = JSON.parse(readFileSync(join(root, file), 'utf8'));
+    const { name, exports = {}, imports = {} } = JSON.parse(readFileSync(join(root, file), 'utf8'));
     workspaces.push(`${dirname(file)}/`);
     for (const [path, target] of Object.entries(exports)) {
       entries.set(name + path.slice(1), join(dirname(file), target['@quorate/source'] ?? target));
+    }
+    // A private import, such as `#platform`, has a file for each condition.
+    for (const [path, target] of Object.entries(imports)) {
+      const targets = JSON.stringify(target).match(/\.\/[^"]+/g) ?? [];
+      privates.set(
+        `${dirname(file)}/${path}`,
+        targets.map((one) => join(dirname(file), one)),
+      );
     }
   }
 
   /** The files that a name can mean: exactly one if it is an import or a path relative to the file that contains it. */
   function* meant(name, file) {
     if (entries.has(name)) return yield entries.get(name);
+    const [first, ...subpath] = name.split('/');
+    if (entries.has(`${first}/*`)) return yield entries.get(`${first}/*`).replace('*', subpath.join('/'));
+    const workspace = workspaces.find((one) => file.startsWith(one)) ?? '';
+    if (name.startsWith('#')) return yield* privates.get(workspace + name) ?? [];
     const path = join(dirname(file), name);
-    const exact = [path, path.replace(/\.js$/, '.ts')].find((one) => known.has(one));
+    const exact = [path, path.replace(/\.js$/, '.ts'), path.replace(/\.js$/, '.tsx')].find((one) =>
+      known.has(one),
+    );
     if (exact !== undefined) return yield exact;
     // A path that is built from parts, or relative to another folder: its end is searched for in the whole workspace.
     const end = name.replaceAll(/\$\{[^}]*\}/g, '*').replace(/^(?:\.\.?\/)+/, '');
-    if (!END.test(end)) return;
-    const workspace = workspaces.find((one) => file.startsWith(one)) ?? '';
+    if (!END.test(end) || /[^\w@./*-]/.test(end)) return;
     const pattern = new RegExp(`(?:^|/)${end.replaceAll('.', '\\.').replaceAll('*', '[^/]*')}$`);
     for (const one of files) if (one.startsWith(workspace) && pattern.test(one)) yield one;
   }
@@ -73,9 +102,11 @@ function usersOf(root, files) {
       for (const one of files) if (one.startsWith(`${embedded}/`)) users.get(one).add(file);
       continue;
     }
-    for (const [, name] of readFileSync(join(root, file), 'utf8').matchAll(NAME)) {
-      for (const one of meant(name, file)) users.get(one)?.add(file);
-    }
+    const text = readFileSync(join(root, file), 'utf8');
+    const { names, types } = namesIn(file, text);
+    for (const name of new Set(names)) for (const one of meant(name, file)) users.get(one)?.add(file);
+    for (const name of types) for (const one of meant(name, file)) typeUsers.get(one)?.add(file);
+    if (/expectTypeOf|@ts-expect-error/.test(text)) typeUsers.get(file).add(ALL_TYPE_TESTS);
   }
-  return users;
+  return { users, typeUsers };
 }

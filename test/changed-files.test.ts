@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { testsThatUse } from '../scripts/changed-files.mjs';
+import { testSelector } from '../scripts/changed-files.mjs';
 
 const FILES = {
   'packages/store/package.json': JSON.stringify({
@@ -12,7 +12,13 @@ const FILES = {
   }),
   'packages/store/README.md': `import { open } from '@quorate/store';`,
   'packages/store/src/index.ts': `export * from './open.js';`,
-  'packages/store/src/open.ts': '',
+  'packages/store/src/open.ts': `
+    // As in: import { sql } from '@quorate/store/sql'.
+    import type { Row } from './row.js';
+    throw new Error("import it from '@quorate/store/sql'");`,
+  'packages/store/src/row.ts': '',
+  'packages/store/test/types.test.ts': `import type { Row } from '../src/row.js'; import '../../../test/type-errors.js';`,
+  'test/type-errors.ts': '',
   'packages/store/src/sql.ts': `import { sql } from './sql.gen.js';`,
   'packages/store/src/sql.gen.ts': 'export const sql = {};',
   'packages/store/src/sql/read.sql': 'select 1',
@@ -45,8 +51,9 @@ it.each([
     'packages/store/src/sql/read.sql',
     ['examples/shop/test/shop.test.ts'],
   ],
+  ['a type', 'packages/store/src/row.ts', ['packages/store/test/types.test.ts']],
   ['data', 'packages/store/test/golden/v1.json', ['packages/store/test/golden.test.ts']],
   ['a test', 'packages/store/test/open.test.ts', ['packages/store/test/open.test.ts']],
 ])('a change of %s is tested, and nothing else', (_, file, tests) => {
-  expect(testsThatUse(root, [file]).sort()).toEqual(tests);
+  expect(testSelector(root)([file]).sort()).toEqual(tests);
 });

@@ -13,6 +13,7 @@ const SLOW: readonly RegExp[] = [
   /^examples\/.*\/integration\/(?!demo-run\.)/,
   /^test\/integration\/(snippets|saga-stores|tutorial|three-processes|silence|chaos|bench|portable|schemas|schema-option|lint|releases|types)\./,
   /^packages\/(testing|nestjs|simulator)\/test\/integration\//,
+  /^test\/integration\/(changed-files|soak|statement-texts)\./,
   /\/integration\/(browser|system)\./,
   // Kills, outages and clusters.
   /\/integration\/.*(crash|kill|chaos|faults|outage|bad-days|silent|cuts|switch-over|cluster|sentinel|topologies|galera)/,
