@@ -100,3 +100,20 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: npm run ${{ matrix.script }}
+
+  soak:
+    name: Nothing grows in an hour on ${{ matrix.database }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        database: [postgres, mysql, mongodb]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+          cache: npm
+      - uses: mamba-org/setup-micromamba@v2
+      - run: npm run soak -- --database ${{ matrix.database }} --minutes 60

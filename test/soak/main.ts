@@ -1,0 +1,112 @@
+// The command `npm run soak`. docs/internals/soak.md describes it.
+import { parseArgs } from 'node:util';
+import { describeError, sleep, systemRuntime } from '@quorate/runtime';
+import { type Gauge, NOISE, type Sample, SLOW_TO_SETTLE, watchProcess } from './gauges.js';
+import { trendOf } from './growth.js';
+import { SERVERS } from './servers.js';
+import { openShop, type Shop } from './shop.js';
+
+const USAGE =
+  'usage: npm run soak -- [--database postgres|mysql|mongodb] [--minutes N] [--orders PER_SECOND]';
+const CUSTOMERS = 4;
+const SAMPLE_EVERY_MS = 10_000;
+const FEWEST_SAMPLES = 16;
+/** A shorter run does not judge the quantities that are slow to settle. */
+const SETTLED_MINUTES = 15;
+
+const { database, minutes, orders } = readFlags();
+const sampleProcess = watchProcess();
+await using server = await SERVERS[database]();
+const shop = await openShop({ db: server.db, longestMs: 500 });
+console.log(
+  `Soaking ${database} ${server.version} for ${minutes} minutes, with ${orders} orders a second ...`,
+);
+
+const stopOrders = placeOrders(shop);
+const samples: Sample[] = [];
+const count = Math.max(FEWEST_SAMPLES, Math.round((minutes * 60_000) / SAMPLE_EVERY_MS));
+while (samples.length < count) {
+  // The retention job would prune only once an hour.
+  const pruning = shop.q.prune().catch((error: unknown) => shop.errors.push(error));
+  await Promise.all([pruning, sleep(systemRuntime, Math.round((minutes * 60_000) / count))]);
+  samples.push({ ...(await server.sample()), ...sampleProcess() });
+}
+await stopOrders();
+const unhandled = (): number => shop.counts.published - shop.counts.handled;
+for (let second = 0; second < 60 && unhandled() > 0; second++) await sleep(systemRuntime, 1_000);
+await shop.q.close();
+
+const findings = [
+  ...printTrends().map((gauge) => `this keeps growing: ${gauge}`),
+  ...(unhandled() > 0 ? [`${unhandled()} events were not handled`] : []),
+  ...Object.entries(shop.counts).flatMap(([name, done]) =>
+    done === 0 ? [`the count of ${name} is zero`] : [],
+  ),
+  ...[...new Set(shop.errors.map((error) => describeError(error)))].slice(0, 10),
+];
+console.log('done:', JSON.stringify(shop.counts));
+for (const finding of findings) console.log(`WRONG: ${finding}`);
+console.log(`the soak on ${database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
+process.exitCode = findings.length === 0 ? 0 : 1;
+
+/** Orders at a steady rate, and returns the function that stops. Each customer waits for its order, so none pile up. */
+function placeOrders({ order, errors }: Shop): () => Promise<unknown> {
+  const everyMs = Math.round((1_000 * CUSTOMERS) / orders);
+  let [placed, isOpen] = [0, true];
+  const customers = Array.from({ length: CUSTOMERS }, async () => {
+    while (isOpen)
+      await Promise.all([
+        order(placed++).catch((error: unknown) => errors.push(error)),
+        sleep(systemRuntime, everyMs),
+      ]);
+  });
+  return () => {
+    isOpen = false;
+    return Promise.all(customers);
+  };
+}
+
+/** Prints the table, and returns the quantities that keep growing. */
+function printTrends(): Gauge[] {
+  const print = (name: string, cells: readonly (string | number)[]): void => {
+    console.log(name.padEnd(22) + cells.map((cell) => String(cell).padStart(12)).join(''));
+  };
+  print('lowest in quarter', [1, 2, 3, 4, 'peak', 'verdict']);
+  const growing: Gauge[] = [];
+  for (const gauge of Object.keys(NOISE) as Gauge[]) {
+    const values = samples.flatMap((sample) => sample[gauge] ?? []);
+    if (values.length === 0) continue;
+    const { floors, isGrowing } = trendOf(values, NOISE[gauge]);
+    const isJudged = minutes >= SETTLED_MINUTES || !SLOW_TO_SETTLE.includes(gauge);
+    if (isJudged && isGrowing) growing.push(gauge);
+    const verdict = isGrowing ? 'GROWS' : 'level';
+    print(gauge, [...[...floors, Math.max(...values)].map(Math.round), isJudged ? verdict : 'too short']);
+  }
+  return growing;
+}
+
+function readFlags(): { database: keyof typeof SERVERS; minutes: number; orders: number } {
+  try {
+    const { values } = parseArgs({
+      options: {
+        database: { type: 'string', default: 'postgres' },
+        minutes: { type: 'string', default: '30' },
+        orders: { type: 'string', default: '2' },
+      },
+    });
+    const numberOf = (flag: 'minutes' | 'orders', most: number): number => {
+      const number = Number(values[flag]);
+      if (number >= 0.1 && number <= most) return number;
+      throw new Error(`--${flag} ${values[flag]} is not a number from 0.1 to ${most}`);
+    };
+    if (!Object.hasOwn(SERVERS, values.database)) throw new Error(`--database ${values.database} is unknown`);
+    return {
+      database: values.database as keyof typeof SERVERS,
+      minutes: numberOf('minutes', 1_440),
+      orders: numberOf('orders', 100),
+    };
+  } catch (error) {
+    console.error(`${(error as Error).message}\n${USAGE}`);
+    process.exit(2);
+  }
+}
