@@ -1,5 +1,6 @@
 // An import may only go to a floor below one's own. The floor of a package is the field `quorate.floor` of its
 // package.json; docs/architecture.md explains them, and a test keeps the two in step.
+// `quorate.folders` does the same within a package: each line names the folders and files of `src` on one floor, the lowest first.
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 
@@ -22,6 +23,26 @@ function workspaceOf(file) {
     : undefined;
 }
 
+/** The entry of `quorate.folders` that a file lies in, with its floor. Other files directly in `src`, the entries, are on top. */
+function placeOf(file, workspace, folders) {
+  const steps = relative(join(workspace, 'src'), file)
+    .replace(/\.[jt]s$/, '')
+    .split(sep);
+  for (let depth = steps.length; depth > 0; depth--) {
+    const name = steps.slice(0, depth).join('/');
+    const floor = folders.findIndex((line) => line.split(' ').includes(name));
+    if (floor >= 0) return { name, floor };
+  }
+  return { name: steps[0], floor: steps.length === 1 ? folders.length : undefined };
+}
+
+/** Whether a test or benchmark imports a test's helper from a package below its own. */
+function sharesTestHelper(from, to) {
+  const partOf = (file) => relative(workspaceOf(file), file).split(sep)[0];
+  const floorOf = (file) => manifestIn(workspaceOf(file))?.quorate?.floor;
+  return ['test', 'bench'].includes(partOf(from)) && partOf(to) === 'test' && floorOf(to) < floorOf(from);
+}
+
 export const floors = {
   meta: {
     type: 'problem',
@@ -32,6 +53,8 @@ export const floors = {
         '{{to}} is on floor {{toFloor}}: {{from}} on floor {{fromFloor}} may only import from floors below its own. ' +
         'Take a small interface instead, or join the two one floor up (docs/architecture.md).',
       noFloor: '{{name}} has no "quorate": { "floor": n } in its package.json.',
+      climbsFolder: 'src/{{to}} is not below src/{{from}}; see "quorate.folders" in the package.json.',
+      noFolder: 'src/{{name}} is missing from "quorate.folders" in the package.json.',
       leaves: 'This path leaves the package: import {{to}} by its name.',
       undeclared: '{{to}} is not among the dependencies of {{from}}: it would be bundled silently.',
     },
@@ -45,12 +68,25 @@ export const floors = {
       own.private !== true &&
       !folder.includes('examples');
 
+    function checkFolders(node, imported) {
+      const [from, to] = [context.filename, imported].map((file) =>
+        placeOf(file, folder, own.quorate.folders),
+      );
+      const unlisted = [from, to].find(({ floor }) => floor === undefined);
+      if (unlisted) context.report({ node, messageId: 'noFolder', data: { name: unlisted.name } });
+      else if (to.name !== from.name && to.floor >= from.floor)
+        context.report({ node, messageId: 'climbsFolder', data: { from: from.name, to: to.name } });
+    }
+
     function check(node, isType = false) {
       const specifier = node?.value;
       if (typeof specifier !== 'string') return;
       if (specifier.startsWith('.')) {
-        const target = workspaceOf(join(dirname(context.filename), specifier));
-        if (target !== undefined && target !== folder) {
+        const imported = join(dirname(context.filename), specifier);
+        const target = workspaceOf(imported);
+        if (target === folder) {
+          if (inSource && own.quorate?.folders) checkFolders(node, imported);
+        } else if (target !== undefined && !sharesTestHelper(context.filename, imported)) {
           context.report({ node, messageId: 'leaves', data: { to: manifestIn(target)?.name ?? target } });
         }
         return;

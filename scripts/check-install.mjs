@@ -47,10 +47,8 @@ const WAYS = {
     const all = await timed('npm run pack -- --single', () => pack('--single'));
     const some = (...names) =>
       all.filter((path) => names.some((name) => path.includes(`quorate-${name}-0.`)));
-    const few = some('runtime', 'sql', 'distributed-lock', 'outbox-and-event-sync', 'inspector');
-    const scoped = ['distributed-lock', 'outbox-and-event-sync'].map(
-      (name) => snippetsIn(`packages/${name}`)[0],
-    );
+    const few = some('runtime', 'sql', 'distributed-lock', 'outbox', 'inspector');
+    const scoped = ['distributed-lock', 'outbox'].map((name) => snippetsIn(`packages/${name}`)[0]);
     for (const manager of ['npm', 'pnpm']) {
       const pair = await install(
         manager,

@@ -28,7 +28,7 @@ const COMBINATIONS = [
   { node: 24, modules: 'ESM', typescript: '5.4', peers: 'oldest' },
 ];
 /** The packages that the program uses, directly and indirectly. */
-const PACKAGES = ['distributed-lock', 'outbox-and-event-sync', 'runtime', 'sql', 'tcc-saga'];
+const PACKAGES = ['distributed-lock', 'outbox', 'runtime', 'sql', 'tcc-saga'];
 const PEERS = ['ioredis', 'kysely', 'mysql2', 'pg'];
 
 const work = mkdtempSync(join(tmpdir(), 'quorate-combinations-'));

@@ -46,8 +46,7 @@ for (const name of readdirSync(join(root, 'packages'))) {
 
 for (const place of ['packages', 'examples'].filter((one) => existsSync(join(root, one)))) {
   for (const name of readdirSync(join(root, place))) {
-    // The brokers have a module of their own, so that their entry points do not carry the statements of the outbox.
-    for (const path of ['sql', 'lua', 'brokers/sql']) {
+    for (const path of ['sql', 'lua', 'postgres/sql']) {
       const kind = basename(path);
       const folder = join(root, place, name, 'src', path);
       if (!existsSync(folder)) continue;

@@ -21,7 +21,7 @@ const only = process.argv[2] ?? '';
 
 const work = mkdtempSync(join(tmpdir(), 'quorate-orm-versions-'));
 try {
-  const tarballs = await pack(['outbox-and-event-sync', 'runtime', 'sql'], work);
+  const tarballs = await pack(['outbox', 'runtime', 'sql'], work);
   for (const [name, range] of Object.entries(CLIENTS).filter(([name]) => name.includes(only))) {
     for (const age of ['oldest', 'newest']) {
       const client = await versionOf(name, [range], age, process.version);

@@ -17,8 +17,36 @@ new RuleTester().run('quorate/floors', floors, {
     { filename: file('packages/transport/src/x.ts'), code: `import { y } from './core/y.js';` },
     { filename: file('packages/transport/test/x.ts'), code: `import { y } from '@quorate/tcc-saga';` },
     { filename: file('examples/shop/src/x.ts'), code: `import { y } from '@quorate/tcc-saga';` },
+    { filename: file('packages/outbox/src/relay/x.ts'), code: `import { y } from './leases/y.js';` },
+    { filename: file('packages/outbox/src/index.ts'), code: `import { y } from './admin/y.js';` },
+    { filename: file('packages/brokers/test/x.ts'), code: `import { y } from '../../outbox/test/y.js';` },
   ],
   invalid: [
+    {
+      filename: file('packages/outbox/src/relay/leases/x.ts'),
+      code: `import { y } from '../relay.js';`,
+      errors: [{ messageId: 'climbsFolder' }],
+    },
+    {
+      filename: file('packages/brokers/src/nats/x.ts'),
+      code: `import { y } from '../kafka/y.js';`,
+      errors: [{ messageId: 'climbsFolder' }],
+    },
+    {
+      filename: file('packages/outbox/src/new/x.ts'),
+      code: `import { y } from '../errors.js';`,
+      errors: [{ messageId: 'noFolder' }],
+    },
+    {
+      filename: file('packages/outbox/test/x.ts'),
+      code: `import { y } from '../../brokers/test/y.js';`,
+      errors: [{ messageId: 'leaves' }],
+    },
+    {
+      filename: file('packages/brokers/test/x.ts'),
+      code: `import { y } from '../../outbox/src/y.js';`,
+      errors: [{ messageId: 'leaves' }],
+    },
     {
       filename: file('packages/runtime/src/x.ts'),
       code: `import { y } from '@quorate/transport';`,

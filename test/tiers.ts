@@ -28,7 +28,7 @@ const SLOW: readonly RegExp[] = [
   /^packages\/mongodb\/test\/integration\//,
   /\/integration\/mongodb[.-]/,
   // The kits of the stores on three dialects.
-  /^packages\/outbox-and-event-sync\/test\/integration\/stores\./,
+  /^packages\/outbox\/test\/integration\/stores\./,
   // Minutes of virtual time for each part.
   /^test\/simulation\/stuck\./,
   // The backup fuzzer.

@@ -12,9 +12,10 @@ export function readJson(path) {
 /** Scripts `bench:NAME` that have a section of their own, by package. */
 const FURTHER = {
   'distributed-lock': ['postgres-locks'],
-  'outbox-and-event-sync': ['members', 'sync-load', 'sync', 'sync-reload', 'costs'],
+  'outbox-and-event-sync': ['members', 'costs'],
   'raft-core': ['durable-puts'],
   'replication-adapters': ['backup'],
+  'table-sync': ['sync-load', 'sync', 'sync-reload'],
 };
 
 /** Each package or example with a script `bench`, and its further scripts. `quorate` comes first. */
@@ -22,12 +23,12 @@ export const subjects = ['packages', 'examples']
   .flatMap((parent) =>
     readdirSync(join(root, parent)).map((name) => ({ name, folder: `${parent}/${name}`, script: 'bench' })),
   )
-  .filter(({ folder }) => readJson(`${folder}/package.json`)?.scripts?.bench !== undefined)
   .toSorted((a, b) => Number(b.name === 'quorate') - Number(a.name === 'quorate'))
   .flatMap((one) => [
     one,
     ...(FURTHER[one.name] ?? []).map((name) => ({ ...one, name, script: `bench:${name}` })),
-  ]);
+  ])
+  .filter(({ folder, script }) => readJson(`${folder}/package.json`)?.scripts?.[script] !== undefined);
 
 /** Tables that help to tune the code but decide nothing for a user. They stay in the data, and off the page. */
 export const DETAILS =

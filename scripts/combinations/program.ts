@@ -2,7 +2,7 @@
 import { createLocks } from '@quorate/distributed-lock';
 import { leaseRowBackend, lockSchema } from '@quorate/distributed-lock/postgres';
 import { redisBackend } from '@quorate/distributed-lock/redis';
-import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox';
 import { migrate } from '@quorate/sql';
 import { kyselyTransaction } from '@quorate/sql/kysely';
 import { mysqlDatabase } from '@quorate/sql/mysql2';

@@ -1,6 +1,6 @@
 // An order and its event in one transaction of the client that is named on the command line: both or none are there.
 import assert from 'node:assert/strict';
-import { createInbox, createOutbox, inboxSchema, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createInbox, createOutbox, inboxSchema, outboxSchema } from '@quorate/outbox';
 import { isUniqueViolation, migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import pg from 'pg';

@@ -30,8 +30,8 @@ import {
   saga,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
-import { PlainRelayStore } from '../../packages/outbox-and-event-sync/src/relay/plain-relay-store.js';
-import { PostgresRelayStore } from '../../packages/outbox-and-event-sync/src/relay/postgres-relay-store.js';
+import { PlainRelayStore } from '../../packages/outbox/src/relay/stores/plain-relay-store.js';
+import { PostgresRelayStore } from '../../packages/outbox/src/relay/stores/postgres-relay-store.js';
 import { type SqlStage, type Subject, unused } from './growth.js';
 import { configOperations, replicaSubject } from './store-subjects.js';
 

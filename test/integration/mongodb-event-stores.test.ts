@@ -1,5 +1,5 @@
 import { afterAll } from 'vitest';
-import { describeStores } from '../../packages/outbox-and-event-sync/test/stores/kit.js';
+import { describeStores } from '../../packages/outbox/test/stores/kit.js';
 import { type TestDatabase, testDatabase } from '../../packages/mongodb/test/integration/server.js';
 
 let opened: TestDatabase | undefined;

@@ -49,8 +49,8 @@ if (chosen === '') {
     expect(missingRows(all)).toEqual([]);
     const without = all.filter(({ parts, backend }) => !parts.includes('Relay') && backend !== 'zeromq');
     expect(missingRows(without)).toEqual([
-      'outbox-and-event-sync.api.txt: the type Relay',
-      'outbox-and-event-sync.api.txt: the type TableRelay',
+      'outbox.api.txt: the type Relay',
+      'outbox.api.txt: the type TableRelay',
       'transport.api.txt: the backend zeromq',
     ]);
   });

@@ -1,5 +1,5 @@
+import type { PublishOutcome } from '@quorate/outbox';
 import type { Health } from '@quorate/runtime';
-import type { PublishOutcome } from '../core/delivery.js';
 
 /** A message as a broker carries it. */
 export interface BrokerRecord {
@@ -163,7 +163,7 @@ export interface CrashRecord {
 
 /**
  * A broker, for authors of adapters: pass it to `createBroker`, which adds everything that brokers have in common, and
- * check the result with `@quorate/outbox-and-event-sync/conformance`.
+ * check the result with `@quorate/brokers/conformance`.
  */
 export interface BrokerDriver {
   /** Its name in messages of errors, such as `RabbitMQ`. */

@@ -1,5 +1,5 @@
+import { OutboxError } from '@quorate/outbox';
 import { describeValue } from '@quorate/runtime/internal';
-import { OutboxError } from '../errors.js';
 
 /**
  * A broker did not take a message, or could not be asked. Codes:

@@ -1,4 +1,4 @@
-import { createBroker } from '@quorate/outbox-and-event-sync';
+import { createBroker } from '@quorate/brokers';
 import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { expect, it, vi } from 'vitest';

@@ -5,12 +5,12 @@ import {
   type LeaseRecord,
   memoryBroker,
   TopicLeases,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/brokers';
 import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { expect, it } from 'vitest';
-import { HeldMessages } from '../src/brokers/held-messages.js';
-import { matchesBinding } from '../src/brokers/rabbitmq-binding.js';
+import { HeldMessages } from '../src/groups/held-messages.js';
+import { matchesBinding } from '../src/rabbitmq/binding.js';
 import { NEVER, placed } from './integration/broker-messages.js';
 
 const LEASE_MS = 1_000;

@@ -1,11 +1,6 @@
 import { EventEmitter, once } from 'node:events';
 import { PassThrough } from 'node:stream';
-import {
-  kafkaBroker,
-  type KafkaClient,
-  type KafkaJoin,
-  platformaticClient,
-} from '@quorate/outbox-and-event-sync/kafka';
+import { kafkaBroker, type KafkaClient, type KafkaJoin, platformaticClient } from '@quorate/brokers/kafka';
 import { deferred, describeError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 

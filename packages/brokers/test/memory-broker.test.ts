@@ -1,5 +1,5 @@
-import { memoryBroker } from '@quorate/outbox-and-event-sync';
-import { conformance } from '@quorate/outbox-and-event-sync/conformance';
+import { memoryBroker } from '@quorate/brokers';
+import { conformance } from '@quorate/brokers/conformance';
 import { describe, it } from 'vitest';
 
 conformance({

@@ -1,6 +1,6 @@
 import { systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
-import { PartitionShare } from '../src/brokers/partition-share.js';
+import { PartitionShare } from '../src/groups/partition-share.js';
 
 /** A member that holds `held` messages of partition 1 when a second member joins, whose due that partition is. */
 function leaving(held: number): (afterMs: number) => Promise<boolean> {

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
+import { parsePayload, stringifyPayload } from '@quorate/outbox/internal';
 import { expect, it } from 'vitest';
-import { fromEnvelope, toEnvelope } from '../src/brokers/envelope.js';
-import { parsePayload, stringifyPayload } from '../src/payload-json.js';
+import { fromEnvelope, toEnvelope } from '../src/driver/envelope.js';
 
 const number = fc.oneof(
   fc.bigInt().map(String),

@@ -1,7 +1,8 @@
-import { memoryBroker, toCloudEvent } from '@quorate/outbox-and-event-sync';
+import { memoryBroker } from '@quorate/brokers';
+import { toCloudEvent } from '@quorate/outbox';
+import { checkPayload } from '@quorate/outbox/internal';
 import { expect, it } from 'vitest';
 import { z } from 'zod';
-import { checkPayload } from '../src/publish/payload-schema.js';
 import { message, NEVER } from './integration/broker-messages.js';
 
 const at = new Date(1_700_000_000_000);

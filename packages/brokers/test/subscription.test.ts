@@ -1,4 +1,5 @@
-import { memoryBroker, type PayloadSchema, type ReceivedMessage } from '@quorate/outbox-and-event-sync';
+import { memoryBroker, type ReceivedMessage } from '@quorate/brokers';
+import type { PayloadSchema } from '@quorate/outbox';
 import { deferred, type Runtime, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { message, NEVER } from './integration/broker-messages.js';

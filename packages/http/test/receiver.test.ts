@@ -1,4 +1,4 @@
-import { createInbox, createOutbox, inboxSchema, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createInbox, createOutbox, inboxSchema, outboxSchema } from '@quorate/outbox';
 import { systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { Webhook } from 'standardwebhooks';

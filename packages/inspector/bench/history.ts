@@ -2,7 +2,7 @@
 import { createInspector } from '@quorate/inspector';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
-import { outboxSchema } from '@quorate/outbox-and-event-sync';
+import { outboxSchema } from '@quorate/outbox';
 import { systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';

@@ -1,11 +1,6 @@
 import { inspect } from 'node:util';
 import { listPanel, type Panel, type PanelRow, type SourceOptions } from '@quorate/inspector';
-import {
-  type Broker,
-  type ReceivedMessage,
-  type Subscription,
-  UnusableMessageError,
-} from '@quorate/outbox-and-event-sync';
+import { type Broker, type ReceivedMessage, type Subscription, UnusableMessageError } from '@quorate/brokers';
 import { describeError, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import { askAll } from './sources.js';
 

@@ -6,7 +6,7 @@ import {
   type Sources,
   type Tone,
 } from '@quorate/inspector';
-import type { SyncHealth } from '@quorate/outbox-and-event-sync/sync';
+import type { SyncHealth } from '@quorate/table-sync';
 import { describeError } from '@quorate/runtime';
 import { askAll, byId } from './sources.js';
 

@@ -1,5 +1,5 @@
 import { type Finding, listPanel, type Panel, type PanelItem, type PanelRow } from '@quorate/inspector';
-import type { Broker, DeadLetter } from '@quorate/outbox-and-event-sync';
+import type { Broker, DeadLetter } from '@quorate/brokers';
 import { choiceOption, describeError, errorCode, InvalidOptionError } from '@quorate/runtime';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, spellings } from './filters.js';

@@ -1,5 +1,5 @@
 import { listPanel, type Panel, type PanelRow, type TimelineSpan, type Tone } from '@quorate/inspector';
-import type { JobAdmin, JobRun, JobStatus } from '@quorate/outbox-and-event-sync';
+import type { JobAdmin, JobRun, JobStatus } from '@quorate/outbox';
 
 const TONES: Readonly<Record<JobStatus['state'] | JobRun['outcome'], Tone>> = {
   idle: 'neutral',

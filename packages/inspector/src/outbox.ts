@@ -24,7 +24,7 @@ import {
   type OutboxStatus,
   type PublishedMessage,
   redrive,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { choiceOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';

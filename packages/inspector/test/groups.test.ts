@@ -1,5 +1,5 @@
 import { groupPanel } from '@quorate/inspector/groups';
-import { memoryBroker } from '@quorate/outbox-and-event-sync';
+import { memoryBroker } from '@quorate/brokers';
 import { expect, it } from 'vitest';
 
 it('says why a group cannot be read, and counts the lag of the others', async () => {

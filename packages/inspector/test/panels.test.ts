@@ -12,7 +12,7 @@ import { lockPanel } from '@quorate/inspector/locks';
 import { membersPanel } from '@quorate/inspector/members';
 import { replicaPanel } from '@quorate/inspector/replicas';
 import { ringPanel } from '@quorate/inspector/ring';
-import { memoryBroker } from '@quorate/outbox-and-event-sync';
+import { memoryBroker } from '@quorate/brokers';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
 import { KvMachine } from '@quorate/replicated-log/kv';

@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { mongoDatabase } from '@quorate/mongodb';
-import { createOutbox, createRelay } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay } from '@quorate/outbox';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
 import { installPeers, median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';

@@ -1,5 +1,5 @@
 // The way in: the user's database, with the stores of every part.
-import type { Session } from '@quorate/outbox-and-event-sync';
+import type { Session } from '@quorate/outbox';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { ClientSession, Db, MongoClient } from 'mongodb';
 import { eventStores } from './events/stores.js';

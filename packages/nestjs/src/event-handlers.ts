@@ -1,10 +1,5 @@
 import type { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
-import {
-  createInbox,
-  type Inbox,
-  type MessageHandler,
-  type TopicOptions,
-} from '@quorate/outbox-and-event-sync';
+import { createInbox, type Inbox, type MessageHandler, type TopicOptions } from '@quorate/outbox';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type OnOutboxEventOptions, TOPIC_OPTIONS, TOPICS } from './on-outbox-event.js';

@@ -1,6 +1,6 @@
 import type { OnApplicationBootstrap, OnApplicationShutdown, OnModuleDestroy } from '@nestjs/common';
 import { stopJobs } from '@quorate/distributed-lock/cron';
-import { createRelay, type Relay } from '@quorate/outbox-and-event-sync';
+import { createRelay, type Relay } from '@quorate/outbox';
 import { InvalidOptionError } from '@quorate/runtime';
 import { findHandlers, publisherOf, type Search } from './event-handlers.js';
 import type { QuorateOptions } from './options.js';

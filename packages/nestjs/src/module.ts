@@ -1,6 +1,6 @@
 import { ConfigurableModuleBuilder, type DynamicModule, type Provider } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
-import { createOutbox } from '@quorate/outbox-and-event-sync';
+import { createOutbox } from '@quorate/outbox';
 import { LifeCycle } from './life-cycle.js';
 import { checkOptions, type QuorateOptions } from './options.js';
 import { COORDINATOR, LOCKS, OUTBOX, QUORATE } from './tokens.js';

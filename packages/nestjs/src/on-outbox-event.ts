@@ -1,6 +1,6 @@
 import { SetMetadata } from '@nestjs/common';
 import { Reflector } from '@nestjs/core';
-import type { TopicMessage, TopicOptions } from '@quorate/outbox-and-event-sync';
+import type { TopicMessage, TopicOptions } from '@quorate/outbox';
 import { identifierOption } from '@quorate/runtime';
 
 /** The metadata of a method: the topics that it handles. */

@@ -1,5 +1,5 @@
 import type { Locks } from '@quorate/distributed-lock';
-import type { Outbox, Relay, RelayOptions, TopicHandlers } from '@quorate/outbox-and-event-sync';
+import type { Outbox, Relay, RelayOptions, TopicHandlers } from '@quorate/outbox';
 import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { Coordinator } from '@quorate/tcc-saga';

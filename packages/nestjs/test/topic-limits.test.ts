@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';
 import { OnOutboxEvent, type OnOutboxEventOptions, QuorateModule } from '@quorate/nestjs';
-import { createOutbox, inboxSchema, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, inboxSchema, outboxSchema } from '@quorate/outbox';
 import { migrate, type SqlDatabase } from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { expect, it, onTestFinished } from 'vitest';

@@ -2,7 +2,7 @@ import type { Attributes, Counter, Histogram, Meter } from '@opentelemetry/api';
 import type { atomicCommitEvents } from '@quorate/atomic-commit';
 import type { lockEvents } from '@quorate/distributed-lock';
 import type { GroupCommittedEvent, StorageFailedEvent } from '@quorate/durable-log';
-import type { outboxEvents } from '@quorate/outbox-and-event-sync';
+import type { outboxEvents } from '@quorate/outbox';
 import type { nodeEvents } from '@quorate/replicated-log';
 import type { replicationEvents } from '@quorate/replication-adapters';
 import { errorCode, type EventChannel, eventChannel, type HealthSource } from '@quorate/runtime';

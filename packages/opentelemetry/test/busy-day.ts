@@ -7,7 +7,7 @@ import { createLocks } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
 import { createFileLog } from '@quorate/durable-log/file';
 import type { QuorateInstrumentation } from '@quorate/opentelemetry';
-import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox';
 import { nodeEvents, ReplicatedLogError } from '@quorate/replicated-log';
 import { memoryStore as replicaStore, replicate, replicationEvents } from '@quorate/replication-adapters';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';

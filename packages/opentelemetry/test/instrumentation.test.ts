@@ -5,13 +5,8 @@ import { createLocks, lockEvents } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
 import { storageEvents } from '@quorate/durable-log';
 import { QuorateInstrumentation } from '@quorate/opentelemetry';
-import {
-  createOutbox,
-  createRelay,
-  memoryBroker,
-  outboxEvents,
-  outboxSchema,
-} from '@quorate/outbox-and-event-sync';
+import { memoryBroker } from '@quorate/brokers';
+import { createOutbox, createRelay, outboxEvents, outboxSchema } from '@quorate/outbox';
 import { nodeEvents } from '@quorate/replicated-log';
 import { replicationEvents } from '@quorate/replication-adapters';
 import { deferred, QuorateError, traceHeaders, withSpan } from '@quorate/runtime';

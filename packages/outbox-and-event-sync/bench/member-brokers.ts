@@ -8,7 +8,7 @@ import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { pgDatabase } from '@quorate/sql/pg';
 import type { ConsumerConfig, ProducerConfig } from 'kafkajs';
-import { leaderLast } from '../test/integration/kafka-leader.js';
+import { leaderLast } from '../../brokers/test/integration/kafka-leader.js';
 
 export const LEASE_MS = 4_000;
 const options = { leaseMs: LEASE_MS, onError: (): undefined => undefined };

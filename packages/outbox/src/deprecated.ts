@@ -1,7 +1,7 @@
 // Names of earlier releases.
 import type { Migration, PruneOptions as SqlPruneOptions, SqlTransaction } from '@quorate/sql';
 import { outboxEvents } from './events.js';
-import { inboxSchema, outboxSchema, outboxSchemaWith } from './schemas.js';
+import { inboxSchema, outboxSchema, outboxSchemaWith } from './database/schemas.js';
 
 /** @deprecated Use `migrate(db, outboxSchema)`. */
 export const outboxMigrations: readonly Migration[] = outboxSchema.migrations;

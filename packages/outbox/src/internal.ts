@@ -1,24 +1,31 @@
-// Shared with the packages of this toolkit that bring stores of their own. Anything here may change in any release.
+// Shared with the brokers, and with the packages that bring stores of their own. Anything here may change in any release.
+export { NOT_BEGUN_PAUSE_MS } from './core/delivery.js';
+export type { JobRow } from './core/job-state.js';
+export { hasTopic, type LiveRelay, overlap, type TopicSet } from './core/topics.js';
+export { CrashNotes, type SharedText } from './crashes/crash-notes.js';
+export { History, HISTORY_SQL, historyOf, readHistory, setHistory, urgently } from './database/history.js';
+export { neverBegan } from './inbox/work-not-begun.js';
+export { KEPT_RUNS, parseJob } from './jobs/job-format.js';
+export type { JobStore } from './store-contracts/job-store.js';
+export { headersOf, stringsOf } from './messages/headers.js';
+export { type ParsedPayload, parsePayload, payloadIn, stringifyPayload } from './messages/payload-json.js';
+export { checkPayload, readPayload } from './messages/payload-schema.js';
+export { processSpan } from './messages/spans.js';
+export { dedupeHash, DedupeState } from './publish/dedupe-keys.js';
+export { type Claim, type Claims, SHARED } from './store-contracts/claims.js';
+export { hasEnded, processIdentity } from './relay/leases/process-identity.js';
+export { type KeyPlace, KeyWalk, type Stretch } from './relay/reading/pages.js';
 export type {
   AdminStore,
   DeadPlace,
   KeptRow,
   PausedTopicStore,
   PublishedChoice,
-} from './admin/admin-store.js';
-export { MAX_COUNTED } from './admin/admin-types.js';
-export { hasTopic, type LiveRelay, overlap, type TopicSet } from './core/topics.js';
-export type { SharedText } from './crashes/crash-notes.js';
-export type { History } from './history.js';
-export type { InboxStore } from './inbox/inbox-store.js';
-export { KEPT_RUNS, parseJob } from './jobs/job-format.js';
-export type { JobRow } from './jobs/job-state.js';
-export type { JobStore } from './jobs/job-store.js';
-export { dedupeHash, DedupeState } from './publish/dedupe-keys.js';
-export type { PublishStore, StoredRow } from './publish/publish-store.js';
-export { type Claim, type Claims, SHARED } from './relay/claims.js';
-export { type KeyPlace, KeyWalk, type Stretch } from './relay/pages.js';
-export { hasEnded, processIdentity } from './relay/process-identity.js';
+} from './store-contracts/admin-store.js';
+export { MAX_COUNTED } from './store-contracts/admin-types.js';
+export type { EventStores, StoreLimits } from './store-contracts/event-stores.js';
+export type { InboxStore } from './store-contracts/inbox-store.js';
+export type { PublishStore, StoredRow } from './store-contracts/publish-store.js';
 export {
   type Failure,
   type Fetched,
@@ -30,12 +37,11 @@ export {
   type PageRequest,
   type Settlement,
   sortVerdicts,
-} from './relay/relay-store.js';
+} from './store-contracts/relay-store.js';
 export type {
   ChangeFeed,
   DedupeRow,
   DedupeStore,
   ParkedKeyStore,
   RelayStores,
-} from './relay/relay-stores.js';
-export type { EventStores, StoreLimits } from './stores.js';
+} from './store-contracts/relay-stores.js';

@@ -1,15 +1,10 @@
 /** An inbox for consumers whose state is in Redis or Valkey. One script writes a message's mark and its effects. */
-import {
-  type InboxMessage,
-  type InboxOptions,
-  type OnceResult,
-  OutboxError,
-} from '@quorate/outbox-and-event-sync';
+import { type InboxMessage, type InboxOptions, type OnceResult, OutboxError } from '@quorate/outbox';
 import { identifierOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import { resultCodec } from './inbox/inbox-result.js';
-import { gapCheck, identify, reporterIn } from './inbox/key-gaps.js';
+import { gapCheck, identify, reporterIn } from './messages/key-gaps.js';
 import { lua } from './lua.gen.js';
 
 /** The method of an `ioredis` client that the inbox calls. */

@@ -4,7 +4,7 @@ import {
   type PublishBatch,
   type TopicMessage,
   type Topics,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
 
 /** Records what a relay publishes, for the tests of a service. */

@@ -6,7 +6,7 @@ import {
   type ScheduledJob,
   SkipTickError,
   type Tick,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { sleep } from '@quorate/runtime';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { jobsTrial } from './fuzz/jobs-trial.js';

@@ -1,15 +1,9 @@
 import fc from 'fast-check';
+import { createOutbox, createRelay, type Handlers, type Message, type TableRelay } from '@quorate/outbox';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { describe, expect, expectTypeOf, it } from 'vitest';
-import {
-  createOutbox,
-  createRelay,
-  type Handlers,
-  type Message,
-  type TableRelay,
-} from '@quorate/outbox-and-event-sync';
 import type { SqlTransaction } from '@quorate/sql';
-import { hashKey, toRow } from '../src/message.js';
+import { hashKey, toRow } from '../src/messages/message.js';
 
 const bounds = { maxPayloadBytes: 1_000, maxHeaderBytes: 100 };
 

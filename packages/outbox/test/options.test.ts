@@ -1,5 +1,5 @@
+import { createInbox, createOutbox, createRelay, outboxSchemaWith } from '@quorate/outbox';
 import { describe, expect, it } from 'vitest';
-import { createInbox, createOutbox, createRelay, outboxSchemaWith } from '@quorate/outbox-and-event-sync';
 
 /** Enough of a database to construct with; nothing here runs a statement. */
 const db = { dialect: 'postgres', query: () => {}, transaction: () => {}, session: () => {} };

@@ -9,7 +9,7 @@ import {
   topicAdmin,
   type TopicMessage,
   type TopicOptions,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { sleep } from '@quorate/runtime';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { mostInPeriod } from './fuzz/limits-oracle.js';

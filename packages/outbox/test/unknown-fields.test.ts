@@ -1,4 +1,4 @@
-import { createOutbox } from '@quorate/outbox-and-event-sync';
+import { createOutbox } from '@quorate/outbox';
 import { expect, it } from 'vitest';
 import { virtualDatabase } from './fuzz/virtual-database.js';
 

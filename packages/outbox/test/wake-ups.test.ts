@@ -1,7 +1,7 @@
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import type { SqlDatabase } from '@quorate/sql';
 import { describe, expect, it } from 'vitest';
-import { WakeUps } from '../src/relay/wake-ups.js';
+import { WakeUps } from '../src/relay/reading/wake-ups.js';
 
 /** The decisions alone. integration/own-listener.test.ts runs the statements and the listener on a server. */
 async function stage() {

@@ -15,7 +15,7 @@ import type {
   TopicAdmin,
   TopicHandlers,
   Topics,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { AnyDefinition, Coordinator, CoordinatorOptions } from '@quorate/tcc-saga';

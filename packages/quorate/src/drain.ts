@@ -1,5 +1,5 @@
 /** The drain of all parts together. */
-import type { Scheduler, TableRelay } from '@quorate/outbox-and-event-sync';
+import type { Scheduler, TableRelay } from '@quorate/outbox';
 import type { DrainOptions, DrainResult, Runtime } from '@quorate/runtime';
 import { type DrainLimit, limitedDrain } from '@quorate/runtime/internal';
 import type { Coordinator } from '@quorate/tcc-saga';

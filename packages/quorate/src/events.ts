@@ -1,5 +1,5 @@
 /** The option `events` as the relay gets it. */
-import type { TopicHandlers } from '@quorate/outbox-and-event-sync';
+import type { TopicHandlers } from '@quorate/outbox';
 import { InvalidOptionError } from '@quorate/runtime';
 
 /** The handlers, each of which also calls `onHandled` when it has succeeded. */

@@ -15,6 +15,6 @@ export {
   type Tick,
   type TopicMessage,
   withPayloadSchema,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 export { type DrainOptions, type DrainResult, healthHandler, QuorateError } from '@quorate/runtime';
 export { barrier, BranchRefused, defineSaga, defineTcc, saga, StepFailedError } from '@quorate/tcc-saga';

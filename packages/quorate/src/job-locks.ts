@@ -6,7 +6,7 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { type Lease, type Locks, LockUnsupportedError, type Work } from '@quorate/distributed-lock';
-import { RetryAfterError, type ScheduledJob, SkipTickError, type Tick } from '@quorate/outbox-and-event-sync';
+import { RetryAfterError, type ScheduledJob, SkipTickError, type Tick } from '@quorate/outbox';
 import {
   type ErrorReporter,
   linkSignals,

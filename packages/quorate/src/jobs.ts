@@ -1,5 +1,5 @@
 import type { Lease } from '@quorate/distributed-lock';
-import type { JobOptions, Tick } from '@quorate/outbox-and-event-sync';
+import type { JobOptions, Tick } from '@quorate/outbox';
 import { type ErrorReporter, QuorateError, type Runtime, type Timer } from '@quorate/runtime';
 
 /** A job that runs on one replica at each tick of its `cron` or `everyMs`. */

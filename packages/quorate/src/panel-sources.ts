@@ -2,4 +2,4 @@
 // their ESM builds from CommonJS too, which Jest refuses.
 export { storedReleases } from '@quorate/config-and-naming';
 export { postgresBackend } from '@quorate/config-and-naming/postgres';
-export { postgresBroker } from '@quorate/outbox-and-event-sync/postgres';
+export { postgresBroker } from '@quorate/brokers/postgres';

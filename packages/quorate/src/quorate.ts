@@ -11,7 +11,7 @@ import {
   topicAdmin,
   type TopicHandlers,
   type Topics,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import {
   booleanOption,
   type DrainOptions,

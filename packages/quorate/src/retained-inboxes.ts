@@ -1,4 +1,4 @@
-import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox-and-event-sync';
+import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox';
 import { type ErrorReporter, errorReporter, type ErrorReportOptions, type Runtime } from '@quorate/runtime';
 import { detached, settleWithin } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';

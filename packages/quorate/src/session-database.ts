@@ -1,5 +1,5 @@
 /** A database that brings its own stores. Only its shape is known here, so that users of SQL need nothing of MongoDB. */
-import type { EventDatabase, Session } from '@quorate/outbox-and-event-sync';
+import type { EventDatabase, Session } from '@quorate/outbox';
 import type { SagaDatabase } from '@quorate/tcc-saga';
 
 /** The result of `mongoDatabase()` of `quorate/mongodb`. `Tx` is the type of its sessions. */

@@ -5,7 +5,7 @@
  * options and the instance. Loading the module starts nothing, because a build loads it too.
  */
 import type { Inspector } from '@quorate/inspector';
-import type { Topics } from '@quorate/outbox-and-event-sync';
+import type { Topics } from '@quorate/outbox';
 import {
   asError,
   booleanOption,

@@ -1,6 +1,6 @@
 import { lockSchema } from '@quorate/distributed-lock/postgres';
 import { idempotencySchema } from '@quorate/http';
-import { inboxSchema, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { inboxSchema, outboxSchema } from '@quorate/outbox';
 import { type Dialect, isUndefinedTable, type MigrationSet, type SqlDatabase } from '@quorate/sql';
 import { prepareSet } from '@quorate/sql/internal';
 import { barrierSchema, tccSagaSchema } from '@quorate/tcc-saga';

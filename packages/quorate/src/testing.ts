@@ -1,5 +1,5 @@
 import { memoryBackend } from '@quorate/distributed-lock/memory';
-import type { Scheduler, Topics } from '@quorate/outbox-and-event-sync';
+import type { Scheduler, Topics } from '@quorate/outbox';
 import { InvalidOptionError, numberOption, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import type { Dialect, SqlDatabase } from '@quorate/sql';

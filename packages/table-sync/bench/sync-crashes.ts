@@ -1,6 +1,6 @@
 // Copies pgbench's tables under load, and a table of many types, from PostgreSQL to PostgreSQL and to MariaDB, while all three
 // servers and both processes are killed. Then each server sums its rows up in SQL.
-// `npm run check:sync -w @quorate/outbox-and-event-sync`; `ROUNDS` is how often each is killed, `SEED` decides when.
+// `npm run check:sync -w @quorate/table-sync`; `ROUNDS` is how often each is killed, `SEED` decides when.
 import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
 import { createConnection } from 'mysql2/promise';

@@ -1,4 +1,4 @@
-// The first load of pgbench's tables beside PostgreSQL's own subscription: `npm run bench:sync-load -w @quorate/outbox-and-event-sync`.
+// The first load of pgbench's tables beside PostgreSQL's own subscription: `npm run bench:sync-load -w @quorate/table-sync`.
 // Both servers wait for the disk. `SCALE=0.1 ROUNDS=1` makes a quick run.
 import { startPostgres } from '@quorate/testing';
 import { median, readable, reportTable } from '@quorate/testing/bench';

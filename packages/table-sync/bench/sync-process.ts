@@ -1,6 +1,6 @@
 // Runs the package's command with the arguments of its first message, and tells its peak memory at the end.
 import { once } from 'node:events';
-import { main } from '@quorate/outbox-and-event-sync/cli';
+import { main } from '@quorate/table-sync/cli';
 import { endWithParent } from '@quorate/testing/child';
 import 'pg';
 

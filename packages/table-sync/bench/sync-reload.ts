@@ -1,5 +1,5 @@
 // The delay of a large table's changes while a small table beside it is migrated and loaded again:
-// `npm run bench:sync-reload -w @quorate/outbox-and-event-sync`. Both servers wait for the disk. `SCALE=0.1` makes a quick run.
+// `npm run bench:sync-reload -w @quorate/table-sync`. Both servers wait for the disk. `SCALE=0.1` makes a quick run.
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { startPostgres } from '@quorate/testing';
 import { median, readable, reportTable } from '@quorate/testing/bench';

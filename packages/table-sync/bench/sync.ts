@@ -1,5 +1,5 @@
 // A copy works off a backlog of pgbench's transactions, beside PostgreSQL's own subscription:
-// `npm run bench:sync -w @quorate/outbox-and-event-sync`. Both servers wait for the disk. `SCALE=0.02` makes a quick run.
+// `npm run bench:sync -w @quorate/table-sync`. Both servers wait for the disk. `SCALE=0.02` makes a quick run.
 import { startPostgres } from '@quorate/testing';
 import { readable, reportTable } from '@quorate/testing/bench';
 import { DURABLE, fill, follower, pgbench, scaled, secondsUntil, sql } from './sync-stage.js';

@@ -1,4 +1,9 @@
-import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { QuorateError } from '@quorate/runtime';
+
+/** The base of this package's errors. It shares its brand with the class of `@quorate/outbox`, so `instanceof` accepts either. */
+export class OutboxError extends QuorateError {
+  static override readonly brand: string = '@quorate/outbox-and-event-sync#OutboxError';
+}
 
 /** A target refuses a batch because the copies of some tables are wrong, or would become so. The run has them loaded again. */
 export class CopyDiffersError extends OutboxError {

@@ -14,21 +14,22 @@ export type {
   SyncTarget,
   TargetCall,
   Version,
-} from './sync/contract.js';
-export { type Merge, mergeChanges, type Merged } from './sync/merge.js';
+} from './contract.js';
+export { OutboxError } from './errors.js';
+export { type Merge, mergeChanges, type Merged } from './core/merge.js';
 export {
   pgChangesSource,
   type PgChangesSourceOptions,
   pgTablesSource,
   type PgTablesSourceOptions,
-} from './sync/pg-changes-source.js';
-export { pushSource, type PushSource } from './sync/push-source.js';
-export { reconcile, type ReconcileOptions, type Reconciliation } from './sync/reconcile.js';
-export { sqlTable, type SqlTable, type SqlTableOptions, type TableOptions } from './sync/sql-table.js';
-export { sqlTables, type SqlTablesOptions } from './sync/sql-tables.js';
-export { startSync, type StartSyncOptions, type Sync, type SyncHealth } from './sync/start-sync.js';
-export { synchronize, type SynchronizeOptions, type SyncProgress } from './sync/synchronize.js';
-export { syncSchema } from './sync/schema.js';
-export type { TableNames } from './sync/table-layout.js';
-export { type Exchange, remoteTarget, serveTarget } from './sync/transfer.js';
-export type { ValidationOptions } from './sync/validation.js';
+} from './sources/pg-changes-source.js';
+export { pushSource, type PushSource } from './sources/push-source.js';
+export { reconcile, type ReconcileOptions, type Reconciliation } from './compare/reconcile.js';
+export { sqlTable, type SqlTable, type SqlTableOptions, type TableOptions } from './targets/sql-table.js';
+export { sqlTables, type SqlTablesOptions } from './targets/sql-tables.js';
+export { startSync, type StartSyncOptions, type Sync, type SyncHealth } from './run/start-sync.js';
+export { synchronize, type SynchronizeOptions, type SyncProgress } from './run/synchronize.js';
+export { syncSchema } from './schema.js';
+export type { TableNames } from './tables/table-layout.js';
+export { type Exchange, remoteTarget, serveTarget } from './remote/transfer.js';
+export type { ValidationOptions } from './run/validation.js';

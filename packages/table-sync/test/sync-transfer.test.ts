@@ -6,7 +6,7 @@ import {
   serveTarget,
   synchronize,
   type SyncTarget,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
 import { seededRandom } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import fc from 'fast-check';

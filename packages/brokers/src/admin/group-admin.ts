@@ -1,10 +1,11 @@
+import type { Topics } from '@quorate/outbox';
+import { parsePayload } from '@quorate/outbox/internal';
 import { booleanOption, identifierOption, integerOption, optionNames } from '@quorate/runtime';
-import type { Topics } from '../message.js';
-import { parsePayload } from '../payload-json.js';
-import type { BrokerDriver, BrokerRecord, Delivery, GroupTopics } from './contract.js';
-import { BrokerError } from './errors.js';
-import { topicInUse } from './member-marks.js';
-import { topicsOption } from './subscribe-options.js';
+import type { BrokerDriver, BrokerRecord, Delivery, GroupTopics } from '../contract.js';
+import { BrokerError } from '../errors.js';
+import { topicInUse } from '../groups/member-marks.js';
+import { topicsOption } from '../subscription/subscribe-options.js';
+import { REDRIVEN_HEADER } from '../subscription/redriven.js';
 
 /** A message that a group has given up. */
 export interface DeadLetter {
@@ -110,16 +111,7 @@ export class KnownGroups {
   }
 }
 
-/** The header of a redriven message: the one group that it is meant for. */
-const REDRIVEN_HEADER = 'quorate-redriven-for';
 const VERDICT = 'dead-letter-';
-
-/** The delivery as a group is to handle it; nothing if it was redriven for another group. */
-export function forGroup(delivery: Delivery, group: string): Delivery | undefined {
-  if (!(REDRIVEN_HEADER in delivery.record.headers)) return delivery;
-  const { [REDRIVEN_HEADER]: meant, ...headers } = delivery.record.headers;
-  return meant === group ? { ...delivery, record: { ...delivery.record, headers } } : undefined;
-}
 
 /** The operations on one group of a driver. */
 export function groupAdmin<T extends object>(

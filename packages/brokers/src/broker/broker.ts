@@ -1,4 +1,12 @@
 import {
+  InvalidMessageError,
+  type Message,
+  type PublishBatch,
+  type PublishOutcome,
+  type Topics,
+} from '@quorate/outbox';
+import { stringifyPayload } from '@quorate/outbox/internal';
+import {
   errorReporter,
   type ErrorReportOptions,
   type Health,
@@ -8,25 +16,20 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, drainOption, withDeadline, worstHealth } from '@quorate/runtime/internal';
-import type { PublishOutcome } from '../core/delivery.js';
-import { InvalidMessageError } from '../errors.js';
-import type { Message, Topics } from '../message.js';
-import { stringifyPayload } from '../payload-json.js';
-import type { PublishBatch } from '../relay/publisher.js';
-import { batched, type BatchHandler, type BatchOptions } from './batches.js';
-import type { BrokerCapabilities, BrokerDriver, BrokerRecord, GroupTopics } from './contract.js';
-import { BrokerError } from './errors.js';
-import { type GroupAdmin, groupAdmin, KnownGroups } from './group-admin.js';
-import { sizeOf } from './record-size.js';
+import { batched, type BatchHandler, type BatchOptions } from '../subscription/batches.js';
+import type { BrokerCapabilities, BrokerDriver, BrokerRecord, GroupTopics } from '../contract.js';
+import { BrokerError } from '../errors.js';
+import { type GroupAdmin, groupAdmin, KnownGroups } from '../admin/group-admin.js';
+import { sizeOf } from '../driver/record-size.js';
 import {
   type ConsumerHandler,
   isOrdered,
   type SubscribeOptions,
   subscribeSettings,
   topicsOption,
-} from './subscribe-options.js';
+} from '../subscription/subscribe-options.js';
 import { PublishHealth } from './publish-health.js';
-import { GroupSubscription, type Subscription } from './subscription.js';
+import { GroupSubscription, type Subscription } from '../subscription/subscription.js';
 
 /** Options that every broker has. */
 export interface BrokerOptions extends ErrorReportOptions {

@@ -1,7 +1,7 @@
+import type { PublishOutcome } from '@quorate/outbox';
 import { errorCode, type Health, type Runtime } from '@quorate/runtime';
 import { HealthTracker, worstHealth } from '@quorate/runtime/internal';
-import type { PublishOutcome } from '../core/delivery.js';
-import type { BrokerRecord } from './contract.js';
+import type { BrokerRecord } from '../contract.js';
 
 /**
  * A failure counts for a little less than it takes to stall. A service that is not ready gets no requests and publishes nothing,

@@ -3,7 +3,7 @@
  *
  * @packageDocumentation
  */
-import type { Message, PublishBatch, Topics } from '@quorate/outbox-and-event-sync';
+import type { Message, PublishBatch, Topics } from '@quorate/outbox';
 
 /** The method of a `Queue` of `bullmq` that the publisher calls. */
 export interface JobQueue {

@@ -1,5 +1,5 @@
 // The commands that run a group of consumers on its broker.
-import type { Broker, DeadLetterFilter } from '@quorate/outbox-and-event-sync';
+import type { Broker, DeadLetterFilter } from '@quorate/brokers';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { CliCommand, CliOption } from '@quorate/runtime/internal/cli';
 import { BROKER_OPTIONS, openBroker } from './open-broker.js';

@@ -2,10 +2,10 @@
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { Broker } from '@quorate/outbox-and-event-sync';
-import type { JetStream } from '@quorate/outbox-and-event-sync/nats';
-import type { AmqpBrokerConnection } from '@quorate/outbox-and-event-sync/rabbitmq';
-import type { StreamsRedis } from '@quorate/outbox-and-event-sync/redis';
+import type { Broker } from '@quorate/brokers';
+import type { JetStream } from '@quorate/brokers/nats';
+import type { AmqpBrokerConnection } from '@quorate/brokers/rabbitmq';
+import type { StreamsRedis } from '@quorate/brokers/redis';
 import { InvalidOptionError } from '@quorate/runtime';
 import { type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import type { SqlDatabase } from '@quorate/sql';
@@ -56,13 +56,13 @@ export async function openBroker({
       return opened(await exportedBy(url));
     case 'postgres':
     case 'postgresql': {
-      const { postgresBroker } = await import('@quorate/outbox-and-event-sync/postgres');
+      const { postgresBroker } = await import('@quorate/brokers/postgres');
       const { database, close } = await openDatabase(url, { schema });
       return opened(postgresBroker(database as SqlDatabase), close);
     }
     case 'redis':
     case 'rediss': {
-      const { redisBroker } = await import('@quorate/outbox-and-event-sync/redis');
+      const { redisBroker } = await import('@quorate/brokers/redis');
       const { default: Redis } = await clientOf('ioredis');
       // The broker opens connections like this one, and never uses it.
       const client = new Redis(url, { lazyConnect: true });
@@ -71,7 +71,7 @@ export async function openBroker({
       });
     }
     case 'nats': {
-      const { natsBroker } = await import('@quorate/outbox-and-event-sync/nats');
+      const { natsBroker } = await import('@quorate/brokers/nats');
       const { jetstream } = await clientOf('@nats-io/jetstream');
       const connection = await (await clientOf('@nats-io/transport-node')).connect(natsOptions(new URL(url)));
       const broker = natsBroker(jetstream(connection), prefix === undefined ? {} : { stream: prefix });
@@ -79,7 +79,7 @@ export async function openBroker({
     }
     case 'amqp':
     case 'amqps': {
-      const { rabbitmqBroker } = await import('@quorate/outbox-and-event-sync/rabbitmq');
+      const { rabbitmqBroker } = await import('@quorate/brokers/rabbitmq');
       const { connect } = await clientOf('amqplib');
       return opened(rabbitmqBroker(() => connect(url), prefix === undefined ? {} : { exchange: prefix }));
     }

@@ -1,5 +1,6 @@
+import type { Broker, ReceivedMessage } from '@quorate/brokers';
+import type { Message } from '@quorate/outbox';
 import { abortable, deadline, deferred, randomId, retry, systemRuntime } from '@quorate/runtime';
-import type { Broker, Message, ReceivedMessage } from '@quorate/outbox-and-event-sync';
 import { strict as assert } from 'node:assert';
 
 /** A broker's server under check. */

@@ -1,8 +1,8 @@
 // The checks of what happens between the members of a group, and of running one.
+import type { ReceivedMessage, SubscribeOptions, Subscription } from '@quorate/brokers';
 import { errorCode, sleep, systemRuntime } from '@quorate/runtime';
-import type { ReceivedMessage, SubscribeOptions, Subscription } from '@quorate/outbox-and-event-sync';
 import { strict as assert } from 'node:assert';
-import { type Check, eventually, firstsOf, Inbox, QUICK, QUIET, range } from './conformance-context.js';
+import { type Check, eventually, firstsOf, Inbox, QUICK, QUIET, range } from './context.js';
 
 /** Whether the broker has an operation; one that has not must say so. */
 async function isSupported(call: Promise<unknown>): Promise<boolean> {

@@ -3,12 +3,12 @@
  *
  * @packageDocumentation
  */
+import type { ReceivedMessage, Subscription } from '@quorate/brokers';
 import { abortable, deferred } from '@quorate/runtime';
-import type { ReceivedMessage, Subscription } from '@quorate/outbox-and-event-sync';
 import { strict as assert } from 'node:assert';
-import { type Check, type ConformancePlace, Context, Inbox, QUICK } from './brokers/conformance-context.js';
-import { groupChecks } from './brokers/conformance-groups.js';
-import { memberChecks } from './brokers/conformance-members.js';
+import { type Check, type ConformancePlace, Context, Inbox, QUICK } from './context.js';
+import { groupChecks } from './groups.js';
+import { memberChecks } from './members.js';
 
 export type { ConformancePlace };
 

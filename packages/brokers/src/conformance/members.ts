@@ -1,16 +1,8 @@
 // The checks of members that differ in their options, or lose their connections or a server while they share the work.
+import type { Broker, ReceivedMessage, SubscribeOptions, Subscription } from '@quorate/brokers';
 import { sleep, systemRuntime } from '@quorate/runtime';
-import type { Broker, ReceivedMessage, SubscribeOptions, Subscription } from '@quorate/outbox-and-event-sync';
 import { strict as assert } from 'node:assert';
-import {
-  type Check,
-  type Context,
-  eventually,
-  firstsOf,
-  Inbox,
-  QUIET,
-  range,
-} from './conformance-context.js';
+import { type Check, type Context, eventually, firstsOf, Inbox, QUIET, range } from './context.js';
 
 const KEYS = range(24).map((n) => `k${n}`);
 

@@ -1,9 +1,9 @@
 import { deferred, randomId, type Timer } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import type { Delivery } from '../contract.js';
-import type { HeldMessages } from '../held-messages.js';
-import { keyHash } from '../kafka/client.js';
-import { sizeOf } from '../record-size.js';
+import type { HeldMessages } from '../groups/held-messages.js';
+import { keyHash } from '../driver/key-hash.js';
+import { sizeOf } from '../driver/record-size.js';
 import { LEFT, Link, type LinkHeader, type Order, type Report } from './link.js';
 import type { KnownMember, GroupView } from './group-view.js';
 

@@ -10,7 +10,7 @@
 import { abortable, type Health, onAbort, randomId, type Runtime } from '@quorate/runtime';
 import { worstHealth } from '@quorate/runtime/internal';
 import type { ConsumeRequest, Delivery, DriverConsumer, Mailboxes } from '../contract.js';
-import { HeldMessages } from '../held-messages.js';
+import { HeldMessages } from '../groups/held-messages.js';
 import { Dispatcher } from './dispatcher.js';
 import { Link, type LinkHeader, type Order, type Report } from './link.js';
 import { GroupView } from './group-view.js';

@@ -1,6 +1,5 @@
-import { payloadIn, stringifyPayload } from '../payload-json.js';
-import { stringsOf } from './headers.js';
-import type { BrokerRecord } from './contract.js';
+import { payloadIn, stringifyPayload, stringsOf } from '@quorate/outbox/internal';
+import type { BrokerRecord } from '../contract.js';
 
 /** A message as one JSON text, for brokers that carry no headers. */
 export function toEnvelope({ id, key, createdAt, headers, payload }: BrokerRecord): string {

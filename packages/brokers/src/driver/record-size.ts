@@ -1,4 +1,4 @@
-import type { BrokerRecord } from './contract.js';
+import type { BrokerRecord } from '../contract.js';
 
 /** The bytes of payload and headers, which a broker's `maxBytes` limits. */
 export function sizeOf({ payload, headers }: BrokerRecord): number {

@@ -1,5 +1,5 @@
+import { BrokerError } from '@quorate/brokers';
 import { describeError } from '@quorate/runtime';
-import { BrokerError } from '@quorate/outbox-and-event-sync';
 
 /** The failure of a request whose outcome is unknown, with the error of the broker's client. */
 export function unavailable(message: string, cause: unknown): BrokerError {

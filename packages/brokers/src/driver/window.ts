@@ -3,7 +3,7 @@
 // That needs a server that puts messages back into their positions, or a window that takes all that was given back.
 import { abortable, deferred, type Health, retry, type Runtime } from '@quorate/runtime';
 import { HealthTracker, type Loop, settleWithin, startLoop, worstHealth } from '@quorate/runtime/internal';
-import type { ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
+import type { ConsumeRequest, Delivery, DriverConsumer } from '../contract.js';
 import { memoryOf } from './record-size.js';
 
 /** The limit of both protocols. */

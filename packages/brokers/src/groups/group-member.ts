@@ -17,8 +17,8 @@ import {
   type Turn,
   worstHealth,
 } from '@quorate/runtime/internal';
-import type { ConsumeRequest, DriverConsumer } from './contract.js';
-import { BrokerError } from './errors.js';
+import type { ConsumeRequest, DriverConsumer } from '../contract.js';
+import { BrokerError } from '../errors.js';
 import { PARTITION_LEASE_SHARE } from './partition-share.js';
 
 /** The part of a group's member that differs between brokers. Each call needs a deadline of its own. */

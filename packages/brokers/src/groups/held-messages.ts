@@ -1,6 +1,6 @@
 import { type Deferred, deferred } from '@quorate/runtime';
-import type { BrokerRecord } from './contract.js';
-import { memoryOf } from './record-size.js';
+import type { BrokerRecord } from '../contract.js';
+import { memoryOf } from '../driver/record-size.js';
 
 /** The messages of one key that a member holds. */
 interface Lane {

@@ -3,7 +3,7 @@
 // So a group can seem empty for a moment, and its members must also notice a removal by themselves.
 import { randomId, type Runtime } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
-import type { BrokerDriver, CrashRecord, LeaseRecord, LeaseRecords } from './contract.js';
+import type { BrokerDriver, CrashRecord, LeaseRecord, LeaseRecords } from '../contract.js';
 import { leasedTopics } from './topic-leases.js';
 
 /** No group has this name, because identifiers hold no control characters. */

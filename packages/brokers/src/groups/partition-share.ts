@@ -1,5 +1,5 @@
 import type { Runtime } from '@quorate/runtime';
-import type { ConsumeRequest } from './contract.js';
+import type { ConsumeRequest } from '../contract.js';
 
 /** The keys of a group are divided into this many partitions. The statements and scripts that hash keys have it too. */
 const PARTITIONS = 64;

@@ -8,8 +8,8 @@ import {
   settleWithin,
   worstHealth,
 } from '@quorate/runtime/internal';
-import type { BrokerDriver, ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
-import { BrokerError, UnusableMessageError } from './errors.js';
+import type { BrokerDriver, ConsumeRequest, Delivery, DriverConsumer } from '../contract.js';
+import { BrokerError, UnusableMessageError } from '../errors.js';
 
 /** How a member treats the topics of others. */
 export interface SharedQueueOptions {

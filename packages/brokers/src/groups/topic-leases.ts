@@ -1,7 +1,7 @@
 // One record for each ordered group says which member receives which topics. It stands where earlier releases keep the
 // token of their one receiving member: they take it for somebody's token, and a token counts here as holding all topics.
 import type { Runtime } from '@quorate/runtime';
-import type { ConsumeRequest, LeaseRecord } from './contract.js';
+import type { ConsumeRequest, LeaseRecord } from '../contract.js';
 import { PartitionShare } from './partition-share.js';
 
 interface Holder {

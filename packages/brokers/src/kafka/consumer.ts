@@ -3,6 +3,7 @@
 //
 // No client tells when the server has ended its session. A commit that succeeds shows that it had not, and extends it, so
 // commits also renew a lease on this member's own clock. Without a valid lease the member hands nothing to its handlers.
+import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/brokers';
 import {
   abortable,
   deferred,
@@ -20,7 +21,6 @@ import {
   settleWithin,
   startLoop,
 } from '@quorate/runtime/internal';
-import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/outbox-and-event-sync';
 import type { FetchedRecord, KafkaClient, KafkaMember, KafkaOffset, KafkaPartition } from './client.js';
 import { fromKafka } from './records.js';
 import { RetentionWatch } from './retention.js';

@@ -4,6 +4,15 @@
  * @packageDocumentation
  */
 import {
+  type Broker,
+  type BrokerDriver,
+  BrokerError,
+  type BrokerOptions,
+  type BrokerRecord,
+  createBroker,
+} from '@quorate/brokers';
+import type { PublishOutcome, Topics } from '@quorate/outbox';
+import {
   describeError,
   integerOption,
   InvalidOptionError,
@@ -12,21 +21,11 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { settleWithin, withDeadline } from '@quorate/runtime/internal';
-import {
-  type Broker,
-  type BrokerDriver,
-  BrokerError,
-  type BrokerOptions,
-  type BrokerRecord,
-  createBroker,
-  type PublishOutcome,
-  type Topics,
-} from '@quorate/outbox-and-event-sync';
-import type { KafkaClient, KafkaPosition, KafkaRecord } from './kafka/client.js';
-import { KafkaConsumer } from './kafka/consumer.js';
-import { bytesOf, toKafka } from './kafka/records.js';
-import { timeoutOption } from './timeout.js';
-import { unavailable } from './unavailable.js';
+import type { KafkaClient, KafkaPosition, KafkaRecord } from './client.js';
+import { KafkaConsumer } from './consumer.js';
+import { bytesOf, toKafka } from './records.js';
+import { timeoutOption } from '../driver/timeout.js';
+import { unavailable } from '../driver/unavailable.js';
 
 export type {
   FetchedRecord,
@@ -37,13 +36,9 @@ export type {
   KafkaPartition,
   KafkaPosition,
   KafkaRecord,
-} from './kafka/client.js';
-export { confluentClient, type KafkaFactory, kafkajsClient } from './kafka/kafkajs.js';
-export {
-  type PlatformaticClasses,
-  platformaticClient,
-  type PlatformaticOptions,
-} from './kafka/platformatic.js';
+} from './client.js';
+export { confluentClient, type KafkaFactory, kafkajsClient } from './kafkajs.js';
+export { type PlatformaticClasses, platformaticClient, type PlatformaticOptions } from './platformatic.js';
 
 /** Options of {@link kafkaBroker}. */
 export interface KafkaBrokerOptions extends BrokerOptions {

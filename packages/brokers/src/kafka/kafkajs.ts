@@ -9,8 +9,8 @@ import {
   type KafkaPartition,
   type KafkaPosition,
   type KafkaRecord,
-  keyHash,
 } from './client.js';
+import { keyHash } from '../driver/key-hash.js';
 
 /** A `Kafka` of `kafkajs` (2), or a `KafkaJS.Kafka` of `@confluentinc/kafka-javascript` (1). */
 export interface KafkaFactory {

@@ -10,8 +10,8 @@ import {
   type KafkaMember,
   type KafkaPosition,
   type KafkaRecord,
-  keyHash,
 } from './client.js';
+import { keyHash } from '../driver/key-hash.js';
 
 /** The two classes of `@platformatic/kafka` (2) that the broker needs. */
 export interface PlatformaticClasses {

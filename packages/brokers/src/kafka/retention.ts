@@ -1,8 +1,8 @@
 // Kafka deletes records by their age or size, whether a group has read them or not, and the clients then go on at the oldest
 // that is left. Compaction and transactions leave gaps too, so only the oldest offset of the server tells a loss.
+import { BrokerError, type ConsumeRequest } from '@quorate/brokers';
 import type { Runtime } from '@quorate/runtime';
 import { coalesce, settleWithin, withDeadline } from '@quorate/runtime/internal';
-import { BrokerError, type ConsumeRequest } from '@quorate/outbox-and-event-sync';
 import type { KafkaClient, KafkaOffset, KafkaPartition, KafkaPosition } from './client.js';
 
 /** The offsets from `from` to just before `offset`, which a member has not got. */

@@ -1,15 +1,14 @@
+import type { PublishOutcome, Topics } from '@quorate/outbox';
 import { type Deferred, deferred } from '@quorate/runtime';
-import type { PublishOutcome } from '../core/delivery.js';
-import type { Topics } from '../message.js';
-import { type Broker, type BrokerOptions, createBroker } from './broker.js';
+import { type Broker, type BrokerOptions, createBroker } from '../broker/broker.js';
 import type {
   BrokerDriver,
   BrokerRecord,
   ConsumeRequest,
   DriverConsumer,
   WaitingRecord,
-} from './contract.js';
-import { noSubscriber } from './errors.js';
+} from '../contract.js';
+import { noSubscriber } from '../errors.js';
 
 /** A message that waits for a group, or is with one of its members. */
 interface Entry {

@@ -1,6 +1,6 @@
+import { BrokerError } from '@quorate/brokers';
 import { abortable, DeadlineError, deferred, describeError } from '@quorate/runtime';
 import { coalesce, type Deadlines } from '@quorate/runtime/internal';
-import { BrokerError } from '@quorate/outbox-and-event-sync';
 
 /** A message that a client of `mqtt` has received. */
 export interface MqttMessage {

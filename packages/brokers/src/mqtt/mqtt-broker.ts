@@ -4,6 +4,21 @@
  * @packageDocumentation
  */
 import {
+  type Broker,
+  type BrokerDriver,
+  BrokerError,
+  type BrokerOptions,
+  type ConsumeRequest,
+  createBroker,
+  GroupMember,
+  type Mailbox,
+  type Mailboxes,
+  type MemberPort,
+  noSubscriber,
+  publishByKey,
+} from '@quorate/brokers';
+import type { Topics } from '@quorate/outbox';
+import {
   booleanOption,
   DeadlineError,
   deferred,
@@ -21,26 +36,11 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { Deadlines } from '@quorate/runtime/internal';
-import {
-  type Broker,
-  type BrokerDriver,
-  BrokerError,
-  type BrokerOptions,
-  type ConsumeRequest,
-  createBroker,
-  GroupMember,
-  type Mailbox,
-  type Mailboxes,
-  type MemberPort,
-  noSubscriber,
-  publishByKey,
-  type Topics,
-} from '@quorate/outbox-and-event-sync';
-import { fromEnvelope, toEnvelope } from './envelope.js';
-import { Line, type MqttBrokerClient, type MqttMessage } from './mqtt-line.js';
-import { Presence, RenewalEchoes } from './mqtt-presence.js';
-import { timeoutOption } from './timeout.js';
-import { widening } from './window.js';
+import { fromEnvelope, toEnvelope } from '../driver/envelope.js';
+import { Line, type MqttBrokerClient, type MqttMessage } from './line.js';
+import { Presence, RenewalEchoes } from './presence.js';
+import { timeoutOption } from '../driver/timeout.js';
+import { widening } from '../driver/window.js';
 
 /** The options that the broker decides for each of its connections. Pass them on to `connect` of `mqtt`. */
 export interface MqttConnectOptions {

@@ -1,10 +1,10 @@
 // Whether somebody holds the session of a group. The holder subscribes to marker topics, and the server says of each message
 // whether anybody has subscribed to it. That proves nothing while another client watches `#`, or on a server that never says
 // so. There the holder is asked, and counts only if it answers.
+import { BrokerError } from '@quorate/brokers';
 import { deferred, type Health, randomId, type Runtime } from '@quorate/runtime';
 import { HealthTracker, settleWithin } from '@quorate/runtime/internal';
-import { BrokerError } from '@quorate/outbox-and-event-sync';
-import type { Line } from './mqtt-line.js';
+import type { Line } from './line.js';
 
 /** Finds the holders of sessions. */
 export class Presence {

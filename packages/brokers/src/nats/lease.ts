@@ -4,11 +4,11 @@
 // - A member that begins a lease writes it first, and gives it up again if another stream has one too.
 // - Members of earlier releases read only their own stream, so the holder keeps a placeholder in each of the others.
 // - One of those may still create a new stream and take the lease there. The holder then gives way at its next renewal.
+import type { LeaseRecord } from '@quorate/brokers';
 import type { Runtime } from '@quorate/runtime';
 import { type Loop, renewalSchedule, startLoop } from '@quorate/runtime/internal';
-import type { LeaseRecord } from '@quorate/outbox-and-event-sync';
-import type { JetStream, JetStreamAdmin } from './nats-client.js';
-import { storedMessage } from './nats-streams.js';
+import type { JetStream, JetStreamAdmin } from './client.js';
+import { storedMessage } from './streams.js';
 
 /** The surroundings of a group's lease in JetStream. */
 interface Place {

@@ -1,9 +1,9 @@
 // The mailboxes of members are consumers of a stream that drops each text once it is delivered. The client of JetStream has
 // no plain subscriptions, and a consumer of NATS 2.9 has one filter, so a member has two: the team's and its own.
+import type { Mailbox } from '@quorate/brokers';
 import { onAbort, randomId, type Runtime } from '@quorate/runtime';
-import type { Mailbox } from '@quorate/outbox-and-event-sync';
-import { type JetStream, type JetStreamAdmin, NANOSECONDS, stopFetch } from './nats-client.js';
-import { ensureConsumer, removeConsumer } from './nats-streams.js';
+import { type JetStream, type JetStreamAdmin, NANOSECONDS, stopFetch } from './client.js';
+import { ensureConsumer, removeConsumer } from './streams.js';
 
 interface Place {
   readonly client: JetStream;

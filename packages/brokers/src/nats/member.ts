@@ -1,13 +1,8 @@
 // A member of a group on JetStream, which has a consumer for each topic of the group.
+import { type ConsumeRequest, type LeaseRecord, type MemberPort, TopicLeases } from '@quorate/brokers';
 import { onAbort, type Runtime, sleep } from '@quorate/runtime';
-import {
-  type ConsumeRequest,
-  type LeaseRecord,
-  type MemberPort,
-  TopicLeases,
-} from '@quorate/outbox-and-event-sync';
-import { fromEnvelope } from './envelope.js';
-import { ADVICE, FETCH_MS, type JetStreamConsumer, type JetStreamMessage, stopFetch } from './nats-client.js';
+import { fromEnvelope } from '../driver/envelope.js';
+import { ADVICE, FETCH_MS, type JetStreamConsumer, type JetStreamMessage, stopFetch } from './client.js';
 
 /** The surroundings of a member. */
 interface NatsGroup {

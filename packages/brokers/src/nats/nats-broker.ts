@@ -5,15 +5,6 @@
  */
 import { createHash } from 'node:crypto';
 import {
-  errorReporter,
-  identifierOption,
-  integerOption,
-  numberOption,
-  optionNames,
-  systemRuntime,
-} from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
-import {
   type Broker,
   type BrokerDriver,
   BrokerError,
@@ -24,20 +15,23 @@ import {
   type LeaseRecord,
   noSubscriber,
   publishByKey,
-  type Topics,
-} from '@quorate/outbox-and-event-sync';
-import { fromEnvelope, toEnvelope } from './envelope.js';
+} from '@quorate/brokers';
+import type { Topics } from '@quorate/outbox';
 import {
-  ADVICE,
-  type JetStream,
-  type JetStreamAdmin,
-  type JetStreamMessage,
-  NANOSECONDS,
-} from './nats-client.js';
-import { natsLease } from './nats-lease.js';
-import { MAILBOX_STREAM, openMailbox } from './nats-mailbox.js';
-import { natsMember } from './nats-member.js';
-import { natsNotes } from './nats-notes.js';
+  errorReporter,
+  identifierOption,
+  integerOption,
+  numberOption,
+  optionNames,
+  systemRuntime,
+} from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
+import { fromEnvelope, toEnvelope } from '../driver/envelope.js';
+import { ADVICE, type JetStream, type JetStreamAdmin, type JetStreamMessage, NANOSECONDS } from './client.js';
+import { natsLease } from './lease.js';
+import { MAILBOX_STREAM, openMailbox } from './mailbox.js';
+import { natsMember } from './member.js';
+import { natsNotes } from './notes.js';
 import {
   awaitedSubjects,
   consumerCounts,
@@ -45,9 +39,9 @@ import {
   ensureStream,
   removeConsumer,
   storedMessage,
-} from './nats-streams.js';
-import { timeoutOption } from './timeout.js';
-import { unavailable } from './unavailable.js';
+} from './streams.js';
+import { timeoutOption } from '../driver/timeout.js';
+import { unavailable } from '../driver/unavailable.js';
 
 export type { JetStream, JetStreamAdmin, JetStreamMessage };
 

@@ -1,7 +1,7 @@
 // A group's notes on crashes are the last message of its subject, in a stream that is made when the first note is written.
-import type { CrashRecord } from '@quorate/outbox-and-event-sync';
-import type { JetStream, JetStreamAdmin } from './nats-client.js';
-import { isMissingStream, storedMessage } from './nats-streams.js';
+import type { CrashRecord } from '@quorate/brokers';
+import type { JetStream, JetStreamAdmin } from './client.js';
+import { isMissingStream, storedMessage } from './streams.js';
 
 /** The place of a group's notes in JetStream. */
 interface Place {

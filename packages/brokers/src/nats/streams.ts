@@ -1,6 +1,6 @@
 // The streams and consumers of the broker on the server, and the subjects that their filters match.
-import { BrokerError } from '@quorate/outbox-and-event-sync';
-import type { JetStreamAdmin } from './nats-client.js';
+import { BrokerError } from '@quorate/brokers';
+import type { JetStreamAdmin } from './client.js';
 
 interface StreamInfo {
   readonly config: { readonly num_replicas: number };

@@ -3,8 +3,6 @@
  *
  * @packageDocumentation
  */
-import { numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
-import { Alarm, coalesce } from '@quorate/runtime/internal';
 import {
   type Broker,
   type BrokerDriver,
@@ -16,17 +14,17 @@ import {
   type LeaseRecord,
   type MemberPort,
   noSubscriber,
-  type NotificationListener,
   TopicLeases,
-  type Topics,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/brokers';
+import type { NotificationListener, Topics } from '@quorate/outbox';
+import { headersOf, History, HISTORY_SQL, readHistory, setHistory, urgently } from '@quorate/outbox/internal';
+import { numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
+import { Alarm, coalesce } from '@quorate/runtime/internal';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, channelOf, databaseOption } from '@quorate/sql/internal';
-import { History, HISTORY_SQL, readHistory, setHistory, urgently } from '../history.js';
 import { sql } from './sql.gen.js';
-import { headersOf } from './headers.js';
-import { markName } from './member-marks.js';
-import { timeoutOption } from './timeout.js';
+import { markName } from '../groups/member-marks.js';
+import { timeoutOption } from '../driver/timeout.js';
 
 /** The tables of the queue: `migrate(db, queueSchema)`. PostgreSQL. */
 export const queueSchema: MigrationSet = {

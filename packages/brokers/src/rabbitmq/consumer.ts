@@ -1,3 +1,4 @@
+import type { ConsumeRequest, DriverConsumer } from '@quorate/brokers';
 import {
   abortable,
   deferred,
@@ -8,10 +9,9 @@ import {
   sleep,
 } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
-import type { ConsumeRequest, DriverConsumer } from '@quorate/outbox-and-event-sync';
-import { type AmqpMessage, failureOf, type Line } from './rabbitmq-line.js';
-import { toRecord } from './rabbitmq-records.js';
-import { ReturnsSorter } from './rabbitmq-returns.js';
+import { type AmqpMessage, failureOf, type Line } from './line.js';
+import { toRecord } from './records.js';
+import { ReturnsSorter } from './returns.js';
 
 /** Receives from the queue of a group, on one line after the other. */
 export class RabbitmqConsumer implements DriverConsumer {

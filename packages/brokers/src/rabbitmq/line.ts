@@ -1,7 +1,7 @@
+import { BrokerError } from '@quorate/brokers';
 import { abortable, DeadlineError, describeError, onAbort } from '@quorate/runtime';
 import type { Deadlines } from '@quorate/runtime/internal';
-import { BrokerError } from '@quorate/outbox-and-event-sync';
-import { unavailable } from './unavailable.js';
+import { unavailable } from '../driver/unavailable.js';
 
 /** A message of `amqplib`. */
 export interface AmqpMessage {

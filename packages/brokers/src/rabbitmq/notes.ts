@@ -1,8 +1,8 @@
 // A group's notes on crashes are the only message of a queue. A member that has got the message has it alone, until it gives it
 // back or replaces it. The server gives it back for a member that dies.
+import { BrokerError, type ConsumeRequest, type CrashRecord } from '@quorate/brokers';
 import { type Runtime, sleep, type Timer } from '@quorate/runtime';
-import { BrokerError, type ConsumeRequest, type CrashRecord } from '@quorate/outbox-and-event-sync';
-import { type AmqpMessage, failureOf, type Line } from './rabbitmq-line.js';
+import { type AmqpMessage, failureOf, type Line } from './line.js';
 
 /** A queue that stays empty for so many polls is new, or has lost its message. */
 const POLLS = 10;

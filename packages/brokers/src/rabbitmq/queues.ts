@@ -1,9 +1,9 @@
 // Operations on the queue of a group that need no membership. AMQP shows a message only to a consumer, so a queue is browsed
 // by receiving from it and giving everything back, which keeps its order.
+import { BrokerError, type WaitingRecord } from '@quorate/brokers';
 import { deferred, onAbort, type Runtime, sleep } from '@quorate/runtime';
-import { BrokerError, type WaitingRecord } from '@quorate/outbox-and-event-sync';
-import { type AmqpMessage, failureOf, type Line, replyCodeOf } from './rabbitmq-line.js';
-import { toRecord } from './rabbitmq-records.js';
+import { type AmqpMessage, failureOf, type Line, replyCodeOf } from './line.js';
+import { toRecord } from './records.js';
 
 interface Counts {
   readonly messageCount: number;

@@ -4,18 +4,6 @@
  * @packageDocumentation
  */
 import {
-  choiceOption,
-  deferred,
-  describeError,
-  identifierOption,
-  numberOption,
-  optionNames,
-  randomId,
-  type Runtime,
-  systemRuntime,
-} from '@quorate/runtime';
-import { Deadlines } from '@quorate/runtime/internal';
-import {
   type Broker,
   type BrokerCapabilities,
   type BrokerDriver,
@@ -27,11 +15,23 @@ import {
   type Mailbox,
   type Mailboxes,
   publishByKey,
-  type Topics,
   type WaitingRecord,
-} from '@quorate/outbox-and-event-sync';
-import { matchesBinding } from './rabbitmq-binding.js';
-import { RabbitmqConsumer } from './rabbitmq-consumer.js';
+} from '@quorate/brokers';
+import type { Topics } from '@quorate/outbox';
+import {
+  choiceOption,
+  deferred,
+  describeError,
+  identifierOption,
+  numberOption,
+  optionNames,
+  randomId,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { Deadlines } from '@quorate/runtime/internal';
+import { matchesBinding } from './binding.js';
+import { RabbitmqConsumer } from './consumer.js';
 import {
   type AmqpBrokerChannel,
   type AmqpBrokerConnection,
@@ -41,12 +41,12 @@ import {
   type Line,
   openLine,
   replyCodeOf,
-} from './rabbitmq-line.js';
-import { RabbitmqNotes, watchingFirst } from './rabbitmq-notes.js';
-import { Queues } from './rabbitmq-queues.js';
-import { propertiesOf } from './rabbitmq-records.js';
-import { timeoutOption } from './timeout.js';
-import { widening } from './window.js';
+} from './line.js';
+import { RabbitmqNotes, watchingFirst } from './notes.js';
+import { Queues } from './queues.js';
+import { propertiesOf } from './records.js';
+import { timeoutOption } from '../driver/timeout.js';
+import { widening } from '../driver/window.js';
 
 export type { AmqpBrokerChannel, AmqpBrokerConnection, AmqpConfirmChannel, AmqpMessage };
 

@@ -1,7 +1,7 @@
 // A record as a message of AMQP, and back.
-import type { BrokerRecord } from '@quorate/outbox-and-event-sync';
-import { stringsOf } from './headers.js';
-import type { AmqpMessage } from './rabbitmq-line.js';
+import type { BrokerRecord } from '@quorate/brokers';
+import { stringsOf } from '@quorate/outbox/internal';
+import type { AmqpMessage } from './line.js';
 
 const KEY_HEADER = 'quorate-key';
 /** In milliseconds; AMQP's own timestamp has seconds. */

@@ -3,8 +3,8 @@
 // 2, 3, 4, 5, 0, 1. But a message that has fallen behind a later one has also been delivered more often, and the queue tells
 // how often. A consumer that has all returned messages can therefore sort them.
 import type { Runtime, Timer } from '@quorate/runtime';
-import type { AmqpMessage } from './rabbitmq-line.js';
-import { deliveriesOf, toRecord } from './rabbitmq-records.js';
+import type { AmqpMessage } from './line.js';
+import { deliveriesOf, toRecord } from './records.js';
 
 /** The consumer that a {@link ReturnsSorter} serves. */
 export interface SorterOptions {

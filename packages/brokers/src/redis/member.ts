@@ -1,15 +1,15 @@
-import { onAbort, randomId, type Runtime, sleep } from '@quorate/runtime';
-import { coalesce } from '@quorate/runtime/internal';
-import type { Redis, RedisConnection } from '@quorate/runtime/internal/redis';
 import {
   type ConsumeRequest,
   type LeaseRecord,
   type MemberPort,
   type PartitionShare,
   TopicLeases,
-} from '@quorate/outbox-and-event-sync';
-import { PartitionReader } from './redis-partitions.js';
-import { type Entry, forgetConsumers, lowerOf, pairs, toRecord, trim } from './redis-streams.js';
+} from '@quorate/brokers';
+import { onAbort, randomId, type Runtime, sleep } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
+import type { Redis, RedisConnection } from '@quorate/runtime/internal/redis';
+import { PartitionReader } from './partitions.js';
+import { type Entry, forgetConsumers, lowerOf, pairs, toRecord, trim } from './streams.js';
 
 /** The surroundings of a member of a group in Redis. */
 export interface RedisGroup extends ConsumeRequest {

@@ -1,7 +1,7 @@
 // A partitioned group keeps its streams and its place in them. Each partition is a consumer of the group: any member
 // moves new entries to the consumers of their keys, and reads what is pending for its own.
 import { type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
-import type { Entry } from './redis-streams.js';
+import type { Entry } from './streams.js';
 
 /** Arguments: the group, the most entries, then pairs of a partition and the id to read after. */
 const READ_SHARE = redisScript(`

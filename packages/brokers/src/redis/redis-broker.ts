@@ -3,8 +3,6 @@
  *
  * @packageDocumentation
  */
-import { describeError, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
-import { openRedis, type Redis, type RedisConnection } from '@quorate/runtime/internal/redis';
 import {
   type Broker,
   type BrokerDriver,
@@ -13,23 +11,15 @@ import {
   createBroker,
   GroupMember,
   type LeaseRecords,
-  type PublishOutcome,
-  type Topics,
   type WaitingRecord,
-} from '@quorate/outbox-and-event-sync';
-import { RedisMember } from './redis-member.js';
-import { destroyGroup, groupsOf, lagOf, leaseRecord, toRecord, unacknowledged } from './redis-streams.js';
-import { timeoutOption } from './timeout.js';
-import { unavailable } from './unavailable.js';
-
-export {
-  type InboxNodeRedis,
-  type InboxRedis,
-  redisInbox,
-  type RedisInbox,
-  type RedisInboxOptions,
-  type RedisWrite,
-} from '../redis-inbox.js';
+} from '@quorate/brokers';
+import type { PublishOutcome, Topics } from '@quorate/outbox';
+import { describeError, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { openRedis, type Redis, type RedisConnection } from '@quorate/runtime/internal/redis';
+import { RedisMember } from './member.js';
+import { destroyGroup, groupsOf, lagOf, leaseRecord, toRecord, unacknowledged } from './streams.js';
+import { timeoutOption } from '../driver/timeout.js';
+import { unavailable } from '../driver/unavailable.js';
 
 /** The methods of an `ioredis` client (5 or 6) that the broker calls. */
 export interface StreamsRedis {

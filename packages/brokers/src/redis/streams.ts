@@ -1,8 +1,8 @@
 // Operations on a stream and its groups that need no membership.
+import type { BrokerRecord, LeaseRecord } from '@quorate/brokers';
+import { headersOf } from '@quorate/outbox/internal';
 import { describeError } from '@quorate/runtime';
 import { type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
-import type { BrokerRecord, LeaseRecord } from '@quorate/outbox-and-event-sync';
-import { headersOf } from './headers.js';
 
 /** An entry of a stream. One that was trimmed has no fields. */
 export type Entry = readonly [id: string, fields: readonly string[] | null];

@@ -1,4 +1,4 @@
-import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/outbox-and-event-sync';
+import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/brokers';
 import { abortable, errorCode, type Health } from '@quorate/runtime';
 import { type Loop, settleWithin, startLoop, type Turn, worstHealth } from '@quorate/runtime/internal';
 import { fromBody } from './messages.js';

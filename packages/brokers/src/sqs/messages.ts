@@ -1,8 +1,8 @@
 // The form of a message on SQS. Attributes are limited in number and in their characters, so all of it is in the body.
 import { createHash } from 'node:crypto';
-import type { BrokerRecord } from '@quorate/outbox-and-event-sync';
+import type { BrokerRecord } from '@quorate/brokers';
 import { randomId, type Runtime } from '@quorate/runtime';
-import { fromEnvelope, toEnvelope } from '../envelope.js';
+import { fromEnvelope, toEnvelope } from '../driver/envelope.js';
 
 /** The most that SNS takes by default, in one message and in one batch. */
 export const MAX_BODY_BYTES = 262_144;

@@ -1,6 +1,6 @@
 // A group's notes on crashes are the message with the highest version in a queue of their own. All its messages are of one
 // message group, so a member that has received them has them alone, until it gives them back or its lease ends.
-import { BrokerError, type CrashRecord } from '@quorate/outbox-and-event-sync';
+import { BrokerError, type CrashRecord } from '@quorate/brokers';
 import { randomId } from '@quorate/runtime';
 import { fieldsOf } from './messages.js';
 import { type Receipt, Receipts } from './receipts.js';

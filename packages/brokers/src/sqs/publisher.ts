@@ -1,11 +1,6 @@
+import { type BrokerRecord, noSubscriber, publishByKey } from '@quorate/brokers';
+import { InvalidMessageError, type PublishOutcome } from '@quorate/outbox';
 import { PublishBatchCommand } from '@aws-sdk/client-sns';
-import {
-  type BrokerRecord,
-  InvalidMessageError,
-  noSubscriber,
-  publishByKey,
-  type PublishOutcome,
-} from '@quorate/outbox-and-event-sync';
 import { errorCode } from '@quorate/runtime';
 import { MAX_BODY_BYTES, type Outgoing, toOutgoing } from './messages.js';
 import { batchesOf, causeName, entryFailure, type Gathered, gathering, ifFound } from './requests.js';

@@ -8,6 +8,7 @@
  *
  * The messages of a message group that came together are lost together, so none of them overtakes a lost one.
  */
+import { BrokerError } from '@quorate/brokers';
 import {
   ChangeMessageVisibilityBatchCommand,
   DeleteMessageBatchCommand,
@@ -15,7 +16,6 @@ import {
   ReceiveMessageCommand,
   type SQSClient,
 } from '@aws-sdk/client-sqs';
-import { BrokerError } from '@quorate/outbox-and-event-sync';
 import { describeError, type Health, randomId, type Timer } from '@quorate/runtime';
 import { HealthTracker, type Loop, startLoop, worstHealth } from '@quorate/runtime/internal';
 import {

@@ -1,8 +1,8 @@
 // Requests to SQS and SNS: each with a deadline, which the SDK does not have by default, and in batches.
-import { BrokerError } from '@quorate/outbox-and-event-sync';
+import { BrokerError } from '@quorate/brokers';
 import { type Deferred, deferred, describeError, linkSignals, type Runtime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
-import { unavailable } from '../unavailable.js';
+import { unavailable } from '../driver/unavailable.js';
 
 /** The most entries of a batch, and the most messages of one receive. */
 export const BATCH_ENTRIES = 10;

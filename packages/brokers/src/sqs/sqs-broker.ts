@@ -3,16 +3,16 @@
  *
  * @packageDocumentation
  */
-import type { SNSClient } from '@aws-sdk/client-sns';
-import type { SQSClient } from '@aws-sdk/client-sqs';
 import {
   type Broker,
   type BrokerDriver,
   BrokerError,
   type BrokerOptions,
   createBroker,
-  type Topics,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/brokers';
+import type { Topics } from '@quorate/outbox';
+import type { SNSClient } from '@aws-sdk/client-sns';
+import type { SQSClient } from '@aws-sdk/client-sqs';
 import {
   deferred,
   errorReporter,
@@ -21,16 +21,16 @@ import {
   optionNames,
   systemRuntime,
 } from '@quorate/runtime';
-import { SqsConsumer, type SqsTimes } from './sqs/consumer.js';
-import { MAX_BODY_BYTES, toOutgoing } from './sqs/messages.js';
-import { naming, type SqsNames } from './sqs/names.js';
-import { SqsNotes } from './sqs/notes.js';
-import { SnsPublisher } from './sqs/publisher.js';
-import { Receipts } from './sqs/receipts.js';
-import { Requests } from './sqs/requests.js';
-import { type Queue, Topology, unsafeSettings } from './sqs/topology.js';
-import { waitingIn } from './sqs/waiting.js';
-import { timeoutOption } from './timeout.js';
+import { SqsConsumer, type SqsTimes } from './consumer.js';
+import { MAX_BODY_BYTES, toOutgoing } from './messages.js';
+import { naming, type SqsNames } from './names.js';
+import { SqsNotes } from './notes.js';
+import { SnsPublisher } from './publisher.js';
+import { Receipts } from './receipts.js';
+import { Requests } from './requests.js';
+import { type Queue, Topology, unsafeSettings } from './topology.js';
+import { waitingIn } from './waiting.js';
+import { timeoutOption } from '../driver/timeout.js';
 
 export type { SqsNames };
 

@@ -1,5 +1,6 @@
 // The topics, queues and subscriptions on AWS. Each is looked up first and created only if it is missing, so a role needs no
 // right to create what exists.
+import { BrokerError } from '@quorate/brokers';
 import {
   CreateTopicCommand,
   ListSubscriptionsByTopicCommand,
@@ -15,7 +16,6 @@ import {
   SendMessageCommand,
   type SQSClient,
 } from '@aws-sdk/client-sqs';
-import { BrokerError } from '@quorate/outbox-and-event-sync';
 import { MAX_BODY_BYTES, type Outgoing } from './messages.js';
 import type { Naming } from './names.js';
 import { ifFound, type Requests } from './requests.js';

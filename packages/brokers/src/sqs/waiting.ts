@@ -1,5 +1,5 @@
 // SQS cannot show a message without receiving it. A listing holds all that it has seen, and gives the rest back at its end.
-import type { WaitingRecord } from '@quorate/outbox-and-event-sync';
+import type { WaitingRecord } from '@quorate/brokers';
 import { fromBody } from './messages.js';
 import type { Receipt, Receipts } from './receipts.js';
 import { BATCH_ENTRIES } from './requests.js';

@@ -1,4 +1,4 @@
-import type { BrokerRecord } from './contract.js';
+import type { BrokerRecord } from '../contract.js';
 
 /** The failed attempts of a message. */
 export interface Failures {

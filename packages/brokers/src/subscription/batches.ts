@@ -1,5 +1,5 @@
+import type { Topics } from '@quorate/outbox';
 import { type Deferred, deferred, functionOption, integerOption, linkSignals } from '@quorate/runtime';
-import type { Topics } from '../message.js';
 import {
   type ConsumerHandler,
   MAX_IN_FLIGHT,

@@ -1,7 +1,7 @@
 // A dead letter is larger than its message, so a broker that delivered the message may refuse the letter. It then goes in
 // parts: the key goes on, and nothing is lost.
 import { createHash } from 'node:crypto';
-import type { BrokerDriver, BrokerRecord, Delivery } from './contract.js';
+import type { BrokerDriver, BrokerRecord, Delivery } from '../contract.js';
 
 /** Every server is taken to accept a letter of this size, unless its driver says otherwise. */
 const SMALL_BYTES = 32_768;

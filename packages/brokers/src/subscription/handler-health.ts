@@ -1,7 +1,7 @@
 import type { ErrorReporter, Health, Runtime } from '@quorate/runtime';
 import { type Debt, describeValue, HealthTracker, OVERDUE_MS, worstHealth } from '@quorate/runtime/internal';
-import type { BrokerRecord } from './contract.js';
-import { BrokerError } from './errors.js';
+import type { BrokerRecord } from '../contract.js';
+import { BrokerError } from '../errors.js';
 
 /**
  * The health of the work on messages: `degraded` while a handler hangs, and while the last attempt of a topic has failed. It is

@@ -1,3 +1,4 @@
+import type { PayloadSchema, TopicMessage, Topics } from '@quorate/outbox';
 import {
   type BackoffOptions,
   booleanOption,
@@ -10,8 +11,6 @@ import {
   optionNames,
 } from '@quorate/runtime';
 import { backoffOptions, overdueOption } from '@quorate/runtime/internal';
-import type { TopicMessage, Topics } from '../message.js';
-import type { PayloadSchema } from '../publish/payload-schema.js';
 
 /** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
 export type ReceivedMessage<T extends object = Topics> = {

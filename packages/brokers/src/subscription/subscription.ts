@@ -1,4 +1,15 @@
 import {
+  CrashNotes,
+  historyOf,
+  neverBegan,
+  NOT_BEGUN_PAUSE_MS,
+  type ParsedPayload,
+  parsePayload,
+  processSpan,
+  readPayload,
+  setHistory,
+} from '@quorate/outbox/internal';
+import {
   abortable,
   deadline,
   deferred,
@@ -24,25 +35,18 @@ import {
   worstHealth,
   Quarantine,
 } from '@quorate/runtime/internal';
-import { NOT_BEGUN_PAUSE_MS } from '../core/delivery.js';
-import { CrashNotes } from '../crashes/crash-notes.js';
-import { neverBegan } from '../inbox/work-not-begun.js';
-import { historyOf, setHistory } from '../history.js';
-import { type ParsedPayload, parsePayload } from '../payload-json.js';
-import { readPayload } from '../publish/payload-schema.js';
-import { processSpan } from '../spans.js';
-import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
+import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from '../contract.js';
 import { AttemptCounts } from './attempt-counts.js';
 import { deadLetterPublisher } from './dead-letter.js';
-import { DispatchingMember } from './dispatch/member.js';
-import { BrokerError, UnusableMessageError } from './errors.js';
+import { DispatchingMember } from '../dispatch/member.js';
+import { BrokerError, UnusableMessageError } from '../errors.js';
 import { FinishedMessages } from './finished-messages.js';
-import { forGroup } from './group-admin.js';
+import { forGroup } from './redriven.js';
 import { HandlerHealth } from './handler-health.js';
-import { HeldMessages } from './held-messages.js';
-import { crashRecord, MemberMarks } from './member-marks.js';
-import { PARTITION_LEASE_SHARE } from './partition-share.js';
-import { SharedQueueConsumer } from './shared-queue.js';
+import { HeldMessages } from '../groups/held-messages.js';
+import { crashRecord, MemberMarks } from '../groups/member-marks.js';
+import { PARTITION_LEASE_SHARE } from '../groups/partition-share.js';
+import { SharedQueueConsumer } from '../groups/shared-queue.js';
 import type { SubscribeSettings } from './subscribe-options.js';
 
 /** A group's membership. */

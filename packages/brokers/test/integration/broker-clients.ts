@@ -1,10 +1,10 @@
 // A broker over each client, as users configure it. Only the client that is asked for is loaded.
-import type { Broker } from '@quorate/outbox-and-event-sync';
-import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
-import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
-import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
-import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
-import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
+import type { Broker } from '@quorate/brokers';
+import { mqttBroker } from '@quorate/brokers/mqtt';
+import { natsBroker } from '@quorate/brokers/nats';
+import { postgresBroker, queueSchema } from '@quorate/brokers/postgres';
+import { rabbitmqBroker } from '@quorate/brokers/rabbitmq';
+import { redisBroker } from '@quorate/brokers/redis';
 import { migrate } from '@quorate/sql';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 

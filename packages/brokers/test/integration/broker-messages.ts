@@ -1,4 +1,4 @@
-import type { Message } from '@quorate/outbox-and-event-sync';
+import type { Message } from '@quorate/outbox';
 import { randomId, systemRuntime } from '@quorate/runtime';
 
 export const NEVER = new AbortController().signal;

@@ -1,12 +1,12 @@
 // Round trips of publishing and receiving, counted at the calls of the client. The clock stands still, so no lease is renewed.
+import type { Broker, BrokerOptions } from '@quorate/brokers';
+import { mqttBroker } from '@quorate/brokers/mqtt';
+import { natsBroker } from '@quorate/brokers/nats';
+import { postgresBroker, queueSchema } from '@quorate/brokers/postgres';
+import { rabbitmqBroker } from '@quorate/brokers/rabbitmq';
+import { redisBroker } from '@quorate/brokers/redis';
 import { jetstream } from '@nats-io/jetstream';
 import { connect as connectNats } from '@nats-io/transport-node';
-import type { Broker, BrokerOptions } from '@quorate/outbox-and-event-sync';
-import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
-import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
-import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
-import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
-import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { migrate } from '@quorate/sql';

@@ -1,4 +1,4 @@
-import { conformance } from '@quorate/outbox-and-event-sync/conformance';
+import { conformance } from '@quorate/brokers/conformance';
 import { freshDatabase, isolated, service, type ServiceName } from '@quorate/testing';
 import { describe, it, vi } from 'vitest';
 import { brokers, type Opened } from './broker-clients.js';

@@ -1,5 +1,5 @@
-import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
-import { bullmqPublisher } from '@quorate/outbox-and-event-sync/bullmq';
+import { bullmqPublisher } from '@quorate/brokers/bullmq';
+import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox';
 import { deferred } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';

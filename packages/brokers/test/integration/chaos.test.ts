@@ -1,4 +1,4 @@
-// Longer by hand: CHAOS_SEED=7 CHAOS_KEYS=20000 npx vitest run packages/outbox-and-event-sync/test/integration/chaos.test.ts
+// Longer by hand: CHAOS_SEED=7 CHAOS_KEYS=20000 npx vitest run packages/brokers/test/integration/chaos.test.ts
 // The seed decides the faults; the servers' timing still differs from run to run.
 import {
   createInbox,
@@ -10,7 +10,7 @@ import {
   inboxSchema,
   outboxSchema,
   type Relay,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { DeadlineError, type Runtime, seededRandom, systemRuntime } from '@quorate/runtime';
 import { isUniqueViolation, migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';

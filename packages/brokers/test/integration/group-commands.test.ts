@@ -1,7 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { main } from '@quorate/outbox-and-event-sync/cli';
+import { main } from '@quorate/brokers/cli';
 import { freshDatabase, service } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import { brokers } from './broker-clients.js';

@@ -8,7 +8,7 @@ import {
   type KafkaFactory,
   kafkajsClient,
   platformaticClient,
-} from '@quorate/outbox-and-event-sync/kafka';
+} from '@quorate/brokers/kafka';
 import { systemRuntime } from '@quorate/runtime';
 import { type ConsumerConfig, type ISocketFactory, Kafka, logLevel } from 'kafkajs';
 import { leaderLast } from './kafka-leader.js';

@@ -1,9 +1,10 @@
 // Places where the defaults of Kafka's clients lose or reorder messages. `npm run test:kafka-clients` runs the other clients.
-import type { Broker, Message } from '@quorate/outbox-and-event-sync';
-import { kafkaBroker, type KafkaClient } from '@quorate/outbox-and-event-sync/kafka';
+import type { Broker } from '@quorate/brokers';
+import { kafkaBroker, type KafkaClient } from '@quorate/brokers/kafka';
+import type { Message } from '@quorate/outbox';
 import { deferred } from '@quorate/runtime';
 import { describe, expect, it, vi } from 'vitest';
-import { keyHash } from '../../src/brokers/kafka/client.js';
+import { keyHash } from '../../src/driver/key-hash.js';
 import { message, NEVER } from './broker-messages.js';
 import { clientOf, name } from './kafka-clients.js';
 import { kafkaProxy, PARTITIONS } from './kafka-proxy.js';

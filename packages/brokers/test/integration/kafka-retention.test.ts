@@ -1,5 +1,5 @@
 // The mock cluster keeps 5 MB of a partition.
-import { kafkaBroker } from '@quorate/outbox-and-event-sync/kafka';
+import { kafkaBroker } from '@quorate/brokers/kafka';
 import { deferred, describeError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
 import { it } from 'vitest';

@@ -1,13 +1,13 @@
 // With KafkaJS; `npm run test:kafka-clients` runs the same with the other clients.
 import type { Socket } from 'node:net';
-import type { ReceivedMessage } from '@quorate/outbox-and-event-sync';
-import { conformance } from '@quorate/outbox-and-event-sync/conformance';
-import { kafkaBroker, type KafkaClient, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
+import type { ReceivedMessage } from '@quorate/brokers';
+import { conformance } from '@quorate/brokers/conformance';
+import { kafkaBroker, type KafkaClient, kafkajsClient } from '@quorate/brokers/kafka';
 import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
 import { freePorts, service } from '@quorate/testing';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { describe, expect, it, vi } from 'vitest';
-import { keyHash } from '../../src/brokers/kafka/client.js';
+import { keyHash } from '../../src/driver/key-hash.js';
 import { message, NEVER, newName } from './broker-messages.js';
 import { clientOf, CONFIG, name } from './kafka-clients.js';
 import { kafkaProxy } from './kafka-proxy.js';

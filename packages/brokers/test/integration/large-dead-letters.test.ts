@@ -1,7 +1,7 @@
+import type { Broker, ReceivedMessage } from '@quorate/brokers';
+import { natsBroker } from '@quorate/brokers/nats';
 import { jetstream } from '@nats-io/jetstream';
 import { connect as connectNats } from '@nats-io/transport-node';
-import type { Broker, ReceivedMessage } from '@quorate/outbox-and-event-sync';
-import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { service } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName } from './broker-messages.js';

@@ -1,8 +1,8 @@
+import type { Broker, ReceivedMessage } from '@quorate/brokers';
+import { natsBroker } from '@quorate/brokers/nats';
+import { redisBroker } from '@quorate/brokers/redis';
 import { jetstream } from '@nats-io/jetstream';
 import { connect as connectNats } from '@nats-io/transport-node';
-import type { Broker, ReceivedMessage } from '@quorate/outbox-and-event-sync';
-import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
-import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { service } from '@quorate/testing';
 import { Redis } from 'ioredis';
 import { expect, it, onTestFinished } from 'vitest';

@@ -1,6 +1,6 @@
 // MQTT servers as people run them: with watchers, replicas and limits.
-import type { Broker } from '@quorate/outbox-and-event-sync';
-import { mqttBroker, type MqttBrokerOptions } from '@quorate/outbox-and-event-sync/mqtt';
+import type { Broker } from '@quorate/brokers';
+import { mqttBroker, type MqttBrokerOptions } from '@quorate/brokers/mqtt';
 import { describeError } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated, service } from '@quorate/testing';

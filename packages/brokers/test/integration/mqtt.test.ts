@@ -1,5 +1,6 @@
-import type { Broker, Message, ReceivedMessage } from '@quorate/outbox-and-event-sync';
-import { mqttBroker, type MqttBrokerOptions } from '@quorate/outbox-and-event-sync/mqtt';
+import type { Broker, ReceivedMessage } from '@quorate/brokers';
+import { mqttBroker, type MqttBrokerOptions } from '@quorate/brokers/mqtt';
+import type { Message } from '@quorate/outbox';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated, service } from '@quorate/testing';
 import { connect, connectAsync } from 'mqtt-newest';

@@ -1,7 +1,7 @@
+import { conformance } from '@quorate/brokers/conformance';
+import { natsBroker } from '@quorate/brokers/nats';
 import { jetstream, type JetStreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
-import { conformance } from '@quorate/outbox-and-event-sync/conformance';
-import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { describeError } from '@quorate/runtime';
 import { freePorts, isolated } from '@quorate/testing';
 import { afterAll, describe, expect, it } from 'vitest';

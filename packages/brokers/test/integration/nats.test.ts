@@ -1,7 +1,7 @@
 import { Socket } from 'node:net';
+import { type JetStream, natsBroker } from '@quorate/brokers/nats';
 import { jetstream } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
-import { type JetStream, natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';

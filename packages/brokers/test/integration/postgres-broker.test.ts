@@ -1,4 +1,4 @@
-import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
+import { postgresBroker, queueSchema } from '@quorate/brokers/postgres';
 import { deferred } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';

@@ -1,6 +1,7 @@
 // From an outbox over RabbitMQ into an inbox, with one connection cut at a chosen point. chaos.test.ts cuts at random.
-import { createInbox, createRelay, type ReceivedMessage } from '@quorate/outbox-and-event-sync';
-import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
+import type { ReceivedMessage } from '@quorate/brokers';
+import { rabbitmqBroker } from '@quorate/brokers/rabbitmq';
+import { createInbox, createRelay } from '@quorate/outbox';
 import type { SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { service } from '@quorate/testing';
@@ -9,8 +10,8 @@ import pg from 'pg';
 import { expect, it } from 'vitest';
 import { message, NEVER, newName } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';
-import { useRelays } from './relay-fixture.js';
-import { LONG_LEASE_MS } from './support.js';
+import { useRelays } from '../../../outbox/test/integration/relay-fixture.js';
+import { LONG_LEASE_MS } from '../../../outbox/test/integration/support.js';
 
 const fixture = useRelays();
 const QUIET = { onError: () => undefined };

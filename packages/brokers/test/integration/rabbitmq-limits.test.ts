@@ -1,5 +1,5 @@
-import type { Broker } from '@quorate/outbox-and-event-sync';
-import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/outbox-and-event-sync/rabbitmq';
+import type { Broker } from '@quorate/brokers';
+import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/brokers/rabbitmq';
 import { service } from '@quorate/testing';
 import { connect } from 'amqplib-newest';
 import { expect, it, onTestFinished } from 'vitest';

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
-import type { Broker } from '@quorate/outbox-and-event-sync';
-import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/outbox-and-event-sync/rabbitmq';
+import type { Broker } from '@quorate/brokers';
+import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/brokers/rabbitmq';
 import { deferred, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated, service } from '@quorate/testing';
@@ -10,7 +10,7 @@ import { connect } from 'amqplib-newest';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName, placed, REFUSED, UNKNOWN, UNWANTED } from './broker-messages.js';
 import { cuttingProxy } from './cutting-proxy.js';
-import { useRelays } from './relay-fixture.js';
+import { useRelays } from '../../../outbox/test/integration/relay-fixture.js';
 
 const url = await service('rabbitmq');
 const connection = await connect(url);

@@ -1,8 +1,4 @@
-import {
-  redisBroker,
-  type RedisBrokerOptions,
-  type StreamsRedis,
-} from '@quorate/outbox-and-event-sync/redis';
+import { redisBroker, type RedisBrokerOptions, type StreamsRedis } from '@quorate/brokers/redis';
 import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';

@@ -1,5 +1,5 @@
-import { conformance } from '@quorate/outbox-and-event-sync/conformance';
-import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
+import { conformance } from '@quorate/brokers/conformance';
+import { redisBroker } from '@quorate/brokers/redis';
 import { startRedisCluster, startRedisSentinel } from '@quorate/testing';
 import { Redis } from 'ioredis-newest';
 import { describe, it } from 'vitest';

@@ -1,7 +1,7 @@
 // Clients of the emulator, or of the service in `SQS_URL`.
+import type { SqsClients } from '@quorate/brokers/sqs';
 import { SNSClient } from '@aws-sdk/client-sns';
 import { SQSClient } from '@aws-sdk/client-sqs';
-import type { SqsClients } from '@quorate/outbox-and-event-sync/sqs';
 import { awsSettings } from '@quorate/testing/aws';
 
 /** The start of all names that the tests leave in an account. */

@@ -1,5 +1,5 @@
-import { conformance } from '@quorate/outbox-and-event-sync/conformance';
-import { sqsBroker } from '@quorate/outbox-and-event-sync/sqs';
+import { conformance } from '@quorate/brokers/conformance';
+import { sqsBroker } from '@quorate/brokers/sqs';
 import { service } from '@quorate/testing';
 import { awsAddress } from '@quorate/testing/aws';
 import { describe, it, vi } from 'vitest';

@@ -1,5 +1,5 @@
 // A member whose process dies of the message `poison`.
-import { sqsBroker } from '@quorate/outbox-and-event-sync/sqs';
+import { sqsBroker } from '@quorate/brokers/sqs';
 import { endWithParent } from '@quorate/testing/child';
 import { PREFIX, sqsClients } from './sqs-clients.js';
 

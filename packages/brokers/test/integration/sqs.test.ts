@@ -2,6 +2,9 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
+import type { Broker, ReceivedMessage } from '@quorate/brokers';
+import { sqsBroker, type SqsBrokerOptions } from '@quorate/brokers/sqs';
+import type { Message, PublishOutcome } from '@quorate/outbox';
 import {
   CreateTopicCommand,
   ListSubscriptionsByTopicCommand,
@@ -18,8 +21,6 @@ import {
   SendMessageCommand,
   type SQSClient,
 } from '@aws-sdk/client-sqs';
-import type { Broker, Message, PublishOutcome, ReceivedMessage } from '@quorate/outbox-and-event-sync';
-import { sqsBroker, type SqsBrokerOptions } from '@quorate/outbox-and-event-sync/sqs';
 import { describeError, errorCode, randomId, seededRandom, sleep, systemRuntime } from '@quorate/runtime';
 import { compiled, service } from '@quorate/testing';
 import { it, type TestContext, vi } from 'vitest';

@@ -6,10 +6,10 @@ import {
   type ConsumeRequest,
   createBroker,
   type SubscribeOptions,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/brokers';
 import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { widening } from '../../src/brokers/window.js';
+import { widening } from '../../src/driver/window.js';
 
 export const LEASE_MS = 3_000;
 const FAILS_NEVER: (key: string) => boolean = () => false;

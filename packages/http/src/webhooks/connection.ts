@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls, type SecureContext } from 'node:tls';
-import { NonRetryableError } from '@quorate/outbox-and-event-sync';
+import { NonRetryableError } from '@quorate/outbox';
 import { abortable, deadline, onAbort, QuorateError, type Runtime } from '@quorate/runtime';
 
 /** Finds the IP addresses of a host. */

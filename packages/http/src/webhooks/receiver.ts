@@ -1,5 +1,5 @@
 /** Receives webhooks: verifies each one, and hands it to the user's code once, through an inbox. */
-import type { Inbox } from '@quorate/outbox-and-event-sync';
+import type { Inbox } from '@quorate/outbox';
 import {
   errorReporter,
   type ErrorReportOptions,

@@ -1,11 +1,6 @@
 /** Sends the messages of an outbox topic as Standard Webhooks. The relay does the retries, the limits and the dead letters. */
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
-import {
-  NonRetryableError,
-  RetryAfterError,
-  type TopicMessage,
-  type TopicOptions,
-} from '@quorate/outbox-and-event-sync';
+import { NonRetryableError, RetryAfterError, type TopicMessage, type TopicOptions } from '@quorate/outbox';
 import {
   type BackoffOptions,
   describeError,

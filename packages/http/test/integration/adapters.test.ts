@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { Controller, type NestApplicationOptions, Post, Req, Res } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
+import { createInbox, inboxSchema } from '@quorate/outbox';
 import { deferred, describeError, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import express from 'express';

@@ -7,7 +7,7 @@ import { createServer, type IncomingHttpHeaders, type ServerResponse } from 'nod
 import { createServer as createSecureServer } from 'node:https';
 import { type AddressInfo, connect, type Server, Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { createOutbox, createRelay, listDead, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, listDead, outboxSchema } from '@quorate/outbox';
 import { deferred, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { Authority } from '@quorate/testing/certificates';

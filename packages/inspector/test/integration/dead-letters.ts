@@ -1,4 +1,4 @@
-import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import Database from 'better-sqlite3';

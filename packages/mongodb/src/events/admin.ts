@@ -5,13 +5,8 @@ import type {
   FoundMessage,
   MessageCount,
   OutboxStatus,
-} from '@quorate/outbox-and-event-sync';
-import {
-  type AdminStore,
-  type DeadPlace,
-  MAX_COUNTED,
-  type PublishedChoice,
-} from '@quorate/outbox-and-event-sync/internal';
+} from '@quorate/outbox';
+import { type AdminStore, type DeadPlace, MAX_COUNTED, type PublishedChoice } from '@quorate/outbox/internal';
 import type { Document } from 'mongodb';
 import { WITH_BLOCKS } from './due-messages.js';
 import { AS_STORED, withKeptValues } from './kept-values.js';

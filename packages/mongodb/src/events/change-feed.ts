@@ -4,7 +4,7 @@
  * The stream carries no messages and keeps no position. Each one begins at the present, and the relay polls
  * beside it: often while none is open, and rarely otherwise. So nothing is lost when the server has dropped the history that a stream needs.
  */
-import type { ChangeFeed } from '@quorate/outbox-and-event-sync/internal';
+import type { ChangeFeed } from '@quorate/outbox/internal';
 import { deferred, linkSignals } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import { serverCode } from '../errors.js';

@@ -1,5 +1,5 @@
 /** The marks of an inbox. They are written by upserts, because a duplicate key would abort the user's transaction. */
-import type { InboxStore } from '@quorate/outbox-and-event-sync/internal';
+import type { InboxStore } from '@quorate/outbox/internal';
 import type { ClientSession } from 'mongodb';
 import { doom } from '../doom.js';
 import { literal } from '../expressions.js';

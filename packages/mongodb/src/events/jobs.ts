@@ -1,6 +1,6 @@
 /** Jobs: one document for each, with its state and its last records, so that a change of both needs no transaction. */
-import type { JobRun } from '@quorate/outbox-and-event-sync';
-import { type JobRow, type JobStore, KEPT_RUNS, parseJob } from '@quorate/outbox-and-event-sync/internal';
+import type { JobRun } from '@quorate/outbox';
+import { type JobRow, type JobStore, KEPT_RUNS, parseJob } from '@quorate/outbox/internal';
 import { randomId } from '@quorate/runtime';
 import { isDuplicateKey } from '../errors.js';
 import { JOBS, NOW } from './layout.js';

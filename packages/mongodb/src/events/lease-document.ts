@@ -1,5 +1,5 @@
 /** The one document that holds the {@link LeaseTable}. A heartbeat costs one read and one write, whatever it renews. */
-import type { PausedTopicStore } from '@quorate/outbox-and-event-sync/internal';
+import type { PausedTopicStore } from '@quorate/outbox/internal';
 import { OUTBOX_STATE } from './layout.js';
 import { LeaseTable } from './lease-table.js';
 import type { Statements } from './statements.js';

@@ -7,7 +7,7 @@ import {
   overlap,
   SHARED,
   type TopicSet,
-} from '@quorate/outbox-and-event-sync/internal';
+} from '@quorate/outbox/internal';
 import { QuorateError } from '@quorate/runtime';
 import { PARTITIONS } from './layout.js';
 

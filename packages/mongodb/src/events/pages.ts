@@ -14,7 +14,7 @@ import {
   type Leases,
   type PageRequest,
   type Stretch,
-} from '@quorate/outbox-and-event-sync/internal';
+} from '@quorate/outbox/internal';
 import type { ClientSession, Filter, Sort } from 'mongodb';
 import { AS_STORED, withKeptValues } from './kept-values.js';
 import {

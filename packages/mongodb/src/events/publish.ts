@@ -5,13 +5,8 @@
  * transaction can write that lock only if it began after the first committed, so the ticks of a key rise in the order of the
  * commits. MongoDB does not let the second one wait: it aborts, and its caller runs it again.
  */
-import { InvalidMessageError } from '@quorate/outbox-and-event-sync';
-import {
-  dedupeHash,
-  DedupeState,
-  type PublishStore,
-  type StoredRow,
-} from '@quorate/outbox-and-event-sync/internal';
+import { InvalidMessageError } from '@quorate/outbox';
+import { dedupeHash, DedupeState, type PublishStore, type StoredRow } from '@quorate/outbox/internal';
 import { randomId } from '@quorate/runtime';
 import type { AnyBulkWriteOperation, ClientSession } from 'mongodb';
 import type { Handle } from '../handle.js';

@@ -8,7 +8,7 @@ import {
   type RelayStores,
   type SharedText,
   sortVerdicts,
-} from '@quorate/outbox-and-event-sync/internal';
+} from '@quorate/outbox/internal';
 import type { Handle } from '../handle.js';
 import { LIMIT_SET, limitStore } from '../limits.js';
 import { changeFeed } from './change-feed.js';

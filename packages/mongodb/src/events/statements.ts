@@ -1,5 +1,5 @@
 /** The statements of one part, each under the part's deadline. */
-import type { StoreLimits } from '@quorate/outbox-and-event-sync/internal';
+import type { StoreLimits } from '@quorate/outbox/internal';
 import { linkSignals } from '@quorate/runtime';
 import type { Collection, Document } from 'mongodb';
 import type { DriverOptions, Handle, StatementLimits } from '../handle.js';

@@ -1,5 +1,5 @@
-/** The stores that `@quorate/outbox-and-event-sync` finds on a MongoDB database. */
-import type { EventStores } from '@quorate/outbox-and-event-sync/internal';
+/** The stores that `@quorate/outbox` finds on a MongoDB database. */
+import type { EventStores } from '@quorate/outbox/internal';
 import type { ClientSession } from 'mongodb';
 import type { Handle } from '../handle.js';
 import { adminStore } from './admin.js';

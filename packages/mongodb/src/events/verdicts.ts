@@ -4,7 +4,7 @@
  * The caller checks the leases first, but not in one step with these writes. A relay that is too late does no harm: it deletes
  * only messages that it has delivered, and a failure changes only a message that is still queued.
  */
-import { type Failure, type Fetched, MAX_REASON_CHARACTERS } from '@quorate/outbox-and-event-sync/internal';
+import { type Failure, type Fetched, MAX_REASON_CHARACTERS } from '@quorate/outbox/internal';
 import { describeError } from '@quorate/runtime';
 import type { AnyBulkWriteOperation } from 'mongodb';
 import { BY, byPartition, EXISTS, type MessageDocument, NEVER, NOW, RANKS } from './layout.js';

@@ -1,10 +1,5 @@
 /** Messages that wait for a limit, and messages that a later one may replace. */
-import {
-  type DedupeRow,
-  DedupeState,
-  type DedupeStore,
-  type ParkedKeyStore,
-} from '@quorate/outbox-and-event-sync/internal';
+import { type DedupeRow, DedupeState, type DedupeStore, type ParkedKeyStore } from '@quorate/outbox/internal';
 import type { AnyBulkWriteOperation } from 'mongodb';
 import { AS_STORED } from './kept-values.js';
 import { BLOCKS, BY, EXISTS, type MessageDocument, NOW, numberOf } from './layout.js';

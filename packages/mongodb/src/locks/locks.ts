@@ -1,6 +1,6 @@
 // Locks on MongoDB, as users call them.
 import type { LockBackend } from '@quorate/distributed-lock';
-import type { Session } from '@quorate/outbox-and-event-sync';
+import type { Session } from '@quorate/outbox';
 import type { PruneOptions } from '@quorate/sql';
 import type { MongoDatabase } from '../database.js';
 import { handleOf } from '../handle.js';

@@ -1,5 +1,5 @@
 // The barrier on MongoDB, as users call it.
-import type { Session } from '@quorate/outbox-and-event-sync';
+import type { Session } from '@quorate/outbox';
 import type { BarrierCall, BarrierResult, CancelBarrierResult } from '@quorate/tcc-saga';
 import { guard } from '@quorate/tcc-saga/internal';
 import type { MongoDatabase } from '../database.js';

@@ -1,10 +1,5 @@
 import { mongoDatabase } from '@quorate/mongodb';
-import {
-  createSessionInbox,
-  createOutbox,
-  createRelay,
-  createScheduler,
-} from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, createScheduler, createSessionInbox } from '@quorate/outbox';
 import { deferred } from '@quorate/runtime';
 import { type Instance, startMongoCluster, startMongoReplicaSet, withMongo } from '@quorate/testing';
 import { type Document, MongoClient, ObjectId } from 'mongodb';

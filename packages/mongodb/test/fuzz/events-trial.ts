@@ -3,16 +3,16 @@
 import assert from 'node:assert/strict';
 import { mongoDatabase } from '@quorate/mongodb';
 import {
-  createSessionInbox,
   createOutbox,
   createRelay,
+  createSessionInbox,
   listDead,
   NonRetryableError,
   type Priority,
   redrive,
   type TableRelay,
   type TopicMessage,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
 import { type ClientSession, type Db, Decimal128, ObjectId, type Timestamp } from 'mongodb';
 

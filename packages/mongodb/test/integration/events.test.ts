@@ -1,15 +1,15 @@
 // What is particular to events on MongoDB. test/integration/mongodb-event-stores.test.ts has the rules of all databases.
 import { mongoDatabase } from '@quorate/mongodb';
 import {
-  createSessionInbox,
   createOutbox,
   createRelay,
+  createSessionInbox,
   findMessages,
   type OutgoingMessage,
   RetryAfterError,
   type SessionRelayOptions,
   type TableRelay,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { deferred, systemRuntime } from '@quorate/runtime';
 import { Binary, type CommandStartedEvent, Decimal128, Long, ObjectId, UUID } from 'mongodb';
 import mongoose from 'mongoose';

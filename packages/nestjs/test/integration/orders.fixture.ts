@@ -26,7 +26,7 @@ import {
   WithLock,
 } from '@quorate/nestjs';
 import { QuorateClient, QuorateServer } from '@quorate/nestjs/microservices';
-import type { Outbox, TopicMessage } from '@quorate/outbox-and-event-sync';
+import type { Outbox, TopicMessage } from '@quorate/outbox';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import { BranchRefused, type Coordinator, createCoordinator, defineTcc } from '@quorate/tcc-saga';

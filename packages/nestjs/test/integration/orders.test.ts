@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { createOutbox, inboxSchema, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, inboxSchema, outboxSchema } from '@quorate/outbox';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { tccSagaSchema } from '@quorate/tcc-saga';

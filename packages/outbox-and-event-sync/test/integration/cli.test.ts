@@ -2,7 +2,7 @@ import { createRelay, outboxEvents, type RelaySettledEvent } from '@quorate/outb
 import { main } from '@quorate/outbox-and-event-sync/cli';
 import { freshDatabase } from '@quorate/testing';
 import { describe, expect, it } from 'vitest';
-import { useRelaysOn } from './relay-fixture.js';
+import { useRelaysOn } from '../../../outbox/test/integration/relay-fixture.js';
 
 /** Runs a command. */
 async function run(...args: string[]): Promise<{ code: number; out: string; error: string }> {

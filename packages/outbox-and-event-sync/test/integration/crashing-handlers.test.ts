@@ -21,8 +21,8 @@ import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
 import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
-import { useRelaysOn } from './relay-fixture.js';
-import { gate, LONG_LEASE_MS } from './support.js';
+import { useRelaysOn } from '../../../outbox/test/integration/relay-fixture.js';
+import { gate, LONG_LEASE_MS } from '../../../outbox/test/integration/support.js';
 
 const WAIT = { timeout: 60_000, interval: 20 };
 const never = new Promise<never>(() => {});

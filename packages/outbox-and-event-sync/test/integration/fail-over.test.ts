@@ -17,7 +17,7 @@ import {
   outboxSchema,
 } from '@quorate/outbox-and-event-sync';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
-import { Collector, LONG_LEASE_MS, outboxDatabaseOn } from './support.js';
+import { Collector, LONG_LEASE_MS, outboxDatabaseOn } from '../../../outbox/test/integration/support.js';
 
 const WAIT = { timeout: 60_000, interval: 20 };
 const [outbox, inbox] = [createOutbox(), createInbox({ consumer: 'billing' })];

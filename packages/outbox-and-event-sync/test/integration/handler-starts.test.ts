@@ -6,8 +6,13 @@ import pg from 'pg';
 import { describe, expect, it } from 'vitest';
 import { type Broker, createInbox, createRelay, type InboxMessage } from '@quorate/outbox-and-event-sync';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
-import { useRelays } from './relay-fixture.js';
-import { Collector, gate, LONG_LEASE_MS, QUICK_HEARTBEATS } from './support.js';
+import { useRelays } from '../../../outbox/test/integration/relay-fixture.js';
+import {
+  Collector,
+  gate,
+  LONG_LEASE_MS,
+  QUICK_HEARTBEATS,
+} from '../../../outbox/test/integration/support.js';
 
 const fixture = useRelays();
 const onError = (): void => {};

@@ -6,8 +6,8 @@ import {
   type OutgoingMessage,
 } from '@quorate/outbox-and-event-sync';
 import { describe, expect, it } from 'vitest';
-import { useRelaysOn } from './relay-fixture.js';
-import { Collector } from './support.js';
+import { useRelaysOn } from '../../../outbox/test/integration/relay-fixture.js';
+import { Collector } from '../../../outbox/test/integration/support.js';
 
 describe.each(['postgres', 'mysql', 'sqlite'] as const)('numbered messages on %s', (dialect) => {
   const fixture = useRelaysOn(dialect);

@@ -1,10 +1,10 @@
 import { numberOption } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
-import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
-import type { EventDatabase } from '../event-database.js';
-import { hasStores, storesOf } from '../stores.js';
-import { MAX_COUNTED, type MessageCount } from './admin-types.js';
+import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
+import type { EventDatabase } from '../database/event-database.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { MAX_COUNTED, type MessageCount } from '../store-contracts/admin-types.js';
 
 type Text = string | Uint8Array;
 

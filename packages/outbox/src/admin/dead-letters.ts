@@ -1,11 +1,11 @@
 import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
-import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
+import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
 import { sql } from '../sql.gen.js';
-import type { EventDatabase } from '../event-database.js';
-import { hasStores, storesOf } from '../stores.js';
-import type { DeadMessage } from './admin-types.js';
+import type { EventDatabase } from '../database/event-database.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import type { DeadMessage } from '../store-contracts/admin-types.js';
 
 /** Options of {@link listDead}. */
 export interface ListDeadOptions {

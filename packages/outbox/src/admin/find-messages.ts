@@ -1,11 +1,11 @@
 import { choiceOption, identifierOption, integerOption, numberOption } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
-import { DIALECTS, NEVER, runPlain, textOf } from '../plain-sql.js';
+import { DIALECTS, NEVER, runPlain, textOf } from '../database/plain-sql.js';
 import { sql } from '../sql.gen.js';
-import type { EventDatabase } from '../event-database.js';
-import { hasStores, storesOf } from '../stores.js';
-import { type FindMessagesOptions, type FoundMessage, STATES } from './admin-types.js';
+import type { EventDatabase } from '../database/event-database.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { type FindMessagesOptions, type FoundMessage, STATES } from '../store-contracts/admin-types.js';
 
 type Text = string | Uint8Array;
 

@@ -7,20 +7,17 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { connectionOption, databaseOption, ours, withSchema } from '@quorate/sql/internal';
 import { insertMessages } from '../publish/insert-messages.js';
-import { SEQUENCE_HEADER } from '../inbox/key-gaps.js';
-import { hashKey, timeOption, uuid7 } from '../message.js';
-import { DIALECTS, listOf, runPlain, textOf } from '../plain-sql.js';
-import type { StoredRow } from '../publish/publish-store.js';
-import type { RelaySettings } from '../relay/relay-options.js';
-import type { RelayStores } from '../relay/relay-stores.js';
-import type { EventDatabase } from '../event-database.js';
-import { hasStores, storesOf } from '../stores.js';
-import type { KeptRow, PublishedChoice } from './admin-store.js';
-import type { PublishedFilter, PublishedMessage } from './admin-types.js';
+import { SEQUENCE_HEADER } from '../messages/key-gaps.js';
+import { hashKey, timeOption, uuid7 } from '../messages/message.js';
+import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
+import type { StoredRow } from '../store-contracts/publish-store.js';
+import type { EventDatabase } from '../database/event-database.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import type { KeptRow, PublishedChoice } from '../store-contracts/admin-store.js';
+import type { PublishedFilter, PublishedMessage } from '../store-contracts/admin-types.js';
 
 interface Columns
   extends
@@ -30,7 +27,6 @@ interface Columns
 const REPLAY_HEADER = 'replay-of';
 /** Small, because producers of the same keys wait for each page. */
 const REPLAY_PAGE = 100;
-const PRUNE = { rows: 1_000, everyMs: 10_000 };
 
 /**
  * Finds up to `limit` (default 100) messages that a relay with `keepPublishedMs` has kept, the oldest first. Only the time has
@@ -98,34 +94,6 @@ async function* pagesInSql(db: SqlDatabase<Dialect>, choice: PublishedChoice): A
     }));
     range.after = Number(page.at(-1)?.seq);
   }
-}
-
-/** Starts to delete kept messages when their time is over, in short transactions. */
-export function startPruning<T extends object>(settings: RelaySettings<T>, stores: RelayStores<T>): Loop {
-  const { runtime, timeoutMs, failures } = settings;
-  return startLoop({
-    runtime,
-    what: 'deleting old published messages',
-    turnTimeoutMs: 4 * timeoutMs,
-    backoff: { minMs: PRUNE.everyMs, jitter: 'none' },
-    report(error) {
-      failures.report(error, 'the relay could not delete old published messages, and tries again');
-    },
-    turn: async () => ((await stores.prunePublished()) ? 0 : PRUNE.everyMs),
-  });
-}
-
-/** Deletes one batch of old published messages, and returns whether there may be more. */
-export async function prunePublished(db: SqlDatabase<Dialect>, keepPublishedMs: number): Promise<boolean> {
-  const { rows } = await runPlain<Pick<Columns, 'seq'>>(
-    db,
-    `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
-    [keepPublishedMs],
-  );
-  const numbers = listOf(rows.map(({ seq }) => Number(seq)));
-  if (rows.length > 0)
-    await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
-  return rows.length === PRUNE.rows;
 }
 
 function choiceOf(filter: PublishedFilter): PublishedChoice {

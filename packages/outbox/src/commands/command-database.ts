@@ -1,6 +1,6 @@
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { withAnyDatabase } from '@quorate/sql/internal/open-database';
-import type { EventDatabase } from '../event-database.js';
+import type { EventDatabase } from '../database/event-database.js';
 
 /** The database of a command. */
 export type CommandDatabase = SqlDatabase<Dialect> | EventDatabase;

@@ -1,5 +1,5 @@
-/** The commands of `quorate job` and `quorate-outbox job`. */
-import { jobAdmin } from '@quorate/outbox-and-event-sync';
+/** The commands of `quorate job` and `quorate-events job`. */
+import { jobAdmin } from '@quorate/outbox';
 import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { withOutbox } from './command-database.js';
 import { columns } from './columns.js';

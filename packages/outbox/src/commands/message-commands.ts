@@ -10,26 +10,17 @@ import {
   type PublishedFilter,
   redrive,
   replayPublished,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { InvalidOptionError } from '@quorate/runtime';
-import {
-  type CliCommand,
-  type CliOption,
-  type CliOutput,
-  DATABASE_OPTIONS,
-  runCli,
-} from '@quorate/runtime/internal/cli';
+import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
 import { withDatabase } from '@quorate/sql/internal/open-database';
 import { ours } from '@quorate/sql/internal';
-import { hasStores, storesOf } from './stores.js';
-import { type CommandDatabase, withOutbox } from './admin/command-database.js';
-import { columns } from './admin/columns.js';
-import { NEVER, runPlain } from './plain-sql.js';
-import { groupCommands } from './admin/group-commands.js';
-import { pausedTopics, topicCommands } from './admin/topic-commands.js';
-import { jobCommands } from './admin/job-commands.js';
-import { syncCommand } from './admin/sync-command.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { type CommandDatabase, withOutbox } from './command-database.js';
+import { columns } from './columns.js';
+import { NEVER, runPlain } from '../database/plain-sql.js';
+import { pausedTopics, topicCommands } from './topic-commands.js';
 
 const database = { ...DATABASE_OPTIONS, database: { ...DATABASE_OPTIONS.database, required: false } };
 const filters = {
@@ -159,35 +150,17 @@ const migrateTables: CliCommand = {
     }),
 };
 
-/** Only in the list of commands: `main` passes its arguments on. */
-const jobHelp: CliCommand = {
-  summary: 'Shows and steers scheduled jobs; see job --help.',
-  options: {},
-  run: () => Promise.resolve(''),
+/** The commands by their names. */
+export const messageCommands: Readonly<Record<string, CliCommand>> = {
+  status,
+  list,
+  show,
+  retry,
+  skip,
+  replay,
+  ...topicCommands,
+  migrate: migrateTables,
 };
-
-/** The command `quorate-outbox`. Resolves with the exit code. */
-export function main(args: readonly string[], output?: CliOutput): Promise<number> {
-  if (args[0] === 'job') return runCli('quorate-outbox job', jobCommands, args.slice(1), output);
-  return runCli(
-    'quorate-outbox',
-    {
-      status,
-      list,
-      show,
-      retry,
-      skip,
-      replay,
-      ...topicCommands,
-      migrate: migrateTables,
-      sync: syncCommand(output),
-      ...groupCommands,
-      job: jobHelp,
-    },
-    args,
-    output,
-  );
-}
 
 type Values = Readonly<Record<string, string>>;
 

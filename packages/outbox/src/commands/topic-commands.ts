@@ -1,5 +1,5 @@
 /** The commands that pause and resume a topic. */
-import { OutboxNotMigratedError, topicAdmin } from '@quorate/outbox-and-event-sync';
+import { OutboxNotMigratedError, topicAdmin } from '@quorate/outbox';
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { type CommandDatabase, withOutbox } from './command-database.js';
 

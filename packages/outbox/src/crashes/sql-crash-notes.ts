@@ -1,6 +1,6 @@
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { urgently } from '../history.js';
-import { runPlain } from '../plain-sql.js';
+import { urgently } from '../database/history.js';
+import { runPlain } from '../database/plain-sql.js';
 import type { SharedText } from './crash-notes.js';
 
 /** The record of crashes in the outbox's tables. */

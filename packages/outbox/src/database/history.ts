@@ -7,7 +7,7 @@
  */
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { HISTORY_SQL, rowsWith } from '@quorate/sql/internal';
-import { OutboxError } from './errors.js';
+import { OutboxError } from '../errors.js';
 
 export { HISTORY_SQL };
 

@@ -1,7 +1,7 @@
 import { integerOption } from '@quorate/runtime';
 import type { MigrationSet } from '@quorate/sql';
 import { LIMIT_TABLE } from '@quorate/sql/internal';
-import { sql } from './sql.gen.js';
+import { sql } from '../sql.gen.js';
 
 const DEFAULT_PARTITIONS = 16;
 /** However many keys a transaction publishes for, it holds no more slots than this. */

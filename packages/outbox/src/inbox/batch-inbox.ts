@@ -12,9 +12,9 @@ import {
   workLimits,
   type WorkLimits,
 } from '@quorate/sql/internal';
-import { HISTORY_SQL, historyOf, readHistory } from '../history.js';
+import { HISTORY_SQL, historyOf, readHistory } from '../database/history.js';
 import type { InboxOptions } from './inbox.js';
-import { gapCheck, identify, type InboxMessage, type KeySequence } from './key-gaps.js';
+import { gapCheck, identify, type InboxMessage, type KeySequence } from '../messages/key-gaps.js';
 import { inboxTransaction } from './work-not-begun.js';
 
 /** Lets each message of a batch take effect once. It shares its marks with the `createInbox` of the same consumer. */

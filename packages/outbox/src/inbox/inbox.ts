@@ -21,12 +21,12 @@ import {
   type WorkLimits,
   workLimits,
 } from '@quorate/sql/internal';
-import type { EventDatabase, Session } from '../event-database.js';
-import { eventDatabaseOption } from '../stores.js';
-import { type History, historyOf, readHistory } from '../history.js';
+import type { EventDatabase, Session } from '../database/event-database.js';
+import { eventDatabaseOption } from '../store-contracts/event-stores.js';
+import { type History, historyOf, readHistory } from '../database/history.js';
 import { insertMark } from './insert-mark.js';
 import { resultCodec } from './inbox-result.js';
-import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
+import { gapCheck, identify, type InboxMessage, type KeyGap } from '../messages/key-gaps.js';
 import type { OnceResult } from './once-result.js';
 import { type SessionInbox, sessionInbox } from './session-inbox.js';
 import { inboxTransaction } from './work-not-begun.js';

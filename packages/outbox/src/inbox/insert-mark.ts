@@ -1,6 +1,6 @@
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { rowsWith } from '@quorate/sql/internal';
-import { type History, HISTORY_SQL } from '../history.js';
+import { type History, HISTORY_SQL } from '../database/history.js';
 
 const INTO = 'into inbox_seen (consumer, message_id)';
 const POSTGRES = `insert ${INTO} values ($1, $2) on conflict do nothing returning ${HISTORY_SQL.postgres} as history`;

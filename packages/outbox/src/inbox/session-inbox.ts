@@ -2,11 +2,11 @@
 import { asError, identifierOption, InvalidOptionError } from '@quorate/runtime';
 import type { PruneOptions } from '@quorate/sql';
 import { pruneInBatches } from '@quorate/sql/internal';
-import type { EventDatabase, Session, SessionOptions } from '../event-database.js';
-import { historyOf } from '../history.js';
-import { storesOf } from '../stores.js';
+import type { EventDatabase, Session, SessionOptions } from '../database/event-database.js';
+import { historyOf } from '../database/history.js';
+import { storesOf } from '../store-contracts/event-stores.js';
 import { resultCodec } from './inbox-result.js';
-import { identify, type InboxMessage, type KeySequence } from './key-gaps.js';
+import { identify, type InboxMessage, type KeySequence } from '../messages/key-gaps.js';
 import type { OnceResult } from './once-result.js';
 import { markNotBegun } from './work-not-begun.js';
 

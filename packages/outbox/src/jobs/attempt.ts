@@ -13,8 +13,8 @@ import { CLOSE_GRACE_MS, holdLease, settleWithin } from '@quorate/runtime/intern
 import { OutboxError } from '../errors.js';
 import { NonRetryableError, RetryAfterError, SkipTickError } from '../retry-errors.js';
 import type { JobSettings, Tick } from './job-options.js';
-import type { Claim, Outcome } from './job-state.js';
-import type { JobStore } from './job-store.js';
+import type { Claim, Outcome } from '../core/job-state.js';
+import type { JobStore } from '../store-contracts/job-store.js';
 
 /** The parts of its scheduler that an attempt uses. */
 export interface AttemptContext {

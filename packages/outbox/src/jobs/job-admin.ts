@@ -2,12 +2,13 @@ import { identifierOption, integerOption } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
-import type { EventDatabase } from '../event-database.js';
-import { DIALECTS } from '../plain-sql.js';
-import { hasStores, storesOf } from '../stores.js';
+import type { EventDatabase } from '../database/event-database.js';
+import { DIALECTS } from '../database/plain-sql.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { KEPT_RUNS } from './job-format.js';
-import { type JobRow, type JobRun, type JobState, openRun, troubleOf } from './job-state.js';
-import { type JobStore, SqlJobStore } from './job-store.js';
+import { type JobRow, type JobRun, type JobState, openRun, troubleOf } from '../core/job-state.js';
+import { SqlJobStore } from './sql-job-store.js';
+import type { JobStore } from '../store-contracts/job-store.js';
 
 /** A job as its row describes it. Times are milliseconds since the Unix epoch. */
 export interface JobStatus {

@@ -8,8 +8,8 @@ import {
   type Runtime,
 } from '@quorate/runtime';
 import { backoffOption, maxAttemptsOption } from '../retry-options.js';
-import { calendarOf } from './calendar.js';
-import type { JobRules } from './job-state.js';
+import { calendarOf } from '../core/calendar.js';
+import type { JobRules } from '../core/job-state.js';
 
 /** The tick that a job runs for. */
 export interface Tick {

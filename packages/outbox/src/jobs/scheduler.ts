@@ -39,9 +39,9 @@ import {
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
-import type { EventDatabase } from '../event-database.js';
-import { DIALECTS } from '../plain-sql.js';
-import { hasStores, storesOf } from '../stores.js';
+import type { EventDatabase } from '../database/event-database.js';
+import { DIALECTS } from '../database/plain-sql.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { attempt, type AttemptContext, type Claimed, reasonOf } from './attempt.js';
 import { adminOf, type JobAdmin } from './job-admin.js';
 import { type JobSettings, jobSettings, type ScheduledJob } from './job-options.js';
@@ -59,8 +59,8 @@ import {
   takeTicks,
   type Trouble,
   troubleOf,
-} from './job-state.js';
-import { SqlJobStore } from './job-store.js';
+} from '../core/job-state.js';
+import { SqlJobStore } from './sql-job-store.js';
 
 /** Options of {@link createScheduler}. */
 export interface SchedulerOptions extends ErrorReportOptions {

@@ -13,18 +13,18 @@ import { Alarm, describeValue } from '@quorate/runtime/internal';
 import type { PgChangeBatch } from '@quorate/sql/pg-changes';
 import { Backlog } from '../core/backlog.js';
 import { InFlight } from '../core/delivery.js';
-import { Courier } from '../relay/courier.js';
-import type { CrashWatch } from '../relay/crash-watch.js';
-import type { Message } from '../message.js';
-import type { RelaySettings } from '../relay/relay-options.js';
+import { Courier } from '../relay/delivery/courier.js';
+import type { CrashWatch } from '../relay/delivery/crash-watch.js';
+import type { Message } from '../messages/message.js';
+import type { RelaySettings } from '../relay/options/relay-options.js';
 import {
   type Failure,
   type Fetched,
   type Judged,
   type Settlement,
   sortVerdicts,
-} from '../relay/relay-store.js';
-import { decodeRecord, type TextReader } from './record.js';
+} from '../store-contracts/relay-store.js';
+import { decodeRecord, type TextReader } from '../log/record.js';
 import type { ReplayWatch } from './replay-watch.js';
 
 /** The settings of a log relay. */

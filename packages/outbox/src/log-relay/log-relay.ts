@@ -21,14 +21,14 @@ import { type SqlDatabase, sqlStateOf } from '@quorate/sql';
 import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { pgChanges, type PgChangeStream, type PgReplicationClient } from '@quorate/sql/pg-changes';
 import { LeaseLostError, RelayStateError } from '../errors.js';
-import { Failures } from '../relay/failures.js';
-import type { Message, Topics } from '../message.js';
-import { type RelayOptions, relaySettings } from '../relay/relay-options.js';
+import { Failures } from '../relay/options/failures.js';
+import type { Message, Topics } from '../messages/message.js';
+import { type RelayOptions, relaySettings } from '../relay/options/relay-options.js';
 import type { Relay, RelayStatus } from '../relay/relay-contract.js';
 import { LogDispatcher, type LogSettings } from './dispatcher.js';
-import { textReader } from './record.js';
+import { textReader } from '../log/record.js';
 import { replayWatch } from './replay-watch.js';
-import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
+import { outboxSlotStatus, PUBLICATION, slotOption } from '../log/slot.js';
 
 /** Options of {@link createLogRelay}: those of a relay that do not concern tables, and these. */
 export interface LogRelayOptions<T extends object = Topics> extends Omit<

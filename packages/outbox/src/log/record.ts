@@ -2,10 +2,10 @@
 import { isAscii } from 'node:buffer';
 import { choiceOption, identifierOption, InvalidOptionError } from '@quorate/runtime';
 import { type Dialect, isDataError, type SqlConnection, type SqlTransaction } from '@quorate/sql';
-import { stringsOf } from '../brokers/headers.js';
-import { hashKey, type Message, type MessageRow } from '../message.js';
-import { payloadIn } from '../payload-json.js';
-import type { Fetched } from '../relay/relay-store.js';
+import { stringsOf } from '../messages/headers.js';
+import { hashKey, type Message, type MessageRow } from '../messages/message.js';
+import { payloadIn } from '../messages/payload-json.js';
+import type { Fetched } from '../store-contracts/relay-store.js';
 import { missingSlot } from './slot.js';
 
 /** Without a working slot nothing would keep the message, so the statement writes only if it finds one. */

@@ -7,7 +7,7 @@ import {
   type Runtime,
 } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import { InvalidMessageError } from './errors.js';
+import { InvalidMessageError } from '../errors.js';
 import { type AsJson, findLoss } from './json-values.js';
 
 /** Topics and the payloads that they carry; `Record<string, unknown>` where nothing is known about them. */

@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { inPowersOfTwo } from '@quorate/sql/internal';
-import type { MessageRow } from '../message.js';
-import { runPlain } from '../plain-sql.js';
+import type { MessageRow } from '../messages/message.js';
+import { runPlain } from '../database/plain-sql.js';
 
 /** The values of `outbox_dedupe.state`. */
 export const DedupeState = { waiting: 0, fetched: 1, replaced: 2 } as const;

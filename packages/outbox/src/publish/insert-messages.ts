@@ -1,7 +1,7 @@
 import { type Dialect, isUndefinedTable, sqlStateOf, type SqlTransaction } from '@quorate/sql';
 import { OutboxNotMigratedError } from '../errors.js';
-import type { MessageRow } from '../message.js';
-import { runPlain } from '../plain-sql.js';
+import type { MessageRow } from '../messages/message.js';
+import { runPlain } from '../database/plain-sql.js';
 import { insertDedupeKeys } from './dedupe-keys.js';
 import { hashesToLock, lockKeysInMysql, slotOf } from './key-locks.js';
 import { sql } from '../sql.gen.js';

@@ -6,9 +6,9 @@
  * `outbox_lock_keys`.
  */
 import { type Dialect, isUndefinedTable, mysqlErrorNumber, type SqlTransaction } from '@quorate/sql';
-import type { MessageRow } from '../message.js';
-import { listOf } from '../plain-sql.js';
-import { LOCK_SLOTS } from '../schemas.js';
+import type { MessageRow } from '../messages/message.js';
+import { listOf } from '../database/plain-sql.js';
+import { LOCK_SLOTS } from '../database/schemas.js';
 
 /** The most rows of MySQL's `outbox_key_lock`. A multiple of the slots, so that the keys of a bucket have one slot. */
 const BUCKETS = 256 * LOCK_SLOTS;

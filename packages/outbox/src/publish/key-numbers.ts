@@ -2,10 +2,10 @@
 import { randomId, type Runtime } from '@quorate/runtime';
 import { type Dialect, type SqlTransaction, toSafeInteger } from '@quorate/sql';
 import { rowsWith, withSchema } from '@quorate/sql/internal';
-import { SEQUENCE_HEADER } from '../inbox/key-gaps.js';
-import type { MessageRow } from '../message.js';
-import { textOf } from '../plain-sql.js';
-import type { KeyCounter } from './publish-store.js';
+import { SEQUENCE_HEADER } from '../messages/key-gaps.js';
+import type { MessageRow } from '../messages/message.js';
+import { textOf } from '../database/plain-sql.js';
+import type { KeyCounter } from '../store-contracts/publish-store.js';
 
 const INSERT = 'insert into outbox_key (name, series, last_number) values';
 const ADD =

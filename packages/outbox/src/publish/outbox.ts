@@ -15,20 +15,20 @@ import {
 import { type Dialect, inSchema, type SqlConnection, type SqlTransaction } from '@quorate/sql';
 import { connectionOption, ours, schemaOption, transactionOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
-import type { EventDatabase, Session } from '../event-database.js';
-import { eventDatabaseOption, storesOf } from '../stores.js';
-import type { PublishStore, StoredRow } from './publish-store.js';
+import type { EventDatabase, Session } from '../database/event-database.js';
+import { eventDatabaseOption, storesOf } from '../store-contracts/event-stores.js';
+import type { PublishStore, StoredRow } from '../store-contracts/publish-store.js';
 import { insertMessages } from './insert-messages.js';
 import { countInSql, numberMessages } from './key-numbers.js';
 import { checkLoggable, emitMessages } from '../log/record.js';
 import { slotOption } from '../log/slot.js';
-import { idSource, type OutgoingMessage, type Topics, toRow } from '../message.js';
-import { DIALECTS } from '../plain-sql.js';
-import { checkPayload, type PayloadSchema } from './payload-schema.js';
+import { idSource, type OutgoingMessage, type Topics, toRow } from '../messages/message.js';
+import { DIALECTS } from '../database/plain-sql.js';
+import { checkPayload, type PayloadSchema } from '../messages/payload-schema.js';
 import { unknownFieldCheck } from './unknown-fields.js';
-import { sendSpan } from '../spans.js';
-import type { OutboxStatus } from '../admin/admin-types.js';
-import { readStatus } from '../admin/status.js';
+import { sendSpan } from '../messages/spans.js';
+import type { OutboxStatus } from '../store-contracts/admin-types.js';
+import { readStatus } from './status.js';
 
 /** Options of {@link createOutbox}. `onError` or `logger` is told once of each field of a message that `publish` does not know. */
 export interface OutboxOptions<T extends object = Topics> extends ErrorReportOptions {

@@ -1,6 +1,6 @@
 import type { ErrorReporter } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import type { OutgoingMessage, TopicMessage } from '../message.js';
+import type { OutgoingMessage, TopicMessage } from '../messages/message.js';
 
 /** The fields of a message, with those of a delivered one, which may be published again as it is. */
 const KNOWN: Record<keyof OutgoingMessage | keyof TopicMessage<string, unknown>, true> = {

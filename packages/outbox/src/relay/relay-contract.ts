@@ -1,6 +1,6 @@
 /** A relay as its users see it. */
 import type { DrainOptions, DrainResult, Health, HealthSource } from '@quorate/runtime';
-import type { TopicAdmin } from '../admin/paused-topics.js';
+import type { TopicAdmin } from './stores/paused-topics.js';
 
 /** The state of a relay. */
 export interface RelayStatus {

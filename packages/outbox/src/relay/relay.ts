@@ -22,30 +22,30 @@ import {
 } from '@quorate/runtime/internal';
 import { boundedDatabase } from '@quorate/sql/internal';
 import { InFlight } from '../core/delivery.js';
-import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
-import { CrashWatch } from './crash-watch.js';
+import { BACKED_UP_MS, Courier, type NextPage } from './delivery/courier.js';
+import { CrashWatch } from './delivery/crash-watch.js';
 import { RelayStateError } from '../errors.js';
-import { forgetDedupeKeys, markReplaced } from './dedupe.js';
-import { HANDOVER_MS, type Hold, LeaseKeeper } from './leases.js';
-import { LimitedTopics } from './limited-topics.js';
-import { PageReader } from './page-reader.js';
-import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './pages.js';
-import { Pauses } from './pauses.js';
-import { type TopicAdmin, topicAdminOf } from '../admin/paused-topics.js';
-import type { Topics } from '../message.js';
+import { forgetDedupeKeys, markReplaced } from './delivery/dedupe.js';
+import { HANDOVER_MS, type Hold, LeaseKeeper } from './leases/leases.js';
+import { LimitedTopics } from './limits/limited-topics.js';
+import { PageReader } from './reading/page-reader.js';
+import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './reading/pages.js';
+import { Pauses } from './reading/pauses.js';
+import { type TopicAdmin, topicAdminOf } from './stores/paused-topics.js';
+import type { Topics } from '../messages/message.js';
 import type { RelayStatus, TableRelay } from './relay-contract.js';
 import {
   type RelayOptions,
   type RelaySettings,
   relaySettings,
   type SessionRelayOptions,
-} from './relay-options.js';
-import { startPruning } from '../admin/published-messages.js';
-import type { Fetched, Judged, Settlement } from './relay-store.js';
-import type { RelayStores } from './relay-stores.js';
-import { sqlRelayStores } from './sql-relay-stores.js';
-import { hasStores, storesOf } from '../stores.js';
-import { WakeUps } from './wake-ups.js';
+} from './options/relay-options.js';
+import { startPruning } from './stores/pruning.js';
+import type { Fetched, Judged, Settlement } from '../store-contracts/relay-store.js';
+import type { RelayStores } from '../store-contracts/relay-stores.js';
+import { sqlRelayStores } from './stores/sql-relay-stores.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { WakeUps } from './reading/wake-ups.js';
 
 /** A relay, not yet started. Run one per process; any number share the work fairly, whatever their topics. */
 export function createRelay<T extends object = Topics>(options: SessionRelayOptions<T>): TableRelay;

@@ -1,5 +1,5 @@
 /** The reads and writes of the admin functions on a database that brings its own stores. All arguments are checked. */
-import type { StoredRow } from '../publish/publish-store.js';
+import type { StoredRow } from './publish-store.js';
 import type {
   DeadMessage,
   FindMessagesOptions,

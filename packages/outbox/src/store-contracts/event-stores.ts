@@ -3,13 +3,13 @@
  * their arguments and make all decisions; a store only reads and writes. `test/stores` has the rules that every store must keep.
  */
 import { InvalidOptionError, type Runtime } from '@quorate/runtime';
-import type { AdminStore } from './admin/admin-store.js';
-import type { EventDatabase, Session } from './event-database.js';
-import type { InboxStore } from './inbox/inbox-store.js';
-import type { JobStore } from './jobs/job-store.js';
-import type { PublishStore } from './publish/publish-store.js';
-import type { RelayStoreOptions } from './relay/relay-store.js';
-import type { RelayStores } from './relay/relay-stores.js';
+import type { AdminStore } from './admin-store.js';
+import type { EventDatabase, Session } from '../database/event-database.js';
+import type { InboxStore } from './inbox-store.js';
+import type { JobStore } from './job-store.js';
+import type { PublishStore } from './publish-store.js';
+import type { RelayStoreOptions } from './relay-store.js';
+import type { RelayStores } from './relay-stores.js';
 
 /** The bounds of a part's statements. */
 export interface StoreLimits {

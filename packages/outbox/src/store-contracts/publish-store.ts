@@ -1,5 +1,5 @@
 /** The writing of messages, as each kind of database does it. */
-import type { MessageRow } from '../message.js';
+import type { MessageRow } from '../messages/message.js';
 
 /** The counter of the numbered messages of a topic, key and priority. */
 export interface KeyCounter {

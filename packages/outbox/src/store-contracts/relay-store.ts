@@ -2,10 +2,10 @@ import type { Runtime } from '@quorate/runtime';
 import { type Dialect, isDataError, type SqlDatabase } from '@quorate/sql';
 import { attemptsAfter, type Deliverable, type Verdict } from '../core/delivery.js';
 import type { LiveRelay, TopicSet } from '../core/topics.js';
-import type { History } from '../history.js';
-import type { Message, Topics } from '../message.js';
-import { parsePayload } from '../payload-json.js';
-import { runPlain, textOf } from '../plain-sql.js';
+import type { History } from '../database/history.js';
+import type { Message, Topics } from '../messages/message.js';
+import { parsePayload } from '../messages/payload-json.js';
+import { runPlain, textOf } from '../database/plain-sql.js';
 
 /** A message in the hands of a relay. */
 export interface Fetched<T extends object = Topics> extends Deliverable {

@@ -1,6 +1,6 @@
 /** All that a relay reads and writes. `sql-relay-stores.ts` has it for SQL. */
 import type { LimitStore } from '@quorate/sql/internal';
-import type { PausedTopicStore } from '../admin/admin-store.js';
+import type { PausedTopicStore } from './admin-store.js';
 import type { SharedText } from '../crashes/crash-notes.js';
 import type { Claims } from './claims.js';
 import type { Fetched, Leases, RelayStore } from './relay-store.js';

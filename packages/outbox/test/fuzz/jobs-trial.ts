@@ -1,7 +1,7 @@
 // Random jobs on replicas that crash, restart, lose their database and see it fail over. The oracle counts the ticks itself,
 // and compares them with a ledger that the jobs write and with the table of runs.
 import assert from 'node:assert/strict';
-import { createScheduler, jobAdmin, type JobOptions, type Tick } from '@quorate/outbox-and-event-sync';
+import { createScheduler, jobAdmin, type JobOptions, type Tick } from '@quorate/outbox';
 import { seededRandom, sleep } from '@quorate/runtime';
 import { type Line, virtualDatabase } from './virtual-database.js';
 

@@ -10,7 +10,7 @@ import {
   topicAdmin,
   type TopicMessage,
   type TopicOptions,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { seededRandom, sleep } from '@quorate/runtime';
 import { mostAtOnce, mostInPeriod } from './limits-oracle.js';
 import { type Line, virtualDatabase, withLatency } from './virtual-database.js';

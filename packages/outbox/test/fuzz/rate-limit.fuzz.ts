@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { parseArgs } from 'node:util';
-import { createOutbox, createRelay, type OutgoingMessage } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, type OutgoingMessage } from '@quorate/outbox';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';

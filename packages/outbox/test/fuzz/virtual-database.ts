@@ -1,7 +1,7 @@
 // An SQLite database in virtual time, whose clients can be cut off, and which can go back to an earlier state.
+import { outboxSchemaWith } from '@quorate/outbox';
 import { migrate, type Dialect, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
-import { outboxSchemaWith } from '@quorate/outbox-and-event-sync';
 import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import Database from 'better-sqlite3';

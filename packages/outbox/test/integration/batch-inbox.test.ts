@@ -1,4 +1,4 @@
-import { createBatchInbox, createInbox, type KeyGap } from '@quorate/outbox-and-event-sync';
+import { createBatchInbox, createInbox, type KeyGap } from '@quorate/outbox';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { type AnyOutboxDatabase, outboxDatabaseOn } from './support.js';
 

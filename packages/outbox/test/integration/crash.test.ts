@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { createOutbox, createOutboxSlot, inboxSchema } from '@quorate/outbox';
 import { expect, it, onTestFinished } from 'vitest';
-import { createOutbox, createOutboxSlot, inboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { compiled, isolated } from '@quorate/testing';

@@ -1,15 +1,15 @@
 // A process of the crash test: `relay` or `producer`, which kills itself at a random point when it is told to.
-import { seededRandom, systemRuntime } from '@quorate/runtime';
-import { pgDatabase } from '@quorate/sql/pg';
-import pg from 'pg';
 import {
-  outboxEvents,
   createInbox,
   createLogRelay,
   createOutbox,
   createRelay,
+  outboxEvents,
   type RelayOptions,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
+import { seededRandom, systemRuntime } from '@quorate/runtime';
+import { pgDatabase } from '@quorate/sql/pg';
+import pg from 'pg';
 import { endWithParent } from '@quorate/testing/child';
 
 const [role = '', url = '', seedText = '', crashes = '', slot] = process.argv.slice(2);

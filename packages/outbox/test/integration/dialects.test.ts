@@ -6,10 +6,10 @@ import {
   OutboxNotMigratedError,
   outboxSchema,
   type PublishOutcome,
+  redrive,
   type RelayLeasesEvent,
   type RelaySettledEvent,
-  redrive,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { systemRuntime } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { describe, expect, it } from 'vitest';

@@ -1,6 +1,6 @@
+import { createInbox } from '@quorate/outbox';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createInbox } from '@quorate/outbox-and-event-sync';
 import { type AnyOutboxDatabase, gate, outboxDatabaseOn } from './support.js';
 
 describe.each(['postgres', 'mysql', 'sqlite'] as const)('an inbox on %s', (dialect) => {

@@ -1,5 +1,5 @@
-import { createScheduler, jobAdmin, type Tick } from '@quorate/outbox-and-event-sync';
-import { main } from '@quorate/outbox-and-event-sync/cli';
+import { createScheduler, jobAdmin, type Tick } from '@quorate/outbox';
+import { main } from '@quorate/outbox/cli';
 import { describe, expect, it, vi } from 'vitest';
 import { outboxDatabaseOn } from './support.js';
 

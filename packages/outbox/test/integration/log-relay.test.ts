@@ -8,7 +8,7 @@ import {
   outboxSlotStatus,
   type OutgoingMessage,
   type Relay,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { abortable, errorCode } from '@quorate/runtime';
 import { migrate, type SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';

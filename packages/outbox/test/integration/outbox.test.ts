@@ -1,17 +1,17 @@
-import { migrate, MigrationError } from '@quorate/sql';
-import { pgDatabase } from '@quorate/sql/pg';
-import { freshDatabase } from '@quorate/testing';
-import pg from 'pg';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import {
   createOutbox,
   createRelay,
   InvalidMessageError,
   type Message,
+  OutboxNotMigratedError,
   outboxSchema,
   outboxSchemaWith,
-  OutboxNotMigratedError,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
+import { migrate, MigrationError } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { freshDatabase } from '@quorate/testing';
+import pg from 'pg';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Collector, gate, type OutboxDatabase, outboxDatabase } from './support.js';
 
 let database: OutboxDatabase;

@@ -1,4 +1,4 @@
-import { createOutbox, createRelay, type Message, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, type Message, outboxSchema } from '@quorate/outbox';
 import { inSchema, migrate } from '@quorate/sql';
 import { pgDatabase, pgEvents } from '@quorate/sql/pg';
 import { freshDatabase, isolated } from '@quorate/testing';

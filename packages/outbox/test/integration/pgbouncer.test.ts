@@ -1,10 +1,4 @@
-import {
-  createOutbox,
-  createRelay,
-  type Message,
-  outboxEvents,
-  type RelayErrorEvent,
-} from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, type Message, outboxEvents, type RelayErrorEvent } from '@quorate/outbox';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import { isolated, service } from '@quorate/testing';
 import pg from 'pg';

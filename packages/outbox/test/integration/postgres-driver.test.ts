@@ -1,4 +1,4 @@
-import { createInbox, type Message } from '@quorate/outbox-and-event-sync';
+import { createInbox, type Message } from '@quorate/outbox';
 import { postgresDatabase, postgresTransaction } from '@quorate/sql/postgres';
 import postgres from 'postgres';
 import { expect, it } from 'vitest';

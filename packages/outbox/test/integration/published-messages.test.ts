@@ -5,7 +5,7 @@ import {
   outboxEvents,
   type RelaySettledEvent,
   replayPublished,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { describe, expect, it } from 'vitest';
 import { useRelaysOn } from './relay-fixture.js';
 import { stealPartitions } from './support.js';

@@ -1,11 +1,6 @@
-import {
-  createRelay,
-  type Message,
-  outboxEvents,
-  type RelaySettledEvent,
-} from '@quorate/outbox-and-event-sync';
+import { randomUUID } from 'node:crypto';
+import { createRelay, type Message, outboxEvents, type RelaySettledEvent } from '@quorate/outbox';
 import { expect, it } from 'vitest';
-import { newName } from './broker-messages.js';
 import { useRelays } from './relay-fixture.js';
 import { Collector, QUICK_HEARTBEATS } from './support.js';
 
@@ -88,7 +83,7 @@ it('a message of a transaction that is open or prepared meanwhile is not passed 
   await publishMany();
   await drained(settled);
   // The name has to be unique on the whole server.
-  const name = newName();
+  const name = `orders-${randomUUID().slice(0, 8)}`;
   await prepared.query(`prepare transaction '${name}'`);
   await publishMany();
   await drained(settled);

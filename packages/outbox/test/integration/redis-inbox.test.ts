@@ -1,5 +1,5 @@
-import type { KeyGap } from '@quorate/outbox-and-event-sync';
-import { redisInbox } from '@quorate/outbox-and-event-sync/redis';
+import type { KeyGap } from '@quorate/outbox';
+import { redisInbox } from '@quorate/outbox/redis';
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { service } from '@quorate/testing';
 import { Redis } from 'ioredis-newest';

@@ -1,9 +1,4 @@
-import {
-  createOutbox,
-  createRelay,
-  type OutgoingMessage,
-  type RelayOptions,
-} from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, type OutgoingMessage, type RelayOptions } from '@quorate/outbox';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';

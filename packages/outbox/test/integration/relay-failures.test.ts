@@ -1,13 +1,13 @@
-import { describe, expect, it } from 'vitest';
 import {
-  outboxEvents,
   discardDead,
   listDead,
   type Message,
+  outboxEvents,
   redrive,
   type RelayFailedEvent,
   type RelaySettledEvent,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
+import { describe, expect, it } from 'vitest';
 import { useRelaysOn } from './relay-fixture.js';
 import { Collector, gate } from './support.js';
 

@@ -1,4 +1,3 @@
-import { afterEach, beforeEach } from 'vitest';
 import {
   createOutbox,
   createRelay,
@@ -7,7 +6,8 @@ import {
   type RelayOptions,
   type RelaySettledEvent,
   type TableRelay,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
+import { afterEach, beforeEach } from 'vitest';
 import type { Dialect } from '@quorate/sql';
 import {
   type AnyOutboxDatabase,

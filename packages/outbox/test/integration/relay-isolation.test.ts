@@ -5,7 +5,7 @@ import {
   redrive,
   type RelayErrorEvent,
   type RelaySettledEvent,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import type { SqlDatabase } from '@quorate/sql';
 import { describe, expect, it } from 'vitest';
 import { useRelays } from './relay-fixture.js';

@@ -1,7 +1,7 @@
-import { type Message, outboxEvents, type RelaySettledEvent } from '@quorate/outbox-and-event-sync';
+import { type Message, outboxEvents, type RelaySettledEvent } from '@quorate/outbox';
 import { abortable } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
-import { ClaimStore } from '../../src/relay/claims.js';
+import { ClaimStore } from '../../src/relay/leases/claims.js';
 import { useRelaysOn } from './relay-fixture.js';
 import { Collector, gate, LONG_LEASE_MS, QUICK_HEARTBEATS } from './support.js';
 

@@ -1,22 +1,22 @@
 import { spawnSync } from 'node:child_process';
+import {
+  createRelay,
+  LeaseLostError,
+  type Message,
+  outboxEvents,
+  outboxSchema,
+  type RelayErrorEvent,
+  type RelayLeasesEvent,
+  type RelaySettledEvent,
+  RelayStateError,
+} from '@quorate/outbox';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { migrate } from '@quorate/sql';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
-import {
-  outboxEvents,
-  createRelay,
-  LeaseLostError,
-  type Message,
-  outboxSchema,
-  type RelayErrorEvent,
-  type RelayLeasesEvent,
-  type RelaySettledEvent,
-  RelayStateError,
-} from '@quorate/outbox-and-event-sync';
-import { processIdentity } from '../../src/relay/process-identity.js';
+import { processIdentity } from '../../src/relay/leases/process-identity.js';
 import { useRelays } from './relay-fixture.js';
 import { Collector, gate, QUICK_HEARTBEATS, stealPartitions } from './support.js';
 

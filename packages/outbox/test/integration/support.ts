@@ -1,6 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { inboxSchema, outboxSchemaWith } from '@quorate/outbox';
 import { abortable, deadline, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
@@ -10,7 +11,6 @@ import { freshDatabase } from '@quorate/testing';
 import Database from 'better-sqlite3';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
-import { inboxSchema, outboxSchemaWith } from '@quorate/outbox-and-event-sync';
 
 /** A fresh database with the tables of the outbox. */
 export interface AnyOutboxDatabase extends AsyncDisposable {

@@ -1,5 +1,5 @@
-import { createOutbox } from '@quorate/outbox-and-event-sync';
-import { outboxSpy } from '@quorate/outbox-and-event-sync/testing';
+import { createOutbox } from '@quorate/outbox';
+import { outboxSpy } from '@quorate/outbox/testing';
 import { expect, it } from 'vitest';
 import { useRelays } from './relay-fixture.js';
 

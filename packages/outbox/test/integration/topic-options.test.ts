@@ -1,5 +1,5 @@
 // The statements behind the options of topics, in each dialect. The rules are tested in virtual time, in ../topic-options.test.ts.
-import { RetryAfterError, type TopicMessage } from '@quorate/outbox-and-event-sync';
+import { RetryAfterError, type TopicMessage } from '@quorate/outbox';
 import { systemRuntime } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
 import { useRelaysOn } from './relay-fixture.js';

@@ -1,4 +1,4 @@
-import { createOutbox, type Message, type PayloadSchema, toCloudEvent } from '@quorate/outbox-and-event-sync';
+import { createOutbox, type Message, type PayloadSchema, toCloudEvent } from '@quorate/outbox';
 import { expect, it } from 'vitest';
 import { useRelays } from './relay-fixture.js';
 import { Collector } from './support.js';

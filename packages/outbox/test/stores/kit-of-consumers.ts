@@ -10,7 +10,7 @@ import {
   listDead,
   NonRetryableError,
   replayPublished,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { systemRuntime } from '@quorate/runtime';
 import { expect, it, onTestFinished } from 'vitest';
 import { numbers, PATIENT, type Stage } from './stage.js';

@@ -6,7 +6,7 @@ import {
   redrive,
   RetryAfterError,
   topicAdmin,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { numbers, PATIENT, type Stage } from './stage.js';

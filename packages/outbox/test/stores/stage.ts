@@ -14,7 +14,7 @@ import {
   type SessionRelayOptions,
   type TableRelay,
   type Topics,
-} from '@quorate/outbox-and-event-sync';
+} from '@quorate/outbox';
 import { onTestFinished } from 'vitest';
 
 /** An empty database. One of SQL plays the part too, because every function under test takes both kinds. */

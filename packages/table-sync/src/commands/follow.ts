@@ -1,17 +1,17 @@
 /** `sync --follow`: runs a copy of PostgreSQL's log and shows its tables, or ends it for good. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import {
+  OutboxError,
   pgTablesSource,
   sqlTables,
   startSync,
   type SyncHealth,
   syncSchema,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
 import { deferred, describeError, errorCode, systemRuntime, type Timer } from '@quorate/runtime';
 import { isDataError, migrate, type SqlDatabase } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
-import { rowsOfRun } from '../sync/sql-target.js';
-import { type CopyNames, keepsPositions } from './sync-prepare.js';
+import { rowsOfRun } from '../targets/sql-target.js';
+import { type CopyNames, keepsPositions } from './prepare.js';
 
 /** Writes a line for people. */
 export type Show = (line: string) => void;

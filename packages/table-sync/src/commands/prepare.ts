@@ -1,13 +1,13 @@
 /** `sync --prepare`: the statements that a copy lacks, and everything else that would stop it. It changes nothing. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { OutboxError } from '@quorate/table-sync';
 import { describeError, errorCode } from '@quorate/runtime';
 import { quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
-import type { SourceTable } from '../sync/contract.js';
-import { idOf } from '../sync/log-table.js';
-import { sameName } from '../sync/sql-tables.js';
-import { readLayout, tablePath } from '../sync/table-layout.js';
-import { keyColumns, Table } from '../sync/table.js';
+import type { SourceTable } from '../contract.js';
+import { idOf } from '../tables/log-table.js';
+import { sameName } from '../targets/sql-tables.js';
+import { readLayout, tablePath } from '../tables/table-layout.js';
+import { keyColumns, Table } from '../tables/table.js';
 import {
   columnDefinition,
   createTable,
@@ -15,7 +15,7 @@ import {
   readPublished,
   readTypes,
   type SourceColumn,
-} from './sync-ddl.js';
+} from './ddl.js';
 
 /** The names that a copy runs under. */
 export interface CopyNames {

@@ -1,20 +1,20 @@
-/** The command `quorate-outbox sync`. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
+/** The command `sync`. */
 import {
+  OutboxError,
   reconcile,
   type ReconcileOptions,
   sqlTable,
   synchronize,
   syncSchema,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
 import { InvalidOptionError, randomId, systemRuntime } from '@quorate/runtime';
 import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
 import { isForeignKeyViolation, migrate, type SqlDatabase } from '@quorate/sql';
 import { databaseOption, withPlaceholders } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { Table } from '../sync/table.js';
-import { endCopy, followLog, progressBar, type Show } from './sync-follow.js';
-import { type Preparation, prepareCopy } from './sync-prepare.js';
+import { Table } from '../tables/table.js';
+import { endCopy, followLog, progressBar, type Show } from './follow.js';
+import { type Preparation, prepareCopy } from './prepare.js';
 
 type Values = Readonly<Record<string, string>>;
 

@@ -1,9 +1,9 @@
 /** Finds the keys in which two tables differ, with traffic in proportion to their number. */
 import type { SqlRow } from '@quorate/sql';
-import { type Column, sameValue } from './columns.js';
-import { CONTENTS, type Contents, type SqlTable } from './sql-table.js';
-import { ALL_KEYS, KEY_BITS, type Ranges, readDigests, readHashes } from './table-hashes.js';
-import type { Table } from './table.js';
+import { type Column, sameValue } from '../tables/columns.js';
+import { CONTENTS, type Contents, type SqlTable } from '../targets/sql-table.js';
+import { ALL_KEYS, KEY_BITS, type Ranges, readDigests, readHashes } from '../tables/table-hashes.js';
+import type { Table } from '../tables/table.js';
 
 /** The keys that may differ. Rows that changed meanwhile, or that two servers spell differently, are among them. */
 export interface Differences {

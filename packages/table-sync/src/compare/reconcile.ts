@@ -1,11 +1,11 @@
 /** The comparison of a copy with its original, and the repair. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { booleanOption, choiceOption, errorCode, numberOption, optionNames } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
-import type { Change } from './contract.js';
+import { OutboxError } from '../errors.js';
+import type { Change } from '../contract.js';
 import { contentsOf, type Differences, findDifferences, parts } from './differences.js';
-import { SCAN_TIMEOUT_MS, type SqlTable } from './sql-table.js';
-import { type ValidationOptions, validator } from './validation.js';
+import { SCAN_TIMEOUT_MS, type SqlTable } from '../targets/sql-table.js';
+import { type ValidationOptions, validator } from '../run/validation.js';
 
 /** Options of {@link reconcile}. Pass the checks of `synchronize`, or the rows that it quarantined are copied. */
 export interface ReconcileOptions extends ValidationOptions<SqlRow> {

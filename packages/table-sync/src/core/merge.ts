@@ -1,6 +1,6 @@
 /** The merge step: decides what a target stores when changes meet its records. Pure. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Change, Conflict } from './contract.js';
+import type { Change, Conflict } from '../contract.js';
 import { hiddenDigits } from './exact-values.js';
 
 /**

@@ -1,6 +1,6 @@
 /** Versions as databases return them. */
 import { InvalidOptionError } from '@quorate/runtime';
-import type { Version } from './contract.js';
+import type { Version } from '../contract.js';
 
 /** Reads the value of a version column: a number where that is exact, otherwise a bigint. */
 export function versionOf(column: string, value: unknown): Version {

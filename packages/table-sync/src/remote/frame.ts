@@ -1,8 +1,8 @@
 /** The bytes of a transfer: a version byte, then JSON under gzip. See `docs/reference/formats.md`. */
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { choiceOption, describeError, InvalidOptionError } from '@quorate/runtime';
+import { OutboxError } from '../errors.js';
 
 const VERSION = 1;
 /** Bounds the memory that a frame can claim when it is unpacked. */

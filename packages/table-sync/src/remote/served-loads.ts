@@ -1,7 +1,7 @@
 /** The new loads that `serveTarget` keeps open between requests: at most one for each run. */
 import type { Runtime, Timer } from '@quorate/runtime';
-import type { ChangeBatch, Conflict, SyncTarget } from './contract.js';
-import { WholeCall } from './whole-call.js';
+import type { ChangeBatch, Conflict, SyncTarget } from '../contract.js';
+import { WholeCall } from '../run/whole-call.js';
 
 /** Places a request within a load. */
 export interface LoadPart {

@@ -1,10 +1,9 @@
 /** The transfer step: a target in another process, over anything that answers bytes with bytes. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { functionOption, systemRuntime } from '@quorate/runtime';
 import { isIdentifier } from '@quorate/runtime/internal';
-import type { ChangeBatch, Conflict, SyncTarget } from './contract.js';
-import { CopyDiffersError, ReloadRefusedError } from './copy-differs.js';
-import { exactText, remember } from './exact-values.js';
+import { CopyDiffersError, OutboxError, ReloadRefusedError } from '../errors.js';
+import type { ChangeBatch, Conflict, SyncTarget } from '../contract.js';
+import { exactText, remember } from '../core/exact-values.js';
 import { decodeFrame, encodeFrame } from './frame.js';
 import { type LoadPart, ServedLoads } from './served-loads.js';
 

@@ -8,7 +8,6 @@
  *
  * The target merges, within its transaction, because only there can nobody change a record between reading and writing it.
  */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import {
   DeadlineError,
   functionOption,
@@ -22,8 +21,8 @@ import {
 } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, settleWithin, withDeadline } from '@quorate/runtime/internal';
 import { amended, unreadText } from '@quorate/sql/internal';
-import type { ChangeBatch, Conflict, SyncRun, SyncSource, SyncTarget, TargetCall } from './contract.js';
-import { CopyDiffersError, ReloadRefusedError } from './copy-differs.js';
+import { CopyDiffersError, OutboxError, ReloadRefusedError } from '../errors.js';
+import type { ChangeBatch, Conflict, SyncRun, SyncSource, SyncTarget, TargetCall } from '../contract.js';
 import { type ValidationOptions, validator } from './validation.js';
 import { WholeCall } from './whole-call.js';
 

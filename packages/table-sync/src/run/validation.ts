@@ -1,13 +1,12 @@
 /** The validate step: keeps changes from a target that break a schema or a business rule. */
-import type { PayloadSchema } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
-import { describeIssues } from '@quorate/runtime/internal';
-import type { Change } from './contract.js';
+import { describeIssues, type StandardSchemaV1 } from '@quorate/runtime/internal';
+import type { Change } from '../contract.js';
 
 /** The checks that a change has to pass. */
 export interface ValidationOptions<Row> {
   /** Checks each row as it was collected, by any library that follows Standard Schema. The row stays as it is. */
-  readonly schema?: PayloadSchema;
+  readonly schema?: StandardSchemaV1;
   /** Returns the reason why a change must not reach the target, or undefined if it may. An error ends the run. */
   readonly validate?: (change: Change<Row>) => string | undefined | Promise<string | undefined>;
   /** Keeps a change that did not pass. Required with a check, so that nothing is lost. Called again after a crash. */

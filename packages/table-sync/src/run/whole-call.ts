@@ -1,8 +1,8 @@
 /** One call of a target's `receiveWhole`, which is given its batches one at a time. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { abortable, type Deferred, deferred, linkSignals, type Runtime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
-import type { ChangeBatch, Conflict } from './contract.js';
+import { OutboxError } from '../errors.js';
+import type { ChangeBatch, Conflict } from '../contract.js';
 
 type Conflicts<Row> = readonly Conflict<Row>[];
 

@@ -1,5 +1,4 @@
 /** The collect step over PostgreSQL's logical replication: a full load, then every change, without a gap. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { errorReporter, identifierOption, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import {
@@ -10,8 +9,9 @@ import {
   type PgPublishedTable,
 } from '@quorate/sql/pg-changes';
 import { unreadText, withText } from '@quorate/sql/internal';
-import type { ChangeBatch, SyncSource } from './contract.js';
-import { idOf, LogTable, pickTable } from './log-table.js';
+import { OutboxError } from '../errors.js';
+import type { ChangeBatch, SyncSource } from '../contract.js';
+import { idOf, LogTable, pickTable } from '../tables/log-table.js';
 
 type StreamOptions = Omit<
   PgChangesOptions,

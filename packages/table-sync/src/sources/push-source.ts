@@ -1,7 +1,7 @@
 /** The collect step for events of an outbox or a broker. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { abortable, type Deferred, deferred } from '@quorate/runtime';
-import type { Change, SyncSource } from './contract.js';
+import { OutboxError } from '../errors.js';
+import type { Change, SyncSource } from '../contract.js';
 
 /** A source that handlers feed. For one run of `synchronize` at a time. */
 export interface PushSource<Row> extends SyncSource<Row> {

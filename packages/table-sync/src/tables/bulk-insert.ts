@@ -2,7 +2,7 @@
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { copyIn, type CopyText } from '@quorate/sql/internal';
 import { type Column, takesAnyText, toParameter } from './columns.js';
-import type { Change } from './contract.js';
+import type { Change } from '../contract.js';
 import { checkWholeCharacters, listOf } from './statements.js';
 import { insertRows } from './table-rows.js';
 import type { Table } from './table.js';

@@ -1,7 +1,7 @@
 /** Empties the tables of a copy. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { quoteIdentifier, type SqlConnection, type SqlRow } from '@quorate/sql';
-import type { ChangeBatch } from './contract.js';
+import { OutboxError } from '../errors.js';
+import type { ChangeBatch } from '../contract.js';
 import { verb } from './statements.js';
 import type { Table } from './table.js';
 

@@ -2,10 +2,10 @@
  * The values of columns. Between databases each travels as PostgreSQL's text of it, with times in UTC. Pure.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { describeValue } from '@quorate/runtime/internal';
 import type { ServerDialect } from '@quorate/sql';
-import { exactText } from './exact-values.js';
+import { OutboxError } from '../errors.js';
+import { exactText } from '../core/exact-values.js';
 
 /** Types that are written and compared alike. An `instant` has a time zone, and a `datetime` has none. */
 export type Kind =

@@ -1,5 +1,4 @@
 /** A table of a publication: the checks before it is read, and its changes in the form of a synchronisation. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import type { SqlRow } from '@quorate/sql';
 import {
   type PgChange,
@@ -9,10 +8,11 @@ import {
   type PgTable,
   UNCHANGED,
 } from '@quorate/sql/pg-changes';
-import type { Change, SourceTable } from './contract.js';
-import { carried, carriedJson } from './exact-values.js';
+import { OutboxError } from '../errors.js';
+import type { Change, SourceTable } from '../contract.js';
+import { carried, carriedJson } from '../core/exact-values.js';
 import { joinKey, keyColumns, unsuitableKey } from './table.js';
-import { versionOf } from './version.js';
+import { versionOf } from '../core/version.js';
 
 /** Object ids of PostgreSQL's types. */
 const JSON_TYPES = [114, 3802];

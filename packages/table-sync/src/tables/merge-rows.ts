@@ -1,9 +1,9 @@
 /** Merges changes into a table whose rows may be newer, or written by others. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { describeError } from '@quorate/runtime';
 import { isUniqueViolation, type SqlRow, type SqlTransaction } from '@quorate/sql';
-import type { Change, Conflict } from './contract.js';
-import { type Merge, type Merged, mergeInto } from './merge.js';
+import { OutboxError } from '../errors.js';
+import type { Change, Conflict } from '../contract.js';
+import { type Merge, type Merged, mergeInto } from '../core/merge.js';
 import { deleteRows, insertRows, readRows, updateRows } from './table-rows.js';
 import type { Table } from './table.js';
 

@@ -1,7 +1,7 @@
 /** Statements on many rows, under settings that keep every value exact, whatever the connection's own are. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { describeValue } from '@quorate/runtime/internal';
 import type { ServerDialect, SqlConnection, SqlRow } from '@quorate/sql';
+import { OutboxError } from '../errors.js';
 import { type Column, toParameter } from './columns.js';
 
 /** The parts of a table that a statement names. */

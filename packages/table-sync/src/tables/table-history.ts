@@ -1,6 +1,6 @@
 /** The identity of the history in which a table's key or watermark is a position. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import type { SqlConnection } from '@quorate/sql';
+import { OutboxError } from '../errors.js';
 
 /** The origin, and a number that never falls within one history. MySQL has no identity that its replicas share. */
 const HISTORY = {

@@ -1,6 +1,6 @@
 /** The columns and keys of a table, from the catalog of PostgreSQL, MySQL or MariaDB. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { quoteIdentifier, type ServerDialect, type SqlConnection } from '@quorate/sql';
+import { OutboxError } from '../errors.js';
 import type { Column, Kind } from './columns.js';
 
 /** The names of a table and its columns. */

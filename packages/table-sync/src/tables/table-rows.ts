@@ -1,11 +1,11 @@
 /** Reads and writes the rows of a table as changes. The connection must have the settings of `useExactText`. */
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { type Column, comparableSql, textSql, toParameter } from './columns.js';
-import type { Change } from './contract.js';
-import { carried, carriedJson } from './exact-values.js';
+import type { Change } from '../contract.js';
+import { carried, carriedJson } from '../core/exact-values.js';
 import { bind, listOf, overRows, verb } from './statements.js';
 import { joinKey, type Table, unsuitableKey } from './table.js';
-import { versionOf } from './version.js';
+import { versionOf } from '../core/version.js';
 
 type Changes = readonly Change<SqlRow>[];
 

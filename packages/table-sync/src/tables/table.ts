@@ -1,9 +1,9 @@
 /** A table's layout together with the columns that the user chose. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { ServerDialect, SqlConnection } from '@quorate/sql';
+import { OutboxError } from '../errors.js';
 import { type Column, comparableText } from './columns.js';
-import type { SourceTable } from './contract.js';
+import type { SourceTable } from '../contract.js';
 import { verb } from './statements.js';
 import { type Layout, readLayout, tablePath } from './table-layout.js';
 

@@ -1,11 +1,11 @@
 /** The tables of a copy as the catalog has them, each with its table of the source. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { parentsFirst } from '@quorate/sql/internal';
-import type { Change, SourceTable } from './contract.js';
+import { OutboxError } from '../errors.js';
+import type { Change, SourceTable } from '../contract.js';
 import type { Copy } from './replay-log.js';
-import { readStamp } from './table-layout.js';
-import type { Table } from './table.js';
+import { readStamp } from '../tables/table-layout.js';
+import type { Table } from '../tables/table.js';
 
 /** For each table by its `id`, the types of the columns whose type is not the source's. */
 type Conversions = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;

@@ -4,7 +4,6 @@
  * When a batch shows that a table is wrong, its transaction ends with `COPY_DIFFERS` and stores nothing. The batch comes again
  * with that table as outdated, and with a position that says so. A crash therefore cannot lose the evidence.
  */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { describeError, InvalidOptionError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import {
@@ -14,14 +13,14 @@ import {
   type SqlRow,
   type SqlTransaction,
 } from '@quorate/sql';
-import { findReferenced, clearTables } from './clear-tables.js';
-import type { Change, ChangeBatch, Conflict, SourceTable } from './contract.js';
-import { CopyDiffersError } from './copy-differs.js';
+import { CopyDiffersError, OutboxError } from '../errors.js';
+import { findReferenced, clearTables } from '../tables/clear-tables.js';
+import type { Change, ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { CopyTables } from './copy-tables.js';
 import { loadRows, replayChanges } from './replay-log.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
-import type { Table } from './table.js';
+import type { Table } from '../tables/table.js';
 
 type Batch = ChangeBatch<SqlRow>;
 type Conflicts = readonly Conflict<SqlRow>[];

@@ -2,13 +2,13 @@
  * Makes tables equal to a load that is in temporary tables. It writes only the rows that differ, and deletes only those that the
  * load lacks, so rows of other tables that refer to the copy stay. From an archive it deletes nothing.
  */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { isUniqueViolation, type SqlConnection, type SqlTransaction } from '@quorate/sql';
-import type { Column } from './columns.js';
-import { uniqueConflict } from './merge-rows.js';
+import { OutboxError } from '../errors.js';
+import type { Column } from '../tables/columns.js';
+import { uniqueConflict } from '../tables/merge-rows.js';
 import { isCyclic } from './replay-log.js';
-import { listOf } from './statements.js';
-import type { Table } from './table.js';
+import { listOf } from '../tables/statements.js';
+import type { Table } from '../tables/table.js';
 
 /** A table of the copy, which statements call `t`, and its new rows, which they call `s`. */
 export interface LoadedTable {

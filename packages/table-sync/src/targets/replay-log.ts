@@ -12,12 +12,12 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import { unreadText } from '@quorate/sql/internal';
-import { bulkInsert, passText } from './bulk-insert.js';
-import type { Change, ChangeBatch, Conflict } from './contract.js';
-import { idOf } from './log-table.js';
-import { uniqueConflict } from './merge-rows.js';
-import { deleteOne, deleteRows, insertRows, moveRow, readRows, updateRows } from './table-rows.js';
-import type { Table } from './table.js';
+import { bulkInsert, passText } from '../tables/bulk-insert.js';
+import type { Change, ChangeBatch, Conflict } from '../contract.js';
+import { idOf } from '../tables/log-table.js';
+import { uniqueConflict } from '../tables/merge-rows.js';
+import { deleteOne, deleteRows, insertRows, moveRow, readRows, updateRows } from '../tables/table-rows.js';
+import type { Table } from '../tables/table.js';
 
 type Changes = readonly Change<SqlRow>[];
 

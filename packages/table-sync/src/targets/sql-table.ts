@@ -18,19 +18,19 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import { databaseOption, transactionOption } from '@quorate/sql/internal';
-import { clearTables } from './clear-tables.js';
-import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from './contract.js';
+import { clearTables } from '../tables/clear-tables.js';
+import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from '../contract.js';
 import { copyWriter } from './copy-writer.js';
-import { mergeRows, type Rule } from './merge-rows.js';
-import type { Merge } from './merge.js';
+import { mergeRows, type Rule } from '../tables/merge-rows.js';
+import type { Merge } from '../core/merge.js';
 import { explainConstraint, sqlTarget, TIMEOUT_MS, type Writer, type Writing } from './sql-target.js';
-import { borrowingSettings, useExactText } from './statements.js';
-import { ALL_KEYS, readDigests, readHashes } from './table-hashes.js';
-import { checkHistory } from './table-history.js';
-import { readStamp, type TableNames } from './table-layout.js';
-import { readPage, readRows } from './table-rows.js';
-import { Table } from './table.js';
-import { versionOf } from './version.js';
+import { borrowingSettings, useExactText } from '../tables/statements.js';
+import { ALL_KEYS, readDigests, readHashes } from '../tables/table-hashes.js';
+import { checkHistory } from '../tables/table-history.js';
+import { readStamp, type TableNames } from '../tables/table-layout.js';
+import { readPage, readRows } from '../tables/table-rows.js';
+import { Table } from '../tables/table.js';
+import { versionOf } from '../core/version.js';
 
 /** Options of {@link sqlTable}. */
 export interface TableOptions extends Pick<TableNames, 'table' | 'watermark'>, ErrorReportOptions {

@@ -2,10 +2,10 @@
 import { booleanOption, functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { ServerDialect, SqlDatabase, SqlRow } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
-import type { SourceTable, SyncTarget } from './contract.js';
+import type { SourceTable, SyncTarget } from '../contract.js';
 import { copyWriter } from './copy-writer.js';
 import { sqlTarget, TIMEOUT_MS } from './sql-target.js';
-import { Table } from './table.js';
+import { Table } from '../tables/table.js';
 
 /** Options of {@link sqlTables}. */
 export interface SqlTablesOptions {

@@ -1,6 +1,5 @@
 /** The receive step in SQL: rows and position in one transaction. */
 import { createHash } from 'node:crypto';
-import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { describeError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import {
@@ -13,10 +12,11 @@ import {
   type TransactionOptions,
 } from '@quorate/sql';
 import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
-import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.js';
-import { uniqueConflict } from './merge-rows.js';
-import { useExactText } from './statements.js';
-import { historyToSave, savedHistory } from './table-history.js';
+import { OutboxError } from '../errors.js';
+import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from '../contract.js';
+import { uniqueConflict } from '../tables/merge-rows.js';
+import { useExactText } from '../tables/statements.js';
+import { historyToSave, savedHistory } from '../tables/table-history.js';
 
 type Conflicts = readonly Conflict<SqlRow>[];
 

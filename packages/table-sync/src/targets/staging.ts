@@ -1,14 +1,14 @@
 /** A new load of some tables, collected in temporary tables until it is merged into the copy. It lives in one transaction. */
 import type { SqlConnection, SqlRow, SqlTransaction } from '@quorate/sql';
 import { unreadText } from '@quorate/sql/internal';
-import { clearTables } from './clear-tables.js';
-import type { ChangeBatch } from './contract.js';
+import { clearTables } from '../tables/clear-tables.js';
+import type { ChangeBatch } from '../contract.js';
 import type { CopyTables } from './copy-tables.js';
-import { idOf } from './log-table.js';
+import { idOf } from '../tables/log-table.js';
 import { mergeLoad } from './merge-load.js';
 import { type Copy, loadRows, replayChanges } from './replay-log.js';
-import { listOf } from './statements.js';
-import type { Table } from './table.js';
+import { listOf } from '../tables/statements.js';
+import type { Table } from '../tables/table.js';
 
 interface Staged {
   readonly scratch: Table;

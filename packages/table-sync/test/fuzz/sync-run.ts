@@ -8,7 +8,7 @@ import {
   type Sync,
   syncSchema,
   type SyncSource,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
 import { describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlRow } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';

@@ -1,5 +1,5 @@
 // Real servers whose history changes. The simulation tries many more orders of the same faults.
-import { sqlTable, sqlTables, synchronize, type SyncTarget } from '@quorate/outbox-and-event-sync/sync';
+import { sqlTable, sqlTables, synchronize, type SyncTarget } from '@quorate/table-sync';
 import { deferred } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import { isolated, startStandby } from '@quorate/testing';

@@ -7,7 +7,7 @@ import {
   sqlTables,
   type SyncSource,
   type SyncTarget,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
 import type { SqlRow } from '@quorate/sql';
 import { unreadText } from '@quorate/sql/internal';
 import { postgresDatabase } from '@quorate/sql/postgres';

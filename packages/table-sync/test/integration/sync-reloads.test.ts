@@ -1,5 +1,4 @@
 // Copies through migrations: single tables are loaded again and merged, while the others stream.
-import { main } from '@quorate/outbox-and-event-sync/cli';
 import {
   type ChangeBatch,
   type Conflict,
@@ -9,7 +8,8 @@ import {
   sqlTables,
   startSync,
   type SyncSource,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
+import { main } from '@quorate/table-sync/cli';
 import { deferred } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';

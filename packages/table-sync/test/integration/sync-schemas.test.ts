@@ -1,12 +1,6 @@
 // Tables as applications have them: keys of several columns or none, foreign and unique keys, columns that come and go.
-import { main } from '@quorate/outbox-and-event-sync/cli';
-import {
-  pgChangesSource,
-  reconcile,
-  sqlTable,
-  sqlTables,
-  synchronize,
-} from '@quorate/outbox-and-event-sync/sync';
+import { pgChangesSource, reconcile, sqlTable, sqlTables, synchronize } from '@quorate/table-sync';
+import { main } from '@quorate/table-sync/cli';
 import type { SqlDatabase } from '@quorate/sql';
 import { isolated } from '@quorate/testing';
 import { afterAll, describe, expect, it } from 'vitest';

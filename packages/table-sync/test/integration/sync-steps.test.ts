@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import { createOutbox, createRelay, type PayloadSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createRelay, type PayloadSchema } from '@quorate/outbox';
 import {
   type Change,
   type Conflict,
@@ -17,7 +17,7 @@ import {
   type SynchronizeOptions,
   syncSchema,
   type Version,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
 import { migrate, type SqlDatabase, type SqlRow } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
 import { postgresDatabase } from '@quorate/sql/postgres';
@@ -25,7 +25,7 @@ import { isolated } from '@quorate/testing';
 import pg from 'pg';
 import connectPostgres from 'postgres';
 import { afterAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { outboxDatabaseOn } from './support.js';
+import { outboxDatabaseOn } from '../../../outbox/test/integration/support.js';
 
 const opened = await Promise.all([outboxDatabaseOn('postgres'), outboxDatabaseOn('mysql')]);
 const [postgres, mysql] = [databaseOption('db', opened[0].db), databaseOption('db', opened[1].db)];

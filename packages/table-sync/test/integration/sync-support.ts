@@ -4,7 +4,7 @@ import {
   synchronize,
   type SynchronizeOptions,
   syncSchema,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
 import { migrate, type SqlDatabase, type SqlRow } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';

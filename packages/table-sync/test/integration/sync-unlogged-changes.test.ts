@@ -1,6 +1,6 @@
 // What the log does not carry: rewritten tables, partitions, labels of enums, generated columns, and an order for rows in a cycle.
-import { main } from '@quorate/outbox-and-event-sync/cli';
-import { sqlTable, sqlTables } from '@quorate/outbox-and-event-sync/sync';
+import { sqlTable, sqlTables } from '@quorate/table-sync';
+import { main } from '@quorate/table-sync/cli';
 import { isolated } from '@quorate/testing';
 import { afterAll, expect, it } from 'vitest';
 import { follow, logOf, mysql, type Place, postgresAt, postgresOn } from './sync-support.js';

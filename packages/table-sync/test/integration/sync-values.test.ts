@@ -7,7 +7,7 @@ import {
   sqlTable,
   sqlTables,
   synchronize,
-} from '@quorate/outbox-and-event-sync/sync';
+} from '@quorate/table-sync';
 import type { SqlRow } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { postgresDatabase } from '@quorate/sql/postgres';

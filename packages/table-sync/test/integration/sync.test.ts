@@ -1,4 +1,4 @@
-import { reconcile, sqlTable, synchronize, syncSchema } from '@quorate/outbox-and-event-sync/sync';
+import { reconcile, sqlTable, synchronize, syncSchema } from '@quorate/table-sync';
 import { migrate } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';

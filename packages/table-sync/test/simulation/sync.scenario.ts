@@ -1,10 +1,5 @@
 // Two processes copy a table from PostgreSQL's log, while source and target are emptied, set back and swapped.
-import {
-  type ChangeBatch,
-  pgTablesSource,
-  startSync,
-  type SyncTarget,
-} from '@quorate/outbox-and-event-sync/sync';
+import { type ChangeBatch, pgTablesSource, startSync, type SyncTarget } from '@quorate/table-sync';
 import { errorCode, QuorateError, type Runtime, sleep } from '@quorate/runtime';
 import { historyFaults, nemesis, type Scenario, type Simulation } from '@quorate/simulator';
 import type { SqlRow } from '@quorate/sql';

@@ -27,14 +27,14 @@ import {
   type InFlight,
   type PublishOutcome,
   type RetryPolicy,
-} from '../core/delivery.js';
-import { isRetried, Lanes } from '../core/lanes.js';
+} from '../../core/delivery.js';
+import { isRetried, Lanes } from '../../core/lanes.js';
 import type { CrashWatch } from './crash-watch.js';
-import { LeaseLostError, RelayClosedError } from '../errors.js';
-import { outboxEvents } from '../events.js';
+import { LeaseLostError, RelayClosedError } from '../../errors.js';
+import { outboxEvents } from '../../events.js';
 import { isWaiting, verdictOn } from './verdicts.js';
-import type { RelaySettings } from './relay-options.js';
-import type { Fetched, Judged, Settlement } from './relay-store.js';
+import type { RelaySettings } from '../options/relay-options.js';
+import type { Fetched, Judged, Settlement } from '../../store-contracts/relay-store.js';
 
 interface Call<T extends object> {
   readonly messages: readonly Fetched<T>[];

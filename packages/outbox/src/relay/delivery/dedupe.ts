@@ -4,10 +4,10 @@
  * A message is dropped only if the handler of its replacement begins after that was decided. So the handler sees whatever the
  * transaction of the dropped message wrote. When in doubt, as when a row is missing, a message is delivered.
  */
-import { DEDUPE_HEADER } from '../message.js';
-import { dedupeHash, DedupeState } from '../publish/dedupe-keys.js';
-import type { Fetched } from './relay-store.js';
-import type { DedupeRow, DedupeStore } from './relay-stores.js';
+import { DEDUPE_HEADER } from '../../messages/message.js';
+import { dedupeHash, DedupeState } from '../../publish/dedupe-keys.js';
+import type { Fetched } from '../../store-contracts/relay-store.js';
+import type { DedupeRow, DedupeStore } from '../../store-contracts/relay-stores.js';
 
 /** Returns the page with `isReplaced` set. It sends no statement unless a message has a dedupe key. */
 export async function markReplaced<T extends object>(

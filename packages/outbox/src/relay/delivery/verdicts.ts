@@ -1,7 +1,7 @@
 /** Lets the errors by which a handler chooses its next attempt decide the verdict. */
-import type { CallJudge, Deliverable, PublishOutcome, Verdict } from '../core/delivery.js';
-import { neverBegan } from '../inbox/work-not-begun.js';
-import { NonRetryableError, RetryAfterError } from '../retry-errors.js';
+import type { CallJudge, Deliverable, PublishOutcome, Verdict } from '../../core/delivery.js';
+import { neverBegan } from '../../inbox/work-not-begun.js';
+import { NonRetryableError, RetryAfterError } from '../../retry-errors.js';
 
 /** The verdict on a message, or undefined if it has one already. */
 export function verdictOn<M extends Deliverable>(

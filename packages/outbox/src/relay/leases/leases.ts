@@ -1,14 +1,21 @@
 import { type Health, onAbort, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
-import { type Claim, type Claims, SHARED } from './claims.js';
-import { planLeases } from '../core/assignment.js';
-import { planClaims, type TopicSet } from '../core/topics.js';
-import { LeaseLostError } from '../errors.js';
-import { outboxEvents } from '../events.js';
-import type { Failures } from './failures.js';
-import { History, historyOf, setHistory } from '../history.js';
-import type { Fetched, Heartbeat, Judged, Leases, RelayStore, Settlement } from './relay-store.js';
-import type { RelayStores } from './relay-stores.js';
+import { type Claim, type Claims, SHARED } from '../../store-contracts/claims.js';
+import { planLeases } from '../../core/assignment.js';
+import { planClaims, type TopicSet } from '../../core/topics.js';
+import { LeaseLostError } from '../../errors.js';
+import { outboxEvents } from '../../events.js';
+import type { Failures } from '../options/failures.js';
+import { History, historyOf, setHistory } from '../../database/history.js';
+import type {
+  Fetched,
+  Heartbeat,
+  Judged,
+  Leases,
+  RelayStore,
+  Settlement,
+} from '../../store-contracts/relay-store.js';
+import type { RelayStores } from '../../store-contracts/relay-stores.js';
 
 /** The rest of the relay, as the keeper of the leases sees it. */
 export interface LeaseKeeperHooks {

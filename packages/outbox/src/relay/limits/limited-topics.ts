@@ -17,17 +17,17 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import { type Bucket, bucketsOf, Limiter, Permit } from '@quorate/sql/internal';
-import type { InFlight } from '../core/delivery.js';
-import { OutboxError } from '../errors.js';
-import { BACKED_UP_MS, type Courier } from './courier.js';
-import { markReplaced } from './dedupe.js';
-import { type Hold, leasesOf } from './leases.js';
-import type { PageReader } from './page-reader.js';
-import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './pages.js';
-import type { RelaySettings } from './relay-options.js';
-import type { Admission, Fetched } from './relay-store.js';
-import type { ParkedKeyStore, Parking, RelayStores } from './relay-stores.js';
-import type { TopicSettings } from './topic-options.js';
+import type { InFlight } from '../../core/delivery.js';
+import { OutboxError } from '../../errors.js';
+import { BACKED_UP_MS, type Courier } from '../delivery/courier.js';
+import { markReplaced } from '../delivery/dedupe.js';
+import { type Hold, leasesOf } from '../leases/leases.js';
+import type { PageReader } from '../reading/page-reader.js';
+import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from '../reading/pages.js';
+import type { RelaySettings } from '../options/relay-options.js';
+import type { Admission, Fetched } from '../../store-contracts/relay-store.js';
+import type { ParkedKeyStore, Parking, RelayStores } from '../../store-contracts/relay-stores.js';
+import type { TopicSettings } from '../options/topic-options.js';
 
 /** The rest of the relay. */
 export interface LimitedTopicsHost<T extends object> {

@@ -1,6 +1,6 @@
 import type { ErrorReporter } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import { outboxEvents, type RelayErrorEvent, type RelayFailedEvent } from '../events.js';
+import { outboxEvents, type RelayErrorEvent, type RelayFailedEvent } from '../../events.js';
 
 const FAILED: Readonly<Record<RelayErrorEvent['during'], string>> = {
   heartbeat: 'the relay could not renew its leases, and tries again',

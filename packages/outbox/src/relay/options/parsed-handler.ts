@@ -1,8 +1,8 @@
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
-import { historyOf, setHistory } from '../history.js';
-import type { TopicMessage } from '../message.js';
-import { type PayloadSchema, readPayload } from '../publish/payload-schema.js';
-import { NonRetryableError } from '../retry-errors.js';
+import { historyOf, setHistory } from '../../database/history.js';
+import type { TopicMessage } from '../../messages/message.js';
+import { type PayloadSchema, readPayload } from '../../messages/payload-schema.js';
+import { NonRetryableError } from '../../retry-errors.js';
 
 /**
  * Makes a handler whose payload is what a schema makes of the JSON, such as a `Date` for `z.date()`. A message that does not fit

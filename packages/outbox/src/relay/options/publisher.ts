@@ -1,10 +1,10 @@
 import { abortable, deadline, type Runtime, withSpan } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import type { PublishOutcome } from '../core/delivery.js';
-import { InvalidOutcomeError, NoHandlerError } from '../errors.js';
-import type { Message, TopicMessage, Topics } from '../message.js';
-import { processSpan } from '../spans.js';
-import type { Admission } from './relay-store.js';
+import type { PublishOutcome } from '../../core/delivery.js';
+import { InvalidOutcomeError, NoHandlerError } from '../../errors.js';
+import type { Message, TopicMessage, Topics } from '../../messages/message.js';
+import { processSpan } from '../../messages/spans.js';
+import type { Admission } from '../../store-contracts/relay-store.js';
 import type { HandlerTable, TopicSettings } from './topic-options.js';
 
 /**

@@ -15,13 +15,13 @@ import {
 import { backoffDelayMs, backoffOptions, sleepAfterOption } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { databaseOption, listenerSourceOf, type OpenListener } from '@quorate/sql/internal';
-import type { CallShape, RetryPolicy } from '../core/delivery.js';
-import type { EventDatabase } from '../event-database.js';
-import type { KeepingValues } from '../json-values.js';
-import { hasStores } from '../stores.js';
+import type { CallShape, RetryPolicy } from '../../core/delivery.js';
+import type { EventDatabase } from '../../database/event-database.js';
+import type { KeepingValues } from '../../messages/json-values.js';
+import { hasStores } from '../../store-contracts/event-stores.js';
 import { Failures } from './failures.js';
-import type { Topics } from '../message.js';
-import { DIALECTS } from '../plain-sql.js';
+import type { Topics } from '../../messages/message.js';
+import { DIALECTS } from '../../database/plain-sql.js';
 import { callBatch, callHandlers, type PublishBatch, type PublishCall } from './publisher.js';
 import { HandlerTable, type TopicHandlers } from './topic-options.js';
 

@@ -10,10 +10,10 @@ import {
 } from '@quorate/runtime';
 import type { ConcurrencyLimit, RateLimit } from '@quorate/sql';
 import { concurrencyOption, type Limit, rateLimitOption } from '@quorate/sql/internal';
-import type { RetryPolicy } from '../core/delivery.js';
-import type { AsJson } from '../json-values.js';
-import type { TopicMessage, Topics } from '../message.js';
-import { backoffOption, maxAttemptsOption } from '../retry-options.js';
+import type { RetryPolicy } from '../../core/delivery.js';
+import type { AsJson } from '../../messages/json-values.js';
+import type { TopicMessage, Topics } from '../../messages/message.js';
+import { backoffOption, maxAttemptsOption } from '../../retry-options.js';
 
 /** Handles one message; it is published when this resolves, and failed when it throws. */
 export type MessageHandler<K extends string = string, P = unknown> = {

@@ -1,9 +1,9 @@
 /** Reads pages from the partitions that a relay holds, and finds out cheaply which of them have messages of a topic. */
-import type { InFlight } from '../core/delivery.js';
-import { hasTopic, type TopicSet } from '../core/topics.js';
-import { type Hold, type LeaseKeeper, leasesOf } from './leases.js';
-import type { Fetched } from './relay-store.js';
-import type { RelayStores } from './relay-stores.js';
+import type { InFlight } from '../../core/delivery.js';
+import { hasTopic, type TopicSet } from '../../core/topics.js';
+import { type Hold, type LeaseKeeper, leasesOf } from '../leases/leases.js';
+import type { Fetched } from '../../store-contracts/relay-store.js';
+import type { RelayStores } from '../../store-contracts/relay-stores.js';
 
 /** A page to read. */
 export interface PageWish {

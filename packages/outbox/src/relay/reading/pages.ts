@@ -5,8 +5,8 @@
  * messages that wait (their key is blocked or in flight, or their topic is another relay's), the queue is clogged. It is then
  * read in the order of its keys, in which one step passes over all that is left of a key or a topic.
  */
-import { hasTopic } from '../core/topics.js';
-import type { MessageColumns, PageRequest } from './relay-store.js';
+import { hasTopic } from '../../core/topics.js';
+import type { MessageColumns, PageRequest } from '../../store-contracts/relay-store.js';
 
 /** The first delay after a message; the least between two pages that were not full. */
 export const MIN_POLL_MS = 5;

@@ -15,12 +15,12 @@
 import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { channelOf, type OpenListener, type OwnListener } from '@quorate/sql/internal';
-import type { EventDatabase } from '../event-database.js';
-import { hasStores } from '../stores.js';
-import type { Failures } from './failures.js';
+import type { EventDatabase } from '../../database/event-database.js';
+import { hasStores } from '../../store-contracts/event-stores.js';
+import type { Failures } from '../options/failures.js';
 import { MIN_POLL_MS } from './pages.js';
-import type { NotificationListener } from './relay-options.js';
-import type { ChangeFeed } from './relay-stores.js';
+import type { NotificationListener } from '../options/relay-options.js';
+import type { ChangeFeed } from '../../store-contracts/relay-stores.js';
 
 /** The longest pause of a relay that is notified. */
 export const NOTIFIED_POLL_MS = 5_000;

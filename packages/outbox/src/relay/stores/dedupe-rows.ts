@@ -1,9 +1,9 @@
 /** The table of dedupe keys; see `dedupe.ts`. */
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { inPowersOfTwo } from '@quorate/sql/internal';
-import { listOf, runPlain, textOf } from '../plain-sql.js';
-import { DedupeState } from '../publish/dedupe-keys.js';
-import type { DedupeRow, DedupeStore } from './relay-stores.js';
+import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
+import { DedupeState } from '../../publish/dedupe-keys.js';
+import type { DedupeRow, DedupeStore } from '../../store-contracts/relay-stores.js';
 
 /** The rows of a database. */
 export function sqlDedupe(db: SqlDatabase<Dialect>): DedupeStore {

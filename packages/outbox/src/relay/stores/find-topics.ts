@@ -1,7 +1,7 @@
 /** Finds out with one statement which partitions have messages of some topics. */
 import type { Dialect, SqlConnection } from '@quorate/sql';
-import { listOf, runPlain } from '../plain-sql.js';
-import type { TopicPlace } from './relay-stores.js';
+import { listOf, runPlain } from '../../database/plain-sql.js';
+import type { TopicPlace } from '../../store-contracts/relay-stores.js';
 
 /** See `RelayStores.findTopics`. */
 export function findTopics(

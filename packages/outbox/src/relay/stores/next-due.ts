@@ -1,6 +1,6 @@
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { NOW_MS } from '@quorate/sql/internal';
-import { NEVER, runPlain } from '../plain-sql.js';
+import { NEVER, runPlain } from '../../database/plain-sql.js';
 
 /**
  * The milliseconds until a message of `topics` is due, or `Infinity`; null stands for all topics. A message waits for its time, or

@@ -7,11 +7,16 @@
  */
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { inPowersOfTwo } from '@quorate/sql/internal';
-import { listOf, runPlain, textOf } from '../plain-sql.js';
-import { sql } from '../sql.gen.js';
+import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
+import { sql } from '../../sql.gen.js';
 import { type PlainColumns, plainMessage } from './plain-pages.js';
-import { type Fetched, fetchedMessage, type Leases, type MessageColumns } from './relay-store.js';
-import type { ParkedKeyStore, Parking } from './relay-stores.js';
+import {
+  type Fetched,
+  fetchedMessage,
+  type Leases,
+  type MessageColumns,
+} from '../../store-contracts/relay-store.js';
+import type { ParkedKeyStore, Parking } from '../../store-contracts/relay-stores.js';
 
 /** The reason of such blocks. The statements of `status` have it too. */
 const REASON = 'waits for a limit';

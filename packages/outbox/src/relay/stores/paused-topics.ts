@@ -1,12 +1,10 @@
 /** Pausing single topics in all relays of a database. */
 import { identifierOption } from '@quorate/runtime';
 import { type Dialect, isUndefinedTable, type SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, databaseOption, upsert } from '@quorate/sql/internal';
-import { OutboxNotMigratedError } from '../errors.js';
-import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
-import type { EventDatabase } from '../event-database.js';
-import { hasStores, storesOf } from '../stores.js';
-import type { PausedTopicStore } from './admin-store.js';
+import { upsert } from '@quorate/sql/internal';
+import { OutboxNotMigratedError } from '../../errors.js';
+import { runPlain, textOf } from '../../database/plain-sql.js';
+import type { PausedTopicStore } from '../../store-contracts/admin-store.js';
 
 /** Pauses and resumes topics in all processes. A relay notices a change with its next heartbeat, after a third of `leaseMs` at most. */
 export interface TopicAdmin {
@@ -16,15 +14,6 @@ export interface TopicAdmin {
   resume(topic: string): Promise<void>;
   /** The topics that are paused, sorted. */
   paused(): Promise<string[]>;
-}
-
-/** The topics of a database, for a program without a relay. A relay has its own in `topics`. */
-export function topicAdmin(db: SqlDatabase<Dialect> | EventDatabase): TopicAdmin {
-  if (hasStores(db)) return topicAdminOf(storesOf(db).admin.pausedTopics);
-  databaseOption('db', db, ...DIALECTS);
-  return topicAdminOf(
-    sqlPausedTopics(boundedDatabase(db, { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 })),
-  );
 }
 
 /** The operations on a store. `changed` runs after each change. */

@@ -1,9 +1,9 @@
 /** The pages of a relay on MySQL, MariaDB and SQLite; see `pages.ts`. */
 import type { Dialect, SqlConnection } from '@quorate/sql';
-import { type KeyPlace, KeyWalk, type Queue, type Stretch } from './pages.js';
-import { listOf, runPlain, textOf } from '../plain-sql.js';
-import type { MessageColumns, PageRequest } from './relay-store.js';
-import { sql } from '../sql.gen.js';
+import { type KeyPlace, KeyWalk, type Queue, type Stretch } from '../reading/pages.js';
+import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
+import type { MessageColumns, PageRequest } from '../../store-contracts/relay-store.js';
+import { sql } from '../../sql.gen.js';
 
 type Text = string | Uint8Array;
 

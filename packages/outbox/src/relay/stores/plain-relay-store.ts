@@ -6,12 +6,12 @@ import {
   type SqlResult,
   type SqlTransaction,
 } from '@quorate/sql';
-import { OutboxNotMigratedError } from '../errors.js';
-import { type History, HISTORY_SQL } from '../history.js';
-import type { Topics } from '../message.js';
+import { OutboxNotMigratedError } from '../../errors.js';
+import { type History, HISTORY_SQL } from '../../database/history.js';
+import type { Topics } from '../../messages/message.js';
 import { plainPages } from './plain-pages.js';
-import { listOf, lockHeld, NEVER, runPlain, textOf } from '../plain-sql.js';
-import { hasEnded, processIdentity } from './process-identity.js';
+import { listOf, lockHeld, NEVER, runPlain, textOf } from '../../database/plain-sql.js';
+import { hasEnded, processIdentity } from '../leases/process-identity.js';
 import {
   type Failure,
   type Fetched,
@@ -29,8 +29,8 @@ import {
   type Settlement,
   sortVerdicts,
   writeFailures,
-} from './relay-store.js';
-import { sql } from '../sql.gen.js';
+} from '../../store-contracts/relay-store.js';
+import { sql } from '../../sql.gen.js';
 
 type Text = string | Uint8Array;
 

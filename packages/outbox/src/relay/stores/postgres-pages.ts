@@ -1,8 +1,8 @@
 /** The pages of a relay on PostgreSQL; see `pages.ts`. */
 import type { SqlConnection } from '@quorate/sql';
-import { KeyWalk } from './pages.js';
-import type { MessageColumns, PageRequest } from './relay-store.js';
-import { sql } from '../sql.gen.js';
+import { KeyWalk } from '../reading/pages.js';
+import type { MessageColumns, PageRequest } from '../../store-contracts/relay-store.js';
+import { sql } from '../../sql.gen.js';
 
 /** The payload is null where the message has to wait. */
 type Columns = Omit<MessageColumns, 'payload'> & {

@@ -1,10 +1,10 @@
 import { describeError } from '@quorate/runtime';
 import type { SqlDatabase, SqlResult } from '@quorate/sql';
-import { OutboxNotMigratedError } from '../errors.js';
-import { type History, HISTORY_SQL } from '../history.js';
-import type { Topics } from '../message.js';
+import { OutboxNotMigratedError } from '../../errors.js';
+import { type History, HISTORY_SQL } from '../../database/history.js';
+import type { Topics } from '../../messages/message.js';
 import { arrayOf, postgresPages } from './postgres-pages.js';
-import { hasEnded, processIdentity } from './process-identity.js';
+import { hasEnded, processIdentity } from '../leases/process-identity.js';
 import {
   type Failure,
   type Fetched,
@@ -22,9 +22,9 @@ import {
   type Settlement,
   sortVerdicts,
   writeFailures,
-} from './relay-store.js';
+} from '../../store-contracts/relay-store.js';
 import { QueueStart } from './queue-start.js';
-import { sql } from '../sql.gen.js';
+import { sql } from '../../sql.gen.js';
 
 const HEARTBEAT = sql.heartbeat.replace('{history}', HISTORY_SQL.postgres);
 const FAIL = sql.fail.replaceAll('{history}', HISTORY_SQL.postgres);

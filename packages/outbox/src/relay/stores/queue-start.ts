@@ -1,6 +1,6 @@
 import type { Runtime } from '@quorate/runtime';
 import type { SqlConnection } from '@quorate/sql';
-import { sql } from '../sql.gen.js';
+import { sql } from '../../sql.gen.js';
 
 /**
  * Messages that are deleted between two moves. Looks at the outbox pass over this many deleted rows without noticing. More

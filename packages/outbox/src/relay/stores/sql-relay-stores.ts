@@ -1,19 +1,19 @@
 /** The stores of a relay on PostgreSQL, MySQL, MariaDB and SQLite. */
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { sqlLimitStore } from '@quorate/sql/internal';
-import { sqlPausedTopics } from '../admin/paused-topics.js';
-import { prunePublished } from '../admin/published-messages.js';
-import { sqlCrashNotes } from '../crashes/sql-crash-notes.js';
-import { readHistory, urgently } from '../history.js';
-import { ClaimStore } from './claims.js';
+import { sqlPausedTopics } from './paused-topics.js';
+import { prunePublished } from './pruning.js';
+import { sqlCrashNotes } from '../../crashes/sql-crash-notes.js';
+import { readHistory, urgently } from '../../database/history.js';
+import { ClaimStore } from '../leases/claims.js';
 import { sqlDedupe } from './dedupe-rows.js';
 import { findTopics } from './find-topics.js';
 import { nextDueMs } from './next-due.js';
 import { ParkedKeys } from './parked-keys.js';
 import { PlainRelayStore } from './plain-relay-store.js';
 import { PostgresRelayStore } from './postgres-relay-store.js';
-import type { RelayStoreOptions } from './relay-store.js';
-import type { RelayStores } from './relay-stores.js';
+import type { RelayStoreOptions } from '../../store-contracts/relay-store.js';
+import type { RelayStores } from '../../store-contracts/relay-stores.js';
 
 /** The stores on a database with deadlines. */
 export function sqlRelayStores<T extends object>(

@@ -1,0 +1,2 @@
+export * from '@quorate/brokers';
+export * from '@quorate/outbox';

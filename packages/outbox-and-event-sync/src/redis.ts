@@ -1,0 +1,2 @@
+export * from '@quorate/brokers/redis';
+export * from '@quorate/outbox/redis';

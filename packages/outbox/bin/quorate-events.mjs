@@ -1,0 +1,6 @@
+#!/usr/bin/env node
+import { createRequire } from 'node:module';
+import { main } from '@quorate/outbox/cli';
+
+if (process.argv[2] === '--version') console.log(createRequire(import.meta.url)('../package.json').version);
+else process.exitCode = await main(process.argv.slice(2));
