@@ -96,3 +96,16 @@ it('logs a flood of one kind as ten lines and a count, and gives onError all of 
     'BACKGROUND_FAILURE: renewing "last" failed: refused (and 990 more like it since the last report)',
   ]);
 });
+
+it('calls onError ten times and then once a second for a full disk, and every time for other failures', async () => {
+  const runtime = createVirtualRuntime();
+  const causes: unknown[] = [];
+  const report = errorReporter(runtime, { onError: ({ cause }) => causes.push(cause) });
+  const full = Object.assign(new Error('could not extend file'), { code: '53100' });
+  for (let tenths = 0; tenths < 250; tenths++) {
+    report(full, 'storing failed');
+    report('declined', 'charging failed');
+    await runtime.advance(100);
+  }
+  expect([full, 'declined'].map((one) => causes.filter((cause) => cause === one).length)).toEqual([34, 250]);
+});

@@ -2,7 +2,8 @@ import { platform } from '#platform';
 import { detached } from '../context.js';
 import { InvalidOptionError, QuorateError } from './errors.js';
 import { functionOption } from '../values/options.js';
-import { withoutRepeats } from './repeats.js';
+import { isOutage } from './outage.js';
+import { floodGate, withoutRepeats } from './repeats.js';
 import type { Runtime } from '../runtime.js';
 import { describeError } from './thrown-values.js';
 
@@ -15,7 +16,7 @@ export interface ErrorLogger {
 export interface ErrorReportOptions {
   /**
    * Called with each such failure; the work goes on. Its `code` is `BACKGROUND_FAILURE`, its message tells what failed,
-   * and its `cause` is the error itself.
+   * and its `cause` is the error itself. While a server is down or full, the same message comes ten times and then once a second.
    * @defaultValue without `onError` and `logger`, failures go to `process.emitWarning`
    */
   readonly onError?: ((error: QuorateError) => void) | undefined;
@@ -28,8 +29,8 @@ export type ErrorReporter = (cause: unknown, what: string) => void;
 
 /**
  * Reports failures that no caller sees to `onError` and `logger`. Without either they become warnings of the process
- * (`process.emitWarning`, which Node prints). `onError` gets every failure. The logger and the warnings get each
- * one once a minute, with a count of its repeats.
+ * (`process.emitWarning`, which Node prints). `onError` gets every failure but the repeats of an outage. The logger and the
+ * warnings get each one once a minute, with a count of its repeats.
  */
 export function errorReporter(
   runtime: Pick<Runtime, 'monotonic'>,
@@ -39,6 +40,7 @@ export function errorReporter(
   if (logger !== undefined && typeof (logger as Partial<ErrorLogger> | null)?.error !== 'function')
     throw new InvalidOptionError('logger', logger, 'a logger with a method error, such as console');
 
+  const admits = floodGate(runtime);
   const warn = withoutRepeats(runtime, platform.warn);
   const log = withoutRepeats(runtime, (error) => void call(() => logger?.error(error)));
   /** An async function catches what a handler throws and what its promise rejects with. */
@@ -52,7 +54,7 @@ export function errorReporter(
   return (cause, what) => {
     const error = failure(cause, what);
     if (onError === undefined && logger === undefined) warn(error);
-    void call(() => onError?.(error));
+    void call(() => (!isOutage(cause) || admits(error.message) ? onError?.(error) : undefined));
     if (logger !== undefined) log(error);
   };
 }

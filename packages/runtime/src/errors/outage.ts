@@ -13,9 +13,13 @@ const MAX_CAUSES = 8;
 /** Whether an error, or one of its causes, says that a server cannot be reached at the moment. */
 export function isOutage(error: unknown): boolean {
   let cause = error;
-  for (let depth = 0; depth < MAX_CAUSES && cause instanceof Error; depth++) {
-    if (CODES.test(errorCode(cause) ?? '') || MESSAGES.test(cause.message)) return true;
-    cause = cause.cause;
+  try {
+    for (let depth = 0; depth < MAX_CAUSES && cause instanceof Error; depth++) {
+      if (CODES.test(errorCode(cause) ?? '') || MESSAGES.test(cause.message)) return true;
+      cause = cause.cause;
+    }
+  } catch {
+    // A value that throws when it is read comes from no driver.
   }
   return false;
 }

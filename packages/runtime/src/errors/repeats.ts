@@ -42,3 +42,19 @@ export function withoutRepeats(
     write(skipped === 0 ? error : new QuorateError(code, counted, { cause }));
   };
 }
+
+const FLOOD = { burst: 10, everyMs: 1_000 };
+
+/** Returns a function that admits the same text ten times at once, and from then on once a second. */
+export function floodGate(runtime: Pick<Runtime, 'monotonic'>): (text: string) => boolean {
+  /** The time at which each text has its whole burst again. */
+  const restedAt = new Map<string, number>();
+  return (text) => {
+    const nowMs = runtime.monotonic();
+    const nextMs = Math.max(restedAt.get(text) ?? nowMs, nowMs) + FLOOD.everyMs;
+    if (nextMs > nowMs + FLOOD.burst * FLOOD.everyMs) return false;
+    if (!restedAt.has(text) && restedAt.size >= MAX_KINDS) restedAt.clear();
+    restedAt.set(text, nextMs);
+    return true;
+  };
+}
