@@ -23,7 +23,7 @@ const SLOW: readonly RegExp[] = [
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|own-listener|published-messages|relay-drain|relay-failures|scarce-connections)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads)\./,
   /\/topic-options\./,
-  /\/integration\/resting\./,
+  /\/integration\/(resting|standbys|pg-pools)\./,
   // MongoDB, which comes from conda-forge.
   /^packages\/mongodb\/test\/integration\//,
   /\/integration\/mongodb[.-]/,

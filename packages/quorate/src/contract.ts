@@ -58,8 +58,8 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
    */
   readonly start?: boolean;
   /**
-   * Whether the call waits for a database that cannot be reached, however long, instead of rejecting. Other errors, such as a
-   * wrong password, still reject.
+   * Whether the call waits for a database that cannot be reached or is still a standby, however long, instead of rejecting.
+   * Other errors, such as a wrong password, still reject.
    * @defaultValue false
    */
   readonly waitForDatabase?: boolean;

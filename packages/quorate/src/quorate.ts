@@ -15,6 +15,7 @@ import {
 import {
   booleanOption,
   type DrainOptions,
+  errorCode,
   type ErrorReporter,
   errorReporter,
   type Health,
@@ -35,7 +36,7 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
+import { boundedDatabase, checkServer, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import { type AnyDatabase, asSql, placeOf } from './any-database.js';
 import { storesOf } from './own-stores.js';
@@ -114,7 +115,10 @@ export async function quorate(
   const report = errorReporter(runtime, options);
   const prepare = async (): Promise<void> => {
     if (isSessionDatabase(database)) return storesOf(database).setUp(migrates);
-    await checkClient(q.db, runtime, report);
+    const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
+    const bounded = boundedDatabase(q.db, limits);
+    await checkClient(bounded, report);
+    await checkServer(bounded, { writes: waitForDatabase && (start || migrates) });
     if (!migrates) return checkTables(q.db, runtime);
     for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, { ...set, onError, logger });
   };
@@ -122,7 +126,7 @@ export async function quorate(
     await retry(runtime, prepare, {
       attempts: booleanOption('waitForDatabase', waitForDatabase) ? Infinity : 1,
       maxMs: 5_000,
-      retryable: isOutage,
+      retryable: (error) => isOutage(error) || errorCode(error) === 'SERVER_READ_ONLY',
       onRetry: (error) => {
         report(error, 'the start waits for the database');
       },
@@ -136,9 +140,8 @@ export async function quorate(
 }
 
 /** Refuses a client with which nothing would work, and reports one that changes only some text. */
-async function checkClient(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter): Promise<void> {
-  const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
-  const flaws = await clientFlaws(boundedDatabase(db, limits));
+async function checkClient(db: SqlDatabase<Dialect>, report: ErrorReporter): Promise<void> {
+  const flaws = await clientFlaws(db);
   for (const flaw of flaws) {
     if (flaw.kind === 'basics') throw flawError(flaw);
     if (flaw.kind === 'unicode') report(flawError(flaw), 'the database client changes text');

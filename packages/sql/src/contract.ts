@@ -87,7 +87,7 @@ export interface StatementOptions {
   readonly timeoutMs?: number | undefined;
   /**
    * For short statements that keep a lease. If the pool has no connection within 100 ms, the statement runs on a spare one with
-   * the pool's settings. A database opens at most two spare connections, and closes them a second after their last use.
+   * the pool's settings. A pool gets at most two spare connections, which close a second after their last use.
    * @defaultValue false
    */
   readonly urgent?: boolean | undefined;

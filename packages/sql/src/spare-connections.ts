@@ -3,6 +3,7 @@
  * urgent call that gets no connection in time also asks a small second pool, and takes the connection that comes first.
  */
 import { errorCode, linkSignals, type Timer } from '@quorate/runtime';
+import { processWide } from '@quorate/runtime/internal';
 import type { Session, SessionSource, SparePool } from './session.js';
 import type { Watchdog } from './statement-limit.js';
 
@@ -12,6 +13,28 @@ export const SPARE_CONNECTIONS = 2;
 const PATIENCE_MS = 100;
 /** An unused spare pool stays open this long, so that a run of urgent calls connects once. */
 const LINGER_MS = 1_000;
+
+const spares = /* @__PURE__ */ processWide(
+  'sql#spares',
+  () => new WeakMap<object, { readonly spare: SparePool; users: number }>(),
+);
+
+/** A share of the one spare pool of `pool`, however many databases wrap that. The last share closes it. */
+export function sharedSpare(pool: object, open: () => SparePool | undefined): SparePool | undefined {
+  const spare = spares.get(pool)?.spare ?? open();
+  if (spare === undefined) return undefined;
+  const shared = spares.get(pool) ?? { spare, users: 0 };
+  spares.set(pool, shared);
+  shared.users++;
+  return {
+    acquire: (signal) => spare.acquire(signal),
+    async close() {
+      if (--shared.users > 0) return;
+      spares.delete(pool);
+      await spare.close();
+    },
+  };
+}
 
 /** The connections for urgent calls: those of `source`, or else spare ones. */
 export class UrgentSource implements SessionSource {

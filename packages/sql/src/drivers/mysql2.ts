@@ -27,6 +27,7 @@ import {
   LentMysqlClient,
   LentPool,
   PING_TIMEOUT_MS,
+  sharedSpare,
   sqlConnection,
   tracedToCaller,
 } from '@quorate/sql/internal';
@@ -268,8 +269,11 @@ async function borrow(pool: MysqlPool, signal: AbortSignal | undefined, runtime:
 }
 
 function openSpare(pool: MysqlPool, runtime: Runtime): SparePool | undefined {
-  const spare = sparePoolOf(pool);
-  return spare && { acquire: (signal) => borrow(spare, signal, runtime), close: () => spare.end() };
+  // Each call of `promise()` makes another wrapper of the same pool.
+  return sharedSpare((pool as { readonly pool?: object }).pool ?? pool, () => {
+    const spare = sparePoolOf(pool);
+    return spare && { acquire: (signal) => borrow(spare, signal, runtime), close: () => spare.end() };
+  });
 }
 
 /** The pool's side of a session. */

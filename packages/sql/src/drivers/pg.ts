@@ -18,10 +18,11 @@ import {
   LentPgClient,
   LentPool,
   OPEN_LISTENER,
+  sharedSpare,
   SPARE_CONNECTIONS,
   sqlConnection,
 } from '@quorate/sql/internal';
-import { cancelStatement } from './pg-cancel.js';
+import { cancelStatementOf } from './pg-cancel.js';
 import {
   lossOf,
   type PgClient,
@@ -30,7 +31,8 @@ import {
   type PgQueryable,
   watchPool,
 } from './pg-client.js';
-import { copyPool, isCopyable, listenerBeside } from './pg-second-pool.js';
+import { listenerBeside } from './pg-own-listener.js';
+import { connectProven, copyPool, isCopyable } from './pg-second-pool.js';
 
 /**
  * A database over a `Pool` of `pg`, or over one connected `Client`.
@@ -116,17 +118,27 @@ function runOn(client: PgQueryable): RunStatement {
     driverCallOf(values)?.(client as never) ?? client.query(text, values as unknown[] | undefined);
 }
 
-async function borrow(pool: PgPool, signal: AbortSignal | undefined): Promise<Session> {
-  const client = await borrowConnection(pool.connect(), signal);
-  return session(client, (broken) => {
+async function borrow(
+  pool: PgPool,
+  signal: AbortSignal | undefined,
+  coming = pool.connect(),
+): Promise<Session> {
+  const client = await borrowConnection(coming, signal);
+  const giveBack = (broken: Error | undefined): void => {
     client.release(broken);
-  });
+  };
+  return session(client, giveBack, pool);
 }
+
+/** Behind a pooler in session mode, a spare connection may hold a server connection for which the user's pool waits. */
+const SPARE_LIFETIME_SECONDS = 5;
 
 function openSpare(pool: PgPool): SparePool | undefined {
   if (!isCopyable(pool) || pool.totalCount < pool.options.max) return undefined;
-  const spare = copyPool(pool, { max: SPARE_CONNECTIONS });
-  return { acquire: (signal) => borrow(spare, signal), close: () => spare.end() };
+  return sharedSpare(pool, () => {
+    const spare = copyPool(pool, { max: SPARE_CONNECTIONS, maxLifetimeSeconds: SPARE_LIFETIME_SECONDS });
+    return { acquire: (signal) => borrow(spare, signal, connectProven(spare)), close: () => spare.end() };
+  });
 }
 
 function endingSession(client: PgClient): Session {
@@ -135,9 +147,13 @@ function endingSession(client: PgClient): Session {
   });
 }
 
-function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undefined) => void): Session {
+function session(
+  client: Omit<PgClient, 'end'>,
+  giveBack: (broken: Error | undefined) => void,
+  pool?: PgPool,
+): Session {
   // A single client must end at once, before the next transaction takes its turn on it.
-  const isPooled = 'release' in client;
+  const isPooled = pool !== undefined;
   // A client that loses its connection while nothing runs on it emits an event `error`, which
   // ends the process if nobody listens. The next statement fails on its own.
   let lost = lossOf(client);
@@ -172,7 +188,7 @@ function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undef
     undoneBy: () => false,
     cancel() {
       // The request travels over a real socket, whatever clock the database has.
-      cancelling = cancelStatement(client, systemRuntime);
+      cancelling = cancelStatementOf(client, pool, systemRuntime);
     },
     onLost(listen) {
       tell = listen;

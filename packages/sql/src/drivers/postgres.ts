@@ -126,9 +126,11 @@ interface Address {
 
 /** The server of a client. Undefined if it has several, or makes its sockets in a way of its own. */
 function addressOf(sql: PostgresClient): Address | undefined {
-  const { host, port, socket } =
-    (sql as { readonly options?: { host?: string[]; port?: number[]; socket?: unknown } }).options ?? {};
-  return host?.length === 1 && socket === undefined ? { host: host[0], port: port?.[0] } : undefined;
+  const { host, port, socket, path } =
+    (sql as { readonly options?: { host?: string[]; port?: number[]; socket?: unknown; path?: unknown } })
+      .options ?? {};
+  const usesHost = socket === undefined && typeof path !== 'string';
+  return host?.length === 1 && usesHost ? { host: host[0], port: port?.[0] } : undefined;
 }
 
 /**

@@ -1,9 +1,11 @@
 /** The parts of a coordinator that depend on its kind of database. */
+import type { ErrorReporter } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import {
   boundedDatabase,
   databaseOption,
   type LimitStore,
+  OldSnapshots,
   sqlLimitStore,
   transactionOption,
 } from '@quorate/sql/internal';
@@ -26,6 +28,7 @@ export interface Backend {
   /** Without a survey, the coordinator's `list` answers. */
   readonly survey?: () => SagaSurvey;
   readonly joinQueue?: JoinQueue;
+  readonly oldSnapshots?: (signal: AbortSignal, report: ErrorReporter) => OldSnapshots | undefined;
 }
 
 /** Checks the option `db`. */
@@ -55,6 +58,8 @@ function sqlBackend(db: SqlDatabase<Dialect>, options: StoreOptions): Backend {
     checkTransaction: (tx) => transactionOption('tx', tx as never, db.dialect),
     buckets: (signal) => sqlLimitStore(bounded(signal)),
     survey: () => tableSurvey(db, store(), timeoutMs),
+    oldSnapshots: (signal, report) =>
+      db.dialect === 'postgres' ? new OldSnapshots(bounded(signal), options.runtime, report) : undefined,
     joinQueue: async (signal) => db.session(() => Promise.resolve(), { signal }),
   };
 }

@@ -137,6 +137,7 @@ class TccCoordinator implements Coordinator {
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
       restsWhenIdle: (options.pollMs ?? options.sleepAfterMs) === undefined,
       rateLimits: this.#rateLimits,
+      oldSnapshots: backend.oldSnapshots?.(this.#abandon.signal, report),
       poolQueue: new PoolQueue(this.#runtime, backend.joinQueue, wake),
       owner: this.owner,
       leaseMs: this.#leaseMs,
@@ -210,6 +211,7 @@ class TccCoordinator implements Coordinator {
       const existing = await this.#store.findBegun(tx, row);
       // Undefined when the one that stood in the way was pruned between the two statements.
       if (existing === undefined) continue;
+      await this.#store.confirm?.(tx);
       if (existing.definition === row.definition) return { id: existing.id, created };
       throw new SagaConflictError(row.id, row.definition, existing.definition);
     }
@@ -360,7 +362,9 @@ class TccCoordinator implements Coordinator {
       delayMs: 0,
       deferred: false,
     };
-    return { id: row.id, created: await this.#insert(row, true) };
+    const created = await this.#insert(row, true);
+    if (!created) await this.#store.confirm?.(undefined);
+    return { id: row.id, created };
   }
 
   wake(): void {

@@ -35,7 +35,10 @@ export async function postMessage(
   for (let tried: string | undefined; ;) {
     const found = (await latestRuns(store, [tried ?? id], tx)).get(tried ?? id);
     if (found === undefined) throw new SagaNotFoundError(id);
-    if (message.key !== undefined && keysIn(readMail(found.mail)).includes(message.key)) return undefined;
+    if (message.key !== undefined && keysIn(readMail(found.mail)).includes(message.key)) {
+      await store.confirm?.(tx);
+      return undefined;
+    }
     if (found.endedMs !== undefined || found.id === tried) throw refusalOf(found, limit);
     await check?.(found);
     const stamped = isSignal ? { ...message, storedMs: found.nowMs } : message;
@@ -63,6 +66,7 @@ export async function forceEnd(
     if (found === undefined) throw new SagaNotFoundError(id);
     if (found.shape === '') throw new InvalidOptionError('id', id, 'that of a saga, not of a TCC');
     if (forcedOf(readMail(found.mail)) !== undefined) {
+      if (tried === undefined) await store.confirm?.(undefined);
       await cutTies(store, runtime, found);
       return found.id;
     }

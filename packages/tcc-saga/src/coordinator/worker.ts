@@ -14,6 +14,7 @@ import {
   type Turn,
   worstHealth,
 } from '@quorate/runtime/internal';
+import type { OldSnapshots } from '@quorate/sql/internal';
 import { FairClaims } from './claims.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { CoordinatorClosedError } from '../errors.js';
@@ -34,6 +35,7 @@ export interface WorkerOptions extends Omit<RunHost, 'quarantine' | 'survivors'>
   readonly restsWhenIdle: boolean;
   readonly timeoutMs: number;
   readonly concurrency: number;
+  readonly oldSnapshots: OldSnapshots | undefined;
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
 }
 
@@ -171,7 +173,13 @@ export class Worker {
 
   health(): Health {
     const polls = this.#polls ?? this.#notStarted;
-    return worstHealth(polls.health(), this.#renewals?.health(), this.#options.failures.runs.health());
+    const { failures, oldSnapshots } = this.#options;
+    return worstHealth(
+      polls.health(),
+      this.#renewals?.health(),
+      failures.runs.health(),
+      oldSnapshots?.health(),
+    );
   }
 
   /** Whether this worker takes up instances. */
@@ -235,6 +243,7 @@ export class Worker {
     const { runtime, store } = this.#options;
     this.#closing = true;
     this.#options.failures.runs.close();
+    this.#options.oldSnapshots?.close();
     this.#firstPoll.resolve();
     const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
     if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
@@ -359,6 +368,7 @@ export class Worker {
     void run.finished.then((end) => {
       if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
       this.stayAwake();
+      void this.#options.oldSnapshots?.worked();
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
       // It has joined the queue, or made room.

@@ -3,6 +3,7 @@ import { systemRuntime } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import {
+  awaitStandbys,
   HISTORY_SQL,
   listenerSourceOf,
   optionalRoutine,
@@ -149,6 +150,10 @@ export class PostgresStore implements Store {
       'definition',
     );
     return rows[0];
+  }
+
+  confirm(connection: SqlConnection<Dialect> | undefined): Promise<void> {
+    return awaitStandbys(connection ?? this.#db);
   }
 
   async claim(

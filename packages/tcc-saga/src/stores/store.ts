@@ -273,6 +273,8 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
     connection: Connection | undefined,
     row: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>,
   ): Promise<{ readonly id: string; readonly definition: string } | undefined>;
+  /** Makes what a caller has found as durable as a write of its own. A store without it shows only durable writes. */
+  confirm?(connection: Connection | undefined): Promise<void>;
   /** Claims up to `limit` instances that are due, of these definitions only; without `retries` only those never tried. */
   claim(
     owner: string,
