@@ -182,7 +182,7 @@ function join<Events extends object>(
     createOutbox<Events>({ ...own, ...placeOf(db), ...shared, onPublish: () => relay?.expect() }),
   );
   const coordinator = part('coordinator', options.coordinator, (own) =>
-    createCoordinator({ ...sleeps, ...own, ...shared, db, definitions: sagas }),
+    createCoordinator({ service: options.service, ...sleeps, ...own, ...shared, db, definitions: sagas }),
   );
   const inboxes = new RetainedInboxes(
     db,

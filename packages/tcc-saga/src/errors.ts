@@ -60,6 +60,24 @@ export class SuspendedError extends TccSagaError {
 }
 
 /**
+ * Two different calls have the same `gid`, `branch` and `seq`. This one did not run, and its saga is stuck. Code `CALL_CONFLICT`.
+ */
+export class CallConflictError extends TccSagaError {
+  static override readonly brand: string = '@quorate/tcc-saga#CallConflictError';
+
+  /** How the calls differ, and what to do. */
+  readonly reason: string;
+
+  constructor(call: { readonly gid: string; readonly branch: string; readonly op: string }, reason: string) {
+    super(
+      'CALL_CONFLICT',
+      `the ${call.op} of ${describeValue(call.branch)} of ${describeValue(call.gid)} did not run: ${reason}`,
+    );
+    this.reason = reason;
+  }
+}
+
+/**
  * No instance has this id: it was never begun, its transaction has not committed, or it was pruned. For a signal or an order,
  * also one that has ended. Code `SAGA_NOT_FOUND`.
  */

@@ -1,6 +1,6 @@
 export { barrier, pruneBarrier } from './participant/barrier.js';
 export type { BarrierResult, CancelBarrierResult } from './participant/guard.js';
-export type { BarrierCall } from './participant/barrier-call.js';
+export type { BarrierCall, IdentifiedCall } from './participant/barrier-call.js';
 export type {
   BeginOptions,
   BeginResult,
@@ -62,6 +62,7 @@ export {
 } from './definition/definition.js';
 export {
   BranchRefused,
+  CallConflictError,
   CoordinatorClosedError,
   DefinitionMismatchError,
   LeaseLostError,
@@ -113,6 +114,7 @@ export {
 } from './definition/two-phase-message.js';
 export { answerBranch, type BranchResponse } from './participant/wire.js';
 export type { BarrierOp } from './core/barrier.js';
+export type { Caller, CallerScope } from './core/call-identity.js';
 export type { Instance } from './operations/instance.js';
 export type { EndedMinute, SagaSurvey, StatusCount, SurveyFilter } from './operations/survey.js';
 export { surveySagas } from './operations/survey-sagas.js';

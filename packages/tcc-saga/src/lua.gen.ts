@@ -1,21 +1,31 @@
 // Written by `npm run generate:sql-modules` from src/lua/. Edit those files.
 export const lua = {
   'barrier': `-- The barrier around the function \`work\`, which is the user's script. One hash per branch keeps the verdict of each operation.
--- The last key is that hash. The last three arguments are the operation, the one that it undoes or '', and the time to keep.
+-- The last key is that hash, and the last argument is the call, as JSON:
+--   op, undoes   the operation, and the one that it undoes or ''
+--   opener       the try or run of this branch
+--   prefix       begins the fields of this caller; '' for the first caller
+--   stamp        the stamp to keep if this is the first call, or ''
+--   accepted     a stamp that is known to be this call's own
 local keys, args = { unpack(KEYS) }, { unpack(ARGV) }
 local hash = table.remove(keys)
-local keep_ms = table.remove(args)
-local undoes = table.remove(args)
-local op = table.remove(args)
+local call = cjson.decode(table.remove(args))
+local op, undoes = call.op, call.undoes
+
+-- The client compares any other stamp, and calls again.
+local stamp_field = call.prefix .. call.opener .. ':stamp'
+local stamp = redis.call('HGET', hash, stamp_field)
+if stamp and stamp ~= call.accepted then return { 'stamped', stamp } end
 
 local function recall(name)
-  local packed = redis.call('HGET', hash, name)
+  local packed = redis.call('HGET', hash, call.prefix .. name)
   return packed and cmsgpack.unpack(packed)
 end
 
 local function keep(name, verdict)
-  redis.call('HSET', hash, name, cmsgpack.pack(verdict))
-  redis.call('PEXPIRE', hash, keep_ms)
+  redis.call('HSET', hash, call.prefix .. name, cmsgpack.pack(verdict))
+  if name == call.opener and call.stamp ~= '' then redis.call('HSET', hash, stamp_field, call.stamp) end
+  redis.call('PEXPIRE', hash, call.keepMs)
   return verdict
 end
 

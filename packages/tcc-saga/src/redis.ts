@@ -5,11 +5,24 @@
  */
 import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
-import { type BarrierCall, BranchRefused, type CancelBarrierResult, SuspendedError } from '@quorate/tcc-saga';
-import { callOption } from './participant/barrier-call.js';
-import { barrierRows } from './core/barrier.js';
+import {
+  type BarrierCall,
+  BranchRefused,
+  CallConflictError,
+  type CancelBarrierResult,
+  type IdentifiedCall,
+  SuspendedError,
+} from '@quorate/tcc-saga';
+import { sendDistinct } from './participant/attempt-calls.js';
+import { branchApart, callOption, stampOf, storedStamp } from './participant/barrier-call.js';
+import { barrierRows, openerOf } from './core/barrier.js';
+import { matchCall, type Stamp } from './core/call-identity.js';
 import { lua } from './lua.gen.js';
 import { MAX_MS } from './stores/store.js';
+
+/** Replaces a stamp, unless its hash has expired meanwhile. */
+const RESTAMP =
+  "if redis.call('EXISTS', KEYS[1]) == 1 then redis.call('HSET', KEYS[1], ARGV[1], ARGV[2]) end";
 
 /** A client or cluster of `ioredis`, or of `redis` (node-redis). */
 export type RedisScriptClient =
@@ -52,18 +65,19 @@ export interface RedisWork {
 }
 
 /**
- * Runs a script at most once per (gid, branch, op, seq), atomically with the record that it ran, in one round trip. The outcomes are
+ * Runs a script at most once per (gid, branch, op, seq), atomically with the record that it ran, usually in one round trip. The outcomes are
  * those of `barrier`. A refusal is remembered, and its cancel is empty.
  *
  * It is as durable as the server: a fail-over may lose the last effects together with their records. Keep `maxmemory-policy` at
  * `noeviction`, or records may be lost alone.
  * @throws BranchRefused if the script refuses, or did so before
+ * @throws CallConflictError if a different call has the same key
  * @throws QuorateError with the code `REDIS_SILENT` after `timeoutMs`
  * @throws SuspendedError for a try or run after its cancel or compensation
  */
 export async function redisBarrier(
   client: RedisScriptClient,
-  call: BarrierCall,
+  call: BarrierCall | IdentifiedCall,
   work: RedisWork,
 ): Promise<CancelBarrierResult<unknown>> {
   optionNames('work', work, {
@@ -79,19 +93,49 @@ export async function redisBarrier(
   const keepMs = integerOption('keepMs', work.keepMs ?? 30 * 86_400_000, { min: 1, max: MAX_MS });
   const { gid, branch, op, seq } = callOption(call);
   // The user's script begins on the first line, so that Redis reports its line numbers.
-  const script = `local function work(KEYS, ARGV) ${work.script}\nend\n${lua.barrier}`;
-  const keys = [
-    ...(work.keys ?? []),
-    `${work.prefix ?? 'quorate:barrier:'}${JSON.stringify([gid, branch, seq])}`,
-  ];
-  const args = [...(work.args ?? []), op, barrierRows(op).at(-2) ?? '', keepMs].map(String);
-  const reply = redis.run(redisScript(script), keys, args);
+  const script = redisScript(`local function work(KEYS, ARGV) ${work.script}\nend\n${lua.barrier}`);
+  const hash = `${work.prefix ?? 'quorate:barrier:'}${JSON.stringify([gid, branch, seq])}`;
+  const keys = [...(work.keys ?? []), hash];
+  const args = (work.args ?? []).map(String);
+  const stamp = stampOf(call);
+  const terms = {
+    op,
+    undoes: barrierRows(op).at(-2) ?? '',
+    opener: openerOf(op),
+    stamp: storedStamp(op, stamp) ?? '',
+    keepMs: String(keepMs),
+  };
+
+  /** Runs the script on the fields with this prefix, once their stamp is known to be the call's own. */
+  const run = async (prefix: string, accepted = JSON.stringify(stamp)): Promise<unknown[]> => {
+    const reply = (await redis.run(script, keys, [
+      ...args,
+      JSON.stringify({ ...terms, prefix, accepted }),
+    ])) as unknown[];
+    if (String(reply[0]) !== 'stamped') return reply;
+    const first = JSON.parse(String(reply[1])) as Stamp;
+    const match = matchCall(op, stamp, first);
+    if (match === 'same call') return run(prefix, String(reply[1]));
+    const contested = JSON.stringify({ ...first, contested: true });
+    await redis.run(redisScript(RESTAMP), [hash], [`${prefix}${terms.opener}:stamp`, contested]);
+    if (match === 'nothing to undo') return ['empty'];
+    if (match !== 'other caller') throw new CallConflictError(call, match.conflict);
+    return run(`${branchApart(prefix, stamp)}:`);
+  };
+
+  // A step may run the same call on several servers, or with several prefixes.
+  const destination = {
+    barrier: client,
+    namespace: hash,
+    participant: JSON.stringify([work.script, keys, args]),
+  };
+  const reply = sendDistinct(call, destination, () => run(''));
   void redis.warnOfEviction({
     code: 'BARRIER_EVICTABLE',
     what: 'the records of a barrier',
     keysExpire: true,
   });
-  const [verdict, result] = (await reply) as unknown[];
+  const [verdict, result] = await reply;
   const outcome = String(verdict) as CancelBarrierResult<unknown>['outcome'] | 'refused' | 'suspended';
   if (outcome === 'refused') throw new BranchRefused(String(result));
   if (outcome === 'suspended') throw new SuspendedError(gid, branch);

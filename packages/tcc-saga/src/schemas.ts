@@ -59,5 +59,14 @@ export const barrierSchema: MigrationSet = {
         },
       ],
     },
+    {
+      id: 2,
+      name: 'stamps of calls',
+      sql: {
+        postgres: sql['barrier-2.postgres'],
+        mysql: sql['barrier-2.mysql'],
+        sqlite: sql['barrier-2.sqlite'],
+      },
+    },
   ],
 };

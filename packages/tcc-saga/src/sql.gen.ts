@@ -82,18 +82,24 @@ create table tx_barrier (
 );
 
 create index tx_barrier_created on tx_barrier (created_at);`,
-  'barrier-enter-two.mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?), (?, ?, ?, ?, ?)`,
-  'barrier-enter-two.sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?), (?, ?, ?, ?, ?)`,
-  'barrier-enter.mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?)`,
+  'barrier-2.mysql': `-- The caller and a digest of the input, as JSON. They tell apart calls that have the same key.
+alter table tx_barrier add column stamp text character set utf8mb4 collate utf8mb4_bin`,
+  'barrier-2.postgres': `-- The caller and a digest of the input, as JSON. They tell apart calls that have the same key.
+alter table tx_barrier add column stamp text`,
+  'barrier-2.sqlite': `-- The caller and a digest of the input, as JSON. They tell apart calls that have the same key.
+alter table tx_barrier add column stamp text`,
+  'barrier-enter-two.mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason, stamp) values (?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?)`,
+  'barrier-enter-two.sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason, stamp) values (?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?)`,
+  'barrier-enter.mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason, stamp) values (?, ?, ?, ?, ?, ?)`,
   'barrier-enter.postgres': `-- One statement, insert only; a cancel's rows go in after one another. A conflicting call that is still under way is
 -- waited for; under REPEATABLE READ and above a conflict with a row that the snapshot does not show fails with 40001.
-insert into tx_barrier (gid, branch, op, seq, reason)
-select $1, $2, o.op, $4::integer, $5::text
+insert into tx_barrier (gid, branch, op, seq, reason, stamp)
+select $1, $2, o.op, $4::integer, $5::text, $6::text
 from unnest($3::text[]) with ordinality as o (op, position)
 order by o.position
 on conflict do nothing
 returning op`,
-  'barrier-enter.sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?)`,
+  'barrier-enter.sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason, stamp) values (?, ?, ?, ?, ?, ?)`,
   'barrier-keep.mysql': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
   'barrier-keep.postgres': `update tx_barrier set result = $1::text::json where gid = $2 and branch = $3 and op = $4 and seq = $5`,
   'barrier-keep.sqlite': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
@@ -120,12 +126,21 @@ where rowid in (
   limit {limit}
 )`,
   'barrier-read.mysql': `-- A locking read sees what is committed now; the snapshot of REPEATABLE READ may be older than the row.
-select convert(reason using utf8mb4) as reason, result
+select convert(reason using utf8mb4) as reason, result, stamp
 from tx_barrier
 where gid = ? and branch = ? and op = ? and seq = ?
 lock in share mode`,
-  'barrier-read.postgres': `select reason, result::text as result from tx_barrier where gid = $1 and branch = $2 and op = $3 and seq = $4`,
-  'barrier-read.sqlite': `select reason, result from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-read.postgres': `select reason, result::text as result, stamp from tx_barrier where gid = $1 and branch = $2 and op = $3 and seq = $4`,
+  'barrier-read.sqlite': `select reason, result, stamp from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-restamp.mysql': `update tx_barrier
+set stamp = case when op = ? then ? else stamp end, created_at = utc_timestamp(3)
+where gid = ? and branch = ? and seq = ?`,
+  'barrier-restamp.postgres': `update tx_barrier
+set stamp = case when op = $1 then $2 else stamp end, created_at = clock_timestamp()
+where gid = $3 and branch = $4 and seq = $5`,
+  'barrier-restamp.sqlite': `update tx_barrier
+set stamp = case when op = ? then ? else stamp end, created_at = cast(round(unixepoch('subsec') * 1000) as integer)
+where gid = ? and branch = ? and seq = ?`,
   'begin': `insert into saga_instance
   (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, deadline_at, next_run_at, lease_owner,
    fence, attempts, queued, limit_key)

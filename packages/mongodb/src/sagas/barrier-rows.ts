@@ -26,9 +26,9 @@ export function barrierOf(handle: Handle): SagaStores<ClientSession>['barrier'] 
     work: (options: DriverOptions) => Promise<T>,
   ): Promise<T> => handle.runIn(BARRIER_COLLECTIONS, 'a statement of the barrier', work, { session });
   return {
-    async enter(session, call) {
+    async enter(session, call, stamp) {
       const rows = barrierRows(call.op);
-      const first = literal({ reason: call.op, result: null });
+      const first = literal({ reason: call.op, result: null, ...(stamp !== null && { stamp }) });
       const missing = Object.fromEntries(rows.map((op) => [op, { $ifNull: [`$${op}`, first] }]));
       const projection = Object.fromEntries(rows.map((op) => [`${op}.reason`, 1]));
       const before = await run(session, (o) =>
@@ -44,6 +44,9 @@ export function barrierOf(handle: Handle): SagaStores<ClientSession>['barrier'] 
       (await run(session, (o) => branches.findOne(branchOf(call), o)))?.[call.op],
     keep: (session, call, result) =>
       run(session, (o) => branches.updateOne(branchOf(call), { $set: { [`${call.op}.result`]: result } }, o)),
+    // `enter` has restarted the age of the document.
+    restamp: (session, call, stamp) =>
+      run(session, (o) => branches.updateOne(branchOf(call), { $set: { [`${call.op}.stamp`]: stamp } }, o)),
     async leave(session, call) {
       // Outside of its transaction, this would remove the row of another call.
       if (session.inTransaction())

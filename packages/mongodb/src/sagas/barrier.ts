@@ -1,6 +1,6 @@
 // The barrier on MongoDB, as users call it.
 import type { Session } from '@quorate/outbox';
-import type { BarrierCall, BarrierResult, CancelBarrierResult } from '@quorate/tcc-saga';
+import type { BarrierCall, BarrierResult, CancelBarrierResult, IdentifiedCall } from '@quorate/tcc-saga';
 import { guard } from '@quorate/tcc-saga/internal';
 import type { MongoDatabase } from '../database.js';
 import { handleOf } from '../handle.js';
@@ -15,21 +15,21 @@ import { barrierOf } from './barrier-rows.js';
 export function mongoBarrier<T>(
   db: MongoDatabase<Session>,
   session: Session,
-  call: BarrierCall<'try' | 'confirm' | 'run'>,
+  call: BarrierCall<'try' | 'confirm' | 'run'> | IdentifiedCall<'try' | 'confirm' | 'run'>,
   work: () => T | PromiseLike<T>,
 ): Promise<BarrierResult<T>>;
 export function mongoBarrier<T>(
   db: MongoDatabase<Session>,
   session: Session,
-  call: BarrierCall,
+  call: BarrierCall | IdentifiedCall,
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>>;
 export async function mongoBarrier<T>(
   db: MongoDatabase<Session>,
   session: Session,
-  call: BarrierCall,
+  call: BarrierCall | IdentifiedCall,
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>> {
   const handle = handleOf(db);
-  return guard(barrierOf(handle), handle.sessionOf(session, 'mongoBarrier'), call, work);
+  return guard(barrierOf(handle), handle.sessionOf(session, 'mongoBarrier'), call, () => work());
 }

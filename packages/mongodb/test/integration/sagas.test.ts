@@ -18,6 +18,7 @@ import {
 import { Binary, type ClientSession, type Collection, Decimal128, Long, ObjectId, UUID } from 'mongodb';
 import mongoose from 'mongoose';
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { testDistinctCalls, throughParticipant } from '../../../tcc-saga/test/integration/distinct-calls.js';
 import { mongoBarrier, mongoDatabase } from '../../src/index.js';
 import { type TestDatabase, testDatabase } from './server.js';
 
@@ -48,6 +49,8 @@ function coordinate(
   onTestFinished(() => coordinator.close({ drainMs: 0 }));
   return coordinator;
 }
+
+testDistinctCalls(throughParticipant((operations) => participant(site.database, operations)));
 
 async function add(session: ClientSession, _id: string, balance: number): Promise<void> {
   await accounts.updateOne({ _id }, { $inc: { balance } }, { session, upsert: true });

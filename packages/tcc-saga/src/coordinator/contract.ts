@@ -34,6 +34,11 @@ export interface CoordinatorOptions extends ErrorReportOptions {
    */
   readonly owner?: string;
   /**
+   * The name of this service. Participants tell its sagas from those of other services that have the same name and id. A saga
+   * keeps the name with which it began.
+   */
+  readonly service?: string | undefined;
+  /**
    * The time after which others take over the instances of a silent process, in milliseconds. Renewed at a third.
    * @defaultValue 15_000
    */

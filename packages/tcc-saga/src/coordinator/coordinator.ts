@@ -46,6 +46,7 @@ import { derivedId, firstRow } from './first-row.js';
 import { heldCopy, keyOf } from './held-definitions.js';
 import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
+import { scopeOption } from '../participant/caller.js';
 import { offerSurvey } from '../operations/survey-sagas.js';
 import { type StoredMessage, storedSignal } from '../stores/mail.js';
 import { checkSignal, checkSkip } from './message-checks.js';
@@ -86,6 +87,7 @@ class TccCoordinator implements Coordinator {
   readonly #leaseMs: number;
   readonly #pagedSteps: boolean;
   readonly #headers: () => unknown;
+  readonly #scope: ReturnType<typeof scopeOption>;
   readonly #waiters: Waiters;
   readonly #worker: Worker;
   readonly #rateLimits: RateLimits;
@@ -110,6 +112,7 @@ class TccCoordinator implements Coordinator {
       idleTimeoutMs: Math.max(this.#leaseMs, 1_000),
     };
     const backend = (this.#backend = backendOf(options.db, limits));
+    this.#scope = scopeOption(options);
     // The calls of users go on working after `close`.
     this.#store = backend.store();
     offerSurvey(this, this.#runtime, backend.survey);
@@ -199,8 +202,9 @@ class TccCoordinator implements Coordinator {
     if (tx !== undefined) this.#backend.checkTransaction(tx);
     const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
     const isNamed = options.id !== undefined || dedupeKey !== undefined;
+    const beginning = { id, input, headers, paged: this.#pagedSteps, ...this.#scope };
     const row: Omit<BeginRow, 'lease'> = {
-      ...(await firstRow(this.#runtime, definition, { id, input, headers, paged: this.#pagedSteps })),
+      ...(await firstRow(this.#runtime, definition, beginning)),
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
       delayMs,
       deferred: tx !== undefined || delayMs > 0,
@@ -356,7 +360,7 @@ class TccCoordinator implements Coordinator {
       version,
       shape,
       input: JSON.stringify(ended.input),
-      record: isPaged(ended.record) ? pagedRecord(first) : first,
+      record: { ...(isPaged(ended.record) ? pagedRecord(first) : first), ...this.#scope },
       dedupeKey: undefined,
       deadlineMs: Math.min(deadlineMs - createdMs, MAX_MS),
       delayMs: 0,

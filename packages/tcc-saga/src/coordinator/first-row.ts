@@ -16,7 +16,7 @@ import { codec, inputOf, MAX_JSON_BYTES } from '../values.js';
 import { type SagaHeaders, withoutTrace } from './headers.js';
 
 /** The facts of an instance that is about to begin. */
-export interface Beginning {
+export interface Beginning extends Pick<InstanceRecord, 'scope'> {
   readonly id: string;
   readonly input: unknown;
   /** A child and a next run get those of the run that begins them. */
@@ -55,6 +55,7 @@ export async function firstRow(
   } else {
     record = { ...initialRecord(definition.branchNames), inputTypes };
   }
+  if (beginning.scope !== undefined) record = { ...record, scope: beginning.scope };
   return {
     id,
     definition: definition.name,

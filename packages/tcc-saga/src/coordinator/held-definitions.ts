@@ -14,7 +14,12 @@ export function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): stri
 export function heldCopy(given: AnyDefinition, held: ReadonlyMap<string, AnyDefinition>): AnyDefinition {
   const key = keyOf(given);
   const found = held.get(key);
-  if (found === undefined) throw new InvalidOptionError('definition', key, 'registered at this coordinator');
+  if (found === undefined)
+    throw new InvalidOptionError(
+      'definition',
+      key,
+      'registered at this coordinator: list it in the option sagas of quorate(), or in definitions of createCoordinator()',
+    );
   if (found === given || outlineOf(found) === outlineOf(given)) return found;
   throw new InvalidOptionError(
     'definition',

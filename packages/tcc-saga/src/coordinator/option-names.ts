@@ -5,6 +5,7 @@ export const COORDINATOR_OPTIONS = {
   definitions: true,
   runtime: true,
   owner: true,
+  service: true,
   leaseMs: true,
   pollMs: true,
   sleepAfterMs: true,

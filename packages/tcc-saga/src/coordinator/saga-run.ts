@@ -15,6 +15,8 @@ import {
   type SagaTransition,
   type StepResult,
 } from '../core/saga.js';
+import { failureCount } from '../core/failed-attempts.js';
+import { callerOfStep } from '../participant/caller.js';
 import { stepValues } from '../definition/outcome.js';
 import type { StepContext } from '../definition/step.js';
 import type { RunEnd } from './run.js';
@@ -91,14 +93,14 @@ export class SagaRun extends StepRun<AnySaga> {
 
   async #invoke(op: SagaOp, step: SagaStep): Promise<StepResult> {
     const known = this.#machine?.record.steps[step.name];
-    const attempt = (known?.attempts ?? 0) + (known?.handOvers ?? 0) + 1;
+    const attempt = failureCount(known, op) + (known?.handOvers ?? 0) + 1;
     try {
       return await this.attempt(op, step.name, step, (signal, progress) =>
         this.#call(op, step, { attempt, signal, progress }),
       );
     } catch (error) {
       const repeated = this.#machine === undefined || isRepeated(this.#machine, op, step.name);
-      return this.failed({ op, name: step.name, attempt, limits: step }, error, repeated);
+      return this.failed({ op, name: step.name, attempt, limits: step, known }, error, repeated);
     }
   }
 
@@ -113,7 +115,8 @@ export class SagaRun extends StepRun<AnySaga> {
     if (op === 'run' && step.when !== undefined && !isNeeded(step.name, step.when(whole())))
       return { outcome: 'skipped' };
     const known = record.steps[step.name];
-    const context = { gid: this.id, branch: step.name, ...attempt };
+    const caller = callerOfStep(this.instance, op, step.name, known);
+    const context = { gid: this.id, branch: step.name, caller, ...attempt };
     if (op === 'compensate') {
       if (typeof step.compensate !== 'function' || (known?.state !== 'done' && isNotNeeded(step, whole)))
         return { outcome: 'succeeded' };

@@ -7,6 +7,7 @@ import {
   type SagaOp,
   type SagaOrder,
   type SagaRecord,
+  type StepRecord,
   type StepResult,
 } from '../core/saga.js';
 import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
@@ -19,6 +20,8 @@ import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE 
 import { inputOf, type StoredOutput, storedOutput } from '../values.js';
 import type { StuckEvent } from '../events.js';
 import { afterReopening } from './history.js';
+import { conflictIn, isConflictText } from '../participant/error-kinds.js';
+import { retryTerms } from './retry-policy.js';
 import { Run, type RunHost, type Saved } from './run.js';
 
 /** An attempt at a step. */
@@ -28,6 +31,8 @@ export interface StepAttempt {
   /** Counts from 1. */
   readonly attempt: number;
   readonly limits: StepLimits;
+  /** The step as it was before this attempt. */
+  readonly known: StepRecord | undefined;
 }
 
 /** A saga in the hands of one coordinator, declared or a function: loading, mail, failed attempts and writes. */
@@ -96,22 +101,22 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   }
 
   /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */
-  protected failed(
-    { op, name, attempt, limits }: StepAttempt,
-    error: unknown,
-    repeated: boolean,
-  ): StepResult {
+  protected failed(call: StepAttempt, thrown: unknown, repeated: boolean): StepResult {
+    const { op, name, attempt } = call;
+    const conflict = conflictIn(thrown);
+    const error = conflict ?? thrown;
     const refused = op === 'run' && (error instanceof BranchRefused || error instanceof SuspendedError);
     const { name: definition } = this.definition;
-    if (op === 'run' && error instanceof UnstorableValueError) {
+    if (op === 'run' && (error instanceof UnstorableValueError || conflict !== undefined)) {
       this.host.failures.unstorable(this.id, definition, name, error);
       return { outcome: 'unstorable', error: describeError(error) };
     }
+    const terms = retryTerms(this.host.runtime, call, error, this.nowMs());
+    const goesOn = terms.isFinal !== true && (repeated || terms.usesAttempt === false);
     if (!refused && !this.isStopped())
-      this.host.failures.attempt({ id: this.id, definition, branch: name, op, attempt, error }, repeated);
-    const retryMs = this.retryMs(attempt, limits.retry);
+      this.host.failures.attempt({ id: this.id, definition, branch: name, op, attempt, error }, goesOn);
     const stack = refused ? undefined : stackTraceOf(error);
-    return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs, stack };
+    return { outcome: refused ? 'refused' : 'failed', error: describeError(error), ...terms, stack };
   }
 
   /** The payload of a signal as the result of a wait; undefined if `parse` refuses it. */
@@ -313,7 +318,10 @@ function failuresIn(record: SagaRecord): number {
 
 /** The error of a saga that is stuck because a result cannot be stored. */
 function unstorableIn(record: SagaRecord): string | undefined {
-  const [name] = Object.entries(record.steps).find(([, step]) => step.unstorable === true) ?? [];
+  const [name, { error = '' } = {}] =
+    Object.entries(record.steps).find(([, step]) => step.unstorable === true) ?? [];
   if (name === undefined) return undefined;
+  if (isConflictText(error) || error.startsWith('NON_RETRYABLE'))
+    return `${UNSTORABLE}: the step ${name} has no result, and waits for a retry or a skip: ${error}`;
   return `${UNSTORABLE}: the step ${name} may have had its effect, and is not repeated; skip it to go on without its result, retry it, or cancel the saga`;
 }

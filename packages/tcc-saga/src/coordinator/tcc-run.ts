@@ -17,6 +17,9 @@ import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../error
 import type { CoordinatorErrorEvent } from '../events.js';
 import { readMail } from '../stores/mail.js';
 import { byBranch, outcomeOf, outputsOf } from '../definition/outcome.js';
+import { callerOf } from '../participant/caller.js';
+import { conflictIn, isConflictText } from '../participant/error-kinds.js';
+import { requestedPauseMs } from './retry-policy.js';
 import { Run, type RunHost } from './run.js';
 import type { ClaimedInstance, EndHook, StoreRow } from '../stores/store.js';
 import { inputOf, storedOutput } from '../values.js';
@@ -27,6 +30,8 @@ export class TccRun extends Run {
   readonly #stored: TccRecord;
   #machine: TccMachine | undefined;
   #attempt: number;
+  /** The longest pause that a participant has asked for in this round. */
+  #requestedMs = 0;
 
   constructor(host: RunHost, instance: ClaimedInstance, definition: TccDefinition, claimedAt: number) {
     super(host, instance, claimedAt);
@@ -97,7 +102,9 @@ export class TccRun extends Run {
       );
       if (op !== 'try') return { outcome: 'succeeded' };
       return { outcome: 'succeeded', ...storedOutput(`the output of branch ${branch}`, answer) };
-    } catch (error) {
+    } catch (thrown) {
+      const error = conflictIn(thrown) ?? thrown;
+      this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.host.runtime, error));
       // Another try would do no better, and every branch is cancelled whatever its try did.
       if (op === 'try' && error instanceof UnstorableValueError) {
         this.host.failures.unstorable(this.id, definition, branch, error);
@@ -116,9 +123,11 @@ export class TccRun extends Run {
     const operations = branches[branch];
     const record = this.#machine?.record;
     const outputs = op === 'try' || record === undefined ? {} : outputsOf(record);
+    const hadConflict = op === 'cancel' && isConflictText(record?.branches[branch]?.tryError);
     const context = {
       gid: this.id,
       branch,
+      caller: { ...callerOf(this.instance), ...(hadConflict && { hadConflict }) },
       input: inputOf(this.instance),
       outputs,
       attempt: this.#attempt,
@@ -150,6 +159,7 @@ export class TccRun extends Run {
     switch (why) {
       case 'decision':
         this.#attempt = 1;
+        this.#requestedMs = 0;
         this.instanceError = undefined;
         this.point('decided');
         this.#apply(advance(this.#machine, { type: 'stored' }));
@@ -170,7 +180,7 @@ export class TccRun extends Run {
     const common = { id: this.id, fence: this.fence, why, record, mailCount: this.mailCount };
     if (why === 'decision') return { ...common, error: undefined, attempts: 1, delayMs: leaseMs };
     if (why === 'end') return { ...common, error: undefined, attempts: this.#attempt, delayMs: 0 };
-    const delayMs = this.retryMs(this.#attempt, this.#definition.retry);
+    const delayMs = Math.max(this.#requestedMs, this.retryMs(this.#attempt, this.#definition.retry));
     const leftMs =
       record.status === 'trying' ? Math.max(0, this.untilDeadlineMs()) : Number.POSITIVE_INFINITY;
     return {
@@ -198,8 +208,9 @@ export class TccRun extends Run {
   }
 
   #reportStuck(record: TccRecord): void {
-    if (this.#attempt < this.host.stuckAfter || isTerminal(record.status)) return;
     const errors = byBranch(record, (known) => known.secondError ?? known.tryError);
+    const isStuck = this.#attempt >= this.host.stuckAfter || Object.values(errors).some(isConflictText);
+    if (!isStuck || isTerminal(record.status)) return;
     if (this.instanceError !== undefined) errors[''] = this.instanceError;
     this.host.failures.stuck({
       id: this.id,

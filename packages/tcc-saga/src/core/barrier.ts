@@ -19,6 +19,16 @@ export function undoOf(op: BarrierOp): BarrierOp | undefined {
   return op === 'try' ? 'cancel' : op === 'run' ? 'compensate' : undefined;
 }
 
+/** Whether an operation undoes another. */
+export function isUndo(op: BarrierOp): boolean {
+  return op === 'cancel' || op === 'compensate';
+}
+
+/** The operation with which the branch or step of `op` begins. */
+export function openerOf(op: BarrierOp): 'try' | 'run' {
+  return op === 'run' || op === 'compensate' ? 'run' : 'try';
+}
+
 /** The rows that a call inserts, in this order. */
 export function barrierRows(op: BarrierOp): readonly BarrierOp[] {
   return op === 'cancel' ? ['try', op] : op === 'compensate' ? ['run', op] : [op];

@@ -1,16 +1,26 @@
 /** The events that the decision function of a saga takes, and the commands that it returns. */
 import type { SagaOp, SagaRecord } from './saga-record.js';
 
+/** The terms on which a step is repeated after an error. */
+export interface RetryTerms {
+  readonly retryMs: number;
+  /** False if the failure counts against no limit. */
+  readonly usesAttempt?: boolean;
+  /** Set if another process could not be reached: the time at which that began. */
+  readonly outageMs?: number;
+  /** Set if another attempt cannot help. */
+  readonly isFinal?: true;
+}
+
 /** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits, `throttled` that it never began. */
 export type StepResult =
   | { readonly outcome: 'succeeded' | 'skipped'; readonly output?: unknown; readonly types?: unknown }
   | { readonly outcome: 'unstorable'; readonly error: string }
-  | {
+  | (RetryTerms & {
       readonly outcome: 'refused' | 'failed';
       readonly error: string;
-      readonly retryMs: number;
       readonly stack?: string | undefined;
-    }
+    })
   | { readonly outcome: 'throttled'; readonly retryMs: number }
   | { readonly outcome: 'later'; readonly untilMs: number };
 

@@ -54,6 +54,8 @@ export interface StepRecord {
   readonly attempts?: number;
   /** Attempts at the run that were cut short by a hand-over or a lost lease. They count against no limit. */
   readonly handOvers?: number;
+  /** Failures of `op` that used no attempt, and the time since which another process could not be reached. */
+  readonly spared?: { readonly op: SagaOp; readonly count: number; readonly outageMs?: number };
   /** The fences of the runs that took it up after a lost lease, and got no answer from it. */
   readonly watchedBy?: readonly number[];
   /** The time of the next attempt, in the database's clock. */
@@ -63,7 +65,7 @@ export interface StepRecord {
   readonly output?: unknown;
   /** Notes on the types in a stored `output`. Never set in what the coordinator returns. */
   readonly types?: unknown;
-  /** Whether its last attempt gave a result that cannot be stored. It is not repeated until a person says so. */
+  /** Whether its last attempt gave no result that can be stored, and another would do no better. It is not repeated until a person says so. */
   readonly unstorable?: true;
   /** Why it refused, or why its last attempt failed. */
   readonly error?: string;

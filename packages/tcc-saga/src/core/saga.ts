@@ -25,8 +25,9 @@
  * multidatabase systems" (ICDCS 1992).
  */
 
+import { afterFailure, isFinalFailure, withoutGivingUp } from './failed-attempts.js';
 import type { SagaCommand, SagaEvent, SagaOrder, StepResult } from './saga-events.js';
-import type { SagaOp, SagaReason, SagaRecord, StepFailure, StepPlan, StepRecord } from './saga-record.js';
+import type { SagaOp, SagaReason, SagaRecord, StepPlan, StepRecord } from './saga-record.js';
 
 export type { SagaCommand, SagaEvent, SagaOrder, StepResult } from './saga-events.js';
 export type {
@@ -157,7 +158,9 @@ function returned(
   const plan = machine.plan.find(({ name }) => name === step);
   // Nothing can be refused any more after the pivot: it has to succeed in the end.
   const insist = answer.outcome === 'refused' && forward && isPastPivot(machine);
-  const result: StepResult = insist ? { ...answer, outcome: 'failed' } : answer;
+  const heard: StepResult = insist ? { ...answer, outcome: 'failed' } : answer;
+  const mustSucceed = forward && isFinalFailure(heard) && (isPastPivot(machine) || isPivotInDoubt(machine));
+  const result = mustSucceed ? withoutGivingUp(heard) : heard;
   const next = forward ? afterRun(known, result, nowMs) : afterCompensation(known, result, plan, nowMs);
   const told: SagaMachine = {
     ...machine,
@@ -168,7 +171,7 @@ function returned(
   if (!forward) return settle(told, nowMs);
   if (result.outcome === 'refused') return settle(turn(told, 'refused'), nowMs);
   const exhausted = result.outcome === 'failed' && (next.attempts ?? 0) >= (plan?.attempts ?? 0);
-  return settle(exhausted ? turn(told, 'failed') : told, nowMs);
+  return settle(exhausted || isFinalFailure(result) ? turn(told, 'failed') : told, nowMs);
 }
 
 /** Whether a step that is in flight is invoked again if this attempt fails. */
@@ -204,22 +207,13 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
       };
     case 'refused':
       return { state: 'refused', ...kept, endedMs: nowMs, error: result.error };
-    case 'failed': {
-      const attempts = (known.attempts ?? 0) + 1;
-      const failures = withFailure(
-        known,
-        { op: 'run', attempt: attempts, atMs: nowMs, error: result.error },
-        result.stack,
-      );
+    case 'failed':
       return {
         ...without(known, 'watchedBy'),
+        ...afterFailure(known, 'run', result, nowMs),
         unsure: true,
-        attempts,
-        failures,
         error: result.error,
-        dueMs: nowMs + result.retryMs,
       };
-    }
     case 'throttled':
       return { ...known, dueMs: nowMs + result.retryMs };
     case 'later':
@@ -238,27 +232,10 @@ export function afterCompensation(
     return { ...without(known, 'attempts', 'dueMs'), state: 'compensated', compensatedMs: nowMs };
   if (result.outcome === 'throttled') return { ...known, dueMs: nowMs + result.retryMs };
   // A compensation has to succeed in the end, so a refusal is a failure too.
-  const compensationError = 'error' in result ? result.error : 'it did not end';
-  const retryMs = 'retryMs' in result ? result.retryMs : 0;
-  const attempts = (known.attempts ?? 0) + 1;
-  const state = attempts >= (plan?.compensationAttempts ?? 0) ? 'stuck' : known.state;
-  const failure = { op: 'compensate', attempt: attempts, atMs: nowMs, error: compensationError } as const;
-  const failures = withFailure(known, failure, 'stack' in result ? result.stack : undefined);
-  return { ...known, state, attempts, failures, compensationError, dueMs: nowMs + retryMs };
-}
-
-/** The number of failed attempts that a step remembers. */
-const KEPT_FAILURES = 5;
-
-function withFailure(
-  { failures = [] }: StepRecord,
-  latest: StepFailure,
-  stack: string | undefined,
-): StepFailure[] {
-  const earlier = failures
-    .slice(1 - KEPT_FAILURES)
-    .map(({ op, attempt, atMs, error }) => ({ op, attempt, atMs, error }));
-  return [...earlier, stack === undefined ? latest : { ...latest, stack }];
+  const failure = { error: 'it did not end', retryMs: 0, ...result };
+  const failed = afterFailure(known, 'compensate', failure, nowMs);
+  const isStuck = isFinalFailure(result) || failed.attempts >= (plan?.compensationAttempts ?? 0);
+  return { ...known, ...failed, state: isStuck ? 'stuck' : known.state, compensationError: failure.error };
 }
 
 /** Notes why the saga has to turn back, if it still can. The first reason counts. */
@@ -275,7 +252,7 @@ function follow(machine: SagaMachine, order: SagaOrder): SagaMachine {
       return turn(machine, 'cancelled');
     case 'retry': {
       const again = mapSteps(record, (step) => ({
-        ...without(step, 'attempts', 'dueMs', 'unstorable'),
+        ...without(step, 'attempts', 'spared', 'dueMs', 'unstorable'),
         // A stuck step was done, or may have been.
         state: step.state === 'stuck' ? 'done' : step.state,
       }));

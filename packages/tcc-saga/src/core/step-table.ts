@@ -7,6 +7,7 @@
  *
  * It is changed in place and keeps its open steps apart, so that an event costs the same however long the history is.
  */
+import { isFinalFailure, withoutGivingUp } from './failed-attempts.js';
 import {
   afterCompensation,
   afterRun,
@@ -86,12 +87,13 @@ export class StepTable {
     }
     // Nothing can be refused any more after the pivot, except by a child, which has undone itself.
     const insist = answer.outcome === 'refused' && this.isPastPivot && known.via !== 'child';
-    const result: StepResult = insist ? { ...answer, outcome: 'failed' } : answer;
+    const heard: StepResult = insist ? { ...answer, outcome: 'failed' } : answer;
+    const result = this.isPastPivot || isFinalPivot(known) ? withoutGivingUp(heard) : heard;
     const next = { ...traitsOf(known), ...afterRun(known, result, nowMs) };
     // A transaction that did not commit had no effect.
     const step = known.via === 'transaction' ? without(next, 'unsure') : next;
     this.set(name, result.outcome === 'refused' ? { ...step, failure: 'refused' } : step);
-    this.giveUpIfExhausted(name, limits, nowMs);
+    this.giveUpIfExhausted(name, isFinalFailure(result) ? { ...limits, attempts: 0 } : limits, nowMs);
   }
 
   /** A child has completed after it lost a race. It is undone first, and the function then gets a refusal, as if it had been cancelled. */
@@ -219,7 +221,7 @@ export class StepTable {
         const hasFailed = step.lost !== true && (step.seq === undefined || step.failure !== undefined);
         const before = hasFailed ? 'failed' : 'done';
         const state = step.state === 'stuck' ? before : step.state;
-        this.set(name, { ...without(step, 'attempts', 'dueMs', 'unstorable'), state });
+        this.set(name, { ...without(step, 'attempts', 'spared', 'dueMs', 'unstorable'), state });
       }
     } else {
       const step = this.#steps.get(order.step);

@@ -9,6 +9,7 @@ import {
   optionNames,
 } from '@quorate/runtime';
 import { backoffDelayMs } from '@quorate/runtime/internal';
+import type { Caller } from '../core/call-identity.js';
 import type { CancelReason, TccOp } from '../core/tcc.js';
 import type { FunctionSagaOutcome } from '../function/contract.js';
 import type { AnySaga, SagaOutcome } from './saga.js';
@@ -20,6 +21,8 @@ export interface TccContext<Input, Outputs, Op extends TccOp = TccOp> {
   readonly gid: string;
   readonly branch: string;
   readonly op: Op;
+  /** Names this saga to a barrier, which tells it from other services' sagas with the same id. Pass it on with the call. */
+  readonly caller?: Caller;
   /** The input of the saga, in a copy for this call alone. */
   readonly input: Input;
   /** Results of the tries, by branch: all of them in a confirm, those known to have succeeded in a cancel, none in a try. */

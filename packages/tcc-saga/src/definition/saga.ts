@@ -12,6 +12,7 @@ import { shareIdentity } from '@quorate/runtime/internal';
 import type { SagaReason, StepPlan } from '../core/saga.js';
 import {
   type CompensationContext,
+  refuseBareFunction,
   type StepContext,
   type StepLimits,
   stepLimits,
@@ -227,6 +228,7 @@ class Definition implements AnySaga {
   }
 
   step(name: string, options: StepOptions<unknown, unknown, unknown>): Definition {
+    refuseBareFunction(name, options);
     optionNames('options', options, {
       run: true,
       compensate: true,

@@ -2,12 +2,14 @@ import {
   type BackoffOptions,
   identifierOption,
   integerOption,
+  InvalidOptionError,
   numberOption,
   optionNames,
 } from '@quorate/runtime';
 import { backoffOptions } from '@quorate/runtime/internal';
 import type { RateLimit } from '@quorate/sql';
 import { type Limit, rateLimitOption } from '@quorate/sql/internal';
+import type { Caller } from '../core/call-identity.js';
 import type { SagaOp } from '../core/saga.js';
 import { MAX_MS } from '../stores/store.js';
 
@@ -18,6 +20,8 @@ export interface StepContext<Input, Outputs, Op extends SagaOp = SagaOp> {
   /** The name of the step; inside a nested saga with that one's name before it, such as `delivery.pack`. */
   readonly branch: string;
   readonly op: Op;
+  /** Names this saga to a barrier, which tells it from other services' sagas with the same id. Pass it on with the call. */
+  readonly caller?: Caller;
   /** The input of the saga, in a copy for this call alone. */
   readonly input: Input;
   /** The results of the steps before this one. A skipped step has none. They are copies, too. */
@@ -84,7 +88,10 @@ export interface StepOptions<Input, Outputs, Output> {
    * @defaultValue 10_000
    */
   readonly timeoutMs?: number;
-  /** @defaultValue 5 attempts, with full jitter from 100 ms to 60_000 ms */
+  /**
+   * Without this option, a service that cannot be reached uses no attempt for 15 minutes. With it, every failure counts.
+   * @defaultValue 5 attempts, with full jitter from 100 ms to 60_000 ms
+   */
   readonly retry?: StepRetryOptions;
   /**
    * The most attempts and compensations that begin in any period, in all coordinators together. A step that waits for it uses no
@@ -112,13 +119,28 @@ export interface WaitForOptions<Payload> {
   readonly parse?: (payload: unknown) => Payload;
 }
 
+/** The time for which a step without the option `retry` waits for a process that cannot be reached. */
+export const PATIENCE_MS = 900_000;
+
 /** The bounds of a step's attempts, with their defaults. */
 export interface StepLimits {
   readonly attempts: number;
   readonly compensationAttempts: number;
   readonly timeoutMs: number;
   readonly retry: BackoffOptions;
+  /** Whether it waits for a process that cannot be reached. */
+  readonly isPatient?: boolean;
   readonly rateLimits: readonly Limit<{ readonly gid: string; readonly input: unknown }>[];
+}
+
+/** Refuses a bare function in place of a step's options, and shows how to write it. */
+export function refuseBareFunction(name: string, options: unknown): void {
+  if (typeof options === 'function')
+    throw new InvalidOptionError(
+      'options',
+      options,
+      `an object that has the work of the step ${name} under run, as in { run: () => … }`,
+    );
 }
 
 /** Checks the options `timeoutMs`, `retry` and `rateLimit` of a step. */
@@ -147,6 +169,7 @@ export function stepLimits(
   for (const limit of [rateLimit ?? []].flat()) identifierOption(`${name}.rateLimit.name`, limit.name);
   return {
     rateLimits,
+    isPatient: retry === undefined,
     attempts: integerOption(`${name}.retry.attempts`, attempts, { min: 1 }),
     compensationAttempts: integerOption(`${name}.retry.compensationAttempts`, compensationAttempts, {
       min: 1,

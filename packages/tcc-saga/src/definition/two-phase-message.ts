@@ -90,7 +90,7 @@ export function twoPhaseMessage<Input = unknown, D extends Dialect = ServerDiale
   ): Promise<boolean> =>
     (
       await workTransaction(db, limits, (tx) =>
-        barrier(tx, { gid, branch: 'check', op: 'run' }, () => work(tx)),
+        barrier(tx, { gid, branch: 'check', op: 'run', caller: { id: gid, saga: name } }, () => work(tx)),
       )
     ).result === 'dropped';
 

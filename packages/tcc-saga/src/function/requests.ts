@@ -8,7 +8,13 @@ import {
 } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
 import type { StepKind, StepRecord } from '../core/saga.js';
-import { type StepLimits, stepLimits, type StepOptions, type WaitForOptions } from '../definition/step.js';
+import {
+  refuseBareFunction,
+  type StepLimits,
+  stepLimits,
+  type StepOptions,
+  type WaitForOptions,
+} from '../definition/step.js';
 import { MAX_MS } from '../stores/store.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
 import type { ChildOptions, FunctionSaga } from './contract.js';
@@ -45,6 +51,7 @@ export function nameOption(name: unknown): string {
 
 /** The request of `s.step`, or with `via` that of `s.transaction`. */
 export function stepRequest(name: string, given: object, via?: 'transaction'): Request {
+  refuseBareFunction(name, given);
   const options = optionNames('options', given as Omit<StepOptions<unknown, unknown, unknown>, 'when'>, {
     run: true,
     compensate: true,

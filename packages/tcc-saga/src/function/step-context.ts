@@ -1,6 +1,8 @@
 /** The argument of a step's `run` and `compensate` in a function saga. */
+import { failureCount } from '../core/failed-attempts.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
 import type { StepTable } from '../core/step-table.js';
+import { callerOfStep } from '../participant/caller.js';
 import type { ClaimedInstance } from '../stores/store.js';
 import { inputOf, outputOf } from '../values.js';
 import type { Asked } from './asked.js';
@@ -10,10 +12,23 @@ import type { Request } from './requests.js';
 export function attemptAt(
   table: StepTable,
   { name, request }: Asked,
-): { readonly op: SagaOp; readonly name: string; readonly attempt: number; readonly limits: Request } {
-  const { state, attempts = 0, handOvers = 0 } = table.steps.get(name) ?? {};
+): {
+  readonly op: SagaOp;
+  readonly name: string;
+  readonly attempt: number;
+  readonly limits: Request;
+  readonly known: StepRecord | undefined;
+} {
+  const known = table.steps.get(name);
+  const { state, handOvers = 0 } = known ?? {};
   const op = state === 'running' ? 'run' : 'compensate';
-  return { op, name, attempt: attempts + (op === 'run' ? handOvers : 0) + 1, limits: request };
+  return {
+    op,
+    name,
+    attempt: failureCount(known, op) + (op === 'run' ? handOvers : 0) + 1,
+    limits: request,
+    known,
+  };
 }
 
 /** Makes the context of one attempt. A compensation also finds the result under `outputs`, which is what a participant gets. */
@@ -30,6 +45,7 @@ export function stepContext(
     gid: instance.id,
     branch: name,
     op,
+    caller: callerOfStep(instance, op, name, step),
     attempt,
     signal,
     progress,

@@ -1,6 +1,10 @@
 /** The name of a call, as the barriers in SQL and in Redis take it. */
 import { choiceOption, identifierOption, integerOption } from '@quorate/runtime';
-import type { BarrierOp } from '../core/barrier.js';
+import { type BarrierOp, isUndo } from '../core/barrier.js';
+import type { Caller, Stamp } from '../core/call-identity.js';
+import { without } from '../core/saga.js';
+import { isObject } from '../values.js';
+import { digestOf, digestOfJson } from './digest.js';
 
 /** The call that a barrier guards. The context of an operation is one. */
 export interface BarrierCall<Op extends BarrierOp = BarrierOp> {
@@ -9,11 +13,16 @@ export interface BarrierCall<Op extends BarrierOp = BarrierOp> {
   readonly branch: string;
   readonly op: Op;
   /**
-   * Tells apart several guarded pieces of one operation, each in a transaction of its own. A cancel undoes the try
-   * of the same number.
+   * Tells apart several calls of one step, such as one for each line of an order. A cancel undoes the try of the same number.
    * @defaultValue 0
    */
   readonly seq?: number;
+}
+
+/** A call with the facts that tell it from another call of the same name. The context of an operation has both. */
+export interface IdentifiedCall<Op extends BarrierOp = BarrierOp> extends BarrierCall<Op> {
+  readonly caller?: Caller | undefined;
+  readonly input?: unknown;
 }
 
 /** Checks the fields that name a call. */
@@ -24,4 +33,38 @@ export function callOption(call: BarrierCall): Required<BarrierCall> {
     op: choiceOption('op', call.op, ['try', 'confirm', 'cancel', 'run', 'compensate']),
     seq: integerOption('seq', call.seq ?? 0, { max: 2 ** 31 - 1 }),
   };
+}
+
+/** The checked `caller` of a call. A field of that name that is not about this `gid` is the user's own, or another saga's. */
+export function callerOption({ gid, caller }: IdentifiedCall): Caller | undefined {
+  if (!isObject(caller) || caller.id !== gid) return undefined;
+  const texts = (['service', 'schema', 'digest', 'route'] as const)
+    .filter((name) => caller[name] !== undefined)
+    .map((name) => [name, identifierOption(`caller.${name}`, caller[name])] as const);
+  return {
+    id: gid,
+    saga: identifierOption('caller.saga', caller.saga),
+    ...Object.fromEntries(texts),
+    ...(caller.position !== undefined && { position: integerOption('caller.position', caller.position) }),
+    ...(caller.hadConflict === true && { hadConflict: true }),
+  };
+}
+
+/** The facts by which a call is compared with the first one of its key. */
+export function stampOf(call: IdentifiedCall): Stamp {
+  const caller = callerOption(call);
+  const input = digestOf(call.input);
+  return { ...(caller && { caller: without(caller, 'id') }), ...(input !== undefined && { input }) };
+}
+
+/** A stamp as a new row keeps it; null if there is nothing to keep. An undo that comes first does not know its try's input. */
+export function storedStamp(op: BarrierOp, stamp: Stamp): string | null {
+  const text = JSON.stringify(isUndo(op) ? without(stamp, 'input') : stamp);
+  return text === '{}' ? null : text;
+}
+
+/** The branch under which a caller keeps its rows when another caller has taken `branch`. It fits into 255 bytes. */
+export function branchApart(branch: string, { caller }: Stamp): string {
+  const digest = digestOfJson([branch, caller?.service, caller?.schema, caller?.saga]);
+  return `${Array.from(branch).slice(0, 50).join('')}~${digest}`;
 }

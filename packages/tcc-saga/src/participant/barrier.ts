@@ -8,7 +8,7 @@ import {
   transactionOption,
   withSchema,
 } from '@quorate/sql/internal';
-import type { BarrierCall } from './barrier-call.js';
+import type { BarrierCall, IdentifiedCall } from './barrier-call.js';
 import {
   type BarrierResult,
   type BarrierRows,
@@ -27,11 +27,12 @@ import { storesOf } from '../stores/saga-stores.js';
  *
  * - a call that arrives again does not run, and returns the answer of the first one;
  * - a cancel whose try has not run does not run (empty compensation), and forbids the try;
- * - a try after its cancel throws `SuspendedError` (suspension); roll back and answer with that refusal.
+ * - a try after its cancel throws `SuspendedError` (suspension); roll back and answer with that refusal;
+ * - a call of another `caller` gets rows of its own, and a try that repeats a key with another `input` throws `CallConflictError`.
  *
  * For a step of a saga, read its run for the try and its compensation for the cancel.
  *
- * It costs one statement, plus one to keep a result that is not undefined. A call whose twin is still under way waits
+ * A try costs one statement, a confirm or cancel two, and keeping a result one more. A call whose twin is still under way waits
  * for the twin's commit or rollback. All holds as soon as `tx` commits, and nothing of it if `tx` rolls back: let
  * errors of this function end the transaction. Under REPEATABLE READ and SERIALIZABLE a race may fail with 40001,
  * in MySQL with a deadlock: run the transaction again, as `SqlDatabase.transaction` does by itself.
@@ -45,21 +46,21 @@ import { storesOf } from '../stores/saga-stores.js';
  */
 export function barrier<T>(
   tx: SqlTransaction<Dialect>,
-  call: BarrierCall<'try' | 'confirm' | 'run'>,
+  call: BarrierCall<'try' | 'confirm' | 'run'> | IdentifiedCall<'try' | 'confirm' | 'run'>,
   work: () => T | PromiseLike<T>,
 ): Promise<BarrierResult<T>>;
 export function barrier<T>(
   tx: SqlTransaction<Dialect>,
-  call: BarrierCall,
+  call: BarrierCall | IdentifiedCall,
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>>;
 export async function barrier<T>(
   tx: SqlTransaction<Dialect>,
-  call: BarrierCall,
+  call: BarrierCall | IdentifiedCall,
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>> {
   transactionOption('tx', tx, ...DIALECTS);
-  return guard(SQL_BARRIER, tx, call, work);
+  return guard(SQL_BARRIER, tx, call, () => work());
 }
 
 /**
@@ -81,30 +82,41 @@ export async function pruneBarrier(
 
 type Key = Required<BarrierCall>;
 
-const SQL_BARRIER: BarrierRows<SqlConnection<Dialect>> = {
+/** The barrier's rows in the table `tx_barrier`. */
+export const SQL_BARRIER: BarrierRows<SqlConnection<Dialect>> = {
   enter,
   readFirst,
   keep: (tx, { gid, branch, op, seq }, text) =>
     ours(tx).query(sql[`barrier-keep.${tx.dialect}`], [text, gid, branch, op, seq]),
+  restamp: (tx, { gid, branch, op, seq }, stamp) =>
+    ours(tx).query(sql[`barrier-restamp.${tx.dialect}`], [op, stamp, gid, branch, seq]),
   leave: (tx, { gid, branch, op, seq }) =>
     ours(tx).query(sql[`barrier-leave.${tx.dialect}`], [gid, branch, op, seq]),
 };
 
 /** Inserts those rows of the call that are missing, and returns how many. */
-async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key): Promise<number> {
+async function enter(
+  tx: SqlConnection<Dialect>,
+  { gid, branch, op, seq }: Key,
+  stamp: string | null,
+): Promise<number> {
   const rows = barrierRows(op);
   const values =
     tx.dialect === 'postgres'
-      ? [gid, branch, rows, seq, op]
-      : rows.flatMap((row) => [gid, branch, row, seq, op]);
-  if (tx.dialect === 'postgres') {
-    const entered = await withSchema('barrierSchema', () =>
-      ours(tx).query(sql['barrier-enter.postgres'], values),
-    );
-    return entered.rows.length;
-  }
-  const text = sql[`barrier-enter${rows.length === 1 ? '' : '-two'}.${tx.dialect}`];
-  return (await withSchema('barrierSchema', () => ours(tx).query(text, values))).rowCount;
+      ? [gid, branch, rows, seq, op, stamp]
+      : rows.flatMap((row) => [gid, branch, row, seq, op, stamp]);
+  const text =
+    tx.dialect === 'postgres'
+      ? sql['barrier-enter.postgres']
+      : sql[`barrier-enter${rows.length === 1 ? '' : '-two'}.${tx.dialect}`];
+  const entered = await withSchema('barrierSchema', () => ours(tx).query(text, values), whereToLook(tx));
+  return tx.dialect === 'postgres' ? entered.rows.length : entered.rowCount;
+}
+
+/** The transaction of an ORM knows no schema. A migration would then make a second, empty barrier. */
+function whereToLook({ quorateSchema }: SqlConnection<Dialect>): string {
+  const where = quorateSchema === undefined ? 'without a schema' : `in the schema "${quorateSchema}"`;
+  return `tx_barrier was looked for ${where}. If your tables are in another schema, pass inSchema(tx, schema) of @quorate/sql`;
 }
 
 async function readFirst(
@@ -112,14 +124,13 @@ async function readFirst(
   { gid, branch, op, seq }: Key,
 ): Promise<FirstCall | undefined> {
   const rows = rowsWith(
-    await ours(tx).query<{ reason: string; result: string | null }>(sql[`barrier-read.${tx.dialect}`], [
-      gid,
-      branch,
-      op,
-      seq,
-    ]),
+    await ours(tx).query<{ reason: string; result: string | null; stamp: string | null }>(
+      sql[`barrier-read.${tx.dialect}`],
+      [gid, branch, op, seq],
+    ),
     'reason',
     'result',
+    'stamp',
   );
   return rows[0];
 }

@@ -71,6 +71,7 @@ export interface ChoreographyMember<Input> {
   /**
    * Begins a saga by running the first step, once for each `id`.
    * @throws BranchRefused if that step refuses
+   * @throws CallConflictError if this `id` was begun with another input
    * @throws InvalidOptionError unless this member has the first step
    */
   begin(id: string, input: Input): Promise<void>;
@@ -136,7 +137,7 @@ function join<Input, D extends Dialect>(
   const forward = (event: Event) =>
     decideOnce(
       sqlSite(db, limits),
-      { gid: event.gid, branch, op: 'run' },
+      { gid: event.gid, branch, op: 'run', input: event.input },
       async (tx) => {
         const output = await run(tx, decode(event));
         const before = decode(event);

@@ -1,8 +1,16 @@
 /** The steps of the barrier, in any database. */
-import { SuspendedError } from '../errors.js';
-import { barrierVerdict, isSuspended } from '../core/barrier.js';
+import { CallConflictError, SuspendedError } from '../errors.js';
+import { type BarrierVerdict, barrierVerdict, isSuspended, openerOf } from '../core/barrier.js';
+import { matchCall, type Stamp } from '../core/call-identity.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
-import { type BarrierCall, callOption } from './barrier-call.js';
+import {
+  type BarrierCall,
+  branchApart,
+  callOption,
+  type IdentifiedCall,
+  stampOf,
+  storedStamp,
+} from './barrier-call.js';
 
 /** The outcome of a guarded try or confirm. */
 export interface BarrierResult<T> {
@@ -23,37 +31,40 @@ export interface CancelBarrierResult<T> {
 export interface FirstCall {
   readonly reason: string;
   readonly result: string | null;
+  /** A `Stamp` as JSON. Rows of earlier releases have none. */
+  readonly stamp?: string | null;
 }
 
 /** The rows of the barrier, as a transaction `Tx` reaches them. */
 export interface BarrierRows<Tx> {
   /** Inserts those rows of the call that are missing, and returns how many. */
-  enter(tx: Tx, call: Required<BarrierCall>): Promise<number>;
+  enter(tx: Tx, call: Required<BarrierCall>, stamp: string | null): Promise<number>;
   readFirst(tx: Tx, call: Required<BarrierCall>): Promise<FirstCall | undefined>;
   keep(tx: Tx, call: Required<BarrierCall>, result: string): Promise<unknown>;
+  /** Replaces the stamp of the call's row, and restarts the age of its branch: other callers find their rows through it. */
+  restamp(tx: Tx, call: Required<BarrierCall>, stamp: string): Promise<unknown>;
   /** Removes the call's own row. */
   leave(tx: Tx, call: Required<BarrierCall>): Promise<unknown>;
 }
 
-/** Runs `work` unless the rows forbid it: see `barrier`. */
+/** Runs `work` unless the rows forbid it: see `barrier`. A confirm or an undo can read the result of its try or run. */
 export async function guard<Tx, T>(
   rows: BarrierRows<Tx>,
   tx: Tx,
-  call: BarrierCall,
-  work: () => T | PromiseLike<T>,
+  call: IdentifiedCall,
+  work: (openerResult: () => unknown) => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>> {
-  const key = callOption(call);
-  const { gid, branch, op } = key;
-  const verdict = barrierVerdict(await rows.enter(tx, key));
+  const { gid, branch, op } = call;
+  const { key, verdict, opener } = await enterOwnRows(rows, tx, callOption(call), stampOf(call));
   if (verdict === 'empty') return { outcome: 'empty', result: undefined };
   if (verdict === 'occupied') {
-    // A cancel that found only its try's row in place: somebody deleted rows by hand. Treat it as one that ran.
-    const { reason, result } = (await rows.readFirst(tx, key)) ?? { reason: op, result: null };
-    if (isSuspended(op, reason)) throw new SuspendedError(gid, branch);
-    return { outcome: 'duplicate', result: result === null ? undefined : (codec.parse(result) as T) };
+    const first = op === openerOf(op) ? opener : await rows.readFirst(tx, key);
+    // The row is missing if somebody deleted it by hand. Treat the call as one that ran.
+    if (isSuspended(op, first?.reason ?? op)) throw new SuspendedError(gid, branch);
+    return { outcome: 'duplicate', result: resultIn(first) as T };
   }
   try {
-    const result = await work();
+    const result = await work(() => resultIn(opener));
     if (result !== undefined)
       await rows.keep(
         tx,
@@ -66,4 +77,42 @@ export async function guard<Tx, T>(
     await rows.leave(tx, key).catch(() => undefined);
     throw error;
   }
+}
+
+/** The rows of a call: their key, what they allow, and the row of the try or run if that was there before. */
+interface Entry {
+  readonly key: Required<BarrierCall>;
+  readonly verdict: BarrierVerdict;
+  readonly opener?: FirstCall | undefined;
+}
+
+/** Inserts the rows of a call, and makes sure that those which it finds are its own: see `core/call-identity.ts`. */
+async function enterOwnRows<Tx>(
+  rows: BarrierRows<Tx>,
+  tx: Tx,
+  key: Required<BarrierCall>,
+  stamp: Stamp,
+): Promise<Entry> {
+  const { op } = key;
+  const stored = storedStamp(op, stamp);
+  const verdict = barrierVerdict(await rows.enter(tx, key, stored));
+  const isFirst = verdict === 'empty' || (verdict === 'execute' && op === openerOf(op));
+  // The confirm of a choreography has neither a try nor a stamp, and MySQL would lock the gap of the missing row.
+  if (isFirst || (op === 'confirm' && stored === null)) return { key, verdict };
+
+  const openerKey = { ...key, op: openerOf(op) };
+  const opener = await rows.readFirst(tx, openerKey);
+  const first = JSON.parse(opener?.stamp ?? '{}') as Stamp;
+  const match = matchCall(op, stamp, first);
+  if (match === 'same call') return { key, verdict, opener };
+
+  if (verdict === 'execute') await rows.leave(tx, key);
+  await rows.restamp(tx, openerKey, JSON.stringify({ ...first, contested: true }));
+  if (match === 'nothing to undo') return { key, verdict: 'empty' };
+  if (match !== 'other caller') throw new CallConflictError(key, match.conflict);
+  return enterOwnRows(rows, tx, { ...key, branch: branchApart(key.branch, stamp) }, stamp);
+}
+
+function resultIn(row: FirstCall | undefined): unknown {
+  return typeof row?.result === 'string' ? codec.parse(row.result) : undefined;
 }

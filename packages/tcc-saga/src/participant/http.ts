@@ -5,13 +5,16 @@ import {
   InvalidOptionError,
   optionNames,
   QuorateError,
+  systemRuntime,
   traceHeaders,
 } from '@quorate/runtime';
 import { UnstorableValueError } from '@quorate/runtime/internal';
 import type { TccBranch } from '../definition/definition.js';
 import { MAX_JSON_BYTES } from '../values.js';
+import { sendDistinct } from './attempt-calls.js';
+import { isUnreachable, UnreachableError } from './error-kinds.js';
 import type { Participant } from './participant.js';
-import { answerRequest, encodeCall, resultOf } from './wire.js';
+import { answerRequest, encodeCall, type Received, resultOf } from './wire.js';
 
 /** An answer carries one result and its notes; a call carries the input and all results so far. */
 const MAX_BYTES = { ANSWER: 4 * MAX_JSON_BYTES, CALL: 16 * MAX_JSON_BYTES };
@@ -34,37 +37,64 @@ export function httpParticipant<Input = unknown, Output = unknown>(
   options: HttpBranchOptions = {},
 ): Participant<Input, Output> {
   const { headers } = optionNames('options', options, { headers: true });
+  return httpClient(url, () => (typeof headers === 'function' ? headers() : headers));
+}
+
+/** The client of a participant. `headersOf` gets the body of each request. */
+export function httpClient<Input, Output>(
+  url: string,
+  headersOf: (body: string) => Readonly<Record<string, string>> | undefined,
+): Participant<Input, Output> {
   if (!URL.canParse(url) || !/^https?:/i.test(url))
     throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
   // `fetch` refuses such a URL at every attempt, with an error that quotes it.
-  const { username, password } = new URL(url);
+  const { username, password, pathname, search } = new URL(url);
   if (username + password !== '')
     throw new InvalidOptionError(
       'url',
       withoutSecrets(url),
       'free of user and password; send them in the header authorization',
     );
-  return async (call) => {
-    const response = await fetch(url.replaceAll('{op}', call.op), {
-      method: 'POST',
-      headers: {
-        'content-type': 'application/json',
-        ...traceHeaders(),
-        ...(typeof headers === 'function' ? headers() : headers),
-      },
-      body: encodeCall(call),
-      // A redirect can turn the POST into a GET, whose 200 does not mean that the work was done.
-      redirect: 'manual',
-      signal: call.signal ?? null,
+  return (call) =>
+    sendDistinct(call, { barrier: url }, async (position) => {
+      const address = url.replaceAll('{op}', call.op);
+      const peer = withoutSecrets(address);
+      const body = encodeCall(call, pathname + search, position);
+      const answer = await post(address, body, headersOf(body), call.signal).catch((cause: unknown) => {
+        if (!isUnreachable(cause)) throw cause;
+        throw new UnreachableError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
+      });
+      return resultOf(peer, call, answer) as Output;
     });
-    const text = await readText(response, 'ANSWER').catch((error: unknown) => {
-      if (!response.ok || errorCode(error) !== 'ANSWER_TOO_LARGE') throw error;
-      // The work is done, and doing it again would give the same answer.
-      const expected = `at most ${MAX_JSON_BYTES} bytes of JSON: send a reference instead`;
-      throw new UnstorableValueError(`the answer of ${withoutSecrets(response.url)}`, response, expected);
-    });
-    return resultOf(withoutSecrets(response.url), call.op, response.status, text) as Output;
-  };
+}
+
+async function post(
+  url: string,
+  body: string,
+  headers: Readonly<Record<string, string>> | undefined,
+  signal: AbortSignal | undefined,
+): Promise<Received> {
+  const response = await fetch(url, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json', ...traceHeaders(), ...headers },
+    body,
+    // A redirect can turn the POST into a GET, whose 200 does not mean that the work was done.
+    redirect: 'manual',
+    signal: signal ?? null,
+  });
+  const text = await readText(response, 'ANSWER').catch((error: unknown) => {
+    if (!response.ok || errorCode(error) !== 'ANSWER_TOO_LARGE') throw error;
+    // The work is done, and doing it again would give the same answer.
+    const expected = `at most ${MAX_JSON_BYTES} bytes of JSON: send a reference instead`;
+    throw new UnstorableValueError(`the answer of ${withoutSecrets(url)}`, response, expected);
+  });
+  return { status: response.status, text, retryAfterMs: pauseIn(response.headers.get('retry-after') ?? '') };
+}
+
+/** `Retry-After` is a number of seconds or a date (RFC 9110, section 10.2.3). */
+function pauseIn(header: string): number | undefined {
+  const ms = /^[\d.]+$/.test(header) ? Number(header) * 1_000 : Date.parse(header) - systemRuntime.now();
+  return ms > 0 ? ms : undefined;
 }
 
 /** The branch of a TCC that {@link httpParticipant} performs. */

@@ -11,18 +11,22 @@ import {
   type WorkLimits,
   workTransaction,
 } from '@quorate/sql/internal';
-import type { BarrierCall } from './barrier-call.js';
-import { barrier } from './barrier.js';
-import { type CancelBarrierResult, guard } from './guard.js';
+import { sendDistinct } from './attempt-calls.js';
+import type { BarrierCall, IdentifiedCall } from './barrier-call.js';
+import { SQL_BARRIER } from './barrier.js';
+import { type BarrierRows, guard } from './guard.js';
 import { type BarrierOp, undoOf } from '../core/barrier.js';
 import type { TccBranch } from '../definition/definition.js';
-import { BranchRefused } from '../errors.js';
+import type { Caller } from '../core/call-identity.js';
+import { BranchRefused, CallConflictError } from '../errors.js';
 import { isSagaDatabase, type SagaDatabase, type Session } from '../saga-database.js';
 import { storesOf } from '../stores/saga-stores.js';
 import { codec, decodeFields, encodeFields } from '../values.js';
 
 /** A call of a participant, and the body of a request to it, as JSON. It is a call for `barrier`. */
 export interface BranchRequest<Input = unknown, Outputs = Record<string, unknown>> extends BarrierCall {
+  /** The saga that calls. Coordinators of earlier releases send none. */
+  readonly caller?: Caller | undefined;
   readonly input: Input;
   /** Results of the tries or steps, by name, as far as they are known; none in a try. */
   readonly outputs: Outputs;
@@ -96,11 +100,15 @@ export function participant<Input = unknown, Output = unknown, D extends Dialect
   db: SqlDatabase<D>,
   options: ParticipantOptions<Input, Output, D>,
 ): Participant<Input, Output>;
+/** Makes a participant on a database whose dialect is known only at run time, such as `q.db`. */
+export function participant<Input = unknown, Output = unknown>(
+  db: SqlDatabase<Dialect>,
+  options: ParticipantOptions<Input, Output, Dialect>,
+): Participant<Input, Output>;
 export function participant<Input, Output, Tx>(
   db: SqlDatabase<Dialect> | SagaDatabase,
   options: SessionParticipantOptions<Input, Output, Tx>,
 ): Participant<Input, Output> {
-  if (!isSagaDatabase(db)) databaseOption('db', db, ...DIALECTS);
   optionNames('options', options, {
     parse: true,
     timeoutMs: true,
@@ -111,8 +119,7 @@ export function participant<Input, Output, Tx>(
     compensate: true,
   });
   const { parse = (input) => input as Input, timeoutMs, ...operations } = options;
-  const limits = workLimits(timeoutMs);
-  const site = (isSagaDatabase(db) ? sessionSite(db, limits) : sqlSite(db, limits)) as Site<Tx>;
+  const site = siteOf<Tx>(db, timeoutMs);
   const ops = Object.keys(operations) as BarrierOp[];
   const needed: BarrierOp[] = 'run' in operations ? [] : ['try', 'confirm', 'cancel'];
   for (const op of [...needed, ...ops]) functionOption(op, operations[op]);
@@ -125,7 +132,9 @@ export function participant<Input, Output, Tx>(
       const { input, outputs } = decodeFields(values) as unknown as BranchRequest;
       return operation?.(tx, { ...call, input: parsed(parse, input), outputs });
     };
-    const { result, refused } = await decideOnce(site, call, work);
+    const { result, refused } = await sendDistinct(call, { barrier: db, participant: options }, () =>
+      decideOnce(site, call, work),
+    );
     if (refused !== undefined) throw new BranchRefused(refused);
     return result as Output;
   };
@@ -148,35 +157,57 @@ interface Verdict {
 /** The transactions of a database, and its barrier. */
 interface Site<Tx> {
   transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
-  barrier<T>(tx: Tx, call: BarrierCall, work: () => T | PromiseLike<T>): Promise<CancelBarrierResult<T>>;
+  readonly rows: BarrierRows<Tx>;
 }
 
 /** The site of an SQL database. */
 export function sqlSite<D extends Dialect>(db: SqlDatabase<D>, limits: WorkLimits): Site<SqlTransaction<D>> {
-  return { transaction: (work) => workTransaction(db, limits, work), barrier };
+  return { transaction: (work) => workTransaction(db, limits, work), rows: SQL_BARRIER };
+}
+
+/** Checks the options `db` and `timeoutMs`. */
+export function siteOf<Tx>(db: SqlDatabase<Dialect> | SagaDatabase, timeoutMs: number | undefined): Site<Tx> {
+  const limits = workLimits(timeoutMs);
+  if (isSagaDatabase(db)) return sessionSite(db, limits) as Site<Tx>;
+  databaseOption('db', db, ...DIALECTS);
+  return sqlSite(db, limits) as Site<Tx>;
 }
 
 function sessionSite(db: SagaDatabase, { statementTimeoutMs: timeoutMs }: WorkLimits): Site<Session> {
-  const rows = storesOf(db).barrier;
-  return {
-    transaction: (work) => db.transaction(work, { timeoutMs }),
-    barrier: (tx, call, work) => guard(rows, tx, call, work),
-  };
+  return { transaction: (work) => db.transaction(work, { timeoutMs }), rows: storesOf(db).barrier };
 }
 
-/** Runs `work` behind the barrier. All copies of a call get one verdict; `onRefused` commits with a refusal. */
+/**
+ * Runs `work` behind the barrier. All copies of a call get one verdict; `onRefused` commits with a refusal. The `output` of a
+ * confirm or an undo is the result of its try or run.
+ */
 export async function decideOnce<Tx>(
   site: Site<Tx>,
-  call: BarrierCall,
-  work: (tx: Tx) => unknown,
+  call: IdentifiedCall,
+  work: (tx: Tx, output: () => unknown) => unknown,
   onRefused?: (tx: Tx, reason: string) => Promise<unknown>,
 ): Promise<Verdict> {
-  const once = async (decide: (tx: Tx) => Promise<Verdict | undefined>): Promise<Verdict> =>
-    (await site.transaction((tx) => site.barrier(tx, call, () => decide(tx)))).result ?? {};
+  const once = async (
+    decide: (tx: Tx, output: () => unknown) => Promise<Verdict | undefined>,
+  ): Promise<Verdict> => {
+    const answer = await site.transaction((tx) => {
+      let hasBegun = false;
+      return guard(site.rows, tx, call, (opener) => {
+        hasBegun = true;
+        return decide(tx, () => (opener() as Verdict | undefined)?.result);
+      }).catch((error: unknown) => {
+        // The barrier's note that the row is contested must be committed.
+        if (error instanceof CallConflictError && !hasBegun) return error;
+        throw error;
+      });
+    });
+    if (answer instanceof CallConflictError) throw answer;
+    return answer.result ?? {};
+  };
   const undo = undoOf(call.op);
   try {
-    return await once(async (tx) => {
-      const result = await work(tx);
+    return await once(async (tx, output) => {
+      const result = await work(tx, output);
       if (undo === undefined || result === undefined) return undefined;
       // Inside the verdict a function would be left out instead of refused.
       if (typeof result !== 'object') codec.encode(`the result of branch ${call.branch}`, result);
@@ -186,7 +217,7 @@ export async function decideOnce<Tx>(
     if (undo === undefined || !(error instanceof BranchRefused)) throw error;
     // If a copy of the call succeeded since the rollback, this is a duplicate and returns its result.
     return once(async (tx) => {
-      await site.barrier(tx, { ...call, op: undo }, () => undefined);
+      await guard(site.rows, tx, { ...call, op: undo }, () => undefined);
       await onRefused?.(tx, error.reason);
       return { refused: error.reason };
     });

@@ -1,5 +1,6 @@
 /** Participants over a `Transport` of `@quorate/transport`. A request is a call as JSON, its answer `{ status, body }` as in HTTP. */
 import { functionOption, identifierOption, numberOption, optionNames } from '@quorate/runtime';
+import { sendDistinct } from './attempt-calls.js';
 import type { Participant } from './participant.js';
 import { answerRequest, type BranchResponse, encodeCall, resultOf } from './wire.js';
 
@@ -31,14 +32,15 @@ export function transportParticipant<Input = unknown, Output = unknown>(
   const to = identifierOption('to', options.to);
   const channel = identifierOption('channel', options.channel);
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
-  return async ({ signal, ...call }) => {
-    const answer = await transport.request(to, channel, Buffer.from(encodeCall(call)), {
-      timeoutMs,
-      ...(signal !== undefined && { signal }),
+  return (call) =>
+    sendDistinct(call, { barrier: JSON.stringify([to, channel]) }, async (position) => {
+      const answer = await transport.request(to, channel, Buffer.from(encodeCall(call, channel, position)), {
+        timeoutMs,
+        ...(call.signal !== undefined && { signal: call.signal }),
+      });
+      const { status, body } = decode(answer) as Partial<BranchResponse>;
+      return resultOf(to, call, { status: Number(status), text: JSON.stringify(body ?? {}) }) as Output;
     });
-    const { status, body } = decode(answer) as Partial<BranchResponse>;
-    return resultOf(to, call.op, Number(status), JSON.stringify(body ?? {})) as Output;
-  };
 }
 
 /** Serves a participant: `transport.respond(channel, transportHandler(stock))`. The transport bounds the size of a call. */

@@ -1,15 +1,17 @@
 /** Calls and answers between a coordinator and a participant in another process, whatever carries them. */
 import { asError, describeError, functionOption, InvalidOptionError, QuorateError } from '@quorate/runtime';
 import { UnstorableValueError } from '@quorate/runtime/internal';
-import { callOption } from './barrier-call.js';
-import { type BarrierOp, undoOf } from '../core/barrier.js';
-import { BranchRefused, SuspendedError } from '../errors.js';
+import { type BarrierCall, callerOption, callOption } from './barrier-call.js';
+import { undoOf } from '../core/barrier.js';
+import { digestOfJson } from './digest.js';
+import { conflictIn, isUnreachable, UnreachableError } from './error-kinds.js';
+import { BranchRefused, CallConflictError, SuspendedError } from '../errors.js';
 import type { BranchRequest, Participant } from './participant.js';
 import { decodeFields, encodeFields, isObject } from '../values.js';
 
 /** The answer of a participant: send `body` as JSON with this `status`. */
 export interface BranchResponse {
-  /** 200: done. 409: a definite refusal. 400: the request is not a call, or the result cannot be sent. */
+  /** 200: done. 409: a definite refusal. 400: the request is not a call, it conflicts with another, or the result cannot be sent. */
   readonly status: 200 | 400 | 409;
   readonly body: { readonly result?: unknown } | { readonly refused: string } | { readonly error: string };
 }
@@ -30,15 +32,24 @@ export async function answerBranch(work: () => unknown): Promise<BranchResponse>
       const body = { error: error.message, unstorable: true };
       return { status: 400, body };
     }
-    throw asError(error);
+    const conflict = conflictIn(error);
+    if (conflict === undefined) throw asError(error);
+    const body = { error: conflict.message, conflict: conflict.reason };
+    return { status: 400, body };
   }
 }
 
+/** An answer with any status. */
+export interface Answer {
+  readonly status: number;
+  readonly body: object;
+}
+
+/** The statuses of a participant, or of its proxy, that is down or overloaded. */
+const UNREACHABLE_STATUSES = [429, 502, 503, 504];
+
 /** Answers a request that anybody may have sent. `read` returns its parsed body, or throws. */
-export async function answerRequest(
-  perform: Participant<never>,
-  read: () => unknown,
-): Promise<BranchResponse> {
+export async function answerRequest(perform: Participant<never>, read: () => unknown): Promise<Answer> {
   let call: BranchRequest<never>;
   try {
     const body = await read();
@@ -46,42 +57,55 @@ export async function answerRequest(
       throw new InvalidOptionError('body', body, 'a JSON object, parsed before this handler');
     const { input, outputs = {} } = decodeFields(body);
     if (!isObject(outputs)) throw new InvalidOptionError('outputs', outputs, 'an object');
-    call = { ...callOption(body as unknown as BranchRequest), input: input as never, outputs };
+    const given = body as unknown as BranchRequest;
+    const caller = callerOption(given);
+    call = { ...callOption(given), ...(caller && { caller }), input: input as never, outputs };
   } catch (error) {
     return { status: 400, body: { error: describeError(error) } };
   }
-  return answerBranch(() => perform(call));
+  return answerBranch(() => perform(call)).catch((error: unknown) => {
+    if (!isUnreachable(error)) throw error;
+    return { status: 503, body: { error: 'the participant cannot reach a server that it needs' } };
+  });
 }
 
-/** The body of a request. */
-export function encodeCall({
-  gid,
-  branch,
-  op,
-  seq,
-  input,
-  outputs,
-}: BranchRequest<unknown, unknown>): string {
-  return JSON.stringify(encodeFields('the call', { gid, branch, op, seq, input, outputs }));
+/** The body of a request to the path or channel `route`. */
+export function encodeCall(call: BranchRequest<unknown, unknown>, route: string, position: number): string {
+  const { gid, branch, op, seq, input, outputs } = call;
+  const saga = callerOption(call);
+  const caller = saga && { ...saga, route: digestOfJson(route), position };
+  return JSON.stringify(encodeFields('the call', { gid, branch, op, seq, input, outputs, caller }));
+}
+
+/** An answer as it has arrived. */
+export interface Received {
+  readonly status: number;
+  readonly text: string;
+  readonly retryAfterMs?: number | undefined;
 }
 
 /** The result in an answer of `peer`. Throws for a refusal, and for an unknown outcome. */
-export function resultOf(peer: string, op: BarrierOp, status: number, text: string): unknown {
+export function resultOf(peer: string, call: BarrierCall, { status, text, retryAfterMs }: Received): unknown {
   // Express's `sendStatus` sends these words. Any other text may be the page of a proxy, and is no proof of the work.
   if (status >= 200 && status < 300) {
     const body: unknown = ['', 'OK', 'Created'].includes(text) ? undefined : JSON.parse(text);
     return isObject(body) ? resultIn(body) : undefined;
   }
-  const { refused, error, unstorable } = fieldsIn(text);
-  if (status === 409 && undoOf(op) !== undefined) {
+  const { refused, error, unstorable, conflict } = fieldsIn(text);
+  if (status === 409 && undoOf(call.op) !== undefined) {
     // A participant in another language may give any text as its reason.
     const reason = text === '' ? 'the participant answered 409' : text.slice(0, 1_000);
     throw new BranchRefused(typeof refused === 'string' ? refused : reason);
   }
   if (status === 400 && unstorable === true)
     throw new UnstorableValueError(`the result of ${peer}`, undefined, `storable (${String(error)})`);
+  if (status === 400 && typeof conflict === 'string')
+    throw new CallConflictError(call, conflict.slice(0, 1_000));
   const cure = status === 413 ? "; raise its limit for bodies, such as express.json({ limit: '16mb' })" : '';
-  throw new QuorateError('HTTP_STATUS', `${peer} answered ${status}: ${text.slice(0, 200)}${cure}`);
+  const message = `${peer} answered ${status}: ${text.slice(0, 200)}${cure}`;
+  if (UNREACHABLE_STATUSES.includes(status))
+    throw new UnreachableError('HTTP_STATUS', message, { retryAfterMs });
+  throw new QuorateError('HTTP_STATUS', message);
 }
 
 function resultIn(body: Readonly<Record<string, unknown>>): unknown {

@@ -1,7 +1,15 @@
 /** Stand-ins for time and for the barrier, with which users write the fake participants of a simulated saga. */
 import type { Simulation } from '@quorate/simulator';
-import { type BarrierCall, BranchRefused, type CancelBarrierResult, SuspendedError } from '@quorate/tcc-saga';
-import { barrierRows, barrierVerdict, isSuspended, undoOf } from '../core/barrier.js';
+import {
+  type BarrierCall,
+  BranchRefused,
+  CallConflictError,
+  type CancelBarrierResult,
+  SuspendedError,
+} from '@quorate/tcc-saga';
+import { barrierRows, barrierVerdict, isSuspended, openerOf, undoOf } from '../core/barrier.js';
+import { matchCall, type Stamp } from '../core/call-identity.js';
+import { stampOf } from '../participant/barrier-call.js';
 import { outputOf, type StoredOutput, storedOutput } from '../values.js';
 
 /** Tools for the fakes of a world. */
@@ -82,14 +90,22 @@ export class Tools implements WorldTools {
 }
 
 /** The rows of one branch, by operation. */
-type Rows = Map<string, { readonly reason: string; readonly refusal?: BranchRefused } & StoredOutput>;
+type Rows = Map<
+  string,
+  { readonly reason: string; readonly stamp?: Stamp; readonly refusal?: BranchRefused } & StoredOutput
+>;
 
 async function pass<T>(
   rows: Rows,
-  { gid, branch, op }: BarrierCall,
+  call: BarrierCall,
   work: () => T | Promise<T>,
   keepsRefusals: boolean,
 ): Promise<CancelBarrierResult<T>> {
+  const { gid, branch, op } = call;
+  const stamp = stampOf(call);
+  // A world has one service, whose ids are unique: only the calls of one step can meet.
+  const match = matchCall(op, stamp, rows.get(openerOf(op))?.stamp ?? {});
+  if (typeof match === 'object') throw new CallConflictError(call, match.conflict);
   const first = rows.get(op);
   if (first !== undefined) {
     if (isSuspended(op, first.reason)) throw new SuspendedError(gid, branch);
@@ -101,12 +117,12 @@ async function pass<T>(
   try {
     const result = empty ? undefined : await work();
     const stored = storedOutput(`the result of the ${op} of branch ${branch}`, result);
-    for (const row of missing) rows.set(row, { reason: op, ...stored });
+    for (const row of missing) rows.set(row, { reason: op, ...(!empty && { stamp }), ...stored });
     return { outcome: empty ? 'empty' : 'executed', result };
   } catch (error) {
     const undo = undoOf(op);
     if (keepsRefusals && undo !== undefined && error instanceof BranchRefused)
-      rows.set(op, { reason: op, refusal: error }).set(undo, { reason: undo });
+      rows.set(op, { reason: op, stamp, refusal: error }).set(undo, { reason: undo });
     throw error;
   }
 }

@@ -1,1 +1,1 @@
-insert ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?), (?, ?, ?, ?, ?)
+insert ignore into tx_barrier (gid, branch, op, seq, reason, stamp) values (?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?)

@@ -1,1 +1,1 @@
-insert or ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?)
+insert or ignore into tx_barrier (gid, branch, op, seq, reason, stamp) values (?, ?, ?, ?, ?, ?)

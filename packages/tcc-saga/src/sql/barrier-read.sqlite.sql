@@ -1,1 +1,1 @@
-select reason, result from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?
+select reason, result, stamp from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?

@@ -1,6 +1,7 @@
 import type { Runtime } from '@quorate/runtime';
 import { renewalSchedule, shareIdentity } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
+import type { CallerScope } from '../core/call-identity.js';
 
 /**
  * The durable state of an instance: a `TccRecord` or a `SagaRecord`. Stores look only at status and reason; the others are
@@ -11,6 +12,8 @@ export interface InstanceRecord {
   readonly reason?: string;
   /** The context of the code that began it; left out if there is none. */
   readonly headers?: Readonly<Record<string, string>>;
+  /** The service and schema that began it. The ids of children and of later runs are unique without them. */
+  readonly scope?: CallerScope;
 }
 
 /** A row to insert. */

@@ -28,6 +28,7 @@ import fc from 'fast-check';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { testDistinctCalls, throughParticipant } from './distinct-calls.js';
 import { sagaServer, uniqueId } from './support.js';
 
 type Stock = Participant<number>;
@@ -183,6 +184,8 @@ describe.each(['postgres', 'mysql'] as const)('a participant on %s', (kind) => {
       expect(answers).toMatchObject([{ status }, { status }]);
     }
   });
+
+  testDistinctCalls(throughParticipant((operations) => participant(database.db, operations)));
 
   it('names the operation that it lacks', async () => {
     expect(() => participant(database.db, { try: () => 1, confirm: () => 1 })).toThrow(/cancel/);

@@ -5,6 +5,7 @@ import { service, startRedisCluster } from '@quorate/testing';
 import { Cluster, Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { testDistinctCalls } from './distinct-calls.js';
 import { sagaServer, uniqueId } from './support.js';
 
 type Client = RedisScriptClient & { get(key: string): Promise<unknown> };
@@ -46,6 +47,23 @@ describe.each(Object.entries(clients))('the barrier in Redis, through %s', (_, c
     opened = await connect();
   });
   afterAll(() => opened.close());
+
+  testDistinctCalls(async (call, token) => {
+    const { outcome, result } = await redisBarrier(opened.client, call, {
+      script: 'return ARGV[1]',
+      args: [token],
+    });
+    return { ran: outcome === 'executed', result };
+  });
+
+  it('refuses a second script in one attempt that has no seq of its own', async () => {
+    const gid = uniqueId('lines');
+    const call = { gid, branch: 'a', op: 'run', caller: { id: gid, saga: 'order' } } as const;
+    const reserve = (sku: string) =>
+      redisBarrier(opened.client, call, { script: 'return ARGV[1]', args: [sku] });
+    await reserve('lamp');
+    await expect(reserve('desk')).rejects.toMatchObject({ code: 'CALL_CONFLICT' });
+  });
 
   function branch() {
     const gid = `{${uniqueId('gid')}}`;

@@ -1,0 +1,45 @@
+/** The count and the history of a step's failed attempts. */
+import type { RetryTerms, StepResult } from './saga-events.js';
+import type { SagaOp, StepRecord } from './saga-record.js';
+
+/** The number of failed attempts that a step remembers. */
+const KEPT_FAILURES = 5;
+
+/** The number of failures of an operation, with those that used no attempt. */
+export function failureCount(step: StepRecord | undefined, op: SagaOp): number {
+  return (step?.attempts ?? 0) + (step?.spared?.op === op ? step.spared.count : 0);
+}
+
+/** The fields of a step that a failure changes. */
+export function afterFailure(
+  known: StepRecord,
+  op: SagaOp,
+  failure: RetryTerms & { readonly error: string; readonly stack?: string | undefined },
+  nowMs: number,
+): Pick<StepRecord, 'spared' | 'failures' | 'dueMs'> & { readonly attempts: number } {
+  const { error, stack, retryMs, usesAttempt = true, outageMs } = failure;
+  const attempt = failureCount(known, op) + 1;
+  const attempts = (known.attempts ?? 0) + (usesAttempt ? 1 : 0);
+  const count = attempt - attempts;
+  const earlier = (known.failures ?? [])
+    .slice(1 - KEPT_FAILURES)
+    .map((one) => ({ op: one.op, attempt: one.attempt, atMs: one.atMs, error: one.error }));
+  return {
+    attempts,
+    ...(count > 0 && { spared: { op, count, ...(outageMs !== undefined && { outageMs }) } }),
+    failures: [...earlier, { op, attempt, atMs: nowMs, error, ...(stack !== undefined && { stack }) }],
+    dueMs: nowMs + retryMs,
+  };
+}
+
+/** Whether an attempt has failed, and another cannot help. */
+export function isFinalFailure(result: StepResult): boolean {
+  return result.outcome === 'failed' && result.isFinal === true;
+}
+
+/** The result of a run that cannot be given up. After a final failure it waits for a person. */
+export function withoutGivingUp(result: StepResult): StepResult {
+  return result.outcome === 'failed' && isFinalFailure(result)
+    ? { outcome: 'unstorable', error: result.error }
+    : result;
+}

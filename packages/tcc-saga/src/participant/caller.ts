@@ -1,0 +1,52 @@
+/** The field `caller` of the contexts of steps and branches. */
+import { identifierOption } from '@quorate/runtime';
+import type { Caller } from '../core/call-identity.js';
+import type { SagaOp, StepRecord } from '../core/saga.js';
+import { CallConflictError } from '../errors.js';
+import type { ClaimedInstance, InstanceRecord } from '../stores/store.js';
+import { digestOfJson } from './digest.js';
+import { isConflictText } from './error-kinds.js';
+
+/** A digest for each attempt would cost steps times input. */
+const digests = new WeakMap<ClaimedInstance, string>();
+
+/** A new object for one attempt. It follows from what is stored, so every coordinator makes the same. */
+export function callerOf(instance: ClaimedInstance): Caller {
+  const digest = digests.get(instance) ?? digestOfJson(instance.input);
+  digests.set(instance, digest);
+  return { ...instance.record.scope, id: instance.id, saga: instance.definition, digest };
+}
+
+/**
+ * The same for a step.
+ * @throws CallConflictError for the compensation of a step whose run met another call's row, because it would meet that row too
+ */
+export function callerOfStep(
+  instance: ClaimedInstance,
+  op: SagaOp,
+  branch: string,
+  step: StepRecord | undefined,
+): Caller {
+  if (op === 'compensate' && isConflictText(step?.error))
+    throw new CallConflictError(
+      { gid: instance.id, branch, op },
+      "its run met another call's row, so it could undo that call; undo the step by hand, and skip it",
+    );
+  return callerOf(instance);
+}
+
+/** The field of a new instance's record that says who began it; empty if the coordinator has neither a service nor a schema. */
+export function scopeOption({
+  db,
+  service,
+}: {
+  readonly db: object;
+  readonly service?: string | undefined;
+}): Pick<InstanceRecord, 'scope'> {
+  const { quorateSchema: schema } = db as { readonly quorateSchema?: string };
+  const scope = {
+    ...(service !== undefined && { service: identifierOption('service', service) }),
+    ...(schema !== undefined && { schema }),
+  };
+  return Object.keys(scope).length === 0 ? {} : { scope };
+}

@@ -1,0 +1,29 @@
+/** Digests of values. Barriers store them, so the digest of a value must never change. */
+import { createHash } from 'node:crypto';
+import { codec, isObject } from '../values.js';
+
+/** JSON that does not depend on the order of keys, which databases and proxies change. */
+export function canonicalJson(json: unknown): string {
+  if (Array.isArray(json)) return `[${json.map(canonicalJson).join(',')}]`;
+  if (!isObject(json)) return JSON.stringify(json ?? null);
+  const members = Object.keys(json)
+    .sort()
+    .map((key) => `${JSON.stringify(key)}:${canonicalJson(json[key])}`);
+  return `{${members.join(',')}}`;
+}
+
+/** The first 96 bits of the SHA-256 of a JSON value. */
+export function digestOfJson(json: unknown): string {
+  return createHash('sha256').update(canonicalJson(json)).digest('base64url').slice(0, 16);
+}
+
+/** The digest of a value as it travels; undefined if there is no value, or if it is not data. */
+export function digestOf(value: unknown): string | undefined {
+  if (value === undefined) return undefined;
+  try {
+    return digestOfJson(JSON.parse(codec.encode('input', value).text));
+  } catch {
+    // A barrier stores no input, so it has no reason to refuse one.
+    return undefined;
+  }
+}

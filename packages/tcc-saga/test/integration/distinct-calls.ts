@@ -1,0 +1,124 @@
+// The tests that every store of the barrier must pass for calls that have the same key.
+import { randomUUID } from 'node:crypto';
+import { errorCode } from '@quorate/runtime';
+import type { BarrierOp, BranchRequest, Caller } from '@quorate/tcc-saga';
+import fc from 'fast-check';
+import { expect, it } from 'vitest';
+
+/** Guards work that returns `token`. Resolves with whether the work ran, and with the result of a try or run. */
+export type Guarded = (call: BranchRequest, token: string) => Promise<{ ran: boolean; result: unknown }>;
+
+type Who = Omit<Caller, 'id'>;
+const SHOP: Who = { service: 'shop', schema: 'a', saga: 'checkout', digest: 'x' };
+const CALLERS: readonly Who[] = [
+  SHOP,
+  { ...SHOP, service: 'club' },
+  { ...SHOP, schema: 'b' },
+  { ...SHOP, saga: 'renewal' },
+];
+
+export function testDistinctCalls(guarded: Guarded): void {
+  /** Calls with a new id. An answer is `ran`, `skipped`, the token of an earlier call, or the code of an error. */
+  function newKey() {
+    const gid = randomUUID();
+    let count = 0;
+    return (op: BarrierOp, who: Who | undefined, input?: unknown, seq = 0): Promise<unknown> =>
+      guarded(
+        { gid, branch: 'é'.repeat(127), op, seq, input, outputs: {}, caller: who && { ...who, id: gid } },
+        `call ${String(count++)}`,
+      ).then(
+        ({ ran, result }) => (ran ? 'ran' : op === 'run' || op === 'try' ? result : 'skipped'),
+        (error: unknown) => errorCode(error) ?? error,
+      );
+  }
+
+  it('answers each caller as if it were alone, in any order of calls', async () => {
+    const one = fc.record({
+      who: fc.nat(3),
+      seq: fc.nat(1),
+      op: fc.constantFrom('try', 'confirm', 'cancel'),
+    });
+    const property = fc.asyncProperty(fc.array(one, { minLength: 20, maxLength: 20 }), async (calls) => {
+      const call = newKey();
+      const ledger = new Map<string, { tried?: string; confirm?: true; cancel?: true }>();
+      for (const [at, { who, seq, op }] of calls.entries()) {
+        const own = ledger.get([who, seq].join()) ?? {};
+        ledger.set([who, seq].join(), own);
+        if (op === 'try') {
+          const expected = own.tried ?? (own.cancel ? 'BARRIER_SUSPENDED' : 'ran');
+          expect(await call(op, CALLERS[who], 'lamp', seq)).toBe(expected);
+          if (expected === 'ran') own.tried = `call ${String(at)}`;
+        } else {
+          // A coordinator confirms only what was tried.
+          const second = own.tried === undefined ? 'cancel' : op;
+          const runs = own.tried !== undefined && own[second] === undefined;
+          expect(await call(second, CALLERS[who], at, seq)).toBe(runs ? 'ran' : 'skipped');
+          own[second] = true;
+        }
+      }
+    });
+    await fc.assert(property, { numRuns: 5 });
+  });
+
+  it('runs the calls of two services once each when their copies arrive together', async () => {
+    const call = newKey();
+    const answers = await Promise.all([0, 1, 0, 1].map((who) => call('run', CALLERS[who], 1)));
+    for (const who of [0, 1]) {
+      const first = answers[who] === 'ran' ? who : who + 2;
+      expect([answers[first], answers[(first + 2) % 4]]).toEqual(['ran', `call ${String(first)}`]);
+    }
+  });
+
+  it('refuses another input, but not another order of its keys', async () => {
+    const call = newKey();
+    await call('run', SHOP, { sku: 'lamp', at: new Date(5) });
+    expect(await call('run', SHOP, { sku: 'desk', at: new Date(5) })).toBe('CALL_CONFLICT');
+    expect(await call('run', SHOP, { at: new Date(5), sku: 'lamp' })).toBe('call 0');
+    expect(await call('compensate', { ...SHOP, hadConflict: true }, 'desk')).toBe('CALL_CONFLICT');
+    expect(await call('compensate', SHOP, 'the receipt')).toBe('ran');
+  });
+
+  it('lets a namesake with another input neither get the result nor undo the work', async () => {
+    const call = newKey();
+    await call('run', SHOP, 1);
+    expect(await call('run', { ...SHOP, digest: 'y' }, 1)).toBe('CALL_CONFLICT');
+    expect(await call('compensate', { ...SHOP, digest: 'y' }, 1)).toBe('skipped');
+    expect(await call('compensate', SHOP, 1)).toBe('ran');
+  });
+
+  it.each([
+    ['first', undefined, SHOP],
+    ['later', SHOP, undefined],
+  ])('finds the row when the %s call is of a coordinator that names no caller', async (_, first, later) => {
+    const call = newKey();
+    await call('run', first, 1);
+    expect(await call('run', later, 1)).toBe('call 0');
+    expect(await call('compensate', later, 'the receipt')).toBe('ran');
+  });
+
+  it.each([SHOP, undefined])(
+    'lets no unnamed caller undo the call that it conflicted with',
+    async (first) => {
+      const call = newKey();
+      await call('run', first, 'Ada');
+      expect(await call('run', undefined, 'Bob')).toBe('CALL_CONFLICT');
+      expect(await call('compensate', undefined, 'Bob')).toBe('CALL_CONFLICT');
+      expect(await call('compensate', first, 'Ada')).toBe('ran');
+    },
+  );
+}
+
+/** Guards with a participant that `make` builds from its operations. */
+export function throughParticipant(
+  make: (operations: Record<BarrierOp, () => string>) => (call: BranchRequest) => Promise<unknown>,
+): Guarded {
+  return async (call, token) => {
+    let ran = false;
+    const work = (): string => {
+      ran = true;
+      return token;
+    };
+    const result = await make({ try: work, confirm: work, cancel: work, run: work, compensate: work })(call);
+    return { ran, result };
+  };
+}

@@ -1,0 +1,279 @@
+// Sagas of several services that call one participant over HTTP, with default options.
+import { once } from 'node:events';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { inSchema, migrate } from '@quorate/sql';
+import { sqliteDatabase } from '@quorate/sql/sqlite';
+import {
+  type AnyDefinition,
+  barrier,
+  barrierSchema,
+  branchOf,
+  type BranchRequest,
+  choreography,
+  type Coordinator,
+  createCoordinator,
+  defineSaga,
+  defineTcc,
+  httpParticipant,
+  memoryStore,
+  type Operation,
+  type Participant,
+  participant,
+  pruneBarrier,
+  routeHandler,
+  saga,
+} from '@quorate/tcc-saga';
+import Database from 'better-sqlite3';
+import express from 'express';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { testDistinctCalls, throughParticipant } from './distinct-calls.js';
+
+let db: ReturnType<typeof sqliteDatabase>;
+let effects: string[];
+beforeEach(async () => {
+  const client = new Database(':memory:');
+  [db, effects] = [sqliteDatabase(client), []];
+  await migrate(db, barrierSchema);
+  return () => client.close();
+});
+
+function newStock(): Participant<string, string> {
+  const act: Operation<string, string, 'sqlite'> = (_, { op, input }) =>
+    `receipt ${String(effects.push(`${op} ${input}`))}`;
+  return participant(db, { try: act, confirm: act, cancel: act, run: act, compensate: act });
+}
+
+async function listen(listener: RequestListener): Promise<string> {
+  const server = createServer(listener);
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => {
+    server.close().closeAllConnections();
+  });
+  return `http://127.0.0.1:${String((server.address() as AddressInfo).port)}`;
+}
+
+async function remote(perform = newStock(), path = '/stock'): Promise<Participant<string, string>> {
+  return httpParticipant((await listen(express().use(express.json(), routeHandler(perform)))) + path);
+}
+
+/** A service with a database of its own, which has begun the saga 1001. */
+async function begun(definition: AnyDefinition, input: unknown, service?: string): Promise<Coordinator> {
+  const coordinator = createCoordinator({
+    db: memoryStore(),
+    service,
+    definitions: [definition],
+    onError: () => undefined,
+  });
+  onTestFinished(() => coordinator.close({ drainMs: 0 }));
+  await coordinator.start();
+  await coordinator.begin(definition, { id: '1001', input });
+  return coordinator;
+}
+
+const reaches = (coordinator: Coordinator, state: object): Promise<void> =>
+  vi.waitFor(
+    async () => {
+      expect(await coordinator.status('1001')).toMatchObject(state);
+    },
+    { timeout: 30_000, interval: 10 },
+  );
+const CONFLICT = { status: 'stuck', error: expect.stringContaining('CALL_CONFLICT') as unknown };
+
+type Work = Participant<string>;
+const KINDS = {
+  function: (work: Work, name = 'checkout') =>
+    defineSaga<string, unknown>(name, (s) => s.step('stock', { run: work, compensate: work })),
+  declared: (work: Work, name = 'checkout') =>
+    saga<string>(name).step('stock', { run: work, compensate: work }),
+  tcc: (work: Work, name = 'checkout') =>
+    defineTcc<string>({ name, deadlineMs: 60_000, branches: { stock: branchOf(work) } }),
+};
+
+describe('the barrier on SQLite', () => {
+  testDistinctCalls(throughParticipant((operations) => participant(db, operations)));
+});
+
+it.each(Object.entries(KINDS))('gives each %s with the same id its own receipt', async (_, define) => {
+  const stock = await remote();
+  const receipt = async (name: string, service?: string): Promise<unknown> =>
+    JSON.stringify((await (await begun(define(stock, name), 'lamp', service)).wait('1001')).outputs);
+  const receipts = [
+    await receipt('checkout', 'shop'),
+    await receipt('checkout', 'club'),
+    await receipt('renewal'),
+  ];
+  expect(new Set(receipts).size).toBe(3);
+  // As after a restore of the coordinator's database.
+  expect(await receipt('checkout', 'club')).toBe(receipts[1]);
+});
+
+describe.each([
+  ['function', KINDS.function],
+  ['declared', KINDS.declared],
+])('a %s saga', (_, define) => {
+  it('has calls of its own in a rerun, whose id is the same in both services', async () => {
+    const stock = await remote();
+    for (const service of ['shop', 'club']) {
+      const coordinator = await begun(define(stock), 'lamp', service);
+      await coordinator.wait('1001');
+      await coordinator.wait((await coordinator.rerun('1001', 'stock')).id);
+    }
+    expect(effects).toHaveLength(4);
+  });
+
+  it('is stuck behind a namesake, and undoes nothing when it is cancelled', async () => {
+    const stock = await remote();
+    await (await begun(define(stock), 'lamp')).wait('1001');
+    const second = await begun(define(stock), 'desk');
+    await reaches(second, CONFLICT);
+    await second.cancel('1001');
+    await reaches(second, { status: 'stuck', steps: { stock: { state: 'stuck' } } });
+    await second.skip('1001', 'stock');
+    expect(await second.wait('1001')).toMatchObject({ status: 'compensated' });
+    expect(effects).toEqual(['run lamp']);
+  });
+
+  it.each(['desk', 'lamp'])(
+    'is stuck at a second call for a %s, until the calls are numbered',
+    async (sku) => {
+      const stock = await remote();
+      let isNumbered = false;
+      const coordinator = await begun(
+        define(async (call) => {
+          for (const [seq, input] of ['lamp', sku].entries())
+            await stock({ ...call, input, ...(isNumbered && { seq }) });
+        }),
+        '',
+      );
+      await reaches(coordinator, CONFLICT);
+      isNumbered = true;
+      await coordinator.retry('1001');
+      expect(await coordinator.wait('1001')).toMatchObject({ status: 'completed' });
+      expect(effects).toEqual(['run lamp', `run ${sku}`]);
+    },
+  );
+});
+
+it.each([true, false])(
+  'is stuck when a step calls two participants on one database (HTTP: %s)',
+  async (isRemote) => {
+    const [one, other] = isRemote
+      ? [await remote(), await remote(newStock(), '/gifts')]
+      : [newStock(), newStock()];
+    await reaches(
+      await begun(
+        KINDS.function((call) => Promise.all([one(call), other(call)])),
+        'lamp',
+      ),
+      CONFLICT,
+    );
+  },
+);
+
+it('lets a TCC cancel none of the lines that a conflict kept from being tried', async () => {
+  const stock = await remote();
+  const coordinator = await begun(
+    KINDS.tcc(async (call) => {
+      for (const input of call.op === 'try' ? ['lamp', 'desk'] : ['desk', 'lamp'])
+        await stock({ ...call, input });
+    }),
+    '',
+  );
+  await reaches(coordinator, { branches: { stock: { tryError: CONFLICT.error } } });
+  await coordinator.cancel('1001');
+  await reaches(coordinator, { branches: { stock: { secondError: CONFLICT.error } } });
+  expect(effects).toEqual(['try lamp']);
+});
+
+it('lets a saga address the row of another one on purpose', async () => {
+  const stock = await remote();
+  await stock({
+    gid: '7',
+    branch: 'stock',
+    op: 'run',
+    input: 'lamp',
+    outputs: {},
+    caller: { id: '7', saga: 'checkout' },
+  });
+  await (
+    await begun(
+      KINDS.function((call) => stock({ ...call, gid: '7', op: 'compensate' }), 'refund'),
+      'lamp',
+    )
+  ).wait('1001');
+  expect(effects).toEqual(['run lamp', 'compensate lamp']);
+});
+
+const callOf = (name: string): BranchRequest<string> => ({
+  gid: '1',
+  branch: 'b',
+  op: 'run',
+  input: name,
+  outputs: {},
+  caller: { id: '1', saga: name },
+});
+
+it("keeps the first caller's rows for as long as those of a later one", async () => {
+  const stock = newStock();
+  await stock(callOf('checkout'));
+  await db.query('update tx_barrier set created_at = 0');
+  await stock(callOf('renewal'));
+  await pruneBarrier(db, { olderThanMs: 3_600_000 });
+  expect(await stock(callOf('renewal'))).toBe('receipt 2');
+});
+
+it('refuses to begin a choreography with a taken id and another input', async () => {
+  const publisher = { publish: () => Promise.resolve() };
+  const first = choreography<string>('order', ['a', 'b']).join('a', {
+    db,
+    publisher,
+    run: () => 1,
+    compensate: () => 1,
+  });
+  await first.begin('1001', 'lamp');
+  await first.begin('1001', 'lamp');
+  await expect(first.begin('1001', 'desk')).rejects.toMatchObject({ code: 'CALL_CONFLICT' });
+});
+
+it('says where it looked for its table', async () => {
+  await expect(inSchema(db, 'stock').transaction((tx) => barrier(tx, callOf('a'), () => 1))).rejects.toThrow(
+    /in the schema "stock".*inSchema\(tx, schema\).*Only if no schema has it/,
+  );
+});
+
+describe('a participant that is down', () => {
+  const spared = { steps: { stock: { attempts: 0, spared: { op: 'run' } } } };
+
+  it.each([429, 502, 503, 504])(
+    'costs no attempt for the status %i, and gets its Retry-After',
+    async (status) => {
+      const url = await listen((_, response) => response.writeHead(status, { 'retry-after': '600' }).end());
+      const coordinator = await begun(KINDS.function(httpParticipant(url)), 'lamp');
+      await reaches(coordinator, spared);
+      const { nextRunAt, createdAt } = (await coordinator.status('1001')) ?? {};
+      expect(Number(nextRunAt) - Number(createdAt)).toBeGreaterThan(599_000);
+    },
+  );
+
+  it('costs none for a broken connection, and is named in the health', async () => {
+    const url = await listen((request) => request.socket.destroy());
+    await reaches(
+      await begun(
+        KINDS.function(() => fetch(url)),
+        'lamp',
+      ),
+      spared,
+    );
+    const coordinator = await begun(KINDS.function(httpParticipant(`${url}/stock?key=secret`)), 'lamp');
+    await reaches(coordinator, spared);
+    expect(coordinator.health().lastError?.message).toContain(`${url}/stock cannot be reached`);
+  });
+
+  it('costs none while its own database restarts', async () => {
+    const stock = await remote(() =>
+      Promise.reject(Object.assign(new Error('shutting down'), { code: '57P01' })),
+    );
+    await reaches(await begun(KINDS.function(stock), 'lamp'), spared);
+  });
+});
