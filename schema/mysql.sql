@@ -357,6 +357,7 @@ create table tx_barrier (
   reason varbinary(16) not null,
   result longtext character set utf8mb4 collate utf8mb4_bin,
   created_at datetime(3) not null default utc_timestamp(3),
+  stamp text character set utf8mb4 collate utf8mb4_bin,
   key tx_barrier_created (created_at),
   primary key (gid, branch, op, seq)
 ) engine = InnoDB;

@@ -423,6 +423,7 @@ create table tx_barrier (
   reason text not null,
   result json,
   created_at timestamp with time zone not null default clock_timestamp(),
+  stamp text,
   constraint tx_barrier_op_check CHECK (op = ANY (ARRAY['try'::text, 'confirm'::text, 'cancel'::text, 'run'::text, 'compensate'::text])),
   constraint tx_barrier_pkey PRIMARY KEY (gid, branch, op, seq)
 );

@@ -261,7 +261,7 @@ CREATE TABLE tx_barrier (
   -- The op of the call that put the row in: the row of a try with the reason 'cancel' forbids that try.
   reason text not null,
   result text,
-  created_at integer not null default (cast(round(unixepoch('subsec') * 1000) as integer)),
+  created_at integer not null default (cast(round(unixepoch('subsec') * 1000) as integer)), stamp text,
   primary key (gid, branch, op, seq)
 );
 CREATE INDEX tx_barrier_created on tx_barrier (created_at);
