@@ -143,7 +143,7 @@ class Comparison {
   }
 
   named(before: Reference, now: Reference, flow: Flow, within: readonly string[] = []): Finding[] {
-    const path = labelOf(before.ref);
+    const path = nameOf(before);
     const [old, current] = [expand(before, this.#before), expand(now, this.#now)];
     const isSealed = this.#sealed.has(path) || (isShape(old) && old.nominal === true);
     return this.#types(old, current, { path, flow: flow === 'in' && isSealed ? 'out' : flow, within });
@@ -152,7 +152,7 @@ class Comparison {
   /** Compares two types as unions: each old part needs its counterpart, and what flows out needs no new handling. */
   #types(before: Type, now: Type, place: Place): Finding[] {
     const { path, flow } = place;
-    if (isReference(before) && isReference(now) && labelOf(before.ref) === labelOf(now.ref))
+    if (isReference(before) && isReference(now) && nameOf(before) === nameOf(now))
       return [{ before, now, flow }];
     const [olds, news] = [partsOf(before, this.#before), partsOf(now, this.#now)];
     const isOpen = (parts: Type[]): boolean => parts.includes('unknown') || parts.includes('any');
@@ -186,7 +186,7 @@ class Comparison {
 
   #composites(before: Composite, now: Composite, place: Place): Finding[] {
     if (isReference(before) || isReference(now)) {
-      if (isReference(before) && isReference(now) && labelOf(before.ref) === labelOf(now.ref))
+      if (isReference(before) && isReference(now) && nameOf(before) === nameOf(now))
         return [{ before, now, flow: place.flow }];
       const pair = `${place.flow} ${printType(before)} ${printType(now)}`;
       if (place.within.includes(pair) || place.within.length > 4) return [];
@@ -284,6 +284,11 @@ function closest<T>(
   return candidates
     .map((candidate) => ({ candidate, findings: compare(candidate) }))
     .reduce((best, next) => (cost(next.findings) < cost(best.findings) ? next : best));
+}
+
+/** The name by which releases and api/exceptions.json know a type. The types of three packages were released in one. */
+function nameOf({ ref }: Reference): string {
+  return labelOf(ref).replace(/^(outbox|brokers|table-sync)#/, 'outbox-and-event-sync#');
 }
 
 function isComposite(type: Type): type is Composite {

@@ -32,4 +32,4 @@ export { synchronize, type SynchronizeOptions, type SyncProgress } from './run/s
 export { syncSchema } from './schema.js';
 export type { TableNames } from './tables/table-layout.js';
 export { type Exchange, remoteTarget, serveTarget } from './remote/transfer.js';
-export type { ValidationOptions } from './run/validation.js';
+export type { RowSchema, ValidationOptions } from './run/validation.js';

@@ -1,12 +1,29 @@
 /** The validate step: keeps changes from a target that break a schema or a business rule. */
 import { InvalidOptionError } from '@quorate/runtime';
-import { describeIssues, type StandardSchemaV1 } from '@quorate/runtime/internal';
+import { describeIssues } from '@quorate/runtime/internal';
 import type { Change } from '../contract.js';
+
+/** A schema of any library that follows Standard Schema (https://standardschema.dev). */
+export interface RowSchema {
+  readonly '~standard': {
+    readonly version: 1;
+    readonly vendor: string;
+    readonly validate: (value: unknown) => RowCheck | Promise<RowCheck>;
+  };
+}
+
+type RowCheck =
+  { readonly value: unknown; readonly issues?: undefined } | { readonly issues: readonly RowIssue[] };
+
+interface RowIssue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
 
 /** The checks that a change has to pass. */
 export interface ValidationOptions<Row> {
   /** Checks each row as it was collected, by any library that follows Standard Schema. The row stays as it is. */
-  readonly schema?: StandardSchemaV1;
+  readonly schema?: RowSchema;
   /** Returns the reason why a change must not reach the target, or undefined if it may. An error ends the run. */
   readonly validate?: (change: Change<Row>) => string | undefined | Promise<string | undefined>;
   /** Keeps a change that did not pass. Required with a check, so that nothing is lost. Called again after a crash. */
