@@ -1,5 +1,5 @@
 import { InvalidOptionError, type Timer, validUntilMs } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, SerialQueue } from '@quorate/runtime/internal';
 import { acquire, type Granted, type WaitOptions } from './acquisition.js';
 import { callBackend, releaseClaim, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';
@@ -103,8 +103,7 @@ export class LockLease implements ReadWriteLease {
   /** Ends renewals and conversions when the lease is over. */
   readonly #over = new Cancellation();
   #released: Promise<ReleaseResult> | undefined;
-  /** The last conversion; the next one waits for it. */
-  #conversion: Promise<unknown> = Promise.resolve();
+  readonly #conversions = new SerialQueue();
 
   constructor(
     shared: Shared,
@@ -258,9 +257,7 @@ export class LockLease implements ReadWriteLease {
 
   async #convert(mode: 'exclusive' | 'shared', wait: WaitOptions): Promise<void> {
     if (this.mode === 'permits') throw new InvalidOptionError('mode', mode, 'of a read-write lock');
-    const conversion = this.#conversion.then(() => this.#convertNow(mode, wait));
-    this.#conversion = conversion.catch(() => undefined);
-    await conversion;
+    await this.#conversions.run(() => this.#convertNow(mode, wait));
   }
 
   async #convertNow(mode: 'exclusive' | 'shared', wait: WaitOptions): Promise<void> {

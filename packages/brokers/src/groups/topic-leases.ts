@@ -1,6 +1,7 @@
 // One record for each ordered group says which member receives which topics. It stands where earlier releases keep the
 // token of their one receiving member: they take it for somebody's token, and a token counts here as holding all topics.
 import type { Runtime } from '@quorate/runtime';
+import { SerialQueue } from '@quorate/runtime/internal';
 import type { ConsumeRequest, LeaseRecord } from '../contract.js';
 import { PartitionShare } from './partition-share.js';
 
@@ -43,7 +44,7 @@ export class TopicLeases {
   #renewals = 0;
   /** The record as this member has left it, if it was alone there. A renewal then needs no read. */
   #alone: string | undefined;
-  #lastCall: Promise<unknown> = Promise.resolve();
+  readonly #calls = new SerialQueue();
   readonly #wants: string;
   readonly #team: string | undefined;
   /** The partitions of the held topics that are this member's, if the request is partitioned. */
@@ -72,9 +73,7 @@ export class TopicLeases {
   readonly lease = (token: string, leaseMs: number, signal?: AbortSignal): Promise<boolean> => {
     if (this.share === undefined) return this.#renew(token, leaseMs, signal);
     // A late answer must not bring back a partition that a later call has given away.
-    const call = this.#lastCall.then(() => this.#renew(token, leaseMs, signal));
-    this.#lastCall = call.catch(() => undefined);
-    return call;
+    return this.#calls.run(() => this.#renew(token, leaseMs, signal));
   };
 
   async #renew(token: string, leaseMs: number, signal: AbortSignal | undefined): Promise<boolean> {

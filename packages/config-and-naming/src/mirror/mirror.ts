@@ -6,7 +6,14 @@ import {
   type Health,
   type Runtime,
 } from '@quorate/runtime';
-import { drainOption, type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
+import {
+  drainOption,
+  type Loop,
+  SerialQueue,
+  settleWithin,
+  startLoop,
+  type Turn,
+} from '@quorate/runtime/internal';
 import { silenceMs, timeoutOption } from './bounded-backend.js';
 import type { Backend, Entry, WatchEvent } from '../contract.js';
 import { ConfigError } from '../errors.js';
@@ -117,7 +124,7 @@ export class Mirror {
   /** By the wall clock, because it may be that of an earlier run. */
   #confirmedAt = 0;
   #savedAt = 0;
-  #saving: Promise<void> = Promise.resolve();
+  readonly #saves = new SerialQueue();
   #loop: Loop | undefined;
 
   constructor(options: Options, prefix: string, follower: Follower) {
@@ -165,7 +172,7 @@ export class Mirror {
   async close(drainMs?: number): Promise<void> {
     const waitMs = drainOption(drainMs);
     await this.#loop?.stop(0);
-    await settleWithin(this.#options.runtime, waitMs, this.#saving);
+    await settleWithin(this.#options.runtime, waitMs, this.#saves.settled());
   }
 
   async #follow({ signal, progress }: Turn): Promise<number> {
@@ -198,7 +205,7 @@ export class Mirror {
     if (copy === undefined) return;
     this.#savedAt = this.#confirmedAt;
     const wanted = this.#savedAt;
-    this.#saving = this.#saving.then(async () => {
+    void this.#saves.run(async () => {
       if (wanted !== this.#savedAt) return;
       const saved: SavedCopy = {
         version: 1,

@@ -6,6 +6,7 @@ import {
   identifierOption,
   type Runtime,
 } from '@quorate/runtime';
+import { SerialQueue } from '@quorate/runtime/internal';
 import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import { setMaxListeners } from 'node:events';
 import type { OwnCopy } from '../backup/group-source.js';
@@ -68,7 +69,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   readonly #changed: Condition;
   /** Changes wait here while earlier ones are being stored. */
   readonly #queue: QueuedChange[] = [];
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  readonly #turns = new SerialQueue();
   #notes: CausalNotes;
   #applied: VersionVector;
   /** The highest number of a change that was seen of each disk. It may be above what is applied. */
@@ -96,7 +97,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#compaction = new Compaction(parts, {
       applied: () => this.#applied,
       notes: () => this.#notes,
-      inTurn: (work) => this.#inTurn(work),
+      inTurn: (work) => this.#turns.run(work),
     });
     this.data = new CausalData(parts, {
       stopped: this.#closing.signal,
@@ -169,7 +170,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
 
   async finishStep(roster: RosterView): Promise<boolean> {
     // A leaver takes no more writes, and those in its queue are in its log before the others read that to the end.
-    await this.#lastTurn;
+    await this.#turns.settled();
     if (!roster.stays) return true;
     // The member that was away may be the last other one.
     if (roster.others.length === 0) await this.#finishRefill();
@@ -202,7 +203,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   async stop(reason: ReplicationError): Promise<void> {
     this.#closing.abort(reason);
     await Promise.all([this.#stopFollowing?.(), this.#expiring.stop()]);
-    await this.#lastTurn;
+    await this.#turns.settled();
   }
 
   // Writes.
@@ -227,7 +228,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.parts.membership.checkServing();
     const stored = deferred<CausalChange | undefined>();
     this.#queue.push({ own, stored });
-    void this.#inTurn(() => this.#store());
+    void this.#turns.run(() => this.#store());
     const change = await abortable(stored.promise, signal).catch((cause: unknown) => {
       const what = `the store did not say whether it has ${JSON.stringify(own.key)}`;
       throw new ReplicationError('UNKNOWN_OUTCOME', what, { cause });
@@ -336,11 +337,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       this.#refill.reached(member, roster, 0, 0);
       // Nobody has any data: this is a new group.
       if (copying && this.#alsoNew.size === this.#others.length)
-        await this.#inTurn(() => this.#extend([], this.#applied, { ready: true }));
+        await this.#turns.run(() => this.#extend([], this.#applied, { ready: true }));
       return false;
     }
     this.#alsoNew.delete(member);
-    await this.#inTurn(() => this.#apply(member, answer, copying));
+    await this.#turns.run(() => this.#apply(member, answer, copying));
     const pulled = this.#notes.pulled[member];
     if (pulled?.disk === answer.disk) this.#refill.reached(member, roster, pulled.after, answer.range.last);
     await this.#compaction.run();
@@ -464,12 +465,6 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       }
       await this.#changed.wait(POLL_MS, signal);
     }
-  }
-
-  #inTurn<R>(work: () => Promise<R>): Promise<R> {
-    const turn = this.#lastTurn.then(work);
-    this.#lastTurn = turn.catch(() => undefined);
-    return turn;
   }
 }
 

@@ -1,4 +1,5 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { SerialQueue } from '@quorate/runtime/internal';
 import { type BoundedStore, boundedStore, STORE_TIMEOUT_MS } from '../stores/bounded-store.js';
 import { Condition } from '../support/condition.js';
 import { KeyIndex } from '../data/key-index.js';
@@ -37,7 +38,7 @@ export class ReplicaLog {
   #known = false;
   /** How many cuts have begun, and how many of them the fields above reflect. */
   readonly #cuts = { begun: 0, loaded: 0 };
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  readonly #turns = new SerialQueue();
   #lineage: Lineage;
   #root: string | undefined;
   #confirmed: Confirmed;
@@ -220,7 +221,7 @@ export class ReplicaLog {
 
   /** Resolves when the writes in flight have ended. */
   async idle(): Promise<void> {
-    await this.#lastTurn;
+    await this.#turns.settled();
   }
 
   /** Makes every later call fail. */
@@ -448,12 +449,10 @@ export class ReplicaLog {
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const turn = this.#lastTurn.then(async () => {
+    return this.#turns.run(async () => {
       if (this.#ended !== undefined) throw this.#ended;
       if (!this.#known) await this.#load();
       return work();
     });
-    this.#lastTurn = turn.catch(() => undefined);
-    return turn;
   }
 }

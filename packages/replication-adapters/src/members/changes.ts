@@ -8,7 +8,7 @@ import {
   type Runtime,
   sleep,
 } from '@quorate/runtime';
-import type { Loop } from '@quorate/runtime/internal';
+import { type Loop, SerialQueue } from '@quorate/runtime/internal';
 import { type AddressSharing, shareAddresses } from '@quorate/transport';
 import { inBackground } from '../support/background.js';
 import { compareBallots, isLater, nextStep, type RosterView, targetOf } from '../core/roster.js';
@@ -46,7 +46,7 @@ export class MemberChanges {
   readonly #addresses: AddressSharing | undefined;
   readonly #stopped = new AbortController();
   /** Proposals of this node come one at a time, so that no two have the same ballot. */
-  #lastProposal: Promise<unknown> = Promise.resolve();
+  readonly #proposalQueue = new SerialQueue();
   #proposing = 0;
 
   constructor(private readonly parts: ChangeParts) {
@@ -169,8 +169,8 @@ export class MemberChanges {
 
   #propose(request: ChangeRequest): Promise<boolean> {
     this.#proposing++;
-    const proposal = this.#lastProposal.then(() => this.#proposals.propose(request));
-    this.#lastProposal = proposal.catch(() => undefined).finally(() => this.#proposing--);
+    const proposal = this.#proposalQueue.run(() => this.#proposals.propose(request));
+    void proposal.catch(() => undefined).finally(() => this.#proposing--);
     return proposal;
   }
 

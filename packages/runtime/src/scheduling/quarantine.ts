@@ -1,6 +1,7 @@
 import type { Runtime } from '../runtime.js';
 import { settleWithin } from './bounded-waits.js';
 import { type Deferred, deferred } from './deferred.js';
+import { SerialQueue } from './serial-queue.js';
 
 /** The longest wait of a suspect for other handlers to end, and of other handlers for a suspect. */
 const PATIENCE_MS = 10_000;
@@ -19,7 +20,7 @@ export class Quarantine {
   /** Whether the other handlers that still run have been waited for. */
   #hasWaited = false;
   #idle: Deferred<void> | undefined;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #turns = new SerialQueue();
 
   /** `onOpen` is called when other handlers may begin again. */
   constructor(runtime: Runtime, onOpen: () => void) {
@@ -45,9 +46,7 @@ export class Quarantine {
   /** Runs a suspect after those before it. */
   alone<R>(work: () => Promise<R>): Promise<R> {
     this.#suspects++;
-    const result = this.#last.then(() => this.#run(work));
-    this.#last = result.catch(() => undefined);
-    return result;
+    return this.#turns.run(() => this.#run(work));
   }
 
   async #run<R>(work: () => Promise<R>): Promise<R> {

@@ -1,6 +1,6 @@
 /** A replication connection on which neither side waits for ever. */
 import { abortable, DeadlineError, InvalidOptionError, type Runtime, type Timer } from '@quorate/runtime';
-import { settleWithin, withDeadline } from '@quorate/runtime/internal';
+import { SerialQueue, settleWithin, withDeadline } from '@quorate/runtime/internal';
 import type { ParserOf } from '../core/pgoutput.js';
 import { CopyOut, type Piece, type PieceLimits } from './pg-copy-out.js';
 import type { PgReplicationClient } from './pg-replication-client.js';
@@ -57,7 +57,7 @@ export class ReplicationSession {
   readonly #client: PgReplicationClient;
   #version = 0;
   #pid: string | null | undefined;
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
   #running = 0;
   #heartbeat: Timer | undefined;
   #lost: Error | undefined;
@@ -127,9 +127,7 @@ export class ReplicationSession {
   /** Runs a statement. */
   query<Row = TextRow>(text: string, options: QueryOptions = {}): Promise<Row[]> {
     this.#running++;
-    const result = this.#queue.then(() => this.#run(text, options)).finally(() => this.#running--);
-    this.#queue = result.catch(() => undefined);
-    return result as Promise<Row[]>;
+    return this.#queue.run(() => this.#run(text, options).finally(() => this.#running--)) as Promise<Row[]>;
   }
 
   /** Runs `copy … to stdout`. */
@@ -140,7 +138,7 @@ export class ReplicationSession {
   /** Gives the connection to a stream, for good. */
   async stream(query: object): Promise<void> {
     this.#heartbeat?.cancel();
-    await this.#queue;
+    await this.#queue.settled();
     if (this.#lost !== undefined) throw this.#lost;
     // pg takes an object with a method `submit` as a query of one's own.
     void this.#client.query(query as never);

@@ -6,7 +6,7 @@
  * has changed, so it may be repeated after any failure.
  */
 import { type ErrorReporter, type Health, randomId, type Runtime } from '@quorate/runtime';
-import { Lease, type Loop, renewalSchedule, startLoop } from '@quorate/runtime/internal';
+import { Lease, type Loop, renewalSchedule, SerialQueue, startLoop } from '@quorate/runtime/internal';
 import { type Bucket, BucketVisit, takeAll } from './bucket.js';
 import type { LimitStore, LockedBuckets } from './limit-store.js';
 import { Permit } from './permit.js';
@@ -47,8 +47,7 @@ export class Limiter {
   readonly #owner: string;
   readonly #permits = new Map<Permit, { readonly lease: Lease; renewedAt: number }>();
   #changes = new Map<string, Change>();
-  /** Never rejects. */
-  #lastExchange: Promise<unknown> = Promise.resolve();
+  readonly #exchanges = new SerialQueue();
   #loop: Loop | undefined;
   #pruneAt = 0;
   /** Never rejects. */
@@ -63,9 +62,7 @@ export class Limiter {
   /** Asks for a permit for each list of buckets, in order. Does not wait for slots. */
   take(requests: readonly (readonly Bucket[])[]): Promise<(Permit | Refusal)[]> {
     if (!this.#isClosed) this.#loop ??= this.#startLoop();
-    const done = this.#lastExchange.then(() => this.#exchange(requests));
-    this.#lastExchange = done.catch(() => undefined);
-    return done;
+    return this.#exchanges.run(() => this.#exchange(requests));
   }
 
   /** Tells the database what has changed, and renews the permits that are due. */

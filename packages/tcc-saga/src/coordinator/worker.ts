@@ -9,6 +9,7 @@ import {
   type Loop,
   Quarantine,
   renewalSchedule,
+  SerialQueue,
   settleWithin,
   startLoop,
   type Turn,
@@ -61,7 +62,7 @@ export class Worker {
   /** Slots kept for claims in flight, and for inserts in flight that come with a lease. */
   #reserved = 0;
   #draining = false;
-  #lastDrain = Promise.resolve();
+  readonly #drains = new SerialQueue();
   #closing = false;
   #polls: Loop | undefined;
   #renewals: Loop | undefined;
@@ -129,9 +130,7 @@ export class Worker {
 
   /** Works until nothing is due and nothing runs. Calls take turns, because each would wait for the claims of the other. */
   drain(limit?: DrainLimit): Promise<void> {
-    const drained = this.#lastDrain.then(() => this.#drain(limit));
-    this.#lastDrain = drained.catch(() => undefined);
-    return drained;
+    return this.#drains.run(() => this.#drain(limit));
   }
 
   async #drain(limit: DrainLimit | undefined): Promise<void> {

@@ -13,6 +13,7 @@ import {
   HealthTracker,
   type Loop,
   OVERDUE_MS,
+  SerialQueue,
   startLoop,
   worstHealth,
 } from '@quorate/runtime/internal';
@@ -87,8 +88,7 @@ export class LimitedTopics<T extends object> {
   /** The buckets in which this relay has freed a slot since it last asked. */
   readonly #freed = new Set<string>();
   #loop: Loop | undefined;
-  /** Never rejects. */
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  readonly #fetches = new SerialQueue();
   #delayMs = MIN_POLL_MS;
   #lastBlockEndsAt = 0;
   #turns = 0;
@@ -167,7 +167,7 @@ export class LimitedTopics<T extends object> {
     signal: AbortSignal,
     turn: { readonly isDrain?: true; readonly progress?: () => void },
   ): Promise<boolean> {
-    const done = this.#lastTurn.then(async () => {
+    return this.#fetches.run(async () => {
       const { pages } = this.#host;
       const open = this.#openLanes(turn.isDrain === true);
       const found = await pages.find([...open.keys()], open.size === 0 ? [] : pages.turnAfter(-1));
@@ -183,8 +183,6 @@ export class LimitedTopics<T extends object> {
       }
       return hasMoved;
     });
-    this.#lastTurn = done.catch(() => undefined);
-    return done;
   }
 
   /** Tells the database of the slots that are free again. */
