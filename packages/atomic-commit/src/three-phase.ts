@@ -204,7 +204,7 @@ class Member implements ThreePhaseDecisions {
     const answers = await Promise.all(this.#send(message, decision));
     if (this.#isClosed) return answers;
     const silent = this.#members.filter((_, index) => answers[index] === 'silent');
-    if (silent.length === 0) this.#health.has('members');
+    if (silent.length === 0) this.#health.regains('members');
     else {
       const message = `no answer from ${silent.join(', ')}. Start them, or look at their health and that of the transport`;
       this.#health.lacks('members', new AtomicCommitError('MEMBERS_MISSING', message));
@@ -265,7 +265,7 @@ class Member implements ThreePhaseDecisions {
   async #store(decision: Decision, outcome: Outcome): Promise<void> {
     try {
       await this.#stored.decide(decision, outcome);
-      this.#health.has('storage');
+      this.#health.regains('storage');
     } catch (error) {
       this.#health.lacks('storage', error);
       throw error;

@@ -3,7 +3,14 @@ export { NOT_BEGUN_PAUSE_MS } from './core/delivery.js';
 export type { JobRow } from './core/job-state.js';
 export { hasTopic, type LiveRelay, overlap, type TopicSet } from './core/topics.js';
 export { CrashNotes, type SharedText } from './crashes/crash-notes.js';
-export { History, HISTORY_SQL, historyOf, readHistory, setHistory, urgently } from './database/history.js';
+export {
+  ServerHistory,
+  HISTORY_SQL,
+  historyOf,
+  readHistory,
+  setHistory,
+  urgently,
+} from './database/history.js';
 export { neverBegan } from './inbox/work-not-begun.js';
 export { KEPT_RUNS, parseJob } from './jobs/job-format.js';
 export type { JobStore } from './store-contracts/job-store.js';
@@ -12,7 +19,7 @@ export { type ParsedPayload, parsePayload, payloadIn, stringifyPayload } from '.
 export { checkPayload, readPayload } from './messages/payload-schema.js';
 export { processSpan } from './messages/spans.js';
 export { dedupeHash, DedupeState } from './publish/dedupe-keys.js';
-export { type Claim, type Claims, SHARED } from './store-contracts/claims.js';
+export { type TopicClaim, type Claims, SHARED } from './store-contracts/claims.js';
 export { hasEnded, processIdentity } from './relay/leases/process-identity.js';
 export { type KeyPlace, KeyWalk, type Stretch } from './relay/reading/pages.js';
 export type {

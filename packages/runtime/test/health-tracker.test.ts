@@ -22,7 +22,7 @@ it('a success of one kind does not hide what a part lacks', async () => {
   expect(told).toEqual(['permission denied']);
 
   tracker.failed(new Error('poll failed'));
-  tracker.has('writes');
+  tracker.regains('writes');
   expect(shown()).toEqual(['degraded', 'poll failed']);
   tracker.succeeded();
   expect(tracker.health()).toMatchObject({ status: 'working', sinceMs: runtime.now() });
@@ -106,7 +106,7 @@ it('a part that is idle or stopped sets no timer, and a stopped one owes nothing
   const { runtime, tracker, told, shown } = tracked();
   const setTimer = vi.spyOn(runtime, 'setTimer');
   tracker.succeeded();
-  tracker.has('writes');
+  tracker.regains('writes');
   expect(setTimer).not.toHaveBeenCalled();
 
   const debt = tracker.owes('handlers', 10_000, () => new Error('a handler hangs'));

@@ -37,7 +37,7 @@ export class CommitHealth {
   #watch<T>(what: string, call: Promise<T>, counts: (error: unknown) => boolean): Promise<T> {
     Promise.resolve(call).then(
       () => {
-        this.#tracker.has(what);
+        this.#tracker.regains(what);
       },
       (error: unknown) => {
         if (counts(error)) this.#tracker.lacks(what, error, LAPSE);

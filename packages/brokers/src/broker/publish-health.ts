@@ -27,12 +27,12 @@ export class PublishHealth {
     let lost: unknown;
     for (const [index, { topic }] of records.entries()) {
       const outcome = outcomes[index];
-      if (outcome === 'published') this.#topics.has(topic);
+      if (outcome === 'published') this.#topics.regains(topic);
       if (typeof outcome !== 'object') continue;
       if (errorCode(outcome.failed) === 'BROKER_UNAVAILABLE') lost ??= outcome.failed;
       else this.#topics.lacks(topic, outcome.failed, LAPSE);
     }
-    if (lost === undefined) this.#server.has('server');
+    if (lost === undefined) this.#server.regains('server');
     else this.failed(lost);
   }
 

@@ -76,7 +76,7 @@ export class RenewalEchoes {
   /** A message has arrived, or this member is no longer the holder. */
   readonly reset = (): void => {
     this.#missed = 0;
-    this.#health.has('deliveries');
+    this.#health.regains('deliveries');
   };
 
   readonly health = (): Health => this.#health.health();

@@ -17,7 +17,14 @@ import {
   TopicLeases,
 } from '@quorate/brokers';
 import type { NotificationListener, Topics } from '@quorate/outbox';
-import { headersOf, History, HISTORY_SQL, readHistory, setHistory, urgently } from '@quorate/outbox/internal';
+import {
+  headersOf,
+  ServerHistory,
+  HISTORY_SQL,
+  readHistory,
+  setHistory,
+  urgently,
+} from '@quorate/outbox/internal';
 import { numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
 import { Alarm, coalesce } from '@quorate/runtime/internal';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
@@ -94,7 +101,7 @@ interface Row {
 /** A member's work under one lease on one server. */
 interface Stint {
   readonly lease: AbortSignal;
-  readonly history: History;
+  readonly history: ServerHistory;
   /** The signal of its deliveries, which aborts with either. */
   readonly signal: AbortSignal;
   readonly acknowledge: (seq: string) => Promise<unknown>;
@@ -301,7 +308,7 @@ export function postgresBroker<T extends object = Topics>(
     };
     /** Forgets the messages of the stint before. They are delivered again as far as the table has them. */
     const begin = async (lease: AbortSignal): Promise<Stint> => {
-      const history = new History(await readHistory(db), () => readHistory(urgently(db)));
+      const history = new ServerHistory(await readHistory(db), () => readHistory(urgently(db)));
       const signal = AbortSignal.any([lease, history.signal]);
       setHistory(signal, history);
       onAbort(history.signal, () => {

@@ -42,7 +42,7 @@ export class HandlerHealth {
 
   /** A message was handled and acknowledged. */
   succeeded({ topic }: BrokerRecord): void {
-    this.#failures.has(topic);
+    this.#failures.regains(topic);
   }
 
   health(): Health {

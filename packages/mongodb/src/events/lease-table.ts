@@ -1,6 +1,6 @@
 /** The relays, their leases and claims, and the paused topics. Pure: the caller passes the server's time, and stores the result. */
 import {
-  type Claim,
+  type TopicClaim,
   type Heartbeat,
   type Leases,
   type LiveRelay,
@@ -149,8 +149,13 @@ export class LeaseTable {
     return ended.length > 0;
   }
 
-  takeClaims(owner: string, serial: number, wanted: ReadonlyMap<number, TopicSet>, leaseMs: number): Claim[] {
-    const taken: Claim[] = [];
+  takeClaims(
+    owner: string,
+    serial: number,
+    wanted: ReadonlyMap<number, TopicSet>,
+    leaseMs: number,
+  ): TopicClaim[] {
+    const taken: TopicClaim[] = [];
     for (const [number, topics] of wanted) {
       const partition = this.#state.partitions[number];
       if (partition === undefined || !(this.#isFree(partition) || partition.owner === SHARED)) continue;
@@ -165,7 +170,7 @@ export class LeaseTable {
     return taken;
   }
 
-  renewClaims(owner: string, claims: readonly Claim[], leaseMs: number): Claim[] {
+  renewClaims(owner: string, claims: readonly TopicClaim[], leaseMs: number): TopicClaim[] {
     return claims.filter((claim) => {
       const [partition, stored] = this.#find(owner, claim);
       if (partition === undefined || stored === undefined || stored.until <= this.#now) return false;
@@ -175,8 +180,8 @@ export class LeaseTable {
     });
   }
 
-  fences(owner: string, claims: readonly Claim[]): Map<Claim, string> {
-    const fences = new Map<Claim, string>();
+  fences(owner: string, claims: readonly TopicClaim[]): Map<TopicClaim, string> {
+    const fences = new Map<TopicClaim, string>();
     for (const claim of claims) {
       const [partition, stored] = this.#find(owner, claim);
       if (partition !== undefined && stored !== undefined) fences.set(claim, String(partition.fence));
@@ -184,7 +189,7 @@ export class LeaseTable {
     return fences;
   }
 
-  releaseClaims(owner: string, claims: readonly Claim[]): void {
+  releaseClaims(owner: string, claims: readonly TopicClaim[]): void {
     for (const claim of claims) {
       const [partition, stored] = this.#find(owner, claim);
       if (partition !== undefined && stored !== undefined)
@@ -194,7 +199,7 @@ export class LeaseTable {
 
   #find(
     owner: string,
-    { partition: number, serial }: Claim,
+    { partition: number, serial }: TopicClaim,
   ): [Partition | undefined, StoredClaim | undefined] {
     const partition = this.#state.partitions[number];
     return [partition, partition?.claims.find((claim) => claim.owner === owner && claim.serial === serial)];

@@ -32,7 +32,7 @@ export interface JobRun {
 }
 
 /** The right of one process to make one attempt. */
-export interface Claim {
+export interface RunClaim {
   /** Random, so that it also differs from every claim that a fail-over has lost. */
   readonly token: string;
   /** The server that granted it. Another server may lack what the attempt wrote. */
@@ -59,7 +59,7 @@ export interface OpenRun {
   silent?: string[];
   /** Attempts that were cut short although their process lived on, as in an outage. */
   losses?: number;
-  claim: Claim | null;
+  claim: RunClaim | null;
   /** Why it waits without having failed. */
   waitsFor: string | null;
 }

@@ -26,7 +26,7 @@ export async function readHistory(connection: SqlConnection<Dialect>): Promise<s
 }
 
 /** One server's time as the source of messages. */
-export class History {
+export class ServerHistory {
   readonly name: string;
   readonly #readName: () => Promise<string>;
   readonly #accepted: Set<string>;
@@ -73,11 +73,11 @@ export class History {
 const HISTORY = Symbol.for('@quorate/outbox-and-event-sync#history');
 
 /** Notes on a message, or on the signal of deliveries, where it was read. Copies and comparisons do not see the note. */
-export function setHistory(target: object, history: History | undefined): void {
+export function setHistory(target: object, history: ServerHistory | undefined): void {
   if (history !== undefined) Object.defineProperty(target, HISTORY, { value: history, configurable: true });
 }
 
 /** The history that {@link setHistory} has noted. */
-export function historyOf(target: object | string): History | undefined {
-  return (target as { readonly [HISTORY]?: History })[HISTORY];
+export function historyOf(target: object | string): ServerHistory | undefined {
+  return (target as { readonly [HISTORY]?: ServerHistory })[HISTORY];
 }

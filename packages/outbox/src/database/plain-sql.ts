@@ -6,7 +6,7 @@ import {
   toSafeInteger,
 } from '@quorate/sql';
 import { DIALECTS, NOW_MS, textOf, withPlaceholders } from '@quorate/sql/internal';
-import { type History, HISTORY_SQL } from './history.js';
+import { type ServerHistory, HISTORY_SQL } from './history.js';
 
 export { DIALECTS, textOf };
 
@@ -49,7 +49,7 @@ export async function lockHeld(
   tx: SqlTransaction<Dialect>,
   owner: string,
   leases: ReadonlyMap<number, string>,
-  history?: History,
+  history?: ServerHistory,
 ): Promise<Set<number>> {
   const { rows } = await runPlain<{ partition: number; fence: number | string; history: unknown }>(
     tx,

@@ -23,7 +23,7 @@ import {
 } from '@quorate/sql/internal';
 import type { EventDatabase, Session } from '../database/event-database.js';
 import { eventDatabaseOption } from '../store-contracts/event-stores.js';
-import { type History, historyOf, readHistory } from '../database/history.js';
+import { type ServerHistory, historyOf, readHistory } from '../database/history.js';
 import { insertMark } from './insert-mark.js';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from '../messages/key-gaps.js';
@@ -160,7 +160,7 @@ export function createInbox(options: InboxOptions): Inbox {
   async function take<R>(
     tx: SqlTransaction<Dialect>,
     identity: ReturnType<typeof identify>,
-    history: History | undefined,
+    history: ServerHistory | undefined,
     work: () => R | PromiseLike<R>,
   ): Promise<OnceResult<R>> {
     const { dialect } = tx;

@@ -1,6 +1,6 @@
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { rowsWith } from '@quorate/sql/internal';
-import { type History, HISTORY_SQL } from '../database/history.js';
+import { type ServerHistory, HISTORY_SQL } from '../database/history.js';
 
 const INTO = 'into inbox_seen (consumer, message_id)';
 const POSTGRES = `insert ${INTO} values ($1, $2) on conflict do nothing returning ${HISTORY_SQL.postgres} as history`;
@@ -13,7 +13,7 @@ export async function insertMark(
   tx: SqlTransaction<Dialect>,
   consumer: string,
   id: string,
-  history: History | undefined,
+  history: ServerHistory | undefined,
 ): Promise<boolean> {
   const values = [consumer, id];
   if (tx.dialect === 'postgres') {

@@ -13,7 +13,7 @@ import { CLOSE_GRACE_MS, holdLease, settleWithin } from '@quorate/runtime/intern
 import { OutboxError } from '../errors.js';
 import { NonRetryableError, RetryAfterError, SkipTickError } from '../retry-errors.js';
 import type { JobSettings, Tick } from './job-options.js';
-import type { Claim, Outcome } from '../core/job-state.js';
+import type { RunClaim, Outcome } from '../core/job-state.js';
 import type { JobStore } from '../store-contracts/job-store.js';
 
 /** The parts of its scheduler that an attempt uses. */
@@ -29,7 +29,7 @@ export interface AttemptContext {
 /** A run that this process has claimed. */
 export interface Claimed {
   readonly tick: Tick;
-  readonly claim: Claim;
+  readonly claim: RunClaim;
   /** `runtime.monotonic()` from before the claim was sent. */
   readonly sentAtMs: number;
 }

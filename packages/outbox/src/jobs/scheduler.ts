@@ -159,7 +159,7 @@ class JobScheduler {
   /** Makes the health `stalled` unless the scheduler runs. */
   readonly #life: HealthTracker;
   /** The jobs whose rows cannot be written. A survey only reads, so its success says nothing about them. */
-  readonly #visits: HealthTracker;
+  readonly #rowHealth: HealthTracker;
   /** The database's time at the first survey and at the last one. */
   #surveys: { readonly first: number; readonly last: number } | undefined;
   /** On the monotonic clock. */
@@ -212,7 +212,7 @@ class JobScheduler {
     }));
     this.#life = new HealthTracker(runtime);
     this.#life.stopped();
-    this.#visits = new HealthTracker(runtime);
+    this.#rowHealth = new HealthTracker(runtime);
     this.admin = adminOf(store, {
       prepare: async () => {
         if (this.#surveys === undefined) await this.#survey();
@@ -301,7 +301,7 @@ class JobScheduler {
       const lastError = new OutboxError(trouble.code, `the job ${JSON.stringify(job.name)} ${trouble.text}`);
       return { status: 'degraded', sinceMs: trouble.since, lastError };
     });
-    return worstHealth(this.#life.health(), this.#loop?.health(), this.#visits.health(), ...troubles);
+    return worstHealth(this.#life.health(), this.#loop?.health(), this.#rowHealth.health(), ...troubles);
   }
 
   close(drainMs: number): Promise<void> {
@@ -311,7 +311,7 @@ class JobScheduler {
   async #close(drainMs: number): Promise<void> {
     const { runtime } = this.#context;
     this.#life.stopped();
-    this.#visits.stopped();
+    this.#rowHealth.stopped();
     const finish = async (): Promise<void> => {
       await this.#loop?.stop(Infinity);
       await Promise.all([...this.#attempts, ...this.#jobs.map((known) => this.#writeOwed(known))]);
@@ -419,10 +419,10 @@ class JobScheduler {
         // The transaction may have committed. A claim whose answer is lost costs no attempt.
         if (mayHaveClaimed) known.owed.set(token, UNSTARTED);
         known.wakeAt = this.#now() + VISIT_PAUSE_MS;
-        this.#visits.lacks(job.name, error, { lapsesAfterMs: OVERDUE_MS });
+        this.#rowHealth.lacks(job.name, error, { lapsesAfterMs: OVERDUE_MS });
         throw error;
       });
-    this.#visits.has(job.name);
+    this.#rowHealth.regains(job.name);
     for (const written of owed.keys()) known.owed.delete(written);
     if (visited !== undefined) this.#clockOffset = visited.now - runtime.monotonic();
     this.#saw(known, visited?.state, this.#now());

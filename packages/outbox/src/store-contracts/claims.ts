@@ -4,7 +4,7 @@ import type { TopicSet } from '../core/topics.js';
 export const SHARED = 'shared';
 
 /** The right to publish some topics of a partition. */
-export interface Claim {
+export interface TopicClaim {
   readonly partition: number;
   readonly topics: TopicSet;
   /** Tells it from this relay's earlier and later claims on the partition. */
@@ -14,11 +14,11 @@ export interface Claim {
 /** The claims of one relay, by the database's clock. */
 export interface Claims {
   /** Takes those of the wanted claims that nobody else holds, in whole or in part. */
-  take(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<Claim[]>;
+  take(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<TopicClaim[]>;
   /** Renews the claims, and returns those that still hold. */
-  renew(claims: readonly Claim[], signal: AbortSignal): Promise<Claim[]>;
+  renew(claims: readonly TopicClaim[], signal: AbortSignal): Promise<TopicClaim[]>;
   /** The present fence for each of the claims that was not removed. */
-  fences(claims: readonly Claim[]): Promise<Map<Claim, string>>;
+  fences(claims: readonly TopicClaim[]): Promise<Map<TopicClaim, string>>;
   /** Gives the claims up. A partition is free after its last one. */
-  release(claims: readonly Claim[]): Promise<void>;
+  release(claims: readonly TopicClaim[]): Promise<void>;
 }

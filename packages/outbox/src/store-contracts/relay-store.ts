@@ -2,7 +2,7 @@ import type { Runtime } from '@quorate/runtime';
 import { type Dialect, isDataError, type SqlDatabase } from '@quorate/sql';
 import { attemptsAfter, type Deliverable, type Verdict } from '../core/delivery.js';
 import type { LiveRelay, TopicSet } from '../core/topics.js';
-import type { History } from '../database/history.js';
+import type { ServerHistory } from '../database/history.js';
 import type { Message, Topics } from '../messages/message.js';
 import { parsePayload } from '../messages/payload-json.js';
 import { runPlain, textOf } from '../database/plain-sql.js';
@@ -100,7 +100,7 @@ export interface RelayStore<T extends object = Topics> {
    * Writes the verdicts down. A verdict that the database refuses concerns its own message only. On a server with
    * another `history` nothing is written. `holder` is the owner of their partitions, if that is not the relay.
    */
-  settle(judged: readonly Judged<T>[], history: History, holder?: string): Promise<Settlement<T>>;
+  settle(judged: readonly Judged<T>[], history: ServerHistory, holder?: string): Promise<Settlement<T>>;
   /**
    * Hands scheduled messages over that are due. Returns the milliseconds until the next one is; 0 after messages were handed
    * over, undefined when there is none.

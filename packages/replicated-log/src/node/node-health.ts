@@ -44,7 +44,7 @@ export class NodeHealth {
   /** Called at each tick. */
   observe(status: CoreStatus, applied: Index, troubles: Troubles): void {
     const { leader, last } = (this.#status = status);
-    if (leader !== undefined) this.#service.has('leader');
+    if (leader !== undefined) this.#service.regains('leader');
     else this.#service.lacks('leader', this.#whyNoLeader(status), { reportAfterMs: ORDINARY_MS });
     this.#appliedAt(leader !== undefined && applied < last ? applied : undefined);
     this.#applied = applied;

@@ -42,7 +42,7 @@ export class ServiceHealth {
   async write<R>(writing: Promise<R>): Promise<R> {
     try {
       const result = await writing;
-      this.#shortfalls.has('writes');
+      this.#shortfalls.regains('writes');
       return result;
     } catch (error) {
       // The caller has the error, so it is not reported.
@@ -67,7 +67,7 @@ export class ServiceHealth {
 }
 
 function note(tracker: HealthTracker, lack: Error | undefined): void {
-  if (lack === undefined) tracker.has('members');
+  if (lack === undefined) tracker.regains('members');
   else tracker.lacks('members', lack, { reportAfterMs: ORDINARY_MS });
 }
 

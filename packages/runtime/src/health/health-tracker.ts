@@ -3,7 +3,7 @@
  * if it were asked now. A part tells its tracker three things:
  *
  *     its attempts      failed(error)          until   succeeded()
- *     what it needs     lacks(need, error)     until   has(need)
+ *     what it needs     lacks(need, error)     until   regains(need)
  *     what it owes      owes(work, …), once it is overdue, until the debt has progressed or is settled
  *
  * Each of them is a problem of its own, so a success of one kind never hides a failure of another: a poll that finds nothing
@@ -115,11 +115,11 @@ export class HealthTracker implements HealthSource {
     const problem = this.#open(need, error);
     if (problem === undefined) return;
     problem.lapse?.cancel();
-    if (lapsesAfterMs !== undefined) problem.lapse = this.#after(lapsesAfterMs, () => this.has(need));
+    if (lapsesAfterMs !== undefined) problem.lapse = this.#after(lapsesAfterMs, () => this.regains(need));
     if (this.#runtime.monotonic() - problem.beganAt >= reportAfterMs) this.#reportOnce(problem);
   }
 
-  has(need: string): void {
+  regains(need: string): void {
     this.#solve(need);
   }
 

@@ -33,7 +33,7 @@ export class RunHealth {
   }
 
   succeeded(definition: string, piece: string): void {
-    if (this.#failures.hasProblems) this.#failures.has(`${definition}\n${piece}`);
+    if (this.#failures.hasProblems) this.#failures.regains(`${definition}\n${piece}`);
   }
 
   /** This saga is not stuck, or no longer. The success of other sagas says nothing about it. */

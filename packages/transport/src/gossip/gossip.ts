@@ -376,7 +376,7 @@ class GossipNode implements Gossip {
       if (origin !== undefined && isPresent(origin))
         swim.send(origin.address, { kind: 'repeat', from, until });
     }
-    if (!swim.cutOff) this.#health.has('members');
+    if (!swim.cutOff) this.#health.regains('members');
     // `join` reports a node that has never had company.
     else if (!this.#health.hasProblems)
       this.#health.lacks('members', this.#alone(), { reportAfterMs: swim.joined ? 0 : Infinity });

@@ -322,7 +322,7 @@ export class Courier<T extends object> {
       const verdict = fetched && verdictOn(judge, fetched, outcome);
       if (fetched === undefined || verdict === undefined) return;
       notes?.end(fetched, !limit.signal.aborted && verdict.do !== 'release');
-      if (verdict.do === 'ack') this.#publishes.has(fetched.topic);
+      if (verdict.do === 'ack') this.#publishes.regains(fetched.topic);
       else if (verdict.do !== 'release' && !isWaiting(verdict.error)) {
         // Another relay may make the next attempt, and a dead letter has none.
         const lapsesAfterMs = (verdict.do === 'retry' ? verdict.delayMs : 0) + publishTimeoutMs + OVERDUE_MS;

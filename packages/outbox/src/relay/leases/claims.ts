@@ -7,7 +7,7 @@
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { overlap, type TopicSet } from '../../core/topics.js';
 import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
-import { type Claim, type Claims, SHARED } from '../../store-contracts/claims.js';
+import { type TopicClaim, type Claims, SHARED } from '../../store-contracts/claims.js';
 
 /** A partition that is locked. */
 interface Locked {
@@ -37,7 +37,7 @@ export class ClaimStore implements Claims {
     this.#leaseMs = Math.ceil(options.leaseMs);
   }
 
-  take(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<Claim[]> {
+  take(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<TopicClaim[]> {
     const serial = ++this.#serial;
     return this.#locking([...wanted.keys()], signal, async (tx, locked) => {
       const taken = locked.flatMap(({ partition, state, claims }) => {
@@ -70,7 +70,7 @@ export class ClaimStore implements Claims {
     });
   }
 
-  renew(claims: readonly Claim[], signal: AbortSignal): Promise<Claim[]> {
+  renew(claims: readonly TopicClaim[], signal: AbortSignal): Promise<TopicClaim[]> {
     return this.#locking(partitionsOf(claims), signal, async (tx, locked) => {
       const held = this.#stillOurs(claims, locked);
       await this.#extend(tx, held);
@@ -82,7 +82,7 @@ export class ClaimStore implements Claims {
     });
   }
 
-  async fences(claims: readonly Claim[]): Promise<Map<Claim, string>> {
+  async fences(claims: readonly TopicClaim[]): Promise<Map<TopicClaim, string>> {
     const { rows } = await runPlain<{ number: unknown; serial_number: unknown; fence: number | string }>(
       this.#db,
       `select c.partition_number as number, c.serial_number, p.fence
@@ -100,7 +100,7 @@ export class ClaimStore implements Claims {
     );
   }
 
-  release(claims: readonly Claim[]): Promise<void> {
+  release(claims: readonly TopicClaim[]): Promise<void> {
     return this.#locking(partitionsOf(claims), undefined, async (tx, locked) => {
       const held = this.#stillOurs(claims, locked);
       await runPlain(
@@ -119,7 +119,7 @@ export class ClaimStore implements Claims {
     });
   }
 
-  #stillOurs(claims: readonly Claim[], locked: readonly Locked[]): Claim[] {
+  #stillOurs(claims: readonly TopicClaim[], locked: readonly Locked[]): TopicClaim[] {
     const byNumber = new Map(locked.map((one) => [one.partition, one]));
     return claims.filter(({ partition, serial }) =>
       byNumber.get(partition)?.claims.some((claim) => claim.owner === this.#owner && claim.serial === serial),
@@ -127,7 +127,7 @@ export class ClaimStore implements Claims {
   }
 
   /** The partition's own lease lasts as long as its longest claim. */
-  async #extend(tx: Tx, claims: readonly Claim[]): Promise<void> {
+  async #extend(tx: Tx, claims: readonly TopicClaim[]): Promise<void> {
     const until = timeIn(tx, this.#leaseMs);
     await runPlain(
       tx,

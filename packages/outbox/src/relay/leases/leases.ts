@@ -1,12 +1,12 @@
 import { type Health, onAbort, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
-import { type Claim, type Claims, SHARED } from '../../store-contracts/claims.js';
+import { type TopicClaim, type Claims, SHARED } from '../../store-contracts/claims.js';
 import { planLeases } from '../../core/assignment.js';
 import { planClaims, type TopicSet } from '../../core/topics.js';
 import { LeaseLostError } from '../../errors.js';
 import { outboxEvents } from '../../events.js';
 import type { Failures } from '../options/failures.js';
-import { History, historyOf, setHistory } from '../../database/history.js';
+import { ServerHistory, historyOf, setHistory } from '../../database/history.js';
 import type {
   Fetched,
   Heartbeat,
@@ -30,18 +30,18 @@ export interface LeaseKeeperHooks {
 }
 
 /** The right to publish from a partition: to all of it, or by a claim to some of its topics. */
-export type Hold = Claim | { readonly partition: number; readonly fence: string };
+export type Hold = TopicClaim | { readonly partition: number; readonly fence: string };
 
 /** The longest pause between two heartbeats while topics change hands. */
 export const HANDOVER_MS = 250;
 
-const isClaim = (hold: Hold): hold is Claim => 'serial' in hold;
+const isClaim = (hold: Hold): hold is TopicClaim => 'serial' in hold;
 
 /**
  * Holds this relay's fair share of the partitions or, beside relays with other topics, of the topics in them.
  *
  * This relay lets go of a lease before the database can give it to others, even if the renewals fail. One heartbeat
- * renews all partitions, so one `Lease` stands for them all. They also end with the server's {@link History}.
+ * renews all partitions, so one `Lease` stands for them all. They also end with the server's {@link ServerHistory}.
  */
 export class LeaseKeeper<T extends object> {
   readonly #store: RelayStore<T>;
@@ -55,10 +55,10 @@ export class LeaseKeeper<T extends object> {
   readonly #hooks: LeaseKeeperHooks;
   readonly #held = new Map<number, Hold>();
   /** The claim under which each message was fetched, if any. */
-  readonly #claimOf = new WeakMap<Fetched<T>, Claim>();
+  readonly #claimOf = new WeakMap<Fetched<T>, TopicClaim>();
   readonly #draining = new Set<number>();
   #lease: Lease | undefined;
-  #history: History | undefined;
+  #history: ServerHistory | undefined;
   /** Whether the partitions were dropped with a history, and are not taken again yet. */
   #isResuming = false;
   /** Whether the last heartbeat got fewer partitions than it asked for, as when another statement had locked their rows. */
@@ -145,7 +145,7 @@ export class LeaseKeeper<T extends object> {
   }
 
   /** Verdicts under a claim are written with the present fence of its partition. */
-  async #settle(judged: readonly Judged<T>[], history: History): Promise<Settlement<T>> {
+  async #settle(judged: readonly Judged<T>[], history: ServerHistory): Promise<Settlement<T>> {
     const claims = new Set(judged.flatMap(({ fetched }) => this.#claimOf.get(fetched) ?? []));
     if (claims.size === 0) return this.#store.settle(judged, history);
     const whole = judged.filter(({ fetched }) => !this.#claimOf.has(fetched));
@@ -259,9 +259,9 @@ export class LeaseKeeper<T extends object> {
   }
 
   /** The history of the server that has answered a heartbeat. When it ends, all partitions are dropped and taken again. */
-  #follow(name: string): History {
+  #follow(name: string): ServerHistory {
     if (this.#history?.check(name) === true) return this.#history;
-    const history = new History(name, this.#readHistory);
+    const history = new ServerHistory(name, this.#readHistory);
     onAbort(history.signal, () => {
       const partitions = [...this.#held.keys()];
       if (partitions.some((partition) => this.#hooks.busy(partition)))

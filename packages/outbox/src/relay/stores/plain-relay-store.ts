@@ -7,7 +7,7 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import { OutboxNotMigratedError } from '../../errors.js';
-import { type History, HISTORY_SQL } from '../../database/history.js';
+import { type ServerHistory, HISTORY_SQL } from '../../database/history.js';
 import type { Topics } from '../../messages/message.js';
 import { plainPages } from './plain-pages.js';
 import { listOf, lockHeld, NEVER, runPlain, textOf } from '../../database/plain-sql.js';
@@ -184,7 +184,11 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     return (await this.#readPage(request)).map((row) => fetchedMessage<T>(row, leases));
   }
 
-  async settle(judged: readonly Judged<T>[], history: History, holder = this.#owner): Promise<Settlement<T>> {
+  async settle(
+    judged: readonly Judged<T>[],
+    history: ServerHistory,
+    holder = this.#owner,
+  ): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
     const deleted =
       acked.length === 0 ? 0 : await this.#transaction((tx) => this.#ack(tx, acked, history, holder));
@@ -230,7 +234,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   async #ack(
     tx: SqlTransaction<Dialect>,
     acked: readonly Fetched<T>[],
-    history: History,
+    history: ServerHistory,
     holder: string,
   ): Promise<number> {
     const ours = await this.#stillOurs(tx, history, holder, acked, (fetched) => fetched);
@@ -256,7 +260,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   async #fail(
     tx: SqlTransaction<Dialect>,
     failures: readonly Failure<T>[],
-    history: History,
+    history: ServerHistory,
     holder: string,
   ): Promise<number> {
     const ours = await this.#stillOurs(tx, history, holder, failures, ({ fetched }) => fetched);
@@ -294,7 +298,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   /** Those whose partition has not changed hands. It cannot until the transaction ends. */
   async #stillOurs<Item>(
     tx: SqlTransaction<Dialect>,
-    history: History,
+    history: ServerHistory,
     holder: string,
     items: readonly Item[],
     fetchedOf: (item: Item) => Fetched<T>,

@@ -1,7 +1,7 @@
 import { describeError } from '@quorate/runtime';
 import type { SqlDatabase, SqlResult } from '@quorate/sql';
 import { OutboxNotMigratedError } from '../../errors.js';
-import { type History, HISTORY_SQL } from '../../database/history.js';
+import { type ServerHistory, HISTORY_SQL } from '../../database/history.js';
 import type { Topics } from '../../messages/message.js';
 import { arrayOf, postgresPages } from './postgres-pages.js';
 import { hasEnded, processIdentity } from '../leases/process-identity.js';
@@ -114,7 +114,11 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     return rows.map((row) => fetchedMessage<T>(row, leases));
   }
 
-  async settle(judged: readonly Judged<T>[], history: History, holder = this.#owner): Promise<Settlement<T>> {
+  async settle(
+    judged: readonly Judged<T>[],
+    history: ServerHistory,
+    holder = this.#owner,
+  ): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
     const deleted = acked.length === 0 ? 0 : await this.#ack(acked, history, holder);
     const { fenced, refused } = await writeFailures(failed, (some) => this.#fail(some, history, holder));
@@ -132,7 +136,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     return nextMs === undefined ? undefined : Number(nextMs);
   }
 
-  #ack(acked: readonly Fetched<T>[], history: History, holder: string): Promise<number> {
+  #ack(acked: readonly Fetched<T>[], history: ServerHistory, holder: string): Promise<number> {
     const sorted = acked.toSorted(
       (a, b) => a.partition - b.partition || a.priority - b.priority || a.seq - b.seq,
     );
@@ -154,7 +158,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     ]);
   }
 
-  #fail(failed: readonly Failure<T>[], history: History, holder: string): Promise<number> {
+  #fail(failed: readonly Failure<T>[], history: ServerHistory, holder: string): Promise<number> {
     return this.#write(FAIL, history, [
       holder,
       ...this.#places(failed.map(({ fetched }) => fetched)),
@@ -167,7 +171,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   }
 
   /** Runs a statement whose last parameter is the history, and returns the number of verdicts that took effect. */
-  async #write(text: string, history: History, values: readonly unknown[]): Promise<number> {
+  async #write(text: string, history: ServerHistory, values: readonly unknown[]): Promise<number> {
     const { rows } = await this.#query<{ settled: unknown; history: string }>(text, [
       ...values,
       history.name,
