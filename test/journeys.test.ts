@@ -29,6 +29,8 @@ describe('docs/internals/journeys.md', () => {
       'A proposal',
       'A member change',
       'An event',
+      'A topic with limits',
+      "A job's tick",
       'A subscription',
       'A partitioned group',
       'A TCC branch',

@@ -118,6 +118,10 @@ export class Courier<T extends object> {
     this.#publishes = new HealthTracker(settings.runtime, { stalledAfterMs: Number.POSITIVE_INFINITY });
   }
 
+  get isClosing(): boolean {
+    return this.#closing !== undefined;
+  }
+
   /** Whether to fetch more: slots would stay empty, and the bound on messages leaves room for a page. */
   get hungry(): boolean {
     const { concurrency, batchSize, maxInFlight } = this.#settings;

@@ -1,5 +1,7 @@
 /** The paused topics as a relay knows them: from its last heartbeat, and from its own changes since. */
 export class Pauses {
+  /** Whether `pause()` was called on this relay, which stops all its topics. */
+  isRelayPaused = false;
   readonly #onResume: () => void;
   #topics = new Set<string>();
   #changes = 0;

@@ -1,0 +1,67 @@
+/** Reads pages until nothing is due, for `drain()`. */
+import { settleWithin } from '@quorate/runtime/internal';
+import { RelayStateError } from '../errors.js';
+import type { NextPage } from './delivery/courier.js';
+import { HANDOVER_MS } from './leases/leases.js';
+import type { Pipeline } from './pipeline.js';
+import type { Poller } from './poller.js';
+
+/** Reads pages until `stop`, or until one is empty that was read with nothing in flight and no partition missing. */
+export async function publishDue<T extends object>(
+  poller: Poller<T>,
+  signal: AbortSignal,
+  stop: AbortSignal | undefined,
+): Promise<void> {
+  const { pipeline } = poller;
+  const { settings, courier, limited, pauses } = pipeline;
+  while (stop?.aborted !== true) {
+    checkUsable(pipeline);
+    const changed = pipeline.nextChange();
+    const wasQuiet = isQuiet(pipeline);
+    const page = pauses.isRelayPaused ? undefined : courier.nextPage();
+    if (page !== undefined && (await pipeline.deliverPage(page, signal)) > 0) continue;
+    if (await limited.fetch(signal, { isDrain: true })) continue;
+    if (!wasQuiet) {
+      courier.throwIfUnwritable();
+      await settleWithin(settings.runtime, HANDOVER_MS, changed);
+    } else if (page === undefined || (await isDone(poller, page, signal))) break;
+  }
+  await limited.flush();
+}
+
+/** Does what a started relay does in the background: waits for the last verdicts, and deletes old published messages. */
+export async function finishVisit<T extends object>(
+  pipeline: Pipeline<T>,
+  stop: AbortSignal | undefined,
+): Promise<void> {
+  const { settings, stores, courier, inFlight } = pipeline;
+  while (inFlight.messages > 0 && !courier.isClosing) {
+    courier.throwIfUnwritable();
+    await settleWithin(settings.runtime, HANDOVER_MS, pipeline.nextChange());
+  }
+  let mayPrune = settings.keepPublishedMs > 0;
+  while (mayPrune && stop?.aborted !== true) mayPrune = await stores.prunePublished();
+}
+
+/** Reads once more after the scheduled messages, which the loop of a started relay may have moved or taken meanwhile. */
+async function isDone<T extends object>(
+  poller: Poller<T>,
+  page: NextPage,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { pipeline } = poller;
+  if ((await poller.deliverDue()) === 0) return false;
+  const fetched = await pipeline.deliverPage(page, signal);
+  if (await pipeline.limited.fetch(signal, { isDrain: true })) return false;
+  checkUsable(pipeline);
+  return fetched === 0 && isQuiet(pipeline);
+}
+
+function isQuiet<T extends object>({ inFlight, leases }: Pipeline<T>): boolean {
+  return inFlight.messages === 0 && !leases.awaitsClaims;
+}
+
+function checkUsable<T extends object>({ courier, leases }: Pipeline<T>): void {
+  if (courier.isClosing) throw new RelayStateError('closing', 'drain');
+  leases.throwIfLost();
+}

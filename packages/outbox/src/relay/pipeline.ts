@@ -1,0 +1,188 @@
+/**
+ * The way of a message through a relay; {@link Pipeline.deliverPage} tells it.
+ *
+ *     read ─────────▶ admit ───────────▶ call ────────▶ settle
+ *     PageReader      LeaseKeeper        Courier        LeaseKeeper
+ *     LimitedTopics   InFlight
+ *
+ * The parts are joined here. `poller.ts` and `drain.ts` decide when a page is read.
+ */
+import { deferred } from '@quorate/runtime';
+import { SerialQueue } from '@quorate/runtime/internal';
+import { InFlight } from '../core/delivery.js';
+import type { Fetched, Judged, Settlement } from '../store-contracts/relay-store.js';
+import type { RelayStores } from '../store-contracts/relay-stores.js';
+import { Courier, type NextPage } from './delivery/courier.js';
+import { CrashWatch } from './delivery/crash-watch.js';
+import { forgetDedupeKeys, markReplaced } from './delivery/dedupe.js';
+import { type Hold, LeaseKeeper } from './leases/leases.js';
+import { LimitedTopics } from './limits/limited-topics.js';
+import type { RelaySettings } from './options/relay-options.js';
+import { PageReader } from './reading/page-reader.js';
+import { Pauses } from './reading/pauses.js';
+
+/** The news by which the poller times its next page. */
+export interface PipelineListener<T extends object> {
+  /** Partitions were acquired, or a topic was resumed. */
+  wake(): void;
+  /** Calls have ended, and their verdicts are about to be written. */
+  onJudged(judged: readonly Judged<T>[]): void;
+  /** Verdicts were written, so there is room for more messages. */
+  onSettled(): void;
+}
+
+/** The parts of one relay that carry messages. */
+export class Pipeline<T extends object> {
+  readonly settings: RelaySettings<T>;
+  readonly stores: RelayStores<T>;
+  readonly leases: LeaseKeeper<T>;
+  readonly pauses: Pauses;
+  readonly limited: LimitedTopics<T>;
+  readonly inFlight: InFlight<Fetched<T>>;
+  readonly courier: Courier<T>;
+  readonly #listener: PipelineListener<T>;
+  readonly #crashes: CrashWatch<T>;
+  readonly #pages: PageReader<T>;
+  /** Two pages that are read at a time could hold the same messages. */
+  readonly #reads = new SerialQueue();
+  /** The partition that the last page ended with: the next page begins after it. */
+  #lastPartition = -1;
+  #change = deferred();
+
+  constructor(settings: RelaySettings<T>, stores: RelayStores<T>, listener: PipelineListener<T>) {
+    this.settings = settings;
+    this.stores = stores;
+    this.#listener = listener;
+    this.pauses = new Pauses(() => {
+      listener.wake();
+    });
+    this.inFlight = new InFlight(settings.shape);
+    this.#crashes = new CrashWatch(settings, stores.crashNotes);
+    const source = {
+      settle: (judged: readonly Judged<T>[]) => this.#settle(judged),
+      isPaused: (topic: string) => this.pauses.topics.has(topic),
+      checkLease: () => {
+        this.leases.checkLease();
+      },
+      crashes: this.#crashes,
+    };
+    this.courier = new Courier(settings, source, this.inFlight, () => {
+      this.#change.resolve();
+      listener.onSettled();
+      if (this.limited.hasMessages) this.limited.wake();
+      this.leases.releaseDrained().catch((error: unknown) => {
+        this.settings.failures.error('settle', error);
+      });
+    });
+    this.leases = new LeaseKeeper(stores, settings, {
+      busy: (partition) => this.inFlight.holds(partition),
+      acquired: (partitions, isAfterCrash) => {
+        this.#crashes.acquired(partitions, isAfterCrash);
+        this.#change.resolve();
+        listener.wake();
+      },
+      lost: (partitions) => {
+        this.courier.drop(partitions);
+      },
+      beforeHeartbeat: () => this.pauses.beforeHeartbeat(),
+    });
+    this.#pages = new PageReader(stores, this.leases, this.inFlight);
+    this.limited = new LimitedTopics(settings, {
+      stores,
+      pages: this.#pages,
+      inFlight: this.inFlight,
+      courier: this.courier,
+      isPaused: (topic) => this.pauses.isRelayPaused || source.isPaused(topic),
+      handOver: async (messages, holds) => {
+        await this.#crashes.prepare();
+        this.#crashes.fetched(messages, []);
+        const calls = this.#admit(messages, holds);
+        this.courier.accept(calls);
+        return calls.flat();
+      },
+    });
+  }
+
+  /**
+   * Sends one page on its way, and returns its number of rows. It does not wait for the calls: the courier starts each when a
+   * slot is free, and brings the verdicts of many pages to `#settle` together.
+   */
+  deliverPage(request: NextPage, signal: AbortSignal): Promise<number> {
+    return this.#reads.run(async () => {
+      const { page, holds } = await this.#read(request, signal);
+      const calls = this.#admit(page, holds);
+      this.courier.accept(calls);
+      return page.length;
+    });
+  }
+
+  /** Resolves when messages are next settled, partitions are acquired, or the relay closes. For one waiter at a time. */
+  nextChange(): Promise<void> {
+    this.#change = deferred();
+    return this.#change.promise;
+  }
+
+  /** Messages that wait for a limit are due with its next slot. */
+  async nextDueMs(): Promise<number> {
+    const { closed, dueMs } = this.limited.waits();
+    const open = this.settings.topics()?.filter((topic) => !closed.includes(topic)) ?? null;
+    return Math.min(dueMs, await this.stores.nextDueMs(open));
+  }
+
+  /** Admits no more, and lets the calls in flight end within `drainMs`. The partitions stay held. */
+  async close(drainMs: number): Promise<void> {
+    this.#change.resolve();
+    // A failure to give the slots back must not keep the relay from giving its partitions up.
+    await this.limited.close(this.courier.close(drainMs)).catch((error: unknown) => {
+      this.settings.failures.error('close', error);
+    });
+    await this.#crashes.notes.close();
+  }
+
+  /** Reads from the held partitions in turn. Topics with limits are read by `LimitedTopics`. */
+  async #read(request: NextPage, signal: AbortSignal): Promise<{ page: Fetched<T>[]; holds: Hold[] }> {
+    const closed = [...this.limited.topics, ...this.pauses.topics];
+    const withoutTopics = [...new Set([...request.withoutTopics, ...closed])];
+    const holds = this.#pages.turnAfter(this.#lastPartition, await this.#worthReading(withoutTopics));
+    await this.#crashes.prepare();
+    const read = await this.#pages.read({ limit: request.limit, withoutTopics }, holds);
+    const page = await markReplaced(this.stores.dedupe, read);
+    // Its turn was given up, so the page may be old.
+    signal.throwIfAborted();
+    this.#lastPartition = page.at(-1)?.partition ?? this.#lastPartition;
+    const isAll = page.length < request.limit && withoutTopics.length === 0;
+    this.#crashes.fetched(page, isAll ? holds : []);
+    return { page, holds };
+  }
+
+  /** The usable partitions. While messages of closed topics may clog them, only those that have other messages. */
+  async #worthReading(withoutTopics: readonly string[]): Promise<Hold[]> {
+    const usable = this.leases.usable();
+    const open = this.settings.topics()?.filter((topic) => !withoutTopics.includes(topic));
+    const mayBeClogged = this.limited.hasMessages || this.pauses.topics.size > 0;
+    if (open === undefined || (open.length > 0 && !mayBeClogged)) return usable;
+    return [...new Set([...(await this.#pages.find(open, usable)).values()].flat())];
+  }
+
+  /** Counts the messages that are still ours as in flight, and groups them into calls. */
+  #admit(page: readonly Fetched<T>[], holds: readonly Hold[]): (readonly Fetched<T>[])[] {
+    if (this.courier.isClosing || this.pauses.isRelayPaused) return [];
+    return this.inFlight.admit(this.leases.adopt(page, holds));
+  }
+
+  /** Writes verdicts down: a message is deleted, waits for another attempt, or becomes a dead letter. */
+  async #settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+    this.#listener.onJudged(judged);
+    const settlement = await this.leases.settle(judged);
+    // A message without its row is delivered, so the row stays unless the message has certainly left.
+    if (settlement.fenced + settlement.refused.length > 0) return settlement;
+    const gone = judged.filter(({ verdict }) => verdict.do === 'ack' || verdict.do === 'bury');
+    await forgetDedupeKeys(
+      this.stores.dedupe,
+      gone.map(({ fetched }) => fetched),
+    ).catch((error: unknown) => {
+      this.settings.failures.error('settle', error);
+    });
+    return settlement;
+  }
+}

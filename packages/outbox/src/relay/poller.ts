@@ -1,0 +1,117 @@
+/** Decides when a started relay reads its next page. */
+import type { Health } from '@quorate/runtime';
+import { IdleClock, type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
+import type { Judged } from '../store-contracts/relay-store.js';
+import type { RelayStores } from '../store-contracts/relay-stores.js';
+import { BACKED_UP_MS } from './delivery/courier.js';
+import type { RelaySettings } from './options/relay-options.js';
+import { Pipeline, type PipelineListener } from './pipeline.js';
+import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './reading/pages.js';
+import { WakeUps } from './reading/wake-ups.js';
+
+/** How late a scheduled message may be when the relay is never idle. */
+const MAX_LATE_MS = 200;
+
+/** The loop that feeds a relay's pipeline. */
+export class Poller<T extends object> implements PipelineListener<T> {
+  readonly pipeline: Pipeline<T>;
+  readonly wakeUps: WakeUps;
+  readonly idle: IdleClock;
+  #loop: Loop | undefined;
+  /** Whether nothing is read because too much is in flight. */
+  #isBackedUp = false;
+  #lookForDueAt = 0;
+  #searchAt = 0;
+
+  constructor(settings: RelaySettings<T>, stores: RelayStores<T>) {
+    this.pipeline = new Pipeline(settings, stores, this);
+    this.idle = new IdleClock(settings.runtime, settings.sleepAfterMs);
+    const changes = settings.listensItself ? stores.changes : undefined;
+    this.wakeUps = new WakeUps({ ...settings, changes }, () => {
+      this.wake();
+    });
+  }
+
+  /** Each `turn` calls {@link poll}, if the relay's state allows it, and returns the delay until the next. */
+  start(turn: (turn: Turn) => Promise<number>): void {
+    const { runtime, timeoutMs, failures } = this.pipeline.settings;
+    void this.wakeUps.listen();
+    this.#loop = startLoop({
+      runtime,
+      what: 'fetching messages',
+      // A page takes several statements, and each has its own deadline.
+      turnTimeoutMs: 4 * timeoutMs,
+      turn,
+      report(error) {
+        failures.error('fetch', error);
+      },
+    });
+    this.pipeline.limited.start();
+  }
+
+  async stop(): Promise<void> {
+    await this.#loop?.stop(Infinity);
+  }
+
+  health(): Health | undefined {
+    return this.#loop?.health();
+  }
+
+  wake(): void {
+    this.idle.stir();
+    this.#loop?.wake();
+    this.pipeline.limited.wake();
+  }
+
+  /** A commit is near. */
+  expect(isAsleep: boolean): void {
+    this.idle.stir();
+    if (this.wakeUps.expect() || isAsleep) this.#loop?.wake(1);
+    if (!this.wakeUps.wantsNotifications) this.pipeline.limited.wake(MIN_POLL_MS);
+  }
+
+  onJudged(judged: readonly Judged<T>[]): void {
+    this.idle.stir();
+    for (const { verdict } of judged) this.wakeUps.stayAlert(verdict.do === 'retry' ? verdict.delayMs : 0);
+  }
+
+  onSettled(): void {
+    this.#loop?.wake(this.#isBackedUp ? 0 : MIN_POLL_MS);
+  }
+
+  /** Reads one page. There is no pause while pages come back full, then a growing one, and after `sleepAfterMs` the relay may sleep. */
+  async poll(signal: AbortSignal): Promise<{ readonly pauseMs: number; readonly maySleep?: true }> {
+    const { settings, courier, pauses, inFlight } = this.pipeline;
+    const { pollMs, runtime, handlers } = settings;
+    const page = courier.nextPage();
+    // The courier wakes the loop when it has written something down. Calls that hang write nothing.
+    const patienceMs = Math.min(pollMs, BACKED_UP_MS);
+    this.#isBackedUp = page === undefined;
+    if (page === undefined) return { pauseMs: patienceMs };
+    // A publisher of batches does not name its topics, so it has to search past the paused ones.
+    const isSearch = page.withoutTopics.length > 0 || (handlers === undefined && pauses.topics.size > 0);
+    const begunAt = runtime.monotonic();
+    if (isSearch && begunAt < this.#searchAt)
+      return { pauseMs: Math.min(patienceMs, this.#searchAt - begunAt) };
+
+    const fetched = await this.pipeline.deliverPage(page, signal);
+    const isFull = fetched === page.limit;
+    const now = runtime.monotonic();
+    if (isSearch && !isFull) this.#searchAt = now + SEARCH_PAUSE_FACTOR * (now - begunAt);
+    if (!isFull || now >= this.#lookForDueAt) await this.deliverDue();
+    if (isFull) return { pauseMs: 0 };
+    const pauseMs = this.wakeUps.pauseAfter(fetched);
+    if (this.idle.isSleepy && inFlight.messages === 0) return { pauseMs, maySleep: true };
+    return { pauseMs: isSearch ? Math.min(patienceMs, pauseMs) : pauseMs };
+  }
+
+  /** Puts scheduled messages that are due into the outbox, and sees to it that the next one is not late. */
+  async deliverDue(): Promise<number | undefined> {
+    const { settings, stores, leases, limited } = this.pipeline;
+    const dueMs = await stores.messages.deliverDue(leases.usable().map(({ partition }) => partition));
+    if (dueMs !== undefined) this.#loop?.wake(dueMs);
+    if (dueMs === 0) limited.wake();
+    this.#lookForDueAt = settings.runtime.monotonic() + MAX_LATE_MS;
+    return dueMs;
+  }
+}
