@@ -177,6 +177,22 @@ describe('scheduled jobs', () => {
     expect(await records()).toEqual(['4 busy']);
   });
 
+  it.each(['{', '{"version":1}', '{"version":99}'])(
+    'report the row %s as unreadable, until it is removed',
+    async (state) => {
+      const { replica, advance, sqlite, admin, ticks } = await stage();
+      const scheduler = replica();
+      await scheduler.start();
+      sqlite.prepare('update outbox_job set state = ?').run(state);
+      await advance(MINUTE);
+      expect(scheduler.health()).toMatchObject({ status: 'degraded', lastError: { code: 'JOB_UNREADABLE' } });
+      await admin.remove('report');
+      await advance(MINUTE);
+      expect(scheduler.health().status).toBe('working');
+      expect(ticks).not.toEqual([]);
+    },
+  );
+
   it('give up a run that kills its process three times', async () => {
     const { replica, advance, ticks, admin } = await stage();
     const lines = [1, 2, 3, 4].map(() => ({ isCut: false, losesAnswer: false }));

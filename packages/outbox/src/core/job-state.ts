@@ -295,7 +295,7 @@ export function planWake(state: JobState, rules: JobRules): void {
 
 /** Something that keeps a job from doing its work. */
 export interface Trouble {
-  readonly code: 'JOB_FAILED' | 'JOB_HANGS';
+  readonly code: 'JOB_FAILED' | 'JOB_HANGS' | 'JOB_UNREADABLE';
   readonly since: number;
   /** Follows the job's name in a sentence. */
   readonly text: string;

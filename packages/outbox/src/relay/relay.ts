@@ -16,6 +16,7 @@ import {
   DeadlineError,
   type DrainOptions,
   type DrainResult,
+  type ErrorReporter,
   type Health,
   linkSignals,
 } from '@quorate/runtime';
@@ -97,11 +98,16 @@ class OutboxRelay<T extends object> implements TableRelay {
           signal,
         });
     const settings = { ...given, db };
+    const report: ErrorReporter = (error, what) => {
+      // After a drain or a close, the pool may have ended under a statement that nobody waits for.
+      if (this.#mayHaveRows && !this.#isEnding()) given.failures.report(error, what);
+    };
     const stores = hasStores(db)
       ? storesOf(db).relay<T>({ ...settings, signal })
       : sqlRelayStores<T>({
           ...settings,
           db,
+          report,
           wantsNotifications: () => this.#poller.wakeUps.wantsNotifications,
         });
     this.#poller = new Poller(settings, stores);

@@ -1,4 +1,4 @@
-import type { Runtime } from '@quorate/runtime';
+import type { ErrorReporter, Runtime } from '@quorate/runtime';
 import { type Dialect, isDataError, type SqlDatabase } from '@quorate/sql';
 import { attemptsAfter, type Deliverable, type Verdict } from '../core/delivery.js';
 import type { LiveRelay, TopicSet } from '../core/topics.js';
@@ -115,6 +115,8 @@ export interface RelayStoreOptions<Database> {
   readonly owner: string;
   readonly leaseMs: number;
   readonly keepPublishedMs: number;
+  /** Gets the failures of work that the store does in the background. */
+  readonly report?: ErrorReporter;
   /** Whether publishers should go on notifying. */
   readonly wantsNotifications?: () => boolean;
   readonly topics: () => readonly string[] | null;

@@ -156,3 +156,14 @@ it('does not read the rows that an old snapshot keeps, also when the statistics 
     { isolation: 'repeatable read' },
   );
 });
+
+it('reports a check for stranded messages that fails', async () => {
+  await fixture.database.pool.query('drop function outbox_check_start');
+  const errors: string[] = [];
+  await relay({
+    ...QUICK_HEARTBEATS,
+    publish: { t: () => undefined },
+    onError: ({ message }) => errors.push(message),
+  }).start();
+  await expect.poll(() => errors.join()).toMatch(/stranded messages.*outbox_check_start/);
+});

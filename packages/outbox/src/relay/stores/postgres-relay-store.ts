@@ -181,7 +181,11 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   }
 
   #newStart(): QueueStart {
-    return new QueueStart((text, values) => this.#query(text, values), this.#options.runtime);
+    return new QueueStart(
+      (text, values) => this.#query(text, values),
+      this.#options.runtime,
+      this.#options.report,
+    );
   }
 
   /** The statements with a `signal` are those that keep the leases, and must get through a full pool. */

@@ -1,4 +1,4 @@
-import type { Runtime } from '@quorate/runtime';
+import type { ErrorReporter, Runtime } from '@quorate/runtime';
 import type { SqlConnection } from '@quorate/sql';
 import { sql } from '../../sql.gen.js';
 
@@ -32,6 +32,7 @@ interface LastNumber {
 export class QueueStart {
   readonly #query: SqlConnection['query'];
   readonly #runtime: Runtime;
+  readonly #report: ErrorReporter | undefined;
   #partitions: readonly number[] = [];
   #moving = false;
   /** The first move is due at once, because a relay that took over begins at the very first number. */
@@ -40,7 +41,8 @@ export class QueueStart {
   #checkAt = Number.NEGATIVE_INFINITY;
   #idleUntil = Number.NEGATIVE_INFINITY;
 
-  constructor(query: SqlConnection['query'], runtime: Runtime) {
+  constructor(query: SqlConnection['query'], runtime: Runtime, report?: ErrorReporter) {
+    this.#report = report;
     this.#query = query;
     this.#runtime = runtime;
   }
@@ -63,13 +65,17 @@ export class QueueStart {
     this.#moving = false;
   }
 
-  /** Looks for messages below the start. Never rejects: the next check tries again. */
+  /** Looks for messages below the start. Never rejects: a failure is reported, and the next check tries again. */
   async checkIfDue(): Promise<void> {
     const from = this.#runtime.monotonic();
     if (from < Math.max(this.#checkAt, this.#idleUntil) || this.#partitions.length === 0) return;
     this.#idleUntil = from + IDLE_CHECK_MS;
     this.#checkAt = Number.POSITIVE_INFINITY;
-    await this.#query('select outbox_check_start($1::integer[])', [this.#partitions]).catch(() => undefined);
+    await this.#query('select outbox_check_start($1::integer[])', [this.#partitions]).catch(
+      (error: unknown) => {
+        this.#report?.(error, 'the relay could not check for stranded messages, and tries again');
+      },
+    );
     const now = this.#runtime.monotonic();
     this.#checkAt = now + Math.min(CHECK_PAUSE.maxMs, CHECK_PAUSE.factor * (now - from));
   }
