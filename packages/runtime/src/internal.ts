@@ -37,6 +37,8 @@ export { keepBsonValues } from './values/bson-values.js';
 export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
 export { stackTraceOf } from './errors/stack-trace.js';
 export { isOutage } from './errors/outage.js';
+export { isError } from './errors/thrown-values.js';
+export * from './values/built-ins.js';
 export { processWide, shareIdentity } from './process-wide.js';
 export { type DrainLimit, limitedDrain } from './scheduling/drain.js';
 export { IdleClock, LONGEST_SLEEP_MS, sleepAfterOption } from './scheduling/idle-clock.js';

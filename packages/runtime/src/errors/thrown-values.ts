@@ -30,7 +30,8 @@ export function errorCode(thrown: unknown): string | undefined {
   return textOf(thrown, 'code');
 }
 
-function isError(thrown: unknown): thrown is Error {
+/** Whether this is an `Error`, also one of another realm. Never throws. */
+export function isError(thrown: unknown): thrown is Error {
   try {
     return platform.isError(thrown);
   } catch {
