@@ -1,11 +1,28 @@
 /** Reads the bodies of requests and responses, up to a limit. */
 import { abortable, integerOption, InvalidOptionError, QuorateError } from '@quorate/runtime';
-import { refusal } from './refusal.js';
+import { processWide } from '@quorate/runtime/internal';
+import { Refusal } from './refusal.js';
 
-/** Marks a request whose body an adapter wrote anew, from what a framework had parsed. */
-export const REWRITTEN = Symbol.for('@quorate/http#rewritten');
+/** On a request of an adapter: the forms in which the framework holds the body. */
+export const PARSED_BODIES = Symbol.for('@quorate/http#parsedBodies');
 
-const MEBIBYTE = 1_048_576;
+/** The default limit on the size of a body. */
+export const MEBIBYTE = 1_048_576;
+
+/** The largest `maxRequestBytes` of this process. Adapters keep no more of a body. */
+export const largestRequest = /* @__PURE__ */ processWide('http#largestRequest', () => ({ bytes: MEBIBYTE }));
+
+/** Checks the option `maxRequestBytes`, and lets the adapters keep that much. */
+export function acceptRequestsOf(bytes: number | undefined): number {
+  const checked = sizeOption('maxRequestBytes', bytes);
+  largestRequest.bytes = Math.max(largestRequest.bytes, checked);
+  return checked;
+}
+
+/** See {@link PARSED_BODIES}. */
+export function parsedBodiesOf(request: Request): readonly unknown[] {
+  return (request as { [PARSED_BODIES]?: readonly unknown[] })[PARSED_BODIES] ?? [];
+}
 
 /** Checks a limit on the size of a body, which is 1 MiB by default. */
 export function sizeOption(option: string, bytes = MEBIBYTE): number {
@@ -47,20 +64,31 @@ export async function readBody(
   }
 }
 
-/** The bytes of a request, or the answer to one that is too large. */
-export async function readRequest(request: Request, maxBytes: number): Promise<Buffer | Response> {
-  if (request.bodyUsed) throw rawBodyMissing();
-  return (
-    (await readBody(request, maxBytes)) ??
-    refusal('REQUEST_TOO_LARGE', `the body of the request has more than ${String(maxBytes)} bytes`, 413)
+/** The bytes of a request. Throws a `Refusal` if there are too many. */
+export async function readRequest(request: Request, maxBytes: number): Promise<Buffer> {
+  if (request.bodyUsed)
+    throw rawBodyMissing(
+      'pass a copy that was made before. In Hono, add app.use((c, next) => { c.set("sent", c.req.raw.clone()); return next(); }) ' +
+        'before the validators, and pass c.get("sent")',
+    );
+  const body = await readBody(request, maxBytes);
+  if (body === undefined) throw tooLarge(maxBytes);
+  return body;
+}
+
+/** The refusal of a body above the limit. */
+export function tooLarge(maxBytes: number): Refusal {
+  return new Refusal(
+    'REQUEST_TOO_LARGE',
+    `the body of the request has more than ${String(maxBytes)} bytes`,
+    413,
   );
 }
 
 /** The error for a body that somebody else has read. */
-export function rawBodyMissing(): QuorateError {
+export function rawBodyMissing(cure: string): QuorateError {
   return new QuorateError(
     'RAW_BODY_MISSING',
-    'the body of the request was read before, and its bytes are gone. For webhooks, mount the route before express.json(), ' +
-      'call keepRawBodies in Fastify, or set rawBody in NestJS. For an Idempotency-Key, you can pass a fingerprint instead',
+    `the body of the request was read before, and its bytes are gone; ${cure}`,
   );
 }

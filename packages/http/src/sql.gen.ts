@@ -2,14 +2,17 @@
 export const sql = {
   'claim.mysql': `/*M! set statement innodb_lock_wait_timeout = 1 for */
 insert ignore into quorate_idempotency_key (id, fingerprint, expires_at)
-values (?, ?, {now} + {keepMs})`,
+values
+  (?, ?, {now} + ?),
+  -- The same id, so this row is never stored. It overflows if the first row took longer than the given microseconds.
+  (?, '', 0 * (~0 + (timestampdiff(microsecond, now(6), sysdate(6)) > ?)))`,
   'claim.postgres': `-- Without the advisory lock, a repeat would wait for the row of a request that is still running.
 insert into quorate_idempotency_key (id, fingerprint, expires_at)
-select $1::text, $2::text, {now} + {keepMs}
-where pg_try_advisory_xact_lock($3::text::bigint)
+select $1::text, $2::text, {now} + $3::text::bigint
+where pg_try_advisory_xact_lock($4::text::bigint)
 on conflict do nothing`,
   'claim.sqlite': `insert into quorate_idempotency_key (id, fingerprint, expires_at)
-values (?, ?, {now} + {keepMs})
+values (?, ?, {now} + ?)
 on conflict do nothing`,
   'idempotency-1.mysql': `create table if not exists quorate_idempotency_key (
   -- SHA-256 of the scope and the key.

@@ -129,6 +129,34 @@ describe('a response', () => {
 });
 
 describe('a request', () => {
+  it.each([
+    ['{"a":{"x":1,"y":[1.50,-0]},"b":"/"}', '{"b":"\\/", "a":{"y":[15e-1,0.0],"x":1}}', 201],
+    ['100', '1E+2', 201],
+    ['[1,2]', '[2,1]', 422],
+    ['[10]', '[1]', 422],
+    ['-0.5', '0.5', 422],
+    ['1', '"n1e0"', 422],
+    ['"\\" 1.0"', '"\\" 1"', 422],
+    ['0.10000000000000000001', '0.1', 422],
+    ['{"__proto__":1}', '{}', 422],
+    ['{"a":01}', '{"a":1}', 422],
+    ['['.repeat(50_000) + ']'.repeat(50_000), '[]', 422],
+  ])('is compared as JSON, with all its digits (%#)', async (first, second, status) => {
+    const headers = { 'idempotency-key': 'k', 'content-type': 'application/merge-patch+json; charset=utf-8' };
+    await run(post('k', { headers, body: first }));
+    expect([(await run(post('k', { headers, body: second }))).status, await count()]).toEqual([status, 1]);
+  });
+
+  it.each([
+    ['a=1&b=x+y', 'b=x%20y&a=1', 201],
+    ['a=1&a=2', 'a=2&a=1', 422],
+    ['a=%E4', 'a=%F6', 422],
+    ['a=1%26b=2', 'a=1&b=2', 422],
+  ])('with the query %s, and then %s, gets %i', async (first, second, status) => {
+    await run(new Request(`http://shop.test/?${first}`, post('k')));
+    expect((await run(new Request(`http://shop.test/?${second}`, post('k')))).status).toBe(status);
+  });
+
   it('gets 413 if its body is too large', async () => {
     const send = (body: string): Promise<Response> =>
       run(post('k', { body }), created, { maxRequestBytes: 3 });

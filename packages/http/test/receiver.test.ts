@@ -25,6 +25,7 @@ function receiver(
     inbox: createInbox({ consumer: 'payments' }),
     runtime: { ...systemRuntime, now: () => NOW_MS },
     handle: (tx, { id }) => tx.query('insert into effect values (?)', [id]),
+    onError: () => undefined,
     ...options,
   });
 }
@@ -140,4 +141,16 @@ it('refuses a signature that is borrowed by moving the start of the body into th
   const headers = { 'webhook-id': `msg_1.${seconds}.name` };
   const response = await receiver()(delivery({ signed: `name.${seconds}.rest`, body: 'rest', headers }));
   expect([response.status, await effects(opened.db)]).toEqual([400, []]);
+});
+
+it('reports wrong signatures once a minute, with a count', async () => {
+  const errors: string[] = [];
+  let nowMs = 0;
+  const runtime = { ...systemRuntime, monotonic: () => nowMs };
+  const receive = receiver({ secret, runtime, onError: ({ message }) => errors.push(message) });
+  for (nowMs of [0, 1, 59_999, 60_000]) await receive(delivery({ by: [foreign] }));
+  expect(errors).toEqual([
+    expect.stringContaining('refused: WEBHOOK_SIGNATURE_INVALID'),
+    expect.stringContaining('and 2 more'),
+  ]);
 });

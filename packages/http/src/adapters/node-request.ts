@@ -1,14 +1,9 @@
 /** Turns the request of a Node framework into a `Request`, whatever has happened to its body. */
-import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
-import { rawBodyMissing, REWRITTEN } from '../body.js';
-
-/** A request of `node:http` or `node:http2`. */
-export interface NodeRequest extends Readable {
-  readonly method?: string | undefined;
-  readonly url?: string | undefined;
-  readonly headers: IncomingHttpHeaders;
-}
+import { isBytes } from '@quorate/runtime/internal';
+import { largestRequest, PARSED_BODIES, rawBodyMissing, tooLarge } from '../body.js';
+import { decompress } from '../content-encoding.js';
+import { type NodeRequest, recordingOf } from './recording.js';
 
 /** The members that frameworks add to a request. */
 export interface ParsedRequest {
@@ -21,8 +16,12 @@ export interface ParsedRequest {
 /** Answers a request. It also gets the framework's own request, with the user, the parameters and the parsed body. */
 export type Handler<Native> = (request: Request, native: Native) => Response | PromiseLike<Response>;
 
-/** The `Request` for `raw`. It has no signal: a request goes on when its client disconnects, so that a repeat finds the answer. */
-export function toRequest(raw: NodeRequest, parsed: ParsedRequest): Request {
+/**
+ * The `Request` for `raw`. It has no signal: a request goes on when its client disconnects, so that a repeat finds the answer.
+ *
+ * @param cure the set-up that keeps the bytes of a body in this framework
+ */
+export async function toRequest(raw: NodeRequest, parsed: ParsedRequest, cure: string): Promise<Request> {
   const { method = 'GET' } = raw;
   const headers = new Headers();
   for (const [name, values = []] of Object.entries(raw.headers))
@@ -34,16 +33,67 @@ export function toRequest(raw: NodeRequest, parsed: ParsedRequest): Request {
     new Request(url, { method, headers, body: streamOf(chunks), duplex: 'half' });
   if (!raw.readableDidRead && !raw.readableEnded) return withBody(unread(raw));
 
-  // The parser has unpacked the body.
-  headers.delete('content-encoding');
-  headers.delete('content-length');
-  const kept = raw.readableDidRead ? (parsed.rawBody ?? parsed.body) : '';
-  if (typeof kept === 'string' || kept instanceof Uint8Array) return withBody([Buffer.from(kept)].values());
+  if (!raw.readableDidRead) return withBody([].values());
 
-  // Parsers of multipart forms keep the files elsewhere, so their result does not stand for the request.
-  const isWhole = kept !== undefined && !/^multipart\//i.test(headers.get('content-type') ?? '');
-  if (isWhole) headers.set('content-type', 'application/json');
-  return Object.assign(withBody(rewritten(isWhole ? kept : undefined)), { [REWRITTEN]: true });
+  const parsedBodies = [parsed.rawBody ?? undefined, parsed.body].filter((body) => body !== undefined);
+  const request = withBody(await replayed(raw, parsed, headers, cure));
+  return Object.assign(request, { [PARSED_BODIES]: parsedBodies });
+}
+
+/** The body that a parser has read. It is decompressed, as parsers do, and `headers` are changed to say so. */
+async function replayed(
+  raw: NodeRequest,
+  parsed: ParsedRequest,
+  headers: Headers,
+  cure: string,
+): Promise<AsyncIterator<Uint8Array>> {
+  const left = leftByParser(raw, parsed);
+  const sent = async (): Promise<Buffer> => {
+    const bytes = (await recorded(raw)) ?? injected(raw);
+    if (bytes === undefined) throw rawBodyMissing(cure);
+    return bytes;
+  };
+  // Nothing fails before the body is read, because a handler with a fingerprint of its own does not need it.
+  if (!headers.has('content-encoding')) return chunkOf(async () => left ?? sent());
+  const packed = await sent().catch(() => undefined);
+  const body = Promise.resolve(
+    left ?? sent().then(async (bytes) => (await decompress(bytes, headers, largestRequest.bytes)) ?? bytes),
+  );
+  if (
+    await body.then(
+      (bytes) => packed?.equals(bytes) !== true,
+      () => false,
+    )
+  )
+    for (const name of ['content-encoding', 'content-length']) headers.delete(name);
+  return chunkOf(() => body);
+}
+
+/** The bytes that a parser has left on the request. */
+function leftByParser(raw: NodeRequest, { rawBody, body }: ParsedRequest): Buffer | undefined {
+  if (typeof rawBody === 'string' || isBytes(rawBody)) return Buffer.from(rawBody);
+  if (isBytes(body)) return Buffer.from(body);
+  // A text of another length was changed, or decoded from another character set.
+  const isWhole =
+    typeof body === 'string' && String(Buffer.byteLength(body)) === raw.headers['content-length'];
+  return isWhole && recordingOf(raw) === undefined ? Buffer.from(body) : undefined;
+}
+
+async function recorded(raw: NodeRequest): Promise<Buffer | undefined> {
+  const recording = recordingOf(raw);
+  if (recording === undefined) return undefined;
+  // A parser of multipart forms may finish before the end of the stream.
+  const rest = unread(raw);
+  while (!raw.readableEnded && recording.bytes !== undefined) if ((await rest.next()).done === true) break;
+  await rest.return(undefined);
+  if (recording.bytes === undefined) throw tooLarge(largestRequest.bytes);
+  return recording.bytes;
+}
+
+/** The body of a request from Fastify's `inject`, which passes no server. */
+function injected(raw: NodeRequest): Buffer | undefined {
+  const payload = (raw as { _lightMyRequest?: { payload?: unknown } })._lightMyRequest?.payload;
+  return typeof payload === 'string' || isBytes(payload) ? Buffer.from(payload) : undefined;
 }
 
 function urlOf(raw: NodeRequest, { originalUrl = raw.url ?? '/', protocol }: ParsedRequest): string {
@@ -80,7 +130,6 @@ async function* unread(raw: Readable): AsyncGenerator<Uint8Array> {
   }
 }
 
-function* rewritten(body: unknown): Generator<Uint8Array> {
-  if (body === undefined) throw rawBodyMissing();
-  yield Buffer.from(JSON.stringify(body));
+async function* chunkOf(read: () => Promise<Uint8Array>): AsyncGenerator<Uint8Array> {
+  yield await read();
 }

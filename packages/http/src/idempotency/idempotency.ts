@@ -1,5 +1,4 @@
 /** Requests that take effect once, by the IETF's draft "The Idempotency-Key HTTP Header Field". */
-import { createHash } from 'node:crypto';
 import {
   booleanOption,
   deferred,
@@ -11,18 +10,22 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { isBytes, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
-import { ours, schemaOption, workLimits } from '@quorate/sql/internal';
-import { readRequest, requestOption, sizeOption } from '../body.js';
-import { refusal } from '../refusal.js';
-import { runnerOf, type TransactionRunner, type TransactionSource } from '../transactions.js';
+import { schemaOption, type WorkLimits, workLimits } from '@quorate/sql/internal';
+import { acceptRequestsOf, readRequest, requestOption, sizeOption } from '../body.js';
+import { answerRefusal, Refusal } from '../refusal.js';
+import { runnerOf, type TransactionSource } from '../transactions.js';
+import { digest, type Fingerprints, fingerprintsOf, fingerprintsOfBody } from './fingerprint.js';
 import { parseKey } from './key-header.js';
-import { claimKey, type Earlier, keepResponse, type NewKey } from './key-store.js';
+import { sqlKeyStore } from './key-store.js';
+import type { EarlierRequest, IdempotencyKeys, IdempotencyStore } from './store.js';
 import { decodeResponse, encodeResponse } from './stored-response.js';
 
 /** Options of {@link createIdempotency}. */
 export interface IdempotencyOptions<Tx = SqlTransaction<Dialect>> extends TransactionSource<Tx> {
+  /** Keeps the keys in a database without SQL. Give it in place of `db` and `transaction`. */
+  readonly store?: IdempotencyStore<Tx>;
   /**
    * The schema of the table. Set it with `transaction`, because an ORM does not know it.
    * @defaultValue that of `db`
@@ -63,7 +66,7 @@ export interface RunOptions {
   readonly scope: string;
   /**
    * Stands for the body when requests are compared, and the body is not read. For uploads, and for a body that you have read already.
-   * @defaultValue the bytes of the body
+   * @defaultValue the body as the client sent it
    */
   readonly fingerprint?: string | Uint8Array;
 }
@@ -90,6 +93,7 @@ export interface Idempotency<Tx = SqlTransaction<Dialect>> {
 const OPTIONS = {
   db: true,
   transaction: true,
+  store: true,
   timeoutMs: true,
   schema: true,
   required: true,
@@ -108,128 +112,160 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
 ): Idempotency<Tx> {
   const { runtime = systemRuntime } = optionNames('options', options, OPTIONS);
   const limits = workLimits(options.timeoutMs);
-  const transaction = runnerOf(options, limits, runtime);
-  const schema = schemaOption(options.schema);
+  const store = storeOf(options, limits, runtime);
   const isRequired = booleanOption('required', options.required ?? true);
   const keepMs = integerOption('keepMs', options.keepMs ?? DAY_MS, { min: 1, max: 36_500 * DAY_MS });
   const commits = functionOption('commits', options.commits ?? ((status: number) => status < 400));
-  const maxRequestBytes = sizeOption('maxRequestBytes', options.maxRequestBytes);
+  const maxRequestBytes = acceptRequestsOf(options.maxRequestBytes);
   const maxResponseBytes = sizeOption('maxResponseBytes', options.maxResponseBytes);
-  const reading = { timeoutMs: limits.statementTimeoutMs, what: 'reading the response' };
+  const timeoutMs = limits.statementTimeoutMs;
   /** Repeats that arrive beside a request share what it finds, so one key takes one connection of the pool. */
-  const inFlight = new Map<string, Promise<Earlier>>();
+  const inFlight = new Map<string, Promise<EarlierRequest>>();
 
-  async function runOnce(key: NewKey, work: (tx: Tx) => Promise<Response>): Promise<Response> {
-    const beside = inFlight.get(key.id);
-    if (beside !== undefined) return answerRepeat(key, await beside);
-    const found = deferred<Earlier>();
+  async function runOnce(
+    id: string,
+    prints: Fingerprints,
+    work: (tx: Tx) => Promise<Response>,
+  ): Promise<Response> {
+    const beside = inFlight.get(id);
+    if (beside !== undefined) return answerRepeat(prints, await beside);
+    const found = deferred<EarlierRequest>();
     found.promise.catch(() => undefined);
-    inFlight.set(key.id, found.promise);
+    inFlight.set(id, found.promise);
     try {
-      return await respondIn(transaction, async (wrapped, tx) => {
-        const own = ours(wrapped, { quorateSchema: schema ?? wrapped.quorateSchema });
-        const claim = await claimKey(own, key, runtime);
+      return await respondIn(store, { timeoutMs, hasKey: true }, async (tx, keys) => {
+        const claim = await keys.claim({ id, fingerprint: prints.literal, keepMs });
         found.resolve(claim === 'claimed' ? 'running' : claim);
-        if (claim !== 'claimed') return { response: answerRepeat(key, claim), commit: false };
+        if (claim !== 'claimed') return { response: answerRepeat(prints, claim), commit: false };
 
         const response = await work(tx);
         if (!commits(response.status)) return { response, commit: false };
-        const stored = await withDeadline(runtime, reading, (signal) =>
-          encodeResponse(response, maxResponseBytes, signal),
+        const stored = await withDeadline(runtime, { timeoutMs, what: 'reading the response' }, (signal) =>
+          encodeResponse(response, prints.canonical, maxResponseBytes, signal),
         );
-        await keepResponse(own, key.id, stored);
-        return { response: decodeResponse(stored), commit: true };
+        await keys.keep(id, stored);
+        return { response: decodeResponse(stored).response, commit: true };
       });
     } catch (error) {
       found.reject(error);
       throw error;
     } finally {
-      inFlight.delete(key.id);
+      inFlight.delete(id);
     }
   }
 
-  return {
-    async run(request, runOptions, work) {
-      const { method, headers, url } = requestOption(request);
-      const { scope, fingerprint } = checkRunOptions(runOptions);
-      functionOption('work', work);
-      const key = SAFE_METHODS.includes(method) ? undefined : keyOf(headers, isRequired);
-      if (key instanceof Response) return key;
-      const content = fingerprint ?? (await readRequest(request, maxRequestBytes));
-      if (content instanceof Response) return content;
+  const run: Idempotency<Tx>['run'] = async (request, runOptions, work) => {
+    const { method, headers } = requestOption(request);
+    const { scope, fingerprint } = checkRunOptions(runOptions);
+    functionOption('work', work);
+    const key = SAFE_METHODS.includes(method) ? undefined : keyOf(headers, isRequired);
+    const body = fingerprint === undefined ? await readRequest(request, maxRequestBytes) : undefined;
+    const copy = copierOf(request, body);
+    const respond = async (tx: Tx): Promise<Response> => checkResponse(await work(tx, copy()));
+    if (key === undefined)
+      return respondIn(store, { timeoutMs, hasKey: false }, async (tx) => {
+        const response = await respond(tx);
+        return { response, commit: commits(response.status) };
+      });
+    const prints =
+      body === undefined
+        ? fingerprintsOf(request, fingerprint ?? '')
+        : await fingerprintsOfBody(request, body, maxRequestBytes);
+    return runOnce(digest([scope, key]), prints, respond);
+  };
+  return { run: (request, runOptions, work) => run(request, runOptions, work).catch(answerRefusal) };
+}
 
-      // A transaction may run again, and each run needs a body that was not read.
-      const isRead = fingerprint === undefined && request.body !== null;
-      const wasUsed = request.bodyUsed;
-      const copy = (): Request => {
-        if (isRead) return new Request(url, { method, headers, body: content });
-        if (request.bodyUsed === wasUsed) return request;
-        throw new QuorateError(
-          'REQUEST_BODY_USED',
-          'the transaction has to run again, but its first run has read the body; it was rolled back, so the client can repeat the request',
-        );
-      };
-      const respond = async (tx: Tx): Promise<Response> => checkResponse(await work(tx, copy()));
-      if (key === undefined)
-        return respondIn(transaction, async (_, tx) => {
-          const response = await respond(tx);
-          return { response, commit: commits(response.status) };
-        });
-      const { pathname, search } = new URL(url);
-      return runOnce(
-        { id: digest([scope, key]), fingerprint: digest([method, pathname + search], content), keepMs },
-        respond,
-      );
-    },
+function storeOf<Tx>(
+  options: IdempotencyOptions<Tx>,
+  limits: WorkLimits,
+  runtime: Runtime,
+): IdempotencyStore<Tx> {
+  const { store, db, transaction, schema } = options;
+  if (store === undefined)
+    return sqlKeyStore(runnerOf(options, limits, runtime), {
+      schema: schemaOption(schema),
+      isForeign: db === undefined,
+      runtime,
+    });
+  if ((db ?? transaction ?? schema) !== undefined)
+    throw new InvalidOptionError('store', store, 'left out if db, transaction or schema is given');
+  if (typeof (store as Partial<IdempotencyStore<Tx>> | null)?.transaction !== 'function')
+    throw new InvalidOptionError('store', store, 'a store of idempotency keys');
+  return store;
+}
+
+/** A transaction may run again, and each run needs a body that was not read. */
+function copierOf(request: Request, body: Buffer | undefined): () => Request {
+  const { url, method, headers, bodyUsed: wasUsed } = request;
+  return () => {
+    if (body !== undefined && request.body !== null) return new Request(url, { method, headers, body });
+    if (request.bodyUsed === wasUsed) return request;
+    throw new QuorateError(
+      'REQUEST_BODY_USED',
+      'the transaction has to run again, but its first run has read the body; it was rolled back, so the client can repeat the request',
+    );
   };
 }
 
 /** Runs a transaction that has a response also when it is rolled back. */
 async function respondIn<Tx>(
-  transaction: TransactionRunner<Tx>,
-  work: (wrapped: SqlTransaction<Dialect>, tx: Tx) => Promise<{ response: Response; commit: boolean }>,
+  store: IdempotencyStore<Tx>,
+  options: { readonly timeoutMs: number; readonly hasKey: boolean },
+  work: (tx: Tx, keys: IdempotencyKeys) => Promise<{ response: Response; commit: boolean }>,
 ): Promise<Response> {
   // Kept outside of the error, which an ORM may wrap.
   let rolledBack: Response | undefined;
   try {
-    return await transaction(async (wrapped, tx) => {
+    return await store.transaction(async (tx, keys) => {
       rolledBack = undefined;
-      const { response, commit } = await work(wrapped, tx);
+      const { response, commit } = await work(tx, keys);
       if (commit) return response;
       rolledBack = response;
       throw new Error('the request is rolled back');
-    });
+    }, options);
   } catch (error) {
     if (rolledBack === undefined) throw error;
     return rolledBack;
   }
 }
 
-/** The key of a request, or the answer to a request without a usable one. */
-function keyOf(headers: Headers, isRequired: boolean): string | Response | undefined {
+/** The key of a request. Throws a `Refusal` if it is malformed, or required and missing. */
+function keyOf(headers: Headers, isRequired: boolean): string | undefined {
   const header = headers.get('idempotency-key');
+  if (header === null && !isRequired) return undefined;
   if (header === null)
-    return isRequired
-      ? refusal('IDEMPOTENCY_KEY_MISSING', 'send the header Idempotency-Key, such as a random UUID', 400)
-      : undefined;
-  return (
-    parseKey(header) ??
-    refusal('IDEMPOTENCY_KEY_INVALID', 'send one Idempotency-Key of 1 to 255 characters of ASCII', 400)
-  );
+    throw new Refusal(
+      'IDEMPOTENCY_KEY_MISSING',
+      'send the header Idempotency-Key, such as a random UUID',
+      400,
+    );
+  const key = parseKey(header);
+  if (key === undefined)
+    throw new Refusal(
+      'IDEMPOTENCY_KEY_INVALID',
+      'send one Idempotency-Key of 1 to 255 characters of ASCII',
+      400,
+    );
+  return key;
 }
 
-function answerRepeat({ fingerprint }: NewKey, earlier: Earlier): Response {
+function answerRepeat(prints: Fingerprints, earlier: EarlierRequest): Response {
   if (earlier === 'running')
-    return refusal('IDEMPOTENCY_KEY_IN_USE', 'a request with this key is still running; try again', 409);
-  if (earlier.fingerprint !== fingerprint)
-    return refusal('IDEMPOTENCY_KEY_REUSED', 'this key was used for another request; send a new key', 422);
-  const response = decodeResponse(earlier.response);
+    return new Refusal(
+      'IDEMPOTENCY_KEY_IN_USE',
+      'a request with this key is still running; try again',
+      409,
+    ).toResponse();
+  const { response, request } = decodeResponse(earlier.response);
+  if (request === undefined ? !prints.matchesLiteral(earlier.fingerprint) : request !== prints.canonical)
+    return new Refusal(
+      'IDEMPOTENCY_KEY_REUSED',
+      'a different request with this key has taken effect; repeat that request unchanged, and use a new key only for a new operation',
+      422,
+    ).toResponse();
   response.headers.set('idempotent-replayed', 'true');
   return response;
-}
-
-function digest(parts: readonly string[], content: string | Uint8Array = ''): string {
-  return createHash('sha256').update(JSON.stringify(parts)).update(content).digest('hex');
 }
 
 function checkRunOptions(options: RunOptions): RunOptions {
@@ -239,7 +275,7 @@ function checkRunOptions(options: RunOptions): RunOptions {
   });
   if (typeof scope !== 'string' || scope === '')
     throw new InvalidOptionError('scope', scope, 'a string that names the caller, such as the id of a user');
-  if (fingerprint !== undefined && typeof fingerprint !== 'string' && !(fingerprint instanceof Uint8Array))
+  if (fingerprint !== undefined && typeof fingerprint !== 'string' && !isBytes(fingerprint))
     throw new InvalidOptionError('fingerprint', fingerprint, 'a string or bytes');
   return options;
 }

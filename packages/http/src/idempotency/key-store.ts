@@ -10,8 +10,10 @@ import {
   isDeadlock,
   isLockTimeout,
   type MigrationSet,
+  mysqlErrorNumber,
   type PruneOptions,
   type SqlConnection,
+  TransactionAbortedError,
 } from '@quorate/sql';
 import {
   connectionOption,
@@ -26,6 +28,8 @@ import {
   withSchema,
 } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
+import type { TransactionRunner } from '../transactions.js';
+import type { EarlierRequest, IdempotencyStore, NewIdempotencyKey } from './store.js';
 
 /** The table of idempotency keys: `migrate(db, idempotencySchema)`. PostgreSQL, MySQL, MariaDB and SQLite. */
 export const idempotencySchema: MigrationSet = {
@@ -43,28 +47,75 @@ export const idempotencySchema: MigrationSet = {
   ],
 };
 
-/** The row of a new request. */
-export interface NewKey {
-  readonly id: string;
-  readonly fingerprint: string;
-  readonly keepMs: number;
-}
-
-/** The earlier request with a key: it is still running, or has committed this row. */
-export type Earlier = 'running' | { readonly fingerprint: string; readonly response: string };
-
 /** MySQL cannot limit the wait of one statement for a row, as MariaDB can. So our own clock does. */
 const MYSQL_CLAIM = { timeoutMs: 5_000, what: 'claiming an idempotency key' };
 const READ = 'select fingerprint, response from quorate_idempotency_key where id = ?';
 const KEEP = 'update quorate_idempotency_key set response = ? where id = ?';
+/**
+ * An insert that waits for a row which is then rolled back inherits a lock on the whole gap around it. That lock would stop the
+ * keys of strangers until the request ends. InnoDB does not tell whether an insert has waited, so a slow claim fails with an
+ * overflow, and its transaction starts again.
+ */
+const SLOW_CLAIM = { microseconds: 2_000, errorNumber: 1690, restarts: 2 };
 
-/** Claims a key until `tx` ends. After `running`, the transaction can only be rolled back. */
-export async function claimKey(
+/** The keys in a SQL database. `isForeign` says that the transactions are an ORM's. */
+export function sqlKeyStore<Tx>(
+  run: TransactionRunner<Tx>,
+  { schema, isForeign, runtime }: { schema: string | undefined; isForeign: boolean; runtime: Runtime },
+): IdempotencyStore<Tx> {
+  return {
+    async transaction(work, { hasKey }) {
+      for (let restarts = 0; ; restarts++) {
+        const mayRestart = restarts < SLOW_CLAIM.restarts;
+        // Kept outside of the error, which an ORM may wrap.
+        const claim = { wasSlow: false };
+        const noteSlow = (error: unknown): never => {
+          claim.wasSlow = mayRestart && mysqlErrorNumber(error) === SLOW_CLAIM.errorNumber;
+          throw error;
+        };
+        try {
+          return await run((wrapped, tx) => {
+            const own = ours(wrapped, { quorateSchema: schema ?? wrapped.quorateSchema });
+            const respond = (): ReturnType<typeof work> =>
+              work(tx, {
+                claim: (key) => claimKey(own, key, mayRestart, runtime).catch(noteSlow),
+                keep: (id, response) => keepResponse(own, id, response),
+              });
+            return isForeign && !hasKey ? unlessRolledBack(own, respond) : respond();
+          });
+        } catch (error) {
+          if (!claim.wasSlow) throw error;
+        }
+      }
+    },
+  };
+}
+
+/**
+ * Rejects if `work` has caught an error that ended the transaction, which an ORM would then report as committed. With a key,
+ * storing the response finds that out.
+ */
+async function unlessRolledBack<R>(tx: SqlConnection<Dialect>, work: () => Promise<R>): Promise<R> {
+  // PostgreSQL refuses every further statement. The others go on outside of the transaction, but have lost its savepoints.
+  const isPostgres = tx.dialect === 'postgres';
+  if (!isPostgres) await tx.query('savepoint request_without_key');
+  const result = await work();
+  await tx
+    .query(isPostgres ? 'select 1' : 'release savepoint request_without_key')
+    .catch((cause: unknown) => {
+      throw new TransactionAbortedError(cause);
+    });
+  return result;
+}
+
+async function claimKey(
   tx: SqlConnection<Dialect>,
-  key: NewKey,
+  key: NewIdempotencyKey,
+  mayRestart: boolean,
   runtime: Runtime,
-): Promise<'claimed' | Earlier> {
-  const insert = (): Promise<boolean> => withSchema('idempotencySchema', () => insertKey(tx, key));
+): Promise<'claimed' | EarlierRequest> {
+  const insert = (): Promise<boolean> =>
+    withSchema('idempotencySchema', () => insertKey(tx, key, mayRestart));
   try {
     if (await (tx.dialect === 'mysql' ? withDeadline(runtime, MYSQL_CLAIM, insert) : insert()))
       return 'claimed';
@@ -76,16 +127,21 @@ export async function claimKey(
   return readKey(tx, key.id);
 }
 
-async function insertKey(tx: SqlConnection<Dialect>, { id, fingerprint, keepMs }: NewKey): Promise<boolean> {
+async function insertKey(
+  tx: SqlConnection<Dialect>,
+  { id, fingerprint, keepMs }: NewIdempotencyKey,
+  mayRestart: boolean,
+): Promise<boolean> {
   const { dialect } = tx;
-  const text = sql[`claim.${dialect}`].replace('{now}', NOW_MS[dialect]).replace('{keepMs}', String(keepMs));
-  const values = [id, fingerprint];
+  const text = sql[`claim.${dialect}`].replace('{now}', NOW_MS[dialect]);
+  const values = [id, fingerprint, dialect === 'postgres' ? String(keepMs) : keepMs];
+  if (dialect === 'mysql') values.push(id, mayRestart ? SLOW_CLAIM.microseconds : Number.MAX_SAFE_INTEGER);
   if (dialect === 'postgres')
     values.push(String(createHash('sha256').update(lockKeyOf(tx, id)).digest().readBigInt64BE()));
   return (await tx.query(text, values)).rowCount > 0;
 }
 
-async function readKey(tx: SqlConnection<Dialect>, id: string): Promise<Earlier> {
+async function readKey(tx: SqlConnection<Dialect>, id: string): Promise<EarlierRequest> {
   // A locking read also sees a row that was committed after the snapshot of REPEATABLE READ.
   const text = tx.dialect === 'mysql' ? `${READ} lock in share mode` : withPlaceholders(tx.dialect, READ);
   const [row] = rowsWith(
@@ -98,8 +154,7 @@ async function readKey(tx: SqlConnection<Dialect>, id: string): Promise<Earlier>
   return { fingerprint: textOf(row.fingerprint), response: textOf(row.response) };
 }
 
-/** Stores the response of a key that `tx` has claimed. */
-export async function keepResponse(tx: SqlConnection<Dialect>, id: string, response: string): Promise<void> {
+async function keepResponse(tx: SqlConnection<Dialect>, id: string, response: string): Promise<void> {
   const { rowCount } = await tx.query(withPlaceholders(tx.dialect, KEEP), [response, id]);
   if (rowCount === 0) throw transactionEnded();
 }

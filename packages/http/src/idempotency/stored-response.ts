@@ -10,6 +10,8 @@ interface StoredResponse {
   readonly headers: [name: string, value: string][];
   /** In base64. */
   readonly body: string;
+  /** The canonical fingerprint of the request. Release 4 neither writes nor reads it. */
+  readonly request?: string;
 }
 
 const VERSION = 1;
@@ -17,6 +19,7 @@ const VERSION = 1;
 /** Reads a response to its end, and returns it as ASCII text, which no client's character set changes. */
 export async function encodeResponse(
   response: Response,
+  request: string,
   maxBytes: number,
   signal: AbortSignal,
 ): Promise<string> {
@@ -33,6 +36,7 @@ export async function encodeResponse(
     status: response.status,
     headers,
     body: body.toString('base64'),
+    request,
   };
   return JSON.stringify(stored).replaceAll(
     /[^ -~]/g,
@@ -40,14 +44,17 @@ export async function encodeResponse(
   );
 }
 
-/** Makes a new response from the result of {@link encodeResponse}. */
-export function decodeResponse(text: string): Response {
-  const { v, status, headers, body } = JSON.parse(text) as StoredResponse;
+/** Makes a new response from the result of {@link encodeResponse}, and returns it with the fingerprint of its request. */
+export function decodeResponse(text: string): { response: Response; request: string | undefined } {
+  const { v, status, headers, body, request } = JSON.parse(text) as StoredResponse;
   if (v !== VERSION)
     throw new QuorateError(
       'RESPONSE_UNREADABLE',
       `the stored response has the format ${String(v)} of a later release; upgrade this process`,
     );
   // Statuses such as 204 refuse even an empty body.
-  return new Response(body === '' ? null : Buffer.from(body, 'base64'), { status, headers });
+  return {
+    request,
+    response: new Response(body === '' ? null : Buffer.from(body, 'base64'), { status, headers }),
+  };
 }

@@ -1,3 +1,3 @@
 insert into quorate_idempotency_key (id, fingerprint, expires_at)
-values (?, ?, {now} + {keepMs})
+values (?, ?, {now} + ?)
 on conflict do nothing

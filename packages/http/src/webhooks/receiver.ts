@@ -6,25 +6,17 @@ import {
   functionOption,
   identifierOption,
   InvalidOptionError,
-  numberOption,
   optionNames,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { workLimits } from '@quorate/sql/internal';
-import { rawBodyMissing, readRequest, requestOption, REWRITTEN, sizeOption } from '../body.js';
-import { refusal } from '../refusal.js';
+import { acceptRequestsOf, readRequest, requestOption } from '../body.js';
+import { answerRefusal, Refusal } from '../refusal.js';
 import { runnerOf, type TransactionSource } from '../transactions.js';
-import { keysOf, shareSignature, sign, type WebhookSecret } from './signature.js';
-
-/** The result of a verifier. */
-export interface VerifiedWebhook<Payload = unknown> {
-  /** The same for every delivery of one event, and covered by the signature. 1 to 255 bytes. */
-  readonly id: string;
-  /** With `secret`, the body as JSON, or undefined if it is no JSON. Its type is not checked. */
-  readonly payload: Payload;
-}
+import type { WebhookSecret } from './signature.js';
+import { svixVerifier, type VerifiedWebhook, wrongSignature } from './verifiers.js';
 
 /** A webhook whose signature was right. */
 export interface ReceivedWebhook<Payload = unknown> extends VerifiedWebhook<Payload> {
@@ -38,14 +30,14 @@ export interface ReceiveWebhooksOptions<Payload = unknown, Tx = SqlTransaction<D
   extends TransactionSource<Tx>, ErrorReportOptions {
   /** Remembers the ids. Give each sender an inbox of its own, such as `q.inbox('payments')`. */
   readonly inbox: Pick<Inbox, 'once'>;
-  /** The secret of a sender that follows Standard Webhooks. */
+  /** The secret of a sender that follows Standard Webhooks, or sends through Svix. */
   readonly secret?: WebhookSecret;
   /**
    * With `secret`, how far the signed time may be from this machine's clock, in either direction.
    * @defaultValue 5 minutes
    */
   readonly toleranceMs?: number;
-  /** Verifies the webhook of any other sender. If it throws, the sender gets 401 and the error is reported. */
+  /** Verifies the webhook of any other sender, as `stripeVerifier` does. If it throws, the sender gets 401 and the error is reported. */
   readonly verify?: (
     body: Buffer,
     headers: Headers,
@@ -61,12 +53,6 @@ export interface ReceiveWebhooksOptions<Payload = unknown, Tx = SqlTransaction<D
   readonly runtime?: Runtime;
 }
 
-/** Returns the webhook, or the answer to a request that is none. */
-type Verifier<Payload> = (
-  body: Buffer,
-  headers: Headers,
-) => VerifiedWebhook<Payload> | Response | Promise<VerifiedWebhook<Payload> | Response>;
-
 const OPTIONS = {
   db: true,
   transaction: true,
@@ -81,6 +67,7 @@ const OPTIONS = {
   onError: true,
   logger: true,
 } as const;
+const REPORT_EVERY_MS = 60_000;
 
 /**
  * A handler of requests that lets each webhook take effect once: the writes of `handle` in `tx` commit together with the webhook's
@@ -95,83 +82,67 @@ export function receiveWebhooks<Payload = unknown, Tx = SqlTransaction<Dialect>>
     throw new InvalidOptionError('inbox', inbox, 'an inbox, such as createInbox({ consumer: "payments" })');
   const transaction = runnerOf(options, workLimits(options.timeoutMs), runtime);
   const handle = functionOption('handle', options.handle);
-  const maxBytes = sizeOption('maxRequestBytes', options.maxRequestBytes);
+  const maxBytes = acceptRequestsOf(options.maxRequestBytes);
   const verify = verifierOf(options, runtime);
+  const reportRefusal = refusalReporter(runtime, options);
 
-  return async (request) => {
+  async function admit(request: Request): Promise<ReceivedWebhook<Payload>> {
     const { headers } = requestOption(request);
-    if (REWRITTEN in request) throw rawBodyMissing();
     const body = await readRequest(request, maxBytes);
-    if (body instanceof Response) return body;
-    const verified = await verify(body, headers);
-    if (verified instanceof Response) return verified;
+    let verified: VerifiedWebhook<Payload>;
+    try {
+      verified = await verify(body, headers);
+    } catch (cause) {
+      throw cause instanceof Refusal ? cause : wrongSignature({ cause });
+    }
     // A verifier that returns false, and does not throw, ends here too.
     const id = identifierOption(
       'the id of a webhook',
       (verified as Partial<VerifiedWebhook> | undefined)?.id,
     );
-    await transaction((wrapped, tx) =>
-      inbox.once(wrapped, id, async () => {
-        await handle(tx, { id, payload: verified.payload, body, headers });
-      }),
-    );
-    return new Response(null, { status: 204 });
-  };
-}
+    return { id, payload: verified.payload, body, headers };
+  }
 
-function verifierOf<Payload, Tx>(
-  options: ReceiveWebhooksOptions<Payload, Tx>,
-  runtime: Runtime,
-): Verifier<Payload> {
-  const { secret, verify, toleranceMs } = options;
-  const report = errorReporter(runtime, options);
-  if (verify === undefined)
-    return standardVerifier(keysOf(secret), numberOption('toleranceMs', toleranceMs ?? 300_000), runtime);
-  if (secret !== undefined || toleranceMs !== undefined)
-    throw new InvalidOptionError('verify', verify, 'left out if secret or toleranceMs is given');
-  functionOption('verify', verify);
-  return async (body, headers) => {
+  return async (request) => {
     try {
-      return await verify(body, headers);
+      const webhook = await admit(request);
+      await transaction((wrapped, tx) =>
+        inbox.once(wrapped, webhook.id, async () => {
+          await handle(tx, webhook);
+        }),
+      );
+      return new Response(null, { status: 204 });
     } catch (error) {
-      report(error, 'a webhook was refused');
-      return wrongSignature();
+      if (error instanceof Refusal) reportRefusal(error);
+      return answerRefusal(error);
     }
   };
 }
 
-function standardVerifier<Payload>(
-  keys: readonly Buffer[],
-  toleranceMs: number,
+function verifierOf<Payload, Tx>(
+  { secret, verify, toleranceMs }: ReceiveWebhooksOptions<Payload, Tx>,
   runtime: Runtime,
-): Verifier<Payload> {
-  return (body, headers) => {
-    const [id = '', timestamp = '', signature = ''] = ['id', 'timestamp', 'signature'].map(
-      (name) => headers.get(`webhook-${name}`) ?? '',
-    );
-    // The signed text is `id.timestamp.body`, so an id with a timestamp in it could borrow the signature of another webhook.
-    const isId = /^[ -~]{1,255}$/.test(id) && !/\.\d{10}\./.test(id);
-    if (!isId || !/^\d+$/.test(timestamp) || signature === '')
-      return refusal(
-        'WEBHOOK_HEADERS_INVALID',
-        'send webhook-id (1 to 255 characters of ASCII), webhook-timestamp (seconds) and webhook-signature',
-        400,
-      );
-    if (!shareSignature(sign(keys, id, timestamp, body), signature)) return wrongSignature();
-    if (Math.abs(runtime.now() - Number(timestamp) * 1_000) > toleranceMs)
-      return refusal('WEBHOOK_EXPIRED', 'webhook-timestamp is too far from the clock of the receiver', 401);
-    return { id, payload: parseJson(body) as Payload };
+): NonNullable<typeof verify> {
+  if (verify === undefined) return svixVerifier(secret, { toleranceMs, runtime });
+  if (secret !== undefined || toleranceMs !== undefined)
+    throw new InvalidOptionError('verify', verify, 'left out if secret or toleranceMs is given');
+  return functionOption('verify', verify);
+}
+
+/** Anybody can send a wrong webhook, so each code is reported at most once a minute. */
+function refusalReporter(runtime: Runtime, options: ErrorReportOptions): (refusal: Refusal) => void {
+  const report = errorReporter(runtime, options);
+  const reported = new Map<string, { readonly at: number; skipped: number }>();
+  return (refusal) => {
+    const last = reported.get(refusal.code);
+    const now = runtime.monotonic();
+    if (last !== undefined && now - last.at < REPORT_EVERY_MS) {
+      last.skipped++;
+      return;
+    }
+    reported.set(refusal.code, { at: now, skipped: 0 });
+    const more =
+      last === undefined || last.skipped === 0 ? '' : `, and ${last.skipped} more since the last report`;
+    report(refusal.cause ?? refusal, `a webhook was refused${more}`);
   };
-}
-
-function wrongSignature(): Response {
-  return refusal('WEBHOOK_SIGNATURE_INVALID', 'the signature does not fit the body and the secret', 401);
-}
-
-function parseJson(body: Buffer): unknown {
-  try {
-    return JSON.parse(new TextDecoder().decode(body));
-  } catch {
-    return undefined;
-  }
 }

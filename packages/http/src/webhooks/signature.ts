@@ -35,11 +35,10 @@ export function sign(keys: readonly Buffer[], id: string, timestamp: string, bod
     .join(' ');
 }
 
-/** Whether two values of `webhook-signature` share a signature. The time taken does not tell how much of one was right. */
-export function shareSignature(ours: string, theirs: string): boolean {
-  const split = (header: string): Buffer[] => header.split(/,? /).map((one) => Buffer.from(one));
-  const given = split(theirs);
-  return split(ours).some((own) =>
-    given.some((one) => one.length === own.length && timingSafeEqual(one, own)),
-  );
+/** Whether two lists share a signature. The time taken does not tell how much of one was right. */
+export function shareSignature(ours: readonly string[], theirs: readonly string[]): boolean {
+  const given = theirs.map((one) => Buffer.from(one));
+  return ours
+    .map((own) => Buffer.from(own))
+    .some((own) => given.some((one) => one.length === own.length && timingSafeEqual(one, own)));
 }

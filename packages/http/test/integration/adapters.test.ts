@@ -1,6 +1,8 @@
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { Readable } from 'node:stream';
 import { gzipSync } from 'node:zlib';
 import { Controller, type NestApplicationOptions, Post, Req, Res } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -11,7 +13,7 @@ import express from 'express';
 import { fastify } from 'fastify';
 import { Webhook } from 'standardwebhooks';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { expressHandler } from '../../src/express.js';
+import { expressHandler, recordBodies } from '../../src/express.js';
 import { fastifyHandler, keepRawBodies } from '../../src/fastify.js';
 import { createIdempotency, createWebhookSecret, receiveWebhooks } from '../../src/index.js';
 import { type NestRequest, type NestResponse, respond } from '../../src/nestjs.js';
@@ -219,13 +221,41 @@ describe.each(Object.entries(APPLICATIONS))('%s', (name, start) => {
   });
 
   if (name !== 'NestJS')
-    it('says that a parser has taken the bytes of a webhook', async () => {
-      const response = await hook('/parsed-hooks');
-      expect([response.status, await response.text()]).toEqual([
-        500,
-        expect.stringContaining('RAW_BODY_MISSING'),
-      ]);
+    it('verifies a webhook after a parser', async () => {
+      expect((await hook('/parsed-hooks')).status).toBe(204);
     });
+
+  it('shares its keys with release 4, which hashed a parsed body', async () => {
+    const sent = '{ "n": 1.0 }';
+    const hashed = name === 'Fastify' || name === 'Express with a parser' ? '{"n":1}' : sent;
+    await post('/orders?b&a', sent);
+    expect((await db.query('select fingerprint from quorate_idempotency_key')).rows).toEqual([
+      { fingerprint: createHash('sha256').update(`["POST","/orders?b&a"]${hashed}`).digest('hex') },
+    ]);
+    await db.query(
+      `update quorate_idempotency_key set response = '{"v":1,"status":202,"headers":[],"body":""}'`,
+    );
+    expect([(await post('/orders?b&a', sent)).status, (await post('/orders?b&a', '{}')).status]).toEqual([
+      202, 422,
+    ]);
+  });
+
+  it('streams a long response in order, and cancels it when the client goes', async () => {
+    const cancelled = deferred();
+    let chunks = 0;
+    const endless = new ReadableStream({
+      pull: (to) => to.enqueue(Buffer.alloc(100_000, chunks++)),
+      cancel: () => cancelled.resolve(),
+    });
+    answer = () => new Response(endless, { status: 400 });
+    let size = 0;
+    for await (const chunk of (await post('/orders', null)).body ?? []) {
+      expect(chunk[0]).toBe(Math.floor(size / 100_000));
+      if ((size += (chunk as Uint8Array).length) > 2_000_000) break;
+    }
+    await cancelled.promise;
+    expect(chunks).toBeLessThan(1_000);
+  });
 
   if (name === 'Express with a parser') {
     it('takes a compressed request for the same as a plain one', async () => {
@@ -234,8 +264,45 @@ describe.each(Object.entries(APPLICATIONS))('%s', (name, start) => {
     });
 
     it('does not compare uploads without their files', async () => {
-      const response = await post('/uploads', 'file', { 'content-type': 'multipart/form-data; boundary=b' });
-      expect(await response.text()).toContain('RAW_BODY_MISSING');
+      answer = () => new Response();
+      const headers = { 'content-type': 'multipart/form-data; boundary=b' };
+      expect((await post('/uploads', 'file', headers)).status).toBe(200);
+      expect((await post('/uploads', 'other', headers)).status).toBe(422);
     });
   }
+});
+
+describe('a parsed request that passed no server of Node', () => {
+  const headers = { 'idempotency-key': 'k', 'content-type': 'application/json' };
+
+  async function outcomeOf(body: string, isRecorded: boolean, route = orders): Promise<unknown> {
+    const req = Object.assign(Readable.from([Buffer.from(body)]), { method: 'POST', headers, body: {} });
+    if (isRecorded) recordBodies()(req, undefined, () => undefined);
+    await req.toArray();
+    return new Promise((resolve, reject) => {
+      const res = {
+        statusCode: 0,
+        getHeader: () => undefined,
+        setHeader() {},
+        end: () => resolve(res.statusCode),
+      };
+      expressHandler(route)(req, res, reject);
+    });
+  }
+
+  it('names the missing line of set-up, and works with it', async () => {
+    for (const route of [orders, webhooks])
+      await expect(outcomeOf('{}', false, route)).rejects.toThrow(
+        /RAW_BODY_MISSING.*app\.use\(recordBodies\(\)\)/,
+      );
+    expect(await effects(db)).toEqual([]);
+    expect([await outcomeOf('{}', true), await outcomeOf(' '.repeat(2_000_000), true)]).toEqual([201, 413]);
+  });
+
+  it('needs no set-up in the inject of Fastify', async () => {
+    const app = fastify().post('/', fastifyHandler(orders));
+    expect((await app.inject({ method: 'POST', url: '/', headers, payload: { n: 1 } })).json()).toEqual({
+      n: 1,
+    });
+  });
 });

@@ -2,7 +2,7 @@ import { deferred } from '@quorate/runtime';
 import { type Dialect, inSchema, migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { kyselyTransaction } from '@quorate/sql/kysely';
 import { countingRelay } from '@quorate/testing';
-import { Kysely, MysqlDialect, PostgresDialect, type Transaction } from 'kysely';
+import { Kysely, MysqlDialect, PostgresDialect, sql, type Transaction } from 'kysely';
 import { createPool } from 'mysql2';
 import { Pool } from 'pg';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
@@ -93,6 +93,7 @@ describe.each(DIALECTS)('idempotency keys on %s', (dialect) => {
           : new MysqlDialect({ pool: createPool({ uri: opened.url }) }),
     });
     const idempotency = createIdempotency<Transaction<Tables>>({
+      required: false,
       transaction: (work) => kysely.transaction().execute((trx) => work(kyselyTransaction(trx), trx)),
     });
     const run = async (name: string, status: number): Promise<string> => {
@@ -103,19 +104,48 @@ describe.each(DIALECTS)('idempotency keys on %s', (dialect) => {
       return response.text();
     };
     const answers = [await run('failed', 500), await run('first', 201), await run('second', 201)];
+    const withoutKey = (name: string, statement: string): Promise<Response> =>
+      idempotency.run(new Request('http://shop.test/', { method: 'POST' }), ann, async (trx) => {
+        await trx.insertInto('effect').values({ name }).execute();
+        await sql
+          .raw(statement)
+          .execute(trx)
+          .catch(() => undefined);
+        return new Response();
+      });
+    await withoutKey('keyless', 'select 1');
+    // On MySQL, a caught deadlock leaves the connection as a rollback does.
+    await expect(
+      withoutKey('lost', dialect === 'postgres' ? 'select 1 / 0' : 'rollback'),
+    ).rejects.toMatchObject({ code: 'TRANSACTION_ABORTED' });
     await kysely.destroy();
     expect(answers).toEqual(['failed', 'first', 'first']);
-    expect(await effects(db)).toEqual(['first']);
+    expect(await effects(db)).toEqual(['first', 'keyless']);
   });
+
+  if (dialect === 'mysql')
+    it('of strangers do not wait for a repeat that took over from a rolled-back request', async () => {
+      const [here, there] = [createIdempotency({ db }), createIdempotency({ db })];
+      const isWaiting = `select sleep(0.02) from information_schema.processlist
+        where info like '%insert ignore%' and db = database() and id <> connection_id()`;
+      const stranger = (): Promise<Response> => here.run(post('k'), { scope: 'bob' }, order('bob'));
+      let repeat: Promise<Response> | undefined;
+      await here.run(post('k'), ann, async () => {
+        repeat = there.run(post('k'), ann, stranger);
+        await expect.poll(async () => (await db.query(isWaiting)).rowCount).toBe(1);
+        return new Response(null, { status: 503 });
+      });
+      expect([(await repeat)?.status, await effects(db)]).toEqual([201, ['bob']]);
+    });
 
   it('add two round trips to a transaction', async () => {
     await using relay = await countingRelay(opened.url);
     await using counted = connect(dialect, relay.url);
     let keys = 0;
-    /** The fewest of several runs, because the first ones connect and prepare. */
+    /** The fewest of several runs, because the first ones connect and prepare, and MySQL restarts a slow claim. */
     const trips = async (run: () => Promise<unknown>): Promise<number> => {
       const counts: number[] = [];
-      for (let turn = 0; turn < 3; turn++) {
+      for (let turn = 0; turn < 8; turn++) {
         const before = relay.trips;
         await run();
         // Waits for what the adapter sends after the commit.
