@@ -1,7 +1,7 @@
 import type { Topics } from '@quorate/outbox';
 import { parsePayload } from '@quorate/outbox/internal';
 import { booleanOption, identifierOption, integerOption, optionNames } from '@quorate/runtime';
-import type { BrokerDriver, BrokerRecord, Delivery, GroupTopics } from '../contract.js';
+import type { BrokerDriver, BrokerRecord, GroupTopics } from '../contract.js';
 import { BrokerError } from '../errors.js';
 import { topicInUse } from '../groups/member-marks.js';
 import { topicsOption } from '../subscription/subscribe-options.js';

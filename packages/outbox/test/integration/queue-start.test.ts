@@ -1,5 +1,5 @@
-import { randomUUID } from 'node:crypto';
 import { createRelay, type Message, outboxEvents, type RelaySettledEvent } from '@quorate/outbox';
+import { randomId, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { useRelays } from './relay-fixture.js';
 import { Collector, QUICK_HEARTBEATS } from './support.js';
@@ -83,7 +83,7 @@ it('a message of a transaction that is open or prepared meanwhile is not passed 
   await publishMany();
   await drained(settled);
   // The name has to be unique on the whole server.
-  const name = `orders-${randomUUID().slice(0, 8)}`;
+  const name = `orders-${randomId(systemRuntime).slice(0, 8)}`;
   await prepared.query(`prepare transaction '${name}'`);
   await publishMany();
   await drained(settled);
