@@ -26,6 +26,7 @@ export { whereTablesAre } from './migrations/find-tables.js';
 export { dialectOfSyntax, ormDialect } from './orms/orm-dialect.js';
 export { copyIn } from './drivers/pg-copy.js';
 export { amended, type CopyText, unreadText, withText } from './core/copy-text.js';
+export { unprepared, withLiterals } from './unprepared.js';
 export { inPowersOfTwo, upsert, type UpsertTarget } from './upsert.js';
 export type { Bucket, BucketState } from './limits/bucket.js';
 export { bucketsOf, concurrencyOption, type Limit, rateLimitOption } from './limits/limit-options.js';

@@ -1,6 +1,13 @@
 import { optionNames } from '@quorate/runtime';
 import type { PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { databaseOption, ours, pruneInBatches, withPlaceholders, withSchema } from '@quorate/sql/internal';
+import {
+  databaseOption,
+  ours,
+  pruneInBatches,
+  withPlaceholders,
+  withSchema,
+  withLiterals,
+} from '@quorate/sql/internal';
 import type { CallOptions, Decision, DecisionLog, LastResource, Participant } from '../contract.js';
 import type { Outcome } from '../core/two-phase.js';
 import { sql } from '../sql.gen.js';
@@ -98,7 +105,7 @@ export class SqlDecisions implements DecisionLog {
       const some = ids.slice(from, from + 1_000);
       const places = some.map(() => '?').join(', ');
       const update = `update tx_decision set completed_at = utc_timestamp(3) where id in (${places})`;
-      await rowsOf(this.#db, update, some, options);
+      await rowsOf(this.#db, withLiterals(update, some), [], options);
     }
   }
 

@@ -5,7 +5,7 @@ import {
   type SqlTransaction,
   toSafeInteger,
 } from '@quorate/sql';
-import { DIALECTS, NOW_MS, textOf, withPlaceholders } from '@quorate/sql/internal';
+import { DIALECTS, NOW_MS, textOf, withPlaceholders, unprepared } from '@quorate/sql/internal';
 import { type ServerHistory, HISTORY_SQL } from './history.js';
 
 export { DIALECTS, textOf };
@@ -39,7 +39,7 @@ function narrowIntegers(row: Record<string, unknown>): void {
   for (const column in row) if (typeof row[column] === 'bigint') row[column] = toSafeInteger(row[column]);
 }
 
-/** Whole numbers as the text of an `in (...)`: a parameter holds one value. */
+/** Whole numbers as the text of an `in (...)`: a parameter holds one value. Run such a statement `unprepared`. */
 export function listOf(numbers: readonly number[]): string {
   return numbers.length === 0 ? 'null' : numbers.map((number) => String(Math.trunc(number))).join(', ');
 }
@@ -52,7 +52,7 @@ export async function lockHeld(
   history?: ServerHistory,
 ): Promise<Set<number>> {
   const { rows } = await runPlain<{ partition: number; fence: number | string; history: unknown }>(
-    tx,
+    unprepared(tx),
     `select \`partition\`, fence, ${HISTORY_SQL[tx.dialect]} as history from outbox_partition
      where \`partition\` in (${listOf([...leases.keys()])}) and owner = ? order by \`partition\` {lock}`,
     [owner],

@@ -11,6 +11,7 @@ import {
   withSchema,
   workLimits,
   type WorkLimits,
+  unprepared,
 } from '@quorate/sql/internal';
 import { HISTORY_SQL, historyOf, readHistory } from '../database/history.js';
 import type { InboxOptions } from './inbox.js';
@@ -75,7 +76,7 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
     if (names.length === 0) return;
     const { dialect } = tx;
     const rows = rowsWith(
-      await tx.query<{ series: string | Uint8Array; last_number: unknown }>(
+      await unprepared(tx).query<{ series: string | Uint8Array; last_number: unknown }>(
         `select series, last_number from inbox_series where consumer = ${marks(dialect, 1, 1)} and series in (${marks(dialect, 2, names.length)})`,
         [consumer, ...names],
       ),
@@ -92,7 +93,7 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
       dialect === 'mysql'
         ? 'on duplicate key update last_number = greatest(last_number, values(last_number))'
         : 'on conflict (consumer, series) do update set last_number = excluded.last_number where inbox_series.last_number < excluded.last_number';
-    await tx.query(
+    await unprepared(tx).query(
       `insert into inbox_series (consumer, series, last_number) values ${tuples(dialect, names.length, 3)} ${ifHigher}`,
       names.flatMap((series) => [consumer, series, last.get(series)]),
     );
@@ -149,7 +150,7 @@ async function mark(tx: SqlTransaction<Dialect>, consumer: string, ids: readonly
     return { marked: new Set(rows.map((row) => row.message_id)), server: String(rows[0]?.history) };
   }
   const insert = async (): Promise<Marks> => {
-    const { rowCount } = await tx.query(`insert ignore ${into}`, values);
+    const { rowCount } = await unprepared(tx).query(`insert ignore ${into}`, values);
     if (rowCount > 0 && rowCount < ids.length) throw MIXED;
     return { marked: new Set(rowCount === 0 ? [] : ids) };
   };

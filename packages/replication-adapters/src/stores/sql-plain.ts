@@ -5,6 +5,7 @@ import {
   StaleWriterError,
 } from '@quorate/replication-adapters';
 import { type SqlConnection, toSafeInteger } from '@quorate/sql';
+import { unprepared } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import { SqlStoreBase } from './sql-base.js';
 import { entryOf, type EntryRow } from './sql-entry-row.js';
@@ -69,7 +70,7 @@ export class PlainSqlStore extends SqlStoreBase<'mysql' | 'sqlite'> implements R
           for (let at = 0; at < rows.length; at += ROWS_AT_ONCE) {
             const page = rows.slice(at, at + ROWS_AT_ONCE).map(({ seq }) => toSafeInteger(seq));
             const places = page.map(() => '?').join(', ');
-            await tx.query(`delete from quorate_entry where name = ? and seq in (${places})`, [
+            await unprepared(tx).query(`delete from quorate_entry where name = ? and seq in (${places})`, [
               this.parts.name,
               ...page,
             ]);

@@ -2,6 +2,7 @@
 import type { Dialect, SqlDatabase } from '../contract.js';
 import { NOW_MS, textOf, withPlaceholders } from '../core/dialects.js';
 import { sql } from '../sql.gen.js';
+import { unprepared } from '../unprepared.js';
 import { inPowersOfTwo, upsert, type UpsertTarget } from '../upsert.js';
 import type { BucketState } from './bucket.js';
 
@@ -63,10 +64,11 @@ function changeBuckets<Result>(
         askedAt = clock();
         // A statement that comes after all locks sees what their last holders wrote, and needs no lock of its own.
         const text = `select id, state, ${NOW_MS[dialect]} as now_ms from quorate_limit where id in (${placesOf(some)})`;
-        const { rows } = await tx.query<{ id: string | Uint8Array; state: string; now_ms: unknown }>(
-          withPlaceholders(dialect, text),
-          some,
-        );
+        const { rows } = await unprepared(tx).query<{
+          id: string | Uint8Array;
+          state: string;
+          now_ms: unknown;
+        }>(withPlaceholders(dialect, text), some);
         for (const { id, state } of rows) states.set(textOf(id), JSON.parse(state) as BucketState);
         now = Number(rows[0]?.now_ms);
       }
@@ -87,7 +89,7 @@ async function pruneBuckets(db: SqlDatabase<Dialect>): Promise<boolean> {
   );
   for (const some of inPowersOfTwo(rows.map(({ id }) => textOf(id)))) {
     const text = `delete from quorate_limit where id in (${placesOf(some)}) and ${isExpired}`;
-    await db.transaction((tx) => tx.query(withPlaceholders(db.dialect, text), some));
+    await db.transaction((tx) => unprepared(tx).query(withPlaceholders(db.dialect, text), some));
   }
   return rows.length === PRUNED_AT_ONCE;
 }

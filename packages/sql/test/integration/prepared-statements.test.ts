@@ -1,3 +1,4 @@
+import { unprepared } from '@quorate/sql/internal';
 import { mysqlDatabase, mysqlTransaction } from '@quorate/sql/mysql2';
 import { service } from '@quorate/testing';
 import mysql from 'mysql2/promise';
@@ -39,3 +40,16 @@ it('also closes statements that were sent together, or that failed', async () =>
     await expect(tx.query(`select (select ? union all select ${n})`, [1])).rejects.toThrow('more than 1 row');
   expect(await open()).toBe(64);
 });
+
+it.each(['', 'NO_BACKSLASH_ESCAPES,ANSI_QUOTES'])(
+  'text stays text in an unprepared statement, with sql_mode "%s"',
+  async (mode) => {
+    const { connection, count } = await connect();
+    await connection.query(`set sql_mode = '${mode}'`);
+    const db = unprepared(mysqlDatabase(connection));
+    for (const value of ['', `'); -- "\\`, '? $& \0', 'Zoë 🦊', Buffer.from([0, 39, 255]), -7, null])
+      expect((await db.query('select ? as value, ? as next', [value, 1])).rows).toEqual([{ value, next: 1 }]);
+    await expect(db.query('select ?', [{}])).rejects.toMatchObject({ code: 'INVALID_OPTION' });
+    expect(await count('prepare')).toBe(0);
+  },
+);

@@ -4,7 +4,7 @@
  * it ends, so there is nothing to release.
  */
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
+import { NOW_MS, textOf, withSchema, unprepared } from '@quorate/sql/internal';
 import { ask } from './housekeeping.js';
 import type { Limits } from './store.js';
 
@@ -100,7 +100,7 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
       lastKey: textOf(gate?.last_key ?? ''),
       async after(key, limit) {
         const rows = await rowsOf<{ id: Text; limit_key: Text }>(
-          tx,
+          unprepared(tx),
           `select id, limit_key ${among(1)} and limit_key > ?
            order by limit_key, ${created} limit ${String(limit)}`,
           definition,
@@ -112,7 +112,7 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
     if (chosen.length === 0) return;
     // One that a coordinator holds would overwrite its admission with its pause. Its place is kept until the next poll.
     const free = await rowsOf<{ id: Text }>(
-      tx,
+      unprepared(tx),
       `select id from saga_instance where id in (${marks(chosen)}) and lease_owner is null ${lock}`,
       ...chosen.map(({ id }) => id),
     );
@@ -121,7 +121,7 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
     if (last === undefined) return;
     // The new fence refuses a late copy of the write that queued it.
     await ask(
-      tx,
+      unprepared(tx),
       `update saga_instance set queued = 0, fence = fence + 1, ${due} where id in (${marks(admitted)})`,
       ...admitted.map(({ id }) => id),
     );

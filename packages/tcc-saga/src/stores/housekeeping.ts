@@ -1,6 +1,6 @@
 /** Rare statements on rows that no run holds. They are the same in all databases, up to the names of the columns for times. */
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
-import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
+import { NOW_MS, textOf, withSchema, unprepared } from '@quorate/sql/internal';
 import {
   type ForcedEnd,
   inBothFormats,
@@ -72,7 +72,7 @@ export async function oldest(
   const isTied = `version < 0 and (${state} like '%"continuedAs":%' or ${state} like '%"parent":%')`;
   const { rows } = await withSchema('tccSagaSchema', () =>
     ask<{ id: string | Uint8Array; status: string; state: string | null; at: number | string }>(
-      db,
+      unprepared(db),
       `select id, status, ${endedMs} as at, case when ${isTied} then ${state} end as state from saga_instance
        where ${ended} < ${before} and ${ended} >= ${time} order by ${ended} limit ${String(limit)} offset ${String(from.skip)}`,
       olderThanMs,

@@ -6,7 +6,7 @@ import {
   type SqlDatabase,
   type TransactionOptions,
 } from '@quorate/sql';
-import { HISTORY_SQL, NOW_MS, ours, rowsWith, textOf, withSchema } from '@quorate/sql/internal';
+import { HISTORY_SQL, NOW_MS, ours, rowsWith, textOf, withSchema, unprepared } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
@@ -161,7 +161,7 @@ export class PortableStore implements Store {
            as candidate straight_join saga_instance force index (primary) on id = due_id where ${due}`;
     return this.#transaction(async (tx) => {
       const { rows } = await withSchema('tccSagaSchema', () =>
-        tx.query<
+        unprepared(tx).query<
           InstanceRow & {
             readonly fence: Big;
             readonly limit_ms: Big;
@@ -176,7 +176,7 @@ export class PortableStore implements Store {
         ),
       );
       if (rows.length === 0) return [];
-      await tx.query(
+      await unprepared(tx).query(
         `update saga_instance set lease_owner = ?, fence = fence + 1, attempts = attempts + 1, nudged = 0,
          next_run_ms = ${now} + ?, deadline_ms = coalesce(deadline_ms, ${now} + limit_ms)
          where id in (${marks(rows)})`,
@@ -201,7 +201,7 @@ export class PortableStore implements Store {
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
     return this.#transaction(
       async (tx) => {
-        const { rows } = await tx.query<{
+        const { rows } = await unprepared(tx).query<{
           id: string | Uint8Array;
           fence: Big;
           lease_owner: string | null;
@@ -224,7 +224,7 @@ export class PortableStore implements Store {
         });
         const ours = renewals.filter(({ renewed }) => renewed);
         if (ours.length > 0)
-          await tx.query(
+          await unprepared(tx).query(
             `update saga_instance set next_run_ms = ${this.#sql.now} + ? where id in (${marks(ours)})`,
             [leaseMs, ...ours.map(({ id }) => id)],
           );
@@ -331,7 +331,7 @@ export class PortableStore implements Store {
     // A locking read sees past the snapshot of the caller's transaction, which writes the row next.
     const lock = tx?.dialect === 'mysql' ? 'for update' : '';
     const { rows } = await withSchema('tccSagaSchema', () =>
-      ours(tx ?? this.#db, this.#db).query<
+      unprepared(ours(tx ?? this.#db, this.#db)).query<
         InstanceRow & {
           readonly error: string | null;
           readonly lease_owner: string | null;
@@ -363,14 +363,15 @@ export class PortableStore implements Store {
 
   prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
     return this.#transaction(async (tx) => {
-      const { rows } = await tx.query<Pick<InstanceRow, 'id'>>(
+      const { rows } = await unprepared(tx).query<Pick<InstanceRow, 'id'>>(
         `select id from saga_instance where ended_ms < ${this.#sql.now} - ?
          ${ids === undefined ? '' : `and id in (${marks(ids)})`} order by ended_ms limit ${String(limit)} ${this.#sql.lock}`,
         [olderThanMs, ...(ids ?? [])],
       );
       if (rows.length === 0) return 0;
       const locked = rows.map((row) => row.id);
-      return (await tx.query(`delete from saga_instance where id in (${marks(locked)})`, locked)).rowCount;
+      return (await unprepared(tx).query(`delete from saga_instance where id in (${marks(locked)})`, locked))
+        .rowCount;
     });
   }
 
@@ -427,7 +428,9 @@ export class PortableStore implements Store {
     if (this.#sql.lock === '') return new Set();
     const select = async (ids: readonly string[], lock: string): Promise<Set<string>> => {
       const text = `select id from saga_instance where id in (${marks(ids)}) ${lock}`;
-      return new Set((await tx.query<Pick<InstanceRow, 'id'>>(text, ids)).rows.map(({ id }) => textOf(id)));
+      return new Set(
+        (await unprepared(tx).query<Pick<InstanceRow, 'id'>>(text, ids)).rows.map(({ id }) => textOf(id)),
+      );
     };
     const ids = rows.map(({ id }) => id);
     const ours = await select(ids, this.#sql.lock);

@@ -5,6 +5,7 @@
  * its claims locks its row first. Its claims share its fence, which rises when one that ran out is removed.
  */
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { unprepared } from '@quorate/sql/internal';
 import { overlap, type TopicSet } from '../../core/topics.js';
 import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
 import { type TopicClaim, type Claims, SHARED } from '../../store-contracts/claims.js';
@@ -49,7 +50,7 @@ export class ClaimStore implements Claims {
       if (taken.length === 0) return [];
       const free = numbersOf(locked.filter(({ state }) => state === 'free'));
       const removed = await runPlain(
-        tx,
+        unprepared(tx),
         `delete from outbox_claim where partition_number in (${numbersOf(taken)})
            and (partition_number in (${free}) or owner = ? or lease_until <= {now})`,
         [this.#owner],
@@ -60,7 +61,7 @@ export class ClaimStore implements Claims {
          where outbox_partition.partition in (${removed.rowCount > 0 ? numbersOf(taken) : free})`,
       );
       await runPlain(
-        tx,
+        unprepared(tx),
         `insert into outbox_claim (partition_number, owner, serial_number, topics, lease_until)
          values ${taken.map(() => '(?, ?, ?, ?, 0)').join()}`,
         taken.flatMap(({ partition, topics }) => [partition, this.#owner, serial, JSON.stringify(topics)]),
@@ -104,7 +105,7 @@ export class ClaimStore implements Claims {
     return this.#locking(partitionsOf(claims), undefined, async (tx, locked) => {
       const held = this.#stillOurs(claims, locked);
       await runPlain(
-        tx,
+        unprepared(tx),
         `delete from outbox_claim where partition_number in (${numbersOf(held)}) and owner = ?`,
         [this.#owner],
       );
@@ -130,7 +131,7 @@ export class ClaimStore implements Claims {
   async #extend(tx: Tx, claims: readonly TopicClaim[]): Promise<void> {
     const until = timeIn(tx, this.#leaseMs);
     await runPlain(
-      tx,
+      unprepared(tx),
       `update outbox_claim set lease_until = {now} + ${this.#leaseMs}
        where partition_number in (${numbersOf(claims)}) and owner = ?`,
       [this.#owner],

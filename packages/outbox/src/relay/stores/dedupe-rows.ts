@@ -1,6 +1,6 @@
 /** The table of dedupe keys; see `dedupe.ts`. */
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { inPowersOfTwo } from '@quorate/sql/internal';
+import { inPowersOfTwo, unprepared } from '@quorate/sql/internal';
 import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
 import { DedupeState } from '../../publish/dedupe-keys.js';
 import type { DedupeRow, DedupeStore } from '../../store-contracts/relay-stores.js';
@@ -27,7 +27,7 @@ async function readLines(
     const { rows } = await runPlain<
       Record<'hash' | 'id', string | Uint8Array> & Record<'seq' | 'state', unknown>
     >(
-      db,
+      unprepared(db),
       `select seq, hash, id, state from outbox_dedupe where hash in (${some.map(() => '?').join()}) order by seq`,
       some,
     );

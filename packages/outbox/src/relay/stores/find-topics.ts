@@ -1,5 +1,6 @@
 /** Finds out with one statement which partitions have messages of some topics. */
 import type { Dialect, SqlConnection } from '@quorate/sql';
+import { unprepared } from '@quorate/sql/internal';
 import { listOf, runPlain } from '../../database/plain-sql.js';
 import type { TopicPlace } from '../../store-contracts/relay-stores.js';
 
@@ -43,7 +44,7 @@ async function findPlain(
         ) is not null`,
     );
     const { rows } = await runPlain<{ topic_at: unknown; partition: number }>(
-      db,
+      unprepared(db),
       queries.join(' union all '),
       some,
     );

@@ -6,7 +6,7 @@
  * end by themselves, for the case that the limit was removed.
  */
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { inPowersOfTwo } from '@quorate/sql/internal';
+import { inPowersOfTwo, unprepared } from '@quorate/sql/internal';
 import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
 import { sql } from '../../sql.gen.js';
 import { type PlainColumns, plainMessage } from './plain-pages.js';
@@ -31,7 +31,7 @@ export class ParkedKeys<T extends object> implements ParkedKeyStore<T> {
 
   async buckets(topic: string, partitions: readonly number[]): Promise<string[]> {
     const { rows } = await runPlain<{ limit_id: string | Uint8Array }>(
-      this.#db,
+      unprepared(this.#db),
       `select distinct b.limit_id from outbox_key_block as b
        where b.topic = ? and b.limit_id is not null and b.reason = ? and b.partition in (${listOf(partitions)})`,
       [topic, REASON],
@@ -67,7 +67,7 @@ export class ParkedKeys<T extends object> implements ParkedKeyStore<T> {
       .replace('{join}', isMysql ? 'straight_join' : 'cross join')
       .replace('{partitions}', listOf(partitions))
       .replace('{most}', String(most));
-    return (await runPlain<PlainColumns>(db, text, values)).rows.flatMap(plainMessage);
+    return (await runPlain<PlainColumns>(unprepared(db), text, values)).rows.flatMap(plainMessage);
   }
 
   async change(freed: readonly Fetched<T>[], parked: readonly Parking<T>[]): Promise<void> {

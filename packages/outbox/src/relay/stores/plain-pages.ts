@@ -1,5 +1,6 @@
 /** The pages of a relay on MySQL, MariaDB and SQLite; see `pages.ts`. */
 import type { Dialect, SqlConnection } from '@quorate/sql';
+import { unprepared } from '@quorate/sql/internal';
 import { type KeyPlace, KeyWalk, type Queue, type Stretch } from '../reading/pages.js';
 import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
 import type { MessageColumns, PageRequest } from '../../store-contracts/relay-store.js';
@@ -91,7 +92,13 @@ async function read(
     .replace('{index}', index)
     .replace('{rest}', `${rest} limit ${depth}`);
   return (
-    await runPlain<PlainColumns>(db, text, [...(only ?? []), ...without, partition, priority, ...values])
+    await runPlain<PlainColumns>(unprepared(db), text, [
+      ...(only ?? []),
+      ...without,
+      partition,
+      priority,
+      ...values,
+    ])
   ).rows;
 }
 

@@ -6,6 +6,7 @@ import {
   type SqlResult,
   type SqlTransaction,
 } from '@quorate/sql';
+import { unprepared } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../../errors.js';
 import { type ServerHistory, HISTORY_SQL } from '../../database/history.js';
 import type { Topics } from '../../messages/message.js';
@@ -114,7 +115,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         ({ owner, left_ms }) => owner === null || isOurs(owner) || Number(left_ms) <= 0,
       );
       await runPlain(
-        tx,
+        unprepared(tx),
         `update outbox_partition set lease_until = {now} + ? where \`partition\` in (${listOf(held)})`,
         [this.#options.leaseMs],
       );
@@ -140,14 +141,14 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>> {
     return this.#transaction(async (tx) => {
       const { rows } = await runPlain<{ partition: number; fence: number | string }>(
-        tx,
+        unprepared(tx),
         `select \`partition\`, fence from outbox_partition
          where (owner is null or owner = ? or lease_until <= {now}) and \`partition\` not in (${listOf([-1, ...held.keys()])})
          order by \`partition\` limit ${String(count)} {lock}`,
         [this.#owner],
       );
       await runPlain(
-        tx,
+        unprepared(tx),
         `update outbox_partition set owner = ?, fence = fence + 1, lease_until = {now} + ?
          where \`partition\` in (${listOf(rows.map(({ partition }) => partition))})`,
         [this.#owner, this.#options.leaseMs],
@@ -285,11 +286,11 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         ]);
       }
       if (delayMs === null && !block) continue;
-      const until = delayMs === null ? String(NEVER) : `{now} + ${String(Math.ceil(delayMs))}`;
+      const until = delayMs === null ? '?' : '{now} + ?';
       await runPlain(
         tx,
         `replace into outbox_key_block (\`partition\`, topic, \`key\`, until, reason) values (?, ?, ?, ${until}, ?)`,
-        [partition, topic, key, reason],
+        [partition, topic, key, Math.ceil(delayMs ?? NEVER), reason],
       );
     }
     return settled;
