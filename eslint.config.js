@@ -2,6 +2,7 @@ import js from '@eslint/js';
 import { defineConfig, globalIgnores } from 'eslint/config';
 import tseslint from 'typescript-eslint';
 import { floors } from './eslint/floors.js';
+import { globalInstanceof } from './eslint/global-instanceof.js';
 import { usingInLoop } from './eslint/using-in-loop.js';
 
 const REASON =
@@ -91,7 +92,9 @@ export default defineConfig(
       tseslint.configs.strictTypeChecked,
       tseslint.configs.stylisticTypeChecked,
     ],
-    plugins: { quorate: { rules: { floors, 'using-in-loop': usingInLoop } } },
+    plugins: {
+      quorate: { rules: { floors, 'global-instanceof': globalInstanceof, 'using-in-loop': usingInLoop } },
+    },
     languageOptions: { parserOptions: { project: './tsconfig.json', tsconfigRootDir: import.meta.dirname } },
     linterOptions: { reportUnusedDisableDirectives: 'error' },
     rules: {
@@ -134,6 +137,11 @@ export default defineConfig(
     files: ['packages/*/src/**', 'examples/*/src/**'],
     ignores: ['**/*.gen.ts'],
     rules: { 'max-lines': ['error', 500] },
+  },
+  {
+    files: ['packages/*/src/**/*.ts'],
+    ignores: ['packages/{testing,consensus-simulation}/**', 'packages/runtime/src/platform/*'],
+    rules: { 'quorate/global-instanceof': 'error' },
   },
   {
     // Tests need no type annotations, so the rules that only follow from missing ones are off.

@@ -14,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffOptions, overdueOption } from '@quorate/runtime/internal';
+import { backoffOptions, isAbortSignal, overdueOption } from '@quorate/runtime/internal';
 import type { LockBackend } from './contract.js';
 import { LockUnsupportedError } from './errors.js';
 
@@ -194,7 +194,7 @@ export function acquireOptions(
     fair = backend.capabilities.waiting !== 'retry',
   } = options;
   if (waitMs !== Number.POSITIVE_INFINITY) numberOption('waitMs', waitMs);
-  if (signal !== undefined && !((signal as unknown) instanceof AbortSignal))
+  if (signal !== undefined && !isAbortSignal(signal))
     throw new InvalidOptionError('signal', signal, 'an AbortSignal');
   if (typeof (fair as unknown) !== 'boolean') throw new InvalidOptionError('fair', fair, 'true or false');
   if (options.fair === true && !backend.capabilities.fifo)

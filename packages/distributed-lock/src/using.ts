@@ -1,3 +1,4 @@
+import { isError } from '@quorate/runtime/internal';
 import { LockLostError } from './errors.js';
 import type { Lease } from './lease.js';
 
@@ -27,6 +28,6 @@ export async function runUnder<L extends Lease, T>(lease: L, work: Work<L, T>): 
   const { signal } = lease;
   const reason: unknown = signal.reason;
   if (released === 'lost' || signal.aborted)
-    throw reason instanceof Error ? reason : new LockLostError(lease.key, 'gone');
+    throw isError(reason) ? reason : new LockLostError(lease.key, 'gone');
   return result;
 }

@@ -1,4 +1,5 @@
 import { abortable, InvalidOptionError } from '@quorate/runtime';
+import { isBytes } from '@quorate/runtime/internal';
 
 /** The same chunks, each checked to be one; an abort also ends the waiting for the next. */
 export async function* receiveChunks(
@@ -16,8 +17,7 @@ export async function* receiveChunks(
         return;
       }
       const chunk: unknown = next.value;
-      if (!(chunk instanceof Uint8Array))
-        throw new InvalidOptionError('chunks', chunk, 'a source of Uint8Arrays');
+      if (!isBytes(chunk)) throw new InvalidOptionError('chunks', chunk, 'a source of Uint8Arrays');
       yield chunk;
     }
   } finally {

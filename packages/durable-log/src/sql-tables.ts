@@ -1,3 +1,4 @@
+import { isBytes } from '@quorate/runtime/internal';
 import { type ServerDialect, type SqlConnection, toSafeInteger } from '@quorate/sql';
 import { binaryOf, withPlaceholders } from '@quorate/sql/internal';
 import type { Entry, Index, SnapshotMeta } from './contract.js';
@@ -230,5 +231,5 @@ function isKind(kind: string): kind is Entry['kind'] {
 }
 
 function textOf(value: unknown): string {
-  return value instanceof Uint8Array ? Buffer.from(value).toString('utf8') : String(value);
+  return isBytes(value) ? Buffer.from(value).toString('utf8') : String(value);
 }

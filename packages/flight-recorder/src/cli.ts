@@ -4,6 +4,7 @@ import { createInterface } from 'node:readline';
 import { inspect, parseArgs } from 'node:util';
 import { replay, type ReplayStep } from '@quorate/flight-recorder';
 import { describeError, integerOption } from '@quorate/runtime';
+import { isMap } from '@quorate/runtime/internal';
 
 const USAGE = `usage: quorate-replay FILE [options]
 
@@ -79,9 +80,7 @@ async function show({ file, from, to, step: waits = false, json = false }: Optio
   if (last === undefined)
     throw new Error(`${file} has no whole checkpoint: it is cut off, or nothing was recorded`);
   if (json)
-    console.log(
-      JSON.stringify(last.status, (_, value: unknown) => (value instanceof Map ? [...value] : value)),
-    );
+    console.log(JSON.stringify(last.status, (_, value: unknown) => (isMap(value) ? [...value] : value)));
   else console.log(`\nAfter step ${last.number}: ${inspect(last.status, { depth: 4 })}`);
 }
 

@@ -6,6 +6,7 @@ import {
   subscribeToAllEvents,
   systemRuntime,
 } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 import type { Panel, PanelPage, PageRequest, PanelRow } from './panel.js';
 
 /** Options of {@link eventFeed}. */
@@ -98,7 +99,7 @@ const BOUNDS = { customInspect: false, maxArrayLength: 20, maxStringLength: 1000
 
 function briefly(value: unknown): string {
   if (typeof value === 'string') return value;
-  if (value instanceof Error) return describeError(value);
+  if (isError(value)) return describeError(value);
   // Durations come from a clock with more digits than anybody reads.
   if (typeof value === 'number') return String(Math.round(value * 1_000) / 1_000);
   return inspect(value, { ...BOUNDS, depth: 1, breakLength: Infinity });

@@ -1,6 +1,7 @@
 // Turns whatever panels return into JSON for the browser: text and numbers, within bounds.
 import { inspect } from 'node:util';
 import { describeError } from '@quorate/runtime';
+import { isDate, isError, isMap, isRegExp, isSet, isUrl } from '@quorate/runtime/internal';
 import type { Panel, PanelItem, PanelPage, TimelineSpan } from './panel.js';
 import { mapInTurns } from './turns.js';
 import type { Cell, ItemView, Json, JsonTypes, PageView, RowView } from './wire.js';
@@ -28,7 +29,7 @@ export async function writePage(
     ({ id, cells, detail = '', alert = false, tone, actions, timeline }) => {
       const text = cut(detail, room > 0 ? MAX_DETAIL : MAX_CELL);
       room -= text.length;
-      const times = columns.flatMap((column, index) => (cells[column] instanceof Date ? [index] : []));
+      const times = columns.flatMap((column, index) => (isDate(cells[column]) ? [index] : []));
       return JSON.stringify({
         id,
         cells: columns.map((column) => shown(cells[column])),
@@ -58,7 +59,7 @@ export function itemView(id: string, item: PanelItem): ItemView {
     cause: cut(item.cause ?? '', MAX_DETAIL),
     advice: cut(item.advice ?? '', MAX_DETAIL),
     facts: Object.entries(facts)
-      .map(([name, value]) => ({ name, value: shown(value), isTime: value instanceof Date }))
+      .map(([name, value]) => ({ name, value: shown(value), isTime: isDate(value) }))
       .filter(({ value }) => value !== ''),
     timeline: timeline.slice(0, MAX_SPANS.item).map(spanOf),
     attempts: attempts.slice(-MAX_ATTEMPTS).map(({ label, at, error, stack = '' }) => ({
@@ -85,7 +86,7 @@ export function figuresOf(figures: Readonly<Record<string, unknown>> = {}): Reco
 export function shown(value: unknown): Cell {
   if (typeof value === 'number') return value;
   if (value === undefined || value === null) return '';
-  if (value instanceof Date) return Number.isNaN(value.getTime()) ? '' : value.toISOString();
+  if (isDate(value)) return Number.isNaN(value.getTime()) ? '' : value.toISOString();
   return cut(typeof value === 'string' ? value : inspect(value, BOUNDS), MAX_CELL);
 }
 
@@ -120,7 +121,7 @@ function typed(whole: unknown): Typed {
     const type = typeOf(value);
     const leaf = depth === MAX_JSON.depth ? inspect(value, BOUNDS) : textOf(value);
     if (leaf !== undefined) return text(leaf, type ?? 'object');
-    const isList = Array.isArray(value) || value instanceof Map || value instanceof Set;
+    const isList = Array.isArray(value) || isMap(value) || isSet(value);
     const all = Object.entries(isList ? [...(value as Iterable<unknown>)] : value);
     const kept: [string, Typed][] = [];
     for (const [name, member] of all) {
@@ -151,9 +152,9 @@ function typeOf(value: object): string | undefined {
 
 /** The text of an object that has no members to unfold. */
 function textOf(value: object): string | undefined {
-  if (value instanceof Date) return Number.isNaN(value.getTime()) ? 'Invalid Date' : value.toISOString();
-  if (value instanceof Error) return describeError(value);
-  if (value instanceof RegExp || value instanceof URL) return String(value);
+  if (isDate(value)) return Number.isNaN(value.getTime()) ? 'Invalid Date' : value.toISOString();
+  if (isError(value)) return describeError(value);
+  if (isRegExp(value) || isUrl(value)) return String(value);
   return ArrayBuffer.isView(value) ? inspect(value, BOUNDS) : undefined;
 }
 

@@ -1,4 +1,5 @@
 // One saga or TCC as a row and as a page.
+import { isMap, isSet } from '@quorate/runtime/internal';
 import { describeInstance, type Instance, type StepRecord } from '@quorate/tcc-saga';
 import type { FailedAttempt, ItemAction, PanelItem, PanelRow, TimelineSpan, Tone } from './panel.js';
 import { counted } from './words.js';
@@ -216,7 +217,7 @@ function adviceOf(instance: Instance): string | undefined {
 
 /** Shows the values that `JSON.stringify` refuses or empties. */
 function readable(_key: string, value: unknown): unknown {
-  if (value instanceof Map || value instanceof Set) return [...(value as Iterable<unknown>)];
+  if (isMap(value) || isSet(value)) return [...(value as Iterable<unknown>)];
   return typeof value === 'bigint' ? `${value}n` : value;
 }
 

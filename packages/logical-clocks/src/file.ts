@@ -1,7 +1,7 @@
 import { open, readFile, rename } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { processWide } from '@quorate/runtime/internal';
+import { isError, processWide } from '@quorate/runtime/internal';
 import { header, readHeader } from './core/node-id.js';
 import type { HlcBoundStore } from './persisted-hlc.js';
 
@@ -28,7 +28,7 @@ export function fileBoundStore(path: string): HlcBoundStore {
       try {
         bytes = await readFile(path);
       } catch (error) {
-        if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
+        if (isError(error) && 'code' in error && error.code === 'ENOENT') return undefined;
         throw error;
       }
       const reader = new ByteReader(bytes);

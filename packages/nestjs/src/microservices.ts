@@ -8,6 +8,7 @@ import {
   type WritePacket,
 } from '@nestjs/microservices';
 import { describeError } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 import {
   fromJson,
   type Message,
@@ -82,7 +83,7 @@ export class QuorateServer extends Server implements CustomTransportStrategy {
       });
       return toJson({ response });
     } catch (error) {
-      const err = error instanceof Error ? { status: 'error', message: describeError(error) } : error;
+      const err = isError(error) ? { status: 'error', message: describeError(error) } : error;
       return toJson({ err });
     }
   }

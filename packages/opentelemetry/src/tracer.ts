@@ -22,6 +22,7 @@ import {
   systemRuntime,
   type Tracer,
 } from '@quorate/runtime';
+import { isPromise } from '@quorate/runtime/internal';
 import type { Naming } from './conventions.js';
 import { durations } from './metrics.js';
 import { isSampled } from './sampling.js';
@@ -141,7 +142,7 @@ function settle<T>(span: Span, work: () => T, end: (failure: Attributes) => void
   } catch (error) {
     return failed(error);
   }
-  if (!(result instanceof Promise)) {
+  if (!isPromise(result)) {
     end({});
     return result;
   }

@@ -4,7 +4,7 @@
  * @packageDocumentation
  */
 import { identifierOption, optionNames } from '@quorate/runtime';
-import { coalesce } from '@quorate/runtime/internal';
+import { coalesce, isBytes } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
   openRedis,
@@ -151,5 +151,5 @@ class RedisStore implements ReplicaStore {
 type Reply = readonly (Buffer | number | null)[];
 
 function entryOf(body: Buffer | number | null | undefined): Entry | undefined {
-  return body instanceof Uint8Array ? readEntry(new ByteReader(body)) : undefined;
+  return isBytes(body) ? readEntry(new ByteReader(body)) : undefined;
 }

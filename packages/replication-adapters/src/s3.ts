@@ -27,7 +27,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { isError, withDeadline } from '@quorate/runtime/internal';
 
 /** Options of {@link s3Storage}. */
 export interface S3StorageOptions {
@@ -186,7 +186,7 @@ class S3Storage implements BackupStorage {
       );
     } catch (error) {
       // If the answer to the last request was lost, MinIO no longer knows the upload when the request is repeated.
-      if (error instanceof Error && isUnknownUpload(error.cause) && (await this.#holds(name, bytes))) return;
+      if (isError(error) && isUnknownUpload(error.cause) && (await this.#holds(name, bytes))) return;
       // Parts that are left behind cost money, and no listing shows them.
       await withDeadline(settings.runtime, { timeoutMs: settings.timeoutMs, what }, (abortSignal) =>
         client.send(new AbortMultipartUploadCommand(upload), { abortSignal }),
@@ -239,7 +239,7 @@ class S3Storage implements BackupStorage {
   }
 }
 
-const nameOf = (error: unknown): string => (error instanceof Error ? error.name : 'Error');
+const nameOf = (error: unknown): string => (isError(error) ? error.name : 'Error');
 
 const isUnknownUpload = (error: unknown): boolean => nameOf(error) === 'NoSuchUpload';
 

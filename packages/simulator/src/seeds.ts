@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { describeError, integerOption, QuorateError } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 import type { CheckLimits } from './core/linearizability.js';
 import { ViolationError } from './errors.js';
 import type { FaultRecord } from './faults.js';
@@ -176,7 +177,7 @@ export async function shrink(
 function kindOf(failure: unknown): string {
   if (failure === undefined) return '';
   if (failure instanceof ViolationError) return `violation of ${failure.invariant}`;
-  return failure instanceof Error ? failure.name : typeof failure;
+  return isError(failure) ? failure.name : typeof failure;
 }
 
 /** A scenario broke a promise. Code `SCENARIO_FAILED`; `cause` is the failure of the smallest run. */

@@ -1,4 +1,5 @@
 import { numberOption } from '@quorate/runtime';
+import { isPromise } from '@quorate/runtime/internal';
 import type { Simulation } from './simulation.js';
 
 /** Options of {@link silentStore}. */
@@ -48,7 +49,7 @@ export function silentStore<Store extends object>(
         // Only a call shows whether a method is asynchronous, unless it is declared so.
         if (isSilent && member.constructor.name === 'AsyncFunction' && random() < 0.5) return never();
         const result: unknown = Reflect.apply(member, store, values);
-        if (!(result instanceof Promise)) return result;
+        if (!isPromise(result)) return result;
         return result.finally(() => (isSilent || silences > 0 ? never() : undefined));
       };
     },

@@ -1,4 +1,5 @@
 /** Finds the settings of a client that change what our statements write or read, by sending known values through it. */
+import { isBytes } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlRow } from './contract.js';
 import { textOf, withPlaceholders } from './core/dialects.js';
 import { SqlError } from './errors.js';
@@ -43,7 +44,7 @@ export async function clientFlaws(connection: SqlConnection<Dialect>): Promise<C
       found: `it turns ${UNICODE} into other text, so keys and payloads with such characters are changed`,
       cure: dialect === 'mysql' ? `set charset: 'utf8mb4'` : 'use the encoding UTF8',
     });
-  if (dialect === 'mysql' && !(row['bytes'] instanceof Uint8Array))
+  if (dialect === 'mysql' && !isBytes(row['bytes']))
     flaws.push({
       kind: 'bytes',
       found: 'it reads BLOB columns as text',
@@ -73,5 +74,5 @@ function changedBasics(row: SqlRow): string[] {
 }
 
 function readText(value: unknown): string | undefined {
-  return typeof value === 'string' || value instanceof Uint8Array ? textOf(value) : undefined;
+  return typeof value === 'string' || isBytes(value) ? textOf(value) : undefined;
 }

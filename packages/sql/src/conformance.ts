@@ -1,4 +1,5 @@
 import { deferred } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 import {
   type Dialect,
   isRetryable,
@@ -152,7 +153,7 @@ const databaseChecks: Checks = {
 
   async 'a transaction that only reads cannot write'({ db }) {
     const attempt = db.transaction((tx) => insert(tx, [1, 1]), { readOnly: true, retry: 0 });
-    equal((await failureOf(attempt)) instanceof Error, true);
+    equal(isError(await failureOf(attempt)), true);
     await insert(db, [2, 2]);
     equal(await balances(db), [2]);
   },

@@ -1,4 +1,5 @@
 import { abortable } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 import type { Dialect, ServerDialect, SqlResult, TransactionOptions } from './contract.js';
 
 /** One connection, held for one transaction or session; an adapter of a driver provides it. */
@@ -67,7 +68,7 @@ export function beginStatements(dialect: ServerDialect, options: TransactionOpti
 /** Rejects with an error whose stack leads to the caller that waits for the statement, as that of `pg` does. */
 export function tracedToCaller<T>(statement: Promise<T>): Promise<T> {
   return statement.catch((error: unknown) => {
-    if (error instanceof Error) Error.captureStackTrace(error);
+    if (isError(error)) Error.captureStackTrace(error);
     throw error;
   });
 }

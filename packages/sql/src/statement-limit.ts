@@ -6,7 +6,7 @@ import {
   numberOption,
   type Runtime,
 } from '@quorate/runtime';
-import type { Deadlines } from '@quorate/runtime/internal';
+import { type Deadlines, isError } from '@quorate/runtime/internal';
 
 /** The timers of one database, and its reaction to a server that does not answer. */
 export interface Watchdog {
@@ -44,7 +44,7 @@ export class StatementLimit implements Disposable {
     if (signal === undefined) return answer;
     return abortable(this.time(answer, what), signal).catch((error: unknown) => {
       // The race hides the caller from the stack of the driver's error.
-      if (error instanceof Error && error !== signal.reason) Error.captureStackTrace(error);
+      if (isError(error) && error !== signal.reason) Error.captureStackTrace(error);
       throw error;
     });
   }

@@ -1,5 +1,5 @@
 import { functionOption, type Health, identifierOption, linkSignals, type Runtime } from '@quorate/runtime';
-import { drainOption } from '@quorate/runtime/internal';
+import { drainOption, isBytes } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   Message,
@@ -89,7 +89,7 @@ class Namespace implements Transport {
     return this.#own(
       this.#inner.respond(this.#prefix + channel, (request) => {
         const answer = handle(new NamespacedRequest(request, channel));
-        return answer instanceof Uint8Array ? answer : this.#counted(answer);
+        return isBytes(answer) ? answer : this.#counted(answer);
       }),
     );
   }

@@ -1,5 +1,5 @@
 import { describeError, InvalidOptionError, type Runtime } from '@quorate/runtime';
-import type { Deadlines } from '@quorate/runtime/internal';
+import { type Deadlines, isBytes, isPromise } from '@quorate/runtime/internal';
 import type { Message, NodeId, SendOutcome } from './contract.js';
 import { type ChannelTable, decodeName } from './core/channels.js';
 import * as envelope from './core/envelope.js';
@@ -69,8 +69,7 @@ export class Receiver {
       try {
         // The type also allows an async function; its rejection must not end the process.
         const result = subscriber(message);
-        if (result instanceof Promise)
-          result.catch((error: unknown) => this.#failed('message', message, error));
+        if (isPromise(result)) result.catch((error: unknown) => this.#failed('message', message, error));
       } catch (error) {
         this.#failed('message', message, error);
       }
@@ -121,7 +120,7 @@ export class Receiver {
     let kept: Uint8Array | undefined | Promise<Uint8Array | undefined>;
     try {
       const answer = responder(request);
-      if (answer instanceof Uint8Array) {
+      if (isBytes(answer)) {
         kept = this.#sendOrKeep(peer, request, answer, request.answerable);
         if (kept === undefined) {
           this.#handled(request, 'ok');
@@ -257,7 +256,7 @@ export class Receiver {
   /** Sends the answer if it is still `wanted`. Throws if it is not a valid one. */
   #answer(peer: Peer, request: InboundRequest, body: Uint8Array, wanted: boolean): SendOutcome {
     const { maxPayload, frames } = this.#host;
-    if (!(body instanceof Uint8Array)) {
+    if (!isBytes(body)) {
       throw new InvalidOptionError(
         `the answer on channel ${JSON.stringify(request.channel)}`,
         body,

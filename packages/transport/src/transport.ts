@@ -13,7 +13,7 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import { Deadlines, drainOption } from '@quorate/runtime/internal';
+import { Deadlines, drainOption, isBytes } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   DownReason,
@@ -385,7 +385,7 @@ class LinkTransport implements Transport {
   }
 
   #checkBody(body: Uint8Array, to: NodeId | undefined): void {
-    if (!(body instanceof Uint8Array)) throw new InvalidOptionError('body', body, 'a Uint8Array');
+    if (!isBytes(body)) throw new InvalidOptionError('body', body, 'a Uint8Array');
     const { maxPayload } = this.capabilities;
     if (body.length <= maxPayload) return;
     throw new TransportError(

@@ -11,6 +11,7 @@ import {
   SendWindow,
 } from '@quorate/transport';
 import type { MessagePort } from 'node:worker_threads';
+import { isBytes } from '@quorate/runtime/internal';
 
 /** Options of {@link createPortLink}. */
 export interface PortLinkOptions {
@@ -179,7 +180,7 @@ interface Peer {
 function isPacket(packet: unknown, maxFrame: number): packet is Packet {
   if (!Array.isArray(packet)) return false;
   const [kind, value] = packet as readonly unknown[];
-  if (kind === 'frame') return value instanceof Uint8Array && value.length > 0 && value.length <= maxFrame;
+  if (kind === 'frame') return isBytes(value) && value.length > 0 && value.length <= maxFrame;
   if (kind === 'taken') return Number.isSafeInteger(value) && (value as number) > 0;
   return kind === 'hello' && packet.length === 1;
 }

@@ -1,4 +1,5 @@
 // KafkaJS, and Confluent's client, which has the same calls and takes its settings in other places.
+import { isError } from '@quorate/runtime/internal';
 import { assignerBySubscription } from './assigner.js';
 import {
   ALL_REPLICAS,
@@ -76,7 +77,7 @@ export function kafkajsClient(kafka: KafkaFactory): KafkaClient {
 
 /** KafkaJS drops the broker's answer when it asks for a group's coordinator, so a refusal looks like a missing server. */
 function explained(error: unknown, group: string): unknown {
-  if (!(error instanceof Error) || error.name !== 'KafkaJSGroupCoordinatorNotFound') return error;
+  if (!isError(error) || error.name !== 'KafkaJSGroupCoordinatorNotFound') return error;
   const message = `the group's coordinator is down, or this client is not authorized to read group ${JSON.stringify(group)}`;
   return new Error(message, { cause: error });
 }

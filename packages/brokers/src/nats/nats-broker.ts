@@ -25,7 +25,7 @@ import {
   optionNames,
   systemRuntime,
 } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { isError, withDeadline } from '@quorate/runtime/internal';
 import { fromEnvelope, toEnvelope } from '../driver/envelope.js';
 import { ADVICE, type JetStream, type JetStreamAdmin, type JetStreamMessage, NANOSECONDS } from './client.js';
 import { natsLease } from './lease.js';
@@ -288,7 +288,7 @@ function remembered<T>(make: () => Promise<T>): {
 
 /** Tells a refusal, such as that of a full stream or of a message over `max_payload`, from a missing answer. */
 function throwBrokerError(cause: unknown): never {
-  if (cause instanceof Error && ['JetStreamApiError', 'InvalidArgumentError'].includes(cause.name))
+  if (isError(cause) && ['JetStreamApiError', 'InvalidArgumentError'].includes(cause.name))
     throw new BrokerError('BROKER_REFUSED', `NATS did not take the message: ${cause.message}`, { cause });
   throw unavailable(`NATS did not confirm the message (${ADVICE})`, cause);
 }

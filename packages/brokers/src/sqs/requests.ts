@@ -1,7 +1,7 @@
 // Requests to SQS and SNS: each with a deadline, which the SDK does not have by default, and in batches.
 import { BrokerError } from '@quorate/brokers';
 import { type Deferred, deferred, describeError, linkSignals, type Runtime } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { isError, withDeadline } from '@quorate/runtime/internal';
 import { unavailable } from '../driver/unavailable.js';
 
 /** The most entries of a batch, and the most messages of one receive. */
@@ -46,7 +46,7 @@ export class Requests {
 
 /** The name of the SDK's error behind a failure of {@link Requests.send}. */
 export function causeName(error: unknown): string {
-  return error instanceof Error && error.cause instanceof Error ? error.cause.name : '';
+  return isError(error) && isError(error.cause) ? error.cause.name : '';
 }
 
 /** Turns the failure of a request for a queue or topic that does not exist into `undefined`. */

@@ -71,7 +71,7 @@ function load(file: FlagdFile): { readonly core: FlagdCore; readonly problem: st
   } catch (error) {
     const { cause = error } = error as Error;
     problem =
-      cause instanceof TypeError
+      (cause as Error).name === 'TypeError'
         ? 'expected a state and variants'
         : (cause as Error).message.replace(/ \{\}$/, '');
   }

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { InvalidOptionError } from '@quorate/runtime';
+import { isBytes } from '@quorate/runtime/internal';
 import { isObject } from '../core/rollout.js';
 
 /** The most bytes of a request. */
@@ -38,7 +39,7 @@ export async function bodyOf(request: IncomingMessage & { readonly body?: unknow
       'a parser has already consumed the body; mount configHandler before it',
     );
   try {
-    if (body instanceof Uint8Array) body = new TextDecoder('utf-8', { fatal: true }).decode(body);
+    if (isBytes(body)) body = new TextDecoder('utf-8', { fatal: true }).decode(body);
     if (typeof body === 'string') body = JSON.parse(body);
   } catch {
     body = undefined;

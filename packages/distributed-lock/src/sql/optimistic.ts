@@ -10,7 +10,7 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffOptions, describeValue } from '@quorate/runtime/internal';
+import { backoffOptions, describeValue, isPlainObject } from '@quorate/runtime/internal';
 import {
   isRetryable,
   quoteIdentifier,
@@ -163,7 +163,7 @@ function targetOf(
   id: unknown,
   { idColumn = 'id', versionColumn = 'version' }: UpdateWithVersionOptions,
 ): Target {
-  const byColumns = typeof id === 'object' && id !== null && Object.getPrototypeOf(id) === Object.prototype;
+  const byColumns = typeof id === 'object' && id !== null && isPlainObject(id);
   if (id === undefined || id === null) throw new InvalidOptionError('id', id, 'the id of a row');
   const where = byColumns ? (id as RowFilter) : { [idColumn]: id };
   const from = tableName(dialect, table);

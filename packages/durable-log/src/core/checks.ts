@@ -1,4 +1,5 @@
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
+import { isBytes } from '@quorate/runtime/internal';
 import type { Index, PersistBatch, SnapshotMeta } from '../contract.js';
 import { InvalidBatchError } from '../errors.js';
 import { MAX_INDEX } from './log-shape.js';
@@ -7,7 +8,7 @@ import { MAX_MEMBERSHIP_BYTES } from './snapshot-format.js';
 /** Checks everything about a batch that can be checked without its log. */
 export function checkBatch({ state, entries }: PersistBatch): void {
   if (!Array.isArray(entries)) throw new InvalidBatchError('entries must be an array');
-  if (state !== undefined && !(state instanceof Uint8Array)) {
+  if (state !== undefined && !isBytes(state)) {
     throw new InvalidBatchError('state must be a Uint8Array');
   }
 }
@@ -23,7 +24,7 @@ export function checkRead(from: Index, to: Index, maxBytes: number): void {
 export function checkMeta({ index, term, membership }: SnapshotMeta): void {
   integerOption('meta.index', index, { min: 1, max: MAX_INDEX });
   integerOption('meta.term', term, { max: MAX_INDEX });
-  if (!(membership instanceof Uint8Array) || membership.length > MAX_MEMBERSHIP_BYTES) {
+  if (!isBytes(membership) || membership.length > MAX_MEMBERSHIP_BYTES) {
     throw new InvalidOptionError(
       'meta.membership',
       membership,

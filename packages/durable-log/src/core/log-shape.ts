@@ -1,4 +1,4 @@
-import { describeValue, isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
+import { describeValue, isBytes, isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import type { Entry, Index, PersistBatch, Term } from '../contract.js';
 import { CompactedError, InvalidBatchError } from '../errors.js';
 
@@ -172,7 +172,7 @@ function checkEntries(entries: readonly Entry[], after: Position): void {
         `entry ${String(index)} is of an unknown kind, ${describeValue(entry.kind)}`,
       );
     }
-    if (!(entry.data instanceof Uint8Array)) {
+    if (!isBytes(entry.data)) {
       throw new InvalidBatchError(`the data of entry ${String(index)} must be a Uint8Array`);
     }
     if (entry.id !== undefined && !isIdentifier(entry.id)) {

@@ -1,6 +1,7 @@
 // The content of a block: checkpoints of a core, its inputs, and checksums of its status, each with its time.
 import { crc32c } from '@quorate/durable-log';
 import type { ConsensusCore } from '@quorate/replicated-log';
+import { isMap } from '@quorate/runtime/internal';
 import { ValueReader, ValueWriter } from './values.js';
 
 /** The methods that can change a core. */
@@ -64,8 +65,6 @@ export function callInput(core: ConsensusCore<unknown>, input: InputName, args: 
 
 /** Lets a replay notice that it has left the path of the node. */
 export function statusChecksum(core: ConsensusCore<unknown>): number {
-  const text = JSON.stringify(core.status(), (_, value: unknown) =>
-    value instanceof Map ? [...value] : value,
-  );
+  const text = JSON.stringify(core.status(), (_, value: unknown) => (isMap(value) ? [...value] : value));
   return crc32c(Buffer.from(text));
 }

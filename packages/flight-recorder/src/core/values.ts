@@ -1,7 +1,7 @@
 // Values as bytes: inputs of a core, and the core itself with its classes and cycles. A core never looks into a command, so
 // only its length is kept: recordings are small, and hold no data of the application.
 import { QuorateError } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, isBytes, isMap, isSet } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { CLASS_NAMES, PROTOTYPES } from './classes.js';
 
@@ -46,10 +46,11 @@ export class ValueWriter {
     } else if (typeof value === 'string') {
       bytes.u8(TAG.string);
       this.#string(value);
-    } else if (value instanceof Uint8Array) {
+    } else if (isBytes(value)) {
       if (isCommand) bytes.u8(TAG.command).varint(value.length);
       else bytes.u8(TAG.bytes).bytes(value);
-    } else if (value instanceof Float64Array) this.#list(TAG.floats, [...value]);
+    } else if (ArrayBuffer.isView(value) && value.constructor.name === 'Float64Array')
+      this.#list(TAG.floats, [...(value as Float64Array)]);
     else if (CONSTANTS.includes(value)) bytes.u8(CONSTANTS.indexOf(value));
     else if (typeof value === 'function') this.metFunction = true;
     else this.#container(value as object, isCommand);
@@ -63,8 +64,8 @@ export class ValueWriter {
     }
     this.#seen.set(value, this.#seen.size);
     if (Array.isArray(value)) this.#list(TAG.array, value, isCommand);
-    else if (value instanceof Set) this.#list(TAG.set, [...value]);
-    else if (value instanceof Map) this.#list(TAG.map, [...value].flat());
+    else if (isSet(value)) this.#list(TAG.set, [...value]);
+    else if (isMap(value)) this.#list(TAG.map, [...value].flat());
     else this.#object(value as Record<string, unknown>);
   }
 

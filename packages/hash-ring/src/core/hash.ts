@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import { isBytes } from '@quorate/runtime/internal';
 import type { Key } from '../placement.js';
 import { fnv1a } from './fnv1a.js';
 import type { HashFunction } from './hash-function.js';
@@ -41,7 +42,7 @@ function isHashFunction(value: unknown): value is HashFunction {
 /** Hashes a string or bytes to an unsigned 32-bit integer, even if a custom hash function returns signed ones. */
 export function hashKey(hash: HashFunction, seed: number, key: Key): number {
   if (typeof key === 'string') return hash.string(key, seed) >>> 0;
-  if (key instanceof Uint8Array) return hash.bytes(key, seed) >>> 0;
+  if (isBytes(key)) return hash.bytes(key, seed) >>> 0;
   throw new InvalidOptionError('key', key, 'a string or a Uint8Array');
 }
 

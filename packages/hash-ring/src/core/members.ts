@@ -1,5 +1,5 @@
 import { identifierOption, InvalidOptionError, numberOption } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, isMap } from '@quorate/runtime/internal';
 import { DuplicateNodeError, UnknownNodeError } from '../errors.js';
 import type { NodeSpec, PlacementChange, PlacementNode } from '../placement.js';
 
@@ -55,7 +55,7 @@ export function changeMembers(
     added.set(node.id, node);
   }
   const reweighted: PlacementNode[] = [];
-  const entries = change.reweight instanceof Map ? change.reweight : Object.entries(change.reweight ?? {});
+  const entries = isMap(change.reweight) ? change.reweight : Object.entries(change.reweight ?? {});
   for (const [id, value] of entries as Iterable<[string, number]>) {
     const node = members.get(id);
     if (node === undefined) throw new UnknownNodeError(id);

@@ -1,5 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
-import { isIdentifier } from '@quorate/runtime/internal';
+import { isBytes, isIdentifier } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { PlacementNode } from '../placement.js';
 import { compareIds, isWeight } from './members.js';
@@ -61,7 +61,7 @@ export function readSnapshot<P>(
   options: DecodeOptions,
   readParameters: (reader: ByteReader, nodes: readonly PlacementNode[]) => P,
 ): { readonly state: PlacementState; readonly parameters: P } {
-  if (!(bytes instanceof Uint8Array)) throw new InvalidOptionError('bytes', bytes, 'a Uint8Array');
+  if (!isBytes(bytes)) throw new InvalidOptionError('bytes', bytes, 'a Uint8Array');
   const end = bytes.length - CHECK_BYTES;
   const reader = new ByteReader(bytes.subarray(0, Math.max(0, end)));
   const version = reader.u8();

@@ -1,5 +1,6 @@
 /** Tells a handler that got no connection from one that failed. The first is our trouble, and costs its message no attempt. */
 import { InvalidOptionError } from '@quorate/runtime';
+import { isObject } from '@quorate/runtime/internal';
 import {
   type Dialect,
   mysqlErrorNumber,
@@ -29,7 +30,7 @@ export async function inboxTransaction<R, D extends Dialect>(
     });
   } catch (error) {
     const isCallers = error instanceof InvalidOptionError || limits.signal?.aborted === true;
-    if (!progress.hasBegun && !isCallers && error instanceof Object) markNotBegun(error);
+    if (!progress.hasBegun && !isCallers && isObject(error)) markNotBegun(error);
     throw error;
   }
 }
@@ -42,7 +43,7 @@ export function markNotBegun(error: object): void {
 /** Whether a handler's error, or one of its causes, says that the database gave it no connection. */
 export function neverBegan(error: unknown): boolean {
   let cause = error;
-  for (let depth = 0; depth < MAX_CAUSES && cause instanceof Object; depth++) {
+  for (let depth = 0; depth < MAX_CAUSES && isObject(cause); depth++) {
     if (NOT_BEGUN in cause || sqlStateOf(cause) === POSTGRES_FULL || MYSQL_FULL.has(mysqlErrorNumber(cause)))
       return true;
     cause = (cause as { readonly cause?: unknown }).cause;

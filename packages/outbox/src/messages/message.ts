@@ -6,7 +6,7 @@ import {
   InvalidOptionError,
   type Runtime,
 } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, isDate } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
 import { type AsJson, findLoss } from './json-values.js';
 
@@ -161,7 +161,7 @@ const LAST_TIME = Date.UTC(2200, 0);
 
 /** Checks a time, and returns it as whole milliseconds since the Unix epoch. */
 export function timeOption(option: string, time: unknown): number {
-  const ms = time instanceof Date ? time.getTime() : time;
+  const ms = isDate(time) ? time.getTime() : time;
   if (typeof ms !== 'number' || !(ms >= 0 && ms <= LAST_TIME))
     throw new InvalidOptionError(option, time, 'a Date, or milliseconds since the Unix epoch, before 2200');
   return Math.ceil(ms);

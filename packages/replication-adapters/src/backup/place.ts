@@ -1,6 +1,7 @@
 /** Finds the backup that has a position or a time, and checks all of its files. */
 import { VersionVector } from '@quorate/logical-clocks';
 import type { Entry } from '@quorate/replication-adapters';
+import { isDate } from '@quorate/runtime/internal';
 import { decodeChange } from '../core/causal.js';
 import { splitToken } from '../core/group-token.js';
 import {
@@ -40,7 +41,7 @@ export async function findPlace(storage: BackupStorage, to: string | Date | unde
       }
     }
   }
-  const found = await (to instanceof Date
+  const found = await (isDate(to)
     ? findTime(storage, backups(), to.getTime())
     : findPosition(storage, backups(), to));
   if (found !== undefined) return found;
@@ -48,7 +49,7 @@ export async function findPlace(storage: BackupStorage, to: string | Date | unde
     'BACKUP_MISSING',
     known.length === 0
       ? 'there is no finished backup'
-      : `no backup has the exact state of ${to instanceof Date ? to.toISOString() : String(to)}; there are ${known.join(', ')}`,
+      : `no backup has the exact state of ${isDate(to) ? to.toISOString() : String(to)}; there are ${known.join(', ')}`,
   );
 }
 

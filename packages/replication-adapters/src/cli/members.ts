@@ -8,6 +8,7 @@ import {
   randomId,
   systemRuntime,
 } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 import type { CliCommand } from '@quorate/runtime/internal/cli';
 import { createTransport, namespace, type Transport, TransportError, whenReady } from '@quorate/transport';
 import { createTcpLink, type TcpAuth } from '@quorate/transport/tcp';
@@ -104,7 +105,7 @@ function reasonToGoOn(node: string, error: unknown): string {
     throw new QuorateError('UNKNOWN_OUTCOME', message, { cause: error });
   }
   const isElsewhere = ['DEADLINE_EXCEEDED', 'NO_PRIMARY', 'NOT_A_MEMBER'].includes(code);
-  if (error instanceof TransportError || (isElsewhere && error instanceof Error)) return error.message;
+  if (error instanceof TransportError || (isElsewhere && isError(error))) return error.message;
   throw error;
 }
 

@@ -6,7 +6,7 @@ import {
   InvalidOptionError,
   optionNames,
 } from '@quorate/runtime';
-import { isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
+import { isDate, isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import type { Expiry } from '../core/transactions.js';
 import type { ExpiryOptions, ReadLevel, TransactionStep, WriteOptions } from './contract.js';
 import { ReplicationError } from '../errors.js';
@@ -26,7 +26,7 @@ export function expiryOption(
     throw new InvalidOptionError('expiresAt', expiresAt, 'left out where ttlMs is given');
   if (ttlMs !== undefined) return { ttlMs: integerOption('ttlMs', ttlMs, { min: 1, max: MAX_TTL_MS }) };
   if (expiresAt === undefined || expiresAt === null) return undefined;
-  if (!(expiresAt instanceof Date) || Number.isNaN(expiresAt.getTime()))
+  if (!isDate(expiresAt) || Number.isNaN(expiresAt.getTime()))
     throw new InvalidOptionError('expiresAt', expiresAt, 'a valid Date, or null');
   const [atMs, nowMs] = [expiresAt.getTime(), clock.now()];
   if (atMs > nowMs && atMs <= nowMs + MAX_TTL_MS) return { atMs };

@@ -9,6 +9,7 @@ import {
   type Runtime,
   sleep,
 } from '@quorate/runtime';
+import { isMap } from '@quorate/runtime/internal';
 import type { ConsensusOptions } from '../contract.js';
 import { FORMER_MEMBER } from '../core/log-values.js';
 import { isSameSet } from '../core/roster.js';
@@ -194,7 +195,7 @@ export class LogMember {
   /** The last index that a node has. A core that does not tell leaves it to the log to refuse a change that is too early. */
   #copiedBy(id: string): number {
     const { progress } = this.#leaderStatus() as { readonly progress?: unknown };
-    if (!(progress instanceof Map)) return Infinity;
+    if (!isMap(progress)) return Infinity;
     return (progress as ReadonlyMap<string, { readonly match?: number }>).get(id)?.match ?? 0;
   }
 }

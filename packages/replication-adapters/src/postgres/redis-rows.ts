@@ -1,5 +1,6 @@
 /** The names and fields of PostgreSQL's rows in Redis. Pure. */
 import { InvalidOptionError } from '@quorate/runtime';
+import { isBytes, isDate } from '@quorate/runtime/internal';
 import {
   type PgChange,
   type PgChangesOptions,
@@ -80,7 +81,7 @@ function rowName(prefix: string, table: PgTable, row: PgRow): RowName {
 }
 
 const textOf = (value: unknown): string =>
-  typeof value === 'string' ? value : value instanceof Date ? value.toISOString() : JSON.stringify(value);
+  typeof value === 'string' ? value : isDate(value) ? value.toISOString() : JSON.stringify(value);
 
 type Types = NonNullable<PgChangesOptions['types']>;
 
@@ -91,14 +92,13 @@ export function exactParsers(types: Types): Types {
       const parse = types.getTypeParser(typeOid);
       return (text) => {
         const value = parse(text);
-        if (value instanceof Date) return dateText(value, text);
+        if (isDate(value)) return dateText(value, text);
         if (typeof value === 'number')
           return Number.isFinite(value) && (String(value) === text || text.includes('e'))
             ? String(value)
             : text;
         if (typeof value === 'bigint' || value === null) return text;
-        const mayRound =
-          typeof value === 'object' && !(value instanceof Uint8Array) && /[\d.]{16}|:\d\d\.\d{4}/.test(text);
+        const mayRound = typeof value === 'object' && !isBytes(value) && /[\d.]{16}|:\d\d\.\d{4}/.test(text);
         return mayRound ? text : textOf(value);
       };
     },

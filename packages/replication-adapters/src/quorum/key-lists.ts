@@ -4,7 +4,7 @@
  */
 import { abortable, type Deadline, DeadlineError, sleep } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { compareUtf8 } from '@quorate/runtime/internal';
+import { compareUtf8, isError } from '@quorate/runtime/internal';
 import { requireLevel } from '../data/level.js';
 import { firstKeys } from '../data/pages.js';
 import type { Page } from '../data/source.js';
@@ -60,7 +60,8 @@ export class KeyLists<T> {
         if (pages !== undefined && layout === this.parts.layout) return join(pages, count);
       }
     } catch (cause) {
-      if (!(cause instanceof DeadlineError || cause instanceof AggregateError)) throw cause;
+      if (!(cause instanceof DeadlineError || (isError(cause) && cause.name === 'AggregateError')))
+        throw cause;
       throw new ReplicationError(
         'NOT_CONFIRMED',
         'too few nodes listed their keys for the scan to be complete',

@@ -1,4 +1,4 @@
-import { errorCode } from './thrown-values.js';
+import { errorCode, isError } from './thrown-values.js';
 
 /**
  * Codes of sockets, of deadlines and of clients; and the SQLSTATEs for a lost connection, a lack of resources, and a server that
@@ -14,7 +14,7 @@ const MAX_CAUSES = 8;
 export function isOutage(error: unknown): boolean {
   let cause = error;
   try {
-    for (let depth = 0; depth < MAX_CAUSES && cause instanceof Error; depth++) {
+    for (let depth = 0; depth < MAX_CAUSES && isError(cause); depth++) {
       if (CODES.test(errorCode(cause) ?? '') || MESSAGES.test(cause.message)) return true;
       cause = cause.cause;
     }

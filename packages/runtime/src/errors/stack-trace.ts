@@ -1,4 +1,4 @@
-import { describeError } from './thrown-values.js';
+import { describeError, isError } from './thrown-values.js';
 
 const MAX = { causes: 3, frames: 10, characters: 200 };
 
@@ -10,7 +10,7 @@ export function stackTraceOf(thrown: unknown): string | undefined {
   const lines: string[] = [];
   try {
     let error = thrown;
-    for (let depth = 0; depth < MAX.causes && error instanceof Error; depth++) {
+    for (let depth = 0; depth < MAX.causes && isError(error); depth++) {
       const frames = (error.stack ?? '').split('\n').filter((line) => /^\s+at /.test(line));
       if (depth > 0) lines.push(`caused by ${describeError(error, MAX.characters)}`);
       for (const frame of frames.slice(0, MAX.frames))

@@ -1,5 +1,5 @@
 import { isOutage } from '../errors/outage.js';
-import { errorCode } from '../errors/thrown-values.js';
+import { errorCode, isError } from '../errors/thrown-values.js';
 import type { Health } from './health.js';
 
 /** A refused login, and a server that has become a standby: in PostgreSQL, in MySQL, and as the first word of a reply of Redis. */
@@ -16,7 +16,7 @@ export function restartMayHelp({ retrying, lastError }: Health): boolean {
   if (isOutage(lastError)) return false;
   if (retrying !== true) return true;
   let cause: unknown = lastError;
-  for (let depth = 0; depth < MAX_CAUSES && cause instanceof Error; depth++) {
+  for (let depth = 0; depth < MAX_CAUSES && isError(cause); depth++) {
     if (isBug(cause) || CODES.test(errorCode(cause) ?? '') || REPLIES.test(cause.message)) return true;
     cause = cause.cause;
   }
@@ -25,7 +25,5 @@ export function restartMayHelp({ retrying, lastError }: Health): boolean {
 
 /** `fetch` wraps the failures of its network in a `TypeError` with a cause. */
 function isBug(error: Error): boolean {
-  return (
-    error.cause === undefined && [TypeError, RangeError, ReferenceError].some((kind) => error instanceof kind)
-  );
+  return error.cause === undefined && ['TypeError', 'RangeError', 'ReferenceError'].includes(error.name);
 }

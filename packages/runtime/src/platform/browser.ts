@@ -93,7 +93,7 @@ export const platform: Platform = {
       subscribersOf(name).filter((one) => one !== listen),
     ),
   warn: (error) => console.warn(error),
-  isError: (value) => value instanceof Error,
+  isError: (value) => value instanceof Error || Object.prototype.toString.call(value) === '[object Error]',
   inspect: (value, maxLength) =>
     (['object', 'string'].includes(typeof value) ? JSON.stringify(value) : String(value)).slice(0, maxLength),
 };

@@ -3,6 +3,7 @@ import { asError, onAbort, type Runtime } from '@quorate/runtime';
 import { Deadlines } from '@quorate/runtime/internal';
 import { createHash } from 'node:crypto';
 import type { RedisArgument, RedisCommand, RedisResult, Sender } from './driver.js';
+import { isError } from '../errors/thrown-values.js';
 
 /** A Lua script, and the digest by which a server knows it once it has run it. */
 export interface RedisScript {
@@ -190,5 +191,5 @@ export abstract class RedisCommands {
 }
 
 function isUnknownScript(error: unknown): boolean {
-  return error instanceof Error && /^NOSCRIPT|NoScriptError/.test(error.message);
+  return isError(error) && /^NOSCRIPT|NoScriptError/.test(error.message);
 }

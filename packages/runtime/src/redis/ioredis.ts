@@ -12,6 +12,7 @@ import type {
 } from './driver.js';
 import { RedisError } from './error.js';
 import { type RedisStream, shareWrites } from './shared-writes.js';
+import { isBytes } from '../values/built-ins.js';
 
 type Method = (...args: unknown[]) => Promise<unknown>;
 
@@ -141,7 +142,7 @@ function invoke(target: object, command: RedisCommand, bytes: boolean): Promise<
 
 /** ioredis would send a plain Uint8Array as the text "1,2,3". */
 function argumentOf(value: RedisArgument | undefined): unknown {
-  return value instanceof Uint8Array && !Buffer.isBuffer(value)
+  return isBytes(value) && !Buffer.isBuffer(value)
     ? Buffer.from(value.buffer, value.byteOffset, value.length)
     : value;
 }

@@ -2,6 +2,7 @@
 import { asError, InvalidOptionError } from '@quorate/runtime';
 import { errorMonitor } from 'node:events';
 import type { Driver, RedisArgument, RedisCommand, RedisResult, Sender } from './driver.js';
+import { isError } from '../errors/thrown-values.js';
 
 type Word = string | Buffer;
 type Evaluate = (script: string, options: { keys: Word[]; arguments: Word[] }) => Promise<unknown>;
@@ -132,7 +133,7 @@ function senderOf(client: NodeRedis, keyPrefix: string): Sender {
       if (!atomic) return results;
       const [error, replies] = results.at(-1) ?? [];
       if (error) throw error;
-      return (replies as unknown[]).map((reply) => (reply instanceof Error ? [reply] : [null, reply]));
+      return (replies as unknown[]).map((reply) => (isError(reply) ? [reply] : [null, reply]));
     },
   };
 }

@@ -10,6 +10,7 @@ import { InvalidOptionError } from '../errors/errors.js';
 import { onAbort } from './abort.js';
 import { CLOSE_GRACE_MS } from './bounded-waits.js';
 import { deferred } from './deferred.js';
+import { isAbortSignal, isPlainObject } from '../values/built-ins.js';
 
 /** The limits of a drain. */
 export interface DrainOptions {
@@ -98,13 +99,12 @@ export async function limitedDrain(
 function areOptions(given: unknown): given is DrainOptions {
   if (typeof given !== 'object' || given === null) return false;
   const names = Object.keys(given);
-  if (names.length === 0)
-    return given instanceof AbortSignal || Object.getPrototypeOf(given) === Object.prototype;
+  if (names.length === 0) return isAbortSignal(given) || isPlainObject(given);
   return names.some((name) => /^(timeout|deadline|signal|drain)/i.test(name));
 }
 
 function scheduleOf(options: DrainOptions): { stopAfterMs: number; drainMs: number; graceMs: number } {
-  if (options instanceof AbortSignal)
+  if (isAbortSignal(options))
     throw new InvalidOptionError('options', options, 'an object such as { signal }');
   const { timeoutMs, signal, drainMs } = optionNames('options', options, {
     timeoutMs: true,

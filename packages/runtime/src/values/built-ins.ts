@@ -8,6 +8,12 @@ export function isObject(value: unknown): value is object {
   return (typeof value === 'object' && value !== null) || typeof value === 'function';
 }
 
+/** Whether this is an object literal. */
+export function isPlainObject(value: unknown): boolean {
+  const prototype: unknown = isObject(value) ? Object.getPrototypeOf(value) : null;
+  return prototype !== null && Object.getPrototypeOf(prototype) === null;
+}
+
 /** A subclass may have a tag of its own, and then only `instanceof` finds it. */
 function isA(value: unknown, tag: string, type: abstract new (...args: never[]) => unknown): boolean {
   return isObject(value) && (value instanceof type || Object.prototype.toString.call(value) === tag);

@@ -11,6 +11,7 @@
 import { InvalidOptionError } from '../errors/errors.js';
 import { describeError } from '../errors/thrown-values.js';
 import { bsonRules, bsonTypeOf } from './bson-values.js';
+import { isBytes, isDate, isUrl } from './built-ins.js';
 
 /** A value that cannot be stored, now or at a later attempt. Code `INVALID_OPTION`. */
 export class UnstorableValueError extends InvalidOptionError {
@@ -161,7 +162,7 @@ function leafOf(value: object): object | undefined {
   const tag = tagOf(value);
   if (tag === 'Date') return new Date((value as Date).getTime());
   if (tag === 'RegExp') return new RegExp(value as RegExp);
-  if (value instanceof URL) return new URL(value);
+  if (isUrl(value)) return new URL(value);
   if (bsonTypeOf(value) !== undefined) return value;
   return tag === 'ArrayBuffer' || (ArrayBuffer.isView(value) && tag !== 'DataView') ? value : undefined;
 }
@@ -227,12 +228,12 @@ function rules(): Record<string, Rule> {
     '-Infinity': constant(-Infinity),
     '-0': constant(-0),
     'Invalid Date': {
-      isApplicable: (value) => value instanceof Date && Number.isNaN(value.getTime()),
+      isApplicable: (value) => isDate(value) && Number.isNaN(value.getTime()),
       serialize: () => null,
       deserialize: () => new Date(NaN),
     },
     Buffer: {
-      isApplicable: (value) => value instanceof Uint8Array && Buffer.isBuffer(value),
+      isApplicable: (value) => isBytes(value) && Buffer.isBuffer(value),
       serialize: (value: Buffer) => value.toJSON(),
       deserialize: (json: { data?: unknown }) => Buffer.from(listOf(json.data)),
     },

@@ -1,3 +1,5 @@
+import { isBytes } from '@quorate/runtime/internal';
+
 /**
  * Replaces arrays by PostgreSQL's text form, such as `{"a",NULL}`. Clients disagree on arrays as parameters: some write JSON,
  * some several parameters. The statements of this toolkit cast each of them, so text is right for all.
@@ -12,7 +14,7 @@ export function arrayLiteral(items: readonly unknown[]): string {
     if (item === null || item === undefined) return 'NULL';
     if (Array.isArray(item)) return arrayLiteral(item);
     const scalar = item as Uint8Array | string | number | bigint | boolean;
-    const text = scalar instanceof Uint8Array ? `\\x${Buffer.from(scalar).toString('hex')}` : String(scalar);
+    const text = isBytes(scalar) ? `\\x${Buffer.from(scalar).toString('hex')}` : String(scalar);
     return `"${text.replaceAll(/["\\]/g, String.raw`\$&`)}"`;
   });
   return `{${elements.join(',')}}`;

@@ -2,6 +2,7 @@
  * Rows of a client that renames columns, as `postgres.camel` does. Our statements name their columns in snake case or camel
  * case, and read them under those names. The user's statements run through the same handles, and keep the names that the user expects.
  */
+import { isBytes } from '@quorate/runtime/internal';
 import { SqlError } from '../errors.js';
 
 const RENAMED = /[A-Z-]/;
@@ -65,7 +66,7 @@ export function rowsWith<Row extends object>(
  * @throws SqlError with the code `UNEXPECTED_ROW` if the client has turned it into text, which loses bytes
  */
 export function binaryOf(value: unknown): Uint8Array {
-  if (value instanceof Uint8Array) return value;
+  if (isBytes(value)) return value;
   throw new SqlError(
     'UNEXPECTED_ROW',
     `the client returned a binary column as ${typeof value}; pass a client whose typeCast leaves BLOB columns alone`,

@@ -1,5 +1,5 @@
 import { asError, deferred, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { isBytes, withDeadline } from '@quorate/runtime/internal';
 import {
   adoptTransaction,
   createDatabase,
@@ -246,7 +246,7 @@ function resultOf(result: unknown): StatementResult {
 /** Converts values that mysql2 would refuse or read as text. */
 function bindable(value: unknown): unknown {
   if (value === undefined) return null;
-  if (value instanceof Uint8Array && !Buffer.isBuffer(value)) {
+  if (isBytes(value) && !Buffer.isBuffer(value)) {
     return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   }
   return value;

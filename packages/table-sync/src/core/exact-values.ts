@@ -1,4 +1,4 @@
-import { processWide } from '@quorate/runtime/internal';
+import { isBytes, isDate, processWide } from '@quorate/runtime/internal';
 /**
  * Rows hold the values that a driver's parsers make, and those lose digits: a `Date` has no microseconds, and `JSON.parse`
  * rounds. So each parsed object is kept with the server's text, which a target writes as long as nobody has changed the object.
@@ -30,7 +30,7 @@ export function exactText(value: unknown): string | undefined {
 export function carried(parsed: unknown, text: string, isFloat = false): unknown {
   switch (typeof parsed) {
     case 'object':
-      if (!(parsed instanceof Uint8Array && text.startsWith('\\x'))) remember(parsed, text);
+      if (!(isBytes(parsed) && text.startsWith('\\x'))) remember(parsed, text);
       return parsed ?? text;
     case 'boolean':
       return /^(?:t|f|true|false|0|1)$/.test(text) ? parsed : text;
@@ -54,6 +54,6 @@ export function carriedJson(text: string, parse: (text: string) => unknown = JSO
 
 /** The digits of an object's text that parsing may have dropped. Two equal objects are the same value if these agree, too. */
 export function hiddenDigits(value: object): string[] {
-  const pattern = value instanceof Date ? /(?<=\.\d{3})\d*[1-9]/g : /[\d.]{17,}/g;
+  const pattern = isDate(value) ? /(?<=\.\d{3})\d*[1-9]/g : /[\d.]{17,}/g;
   return [...(exactText(value)?.match(pattern) ?? [])].sort();
 }

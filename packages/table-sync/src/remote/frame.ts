@@ -2,6 +2,7 @@
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { choiceOption, describeError, InvalidOptionError } from '@quorate/runtime';
+import { isBytes, isDate } from '@quorate/runtime/internal';
 import { OutboxError } from '../errors.js';
 
 const VERSION = 1;
@@ -42,8 +43,8 @@ function tagged(value: unknown): unknown {
   if (typeof value === 'bigint') return ['bigint', String(value)];
   if (typeof value === 'number' && !Number.isFinite(value)) return ['number', String(value)];
   if (Object.is(value, -0)) return ['number', '-0'];
-  if (value instanceof Date) return ['date', String(value.getTime())];
-  if (value instanceof Uint8Array) return ['bytes', Buffer.from(value).toString('base64')];
+  if (isDate(value)) return ['date', String(value.getTime())];
+  if (isBytes(value)) return ['bytes', Buffer.from(value).toString('base64')];
   return Array.isArray(value) ? ['array', ...value.map(tagged)] : mapFields(value, tagged);
 }
 

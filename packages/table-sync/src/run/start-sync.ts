@@ -11,6 +11,7 @@ import {
 } from '@quorate/runtime';
 import {
   drainOption,
+  isPromise,
   type Loop,
   OVERDUE_MS,
   startLoop,
@@ -102,7 +103,7 @@ function watched<Row>(steps: SynchronizeOptions<Row>, watch: Turn['watch']): Syn
   const { validate, quarantine, onConflict, timeoutMs = 0 } = steps;
   const withinMs = Math.max(OVERDUE_MS, timeoutMs);
   function timed<T>(name: string, result: T | Promise<T>): T | Promise<T> {
-    if (!(result instanceof Promise)) return result;
+    if (!isPromise(result)) return result;
     const cure = 'Give the calls in it a time limit, or raise timeoutMs';
     const overdue = (): Error =>
       new QuorateError('CALLBACK_HANGS', `${name} has been running for ${String(withinMs)} ms. ${cure}`);

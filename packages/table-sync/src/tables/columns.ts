@@ -2,7 +2,7 @@
  * The values of columns. Between databases each travels as PostgreSQL's text of it, with times in UTC. Pure.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, isBytes, isDate } from '@quorate/runtime/internal';
 import type { ServerDialect } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
 import { exactText } from '../core/exact-values.js';
@@ -125,9 +125,9 @@ export function toText({ kind }: Pick<Column, 'kind'>, value: unknown): string |
   const text = exactText(value);
   if (text !== undefined) return text;
   if (kind === 'json') return JSON.stringify(value);
-  if (value instanceof Uint8Array)
+  if (isBytes(value))
     return kind === 'text' ? Buffer.from(value).toString() : `\\x${Buffer.from(value).toString('hex')}`;
-  if (value instanceof Date) return kind === 'instant' ? value.toISOString() : wallClock(value, kind);
+  if (isDate(value)) return kind === 'instant' ? value.toISOString() : wallClock(value, kind);
   if (Array.isArray(value) && kind === 'array') return `{${value.map(element).join()}}`;
   const { toPostgres } = value as { readonly toPostgres?: () => unknown };
   return typeof toPostgres === 'function' ? toText({ kind }, toPostgres.call(value)) : JSON.stringify(value);
@@ -152,9 +152,9 @@ function wallClock(date: Date, kind: Kind): string {
 export function toParameter(column: Column, value: unknown, table: string): unknown {
   const { dialect, kind } = column;
   if (typeof value === 'string' && dialect === 'postgres' && takesAnyText(column)) return value;
-  const isOwnDate = value instanceof Date && exactText(value) === undefined;
+  const isOwnDate = isDate(value) && exactText(value) === undefined;
   if (dialect === 'mysql' && isOwnDate && kind !== 'instant') return value;
-  if (dialect === 'mysql' && value instanceof Uint8Array && exactText(value) === undefined) return value;
+  if (dialect === 'mysql' && isBytes(value) && exactText(value) === undefined) return value;
   const text = toText(column, value);
   if (text !== null && losesSpaces(column, text))
     throw new OutboxError(

@@ -1,4 +1,5 @@
 /** Reads and writes the rows of a table as changes. The connection must have the settings of `useExactText`. */
+import { isDate } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { type Column, comparableSql, textSql, toParameter } from './columns.js';
 import type { Change } from '../contract.js';
@@ -46,7 +47,7 @@ function valueOf({ kind, dialect }: Column, text: string, parsed: unknown): unkn
   if (kind === 'json') return carriedJson(text);
   if (kind === 'bytes') return Buffer.from(text.slice(2), 'hex');
   // The driver took the UTC of this statement for the zone of the process.
-  if (kind === 'instant' && dialect === 'mysql' && parsed instanceof Date)
+  if (kind === 'instant' && dialect === 'mysql' && isDate(parsed))
     return carried(new Date(text.replace(' ', 'T').replace('+00', 'Z')), text);
   return carried(parsed, text, kind === 'float4' || kind === 'float8');
 }

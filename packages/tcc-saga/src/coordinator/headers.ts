@@ -1,5 +1,6 @@
 /** The headers of an instance: the only context that travels from the code that began it to its steps and hooks. */
 import { InvalidOptionError, type SpanOptions, traceHeaders } from '@quorate/runtime';
+import { isPromise } from '@quorate/runtime/internal';
 import type { ClaimedInstance } from '../stores/store.js';
 import { isObject } from '../values.js';
 
@@ -20,7 +21,7 @@ export function headersOfBegin(common: unknown = {}, own: unknown = {}): SagaHea
 
 function checked(option: string, headers: unknown): SagaHeaders {
   // A Map, a promise or the Headers of a request would be stored as empty.
-  if (!isObject(headers) || Symbol.iterator in headers || headers instanceof Promise)
+  if (!isObject(headers) || Symbol.iterator in headers || isPromise(headers))
     throw new InvalidOptionError(option, headers, 'an object of strings');
   for (const [name, value] of Object.entries(headers))
     if (typeof value !== 'string')

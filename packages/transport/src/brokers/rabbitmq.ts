@@ -4,7 +4,7 @@
  * @packageDocumentation
  */
 import { abortable, type Deferred, deferred, onAbort, type Runtime, systemRuntime } from '@quorate/runtime';
-import { type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
+import { isError, type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { Bus, BusEvents } from '@quorate/transport';
 
 /** The methods of a channel of `amqplib` that the bus calls. */
@@ -53,7 +53,7 @@ export function rabbitmqBus(connect: () => Promise<AmqpConnection>, options: Rab
 
 /** amqplib gives a refused login no code, so its text has to tell. */
 const isRefusal = (error: unknown): boolean =>
-  error instanceof Error && /ACCESS.REFUSED|NOT.ALLOWED/.test(error.message);
+  isError(error) && /ACCESS.REFUSED|NOT.ALLOWED/.test(error.message);
 
 class RabbitmqBus implements Bus {
   readonly echoes = true;

@@ -13,6 +13,7 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
+import { isArrayBuffer } from '@quorate/runtime/internal';
 import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
 /** The members of a `WebSocket`, of `ws` (8) or of the platform, that the bus uses. */
@@ -223,7 +224,7 @@ class WebsocketBus implements Bus {
 
   #receive(connection: Connection, data: unknown): void {
     connection.heardAtMs = this.#runtime.monotonic();
-    if (data instanceof ArrayBuffer) {
+    if (isArrayBuffer(data)) {
       if (connection.remote !== undefined) this.#events?.message(new Uint8Array(data));
     } else if (data !== '' && connection.remote === undefined) {
       connection.remote = readGreeting(String(data));

@@ -1,5 +1,6 @@
 /** Explains why a TCP link has no session with a peer: in its health, to `onError`, and on the event channels. */
 import { describeError, errorReporter, type ErrorReporter, type Health } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 import { TransportError, type TransportErrorCode } from '@quorate/transport';
 import type { NodeId } from '../contract.js';
 import type { RefusalCode } from '../core/handshake-messages.js';
@@ -70,7 +71,7 @@ export class TcpDiagnosis {
     const address = `${host}:${port}`;
     const whom = `${JSON.stringify(peer)} at ${address}`;
     const details = { definite: true, peer };
-    if (failure instanceof Error) {
+    if (isError(failure)) {
       if (tcpEvents.unreachable.active)
         tcpEvents.unreachable.publish({ self: this.#settings.self, peer, address, error: failure });
       const message = `${whom} is unreachable: ${describeError(failure)}; start it, or ${ADDRESS}`;

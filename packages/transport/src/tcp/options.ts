@@ -11,7 +11,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
+import { isBytes, isIdentifier, isMap, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import { FRAME_OVERHEAD_BYTES, type Link, type NodeId } from '../contract.js';
 import { FRAME_HEADER_BYTES } from '../core/frame.js';
 import { namesNode } from '../core/subject-names.js';
@@ -236,8 +236,9 @@ export function peerAddresses(
   peers: Readonly<Record<NodeId, string>> | ReadonlyMap<NodeId, string>,
 ): ReadonlyMap<NodeId, PeerAddress> {
   const addresses = new Map<NodeId, PeerAddress>();
-  const entries: Iterable<readonly [string, string]> =
-    peers instanceof Map ? (peers as ReadonlyMap<NodeId, string>) : Object.entries(peers);
+  const entries: Iterable<readonly [string, string]> = isMap(peers)
+    ? (peers as ReadonlyMap<NodeId, string>)
+    : Object.entries(peers);
   for (const [id, address] of entries) {
     if (!isIdentifier(id)) {
       throw new InvalidOptionError(
@@ -312,11 +313,7 @@ export function authSettings(auth: TcpAuth): TcpAuthSettings {
 /** Checks a shared secret. Throws `InvalidOptionError`, which does not show it. */
 export function secretBytes(secret: unknown): Uint8Array {
   const bytes =
-    typeof secret === 'string'
-      ? Buffer.from(secret)
-      : secret instanceof Uint8Array
-        ? Buffer.from(secret)
-        : undefined;
+    typeof secret === 'string' ? Buffer.from(secret) : isBytes(secret) ? Buffer.from(secret) : undefined;
   if (bytes === undefined || bytes.length < MIN_SECRET_BYTES) {
     // Neither the message nor a property of the error may contain the secret.
     const given = bytes === undefined ? typeof secret : `${bytes.length} bytes`;

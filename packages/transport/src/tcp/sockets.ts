@@ -7,6 +7,7 @@ import {
   type SecureContextOptions,
 } from 'node:tls';
 import { describeError, InvalidOptionError, QuorateError, type Runtime } from '@quorate/runtime';
+import { isBytes } from '@quorate/runtime/internal';
 import type { PeerAddress, TcpTlsOptions } from './options.js';
 
 /** How long a refused connection may take to deliver its last bytes. */
@@ -129,7 +130,7 @@ export function secureContext(tls: TcpTlsOptions): SecureContextOptions {
   const { ca, cert, key, passphrase, minVersion = 'TLSv1.3' } = tls;
   const pem = (part: string | Uint8Array): string | Buffer =>
     typeof part === 'string' ? part : Buffer.from(part);
-  const authorities = typeof ca === 'string' || ca instanceof Uint8Array ? [ca] : ca;
+  const authorities = typeof ca === 'string' || isBytes(ca) ? [ca] : ca;
   // OpenSSL skips whatever is not a certificate, and then trusts nobody.
   if (!authorities.some((one) => CERTIFICATE.test(pem(one).toString())))
     throw new InvalidOptionError(

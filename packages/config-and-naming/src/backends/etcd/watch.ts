@@ -2,7 +2,7 @@
 // checked by a linearizable read: no key is newer than the last event, and there are as many keys as the events account for.
 import { ConfigError, type WatchCall, type WatchEvent } from '@quorate/config-and-naming';
 import { deadline, describeError, type Runtime } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { isError, withDeadline } from '@quorate/runtime/internal';
 import type { IEvent } from 'etcd3';
 import { Bell } from '../watch-changes.js';
 import { Fingerprint } from './fingerprint.js';
@@ -118,7 +118,7 @@ async function openStream(watch: Watch, after: number) {
       if (inbox.length === 0) await bell.next(silence.signal);
       signal?.throwIfAborted();
       const message = inbox.shift() ?? [];
-      if (message instanceof Error) throw message;
+      if (isError(message)) throw message;
       return message;
     },
     [Symbol.dispose]() {
