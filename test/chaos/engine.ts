@@ -5,6 +5,9 @@ export type Row = Record<string, unknown>;
 /** Ends a fault. It may return a promise. */
 export type Repair = () => unknown;
 
+/** The time for which a client of a pooler keeps a connection to the server. */
+export type PoolMode = 'transaction' | 'session';
+
 /** What stands between some replicas and the database's address. */
 export interface Pooler extends AsyncDisposable {
   readonly port: number;
@@ -23,11 +26,14 @@ export interface Engine {
   sql(server: Instance, ...statements: string[]): Promise<Row[]>;
   startPrimary(): Promise<Instance>;
   startStandby(primary: Instance): Promise<Instance>;
-  startPooler(port: number): Promise<Pooler>;
+  /** In session mode it has just enough connections for the pools of so many replicas. */
+  startPooler(port: number, mode: PoolMode, replicas: number): Promise<Pooler>;
   /** Resolves when the standby has applied all that the primary has committed by now. */
   catchUp(primary: Instance, standby: Instance): Promise<void>;
   /** From now on a commit waits for the standby. */
   makeSynchronous(primary: Instance, standby: Instance): Promise<void>;
+  /** Each commit takes `delayMs`, as across zones. */
+  slowCommits(primary: Instance, standby: Instance, delayMs: number): Promise<Repair>;
   /** The standby receives nothing more. */
   detach(standby: Instance): Promise<void>;
   /** The standby applies what it has received, and takes writes. */

@@ -123,6 +123,13 @@ export const mysql: Engine = {
       return Number(Value) > 0;
     });
   },
+  async slowCommits(primary, _, delayMs) {
+    await sql(
+      primary,
+      `set global binlog_commit_wait_count = 1000, global binlog_commit_wait_usec = ${delayMs * 1_000}`,
+    );
+    return () => sql(primary, 'set global binlog_commit_wait_count = 0');
+  },
   async detach(standby) {
     await replication(standby, 'stop replica io_thread');
   },

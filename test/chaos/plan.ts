@@ -1,6 +1,7 @@
 // Draws the faults of a run. The same seed gives the same plan, however fast the machine is.
 import { seededRandom } from '@quorate/runtime';
 import type { Database, Role } from './bank/protocol.js';
+import type { PoolMode } from './engine.js';
 import { ROLES } from './fleet.js';
 
 const DATABASE_FAULTS = [
@@ -10,6 +11,7 @@ const DATABASE_FAULTS = [
   'few-connections',
   'read-only',
   'full-disk',
+  'slow-commits',
 ] as const;
 const MONGODB_FAULTS = ['step-down', 'primary-crash', 'primary-freeze', 'rollback', 'lost-answers'] as const;
 const REPLICA_FAULTS = ['freeze', 'wrong-clock', 'kill'] as const;
@@ -29,13 +31,14 @@ export interface Fault {
   readonly lastsMs: number;
   /** The victim of a fault of a replica. */
   readonly role: Role;
-  /** The number of connections, or the error of the clock in milliseconds. */
+  /** The number of connections, or the error of the clock or the time of a commit in milliseconds. */
   readonly size: number;
 }
 
 export interface Plan {
   /** The replicas that connect through the pooler. */
   readonly pooled: readonly Role[];
+  readonly poolMode: PoolMode;
   /** The order in which replicas of the last release are replaced. Empty if the run begins on the working tree. */
   readonly upgrade: readonly Role[];
   /** The faults of the database follow each other, and so do those of the replicas. The two lanes run side by side. */
@@ -67,6 +70,7 @@ export function drawPlan(seed: number, minutes: number, allowed: readonly FaultN
     if (name === 'freeze') return { ...fault, lastsMs: oneOf(FREEZES_MS) };
     if (name === 'wrong-clock') return { ...fault, size: oneOf([-1, 1]) * oneOf(CLOCK_ERRORS_MS) };
     if (name === 'few-connections') return { ...fault, size: between(1, 4) };
+    if (name === 'slow-commits') return { ...fault, lastsMs: 3 * fault.lastsMs, size: oneOf([5, 25, 100]) };
     return fault;
   }
 
@@ -90,5 +94,7 @@ export function drawPlan(seed: number, minutes: number, allowed: readonly FaultN
     pooled: shuffled(ROLES).slice(between(0, 2)),
     upgrade: upgrades ? shuffled(ROLES) : [],
     lanes: [lane([...DATABASE_FAULTS, ...MONGODB_FAULTS]), lane(REPLICA_FAULTS)],
+    // The listener of the last release would take a session that its own pool needs.
+    poolMode: !upgrades && random() < 1 / 2 ? 'session' : 'transaction',
   };
 }

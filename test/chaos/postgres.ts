@@ -1,4 +1,4 @@
-// PostgreSQL with a streaming standby, and PgBouncer in transaction mode.
+// PostgreSQL with a streaming standby, and PgBouncer.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { type Instance, isolated, startStandby } from '@quorate/testing';
@@ -77,8 +77,14 @@ export const postgres: Engine = {
     return server;
   },
   startStandby,
-  async startPooler(port) {
-    const settings = { upstream: urlAt(port), default_pool_size: '12', server_login_retry: '1' };
+  async startPooler(port, mode, replicas) {
+    const size = mode === 'session' ? 10 * replicas : 12;
+    const settings = {
+      upstream: urlAt(port),
+      pool_mode: mode,
+      default_pool_size: String(size),
+      server_login_retry: '1',
+    };
     return supervised(await isolated('pgbouncer', { settings }));
   },
   async catchUp(primary, standby) {
@@ -89,6 +95,16 @@ export const postgres: Engine = {
   async makeSynchronous(primary) {
     await set(primary, 'synchronous_standby_names', '*');
     await untilRow(primary, 'commits wait', `select from pg_stat_replication where sync_state = 'sync'`);
+  },
+  async slowCommits(primary, standby, delayMs) {
+    await set(standby, 'recovery_min_apply_delay', String(delayMs));
+    await set(primary, 'synchronous_commit', 'remote_apply');
+    await postgres.makeSynchronous(primary, standby);
+    return async () => {
+      await set(primary, 'synchronous_standby_names', '');
+      await set(primary, 'synchronous_commit', 'on');
+      await set(standby, 'recovery_min_apply_delay', '0');
+    };
   },
   async detach(standby) {
     await set(standby, 'primary_conninfo', '');

@@ -52,7 +52,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const firstProgram = isOld ? await programs.lastRelease() : program;
   await using venue = await (database === 'mongodb'
     ? mongoVenue()
-    : sqlVenue({ postgres, mysql }[database], plan.pooled));
+    : sqlVenue({ postgres, mysql }[database], plan.pooled, plan.poolMode));
   await using fleet = new Fleet({ database, seed, orders, urlOf: (role) => venue.urlOf(role) });
   const world = { venue, fleet, program };
 
@@ -60,7 +60,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
 
   const failures: string[] = [];
   try {
-    const pooled = database === 'mongodb' ? '' : `; behind the pooler: ${plan.pooled.join(', ')}`;
+    const pooled =
+      database === 'mongodb' ? '' : `; behind the pooler in ${plan.poolMode} mode: ${plan.pooled.join(', ')}`;
     say(`start on ${isOld ? LAST_RELEASE : 'the working tree'}${pooled}`);
     await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { isOld, retriesStart: false })));
     await untilAllWorks(fleet, isOld);

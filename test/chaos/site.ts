@@ -3,7 +3,7 @@
 //   replica ──▶ pooler ──▶ address ──▶ primary ┄┄▶ standby
 //   replica ─────────────────┘
 import type { Instance } from '@quorate/testing';
-import type { Engine, Pooler, Row } from './engine.js';
+import type { Engine, Pooler, PoolMode, Row } from './engine.js';
 import { type Proxy, startProxy } from './proxy.js';
 
 export class Site implements AsyncDisposable {
@@ -16,10 +16,10 @@ export class Site implements AsyncDisposable {
     readonly pooler: Pooler,
   ) {}
 
-  static async start(engine: Engine): Promise<Site> {
+  static async start(engine: Engine, mode: PoolMode = 'transaction', replicas = 1): Promise<Site> {
     const primary = await engine.startPrimary();
     const address = await startProxy(primary.port);
-    return new Site(engine, primary, address, await engine.startPooler(address.port));
+    return new Site(engine, primary, address, await engine.startPooler(address.port, mode, replicas));
   }
 
   sql(...statements: string[]): Promise<Row[]> {

@@ -1,7 +1,7 @@
 // A database under the bank, as a run sees it.
 import { audit, countOwed, createTables, rowsAtStake } from './audit.js';
 import { type Fact, type Role, trueTimeUs } from './bank/protocol.js';
-import type { Engine, Repair } from './engine.js';
+import type { Engine, PoolMode, Repair } from './engine.js';
 import type { Fault } from './plan.js';
 import { Site } from './site.js';
 
@@ -18,8 +18,8 @@ export interface Venue extends AsyncDisposable {
 }
 
 /** PostgreSQL or MySQL. The replicas in `pooled` connect through the pooler. */
-export async function sqlVenue(engine: Engine, pooled: readonly Role[]): Promise<Venue> {
-  const site = await Site.start(engine);
+export async function sqlVenue(engine: Engine, pooled: readonly Role[], mode?: PoolMode): Promise<Venue> {
+  const site = await Site.start(engine, mode, pooled.length);
   await createTables(site).catch(async (error: unknown) => {
     await site[Symbol.asyncDispose]();
     throw error;
@@ -53,6 +53,8 @@ async function begin(site: Site, { name, size }: Fault, facts: Fact[]): Promise<
       return site.pooler.kill();
     case 'few-connections':
       return engine.limitConnections(primary, size);
+    case 'slow-commits':
+      return engine.slowCommits(primary, await site.standby(), size);
     case 'read-only':
       return engine.makeReadOnly(primary);
     case 'full-disk':
