@@ -20,6 +20,7 @@ import {
   runScript,
 } from '@quorate/testing/bench';
 import { Client } from 'pg';
+import { atDistance } from './defaults/distance.js';
 import { VERSIONS } from './defaults/peers.js';
 import type { Library, Setup } from './defaults/service.js';
 import type { Commit, Workloads } from './defaults/workloads.js';
@@ -31,6 +32,8 @@ const { rounds, roundMs, backlog, samples, settleMs, idleMs } = quick
   ? { rounds: 1, roundMs: 200, backlog: 1_000, samples: 4, settleMs: 0, idleMs: 2_000 }
   : { rounds: 5, roundMs: 1_200, backlog: 10_000, samples: 60, settleMs: 30_000, idleMs: 30_000 };
 const QUIET_EVENTS_PER_SECOND = 4;
+const STEADY_EVENTS_PER_SECOND = 100;
+const DISTANT = { roundTripMs: 1, commitMs: 5 };
 
 interface Service {
   readonly library: Library;
@@ -56,6 +59,8 @@ const server = await isolated('postgres', {
 });
 const admin = new Client({ connectionString: server.url });
 await admin.connect();
+/** The address at which the services reach the server. */
+let address = server.url;
 
 const ours = await startAlone('Quorate');
 const queues = [ours, await startAlone('graphile-worker'), await startAlone('pg-boss')];
@@ -73,6 +78,7 @@ for (const service of queues) await vacuum(service);
 await measureLatency('Commit to handler, in the same process', queues, queues);
 const publishers = await Promise.all(queues.map(({ library }) => start(library, true)));
 await measureLatency('Commit to handler, from another process', publishers, queues);
+await measureSteadyLatency(`Commit to handler, at ${STEADY_EVENTS_PER_SECOND} events a second`, queues);
 for (const width of [32, 1])
   await measureRates(`Sagas with an id, ${width} at a time`, [ours, dbos], (one) =>
     one.run('sagas', width, roundMs),
@@ -82,8 +88,35 @@ await measureRates('Locks, in sequence', [ours, ...byHand], (one) => one.run('lo
 
 for (const service of [...queues, plain, dbos]) await service.run('verify');
 await endScripts();
+await measureDistant();
 await admin.end();
 await server.stop();
+
+/** The same services anew, with a server that answers and commits as one in another zone does. */
+async function measureDistant(): Promise<void> {
+  address = await atDistance(server.url, DISTANT.roundTripMs);
+  const restart = async ({ library }: Service): Promise<Service> => {
+    await admin.query(`drop database ${databaseOf(library)} with (force)`);
+    return startAlone(library);
+  };
+  const near = [ours, dbos, ...queues.slice(1)];
+  const far: Service[] = [];
+  for (const service of near) far.push(await restart(service));
+  const farQueues = far.filter(({ library }) => library !== dbos.library);
+  await admin.query('alter system set commit_siblings = 0');
+  await admin.query(`alter system set commit_delay = ${DISTANT.commitMs * 1_000}`);
+  await admin.query('select pg_reload_conf()');
+
+  await measureRates('A distant database: orders with an event, 8 at a time', farQueues, (one) =>
+    one.run('orders', 8, roundMs),
+  );
+  await measureLatency('A distant database: commit to handler', farQueues, farQueues);
+  await measureRates('A distant database: sagas with an id, 32 at a time', far.slice(0, 2), (one) =>
+    one.run('sagas', 32, roundMs),
+  );
+  for (const service of far) await service.run('verify');
+  await endScripts();
+}
 
 /** Starts a service with a database of its own. */
 async function startAlone(library: Library): Promise<Service> {
@@ -99,7 +132,7 @@ async function start(library: Library, onlyPublishes: boolean): Promise<Service>
 }
 
 function urlOf(library: Library): string {
-  return new URL(`/${databaseOf(library)}`, server.url).href;
+  return new URL(`/${databaseOf(library)}`, address).href;
 }
 
 function databaseOf(library: Library): string {
@@ -183,4 +216,23 @@ async function measureLatency(
     rows[handler.library] = { 'p50 ms': readable(median(taken)), 'p90 ms': readable(quantile(taken, 0.9)) };
   }
   reportTable(title, rows);
+}
+
+/** The services take turns, a round each. An extra round at the start warms them up. */
+async function measureSteadyLatency(title: string, services: readonly Service[]): Promise<void> {
+  const all = services.map((service) => ({ service, taken: [] as number[] }));
+  for (let round = 0; round <= rounds; round++)
+    for (const { service, taken } of all) {
+      const commits = await service.run('steadyOrders', STEADY_EVENTS_PER_SECOND, 2 * roundMs);
+      const latencies = await service.run('latencies', commits);
+      if (round > 0) taken.push(...latencies);
+    }
+  const rows = all.map(
+    ({ service, taken }) =>
+      [
+        service.library,
+        { 'p50 ms': readable(median(taken)), 'p99 ms': readable(quantile(taken, 0.99)) },
+      ] as const,
+  );
+  reportTable(title, Object.fromEntries(rows));
 }

@@ -61,6 +61,17 @@ export class Workloads {
     return { id: event.id, at };
   }
 
+  /** Stores orders at random times, `rate` a second on average, however long each takes. */
+  async steadyOrders(rate: number, forMs: number): Promise<Commit[]> {
+    const orders: Promise<Commit>[] = [];
+    const end = now() + forMs;
+    for (let at = now(); at < end; at -= (Math.log(1 - systemRuntime.random()) * 1_000) / rate) {
+      await sleep(systemRuntime, Math.max(0, at - now()));
+      orders.push(this.order());
+    }
+    return Promise.all(orders);
+  }
+
   /** Returns the milliseconds from each commit, which any process may have made, to its handler. */
   async latencies(commits: readonly Commit[]): Promise<number[]> {
     this.#orders += commits.length;
