@@ -772,6 +772,22 @@ exception when sqlstate 'QR001' then
 end
 $function$;
 
+CREATE OR REPLACE FUNCTION outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, notifies boolean)
+ RETURNS integer
+ LANGUAGE plpgsql
+AS $function$
+declare
+  ignored integer;
+begin
+  if locks_key then
+    ignored := outbox_lock_keys(array[hash]);
+  end if;
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values ((hash::bigint & 4294967295) % 16, hash, id, topic, key, payload::json, headers::json, priority);
+  return outbox_notify(notifies);
+end
+$function$;
+
 CREATE OR REPLACE FUNCTION outbox_lock_keys(hashes integer[])
  RETURNS integer
  LANGUAGE plpgsql
@@ -881,6 +897,26 @@ begin
 end
 $function$;
 
+CREATE OR REPLACE FUNCTION outbox_notify(in_transaction boolean)
+ RETURNS integer
+ LANGUAGE plpgsql
+AS $function$
+declare
+  outbox text;
+begin
+  select tableoid::text into outbox from outbox_settings where notify_until > statement_timestamp();
+  if not found then
+    return 0;
+  end if;
+  if in_transaction and current_setting('quorate.notified', true) is distinct from outbox then
+    if pg_try_advisory_xact_lock(1364148824, -2 - (date_part('second', clock_timestamp()) * 4)::integer) then
+      perform set_config('quorate.notified', outbox, true), pg_notify('quorate_outbox', '');
+    end if;
+  end if;
+  return 1;
+end
+$function$;
+
 CREATE OR REPLACE FUNCTION outbox_numbering()
  RETURNS text
  LANGUAGE plpgsql
@@ -906,9 +942,7 @@ begin
     perform outbox_lock_keys(array[hash]);
   end if;
   select * into strict settings from outbox_settings;
-  if settings.notify_until > statement_timestamp() then
-    perform pg_notify('quorate_outbox', '');
-  end if;
+  perform outbox_notify(true);
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
   return id;
@@ -1245,7 +1279,7 @@ begin
   end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % 16, hash, id, topic, key, payload::json, headers::json, priority);
-  perform pg_notify('quorate_outbox', '') from outbox_settings where notify_until > statement_timestamp();
+  ignored := outbox_notify(true);
 end
 $procedure$;
 

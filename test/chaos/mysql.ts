@@ -124,11 +124,11 @@ export const mysql: Engine = {
     });
   },
   async slowCommits(primary, _, delayMs) {
-    await sql(
-      primary,
-      `set global binlog_commit_wait_count = 1000, global binlog_commit_wait_usec = ${delayMs * 1_000}`,
-    );
-    return () => sql(primary, 'set global binlog_commit_wait_count = 0');
+    const isMaria = (await sql(primary, `show variables like 'binlog_commit_wait_count'`)).length > 0;
+    if (isMaria) await sql(primary, 'set global binlog_commit_wait_count = 1000');
+    const delay = isMaria ? 'binlog_commit_wait_usec' : 'binlog_group_commit_sync_delay';
+    await sql(primary, `set global ${delay} = ${delayMs * 1_000}`);
+    return () => sql(primary, `set global ${delay} = 0`);
   },
   async detach(standby) {
     await replication(standby, 'stop replica io_thread');

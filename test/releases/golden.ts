@@ -23,6 +23,7 @@ import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
 import { s3Stores } from './stores/s3.js';
 import { sagaBranchStores } from './stores/saga-branches.js';
+import { sagaHeaderStore } from './stores/saga-headers.js';
 import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
 import { sqsStore } from './stores/sqs.js';
@@ -51,6 +52,7 @@ const STORES = [
   replicaStores,
   s3Stores,
   sagaBranchStores,
+  sagaHeaderStore,
   sagaStores,
   schemaStores,
   sqsStore,

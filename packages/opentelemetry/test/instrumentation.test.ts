@@ -12,7 +12,14 @@ import { replicationEvents } from '@quorate/replication-adapters';
 import { deferred, QuorateError, traceHeaders, withSpan } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
-import { createCoordinator, saga, tccSagaEvents, tccSagaSchema } from '@quorate/tcc-saga';
+import {
+  createCoordinator,
+  defineSaga,
+  memoryStore,
+  saga,
+  tccSagaEvents,
+  tccSagaSchema,
+} from '@quorate/tcc-saga';
 import { createMemoryNetwork, createTransport, transportEvents } from '@quorate/transport';
 import Database from 'better-sqlite3';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
@@ -77,6 +84,25 @@ describe('spans', () => {
     const { status, attributes } = recorder.span('reserve');
     expect(status).toEqual({ code: SpanStatusCode.ERROR, message: 'NO_STOCK: nothing is left' });
     expect(attributes).toEqual({ 'error.type': 'NO_STOCK' });
+  });
+
+  it('of a saga continue the trace in which it was begun, and else have its id', async () => {
+    const checkout = defineSaga('checkout', (s, step: string) => s.step(step, { run: () => 1 }), {
+      onCompleted: () => undefined,
+    });
+    await using coordinator = createCoordinator({ db: memoryStore(), definitions: [checkout] });
+    await withSpan(
+      () => ({ name: 'request', kind: 'server' }),
+      () => coordinator.begin(checkout, { id: 'order-7', input: 'a' }),
+    );
+    await coordinator.drain();
+    expect([traceOf('run checkout a'), traceOf('end checkout')]).toEqual([
+      traceOf('request'),
+      traceOf('request'),
+    ]);
+    const { id } = await coordinator.begin(checkout, { input: 'b', headers: { tenant: 'acme' } });
+    await coordinator.drain();
+    expect(traceOf('run checkout b')).toBe(id);
   });
 
   it('of one saga share a trace, whichever process they are in', async () => {

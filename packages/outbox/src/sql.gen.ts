@@ -1043,6 +1043,96 @@ create table outbox_dedupe (
   state integer not null
 );
 create index outbox_dedupe_hash on outbox_dedupe (hash)`,
+  'outbox-14.postgres': `-- Returns 1 if a relay wants notifications. The publisher then sends one outside of its transaction.
+--
+-- A publisher that has nothing but its transaction notifies in it. Such transactions commit one after the other, so only the holder of
+-- a lock does, and the relay finds the others' messages with the polls that follow. The lock changes four times a second, so that
+-- a long transaction does not silence the rest.
+create function outbox_notify(in_transaction boolean)
+returns integer
+language plpgsql
+as $$
+declare
+  outbox text;
+begin
+  select tableoid::text into outbox from outbox_settings where notify_until > statement_timestamp();
+  if not found then
+    return 0;
+  end if;
+  if in_transaction and current_setting('quorate.notified', true) is distinct from outbox then
+    if pg_try_advisory_xact_lock({lock_class}, -2 - (date_part('second', clock_timestamp()) * 4)::integer) then
+      perform set_config('quorate.notified', outbox, true), pg_notify('quorate_outbox', '');
+    end if;
+  end if;
+  return 1;
+end
+$$
+;
+
+-- Publishes one message, and returns the result of outbox_notify.
+create function outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, notifies boolean)
+returns integer
+language plpgsql
+as $$
+declare
+  ignored integer;
+begin
+  if locks_key then
+    ignored := outbox_lock_keys(array[hash]);
+  end if;
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values ((hash::bigint & 4294967295) % {partitions}, hash, id, topic, key, payload::json, headers::json, priority);
+  return outbox_notify(notifies);
+end
+$$
+;
+
+-- As in migration 11, with outbox_notify. Earlier releases call it.
+create or replace procedure outbox_publish_hashed(topic text, key text, payload text, headers text, id text, priority integer, hash integer, slot integer)
+language plpgsql
+as $$
+declare
+  ignored integer;
+begin
+  if slot is not null then
+    ignored := outbox_lock_keys(array[hash]);
+  end if;
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values ((hash::bigint & 4294967295) % {partitions}, hash, id, topic, key, payload::json, headers::json, priority);
+  ignored := outbox_notify(true);
+end
+$$
+;
+
+-- As in migration 11, with outbox_notify.
+create or replace function outbox_publish(
+  topic text,
+  key text,
+  payload json,
+  headers json default '{}',
+  id text default gen_random_uuid()::text,
+  priority integer default 0,
+  in_commit_order boolean default true
+)
+returns text
+language plpgsql
+as $$
+declare
+  -- The first four bytes of SHA-256.
+  hash integer := ('x' || left(encode(sha256(convert_to(coalesce(key, id), 'UTF8')), 'hex'), 8))::bit(32)::integer;
+  settings outbox_settings;
+begin
+  -- Taken before the row draws its number: so numbers of one key rise in the order in which transactions commit.
+  if in_commit_order and key is not null then
+    perform outbox_lock_keys(array[hash]);
+  end if;
+  select * into strict settings from outbox_settings;
+  perform outbox_notify(true);
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values ((hash::bigint & 4294967295) % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
+  return id;
+end
+$$`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.
@@ -1828,7 +1918,7 @@ from outbox_partition as p
 cross join (select -1 as priority union all select 0 union all select 1) as l
 where p.\`partition\` in ({partitions})
   and (select 1 from outbox_message as m where m.\`partition\` = p.\`partition\` and m.priority = l.priority limit 1) is not null`,
-  'publish.postgres': `-- Parameters: the hashes of the keys to lock, by slot; then one array per column. The statement takes every lock before it
+  'publish.postgres': `-- Parameters: the hashes of the keys to lock, by slot; one array per column; whether it notifies. It takes every lock before it
 -- draws the first number of the sequence, so that numbers of one key rise in the order in which transactions commit.
 insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
 select (m.key_hash::bigint & 4294967295) % s.partitions, m.key_hash, m.id, m.topic, m.key, m.payload::json,
@@ -1836,14 +1926,9 @@ select (m.key_hash::bigint & 4294967295) % s.partitions, m.key_hash, m.id, m.top
 from outbox_settings as s
 cross join unnest($2::integer[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::smallint[])
   with ordinality as m (key_hash, id, topic, key, payload, headers, priority, position)
-cross join (
-  select count(pg_notify('quorate_outbox', '')) as sent
-  from outbox_settings
-  where notify_until > statement_timestamp()
-) as notification
-where (select outbox_lock_keys($1::integer[])) >= 0 and notification.sent >= 0
+where (select outbox_lock_keys($1::integer[])) >= 0
 order by m.position
-returning 1 as written`,
+returning (select outbox_notify($9::int = 1)) as wanted`,
   'redrive.plain': `-- Parameter: identifier. A place that was given away since, because the numbers began anew, is replaced by a new one.
 insert into outbox_message
   (seq, \`partition\`, priority, key_hash, id, topic, \`key\`, payload, headers, last_error, created_at)
@@ -1884,7 +1969,8 @@ update outbox_partition as p
 set owner = null, lease_until = '-infinity'
 from unnest($2::integer[], $3::bigint[]) as held (partition, fence)
 where p.partition = held.partition and p.fence = held.fence and p.owner = $1`,
-  'schedule.postgres': `-- Parameters: one array per column. These messages are in order with nothing else before they are due, so no lock is taken.
+  'schedule.postgres': `-- Parameters: one array per column; whether it notifies.
+-- These messages are in order with nothing else before they are due, so no lock is taken.
 insert into outbox_scheduled (partition, key_hash, id, topic, key, payload, headers, priority, deliver_at)
 select (m.key_hash::bigint & 4294967295) % s.partitions, m.key_hash, m.id, m.topic, m.key, m.payload::json,
   m.headers::json, m.priority, to_timestamp(m.deliver_at / 1000)
@@ -1892,15 +1978,9 @@ from outbox_settings as s
 cross join unnest(
   $1::integer[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::smallint[], $8::float8[]
 ) with ordinality as m (key_hash, id, topic, key, payload, headers, priority, deliver_at, position)
-cross join (
-  -- The relay has to learn when the next message is due.
-  select count(pg_notify('quorate_outbox', '')) as sent
-  from outbox_settings
-  where notify_until > statement_timestamp()
-) as notification
-where notification.sent >= 0
 order by m.position
-returning 1 as written`,
+-- The relay has to learn when the next message is due.
+returning (select outbox_notify($9::int = 1)) as wanted`,
   'status.plain': `select
   (select count(*) from outbox_message) as pending,
   (select coalesce({now} - min(created_at), 0) from outbox_message) as oldest_ms,

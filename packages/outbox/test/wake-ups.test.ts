@@ -1,10 +1,11 @@
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import type { SqlDatabase } from '@quorate/sql';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { WakeUps } from '../src/relay/reading/wake-ups.js';
 
 /** The decisions alone. integration/own-listener.test.ts runs the statements and the listener on a server. */
-async function stage() {
+async function stage(restMs = 5_000) {
+  const wake = vi.fn();
   const runtime = createVirtualRuntime();
   const sent: string[] = [];
   const query = (text: string) => {
@@ -20,12 +21,18 @@ async function stage() {
       leaseMs: 10_000,
       pollMs: 200,
       listener: undefined,
-      openListener: (_, lose) => ({
-        listen: (_channel, hear) => Promise.resolve(Object.assign(link, { hear, lose })),
-        close: () => Promise.resolve(),
-      }),
+      sleepAfterMs: Infinity,
+      sharedListener: {
+        restMs,
+        deliver: (_channel, hint) => hint,
+        subscribe(_channel, { onHint, onListening }) {
+          Object.assign(link, { hear: onHint, lose: () => onListening(false) });
+          onListening(true);
+          return () => Promise.resolve();
+        },
+      },
     },
-    () => undefined,
+    wake,
   );
   await wakeUps.listen();
   const idleFor = async (ms: number) => {
@@ -36,7 +43,7 @@ async function stage() {
     }
     return pauses;
   };
-  return { runtime, wakeUps, sent, link, idleFor };
+  return { runtime, wakeUps, sent, link, idleFor, wake };
 }
 
 describe('the wake-ups of a relay', () => {
@@ -63,6 +70,35 @@ describe('the wake-ups of a relay', () => {
     expect(sent).toEqual(['ask', 'off']);
     await idleFor(1_000);
     expect([sent, wakeUps.wantsNotifications]).toEqual([['ask', 'off', 'ask'], true]);
+  });
+
+  it('poll for a commit that is near, until a message has come', async () => {
+    const { runtime, wakeUps, link, idleFor, wake } = await stage();
+    await idleFor(60_000);
+    wake.mockClear();
+    link.hear?.('soon');
+    await runtime.advance(25);
+    expect(wake).toHaveBeenCalledTimes(8);
+    wakeUps.pauseAfter(1);
+    await runtime.advance(5_000);
+    expect(wake).toHaveBeenCalledTimes(8);
+  });
+
+  it('let it sleep only among many schemas, and then look once a minute for a message that was missed', async () => {
+    const alone = await stage();
+    await alone.idleFor(11_000);
+    expect(alone.wakeUps.idle.isSleepy).toBe(false);
+
+    const { runtime, wakeUps, idleFor, wake } = await stage(60_000);
+    await idleFor(11_000);
+    const nextDueMs = vi.fn(() => Promise.resolve(Infinity));
+    expect(await wakeUps.idle.sleepMs(nextDueMs)).toBeGreaterThan(3_600_000);
+    wake.mockClear();
+    await runtime.advance(180_000);
+    expect([nextDueMs.mock.calls.length, wake.mock.calls.length]).toEqual([4, 0]);
+    nextDueMs.mockResolvedValue(0);
+    await runtime.advance(60_000);
+    expect(wake).toHaveBeenCalledOnce();
   });
 
   it.each(['another relay turns them off', 'the connection is lost', 'a retry is due'])(

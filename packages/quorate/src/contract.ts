@@ -16,7 +16,14 @@ import type {
   TopicHandlers,
   Topics,
 } from '@quorate/outbox';
-import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
+import type {
+  DrainOptions,
+  DrainResult,
+  ErrorReportOptions,
+  Health,
+  RestoreContext,
+  Runtime,
+} from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { AnyDefinition, Coordinator, CoordinatorOptions } from '@quorate/tcc-saga';
 import type { DatabaseClient } from './database.js';
@@ -69,6 +76,10 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
    * @defaultValue it never sleeps
    */
   readonly sleepAfterMs?: number;
+  /** Makes the headers that are stored with each event and saga, such as the tenant of the request that is being served. */
+  readonly headers?: () => Readonly<Record<string, string>>;
+  /** Wraps each handler, step and hook, which otherwise run in an empty async context. It gets the stored headers. */
+  readonly restoreContext?: RestoreContext;
   /**
    * Where locks are kept, such as `redisBackend(redis)`. SQLite keeps none, so it needs this.
    * @defaultValue lease rows in `db`

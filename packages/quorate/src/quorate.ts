@@ -29,14 +29,23 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import {
+  CLOSE_GRACE_MS,
   isOutage,
   LONGEST_SLEEP_MS,
+  settleWithin,
   sleepAfterOption,
   withDeadline,
   worstHealth,
 } from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, checkServer, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
+import {
+  boundedDatabase,
+  checkServer,
+  clientFlaws,
+  flawError,
+  hintsOf,
+  whereTablesAre,
+} from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import { type AnyDatabase, asSql, placeOf } from './any-database.js';
 import { storesOf } from './own-stores.js';
@@ -65,6 +74,8 @@ const OPTIONS = {
   start: true,
   waitForDatabase: true,
   sleepAfterMs: true,
+  headers: true,
+  restoreContext: true,
   lockBackend: true,
   outbox: true,
   relay: true,
@@ -173,16 +184,35 @@ function join<Events extends object>(
   const sleeps = options.sleepAfterMs !== undefined && {
     sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
   };
+  const stores = options.headers && { headers: options.headers };
+  const restores = options.restoreContext && { restoreContext: options.restoreContext };
+  const hints = hintsOf(db);
 
   const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), {
     ...shared,
     client: lockClient(runtime),
   });
   const outbox = part('outbox', options.outbox, (own) =>
-    createOutbox<Events>({ ...own, ...placeOf(db), ...shared, onPublish: () => relay?.expect() }),
+    createOutbox<Events>({
+      ...stores,
+      ...(hints && { notifyThrough: db }),
+      ...own,
+      ...placeOf(db),
+      ...shared,
+      onPublish: () => relay?.expect(),
+    }),
   );
   const coordinator = part('coordinator', options.coordinator, (own) =>
-    createCoordinator({ service: options.service, ...sleeps, ...own, ...shared, db, definitions: sagas }),
+    createCoordinator({
+      ...stores,
+      ...restores,
+      service: options.service,
+      ...sleeps,
+      ...own,
+      ...shared,
+      db,
+      definitions: sagas,
+    }),
   );
   const inboxes = new RetainedInboxes(
     db,
@@ -212,7 +242,7 @@ function join<Events extends object>(
     const publish = observed(events, () => handled++);
     if (Object.keys(publish).length === 0) return undefined;
     return part('relay', options.relay, (own) =>
-      namingEvents(() => createRelay<Events>({ ...sleeps, ...own, ...shared, db, publish })),
+      namingEvents(() => createRelay<Events>({ ...restores, ...sleeps, ...own, ...shared, db, publish })),
     );
   };
   let relay = relayOf(options.events);
@@ -237,7 +267,10 @@ function join<Events extends object>(
       inboxes.settle(drainMs),
     ]);
     await coordinator.close({ drainMs });
-    await locks.close({ drainMs });
+    await Promise.all([
+      locks.close({ drainMs }),
+      hints && settleWithin(runtime, CLOSE_GRACE_MS, hints.flush()),
+    ]);
   }
   const close: Quorate['close'] = async ({ drainMs = 5_000 } = {}) =>
     (closed ??= closeInOrder(numberOption('drainMs', drainMs)));

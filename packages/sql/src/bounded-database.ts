@@ -2,8 +2,8 @@ import { linkSignals, retry, type Runtime, systemRuntime } from '@quorate/runtim
 import { Deadlines } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlResult, StatementOptions } from './contract.js';
 import { isRetryable } from './core/classify.js';
+import { HINTS, hintsOf, type HintSource } from './hints.js';
 import { ours, theirs } from './in-schema.js';
-import { listenerSourceOf, type ListenerSource, OPEN_LISTENER } from './own-listener.js';
 import { StatementLimit } from './statement-limit.js';
 
 /** The limits that a long-running part puts on everything that it asks of a database. */
@@ -45,10 +45,10 @@ export function boundedDatabase<D extends Dialect>(
     const signal = both?.signal ?? own ?? limits.signal;
     return await call(signal === undefined ? {} : { signal });
   };
-  return ours<SqlDatabase<D> & ListenerSource>({
+  return ours<SqlDatabase<D> & HintSource>({
     dialect: db.dialect,
     quorateSchema: db.quorateSchema,
-    [OPEN_LISTENER]: listenerSourceOf(db),
+    [HINTS]: hintsOf(db),
     query: <Row>(text: string, values?: readonly unknown[], options: StatementOptions = {}) =>
       withSignal(options.signal, async ({ signal }): Promise<SqlResult<Row>> => {
         const { timeoutMs = statementTimeoutMs, urgent } = options;

@@ -14,10 +14,10 @@ import type {
 } from './contract.js';
 import { withOwnNames } from './core/column-names.js';
 import { driverCallOf } from './drivers/driver-call.js';
+import { Hints, HINTS, type HintSource, SHARED_LISTENER } from './hints.js';
 import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
-import { listenerSourceOf, OPEN_LISTENER, type OpenListener } from './own-listener.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
@@ -192,6 +192,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   protected readonly watchdog: Watchdog;
   readonly #connection: SqlConnection<Dialect>;
   readonly #urgent: SessionSource;
+  readonly #hints: Hints | undefined;
   #isPinging = false;
 
   constructor(
@@ -208,14 +209,16 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     };
     this.watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence };
     this.#urgent = driver.openSpare === undefined ? driver : new UrgentSource(driver, this.watchdog);
+    if (driver.dialect === 'postgres' && !driver.single)
+      this.#hints = new Hints((...call) => this.query(...call), (driver as HintSource)[SHARED_LISTENER]);
   }
 
   get dialect(): Dialect {
     return this.driver.dialect;
   }
 
-  get [OPEN_LISTENER](): OpenListener | undefined {
-    return listenerSourceOf(this.driver);
+  get [HINTS](): Hints | undefined {
+    return this.#hints;
   }
 
   query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
@@ -229,7 +232,13 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
-    return runTransaction(options.urgent === true ? this.#urgent : this.driver, this.watchdog, work, options);
+    return runTransaction(
+      options.urgent === true ? this.#urgent : this.driver,
+      this.watchdog,
+      work,
+      options,
+      this.#hints?.send,
+    );
   }
 
   session<T>(

@@ -6,7 +6,7 @@ import { connectionOption, USED_AS_TRANSACTION } from './drivers/connection-opti
 import type { Dialect, SqlConnection, SqlDatabase, SqlTransaction } from './contract.js';
 import { DIALECTS } from './core/dialects.js';
 import { qualify, schemaOption } from './core/own-names.js';
-import { type ListenerSource, OPEN_LISTENER } from './own-listener.js';
+import { HINT_AFTER_COMMIT, HINTS, type HintSource } from './hints.js';
 
 type Handle = SqlConnection<Dialect>;
 type Owner = Pick<Handle, 'quorateSchema'>;
@@ -15,7 +15,7 @@ type Owner = Pick<Handle, 'quorateSchema'>;
 const THEIRS = Symbol.for('@quorate/sql#theirs');
 
 type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> &
-  ListenerSource & {
+  HintSource & {
     ping?: () => Promise<void>;
     undoable?: SqlTransaction<Dialect>['savepoint'];
     [USED_AS_TRANSACTION]?: () => void;
@@ -110,7 +110,8 @@ function viewOf(
   if (has('undoable')) view.undoable = (work) => given.undoable(inside(work));
   if (has('ping')) view.ping = given.ping.bind(given);
   if (has(USED_AS_TRANSACTION)) view[USED_AS_TRANSACTION] = given[USED_AS_TRANSACTION].bind(given);
-  if (has(OPEN_LISTENER)) view[OPEN_LISTENER] = given[OPEN_LISTENER];
+  view[HINTS] = given[HINTS];
+  view[HINT_AFTER_COMMIT] = given[HINT_AFTER_COMMIT];
   return view;
 }
 

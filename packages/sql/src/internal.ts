@@ -15,7 +15,16 @@ export { checkEngine, type Engine, engineNamed, engineOf } from './engines.js';
 export { channelOf, lockKeyOf, ours, theirs } from './in-schema.js';
 export { qualify, schemaOption } from './core/own-names.js';
 export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js';
-export { listenerSourceOf, OPEN_LISTENER, type OpenListener, type OwnListener } from './own-listener.js';
+export {
+  hintAfterCommitOf,
+  type HintReceiver,
+  type Hints,
+  hintsOf,
+  REST_MS,
+  SHARED_LISTENER,
+  type SharedListener,
+} from './hints.js';
+export { type NumberedTable, SequenceCheck } from './server/sequences.js';
 export { awaitStandbys } from './server/standbys.js';
 export { checkServer } from './server/server-check.js';
 export { OldSnapshots } from './server/old-snapshots.js';

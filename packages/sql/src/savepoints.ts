@@ -3,9 +3,11 @@ import { functionOption } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlResult, SqlRow, SqlTransaction } from './contract.js';
 import { TransactionMisuseError } from './errors.js';
+import { HINT_AFTER_COMMIT, type SendHint } from './hints.js';
 
 /** The statements of an open transaction, ours or the caller's own. */
 export interface TransactionBody extends SqlConnection<Dialect> {
+  readonly hintAfterCommit?: SendHint | undefined;
   /** Runs `work` between a savepoint and its release. When it throws, its effects are undone and the error thrown on. */
   savepoint<T>(name: string, work: () => Promise<T>): Promise<T>;
   /** Like `savepoint`, but may undo `work` by beginning the transaction anew, if nothing else has run in it. */
@@ -45,6 +47,10 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
 
   get dialect(): Dialect {
     return this.#body.dialect;
+  }
+
+  get [HINT_AFTER_COMMIT](): SendHint | undefined {
+    return this.#body.hintAfterCommit;
   }
 
   async query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {

@@ -14,6 +14,7 @@ import { backoffOptions, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
+import type { SendHint } from './hints.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { Session, SessionSource } from './session.js';
 import { PING_TIMEOUT_MS } from './silent-connections.js';
@@ -28,16 +29,21 @@ export async function runTransaction<T>(
   watchdog: Watchdog,
   work: (tx: SqlTransaction<Dialect>) => Promise<T>,
   options: TransactionOptions,
+  sendHint?: SendHint,
 ): Promise<T> {
   const { retries, minMs, maxMs } = checkOptions(work, options);
   const span = (): SpanOptions => transactionSpan(source.dialect);
-  return retry(watchdog.runtime, () => withSpan(span, () => attempt(source, watchdog, work, options)), {
-    attempts: retries + 1,
-    minMs,
-    maxMs,
-    retryable: (error) => isRetryable(error) && !(error instanceof UnknownOutcomeError),
-    signal: options.signal,
-  });
+  return retry(
+    watchdog.runtime,
+    () => withSpan(span, () => attempt(source, watchdog, work, options, sendHint)),
+    {
+      attempts: retries + 1,
+      minMs,
+      maxMs,
+      retryable: (error) => isRetryable(error) && !(error instanceof UnknownOutcomeError),
+      signal: options.signal,
+    },
+  );
 }
 
 function transactionSpan(dialect: Dialect): SpanOptions {
@@ -73,17 +79,21 @@ async function attempt<T>(
   watchdog: Watchdog,
   work: (tx: SqlTransaction<Dialect>) => Promise<T>,
   options: TransactionOptions,
+  sendHint: SendHint | undefined,
 ): Promise<T> {
   using limit = new StatementLimit(watchdog, options.signal, options.statementTimeoutMs);
   const { signal } = limit;
   signal?.throwIfAborted();
   const session = await limit.time(source.acquire(signal), CONNECTING);
-  const transaction = new Transaction(source.dialect, session, limit, options);
+  let hints: Map<string, string> | undefined;
+  const keepHint: SendHint = (channel, hint) => (hints ??= new Map()).set(channel, hint);
+  const transaction = new Transaction(source.dialect, session, limit, options, sendHint && keepHint);
   try {
     await transaction.own(() => session.begin(signal === undefined ? options : { ...options, signal }));
     const result = await abortable(work(new SavepointTransaction(transaction)), signal);
     signal?.throwIfAborted();
     await transaction.commit();
+    for (const [channel, hint] of hints ?? []) sendHint?.(channel, hint);
     return result;
   } catch (error) {
     await transaction.abandon(error, watchdog.runtime);
@@ -117,6 +127,7 @@ class Transaction implements TransactionBody {
     readonly session: Session,
     private readonly limit: StatementLimit,
     private readonly options: TransactionOptions,
+    readonly hintAfterCommit: SendHint | undefined,
   ) {
     // A new transaction would lose the idle limit, or the snapshot that its caller has asked for.
     const { idleTimeoutMs, isolation = 'read committed' } = options;

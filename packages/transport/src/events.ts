@@ -1,4 +1,5 @@
 import { type EventChannel, eventChannel } from '@quorate/runtime';
+import { detached } from '@quorate/runtime/internal';
 import type { DownReason, NodeId, PeerEvent, SendOutcome } from './contract.js';
 import { TransportError, type TransportErrorCode } from './errors.js';
 
@@ -103,7 +104,7 @@ export const transportEvents: TransportEvents = Object.freeze({
 /** Calls a peer listener and reports its failure, so that the other listeners still run. */
 export function tellPeerEvent(listener: (event: PeerEvent) => void, self: NodeId, event: PeerEvent): void {
   try {
-    listener(event);
+    detached(() => listener(event));
   } catch (error) {
     if (!transportEvents.handlerFailed.active) return;
     transportEvents.handlerFailed.publish({

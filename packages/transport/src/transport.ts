@@ -13,7 +13,7 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import { Deadlines, drainOption, isBytes } from '@quorate/runtime/internal';
+import { Deadlines, detached, drainOption, isBytes } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   DownReason,
@@ -211,7 +211,7 @@ class LinkTransport implements Transport {
     functionOption('handle', handle);
     const one = this.#channels.named(channel);
     // A separate function, so that one handler can be subscribed twice and unsubscribed once.
-    const subscriber = (message: Message): unknown => handle(message);
+    const subscriber = (message: Message): unknown => detached(() => handle(message));
     one.subscribers = [...one.subscribers, subscriber];
     return () => {
       one.subscribers = one.subscribers.filter((other) => other !== subscriber);
@@ -229,9 +229,11 @@ class LinkTransport implements Transport {
       );
     }
     const responder: Responder = (request) =>
-      withSpan(
-        () => callSpan('server', channel, this.self, request.from, request.traceparent),
-        () => handle(request),
+      detached(() =>
+        withSpan(
+          () => callSpan('server', channel, this.self, request.from, request.traceparent),
+          () => handle(request),
+        ),
       );
     one.responder = responder;
     return () => {

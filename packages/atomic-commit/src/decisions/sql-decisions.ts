@@ -1,6 +1,7 @@
 import { optionNames } from '@quorate/runtime';
 import type { PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import {
+  awaitStandbys,
   databaseOption,
   ours,
   pruneInBatches,
@@ -73,7 +74,10 @@ export class SqlDecisions implements DecisionLog {
     // All columns, so that a table of another version is found out before anything depends on it.
     const select = 'select id, outcome, receipts, completed_at from tx_decision where id = ?';
     const [row] = await rowsOf(this.#db, withPlaceholders(this.#db.dialect, select), [id], options);
-    return row === undefined ? undefined : outcomeOf(row);
+    if (row === undefined) return undefined;
+    // Recovery acts on this answer.
+    await awaitStandbys({ dialect: this.#db.dialect, query: (text) => this.#db.query(text, [], options) });
+    return outcomeOf(row);
   }
 
   async unfinished(prefix: string, options?: CallOptions): Promise<readonly Decision[]> {

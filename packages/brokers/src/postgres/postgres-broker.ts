@@ -25,10 +25,16 @@ import {
   setHistory,
   urgently,
 } from '@quorate/outbox/internal';
-import { numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
+import { errorReporter, numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
 import { Alarm, coalesce } from '@quorate/runtime/internal';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, channelOf, databaseOption } from '@quorate/sql/internal';
+import {
+  boundedDatabase,
+  channelOf,
+  databaseOption,
+  type NumberedTable,
+  SequenceCheck,
+} from '@quorate/sql/internal';
 import { sql } from './sql.gen.js';
 import { markName } from '../groups/member-marks.js';
 import { timeoutOption } from '../driver/timeout.js';
@@ -80,6 +86,13 @@ const WAITING = sql['queue-waiting'].replace('{history}', HISTORY_SQL.postgres);
 const ACKNOWLEDGE = `with gone as (delete from queue_message where ${HELD_ROWS} and ${HISTORY_SQL.postgres} = $4::text)
   select ${HISTORY_SQL.postgres} as history`;
 
+const NUMBERED: NumberedTable = {
+  table: 'queue_message',
+  time: 'created_at',
+  highest:
+    'select max((select seq from queue_message where group_name = g.name order by seq desc limit 1)) from queue_group as g',
+};
+
 /** The rows that one statement lists or deletes. */
 const PAGE_ROWS = 500;
 /** A group that is gone looks like one without messages, so a member asks for it, at most this often. */
@@ -130,6 +143,7 @@ export function postgresBroker<T extends object = Topics>(
   numberOption('pollMs', pollMs, { min: 1, max: 3_600_000 });
   const { runtime = systemRuntime } = common;
   const db = boundedDatabase(database, { statementTimeoutMs: timeoutOption(common), idleTimeoutMs: leaseMs });
+  const sequences = new SequenceCheck(db, [NUMBERED], errorReporter(runtime, common));
 
   /** One for each member. It also remembers a notification that comes while its member looks for messages. */
   const alarms = new Set<Alarm>();
@@ -276,6 +290,7 @@ export function postgresBroker<T extends object = Topics>(
       partitions?: readonly number[],
     ): Promise<readonly Row[]> => {
       if (partitions?.length === 0) return [];
+      await sequences.on(history.name);
       const values = [group, own, holder, leaseMs, most, ordered, blockedKeys?.() ?? [], partitions ?? null];
       const { rows } = await db.query<Row | { history: string; seq: null }>(TAKE, values);
       history.check(rows[0]?.history ?? '');

@@ -28,12 +28,13 @@ import {
   backoffDelayMs,
   CLOSE_GRACE_MS,
   describeValue,
+  detached,
   drainOption,
   FairShare,
   HealthTracker,
+  Quarantine,
   type Slot,
   worstHealth,
-  Quarantine,
 } from '@quorate/runtime/internal';
 import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from '../contract.js';
 import { AttemptCounts } from './attempt-counts.js';
@@ -372,9 +373,11 @@ export class GroupSubscription implements Subscription {
       setHistory(message, historyOf(signal));
       this.#checkStart(delivery);
       hasBegun = true;
-      await withSpan(
-        () => processSpan(record, this.#settings.group),
-        () => this.#settings.handler(message as never, ending.signal),
+      await detached(() =>
+        withSpan(
+          () => processSpan(record, this.#settings.group),
+          () => this.#settings.handler(message as never, ending.signal),
+        ),
       );
       return undefined;
     } catch (error) {

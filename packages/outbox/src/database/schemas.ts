@@ -136,6 +136,15 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: `${LIMIT_TABLE.sqlite};\n${sql['outbox-13.sqlite']}`,
         },
       },
+      {
+        id: 14,
+        name: 'notifications outside of transactions',
+        sql: {
+          postgres: fill(sql['outbox-14.postgres']).replace('{lock_class}', String(LOCK_CLASS)),
+          mysql: [],
+          sqlite: [],
+        },
+      },
     ],
   };
 }

@@ -1,6 +1,7 @@
 import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from '@quorate/sql';
 import {
+  awaitStandbys,
   databaseOption,
   DIALECTS,
   ours,
@@ -107,6 +108,7 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
     const own = ours(tx, { quorateSchema: schema ?? tx.quorateSchema });
     const fresh = await withSchema('inboxSchema', () => take(own, messages));
     if (fresh.length > 0) await work(fresh);
+    else if (messages.length > 0) await awaitStandbys(tx);
     return fresh;
   }
 

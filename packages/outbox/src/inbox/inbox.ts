@@ -8,6 +8,7 @@ import type {
   TransactionOptions,
 } from '@quorate/sql';
 import {
+  awaitStandbys,
   connectionOption,
   databaseOption,
   DIALECTS,
@@ -17,6 +18,7 @@ import {
   schemaOption,
   transactionOption,
   undoable,
+  withRights,
   withSchema,
   type WorkLimits,
   workLimits,
@@ -166,13 +168,15 @@ export function createInbox(options: InboxOptions): Inbox {
     const { dialect } = tx;
     const { id, sequence } = identity;
     const { keep, recall, last, advance } = SQL[dialect];
-    if (!(await withSchema('inboxSchema', () => insertMark(tx, consumer, id, history)))) {
+    const mark = await withSchema('inboxSchema', () => insertMark(tx, consumer, id, history));
+    if (mark === false) {
       const rows = rowsWith(await tx.query<{ result: string | null }>(recall, [consumer, id]), 'result');
       if (rows.length === 0 && history !== undefined) {
         // It is no duplicate, so the server is not one of those that the history knows.
         await history.accept(await readHistory(tx));
         return take(tx, identity, undefined, work);
       }
+      await awaitStandbys(tx);
       const stored = rows[0]?.result ?? null;
       return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
     }
@@ -185,7 +189,10 @@ export function createInbox(options: InboxOptions): Inbox {
       await tx.query(advance, [consumer, sequence.series, sequence.number]);
     }
     const result = await work();
-    if (result !== undefined) await tx.query(keep, [resultCodec.stringify('result', result), consumer, id]);
+    if (result !== undefined) {
+      const text = resultCodec.stringify('result', result);
+      await withRights(tx, mark.rights, () => tx.query(keep, [text, consumer, id]));
+    }
     return { outcome: 'executed', result };
   }
   return {

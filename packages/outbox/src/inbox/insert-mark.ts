@@ -1,12 +1,12 @@
 import type { Dialect, SqlTransaction } from '@quorate/sql';
-import { rowsWith } from '@quorate/sql/internal';
+import { type Rights, RIGHTS_SQL, rowsWith } from '@quorate/sql/internal';
 import { type ServerHistory, HISTORY_SQL } from '../database/history.js';
 
 const INTO = 'into inbox_seen (consumer, message_id)';
-const POSTGRES = `insert ${INTO} values ($1, $2) on conflict do nothing returning ${HISTORY_SQL.postgres} as history`;
+const POSTGRES = `insert ${INTO} values ($1, $2) on conflict do nothing returning ${HISTORY_SQL.postgres} as history, ${RIGHTS_SQL}`;
 
 /**
- * Marks a message as taken, and returns whether it did. The same statement checks that the server is one on which a message of
+ * Marks a message as taken, unless it was before. The same statement checks that the server is one on which a message of
  * `history` may take effect. MySQL cannot return the server's name, so there it marks nothing on a server that is not known yet.
  */
 export async function insertMark(
@@ -14,18 +14,18 @@ export async function insertMark(
   consumer: string,
   id: string,
   history: ServerHistory | undefined,
-): Promise<boolean> {
+): Promise<{ readonly rights?: Rights } | false> {
   const values = [consumer, id];
   if (tx.dialect === 'postgres') {
-    const [row] = rowsWith(await tx.query<{ history: string }>(POSTGRES, values), 'history');
+    const [row] = rowsWith(await tx.query<Rights & { history: string }>(POSTGRES, values), 'history');
     if (row !== undefined) await history?.accept(row.history);
-    return row !== undefined;
+    return row !== undefined && { rights: row };
   }
   if (tx.dialect === 'sqlite')
-    return (await tx.query(`insert ${INTO} values (?, ?) on conflict do nothing`, values)).rowCount > 0;
+    return (await tx.query(`insert ${INTO} values (?, ?) on conflict do nothing`, values)).rowCount > 0 && {};
   const known = history?.accepted.map(Number).join();
   const row =
     known === undefined ? 'values (?, ?)' : `select ?, ? from dual where ${HISTORY_SQL.mysql} in (${known})`;
   // IGNORE hides nothing else: both values were checked to fit their columns.
-  return (await tx.query(`insert ignore ${INTO} ${row}`, values)).rowCount > 0;
+  return (await tx.query(`insert ignore ${INTO} ${row}`, values)).rowCount > 0 && {};
 }

@@ -9,7 +9,7 @@ import {
   type Runtime,
   withSpan,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, holdLease, settleWithin } from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, detached, holdLease, settleWithin } from '@quorate/runtime/internal';
 import { OutboxError } from '../errors.js';
 import { NonRetryableError, RetryAfterError, SkipTickError } from '../retry-errors.js';
 import type { JobSettings, Tick } from './job-options.js';
@@ -65,9 +65,11 @@ export async function attempt(context: AttemptContext, job: JobSettings, claimed
     const why = `it is still at work after ${String(allowedMs)} ms; give it a timeoutMs`;
     report(new OutboxError('JOB_HANGS', why), `${what} seems to hang`);
   });
-  const work = withSpan(
-    () => ({ name: `job ${job.name}`, kind: 'internal', attributes: { 'quorate.job.tick': tick.id } }),
-    async () => await job.run(signal, tick),
+  const work = detached(() =>
+    withSpan(
+      () => ({ name: `job ${job.name}`, kind: 'internal', attributes: { 'quorate.job.tick': tick.id } }),
+      async () => await job.run(signal, tick),
+    ),
   );
   let thrown: { readonly error: unknown } | undefined;
   try {

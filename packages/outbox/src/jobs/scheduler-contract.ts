@@ -25,7 +25,7 @@ export interface SchedulerOptions extends ErrorReportOptions {
   readonly leaseMs?: number;
   /**
    * How often the rows of all jobs are read, in milliseconds. Ticks do not wait for that; `runNow` from elsewhere does.
-   * @defaultValue 5_000
+   * @defaultValue 5_000; up to a minute on a pool with many schemas
    */
   readonly pollMs?: number;
   /**

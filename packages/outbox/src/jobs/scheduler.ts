@@ -32,7 +32,7 @@ import {
   type Turn,
   worstHealth,
 } from '@quorate/runtime/internal';
-import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
+import { boundedDatabase, databaseOption, hintsOf, REST_MS } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import { DIALECTS } from '../database/plain-sql.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
@@ -87,7 +87,7 @@ const VISIT_PAUSE_MS = 1_000;
 class JobScheduler {
   readonly admin: JobAdmin;
   readonly #context: AttemptContext;
-  readonly #pollMs: number;
+  readonly #pollMs: () => number;
   readonly #timeoutMs: number;
   readonly #jobs: readonly Known[];
   readonly #attempts = new Set<Promise<void>>();
@@ -129,7 +129,9 @@ class JobScheduler {
     if (typeof jobs !== 'object' || (jobs as unknown) === null || Array.isArray(jobs))
       throw new InvalidOptionError('jobs', jobs, 'an object with a job for each name');
     const leaseMs = integerOption('leaseMs', options.leaseMs ?? 30_000, { min: 100, max: 3_600_000 });
-    this.#pollMs = integerOption('pollMs', options.pollMs ?? 5_000, { min: 1 });
+    const { pollMs } = options;
+    integerOption('pollMs', pollMs ?? REST_MS, { min: 1 });
+    this.#pollMs = () => pollMs ?? hintsOf(db)?.listener?.restMs ?? REST_MS;
     this.#timeoutMs = integerOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
     const limits = {
       runtime,
@@ -315,7 +317,7 @@ class JobScheduler {
     const added = new Map(missing.map(({ job }) => [job.name, newJob(job.calendar, since)]));
     if (added.size > 0) await store.add(added);
     this.#surveys = { first: this.#surveys?.first ?? now, last: now };
-    this.#nextSurveyAt = runtime.monotonic() + this.#pollMs;
+    this.#nextSurveyAt = runtime.monotonic() + this.#pollMs();
     for (const known of this.#jobs) {
       const state = states.get(known.job.name) ?? added.get(known.job.name);
       this.#saw(known, state, now);

@@ -1,27 +1,49 @@
-import { type Dialect, isUndefinedTable, sqlStateOf, type SqlTransaction } from '@quorate/sql';
+import {
+  type Dialect,
+  isUndefinedTable,
+  type SqlResult,
+  type SqlRow,
+  sqlStateOf,
+  type SqlTransaction,
+} from '@quorate/sql';
+import { channelOf, hintAfterCommitOf, type Hints } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
+import { CHANNEL, Hint } from '../messages/hints.js';
 import type { MessageRow } from '../messages/message.js';
 import { runPlain } from '../database/plain-sql.js';
 import { insertDedupeKeys } from './dedupe-keys.js';
-import { hashesToLock, lockKeysInMysql, slotOf } from './key-locks.js';
+import { hashesToLock, lockKeysInMysql } from './key-locks.js';
 import { sql } from '../sql.gen.js';
 
 /**
  * Writes messages as part of `tx`. With `inCommitOrder`, their keys are locked before the first number is drawn and until the
  * transaction ends, so that the numbers of a key rise in the order of the commits.
+ *
+ * On PostgreSQL, relays are notified after the commit if `tx` is ours, else at once through `hints`, and else within `tx`.
  */
 export async function insertMessages(
   tx: SqlTransaction<Dialect>,
   rows: readonly MessageRow[],
   inCommitOrder: boolean,
+  hints?: Hints,
 ): Promise<void> {
-  const isPostgres = tx.dialect === 'postgres';
   const due = rows.filter(({ deliverAt }) => deliverAt === undefined);
   const scheduled = rows.filter(({ deliverAt }) => deliverAt !== undefined);
   const hashes = inCommitOrder ? hashesToLock(due) : [];
   try {
-    if (due.length > 0) await (isPostgres ? insertPostgres : insertPlain)(tx, due, hashes);
-    if (scheduled.length > 0) await (isPostgres ? schedulePostgres : schedulePlain)(tx, scheduled);
+    if (tx.dialect === 'postgres') {
+      const afterCommit = hintAfterCommitOf(tx);
+      const send = afterCommit ?? hints?.send;
+      const notifies = Number(send === undefined);
+      const answers = [
+        due.length > 0 && (await insertPostgres(tx, due, hashes, notifies)),
+        scheduled.length > 0 && (await schedulePostgres(tx, scheduled, notifies)),
+      ];
+      if (answers.includes(true)) send?.(channelOf(tx, CHANNEL), afterCommit ? Hint.committed : Hint.soon);
+    } else {
+      if (due.length > 0) await insertPlain(tx, due, hashes);
+      if (scheduled.length > 0) await schedulePlain(tx, scheduled);
+    }
     await insertDedupeKeys(tx, rows);
   } catch (error) {
     if (!isUndefinedTable(error) && !NOT_MIGRATED.has(sqlStateOf(error))) throw error;
@@ -33,27 +55,37 @@ export async function insertMessages(
 
 /** An undefined function, and an undefined schema. */
 const NOT_MIGRATED = new Set<string | undefined>(['42883', '3F000']);
-const PUBLISH_ONE = 'call outbox_publish_hashed($1, $2, $3, $4, $5, $6::integer, $7::integer, $8::integer)';
+const PUBLISH_ONE =
+  'select outbox_insert($1, $2, $3, $4, $5, $6::int, $7::int, $8::int > 0, $9::int = 1) as wanted';
+
+/** Whether a relay wants to be notified of the messages. */
+const isWanted = ({ rows }: SqlResult<SqlRow>): boolean => Number(rows[0]?.['wanted']) === 1;
 
 async function insertPostgres(
   tx: SqlTransaction<Dialect>,
   rows: readonly MessageRow[],
   hashes: readonly number[],
-): Promise<void> {
+  notifies: number,
+): Promise<boolean> {
   const [only] = rows;
   if (only !== undefined && rows.length === 1) {
     const { id, topic, key, keyHash, payload, headers, priority } = only;
-    const slot = hashes.length === 0 ? null : slotOf(keyHash);
-    await tx.query(PUBLISH_ONE, [topic, key, payload, headers, id, priority, keyHash, slot]);
-    return;
+    const values = [topic, key, payload, headers, id, priority, keyHash, hashes.length, notifies];
+    return isWanted(await tx.query(PUBLISH_ONE, values));
   }
-  const written = await tx.query(sql['publish.postgres'], [hashes, ...columnsOf(rows)]);
+  const written = await tx.query(sql['publish.postgres'], [hashes, ...columnsOf(rows), notifies]);
   // The partition comes from the row of outbox_settings, so that no publisher can disagree with the relays.
   if (written.rows.length !== rows.length) throw new OutboxNotMigratedError('outbox_settings has no row');
+  return isWanted(written);
 }
 
-async function schedulePostgres(tx: SqlTransaction<Dialect>, rows: readonly MessageRow[]): Promise<void> {
-  await tx.query(sql['schedule.postgres'], [...columnsOf(rows), rows.map(({ deliverAt }) => deliverAt)]);
+async function schedulePostgres(
+  tx: SqlTransaction<Dialect>,
+  rows: readonly MessageRow[],
+  notifies: number,
+): Promise<boolean> {
+  const times = rows.map(({ deliverAt }) => deliverAt);
+  return isWanted(await tx.query(sql['schedule.postgres'], [...columnsOf(rows), times, notifies]));
 }
 
 function columnsOf(rows: readonly MessageRow[]): unknown[] {

@@ -17,7 +17,7 @@ const BUCKETS = 256 * LOCK_SLOTS;
 const TABLE_ACCESS_DENIED = 1142;
 
 /** The slot of a key's hash. */
-export function slotOf(keyHash: number): number {
+function slotOf(keyHash: number): number {
   return (keyHash >>> 0) % LOCK_SLOTS;
 }
 

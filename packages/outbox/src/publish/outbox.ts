@@ -12,8 +12,22 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import { type Dialect, inSchema, type SqlConnection, type SqlTransaction } from '@quorate/sql';
-import { connectionOption, ours, schemaOption, transactionOption } from '@quorate/sql/internal';
+import {
+  type Dialect,
+  inSchema,
+  type SqlConnection,
+  type SqlDatabase,
+  type SqlTransaction,
+} from '@quorate/sql';
+import {
+  connectionOption,
+  databaseOption,
+  type Hints,
+  hintsOf,
+  ours,
+  schemaOption,
+  transactionOption,
+} from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { EventDatabase, Session } from '../database/event-database.js';
 import { eventDatabaseOption, storesOf } from '../store-contracts/event-stores.js';
@@ -80,6 +94,11 @@ export interface OutboxOptions<T extends object = Topics> extends ErrorReportOpt
    * @defaultValue that of the transaction's database
    */
   readonly schema?: string | undefined;
+  /**
+   * A database on a pool of PostgreSQL, through which relays are notified of what you publish in transactions of an ORM.
+   * @defaultValue one such transaction at a time notifies by itself
+   */
+  readonly notifyThrough?: SqlDatabase<Dialect>;
   /** Called after each `publish`, before its transaction commits. `() => relay.expect()` wakes the relay of this process. */
   readonly onPublish?: () => void;
 }
@@ -87,7 +106,7 @@ export interface OutboxOptions<T extends object = Topics> extends ErrorReportOpt
 /** Options of {@link createOutbox} on an {@link EventDatabase}. */
 export interface SessionOutboxOptions<T extends object = Topics> extends Omit<
   OutboxOptions<T>,
-  'slot' | 'schema'
+  'slot' | 'schema' | 'notifyThrough'
 > {
   /** The database that keeps the messages. Sessions must come from its client. */
   readonly db: EventDatabase;
@@ -143,6 +162,7 @@ export function createOutbox(
     numbered: true,
     slot: true,
     schema: true,
+    notifyThrough: true,
     onPublish: true,
     onError: true,
     logger: true,
@@ -163,7 +183,8 @@ export function createOutbox(
       slot ?? schema,
       'left out, because it concerns SQL',
     );
-  const store: PublishStore<unknown> = stores?.publish ?? sqlStore(slot, schema);
+  const hints = options.notifyThrough === undefined ? undefined : hintsOption(options.notifyThrough);
+  const store: PublishStore<unknown> = stores?.publish ?? sqlStore(slot, schema, hints);
   const bounds = {
     maxPayloadBytes: integerOption('maxPayloadBytes', options.maxPayloadBytes ?? 262_144, {
       min: 2,
@@ -218,9 +239,17 @@ export function createOutbox(
   };
 }
 
+function hintsOption(db: unknown): Hints {
+  const hints = hintsOf(databaseOption('notifyThrough', db, 'postgres'));
+  if (hints === undefined)
+    throw new InvalidOptionError('notifyThrough', db, 'a database on a pool, such as pgDatabase(pool)');
+  return hints;
+}
+
 function sqlStore(
   slot: string | undefined,
   schema: string | undefined,
+  hints?: Hints,
 ): PublishStore<SqlTransaction<Dialect>> {
   const dialects: readonly Dialect[] = slot === undefined ? DIALECTS : ['postgres'];
   return {
@@ -228,6 +257,7 @@ function sqlStore(
     keep: () => undefined,
     arrived: ({ payload }) => JSON.parse(payload) as unknown,
     count: countInSql,
-    insert: slot === undefined ? insertMessages : (tx, rows) => emitMessages(tx, slot, rows),
+    insert: (tx, rows, inCommitOrder) =>
+      slot === undefined ? insertMessages(tx, rows, inCommitOrder, hints) : emitMessages(tx, slot, rows),
   };
 }

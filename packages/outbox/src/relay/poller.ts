@@ -1,6 +1,6 @@
 /** Decides when a started relay reads its next page. */
 import type { Health } from '@quorate/runtime';
-import { IdleClock, type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
+import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { Judged } from '../store-contracts/relay-store.js';
 import type { RelayStores } from '../store-contracts/relay-stores.js';
 import { BACKED_UP_MS } from './delivery/courier.js';
@@ -16,7 +16,7 @@ const MAX_LATE_MS = 200;
 export class Poller<T extends object> implements PipelineListener<T> {
   readonly pipeline: Pipeline<T>;
   readonly wakeUps: WakeUps;
-  readonly idle: IdleClock;
+  readonly idle: WakeUps['idle'];
   #loop: Loop | undefined;
   /** Whether nothing is read because too much is in flight. */
   #isBackedUp = false;
@@ -25,11 +25,11 @@ export class Poller<T extends object> implements PipelineListener<T> {
 
   constructor(settings: RelaySettings<T>, stores: RelayStores<T>) {
     this.pipeline = new Pipeline(settings, stores, this);
-    this.idle = new IdleClock(settings.runtime, settings.sleepAfterMs);
     const changes = settings.listensItself ? stores.changes : undefined;
     this.wakeUps = new WakeUps({ ...settings, changes }, () => {
       this.wake();
     });
+    this.idle = this.wakeUps.idle;
   }
 
   /** Each `turn` calls {@link poll}, if the relay's state allows it, and returns the delay until the next. */

@@ -1,6 +1,6 @@
 import { createOutbox, createRelay, type Message, outboxSchema } from '@quorate/outbox';
 import { inSchema, migrate } from '@quorate/sql';
-import { pgDatabase, pgEvents } from '@quorate/sql/pg';
+import { pgDatabase, pgEvents, pgTransaction } from '@quorate/sql/pg';
 import { freshDatabase, isolated } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
@@ -76,6 +76,37 @@ it('turns notifications off while many come, and tells the other relays', async 
   other.release(true);
   await vi.waitUntil(on.notifies, PATIENT);
   expect(on.errors).toEqual([]);
+});
+
+it('is notified from outside of the transactions that publish, and else by one of them at a time', async () => {
+  await using on = await stage();
+  await vi.waitUntil(on.notifies, PATIENT);
+  const [other, own] = [await on.admin.connect(), await on.admin.connect()];
+  const hints: unknown[] = [];
+  other.on('notification', ({ payload = '' }) => hints.push(payload.split(' ')[0]));
+  await other.query('listen "shop.quorate_outbox"');
+  const inOwnTransaction = async (options = {}) => {
+    await own.query('begin');
+    await createOutbox({ schema: 'shop', ...options }).publish(pgTransaction(own), {
+      topic: 'placed',
+      payload: 1,
+    });
+    await own.query('commit');
+  };
+  await on.publish();
+  await inOwnTransaction({ notifyThrough: pgDatabase(on.admin) });
+  await inOwnTransaction();
+
+  // A transaction has notified, and holds the locks of all moments.
+  await other.query(`begin; select shop.outbox_notify(true);
+    select pg_advisory_xact_lock(classid::int, -n) from pg_locks, generate_series(2, 242) as n
+    where locktype = 'advisory' and pid = pg_backend_pid()`);
+  await inOwnTransaction();
+  await other.query('rollback');
+  await vi.waitUntil(() => on.arrived.items.length === 4 && hints.length >= 3, PATIENT);
+  for (const client of [other, own]) client.release(true);
+  // A notification within a transaction has no payload.
+  expect(hints.toSorted()).toEqual(['', 'committed', 'soon']);
 });
 
 it('polls without a word behind a pooler that swallows notifications', async () => {

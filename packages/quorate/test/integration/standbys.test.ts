@@ -1,8 +1,12 @@
-// Servers as people run them: with a standby, or with a binary log.
+// Servers as people run them: with a standby, after an upgrade, with roles for tenants, or with a binary log.
 import { isolated, startStandby } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { defineSaga, quorate } from 'quorate';
+import { postgresBroker, queueSchema } from 'quorate/brokers/postgres';
+import { createBatchInbox, createInbox } from 'quorate/outbox';
+import { migrate } from 'quorate/sql';
+import { pgDatabase } from 'quorate/sql/pg';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 
 const PATIENT = { timeout: 40_000, interval: 20 };
@@ -28,6 +32,8 @@ const WRITES: Record<string, (q: typeof first) => Promise<unknown>> = {
   'begin in a transaction': (q) =>
     q.db.transaction((tx) => q.coordinator.begin(order, { id: 'b', input: undefined, tx })),
   signal: (q) => q.coordinator.signal('open', 'paid', true, { dedupeKey: 'c' }),
+  'message of an inbox': (q) => createInbox({ consumer: 'c' }).transaction(q.db, 'd', () => undefined),
+  'batch of an inbox': (q) => createBatchInbox({ consumer: 'c' }).transaction(q.db, ['e'], () => undefined),
 };
 
 it.each(Object.entries(WRITES))(
@@ -46,6 +52,55 @@ it.each(Object.entries(WRITES))(
     await repeat;
   },
 );
+
+it('a key keeps its order in the outbox and in the broker when their sequences begin again', async () => {
+  const db = pgDatabase(admin, { schema: 'copied' });
+  const told: string[] = [];
+  const onError = (error: Error) => told.push(error.message);
+  const [handled, received]: [unknown[], unknown[]] = [[], []];
+  await using q = await quorate({
+    db,
+    start: false,
+    onError,
+    events: { price: ({ payload }) => void handled.push(payload) },
+  });
+  await migrate(db, queueSchema);
+  await using broker = postgresBroker(db, { onError });
+  await db.query(`insert into copied.queue_group (topic, name) values ('price', 'search')`);
+  const publishFrom = async (seq: number, ...versions: number[]) => {
+    for (const table of ['outbox_message', 'queue_message'])
+      await db.query(`alter sequence copied.${table}_seq_seq restart ${seq}`);
+    for (const payload of versions) {
+      await db.transaction((tx) => q.outbox.publish(tx, { topic: 'price', key: 'tea', payload }));
+      await db.query(`insert into copied.queue_message (group_name, id, topic, key, payload, headers, created_at)
+        values ('search', '${payload}', 'price', 'tea', '${payload}', '{}', ${payload})`);
+    }
+  };
+  await publishFrom(1, 20);
+  await publishFrom(21, 21, 22, 23);
+  await publishFrom(2, 24, 25);
+  await q.drain();
+  await broker.subscribe(['price'], 'search', ({ payload }) => void received.push(payload));
+  await expect.poll(() => received.length, PATIENT).toBe(6);
+  expect([handled, received]).toEqual(Array(2).fill([20, 21, 22, 23, 24, 25]));
+  expect(told).toEqual(Array(2).fill(expect.stringMatching(/SEQUENCE_BEHIND.*repaired/)));
+});
+
+it('an inbox keeps the result of work that takes a role without rights on our tables', async () => {
+  await admin.query('create role tenant');
+  const inbox = createInbox({ consumer: 'tenants' });
+  const take = () =>
+    first.db.transaction(async (tx) => {
+      const { result } = await inbox.once(tx, 'm', () =>
+        tx.query(`set local role tenant; set local search_path = ''`).then(() => 7),
+      );
+      return [result, (await tx.query('select current_user as name')).rows[0]?.['name']];
+    });
+  expect([await take(), await take()]).toEqual([
+    [7, 'tenant'],
+    [7, 'postgres'],
+  ]);
+});
 
 it('the start waits for a standby until it is promoted', async () => {
   await using standby = await startStandby(primary);

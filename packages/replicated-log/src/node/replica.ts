@@ -1,5 +1,6 @@
 import type { Entry, Index, LogStorage, SnapshotMeta, StagedSnapshot } from '@quorate/durable-log';
 import { backoff, errorCode } from '@quorate/runtime';
+import { detached } from '@quorate/runtime/internal';
 import type { ConsensusCore } from '../contract.js';
 import { refusal } from '../errors.js';
 import type { CheckedNodeOptions } from './options.js';
@@ -65,7 +66,7 @@ export class Replica<M, R, Q, A> {
     }
     let outcomes: Outcome<R>[];
     try {
-      outcomes = machine.apply(entries.filter(({ kind }) => kind === 'command'));
+      outcomes = detached(() => machine.apply(entries.filter(({ kind }) => kind === 'command')));
     } catch (error) {
       const message = `applying entries ${String(entries[0].index)} to ${String(entries.at(-1)?.index)} failed, and with it this node`;
       this.#host.failed('STATE_MACHINE_FAILED', message, error);

@@ -1,3 +1,4 @@
+import { detached } from '@quorate/runtime/internal';
 import type { LostWrite } from '../contract.js';
 import { expiryOf, isExpiry } from '../core/position.js';
 import { expiring } from '../data/source.js';
@@ -18,6 +19,6 @@ export async function reportLostWrites<T>(parts: NodeParts<T>, takenBack: readon
     atMs: entry.atMs,
     ...expiring(expiryOf(entry)),
   }));
-  await onLostWrites?.(writes);
+  await detached(() => onLostWrites?.(writes));
   replicationEvents.lostWrites.publish({ group: group.name, node: group.self, count: writes.length });
 }

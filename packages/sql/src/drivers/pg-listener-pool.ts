@@ -50,7 +50,7 @@ export class ListenerPool {
     return this.#tooSmall(this.#max + 1, why, { cause });
   }
 
-  borrow(timeoutMs: number, signal: AbortSignal): Promise<PgPoolClient> {
+  borrow(timeoutMs: number, signal?: AbortSignal): Promise<PgPoolClient> {
     return withDeadline(this.#runtime, { timeoutMs, what: CONNECTING, signal }, (limit) =>
       borrowConnection(this.#pool.connect(), limit),
     );

@@ -16,6 +16,7 @@ import {
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  detached,
   type Loop,
   settleWithin,
   startLoop,
@@ -129,6 +130,8 @@ interface Current {
   readonly client: NotifiedClient;
   /** Those that LISTEN is in force for. */
   readonly channels: Set<string>;
+  /** The statements LISTEN in flight, so that many callers at once send one for each channel. */
+  readonly coming: Map<string, Promise<void>>;
   /** Gives the connection back. */
   readonly leave: () => void;
   /** Gives the connection up as lost. */
@@ -303,6 +306,7 @@ class Listener implements PgListener {
     const current: Current = {
       client,
       channels: new Set(),
+      coming: new Map(),
       leave: () => {
         this.#current = undefined;
         link.abort();
@@ -348,7 +352,12 @@ class Listener implements PgListener {
     for (const channel of this.#channels()) {
       if (this.#current !== current) return;
       if (current.channels.has(channel)) continue;
-      await this.#answer(current.client, `listen ${quoteIdentifier('postgres', channel)}`);
+      const listening =
+        current.coming.get(channel) ??
+        this.#answer(current.client, `listen ${quoteIdentifier('postgres', channel)}`);
+      current.coming.set(channel, listening);
+      await listening;
+      current.coming.delete(channel);
       current.channels.add(channel);
     }
     for (const subscription of this.#subscriptions) {
@@ -438,7 +447,7 @@ class Listener implements PgListener {
 /** Calls what the user gave; its error is an uncaught exception of its own and stops nobody else. */
 function outside(call: () => void): void {
   try {
-    call();
+    detached(call);
   } catch (error) {
     queueMicrotask(() => {
       throw error;

@@ -17,7 +17,7 @@ import {
   driverCallOf,
   LentPgClient,
   LentPool,
-  OPEN_LISTENER,
+  SHARED_LISTENER,
   sharedSpare,
   SPARE_CONNECTIONS,
   sqlConnection,
@@ -31,8 +31,18 @@ import {
   type PgQueryable,
   watchPool,
 } from './pg-client.js';
-import { listenerBeside } from './pg-own-listener.js';
 import { connectProven, copyPool, isCopyable } from './pg-second-pool.js';
+import { sharedListener } from './pg-shared-listener.js';
+
+/** Options of {@link pgDatabase}. */
+export interface PgDatabaseOptions extends DatabaseOptions {
+  /**
+   * A pool of at least three connections to the same database, for the listener and for urgent calls while the first pool is
+   * used up. Behind a pooler, let it lead to the server itself. The caller ends it.
+   * @defaultValue connections with the settings of the first pool
+   */
+  readonly extraPool?: PgPool | undefined;
+}
 
 /**
  * A database over a `Pool` of `pg`, or over one connected `Client`.
@@ -41,10 +51,18 @@ import { connectProven, copyPool, isCopyable } from './pg-second-pool.js';
  * time, and is ended when a transaction has to give it up in the middle; make one database of a client and use
  * the client in no other way. The caller ends the pool or client.
  */
-export function pgDatabase(client: PgPool | PgClient, options: DatabaseOptions = {}): SqlDatabase {
+export function pgDatabase(
+  client: PgPool | PgClient,
+  { extraPool, ...options }: PgDatabaseOptions = {},
+): SqlDatabase {
   checkClient(client);
   const single = !isPool(client);
   if (!single) watchPool(client);
+  if (extraPool !== undefined) {
+    if (single || extraPool === client || !isPool(Object(extraPool) as PgPool))
+      throw new InvalidOptionError('extraPool', extraPool, 'a second Pool of pg, beside a first one');
+    watchPool(extraPool);
+  }
   return createDatabase(
     {
       dialect: 'postgres',
@@ -52,8 +70,8 @@ export function pgDatabase(client: PgPool | PgClient, options: DatabaseOptions =
       run: runOn(client),
       acquire: single ? () => Promise.resolve(endingSession(client)) : (signal) => borrow(client, signal),
       idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
-      ...(!single && { openSpare: () => openSpare(client) }),
-      ...(!single && isCopyable(client) && { [OPEN_LISTENER]: listenerBeside(client) }),
+      ...(!single && { openSpare: () => openSpare(client, extraPool) }),
+      ...(!single && { [SHARED_LISTENER]: sharedListener(client, extraPool) }),
     },
     options,
   );
@@ -133,7 +151,12 @@ async function borrow(
 /** Behind a pooler in session mode, a spare connection may hold a server connection for which the user's pool waits. */
 const SPARE_LIFETIME_SECONDS = 5;
 
-function openSpare(pool: PgPool): SparePool | undefined {
+function openSpare(pool: PgPool, extraPool: PgPool | undefined): SparePool | undefined {
+  if (extraPool !== undefined)
+    return {
+      acquire: (signal) => borrow(extraPool, signal, connectProven(extraPool)),
+      close: () => Promise.resolve(),
+    };
   if (!isCopyable(pool) || pool.totalCount < pool.options.max) return undefined;
   return sharedSpare(pool, () => {
     const spare = copyPool(pool, { max: SPARE_CONNECTIONS, maxLifetimeSeconds: SPARE_LIFETIME_SECONDS });

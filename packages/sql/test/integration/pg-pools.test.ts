@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, Socket } from 'node:net';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import type { SqlDatabase } from '@quorate/sql';
-import { OldSnapshots } from '@quorate/sql/internal';
+import { hintsOf, OldSnapshots } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
 import pg from 'pg';
-import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, expect, type Mock, onTestFinished, test, vi } from 'vitest';
 
 const PATIENT = { timeout: 30_000, interval: 20 };
 const server = await isolated('postgres');
@@ -100,6 +100,57 @@ test('a cancel request takes the stream of a connector, and not the address in t
   await expect(slept).rejects.toThrow('enough');
   await expect.poll(sleepers, PATIENT).toBe(0);
   expect(stray).not.toHaveBeenCalled();
+});
+
+function subscribe(db: SqlDatabase, channel = 'news') {
+  const receiver = { onHint: vi.fn(), onListening: vi.fn(), onError: vi.fn() };
+  const unsubscribe = hintsOf(db)?.listener?.subscribe(channel, receiver);
+  onTestFinished(() => unsubscribe?.());
+  return receiver;
+}
+const called = (spy: Mock, times = 1) => vi.waitUntil(() => spy.mock.calls.length >= times, PATIENT);
+
+test('200 schemas on one pool share one listener, and each gets its own hints once', async () => {
+  const pool = poolOf({ application_name: 'tenants' });
+  const all = Array.from({ length: 200 }, (_, n) => subscribe(pgDatabase(pool), `tenant_${n}.news`));
+  for (const { onListening } of all) await called(onListening);
+  const connections = `select from pg_stat_activity where application_name = 'tenants'`;
+  await expect.poll(async () => (await pool.query(connections)).rowCount, PATIENT).toBe(2);
+  const [here, there] = [hintsOf(pgDatabase(pool)), hintsOf(pgDatabase(poolOf()))];
+  here?.send('tenant_7.news', 'near');
+  await here?.flush();
+  there?.send('tenant_7.news', 'far');
+  await expect
+    .poll(() => all.flatMap(({ onHint }) => onHint.mock.calls), PATIENT)
+    .toEqual([['near'], ['far']]);
+  expect(here?.listener?.restMs).toBe(60_000);
+});
+
+test('behind a pooler in session mode, only an extraPool listens', async () => {
+  const pooler = await isolated('pgbouncer', { settings: { upstream: server.url, pool_mode: 'session' } });
+  onTestFinished(() => pooler.stop());
+  const connected = vi.fn();
+  const pool = poolOf({ connectionString: pooler.url }).on('connect', connected);
+  const plain = subscribe(pgDatabase(pool));
+  await once(pool, 'release');
+  await called(subscribe(pgDatabase(pool, { extraPool: poolOf({ max: 3 }) })).onListening);
+  expect([connected, plain.onListening, plain.onError].map(({ mock }) => mock.calls.length)).toEqual([
+    1, 0, 0,
+  ]);
+  expect(() => pgDatabase(pool, { extraPool: pool })).toThrow('extraPool');
+});
+
+test('a listener that cannot connect is reported once, and goes on trying', async () => {
+  const admin = poolOf();
+  await admin.query('create role app login');
+  const pool = poolOf({ connectionString: server.url.replace('//postgres', '//app') });
+  await pool.query('select 1');
+  await admin.query('alter role app nologin');
+  const { onError, onListening } = subscribe(pgDatabase(pool));
+  await called(onListening, 3);
+  await admin.query('alter role app login');
+  await expect.poll(() => onListening.mock.lastCall, PATIENT).toEqual([true]);
+  expect(onError.mock.calls).toMatchObject([[{ code: 'LISTENER_CANNOT_CONNECT' }]]);
 });
 
 test('a snapshot that outlasts a thousand pieces of work is named until it ends', async () => {

@@ -84,6 +84,11 @@ export class Failures {
     this.#report(error, 'a wait for the end of a saga goes on');
   }
 
+  /** The listener of an idle coordinator cannot connect. */
+  notNotified(error: unknown): void {
+    this.#report(error, 'the coordinator gets no notifications, and polls');
+  }
+
   /** A saga makes no progress. */
   stuck(event: StuckEvent): void {
     if (tccSagaEvents.stuck.active) tccSagaEvents.stuck.publish(event);

@@ -24,7 +24,7 @@ import { isFunctionSaga } from '../function/define.js';
 import { FunctionRun } from './function-run.js';
 import type { Run, RunHost } from './run.js';
 import { SagaRun } from './saga-run.js';
-import { type ClaimedInstance, type News, REST_MS } from '../stores/store.js';
+import type { ClaimedInstance, News } from '../stores/store.js';
 import { Survivors } from './survivors.js';
 import { TccRun } from './tcc-run.js';
 
@@ -112,7 +112,7 @@ export class Worker {
         asked = this.#firstPoll;
         if (store.news !== undefined && (await this.#mayRest(store.news))) {
           asked.resolve();
-          return REST_MS;
+          return store.news.restMs;
         }
         const claimed = await this.#claimDue(turn);
         asked.resolve();
@@ -268,8 +268,9 @@ export class Worker {
     if (!restsWhenIdle || !this.#isIdle()) return false;
     const definitions = this.#options.definitions();
     if (definitions.some(isLimited)) return false;
-    return news.mayRest(definitions, leaseMs, () => {
-      this.expect();
+    return news.mayRest(definitions, leaseMs, {
+      wake: () => this.expect(),
+      onError: (error) => this.#options.failures.notNotified(error),
     });
   }
 

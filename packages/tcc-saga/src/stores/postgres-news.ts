@@ -9,12 +9,12 @@
  * because PostgreSQL commits transactions that notify only one after the other. One notification keeps everybody alert for a while,
  * so it may come before the commit, and a busy process sends only a few.
  *
- * Notifications are only hints. A coordinator that misses one finds the saga after at most `REST_MS`.
+ * Notifications are only hints. A coordinator that misses one finds the saga after at most `restMs`.
  */
 import type { Runtime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
-import { channelOf, type OpenListener, type OwnListener } from '@quorate/sql/internal';
-import { inBothFormats, type News, REST_MS, type Versioned } from './store.js';
+import { channelOf, type SharedListener } from '@quorate/sql/internal';
+import { inBothFormats, type News, type Sleeper, type Versioned } from './store.js';
 
 const ALERT_MS = 10_000;
 /** The least time between two notifications of a process. */
@@ -31,8 +31,8 @@ const DUE_SOON = `select 1 as due from saga_instance
 export class PostgresNews implements News {
   readonly #db: SqlDatabase;
   readonly #runtime: Runtime;
-  readonly #open: OpenListener;
-  #listener: OwnListener | undefined;
+  readonly #listener: SharedListener;
+  #unsubscribe: (() => Promise<void>) | undefined;
   #isListening = false;
   #isClosed = false;
   #restAt = 0;
@@ -41,11 +41,15 @@ export class PostgresNews implements News {
   /** Set while the coordinator rests. */
   #wake: (() => void) | undefined;
 
-  constructor(db: SqlDatabase, runtime: Runtime, open: OpenListener) {
+  constructor(db: SqlDatabase, runtime: Runtime, listener: SharedListener) {
     this.#db = db;
     this.#runtime = runtime;
-    this.#open = open;
+    this.#listener = listener;
     this.stir();
+  }
+
+  get restMs(): number {
+    return this.#listener.restMs;
   }
 
   /** Notifies the coordinators that rest, unless it has just done so. Never rejects. */
@@ -68,16 +72,16 @@ export class PostgresNews implements News {
     wake?.();
   }
 
-  async mayRest(definitions: readonly Versioned[], leaseMs: number, wake: () => void): Promise<boolean> {
+  async mayRest(definitions: readonly Versioned[], leaseMs: number, sleeper: Sleeper): Promise<boolean> {
     this.#wake = undefined;
     if (definitions.length === 0 || this.#isClosed || this.#runtime.monotonic() < this.#restAt) return false;
-    this.#listener ??= this.#listen(wake);
+    this.#unsubscribe ??= this.#subscribe(sleeper);
     if (!this.#isListening) return false;
     const wanted = inBothFormats(definitions);
     const values = [
       wanted.map((one) => one.name),
       wanted.map((one) => one.version),
-      leaseMs + ALERT_MS + REST_MS,
+      leaseMs + ALERT_MS + this.restMs,
     ];
     // After a failure, the polls that follow notice the cure as early as usual.
     const { rows } = await this.#db.query(DUE_SOON, values).catch((error: unknown) => {
@@ -85,34 +89,25 @@ export class PostgresNews implements News {
       throw error;
     });
     if (rows.length > 0) this.stir();
-    if (this.#runtime.monotonic() >= this.#restAt) this.#wake = wake;
+    if (this.#runtime.monotonic() >= this.#restAt) this.#wake = sleeper.wake;
     return this.#wake !== undefined;
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#listener?.close();
+    await this.#unsubscribe?.();
   }
 
-  /** Nobody asked for this listener, so its failures are not reported: the coordinator polls meanwhile. */
-  #listen(wake: () => void): OwnListener {
-    const hear = (): void => {
-      this.stir();
-    };
-    // Others may have notified just before, and rely on that for a while.
-    const missed = (): void => {
-      this.#isListening = true;
-      this.stir();
-      wake();
-    };
-    const listener = this.#open(this.#runtime, () => {
-      this.#isListening = false;
-      this.stir();
+  #subscribe({ wake, onError }: Sleeper): () => Promise<void> {
+    return this.#listener.subscribe(channelOf(this.#db, 'quorate_saga'), {
+      onError,
+      onHint: () => this.stir(),
+      onListening: (isListening) => {
+        this.#isListening = isListening;
+        // Others may have notified just before, and rely on that for a while.
+        this.stir();
+        if (isListening) wake();
+      },
     });
-    // A transaction pooler swallows notifications.
-    void listener
-      .listen(channelOf(this.#db, 'quorate_saga'), hear, { missed })
-      .then(missed, () => listener.close());
-    return listener;
   }
 }

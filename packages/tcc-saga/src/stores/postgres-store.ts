@@ -4,10 +4,11 @@ import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import {
   awaitStandbys,
+  hintsOf,
   HISTORY_SQL,
-  listenerSourceOf,
   optionalRoutine,
   ours,
+  REST_MS,
   rowsWith,
   withSchema,
 } from '@quorate/sql/internal';
@@ -35,7 +36,6 @@ import {
   recordOf,
   type Renewal,
   renewalTimeoutMs,
-  REST_MS,
   stateOf,
   type Store,
   type Stored,
@@ -91,8 +91,8 @@ export class PostgresStore implements Store {
     this.#options = options;
     this.#db = db;
     // Notifications arrive in real time.
-    const open = options.runtime === systemRuntime ? listenerSourceOf(db) : undefined;
-    this.news = open && new PostgresNews(db, options.runtime, open);
+    const listener = options.runtime === systemRuntime ? hintsOf(db)?.listener : undefined;
+    this.news = listener && new PostgresNews(db, options.runtime, listener);
     this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(undefined, rows), BATCHES);
     const atOnce = coalesce(
       (rows: readonly BeginRow[]) => this.#insert(undefined, rows, BEGIN_AT_ONCE),

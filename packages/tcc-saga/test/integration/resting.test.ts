@@ -1,7 +1,6 @@
-import { systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { inSchema, migrate } from '@quorate/sql';
-import { boundedDatabase, listenerSourceOf } from '@quorate/sql/internal';
+import { boundedDatabase, hintsOf } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createCoordinator, defineSaga, tccSagaSchema } from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';
@@ -16,7 +15,7 @@ const LEASE_MS = 15_000;
 const database = await freshDatabase('postgres');
 const pool = new pg.Pool({ connectionString: database.url });
 const db = inSchema(pgDatabase(pool), 'shop');
-const open = listenerSourceOf(db) ?? expect.fail('a pool of pg has a listener');
+const listener = hintsOf(db)?.listener ?? expect.fail('a pool of pg has a listener');
 await migrate(db, tccSagaSchema);
 beforeEach(() => pool.query('delete from shop.saga_instance').then(() => undefined));
 afterAll(async () => {
@@ -31,12 +30,10 @@ const listeners = async () => (await pool.query(`select ${listening}`)).rowCount
 /** The news of an idle coordinator, on a clock that the test moves. The listener has real time. */
 async function resting() {
   const runtime = createVirtualRuntime();
-  const news = new PostgresNews(boundedDatabase(db, LIMITS), runtime, (_, onLost) =>
-    open(systemRuntime, onLost),
-  );
+  const news = new PostgresNews(boundedDatabase(db, LIMITS), runtime, listener);
   onTestFinished(() => news.close());
   const wake = vi.fn();
-  const mayRest = () => news.mayRest([checkout], LEASE_MS, wake);
+  const mayRest = () => news.mayRest([checkout], LEASE_MS, { wake, onError: vi.fn() });
   const mayRestLater = async () => {
     await runtime.advance(10_000);
     return mayRest();
@@ -119,7 +116,7 @@ it('sends one notification for all that a process makes due within two seconds',
   const runtime = createVirtualRuntime();
   const bounded = boundedDatabase(db, LIMITS);
   const query = vi.spyOn(bounded, 'query');
-  const news = new PostgresNews(bounded, runtime, open);
+  const news = new PostgresNews(bounded, runtime, listener);
   for (let tenths = 0; tenths < 40; tenths++) {
     await news.announce();
     await runtime.advance(100);

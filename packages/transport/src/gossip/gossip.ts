@@ -16,7 +16,7 @@ import {
   type Timer,
 } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
-import { HealthTracker } from '@quorate/runtime/internal';
+import { detached, HealthTracker } from '@quorate/runtime/internal';
 import type { NodeId, Unsubscribe } from '../contract.js';
 import { TransportError } from '../errors.js';
 import { parseAddress, secretBytes, type SharedSecret } from '../tcp/options.js';
@@ -469,7 +469,7 @@ class GossipNode implements Gossip {
 
   #tell(listener: () => void): void {
     try {
-      listener();
+      detached(listener);
     } catch (error) {
       this.#report(error, 'a listener of gossip failed');
     }

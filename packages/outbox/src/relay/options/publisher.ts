@@ -1,5 +1,5 @@
-import { abortable, deadline, type Runtime, withSpan } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { abortable, deadline, type RestoreContext, type Runtime, withSpan } from '@quorate/runtime';
+import { describeValue, detached, inRestoredContext } from '@quorate/runtime/internal';
 import type { PublishOutcome } from '../../core/delivery.js';
 import { InvalidOutcomeError, NoHandlerError } from '../../errors.js';
 import type { Message, TopicMessage, Topics } from '../../messages/message.js';
@@ -49,7 +49,7 @@ export function callBatch<T extends object>(publish: PublishBatch<T>): PublishCa
     const preparing = before('all');
     if (preparing !== undefined) await preparing;
     signal.throwIfAborted();
-    const outcomes: unknown = await publish(messages, signal);
+    const outcomes: unknown = await detached(() => publish(messages, signal));
     if (!Array.isArray(outcomes) || outcomes.length !== messages.length)
       throw new InvalidOutcomeError(
         `publish returned ${Array.isArray(outcomes) ? `${String(outcomes.length)} outcomes` : typeof outcomes} ` +
@@ -68,6 +68,7 @@ export function callBatch<T extends object>(publish: PublishBatch<T>): PublishCa
 export function callHandlers<T extends object>(
   handlers: HandlerTable,
   turn: { readonly runtime: Runtime; readonly messages: number; readonly ms: number },
+  restoreContext?: RestoreContext,
 ): PublishCall<T> {
   return async (messages, signal, report, { before, mayBegin, admission }) => {
     const { runtime } = turn;
@@ -82,7 +83,7 @@ export function callHandlers<T extends object>(
       if (!mayBegin()) return;
       try {
         if (topic === undefined) throw new NoHandlerError(message.topic, handlers.topics());
-        await callHandler(runtime, topic, message, signal, admission);
+        await detached(() => callHandler(runtime, topic, message, signal, admission, restoreContext));
       } catch (failed) {
         // The relay knows why it has ended the call, and whether that costs an attempt.
         if (signal.aborted && failed === signal.reason) throw failed;
@@ -101,12 +102,14 @@ async function callHandler(
   message: TopicMessage<string, unknown>,
   signal: AbortSignal,
   admission: Admission | undefined,
+  restoreContext: RestoreContext | undefined,
 ): Promise<void> {
   using limit =
     timeoutMs === undefined
       ? undefined
       : deadline(runtime, timeoutMs, { signal, what: `the handler of ${describeValue(message.topic)}` });
-  const call = (): unknown => handle(message, limit?.signal ?? signal);
+  const call = (): unknown =>
+    inRestoredContext(restoreContext, message.headers, () => handle(message, limit?.signal ?? signal));
   const handled = withSpan(
     () => processSpan(message),
     () => (admission === undefined ? call() : admission.run(call)),

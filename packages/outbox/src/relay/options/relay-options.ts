@@ -3,18 +3,20 @@ import {
   choiceOption,
   errorReporter,
   type ErrorReportOptions,
+  functionOption,
   identifierOption,
   integerOption,
   InvalidOptionError,
   numberOption,
   optionNames,
   randomId,
+  type RestoreContext,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import { backoffDelayMs, backoffOptions, sleepAfterOption } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { databaseOption, listenerSourceOf, type OpenListener } from '@quorate/sql/internal';
+import { databaseOption, hintsOf, type SharedListener } from '@quorate/sql/internal';
 import type { CallShape, RetryPolicy } from '../../core/delivery.js';
 import type { EventDatabase } from '../../database/event-database.js';
 import type { KeepingValues } from '../../messages/json-values.js';
@@ -132,6 +134,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    * however busy they are. Use it where the relay cannot listen by itself, as behind a pooler. PostgreSQL only.
    */
   readonly listener?: NotificationListener;
+  /** Wraps each call of a handler, which otherwise runs in an empty async context. It gets the message's headers. */
+  readonly restoreContext?: RestoreContext;
   /** @deprecated Use `listener`, or call `relay.wake()`. */
   readonly hints?: (wake: () => void) => Promise<() => Promise<void>>;
 }
@@ -171,7 +175,7 @@ export interface RelaySettings<T extends object> {
   readonly listener: NotificationListener | undefined;
   /** Whether the relay listens by itself, if its database lets it. */
   readonly listensItself: boolean;
-  readonly openListener: OpenListener | undefined;
+  readonly sharedListener: SharedListener | undefined;
   readonly sleepAfterMs: number;
 }
 
@@ -203,6 +207,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     backoff: true,
     keepPublishedMs: true,
     listener: true,
+    restoreContext: true,
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- still accepted
     hints: true,
     onError: true,
@@ -236,6 +241,12 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
   };
   const handlers = typeof publish === 'function' ? undefined : new HandlerTable(publish, policy, runtime);
+  const { restoreContext } = options;
+  if (restoreContext !== undefined) {
+    functionOption('restoreContext', restoreContext);
+    if (handlers === undefined)
+      throw new InvalidOptionError('restoreContext', restoreContext, 'left out for a publisher of batches');
+  }
   const listener = listenerOption(options);
   if (options.sleepAfterMs !== undefined && (listener !== undefined || (options.keepPublishedMs ?? 0) > 0))
     throw new InvalidOptionError(
@@ -248,7 +259,10 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     runtime === systemRuntime && (listener ?? options.pollMs ?? options.sleepAfterMs) === undefined;
   return {
     db,
-    publish: handlers === undefined ? callBatch(publish as PublishBatch<T>) : callHandlers(handlers, turn),
+    publish:
+      handlers === undefined
+        ? callBatch(publish as PublishBatch<T>)
+        : callHandlers(handlers, turn, restoreContext),
     handlers,
     topics: () => handlers?.topics() ?? null,
     shape: {
@@ -276,7 +290,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
     listener,
     listensItself,
-    openListener: listensItself ? listenerSourceOf(db) : undefined,
+    sharedListener: listensItself ? hintsOf(db)?.listener : undefined,
     sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
   };
 }

@@ -1,39 +1,41 @@
 /**
  * When an idle relay looks at the outbox again.
  *
- * PostgreSQL lets transactions that notify commit only one after the other. So publishers notify only while `notify_until`
- * says so, and a relay that has a listener of its own asks for that only while it is idle:
+ * A notification costs its publisher a statement, and a busy relay needs none. So publishers notify only while `notify_until`
+ * says so, and a relay that shares the listener of its pool asks for that only while it is idle:
  *
- *     polling ──finds nothing for a while──▶ asking ──the database has it──▶ notified
- *        ▲                                                                      │
- *        └────────── many notifications in a second, or a relay says so ────────┘
+ *     unconnected ──listens──▶ polling ──finds nothing for a while──▶ asking ──the database has it──▶ notified
+ *                                 ▲                                                                      │
+ *                                 └────────── many notifications in a second, or a relay says so ────────┘
  *
+ * The loss of the listener leads back to `unconnected`, in which the relay polls too.
  * A change stream takes the same states: asking opens it, and it is closed while publishers are busy.
  *
  * Notifications are only hints. A relay that misses one finds the message with its next poll.
  */
-import type { Runtime } from '@quorate/runtime';
+import type { Runtime, Timer } from '@quorate/runtime';
+import { IdleClock } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { channelOf, type OpenListener, type OwnListener } from '@quorate/sql/internal';
+import { channelOf, REST_MS, type SharedListener } from '@quorate/sql/internal';
 import type { EventDatabase } from '../../database/event-database.js';
+import { CHANNEL, Hint } from '../../messages/hints.js';
 import { hasStores } from '../../store-contracts/event-stores.js';
 import type { Failures } from '../options/failures.js';
+import { CrowdClock } from './crowd-clock.js';
 import { MIN_POLL_MS } from './pages.js';
 import type { NotificationListener } from '../options/relay-options.js';
 import type { ChangeFeed } from '../../store-contracts/relay-stores.js';
 
-/** The longest pause of a relay that is notified. */
-export const NOTIFIED_POLL_MS = 5_000;
 /** A relay whose pauses have grown to this length counts as idle. */
 const IDLE_PAUSE_MS = 40;
-/** Fewer notifications than a slow disk commits, one after the other, in the same time. */
-const BUSY = { notifications: 40, withinMs: 500 };
+/** So many notifications in half a second make the relays poll. At 200 a second, the shortest pause is just as quick. */
+const BUSY = { notifications: 100, changes: 40, withinMs: 500 };
 /** How long the relays poll after they found publishers busy, before one asks for notifications again. */
-const REST_MS = 2_000;
-/** The payload by which a relay tells the others that publishers no longer notify. */
-const OFF = 'off';
+const BUSY_MS = 2_000;
+/** The polls for a commit that is near. Each pause is half of the time so far. */
+const SOON = { firstMs: 1, untilMs: 1_000 };
 
-/** Returns a row unless the server allows two-phase commit, because a transaction that has notified cannot be prepared. */
+/** Returns a row unless the server allows two-phase commit, because `outbox_publish` notifies in its transaction. */
 const ASK = `with allowed as (select where current_setting('max_prepared_transactions') = '0'),
   asked as (
     update outbox_settings set notify_until = clock_timestamp() + 2 * $1::float8 * interval '1 millisecond'
@@ -41,7 +43,7 @@ const ASK = `with allowed as (select where current_setting('max_prepared_transac
   )
   select 1 as allowed from allowed`;
 const TURN_OFF = `update outbox_settings set notify_until = '-infinity' where notify_until > clock_timestamp()
-  returning pg_notify('quorate_outbox', '${OFF}')::text as sent`;
+  returning pg_notify('quorate_outbox', '${Hint.off}')::text as sent`;
 
 /** The settings of a relay that its wake-ups depend on. */
 export interface WakeUpSettings {
@@ -51,27 +53,39 @@ export interface WakeUpSettings {
   readonly leaseMs: number;
   readonly pollMs: number;
   readonly listener: NotificationListener | undefined;
-  readonly openListener: OpenListener | undefined;
+  readonly sleepAfterMs: number;
+  readonly sharedListener: SharedListener | undefined;
   readonly changes?: ChangeFeed | undefined;
 }
 
 /** The pauses of a relay, and the listener that cuts them short. */
 export class WakeUps {
+  /** Says when the relay may give up its partitions and sleep. */
+  readonly idle: Pick<IdleClock, 'stir' | 'isSleepy' | 'sleepMs'>;
   readonly #settings: WakeUpSettings;
   readonly #wake: () => void;
-  #own: OwnListener | undefined;
+  #commitPoll: { readonly timer: Timer; readonly waitedMs: number } | undefined;
   #stopListening: (() => Promise<void>) | undefined;
   #isClosed = false;
-  #state: 'deaf' | 'polling' | 'asking' | 'notified' = 'deaf';
+  #state: 'unconnected' | 'polling' | 'asking' | 'notified' = 'unconnected';
   #askAt = 0;
-  #heard = { since: 0, count: 0 };
+  #recent = { since: 0, count: 0 };
   #pauseMs = MIN_POLL_MS;
-  /** The time of the last message, retry or request for notifications. */
+  /** The time of the last message, hint, retry or request for notifications. */
   #quietSince = 0;
 
   constructor(settings: WakeUpSettings, wake: () => void) {
     this.#settings = settings;
     this.#wake = wake;
+    const { runtime, sharedListener, sleepAfterMs } = settings;
+    this.idle =
+      sharedListener === undefined
+        ? new IdleClock(runtime, sleepAfterMs)
+        : new CrowdClock(runtime, {
+            restMs: () => (this.#state === 'notified' ? sharedListener.restMs : 0),
+            request: (forMs) => this.#request(forMs),
+            wake,
+          });
   }
 
   /** Whether a heartbeat should keep the publishers notifying. */
@@ -81,19 +95,30 @@ export class WakeUps {
 
   /** Without notifications the relay is slower but just as correct, so nothing waits for them. Never rejects. */
   async listen(): Promise<void> {
-    const { db, listener, openListener, failures, changes } = this.#settings;
-    if (changes !== undefined && !this.#isClosed) this.#state = 'polling';
+    const { db, listener, sharedListener, failures, changes } = this.#settings;
+    if (this.#isClosed) return;
+    if (changes !== undefined) this.#state = 'polling';
     if (hasStores(db)) return;
-    const channel = channelOf(db, 'quorate_outbox');
+    const channel = channelOf(db, CHANNEL);
+    this.#stopListening = sharedListener?.subscribe(channel, {
+      onHint: (hint) => this.#onRequestedHint(hint),
+      onListening: (isListening) => this.#onListening(isListening),
+      onError: (error) => failures.error('listen', error),
+    });
+    if (listener !== undefined) await this.#listenThrough(listener, channel);
+  }
+
+  async #listenThrough(listener: NotificationListener, channel: string): Promise<void> {
+    // A listener of the user's may pass anything.
+    const onHint = (hint?: unknown): void => this.#onHint(typeof hint === 'string' ? hint : undefined);
     try {
-      if (openListener !== undefined) await this.#listenItself(openListener, channel);
-      const stop = await listener?.listen(channel, this.#wake, { missed: this.#wake });
+      const stop = await listener.listen(channel, onHint, { missed: this.#wake });
       if (this.#isClosed) await stop?.();
       else this.#stopListening = stop;
       // There were no notifications of earlier commits.
       this.#wake();
     } catch (error) {
-      failures.error('listen', error);
+      this.#settings.failures.error('listen', error);
     }
   }
 
@@ -101,12 +126,13 @@ export class WakeUps {
   pauseAfter(fetched: number): number {
     const { runtime, pollMs } = this.#settings;
     const now = runtime.monotonic();
-    if (fetched > 0) this.stayAlert(0);
+    if (fetched > 0) {
+      this.stayAlert(0);
+      this.#stopPollsForCommit();
+    }
     // A transaction that published before the request does not notify, however late it commits. So pauses grow slowly.
     const longestMs =
-      this.#state === 'notified'
-        ? Math.max(pollMs, Math.min(NOTIFIED_POLL_MS, (now - this.#quietSince) / 4))
-        : pollMs;
+      this.#state === 'notified' ? Math.max(pollMs, Math.min(REST_MS, (now - this.#quietSince) / 4)) : pollMs;
     this.#pauseMs = fetched > 0 ? MIN_POLL_MS : Math.min(longestMs, this.#pauseMs * 2);
     if (this.#state === 'polling' && this.#pauseMs >= IDLE_PAUSE_MS && now >= this.#askAt) void this.#ask();
     return this.#pauseMs;
@@ -126,50 +152,62 @@ export class WakeUps {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#state = 'deaf';
-    await Promise.all([this.#stopListening?.(), this.#own?.close(), this.#settings.changes?.close()]);
+    this.#state = 'unconnected';
+    this.#stopPollsForCommit();
+    this.idle.stir();
+    await Promise.all([this.#stopListening?.(), this.#settings.changes?.close()]);
   }
 
-  /** Nobody asked for this listener, so its failures are not reported: the relay polls, and notices an outage by itself. */
-  async #listenItself(open: OpenListener, channel: string): Promise<void> {
-    const enter = (state: 'deaf' | 'polling'): void => {
-      if (this.#isClosed) return;
-      const wasNotified = this.#state === 'notified';
-      this.#state = state;
-      if (wasNotified || state === 'polling') this.#wake();
-    };
-    const missed = (): void => {
-      enter('polling');
-    };
-    const hear = (payload: string): void => {
-      this.#hear(payload);
-    };
-    const own = (this.#own = open(this.#settings.runtime, () => {
-      enter('deaf');
-    }));
-    // A transaction pooler swallows notifications.
-    await own.listen(channel, hear, { missed }).then(missed, () => own.close());
+  #onListening(isListening: boolean): void {
+    const wasNotified = this.#state === 'notified';
+    this.#state = isListening ? 'polling' : 'unconnected';
+    if (wasNotified || isListening) this.#wake();
   }
 
-  #hear(payload: string): void {
-    const now = this.#settings.runtime.monotonic();
-    if (now - this.#heard.since > BUSY.withinMs) this.#heard = { since: now, count: 0 };
-    const isBusy = ++this.#heard.count === BUSY.notifications;
-    const { db, changes } = this.#settings;
+  /** Counts the notifications that this relay has asked for, and turns them off when there are many. */
+  #onRequestedHint(hint: string): void {
+    const { db, changes, runtime } = this.#settings;
+    const now = runtime.monotonic();
+    if (now - this.#recent.since > BUSY.withinMs) this.#recent = { since: now, count: 0 };
+    const isBusy = ++this.#recent.count === (hasStores(db) ? BUSY.changes : BUSY.notifications);
     if (isBusy) void (hasStores(db) ? changes?.close() : db.query(TURN_OFF).catch(() => undefined));
-    if ((isBusy || payload === OFF) && this.#state !== 'deaf') {
+    if ((isBusy || hint === Hint.off) && this.#state !== 'unconnected') {
       this.#state = 'polling';
-      this.#askAt = now + REST_MS;
+      this.#askAt = now + BUSY_MS;
       this.#pauseMs = MIN_POLL_MS;
     }
-    this.#wake();
+    this.#onHint(hint);
+  }
+
+  #onHint(hint = ''): void {
+    this.stayAlert(0);
+    if (hint.startsWith(Hint.soon)) this.#pollForCommit(0);
+    else this.#wake();
+  }
+
+  #pollForCommit(waitedMs: number): void {
+    // A first poll is not put off by the hints that follow.
+    if (this.#isClosed || this.#commitPoll?.waitedMs === 0) return;
+    this.#commitPoll?.timer.cancel();
+    const pauseMs = Math.max(SOON.firstMs, waitedMs / 2);
+    const timer = this.#settings.runtime.setTimer(pauseMs, () => {
+      this.#commitPoll = undefined;
+      if (waitedMs < SOON.untilMs) this.#pollForCommit(waitedMs + pauseMs);
+      this.#wake();
+    });
+    this.#commitPoll = { timer, waitedMs };
+  }
+
+  #stopPollsForCommit(): void {
+    this.#commitPoll?.timer.cancel();
+    this.#commitPoll = undefined;
   }
 
   async #ask(): Promise<void> {
     const { runtime } = this.#settings;
     this.#state = 'asking';
-    this.#askAt = runtime.monotonic() + REST_MS;
-    const answer = await this.#request().catch(() => undefined);
+    this.#askAt = runtime.monotonic() + BUSY_MS;
+    const answer = await this.#request(this.#settings.leaseMs).catch(() => undefined);
     if ((this.#state as string) !== 'asking') return;
     if (answer === false) return this.close();
     this.#state = answer === undefined ? 'polling' : 'notified';
@@ -177,15 +215,13 @@ export class WakeUps {
   }
 
   /** Resolves with false if the database will never notify. */
-  async #request(): Promise<boolean> {
-    const { db, leaseMs, changes } = this.#settings;
-    if (!hasStores(db)) return (await db.query(ASK, [leaseMs])).rows.length > 0;
-    const hear = (): void => {
-      this.#hear('');
-    };
-    const lost = (): void => {
-      this.#hear(OFF);
-    };
-    return (await changes?.open(hear, lost)) ?? false;
+  async #request(forMs: number): Promise<boolean> {
+    const { db, changes } = this.#settings;
+    if (!hasStores(db)) return (await db.query(ASK, [forMs])).rows.length > 0;
+    const opened = changes?.open(
+      () => this.#onRequestedHint(Hint.committed),
+      () => this.#onRequestedHint(Hint.off),
+    );
+    return (await opened) ?? false;
   }
 }

@@ -1,5 +1,6 @@
 import { describeError } from '@quorate/runtime';
 import type { SqlDatabase, SqlResult } from '@quorate/sql';
+import { type NumberedTable, SequenceCheck } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../../errors.js';
 import { type ServerHistory, HISTORY_SQL } from '../../database/history.js';
 import type { Topics } from '../../messages/message.js';
@@ -32,17 +33,34 @@ const ACK = `select history, case when history = $9::text then outbox_ack(
     $1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text::json, $8::boolean
   ) end as settled from (select ${HISTORY_SQL.postgres} as history) as server`;
 
+const NUMBERED: readonly NumberedTable[] = [
+  {
+    table: 'outbox_message',
+    alsoIn: 'outbox_dead',
+    time: 'created_at',
+    highest: `select max(greatest(
+        (select seq from outbox_message as m where m.partition = p.partition and m.priority = l.priority order by seq desc limit 1),
+        (select seq from outbox_dead as d where d.partition = p.partition order by seq desc limit 1)
+      )) from outbox_partition as p, unnest(array[1, 0, -1]) as l (priority)`,
+  },
+  { table: 'outbox_scheduled', time: 'created_at' },
+  { table: 'outbox_dedupe' },
+  { table: 'outbox_published' },
+];
+
 /** The statements of a relay on PostgreSQL: one for each step, whatever the number of messages. */
 export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T> {
   readonly #options: RelayStoreOptions<SqlDatabase<'postgres'>>;
   readonly #owner: string;
   readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
+  readonly #sequences: SequenceCheck;
   #start: QueueStart;
 
   constructor(options: RelayStoreOptions<SqlDatabase<'postgres'>>) {
     this.#options = options;
     this.#owner = options.owner;
     this.#readPage = postgresPages(options.db);
+    this.#sequences = new SequenceCheck(options.db, NUMBERED, (error, what) => options.report?.(error, what));
     this.#start = this.#newStart();
   }
 
@@ -81,6 +99,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     const view = JSON.parse(rows[0]?.view ?? '') as Omit<Heartbeat, 'relays'> & {
       readonly relays: readonly Parameters<typeof liveRelay>[0][];
     };
+    await this.#sequences.on(view.history);
     return { ...view, relays: view.relays.map(liveRelay) };
   }
 

@@ -1,0 +1,96 @@
+/**
+ * Hints: the notifications of PostgreSQL with which one part wakes another. A part that misses one finds its work with a poll.
+ *
+ * PostgreSQL commits transactions that notify one after the other. So a hint is a statement of its own, which nobody waits for.
+ */
+import { detached } from '@quorate/runtime/internal';
+import type { StatementOptions } from './contract.js';
+
+/** The pause between two polls of a part that is idle and gets hints. */
+export const REST_MS = 5_000;
+
+/** The side of a part that receives hints. None of these may throw. */
+export interface HintReceiver {
+  readonly onHint: (hint: string) => void;
+  /** Hints have begun or ceased to arrive. Either way some may have been missed. */
+  readonly onListening: (isListening: boolean) => void;
+  /** The user's pool reaches the server, and the listener does not. Called once until it listens again. */
+  readonly onError: (error: unknown) => void;
+}
+
+/** The one listener of a pool. Its connection takes no place in the pool. */
+export interface SharedListener {
+  /** {@link REST_MS}, or longer if many schemas share the pool. */
+  readonly restMs: number;
+  /** Returns the function that unsubscribes, which never rejects. The last one ends the connection. */
+  subscribe(channel: string, receiver: HintReceiver): () => Promise<void>;
+  /** Gives a hint to the receivers here at once. Returns the payload for the server, whose echo they will not get. */
+  deliver(channel: string, hint: string): string;
+}
+
+/** The member of a driver that has its {@link SharedListener}. */
+export const SHARED_LISTENER = Symbol.for('@quorate/sql#sharedListener');
+/** The member of a database that has its {@link Hints}. */
+export const HINTS = Symbol.for('@quorate/sql#hints');
+/** The member of a transaction that sends a hint after its commit. A transaction that somebody else commits lacks it. */
+export const HINT_AFTER_COMMIT = Symbol.for('@quorate/sql#hintAfterCommit');
+
+export type SendHint = (channel: string, hint: string) => void;
+
+/** A driver, database or transaction, with those of the members that it has. */
+export interface HintSource {
+  [SHARED_LISTENER]?: SharedListener | undefined;
+  [HINTS]?: Hints | undefined;
+  [HINT_AFTER_COMMIT]?: SendHint | undefined;
+}
+
+export function hintsOf(db: object): Hints | undefined {
+  return (db as HintSource)[HINTS];
+}
+
+export function hintAfterCommitOf(tx: object): SendHint | undefined {
+  return (tx as HintSource)[HINT_AFTER_COMMIT];
+}
+
+type Query = (text: string, values: readonly unknown[], options: StatementOptions) => Promise<unknown>;
+
+const NOTIFY =
+  'select count(pg_notify(channel, payload)) from unnest($1::text[], $2::text[]) as hint (channel, payload)';
+
+/** The hints of one database. One statement is in flight at a time, and the hints that come meanwhile share the next. */
+export class Hints {
+  readonly #query: Query;
+  readonly #unsent = new Map<string, { readonly channel: string; readonly payload: string }>();
+  #sending: Promise<void> | undefined;
+
+  constructor(
+    query: Query,
+    readonly listener: SharedListener | undefined,
+  ) {
+    this.#query = query;
+  }
+
+  readonly send: SendHint = (channel, hint) => {
+    detached(() => {
+      const payload = this.listener?.deliver(channel, hint) ?? hint;
+      this.#unsent.set(`${channel} ${hint}`, { channel, payload });
+      this.#sending ??= this.#sendAll();
+    });
+  };
+
+  /** Resolves when no hint is left to send. Never rejects. */
+  async flush(): Promise<void> {
+    await this.#sending;
+  }
+
+  async #sendAll(): Promise<void> {
+    while (this.#unsent.size > 0) {
+      const hints = [...this.#unsent.values()];
+      this.#unsent.clear();
+      const values = [hints.map(({ channel }) => channel), hints.map(({ payload }) => payload)];
+      // By its deadline the receivers have polled anyway.
+      await this.#query(NOTIFY, values, { timeoutMs: REST_MS, urgent: true }).catch(() => undefined);
+    }
+    this.#sending = undefined;
+  }
+}
