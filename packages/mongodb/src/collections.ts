@@ -1,6 +1,6 @@
-// Creates the collections and indexes of a part, once for each version of its layout.
+// Creates the collections and indexes of a part that are missing.
 import { QuorateError } from '@quorate/runtime';
-import type { Collection, Db, Document, IndexDescription } from 'mongodb';
+import type { Collection, Db, Document, IndexDescription, ListIndexesOptions } from 'mongodb';
 import { isDuplicateKey, serverCode } from './errors.js';
 
 /** One collection of a part. */
@@ -30,6 +30,8 @@ export interface SetVersion {
 /** The collection that has the version of each set. */
 export const VERSIONS = 'quorate_migrations';
 
+const UNAUTHORIZED = 13;
+const NAMESPACE_NOT_FOUND = 26;
 const NAMESPACE_EXISTS = 48;
 const MAJORITY = { w: 'majority' } as const;
 
@@ -60,9 +62,26 @@ export function checkTopology(hello: Document, sharded: boolean): void {
   }
 }
 
-/** Whether a set needs no work. */
-export function isCurrent(set: CollectionSet, stored: SetVersion | null, sharded: boolean): boolean {
-  return ((sharded ? stored?.shardedVersion : stored?.version) ?? 0) >= set.version;
+/** Names the first thing that a set lacks. The record alone proves nothing: a collection may have been dropped since. */
+export async function findMissing(site: Site, set: CollectionSet): Promise<string | undefined> {
+  const stored = await site.run((options) => site.versions.findOne({ _id: set.name }, options));
+  if (((site.sharded ? stored?.shardedVersion : stored?.version) ?? 0) < set.version)
+    return `version ${String(set.version)} of the collections of ${set.name}`;
+  for (const layout of set.collections) {
+    const collection = site.db.collection(layout.name);
+    try {
+      const found = await site.run((options) => collection.indexes(options as ListIndexesOptions));
+      const missing = indexesOf(layout, site.sharded).find(
+        ({ name }) => !found.some((one) => one.name === name),
+      );
+      if (missing !== undefined) return `the index ${String(missing.name)} of ${layout.name}`;
+    } catch (error) {
+      if (serverCode(error) === NAMESPACE_NOT_FOUND) return `the collection ${layout.name}`;
+      // A role that may not list indexes has only the record.
+      if (serverCode(error) !== UNAUTHORIZED) throw error;
+    }
+  }
+  return undefined;
 }
 
 /** Creates what is missing. Every step may be repeated, so processes that start together need no lock. */
@@ -70,13 +89,12 @@ export async function createCollections(site: Site, set: CollectionSet): Promise
   const { db, sharded } = site;
   const command = (on: Db, body: Document): Promise<Document> =>
     site.run((options) => on.command({ ...body, writeConcern: MAJORITY }, options));
-  for (const { name, indexes = [], shardKey } of set.collections) {
+  for (const layout of set.collections) {
+    const { name, shardKey } = layout;
     await command(db, { create: name }).catch((error: unknown) => {
       if (serverCode(error) !== NAMESPACE_EXISTS) throw error;
     });
-    const shardIndex = sharded && shardKey !== undefined && Object.values(shardKey).includes('hashed');
-    // The server builds the index of a shard key by itself only while the collection is empty.
-    const all = shardIndex ? [...indexes, { key: shardKey, name: indexName(shardKey) }] : indexes;
+    const all = indexesOf(layout, sharded);
     if (all.length > 0) await command(db, { createIndexes: name, indexes: all });
     if (sharded && shardKey !== undefined) {
       await command(db.client.db('admin'), { shardCollection: `${db.databaseName}.${name}`, key: shardKey });
@@ -91,6 +109,11 @@ export async function createCollections(site: Site, set: CollectionSet): Promise
   });
 }
 
-function indexName(key: Readonly<Record<string, 1 | 'hashed'>>): string {
-  return Object.entries(key).flat().join('_');
+/** The server builds the index of a shard key by itself only while the collection is empty. */
+function indexesOf(
+  { indexes = [], shardKey = {} }: CollectionLayout,
+  sharded: boolean,
+): readonly IndexDescription[] {
+  if (!sharded || !Object.values(shardKey).includes('hashed')) return indexes;
+  return [...indexes, { key: shardKey, name: Object.entries(shardKey).flat().join('_') }];
 }

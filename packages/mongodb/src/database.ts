@@ -1,9 +1,10 @@
 // The way in: the user's database, with the stores of every part.
 import type { Session } from '@quorate/outbox';
-import { InvalidOptionError } from '@quorate/runtime';
+import { errorReporter, InvalidOptionError, QuorateError } from '@quorate/runtime';
 import type { ClientSession, Db, MongoClient } from 'mongodb';
 import { eventStores } from './events/stores.js';
 import { Handle, type MongoDatabaseOptions } from './handle.js';
+import { type Connection, mongooseScope } from './mongoose.js';
 import { databaseParts } from './parts.js';
 import { sagaStores } from './sagas/stores.js';
 import type { MongoTransactionOptions } from './transaction.js';
@@ -32,6 +33,7 @@ export interface MongoDatabase<Tx extends Session = ClientSession> {
   /**
    * Runs `work` in a transaction that reads one snapshot and commits on a majority. Pass the session to each operation.
    * The transaction is rolled back if `work` throws. After a write conflict or an election, `work` runs again.
+   * On a connection of Mongoose, the documents that it has saved are reset first, as in `connection.transaction`.
    * If the server does not confirm the commit in time, the error has the code `UNKNOWN_OUTCOME`.
    */
   transaction<T>(work: (session: Tx) => Promise<T>, options?: MongoTransactionOptions): Promise<T>;
@@ -50,7 +52,10 @@ export function mongoDatabase(
   db: Db | MongooseConnection,
   options: MongoDatabaseOptions = {},
 ): MongoDatabase {
-  const handle = new Handle(driverDatabase(db), options);
+  const own = driverDatabase(db);
+  const isMongoose = own !== db && 'transaction' in db && 'base' in db;
+  const handle = new Handle(own, options, isMongoose ? mongooseScope(db as Connection) : undefined);
+  if (!isMongoose && own.client.options.driverInfo.name === 'Mongoose') warnOfBareDatabase(handle);
   return Object.assign(handle, {
     quorateEvents: eventStores(handle),
     quorateSagas: sagaStores(handle),
@@ -65,4 +70,14 @@ function driverDatabase(given: Db | MongooseConnection): Db {
   // Until it is connected, Mongoose has no `name`, and keeps its option `dbName` apart from the client.
   if (client !== undefined && client !== null) return client.db(loose.name ?? loose.$dbName);
   throw new InvalidOptionError('db', given, 'client.db(name), or a connection of Mongoose after connect()');
+}
+
+/** A client does not lead back to its connection of Mongoose. */
+function warnOfBareDatabase({ runtime }: Handle): void {
+  const advice = new QuorateError(
+    'MONGOOSE_CONNECTION_NEEDED',
+    'a transaction that runs again would skip the save() of a document that was changed before it; pass the connection itself, ' +
+      'as in mongoDatabase(mongoose.connection)',
+  );
+  errorReporter(runtime, {})(advice, "mongoDatabase() got a database of Mongoose's client");
 }

@@ -1,5 +1,7 @@
 // Errors of the driver, recognised by their shape: this package loads no driver, and Mongoose may bring a copy of its own.
 
+const BAD_VALUE = 2;
+const CONFLICTING_OPERATION = 117;
 const DUPLICATE_KEY = 11_000;
 const WRITE_CONFLICT = 112;
 const NO_SUCH_TRANSACTION = 251;
@@ -24,7 +26,34 @@ export function hasLabel(error: unknown, label: string): boolean {
 /** Whether a transaction did not commit, and may succeed when it runs again from its start. */
 export function isTransient(error: unknown): boolean {
   const code = (error as { code?: unknown } | null | undefined)?.code;
-  return code === 'TRANSACTION_CONFLICT' || hasLabel(error, 'TransientTransactionError');
+  return (
+    code === 'TRANSACTION_CONFLICT' || hasLabel(error, 'TransientTransactionError') || isBufferTimeout(error)
+  );
+}
+
+/** Mongoose holds operations back while there is no primary, by default for less time than an election takes. */
+function isBufferTimeout(error: unknown): boolean {
+  return /^MongooseError: .* buffering timed out/.test(textOf(error));
+}
+
+/** Whether two statements have both tried to begin one transaction. */
+export function isDoubleStart(error: unknown): boolean {
+  return serverCode(error) === CONFLICTING_OPERATION;
+}
+
+/** Whether a statement named an index that does not exist. */
+export function isMissingIndex(error: unknown): boolean {
+  return serverCode(error) === BAD_VALUE && textOf(error).includes('hint provided does not correspond');
+}
+
+/** Whether the client has stopped looking for servers. */
+export function isTopologyClosed(error: unknown): boolean {
+  return textOf(error).startsWith('MongoTopologyClosedError:');
+}
+
+function textOf(error: unknown): string {
+  const { name, message } = Object(error) as { name?: unknown; message?: unknown };
+  return `${String(name)}: ${String(message)}`;
 }
 
 /**
@@ -34,7 +63,8 @@ export function isTransient(error: unknown): boolean {
 export function leavesCommitOpen(error: unknown): boolean {
   const name = String((error as { name?: unknown } | null | undefined)?.name);
   return (
-    hasLabel(error, 'UnknownTransactionCommitResult') || /ServerSelection|Network|Pool|WaitQueue/.test(name)
+    hasLabel(error, 'UnknownTransactionCommitResult') ||
+    /ServerSelection|Network|Pool|WaitQueue|OperationTimeout/.test(name)
   );
 }
 

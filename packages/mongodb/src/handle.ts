@@ -9,23 +9,27 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { keepBsonValues, shareIdentity, withDeadline } from '@quorate/runtime/internal';
-import type { Binary, ClientSession, Collection, CollectionOptions, Db, DbOptions, Document } from 'mongodb';
+import { expectBsonClasses, keepBsonValues, shareIdentity, withDeadline } from '@quorate/runtime/internal';
+import type { ClientSession, Collection, CollectionOptions, Db, DbOptions, Document } from 'mongodb';
+import { readBsonSamples } from './bson-samples.js';
 import {
   checkTopology,
   type CollectionSet,
   createCollections,
-  isCurrent,
+  findMissing,
   type SetVersion,
+  type Site,
   VERSIONS,
 } from './collections.js';
-import { type MongoTransactionOptions, runTransaction } from './transaction.js';
+import { isMissingIndex, isTopologyClosed } from './errors.js';
+import { OpenTransaction, type Transaction } from './open-transaction.js';
+import { type AttemptScope, type MongoTransactionOptions, runTransaction } from './transaction.js';
 
 /** Options of `mongoDatabase`. */
 export interface MongoDatabaseOptions {
   /**
    * The deadline of each of the toolkit's own statements, in milliseconds, where a part has no `timeoutMs` of its own.
-   * @defaultValue 10000
+   * @defaultValue 30000
    */
   readonly timeoutMs?: number | undefined;
   /**
@@ -39,7 +43,8 @@ export interface MongoDatabaseOptions {
 
 /** The limits of one statement. */
 export interface StatementLimits {
-  readonly session?: ClientSession | undefined;
+  /** The transaction that it belongs to. */
+  readonly session?: Transaction | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number | undefined;
 }
@@ -67,7 +72,8 @@ const FIXED = {
   fieldsAsRaw: {},
 } as const satisfies CollectionOptions;
 
-const DEFAULT_TIMEOUT_MS = 10_000;
+/** As long as the driver looks for a primary. With the server's defaults, an election takes a little over ten seconds. */
+const DEFAULT_TIMEOUT_MS = 30_000;
 /** Writers of one document cannot queue, so the last of many needs much longer than a statement. */
 const CONFLICTS_MS = 120_000;
 /** The longest delay of a timer, and the highest `maxTimeMS`. */
@@ -81,6 +87,10 @@ export function handleOf(database: { readonly dialect: 'mongodb' }, name = 'db')
     throw new InvalidOptionError(name, database, 'the result of mongoDatabase(client.db(name))');
   }
   return database;
+}
+
+function isWeak(w: unknown): boolean {
+  return w !== undefined && w !== 'majority';
 }
 
 /** The inside of a `MongoDatabase`, which only this package uses. */
@@ -98,15 +108,27 @@ export class Handle {
   readonly own: Db;
   readonly #setUps = new Map<string, Promise<void>>();
   readonly #ready = new Set<string>();
+  readonly #scope: AttemptScope | undefined;
+  /** The sets that were last set up with `migrate: false`. */
+  readonly #onlyChecked = new Set<string>();
+  #hasWeakCommits: boolean;
 
-  constructor(db: Db, options: MongoDatabaseOptions) {
+  constructor(db: Db, options: MongoDatabaseOptions, scope?: AttemptScope) {
     optionNames('mongoDatabase', options, { timeoutMs: true, sharded: true, runtime: true });
     this.db = db;
     this.runtime = options.runtime ?? systemRuntime;
     this.timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? DEFAULT_TIMEOUT_MS, { min: 1 });
     this.sharded = booleanOption('sharded', options.sharded ?? false);
-    this.own = db.client.db(db.databaseName, FIXED as DbOptions);
-    keepBsonValues();
+    // The client's `timeoutMS` would end change streams, and driver 6 refuses a bulk write that inherits it in `withTransaction`.
+    this.own = db.client.db(db.databaseName, { ...FIXED, timeoutMS: undefined } as unknown as DbOptions);
+    this.#scope = scope;
+    this.#hasWeakCommits = isWeak(db.client.writeConcern?.w);
+    expectBsonClasses(db.client.constructor, () => this.#learnClasses({}));
+  }
+
+  /** Whether the user's transactions are known to commit before a majority has them. */
+  get hasWeakCommits(): boolean {
+    return this.#hasWeakCommits;
   }
 
   /** One of the toolkit's collections. Give each new document its `_id`: the client may have a `pkFactory`. */
@@ -123,28 +145,40 @@ export class Handle {
     work: (options: DriverOptions) => Promise<T>,
     limits: StatementLimits = {},
   ): Promise<T> {
-    const { session, signal, timeoutMs = this.timeoutMs } = limits;
+    const { session: given, signal, timeoutMs = this.timeoutMs } = limits;
     const maxTimeMS = Math.min(Math.ceil(timeoutMs), MAX_TIMEOUT_MS);
-    return withDeadline(this.runtime, { timeoutMs, what, signal }, (bounded) =>
-      work({ signal: bounded, maxTimeMS, ...(session !== undefined && { session }) }),
-    );
+    const transaction = given && OpenTransaction.of(given);
+    const send = (): Promise<T> =>
+      withDeadline(this.runtime, { timeoutMs, what, signal }, (bounded) => {
+        const options = { signal: bounded, maxTimeMS };
+        return transaction?.whileOpen(bounded, (session) => work({ ...options, session })) ?? work(options);
+      });
+    return transaction?.inTurn(send) ?? send();
   }
 
   /** Like {@link Handle.run}, once the collections of `set` exist. The wait for them counts against the deadline. */
-  runIn<T>(
+  async runIn<T>(
     set: CollectionSet,
     what: string,
     work: (options: DriverOptions) => Promise<T>,
     limits?: StatementLimits,
   ): Promise<T> {
-    if (this.#ready.has(set.name)) return this.run(what, work, limits);
-    return this.run(what, (options) => this.ready(set, options.signal).then(() => work(options)), limits);
+    const whenReady: typeof work = (options) => this.ready(set, options.signal).then(() => work(options));
+    try {
+      return await this.run(what, this.#ready.has(set.name) ? work : whenReady, limits);
+    } catch (error) {
+      // The whole database may have been dropped, so every part is set up again at its next statement.
+      if (isMissingIndex(error)) this.#ready.clear();
+      throw error;
+    }
   }
 
   /** Sets a part up at its first use, and again after a failure. `signal` ends only this wait. */
   async ready(set: CollectionSet, signal?: AbortSignal): Promise<void> {
     if (this.#ready.has(set.name)) return;
-    const setUp = this.#setUps.get(set.name) ?? this.setUp(set).finally(() => this.#setUps.delete(set.name));
+    const migrate = !this.#onlyChecked.has(set.name);
+    const setUp =
+      this.#setUps.get(set.name) ?? this.setUp(set, { migrate }).finally(() => this.#setUps.delete(set.name));
     this.#setUps.set(set.name, setUp);
     await abortable(setUp, signal);
   }
@@ -155,7 +189,13 @@ export class Handle {
   ): Promise<T> {
     const timeoutMs = Math.min(options.timeoutMs ?? this.timeoutMs, MAX_TIMEOUT_MS);
     const conflictsMs = options.timeoutMs ?? Math.max(timeoutMs, CONFLICTS_MS);
-    return runTransaction(this.db.client, this.runtime, work, { ...options, timeoutMs, conflictsMs });
+    const open = (session: ClientSession): Promise<unknown> =>
+      this.run('beginning a transaction', (o) => this.collection(VERSIONS).findOne({}, o), {
+        session,
+        timeoutMs,
+      });
+    const site = { client: this.db.client, runtime: this.runtime, scope: this.#scope, open };
+    return runTransaction(site, work, { ...options, timeoutMs, conflictsMs });
   }
 
   /** Checks that a user passed a session of this client with an open transaction to the function `caller`. */
@@ -174,7 +214,29 @@ export class Handle {
         `${caller} got a session of another MongoClient; start the session on the client that mongoDatabase() was given`,
       );
     }
+    this.#hasWeakCommits ||= isWeak(OpenTransaction.of(given as ClientSession).w);
     return given as ClientSession;
+  }
+
+  /**
+   * Waits until a majority has all that the primary has now, so that our next read of the collection `name` sees a commit that was
+   * made with `w: 1`. The filter has no shard key, so every shard of the collection is asked.
+   */
+  async catchUp(name: string, limits: Omit<StatementLimits, 'session'>): Promise<void> {
+    const session = this.db.client.startSession({ causalConsistency: true });
+    const read = (level: 'local' | 'majority'): Promise<unknown> =>
+      this.run(
+        'waiting for a majority',
+        (o) =>
+          this.collection(name).findOne({ _id: null } as Document, { ...o, session, readConcern: { level } }),
+        limits,
+      );
+    try {
+      await read('local');
+      await read('majority');
+    } finally {
+      await session.endSession();
+    }
   }
 
   /** The primary's clock, in milliseconds since 1970. */
@@ -187,48 +249,54 @@ export class Handle {
     set: CollectionSet,
     options: Omit<StatementLimits, 'session'> & { readonly migrate?: boolean | undefined } = {},
   ): Promise<void> {
-    const { migrate = true, signal, timeoutMs } = options;
+    const { migrate = true, signal, timeoutMs = this.timeoutMs } = options;
     const { sharded } = this;
     const what = `setting up the collections of ${set.name}`;
     const versions = this.collection<SetVersion>(VERSIONS);
-    checkTopology(await this.#hello({ signal, timeoutMs }), sharded);
-    const stored = await this.run(what, (o) => versions.findOne({ _id: set.name }, o), { signal, timeoutMs });
-    const needsWork = !isCurrent(set, stored, sharded);
-    if (needsWork && !migrate) {
+    const within = (ms: number): Site => ({
+      ...{ db: this.own, versions, sharded },
+      run: (work) => this.run(what, work, { signal, timeoutMs: ms }),
+    });
+    if (migrate) this.#onlyChecked.delete(set.name);
+    else this.#onlyChecked.add(set.name);
+    const hello = await this.#connect({ signal, timeoutMs });
+    checkTopology(hello, sharded);
+    // With an arbiter, the server's default is `w: 1`.
+    this.#hasWeakCommits ||= hello['arbiters'] !== undefined;
+    const missing = await findMissing(within(timeoutMs), set);
+    if (missing !== undefined && !migrate) {
       throw new QuorateError(
         'SCHEMA_OUTDATED',
-        `the collections of ${set.name} are missing or outdated in ${this.db.databaseName}; start once without migrate: false`,
+        `the database ${this.db.databaseName} lacks ${missing}; run quorate migrate, or start once without migrate: false`,
       );
     }
-    const limits = { signal, timeoutMs: Math.max(timeoutMs ?? this.timeoutMs, SET_UP_TIMEOUT_MS) };
-    if (needsWork)
-      await createCollections(
-        { db: this.own, versions, sharded, run: (work) => this.run(what, work, limits) },
-        set,
-      );
+    if (missing !== undefined) await createCollections(within(Math.max(timeoutMs, SET_UP_TIMEOUT_MS)), set);
     if (this.#ready.size === 0) await this.#learnClasses({ signal, timeoutMs });
     this.#ready.add(set.name);
   }
 
-  /** Reads one value of each of MongoDB's own types, so that stored values are decoded to the classes of this client's driver. */
   async #learnClasses(limits: StatementLimits): Promise<void> {
-    const samples = [
-      { $toObjectId: '0'.repeat(24) },
-      { $toDecimal: 0 },
-      { $toLong: '9007199254740993' },
-      new Uint8Array(16),
-    ];
-    const pipeline = [{ $limit: 1 }, { $project: { samples } }];
-    const found = await this.run(
+    await this.#connect(limits);
+    const samples = await this.run(
       'reading sample values',
-      (o) => this.collection(VERSIONS).aggregate<{ samples: object[] }>(pipeline, o).toArray(),
+      (o) => readBsonSamples(this.own, o.signal),
       limits,
     );
-    const values = found[0]?.samples ?? [];
-    const Bytes = values.at(-1)?.constructor as typeof Binary | undefined;
-    keepBsonValues(
-      Bytes === undefined ? [] : [...values, new Bytes(new Uint8Array(16), Bytes.SUBTYPE_UUID).toUUID()],
-    );
+    keepBsonValues(samples, this.db.client.constructor);
+  }
+
+  /** The answer to `hello`. A client whose first search for a server has failed searches again only after `connect`. */
+  async #connect(limits: StatementLimits): Promise<Document> {
+    // A client that its owner is closing fails in this way too, but only once. It stays closed.
+    for (let tries = 0; tries < 2; tries++) {
+      try {
+        return await this.#hello(limits);
+      } catch (error) {
+        if (!isTopologyClosed(error)) throw error;
+      }
+    }
+    await this.run('connecting to MongoDB', () => this.db.client.connect(), limits);
+    return this.#hello(limits);
   }
 
   #hello(limits: StatementLimits | undefined): Promise<Document> {

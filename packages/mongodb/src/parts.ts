@@ -34,9 +34,9 @@ export function databaseParts(handle: Handle): DatabaseParts {
     pruneLocks: (options) => pruneLockDocuments(handle, options),
     async heldKeys() {
       const locks = handle.collection<{ _id: string; state: string }>(LOCK_COLLECTIONS.name);
-      const filter = { _id: { $gte: '' }, state: { $gt: '' } };
-      const held = await handle.run('listing locks', (o) =>
-        locks.find(filter, { ...o, projection: { _id: 1 }, limit: 50 }).toArray(),
+      const filter = { state: { $gt: '' } };
+      const held = await handle.runIn(LOCK_COLLECTIONS, 'listing locks', (o) =>
+        locks.find(filter, { ...o, hint: 'held', projection: { _id: 1 }, limit: 50 }).toArray(),
       );
       return held.map(({ _id }) => _id);
     },

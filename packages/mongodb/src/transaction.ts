@@ -4,7 +4,7 @@
 import { abortable, backoff, deadline, QuorateError, type Runtime, sleep } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { ClientSession, MongoClient } from 'mongodb';
-import { isTransient, isWriteConflict, leavesCommitOpen } from './errors.js';
+import { isDoubleStart, isTransient, isWriteConflict, leavesCommitOpen } from './errors.js';
 
 /** How a transaction runs, and whether it runs again. */
 export interface MongoTransactionOptions {
@@ -22,6 +22,18 @@ export interface MongoTransactionOptions {
   readonly retries?: number | undefined;
 }
 
+/** Runs one attempt, from its first statement to the end of its session. */
+export type AttemptScope = <T>(session: ClientSession, attempt: () => Promise<T>) => Promise<T>;
+
+/** The needs of {@link runTransaction}. */
+interface TransactionSite {
+  readonly client: MongoClient;
+  readonly runtime: Runtime;
+  readonly scope: AttemptScope | undefined;
+  /** Begins the transaction on the server, for a function that sends its first statements side by side. */
+  open(session: ClientSession): Promise<unknown>;
+}
+
 type Limits = MongoTransactionOptions & { readonly timeoutMs: number; readonly conflictsMs: number };
 
 const BACKOFF = { minMs: 4, maxMs: 250 };
@@ -30,41 +42,60 @@ const ROLLBACK_WAIT_MS = 500;
 
 /** Runs `work` in a transaction that reads one snapshot and commits on a majority. */
 export async function runTransaction<T>(
-  client: MongoClient,
-  runtime: Runtime,
+  site: TransactionSite,
   work: (session: ClientSession) => Promise<T>,
   limits: Limits,
 ): Promise<T> {
+  const { client, runtime, scope = (_, attempt) => attempt() } = site;
   const { signal, timeoutMs, conflictsMs, retries = Number.POSITIVE_INFINITY } = limits;
   const delays = backoff(runtime, BACKOFF);
   const begunAt = runtime.monotonic();
+  let lastConflictAt = begunAt;
+  let body = work;
   for (;;) {
     signal?.throwIfAborted();
     // Each attempt has a session of its own, so that a late statement of one attempt cannot join the next.
     const session = client.startSession();
     try {
-      session.startTransaction({
-        readConcern: { level: 'snapshot' },
-        // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- the driver only reads its fields
-        writeConcern: { w: 'majority' },
-        readPreference: 'primary',
-        maxCommitTimeMS: Math.ceil(timeoutMs),
-      });
-      const result = await abortable(work(session), signal);
-      if (!session.inTransaction()) throw endedByWork();
-      signal?.throwIfAborted();
-      await commit(session, runtime, limits);
-      return result;
+      return await scope(session, () => runAttempt(session, runtime, body, limits));
     } catch (error) {
-      if (!isTransient(error) || delays.attempts >= retries) throw error;
-      const isConflict = isWriteConflict(error);
-      if (runtime.monotonic() - begunAt >= (isConflict ? conflictsMs : timeoutMs))
-        throw isConflict && limits.retries === undefined ? endlessConflict(conflictsMs, error) : error;
-    } finally {
-      // Ending a session rolls its open transaction back.
-      await settleWithin(runtime, ROLLBACK_WAIT_MS, session.endSession());
+      if (delays.attempts >= retries) throw error;
+      const now = runtime.monotonic();
+      if (isDoubleStart(error) && body === work) body = (next) => site.open(next).then(() => work(next));
+      else if (!isTransient(error)) throw error;
+      else if (isWriteConflict(error)) {
+        if (now - begunAt >= conflictsMs)
+          throw limits.retries === undefined ? endlessConflict(conflictsMs, error) : error;
+        lastConflictAt = now;
+      } else if (now >= Math.min(lastConflictAt + timeoutMs, begunAt + conflictsMs)) throw error;
     }
     await sleep(runtime, delays.nextMs(), { signal });
+  }
+}
+
+async function runAttempt<T>(
+  session: ClientSession,
+  runtime: Runtime,
+  work: (session: ClientSession) => Promise<T>,
+  limits: Limits,
+): Promise<T> {
+  const { signal, timeoutMs } = limits;
+  try {
+    session.startTransaction({
+      readConcern: { level: 'snapshot' },
+      // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- the driver only reads its fields
+      writeConcern: { w: 'majority' },
+      readPreference: 'primary',
+      maxCommitTimeMS: Math.ceil(timeoutMs),
+    });
+    const result = await abortable(work(session), signal);
+    if (!session.inTransaction()) throw endedByWork();
+    signal?.throwIfAborted();
+    await commit(session, runtime, limits);
+    return result;
+  } finally {
+    // Ending a session rolls its open transaction back.
+    await settleWithin(runtime, ROLLBACK_WAIT_MS, session.endSession());
   }
 }
 

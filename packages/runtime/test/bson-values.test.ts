@@ -21,9 +21,17 @@ class ObjectId {
 const codec = new ValueCodec(new SuperJSON());
 const known = processWide('runtime#bson', () => ({ isKept: false, classes: new Map() }));
 const before = { ...known };
-const asNewProcess = (): void => void Object.assign(known, { isKept: false, classes: new Map() });
+const drivers = processWide('runtime#bson-drivers', () => ({}));
+const driversBefore = { ...drivers };
+function asNewProcess(): void {
+  Object.assign(known, { isKept: false, classes: new Map() });
+  Object.assign(drivers, { classes: new Map(), learners: new Map() });
+}
 beforeEach(asNewProcess);
-afterEach(() => void Object.assign(known, before));
+afterEach(() => {
+  Object.assign(known, before);
+  Object.assign(drivers, driversBefore);
+});
 
 function storedByMongoProcess(): string {
   keepBsonValues();
@@ -46,4 +54,29 @@ test('a value that arrives before its class is known keeps its type when it is s
   const again = codec.stringify('value', codec.parse(stored));
   keepBsonValues([new ObjectId('00')]);
   expect(codec.parse(again)).toStrictEqual({ id: new ObjectId('ab') });
+});
+
+test('a value that arrives before its class is known never reaches a query as it is', () => {
+  const stored = storedByMongoProcess();
+  keepBsonValues();
+  const { id } = codec.parse(stored) as { id: { toBSON(): unknown } };
+  expect(() => id.toBSON()).toThrow('MONGODB_NOT_READY');
+  keepBsonValues([new ObjectId('00')]);
+  expect(id.toBSON()).toStrictEqual(new ObjectId('ab'));
+});
+
+test('with two drivers a value keeps its own, and a process without that driver uses the one that it has', () => {
+  const [six, seven] = [6, 7].map((version) =>
+    Object.assign(new (class extends ObjectId {})('ab'), { [Symbol.for('@@mdb.bson.version')]: version }),
+  ) as [ObjectId, ObjectId];
+  const classesOf = (values: unknown): unknown[] => (values as object[]).map((one) => one.constructor);
+  keepBsonValues([six, seven]);
+  const { text, types } = codec.encode('value', [seven, six]);
+  const decode = (): unknown => new ValueCodec(new SuperJSON()).decode(JSON.parse(text), types);
+  expect(types).toEqual({ 0: [['custom', 'ObjectId', 7]], 1: [['custom', 'ObjectId', 6]] });
+  expect(classesOf(decode())).toEqual(classesOf([seven, six]));
+  asNewProcess();
+  expect(decode()).toEqual(['ab', 'ab']);
+  keepBsonValues([seven]);
+  expect(classesOf(decode())).toEqual(classesOf([seven, seven]));
 });

@@ -8,9 +8,8 @@ import type {
 } from '@quorate/outbox';
 import { type AdminStore, type DeadPlace, MAX_COUNTED, type PublishedChoice } from '@quorate/outbox/internal';
 import type { Document } from 'mongodb';
-import { WITH_BLOCKS } from './due-messages.js';
 import { AS_STORED, withKeptValues } from './kept-values.js';
-import { BLOCKS, BY, EXISTS, type MessageDocument, NEVER, NOW, PARTITIONS } from './layout.js';
+import { BLOCKS, BY, EXISTS, type MessageDocument, NEVER, NOW, OUTBOX, PARTITIONS } from './layout.js';
 import { LeaseDocument } from './lease-document.js';
 import type { Statements } from './statements.js';
 
@@ -19,6 +18,22 @@ type Stored = Required<MessageDocument>;
 
 const WHAT = 'reading the outbox';
 const DEAD = { diedAt: EXISTS };
+
+/** Adds `blocks` to each message: a list with the message that blocks its key the longest, if any does. */
+const WITH_BLOCKS: Document = {
+  $lookup: {
+    from: OUTBOX,
+    localField: 'line',
+    foreignField: 'line',
+    pipeline: [
+      { $match: BLOCKS },
+      { $sort: { until: -1 } },
+      { $limit: 1 },
+      { $project: { until: 1, reason: 1, limitId: 1 } },
+    ],
+    as: 'blocks',
+  },
+};
 
 /** Each index of unpublished messages, with the stages that give its messages their `state` and `reason`. */
 const SOURCES: readonly { hint: string; filter: Document; states: readonly State[]; stages: Document[] }[] = [
@@ -115,6 +130,7 @@ export function adminStore(statements: Statements): AdminStore {
 }
 
 async function status(statements: Statements, leases: LeaseDocument): Promise<OutboxStatus> {
+  await statements.catchUp();
   const count = async (hint: string, filter: Document): Promise<number> =>
     (await statements.aggregate<{ n: number }>(WHAT, hint, [{ $match: filter }, { $count: 'n' }]))[0]?.n ?? 0;
   const topics = await statements.aggregate<{ _id: string; n: number; ageMs: number }>(WHAT, BY.queue, [
@@ -139,6 +155,7 @@ async function status(statements: Statements, leases: LeaseDocument): Promise<Ou
 }
 
 async function countMessages(statements: Statements, withinMs: number | undefined): Promise<MessageCount[]> {
+  await statements.catchUp();
   const counts: MessageCount[] = [];
   for (const { hint, filter, stages } of SOURCES) {
     const reason = { $substrCP: [{ $ifNull: ['$cause', ''] }, 0, 200] };
@@ -169,6 +186,7 @@ async function findMessages(
   statements: Statements,
   { id, state, topic, key, content, withinMs, limit }: FindMessagesOptions & { readonly limit: number },
 ): Promise<FoundMessage[]> {
+  await statements.catchUp();
   const found: FoundMessage[] = [];
   for (const { hint, filter, states, stages } of SOURCES) {
     if (state !== undefined && !states.includes(state)) continue;

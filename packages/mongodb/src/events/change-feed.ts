@@ -67,7 +67,10 @@ async function watch(
 ): Promise<never> {
   const { handle, messages, timeoutMs } = statements;
   using ended = linkSignals(stop, statements.signal);
-  const stream = messages.aggregate(PIPELINE, { maxAwaitTimeMS: ANSWER_MS, signal: ended.signal });
+  const { socketTimeoutMS } = handle.own.client.options;
+  const maxAwaitTimeMS =
+    socketTimeoutMS > 0 ? Math.min(ANSWER_MS, Math.ceil(socketTimeoutMS / 2)) : ANSWER_MS;
+  const stream = messages.aggregate(PIPELINE, { maxAwaitTimeMS, signal: ended.signal });
   const limit = { timeoutMs: ANSWER_MS + timeoutMs, what: 'the change stream', signal: ended.signal };
   try {
     while (!stream.closed)

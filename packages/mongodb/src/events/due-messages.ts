@@ -1,6 +1,7 @@
 /** Scheduled messages, and the time until any message is due. */
 import type { Document } from 'mongodb';
-import { BLOCKS, BY, byPartition, EXISTS, type MessageDocument, NEVER, NOW, OUTBOX } from './layout.js';
+import { BY, byPartition, EXISTS, type MessageDocument, NOW, PARTITIONS, RANKS } from './layout.js';
+import { Pages } from './pages.js';
 import type { Statements } from './statements.js';
 
 const AT_ONCE = 1_000;
@@ -14,6 +15,7 @@ export async function deliverDue(
   partitions: readonly number[],
 ): Promise<number | undefined> {
   if (partitions.length === 0) return undefined;
+  await statements.catchUp();
   const next = (limit: number): Promise<Due[]> =>
     statements.aggregate<Due>(WHAT, BY.due, [
       { $match: { partition: { $in: partitions }, dueAt: EXISTS } },
@@ -42,22 +44,6 @@ export async function deliverDue(
   return 0;
 }
 
-/** Adds `blocks` to each message: a list with the message that blocks its key the longest, if any does. */
-export const WITH_BLOCKS: Document = {
-  $lookup: {
-    from: OUTBOX,
-    localField: 'line',
-    foreignField: 'line',
-    pipeline: [
-      { $match: BLOCKS },
-      { $sort: { until: -1 } },
-      { $limit: 1 },
-      { $project: { until: 1, reason: 1, limitId: 1 } },
-    ],
-    as: 'blocks',
-  },
-};
-
 /** See `RelayStores.nextDueMs`. */
 export async function nextDueMs(
   statements: Statements,
@@ -65,23 +51,25 @@ export async function nextDueMs(
   paused: readonly string[],
 ): Promise<number> {
   const topic = { $nin: paused, ...(topics !== null && { $in: topics }) };
+  const partition = { $in: Array.from({ length: PARTITIONS }, (_, number) => number) };
+  const now = await statements.handle.serverTime(statements);
   const earliest = async (hint: string, field: string, filter: Document): Promise<number> => {
     const [found] = await statements.aggregate<{ inMs: number }>(WHAT, hint, [
-      { $match: { ...filter, topic } },
-      { $group: { _id: null, at: { $min: field } } },
-      { $project: { inMs: { $subtract: ['$at', NOW] } } },
+      { $match: filter },
+      { $sort: { [field]: 1 } },
+      { $limit: 1 },
+      { $project: { inMs: { $subtract: [`$${field}`, NOW] } } },
     ]);
     return found?.inMs ?? Infinity;
   };
   // Blocks are read first: one that ends meanwhile shows as a ready message.
-  const blockedMs = await earliest(BY.block, '$until', { ...BLOCKS, until: { $lt: NEVER } });
-  const scheduledMs = await earliest(BY.due, '$dueAt', { dueAt: EXISTS });
-  const ready = await statements.aggregate(WHAT, BY.queue, [
-    { $match: { rank: EXISTS, topic } },
-    WITH_BLOCKS,
-    { $match: { blocks: { $size: 0 } } },
-    { $limit: 1 },
-    { $project: { _id: 1 } },
-  ]);
-  return ready.length > 0 ? 0 : Math.min(blockedMs, scheduledMs);
+  const blockedMs = await earliest(BY.ready, 'until', {
+    partition,
+    rank: { $in: RANKS },
+    topic,
+    until: { $gt: now },
+  });
+  const scheduledMs = await earliest(BY.due, 'dueAt', { partition, dueAt: EXISTS, topic });
+  const isReady = await new Pages(statements).hasAny(partition.$in, { only: topics, without: paused });
+  return isReady ? 0 : Math.max(0, Math.min(blockedMs, scheduledMs));
 }

@@ -1,9 +1,9 @@
 /** The marks of an inbox. They are written by upserts, because a duplicate key would abort the user's transaction. */
 import type { InboxStore } from '@quorate/outbox/internal';
-import type { ClientSession } from 'mongodb';
 import { doom } from '../doom.js';
 import { literal } from '../expressions.js';
 import type { DriverOptions, Handle } from '../handle.js';
+import { OpenTransaction, type Transaction } from '../open-transaction.js';
 import { INBOX, INBOX_SET, lineOf, NOW } from './layout.js';
 
 /** A mark, or the highest number of a series. */
@@ -16,16 +16,13 @@ interface Entry {
 }
 
 /** The store of one consumer. */
-export function inboxStore(handle: Handle, consumer: string): InboxStore<ClientSession> {
+export function inboxStore(handle: Handle, consumer: string): InboxStore<Transaction> {
   const entries = handle.collection<Entry>(INBOX);
-  const run = <T>(
-    what: string,
-    work: (o: DriverOptions) => Promise<T>,
-    session?: ClientSession,
-  ): Promise<T> => handle.runIn(INBOX_SET, what, work, { session });
+  const run = <T>(what: string, work: (o: DriverOptions) => Promise<T>, session?: Transaction): Promise<T> =>
+    handle.runIn(INBOX_SET, what, work, { session });
   const markOf = (id: string): { _id: string } => ({ _id: lineOf(consumer, id) });
   return {
-    transactionOf: (given) => handle.sessionOf(given, 'once'),
+    transactionOf: (given) => OpenTransaction.of(handle.sessionOf(given, 'once')),
     async mark(session, id) {
       const update = [{ $set: { consumer: literal(consumer), at: { $ifNull: ['$at', NOW] } } }];
       const before = await run(
@@ -48,7 +45,13 @@ export function inboxStore(handle: Handle, consumer: string): InboxStore<ClientS
       return before?.last ?? 0;
     },
     doom: (session) => doom(handle, session, INBOX),
-    has: async (id) => (await run('reading the inbox', (o) => entries.findOne(markOf(id), o))) !== null,
+    async has(id) {
+      // A mark is as durable as the user's commit, which may not have waited for a majority.
+      const newest = { readConcern: { level: 'local' } } as const;
+      return (
+        (await run('reading the inbox', (o) => entries.findOne(markOf(id), { ...o, ...newest }))) !== null
+      );
+    },
     async prune(olderThanMs, limit) {
       const what = 'pruning the inbox';
       const old = { consumer, at: { $lte: (await handle.serverTime()) - olderThanMs } };

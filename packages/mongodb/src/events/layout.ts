@@ -75,6 +75,7 @@ export interface MessageDocument {
 export const BY = {
   queue: 'queue',
   key: 'key',
+  ready: 'ready',
   block: 'block',
   limit: 'limit',
   due: 'due',
@@ -91,7 +92,7 @@ const having = (field: keyof MessageDocument): { partialFilterExpression: object
 
 export const OUTBOX_SET: CollectionSet = {
   name: 'quorate_outbox',
-  version: 1,
+  version: 2,
   collections: [
     {
       name: OUTBOX,
@@ -99,6 +100,7 @@ export const OUTBOX_SET: CollectionSet = {
       indexes: [
         { name: BY.queue, key: { partition: 1, rank: 1, seq: 1 }, ...having('rank') },
         { name: BY.key, key: { partition: 1, rank: 1, line: 1, seq: 1 }, ...having('rank') },
+        { name: BY.ready, key: { partition: 1, rank: 1, until: 1, line: 1, seq: 1 }, ...having('rank') },
         { name: BY.block, key: { line: 1 }, ...having('until') },
         {
           name: BY.limit,

@@ -8,8 +8,9 @@
 import { InvalidMessageError } from '@quorate/outbox';
 import { dedupeHash, DedupeState, type PublishStore, type StoredRow } from '@quorate/outbox/internal';
 import { randomId } from '@quorate/runtime';
-import type { AnyBulkWriteOperation, ClientSession } from 'mongodb';
+import type { AnyBulkWriteOperation } from 'mongodb';
 import type { Handle } from '../handle.js';
+import { OpenTransaction, type Transaction } from '../open-transaction.js';
 import { type KeptValue, keptValuesOf, withKeptValues } from './kept-values.js';
 import { byPartition, lineOf, OUTBOX, OUTBOX_SET, partitionOf } from './layout.js';
 
@@ -27,11 +28,12 @@ const MAX_BYTES = 4 * 2 ** 20;
 const TICK = { $type: 'timestamp' } as const;
 
 /** The store of publishers. */
-export function publishStore(handle: Handle): PublishStore<ClientSession> {
+export function publishStore(handle: Handle): PublishStore<Transaction> {
   const entries = handle.collection<Entry>(OUTBOX);
   const nextId = idsOf(handle);
   return {
-    transactionOf: (given) => handle.sessionOf(given, 'publish'),
+    // The session may be in its next attempt by the time that a schema has checked the payload.
+    transactionOf: (given) => OpenTransaction.of(handle.sessionOf(given, 'publish')),
     keep: keptValuesOf,
     arrived: ({ payload, kept }) => withKeptValues(JSON.parse(payload), kept as KeptValue[] | undefined),
     async count(session, { topic, key, keyHash, priority }, by, series) {
@@ -62,7 +64,10 @@ export function publishStore(handle: Handle): PublishStore<ClientSession> {
         partition: partitionOf(row.keyHash),
         update: updateOf(row),
       }));
-      const writes = byPartition([...locks, ...messages]).map(
+      const all = [...locks, ...messages];
+      // Of messages with one dedupe key, the last one that is written wins.
+      const keepsOrder = rows.some(({ dedupeKey }) => dedupeKey !== undefined);
+      const writes = (keepsOrder ? all : byPartition(all)).map(
         ({ update, ...filter }) =>
           ({ updateOne: { filter, update, upsert: true } }) as AnyBulkWriteOperation<Entry>,
       );

@@ -48,6 +48,7 @@ export function relayStores<T extends object>(handle: Handle, options: Options):
     pausedTopics: leases,
     changes: changeFeed(statements),
     async findTopics(topics, partitions) {
+      await statements.catchUp();
       const places: { topic: string; partition: number }[] = [];
       for (const topic of topics) {
         const line = { $gt: lineOf(topic, ''), $lt: endOfTopic(topic) };

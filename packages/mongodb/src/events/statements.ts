@@ -23,11 +23,16 @@ export class Statements {
   async run<T>(
     what: string,
     work: (options: DriverOptions) => Promise<T>,
-    { session, signal }: Omit<StatementLimits, 'timeoutMs'> = {},
+    { signal }: Pick<StatementLimits, 'signal'> = {},
   ): Promise<T> {
     using both = signal && linkSignals(this.signal, signal);
-    const limits = { session, signal: both?.signal ?? this.signal, timeoutMs: this.timeoutMs };
+    const limits = { signal: both?.signal ?? this.signal, timeoutMs: this.timeoutMs };
     return await this.handle.runIn(OUTBOX_SET, what, work, limits);
+  }
+
+  /** Lets the next read see the messages that the user has just committed. */
+  async catchUp(): Promise<void> {
+    if (this.handle.hasWeakCommits) await this.handle.catchUp(OUTBOX, this);
   }
 
   /** Runs a pipeline on the messages, along the index `hint`. */

@@ -1,7 +1,7 @@
 /** The stores that `@quorate/outbox` finds on a MongoDB database. */
 import type { EventStores } from '@quorate/outbox/internal';
-import type { ClientSession } from 'mongodb';
 import type { Handle } from '../handle.js';
+import type { Transaction } from '../open-transaction.js';
 import { adminStore } from './admin.js';
 import { inboxStore } from './inbox.js';
 import { jobStore } from './jobs.js';
@@ -10,7 +10,7 @@ import { relayStores } from './relay-stores.js';
 import { Statements } from './statements.js';
 
 /** Sends nothing. Each store sets its collections up at its first use. */
-export function eventStores(handle: Handle): EventStores<ClientSession> {
+export function eventStores(handle: Handle): EventStores<Transaction> {
   return {
     publish: publishStore(handle),
     admin: adminStore(new Statements(handle)),

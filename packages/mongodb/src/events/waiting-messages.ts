@@ -14,12 +14,14 @@ export function parkedKeys<T extends object>(statements: Statements): ParkedKeyS
   const { messages } = statements;
   const what = 'reading messages that wait for a limit';
   return {
-    buckets: (topic, partitions) =>
-      statements.run(what, async (o) => {
-        // The empty bound lets the server step from one limit to the next.
-        const filter = { topic, limitId: { $gt: '' }, partition: { $in: partitions } };
-        return (await messages.distinct('limitId', filter, o)).flatMap((id) => id ?? []);
-      }),
+    async buckets(topic, partitions) {
+      // The Stable API has no `distinct`. The empty bound lets the server step from one limit to the next.
+      const found = await statements.aggregate<{ _id: string }>(what, BY.limit, [
+        { $match: { topic, limitId: { $gt: '' }, partition: { $in: partitions } } },
+        { $group: { _id: '$limitId' } },
+      ]);
+      return found.map(({ _id }) => _id);
+    },
     async read(topic, limitId, partitions, limit, leases) {
       const filter = { topic, limitId, partition: { $in: partitions }, ...BLOCKS };
       const options = { ...AS_STORED, hint: BY.limit, sort: { rank: 1, seq: 1 }, limit } as const;

@@ -23,9 +23,19 @@ import type { DriverOptions, Handle, StatementLimits } from '../handle.js';
 /** The collections of locks and of fence guards. Locks are not sharded, because each read also reads the floor. */
 export const LOCK_COLLECTIONS: CollectionSet = {
   name: 'quorate_lock',
-  version: 1,
+  version: 2,
   collections: [
-    { name: 'quorate_lock', indexes: [{ name: 'free', key: { freeSinceMs: 1 }, sparse: true }] },
+    {
+      name: 'quorate_lock',
+      indexes: [
+        {
+          name: 'free_since',
+          key: { freeSinceMs: 1 },
+          partialFilterExpression: { freeSinceMs: { $gte: 0 } },
+        },
+        { name: 'held', key: { fence: 1 }, partialFilterExpression: { state: { $gt: '' } } },
+      ],
+    },
     { name: 'quorate_lock_guard', shardKey: { _id: 'hashed' } },
   ],
 };

@@ -41,6 +41,12 @@ export class Access {
     return this.handle.runIn(SAGA_COLLECTIONS, 'a statement on the sagas', work, limits);
   }
 
+  /** Lets the next read see the sagas and signals that the user has just committed. */
+  async catchUp(): Promise<void> {
+    if (this.handle.hasWeakCommits)
+      await this.handle.catchUp(SAGAS, { signal: this.signal, timeoutMs: this.options.timeoutMs });
+  }
+
   /** Runs a pipeline on the sagas. `hint` names the index that its first stage must follow. */
   read<T extends Document>(
     session: ClientSession | undefined,

@@ -1,10 +1,10 @@
 // The barrier's rows. All operations of one branch share a document, so a try and its cancel that overlap meet a write conflict.
 import type { BarrierCall, BarrierOp } from '@quorate/tcc-saga';
 import { barrierRows, type FirstCall, type SagaStores } from '@quorate/tcc-saga/internal';
-import type { ClientSession } from 'mongodb';
 import type { CollectionSet } from '../collections.js';
 import { literal, NOW_MS, nowPlus } from '../expressions.js';
 import type { DriverOptions, Handle } from '../handle.js';
+import type { Transaction } from '../open-transaction.js';
 
 /** The collection of the barrier. */
 export const BARRIER_COLLECTIONS: CollectionSet = {
@@ -19,10 +19,10 @@ export const BARRIER_COLLECTIONS: CollectionSet = {
 type Branch = { _id: string; atMs: number } & Partial<Record<BarrierOp, FirstCall>>;
 
 /** The barrier of a database. */
-export function barrierOf(handle: Handle): SagaStores<ClientSession>['barrier'] {
+export function barrierOf(handle: Handle): SagaStores<Transaction>['barrier'] {
   const branches = handle.collection<Branch>('quorate_barrier');
   const run = <T>(
-    session: ClientSession | undefined,
+    session: Transaction | undefined,
     work: (options: DriverOptions) => Promise<T>,
   ): Promise<T> => handle.runIn(BARRIER_COLLECTIONS, 'a statement of the barrier', work, { session });
   return {

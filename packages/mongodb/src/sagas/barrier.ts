@@ -4,6 +4,7 @@ import type { BarrierCall, BarrierResult, CancelBarrierResult, IdentifiedCall } 
 import { guard } from '@quorate/tcc-saga/internal';
 import type { MongoDatabase } from '../database.js';
 import { handleOf } from '../handle.js';
+import { OpenTransaction } from '../open-transaction.js';
 import { barrierOf } from './barrier-rows.js';
 
 /**
@@ -31,5 +32,7 @@ export async function mongoBarrier<T>(
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>> {
   const handle = handleOf(db);
-  return guard(barrierOf(handle), handle.sessionOf(session, 'mongoBarrier'), call, () => work());
+  return guard(barrierOf(handle), OpenTransaction.of(handle.sessionOf(session, 'mongoBarrier')), call, () =>
+    work(),
+  );
 }

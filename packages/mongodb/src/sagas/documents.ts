@@ -21,7 +21,7 @@ const OPEN = { open: true };
 /** The collections of a coordinator. */
 export const SAGA_COLLECTIONS: CollectionSet = {
   name: 'quorate_saga',
-  version: 1,
+  version: 2,
   collections: [
     {
       name: SAGAS,
@@ -45,6 +45,12 @@ export const SAGA_COLLECTIONS: CollectionSet = {
           partialFilterExpression: { createdMs: { $gte: 0 } },
         },
         { name: 'ended', key: { endedMs: 1, _id: 1 }, partialFilterExpression: { endedMs: { $gte: 0 } } },
+        {
+          name: 'dedupe_key',
+          key: { dedupeKey: 1 },
+          partialFilterExpression: { dedupeKey: { $exists: true } },
+        },
+        // Only release 4 reads this one: the strict Stable API uses no sparse index.
         { name: 'dedupe', key: { dedupeKey: 1 }, sparse: true },
       ],
     },

@@ -31,6 +31,7 @@ export interface Claim {
 export async function claim(access: Access, wanted: Claim): Promise<ClaimedInstance[]> {
   const { definitions, limit, retries } = wanted;
   if (definitions.length === 0) return [];
+  await access.catchUp();
   const [index, untried] = retries ? ['due', {}] : ['untried', { attempts: 0 }];
   const claimed: ClaimedInstance[] = [];
   const seen: string[] = [];

@@ -29,6 +29,7 @@ export async function find(
   filter: InstanceFilter,
 ): Promise<StoredInstance[]> {
   const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished = false, text, limit } = filter;
+  if (session === undefined) await access.catchUp();
   const tests = [
     ...(statuses === undefined ? [] : [{ $in: [SHOWN_STATUS, literal(statuses)] }]),
     ...(olderThanMs === undefined ? [] : [{ $lte: ['$createdMs', nowPlus(-olderThanMs)] }]),
@@ -54,7 +55,7 @@ export async function find(
 
 function indexFor({ ids, dedupeKey, unfinished }: InstanceFilter): string {
   if (ids !== undefined) return '_id_';
-  if (dedupeKey !== undefined) return 'dedupe';
+  if (dedupeKey !== undefined) return 'dedupe_key';
   return unfinished === true ? 'open' : 'created';
 }
 

@@ -11,6 +11,7 @@ import { MongoSurvey } from './survey.js';
 /** The member `quorateSagas` of a database. */
 export function sagaStores(handle: Handle): SagaStores<ClientSession> {
   return {
+    timeoutMs: handle.timeoutMs,
     store: (options, signal) => sagaStore(new Access(handle, options, signal)),
     checkTransaction: (tx) => void handle.sessionOf(tx, 'the option tx'),
     buckets: ({ timeoutMs }, signal) => limitStore(handle, { timeoutMs, signal }),

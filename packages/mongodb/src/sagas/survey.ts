@@ -69,7 +69,7 @@ export class MongoSurvey implements SagaSurvey {
     const byKey = [{ $match: { dedupeKey: { $eq: key }, _id: { $ne: key } } }, { $sort: { definition: 1 } }];
     return [
       ...(await instancesOf(sagaStore(this.#access), [key])),
-      ...(await this.#select('dedupe', byKey, 1_000)),
+      ...(await this.#select('dedupe_key', byKey, 1_000)),
     ];
   }
 

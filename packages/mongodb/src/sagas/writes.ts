@@ -4,6 +4,7 @@
  * A transaction reads one snapshot, and fails if it writes a document that has changed since. A renewal or a signal may change the
  * saga while its step runs. The step then runs once more with the saga locked from the start, so that nobody can change it.
  */
+import { RetryAfterError } from '@quorate/outbox';
 import { QuorateError } from '@quorate/runtime';
 import {
   type CheckedRow,
@@ -20,6 +21,7 @@ import { endedByWork } from '../transaction.js';
 import { type Access, failingOnConflict } from './access.js';
 import { one, several } from './documents.js';
 
+const SPARED_PAUSE_MS = 1_000;
 const LOCKED: Stored = { mail: undefined, locked: true };
 
 /** `Store.store`. Most writes take one statement, which waits while an open transaction has written the saga. */
@@ -89,11 +91,18 @@ export async function storeAfter(
   } catch (error) {
     if (error === fenced) return undefined;
     if (progress.hasWorked && (!progress.commits || isTransient(error)))
-      throw new RolledBack('the transaction was rolled back', { cause: explained(error) });
+      throw new RolledBack('the transaction was rolled back', { cause: spared(explained(error)) });
     throw error;
   } finally {
     access.lockedBySteps.delete(id);
   }
+}
+
+/** A conflict or an election is no failure of the step. The transaction of a killed process causes conflicts for over a minute. */
+function spared(error: unknown): unknown {
+  return isTransient(error)
+    ? new RetryAfterError(SPARED_PAUSE_MS, { usesAttempt: false, cause: error })
+    : error;
 }
 
 /** Adds the likely cause to the error of a transaction that the server has aborted again and again. */

@@ -1,5 +1,6 @@
 import { createLocks } from '@quorate/distributed-lock';
-import { retry, systemRuntime } from '@quorate/runtime';
+import { createOutbox, createRelay } from '@quorate/outbox';
+import { deferred, retry, sleep, systemRuntime } from '@quorate/runtime';
 import {
   type Instance,
   type MongoReplicaSet,
@@ -7,6 +8,7 @@ import {
   startMongoStandalone,
 } from '@quorate/testing';
 import { type Db, type Document, MongoClient } from 'mongodb';
+import mongoose from 'mongoose';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { mongoDatabase, mongoLocks } from '../../src/index.js';
 import { audit, openBank } from './bank.js';
@@ -140,4 +142,65 @@ test('a lock stays held through an election, and the next fence is higher', asyn
   await lease.release();
   await using next = await rivals.acquire('key');
   expect(next.fence).toBeGreaterThan(lease.fence);
+});
+
+test('a commit with w: 1 is found by the next call, although the secondaries lag', async () => {
+  const db = mongoDatabase(connect('weak'));
+  const { coordinator, transfer } = openBank(db);
+  const [outbox, seen] = [createOutbox({ db }), new Array<unknown>()];
+  await using relay = createRelay({ db, publish: { placed: ({ payload }) => seen.push(payload) } });
+  await Promise.all([coordinator.list(), relay.start()]);
+  const primary = await set.primary();
+  const others = set.members.filter((member) => member !== primary);
+  for (const other of others) await failPoint(other, 'stopReplProducer', 'alwaysOn');
+  await using session = db.db.client.startSession();
+  await session.withTransaction(async (tx) => {
+    await coordinator.begin(transfer, { id: 'weak', input: 1, tx });
+    await outbox.publish(tx, { topic: 'placed', payload: 1 });
+  });
+  const answers = Promise.all([coordinator.status('weak'), relay.drain().then(() => [...seen])]);
+  await sleep(systemRuntime, 500);
+  const early = [...seen];
+  for (const other of others) await failPoint(other, 'stopReplProducer', 'off');
+  expect([early, ...(await answers)]).toMatchObject([[], { id: 'weak' }, [1]]);
+});
+
+test("with default options, calls outlast an election that takes longer than Mongoose's buffer waits", async () => {
+  await using slow = await startMongoReplicaSet({ electionTimeoutMs: 12_000 });
+  const connection = await mongoose.createConnection(slow.url).asPromise();
+  onTestFinished(() => connection.close());
+  const Order = connection.model('Order', new mongoose.Schema({}));
+  const db = mongoDatabase(connection);
+  const [outbox, { coordinator, transfer }] = [createOutbox({ db }), openBank(db)];
+  await using locks = createLocks(mongoLocks(db));
+  await Promise.all([Order.init(), outbox.status(db), coordinator.list(), locks.using('key', () => 0)]);
+  const killed = deferred();
+  const stops = [0, 1, 2, 3].map(() => deferred());
+  const requests = stops.map((stop, stage) => {
+    const order = new Order();
+    return db.transaction(async (session) => {
+      const calls = [
+        () => order.save({ session }),
+        () => outbox.publish(session, { topic: 'placed', payload: stage }),
+        () => coordinator.begin(transfer, { input: 1, tx: session }),
+      ];
+      for (const call of calls.slice(0, stage)) await call();
+      stop.resolve();
+      await killed.promise;
+      for (const call of calls.slice(stage)) await call();
+    });
+  });
+  await Promise.all(stops.map(({ promise }) => promise));
+  await (await slow.primary()).kill();
+  await expect
+    .poll(() => connection.readyState, { timeout: 30_000 })
+    .toBe(mongoose.ConnectionStates.disconnected);
+  killed.resolve();
+  await Promise.all([...requests, coordinator.begin(transfer, { input: 1 }), locks.using('key', () => 0)]);
+  const counts = [
+    await Order.countDocuments(),
+    (await outbox.status(db)).pending,
+    (await coordinator.list()).length,
+  ];
+  expect(counts).toEqual([4, 4, 5]);
 });

@@ -1,5 +1,6 @@
-import { deferred } from '@quorate/runtime';
-import { cuttingRelay } from '@quorate/testing';
+import { deferred, retry, systemRuntime } from '@quorate/runtime';
+import { isOutage } from '@quorate/runtime/internal';
+import { cuttingRelay, isolated } from '@quorate/testing';
 import { type ClientSession, type CommandStartedEvent, Long, MongoClient } from 'mongodb';
 import mongoose from 'mongoose';
 import { expect, test } from 'vitest';
@@ -30,8 +31,8 @@ test('our statements use the primary, majority concerns and plain numbers, whate
   await handle.run('a write', (o) => numbers.insertOne({ _id: 'a', n: Long.fromNumber(7) }, o));
   expect(await handle.run('a read', (o) => numbers.findOne({}, o))).toEqual({ _id: 'a', n: 7 });
   expect(sent.map(({ command }) => command)).toMatchObject([
-    { writeConcern: { w: 'majority' }, maxTimeMS: 10_000 },
-    { readConcern: { level: 'majority' }, maxTimeMS: 10_000 },
+    { writeConcern: { w: 'majority' }, maxTimeMS: 30_000 },
+    { readConcern: { level: 'majority' }, maxTimeMS: 30_000 },
   ]);
   expect(JSON.stringify(sent[1]?.command)).not.toContain('secondary');
 });
@@ -110,6 +111,42 @@ test('collections are set up by many processes at once, gain the indexes of a la
   await expect(handleOf(mongoDatabase(site.db, { sharded: true })).setUp(counters)).rejects.toMatchObject({
     code: 'MONGODB_NOT_SHARDED',
   });
+});
+
+test('a dropped collection or index is refused without migrate, and otherwise made again, also while in use', async () => {
+  await using site = await testDatabase();
+  const handle = handleOf(site.database);
+  const set = {
+    ...counters,
+    collections: [{ name: 'counters', indexes: [{ key: { n: 1 }, name: 'by_n' }] }],
+  };
+  const all = handle.collection('counters');
+  const read = () => handle.runIn(set, 'a read', (o) => all.findOne({}, { ...o, hint: 'by_n' }));
+  await read();
+  await site.db.dropDatabase();
+  await all.insertOne({ n: 1 });
+  await expect(read()).rejects.toThrow('hint');
+  expect(await read()).toMatchObject({ n: 1 });
+
+  await all.drop();
+  await expect(handle.setUp(set, { migrate: false })).rejects.toThrow('lacks the collection counters');
+  await all.insertOne({ n: 2 });
+  await expect(read()).rejects.toThrow('hint');
+  await expect(read()).rejects.toThrow('lacks the index by_n of counters');
+  await handle.setUp(set);
+  expect(await read()).toMatchObject({ n: 2 });
+});
+
+test('a client whose first search for a server failed is connected again, but not one that its owner has closed', async () => {
+  await using server = await isolated('mongodb');
+  await using client = new MongoClient(server.url, { serverSelectionTimeoutMS: 300 });
+  const setUp = () => handleOf(mongoDatabase(client.db())).setUp(counters);
+  await server.pause();
+  await expect(setUp()).rejects.toSatisfy(isOutage);
+  await server.resume();
+  await retry(systemRuntime, setUp, { attempts: 30, maxMs: 500, retryable: isOutage });
+  await client.close();
+  await expect(setUp()).rejects.toMatchObject({ name: 'MongoNotConnectedError' });
 });
 
 test("Mongoose's session is accepted inside a transaction; one without a transaction, or of another client, is refused", async () => {

@@ -14,6 +14,8 @@ import { deferred, systemRuntime } from '@quorate/runtime';
 import { Binary, type CommandStartedEvent, Decimal128, Long, ObjectId, UUID } from 'mongodb';
 import mongoose from 'mongoose';
 import { afterAll, beforeAll, beforeEach, describe, expect, expectTypeOf, it, onTestFinished } from 'vitest';
+import { nextDueMs } from '../../src/events/due-messages.js';
+import { Statements } from '../../src/events/statements.js';
 import { z } from 'zod';
 import { numbers, PATIENT } from './event-support.js';
 import { eventStores } from '../../src/events/stores.js';
@@ -250,7 +252,7 @@ describe('a relay', () => {
     ]);
   });
 
-  it('examines no more for ten times the backlog, dead letters and scheduled messages', async () => {
+  it('examines no more for ten times the backlog, waiting keys, dead letters and scheduled messages', async () => {
     const costs: number[] = [];
     let dearest = '';
     for (const size of [200, 2_000]) {
@@ -261,10 +263,14 @@ describe('a relay', () => {
         ...many({ key: 'stuck' }),
         ...many({ deliverAt: Date.UTC(2100, 0) }),
         ...many({ topic: 'dead' }),
+        ...['u', 'foreign'].flatMap((topic) => many({ topic })),
       );
-      await world.db
-        .collection('quorate_outbox')
-        .updateMany({ topic: 'dead' }, { $set: { diedAt: 1, until: 2 ** 50 }, $unset: { rank: 1 } });
+      const outbox = world.db.collection('quorate_outbox');
+      await outbox.updateMany({ topic: 'u' }, { $set: { until: Date.UTC(2100, 0) } });
+      await outbox.updateMany(
+        { topic: 'dead' },
+        { $set: { diedAt: 1, until: 2 ** 50 }, $unset: { rank: 1 } },
+      );
       const relay = relayOf(
         {
           t: () => Promise.reject(new RetryAfterError(3_600_000)),
@@ -276,7 +282,7 @@ describe('a relay', () => {
       await relay.drain();
       await publish(...['u', 'l'].map((topic) => ({ topic, key: 'stuck', payload: 0 })));
       await world.db.command({ profile: 2 });
-      await relay.drain();
+      await relay.drain({ timeoutMs: 60_000 });
       await world.db.command({ profile: 0 });
       const profile = world.db.collection<{ keysExamined?: number; docsExamined?: number }>('system.profile');
       const entries = await profile.find().toArray();
@@ -286,12 +292,36 @@ describe('a relay', () => {
       costs.push(costOf(worst));
       dearest = JSON.stringify(worst);
       expect(await createOutbox({ db: world.database }).status(world.database)).toMatchObject({
-        pending: size,
+        pending: 3 * size,
         dead: size,
       });
     }
     expect(costs[0]).toBeGreaterThan(0);
     expect(costs[1], dearest).toBeLessThanOrEqual(1.1 * (costs[0] ?? 0));
+  });
+
+  it('delivers a key in order when its wait ends behind a head of keys that still wait', async () => {
+    const outbox = world.db.collection('quorate_outbox');
+    const topic = 't';
+    await publish(...numbers(50).map((payload) => ({ topic, payload })));
+    await outbox.updateMany({ topic }, { $set: { until: Date.UTC(2100, 0) } });
+    await publish(...['first', 'second'].map((id) => ({ id, topic, key: 'k', payload: id })));
+    await outbox.updateOne({ id: 'first' }, { $set: { until: 1 } });
+    const dueMs = (paused: string[]) => nextDueMs(new Statements(handleOf(world.database)), [topic], paused);
+    expect([await dueMs([]), await dueMs([topic])]).toEqual([0, Infinity]);
+    const seen: unknown[] = [];
+    await relayOf({ [topic]: ({ payload }) => void seen.push(payload) }, { batchSize: 5 }).drain();
+    expect(seen).toEqual(['first', 'second']);
+    expect(await dueMs([])).toSatisfy((ms: number) => ms > 1e12 && ms < Infinity);
+  });
+
+  it('keeps the last message of a dedupe key in one call, whatever its partition', async () => {
+    await publish(
+      ...numbers(40).map((n) => ({ topic: 't', key: `k${n}`, dedupeKey: `d${n % 4}`, payload: n })),
+    );
+    const seen = new Set<unknown>();
+    await relayOf({ t: ({ payload }) => void seen.add(payload) }).drain();
+    expect(seen).toEqual(new Set([36, 37, 38, 39]));
   });
 
   it('loses, repeats and reorders nothing in a random history', async () => {

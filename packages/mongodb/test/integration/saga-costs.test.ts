@@ -11,6 +11,7 @@ import type { ClientSession, Db, Document } from 'mongodb';
 import { expect, test } from 'vitest';
 import { handleOf } from '../../src/handle.js';
 import { mongoBarrier, mongoLocks, pruneLocks } from '../../src/index.js';
+import { databaseParts } from '../../src/parts.js';
 import { Access } from '../../src/sagas/access.js';
 import { claim } from '../../src/sagas/leases.js';
 import { testDatabase } from './server.js';
@@ -58,7 +59,9 @@ async function examined(size: number): Promise<number> {
     await coordinator.signal(id, 'go');
     await coordinator.drain({});
     expect(await coordinator.list({ dedupeKey: id })).toMatchObject([{ status: 'completed' }]);
-    await (await locks.acquire(id)).release();
+    const lease = await locks.acquire(id);
+    expect(await databaseParts(handleOf(database)).heldKeys()).toEqual([id]);
+    await lease.release();
     await surveySagas(coordinator).named(id);
     const recent = { olderThanMs: 3_600_000, batchSize: 10 };
     await Promise.all([

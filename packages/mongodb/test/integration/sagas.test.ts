@@ -1,4 +1,5 @@
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';
+import { processWide } from '@quorate/runtime/internal';
 import {
   type AnyDefinition,
   BranchRefused,
@@ -8,6 +9,7 @@ import {
   createCoordinator,
   defineSaga,
   defineTcc,
+  fetchHandler,
   participant,
   pruneBarrier,
   saga,
@@ -368,4 +370,48 @@ test('sagas that an open transaction has locked keep no later one waiting', asyn
   await sagas.updateMany({ _id: { $ne: '40' } }, { $inc: { locks: 1 } }, { session });
   expect(await coordinate([quick], { concurrency: 2 }).wait('40')).toMatchObject({ status: 'completed' });
   expect(await sagas.countDocuments({ open: true }, { session, readPreference: 'primary' })).toBe(41);
+});
+
+test("a step waits for a document that a dead process's transaction holds, and uses no attempt", async () => {
+  await using dead = site.client.startSession();
+  dead.startTransaction();
+  await add(dead, 'ann', 100);
+  const third = deferred();
+  const pay = defineSaga('pay', (s: Context) =>
+    s.transaction('pay', {
+      run(session, { attempt }) {
+        if (attempt === 3) third.resolve();
+        return add(session, 'ann', 1);
+      },
+      retry: { attempts: 1 },
+    }),
+  );
+  const patient = createCoordinator({ db: site.database, definitions: [pay] });
+  onTestFinished(() => patient.close());
+  const { id } = await patient.begin(pay, { input: null });
+  coordinate([pay], { timeoutMs: 1_000, leaseMs: 10_000 });
+  const end = patient.wait(id);
+  await Promise.race([third.promise, end]);
+  await dead.abortTransaction();
+  expect([(await end).status, await balances()]).toEqual(['completed', { ann: 1 }]);
+});
+
+test('the first request to a process that has not used its database yet has real ids', async () => {
+  await using unused = await testDatabase();
+  Object.assign(
+    processWide('runtime#bson', () => ({})),
+    { classes: new Map() },
+  );
+  Object.assign(
+    processWide('runtime#bson-drivers', () => ({})),
+    { classes: new Map(), learners: new Map() },
+  );
+  mongoDatabase(unused.db);
+  const id = new ObjectId();
+  const inputs: unknown[] = [];
+  const call = { gid: 'g', branch: 'b', op: 'run', input: id, types: { input: [['custom', 'ObjectId']] } };
+  const headers = { 'content-type': 'application/json' };
+  const handle = fetchHandler(({ input }) => Promise.resolve(inputs.push(input)));
+  await handle(new Request('http://stock.test/', { method: 'POST', headers, body: JSON.stringify(call) }));
+  expect(inputs).toStrictEqual([id]);
 });

@@ -10,7 +10,7 @@
  */
 import { InvalidOptionError } from '../errors/errors.js';
 import { describeError } from '../errors/thrown-values.js';
-import { bsonRules, bsonTypeOf } from './bson-values.js';
+import { bsonRules, bsonTypeOf, bsonVersions, fromStoredNotes, toStoredNotes } from './bson-values.js';
 import { isBytes, isDate, isUrl } from './built-ins.js';
 
 /** A value that cannot be stored, now or at a later attempt. Code `INVALID_OPTION`. */
@@ -41,10 +41,11 @@ export interface SuperJson {
  */
 export class ValueCodec {
   readonly #superjson: SuperJson;
+  readonly #bsonVersions = new Set<number>();
 
   constructor(superjson: SuperJson) {
     this.#superjson = superjson;
-    for (const [name, rule] of Object.entries(rules())) superjson.registerCustom(rule as never, name);
+    this.#register(rules());
   }
 
   /**
@@ -71,7 +72,8 @@ export class ValueCodec {
     // We never write this note, and with a number for its value it would allocate that many elements.
     if (JSON.stringify(types).includes('["typed-array",'))
       throw new InvalidOptionError('types', types, 'notes that this toolkit wrote');
-    const payload = { json: new Copier(escapeKey).copy(json), meta: { values: types } };
+    this.#registerDrivers();
+    const payload = { json: new Copier(escapeKey).copy(json), meta: { values: fromStoredNotes(types) } };
     return new Copier(unescapeKey).copy(this.#superjson.deserialize(payload as never));
   }
 
@@ -103,8 +105,23 @@ export class ValueCodec {
     const copier = new Copier();
     const data = copier.copy(value);
     if (copier.isPlain) return { text: JSON.stringify(data), types: undefined };
+    this.#registerDrivers();
     const { json, meta } = this.#superjson.serialize(new Copier(escapeKey).copy(data) as never);
-    return { text: JSON.stringify(new Copier(unescapeKey).copy(json) ?? null), types: meta?.values };
+    return {
+      text: JSON.stringify(new Copier(unescapeKey).copy(json) ?? null),
+      types: toStoredNotes(meta?.values),
+    };
+  }
+
+  #registerDrivers(): void {
+    for (const version of bsonVersions()) {
+      if (!this.#bsonVersions.has(version)) this.#register(bsonRules(version));
+      this.#bsonVersions.add(version);
+    }
+  }
+
+  #register(named: Record<string, Rule>): void {
+    for (const [name, rule] of Object.entries(named)) this.#superjson.registerCustom(rule as never, name);
   }
 }
 

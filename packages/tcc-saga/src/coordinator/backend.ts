@@ -76,3 +76,8 @@ function sessionBackend(db: SagaDatabase, options: StoreOptions): Backend {
     survey: () => stores.survey(options),
   };
 }
+
+/** The deadline of a statement, unless the coordinator has a `timeoutMs`. On MongoDB it outlasts an election. */
+export function defaultTimeoutMs(db: unknown): number {
+  return isSagaDatabase(db) ? Math.min(storesOf(db).timeoutMs, 86_400_000) : 10_000;
+}

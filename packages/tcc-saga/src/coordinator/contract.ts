@@ -58,7 +58,7 @@ export interface CoordinatorOptions extends ErrorReportOptions {
   /**
    * The deadline of each statement on the store, and of each wait for a connection, in milliseconds. Past it the connection is
    * dropped, the failure is reported, and the work goes on with a new one.
-   * @defaultValue 10_000; for a renewal a third of `leaseMs` if that is less, but at least 1000
+   * @defaultValue 10_000, on MongoDB the database's; for a renewal a third of `leaseMs` if that is less, but at least 1000
    */
   readonly timeoutMs?: number;
   /**

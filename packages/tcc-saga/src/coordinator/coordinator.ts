@@ -51,7 +51,7 @@ import { offerSurvey } from '../operations/survey-sagas.js';
 import { type StoredMessage, storedSignal } from '../stores/mail.js';
 import { checkSignal, checkSkip } from './message-checks.js';
 import type { Session } from '../saga-database.js';
-import { type Backend, backendOf } from './backend.js';
+import { type Backend, backendOf, defaultTimeoutMs } from './backend.js';
 import { pagedRecord, withSteps } from '../stores/pages.js';
 import {
   type BeginRow,
@@ -104,7 +104,10 @@ class TccCoordinator implements Coordinator {
     this.#headers = functionOption('headers', options.headers ?? (() => undefined));
     const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
     for (const definition of options.definitions ?? []) this.register(definition);
-    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });
+    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? defaultTimeoutMs(options.db), {
+      min: 1,
+      max: 86_400_000,
+    });
     const limits: StoreOptions = {
       runtime: this.#runtime,
       hooksPerCommit: integerOption('hooksPerCommit', options.hooksPerCommit ?? 1, { min: 1, max: 256 }),

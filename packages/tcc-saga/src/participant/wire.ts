@@ -1,6 +1,6 @@
 /** Calls and answers between a coordinator and a participant in another process, whatever carries them. */
 import { asError, describeError, functionOption, InvalidOptionError, QuorateError } from '@quorate/runtime';
-import { UnstorableValueError } from '@quorate/runtime/internal';
+import { learnBsonClasses, UnstorableValueError } from '@quorate/runtime/internal';
 import { type BarrierCall, callerOption, callOption } from './barrier-call.js';
 import { undoOf } from '../core/barrier.js';
 import { digestOfJson } from './digest.js';
@@ -55,6 +55,7 @@ export async function answerRequest(perform: Participant<never>, read: () => unk
     const body = await read();
     if (!isObject(body))
       throw new InvalidOptionError('body', body, 'a JSON object, parsed before this handler');
+    await learnBsonClasses(body['types']);
     const { input, outputs = {} } = decodeFields(body);
     if (!isObject(outputs)) throw new InvalidOptionError('outputs', outputs, 'an object');
     const given = body as unknown as BranchRequest;

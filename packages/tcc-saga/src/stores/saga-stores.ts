@@ -7,6 +7,8 @@ import type { Store, StoreOptions } from './store.js';
 
 /** The member `quorateSagas` of a `SagaDatabase`. A `signal` gives up the statements in flight. */
 export interface SagaStores<Tx = Session> {
+  /** The default of a coordinator's `timeoutMs`. */
+  readonly timeoutMs: number;
   store(options: StoreOptions, signal?: AbortSignal): Store<Tx, Tx>;
   /** Throws unless a caller's `tx` is an open transaction of this database. */
   checkTransaction(tx: unknown): void;
