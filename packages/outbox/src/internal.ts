@@ -52,3 +52,4 @@ export type {
   ParkedKeyStore,
   RelayStores,
 } from './store-contracts/relay-stores.js';
+export { throwUnreadFailure, watchOutcomes } from './messages/unread-failures.js';

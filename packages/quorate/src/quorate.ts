@@ -53,6 +53,7 @@ import type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } f
 import { databaseOf } from './database.js';
 import { drainAll } from './drain.js';
 import { namingEvents, observed } from './events.js';
+import { reportIgnoredOptions } from './ignored-options.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
 import { part } from './part-options.js';
@@ -122,6 +123,7 @@ export async function quorate(
     );
   const database = isSessionDatabase(given.db) ? given.db : inSchema(databaseOf(db), options.schema);
   const q = join(database, options);
+  reportIgnoredOptions(options);
   const { runtime = systemRuntime, onError, logger, waitForDatabase = false } = options;
   const report = errorReporter(runtime, options);
   const prepare = async (): Promise<void> => {

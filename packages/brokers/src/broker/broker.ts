@@ -5,7 +5,7 @@ import {
   type PublishOutcome,
   type Topics,
 } from '@quorate/outbox';
-import { stringifyPayload } from '@quorate/outbox/internal';
+import { stringifyPayload, watchOutcomes } from '@quorate/outbox/internal';
 import {
   errorReporter,
   type ErrorReportOptions,
@@ -50,6 +50,8 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
   /**
    * Publishes what a relay hands over: `createRelay({ db, publish: broker.publish })`. A message counts as published once
    * the broker has confirmed that it stored it, and keeps its id, so that an inbox lets it take effect once.
+   *
+   * It returns its failures. If a handler passes its message on and does not read the failure, the handler fails with it.
    */
   readonly publish: PublishBatch<T>;
   /**
@@ -154,7 +156,8 @@ export function createBroker<T extends object = Topics>(
         throw error;
       });
       publishes.answered(records, outcomes);
-      return outcomes;
+      // A copy of a message shares its headers.
+      return watchOutcomes(outcomes, () => [signal, ...records.map(({ headers }) => headers)]);
     },
     health: () => worstHealth(publishes.health(), ...[...subscriptions].map((one) => one.health())),
     async declare(topics, group, { orderBy } = {}) {

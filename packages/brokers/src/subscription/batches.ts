@@ -1,4 +1,5 @@
 import type { Topics } from '@quorate/outbox';
+import { throwUnreadFailure } from '@quorate/outbox/internal';
 import { type Deferred, deferred, functionOption, integerOption, linkSignals } from '@quorate/runtime';
 import {
   type ConsumerHandler,
@@ -80,10 +81,11 @@ export function batched<T extends object>(
 
   async function call(members: readonly Member<T>[]): Promise<void> {
     using any = linkSignals(...members.map(({ signal }) => signal));
-    await handler(
+    const result = await handler(
       members.map(({ message }) => message),
       any.signal,
     );
+    throwUnreadFailure(result, any.signal);
   }
 
   function plan(): void {

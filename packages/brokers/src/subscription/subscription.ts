@@ -8,6 +8,7 @@ import {
   processSpan,
   readPayload,
   setHistory,
+  throwUnreadFailure,
 } from '@quorate/outbox/internal';
 import {
   abortable,
@@ -373,12 +374,13 @@ export class GroupSubscription implements Subscription {
       setHistory(message, historyOf(signal));
       this.#checkStart(delivery);
       hasBegun = true;
-      await detached(() =>
+      const result = await detached(() =>
         withSpan(
           () => processSpan(record, this.#settings.group),
           () => this.#settings.handler(message as never, ending.signal),
         ),
       );
+      throwUnreadFailure(result, ending.signal);
       return undefined;
     } catch (error) {
       return { error };

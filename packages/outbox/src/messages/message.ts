@@ -4,6 +4,7 @@ import {
   describeError,
   identifierOption,
   InvalidOptionError,
+  numberOption,
   type Runtime,
 } from '@quorate/runtime';
 import { describeValue, isDate } from '@quorate/runtime/internal';
@@ -44,6 +45,8 @@ export type OutgoingMessage<T extends object = Topics> = {
      * @defaultValue at once
      */
     readonly deliverAt?: Date | number | undefined;
+    /** Sets `deliverAt` to this many milliseconds from now, by the clock of this process. */
+    readonly delayMs?: number | undefined;
     /**
      * Replaces the earlier messages of this topic with the same dedupe key that are scheduled, or wait for their turn or for
      * another attempt. With `deliverAt` this debounces. A message that a relay has fetched is still delivered. 1 to 255 bytes.
@@ -141,7 +144,7 @@ export function toRow(
     },
     bounds.maxHeaderBytes,
   );
-  const { priority = 'normal', deliverAt } = message;
+  const { priority = 'normal' } = message;
   return {
     id,
     topic,
@@ -151,13 +154,24 @@ export function toRow(
     payload,
     headers,
     priority: PRIORITIES[choiceOption(`${at}.priority`, priority, ['high', 'normal', 'low'])],
-    deliverAt: deliverAt === undefined ? undefined : timeOption(`${at}.deliverAt`, deliverAt),
+    deliverAt: dueTimeOf(message, at, runtime),
     dedupeKey,
   };
 }
 
 /** Later times are mistakes, such as microseconds for milliseconds. */
 const LAST_TIME = Date.UTC(2200, 0);
+
+function dueTimeOf(
+  { deliverAt, delayMs }: OutgoingMessage,
+  at: string,
+  clock: Pick<Runtime, 'now'>,
+): number | undefined {
+  if (deliverAt !== undefined) return timeOption(`${at}.deliverAt`, deliverAt);
+  if (delayMs === undefined || delayMs === 0) return undefined;
+  const now = clock.now();
+  return Math.ceil(now + numberOption(`${at}.delayMs`, delayMs, { max: LAST_TIME - now }));
+}
 
 /** Checks a time, and returns it as whole milliseconds since the Unix epoch. */
 export function timeOption(option: string, time: unknown): number {

@@ -39,7 +39,7 @@ import { slotOption } from '../log/slot.js';
 import { idSource, type OutgoingMessage, type Topics, toRow } from '../messages/message.js';
 import { DIALECTS } from '../database/plain-sql.js';
 import { checkPayload, type PayloadSchema } from '../messages/payload-schema.js';
-import { unknownFieldCheck } from './unknown-fields.js';
+import { delayCheck, unknownFieldCheck } from './unknown-fields.js';
 import { sendSpan } from '../messages/spans.js';
 import type { OutboxStatus } from '../store-contracts/admin-types.js';
 import { readStatus } from './status.js';
@@ -170,7 +170,9 @@ export function createOutbox(
   const { schemas, headers, onPublish } = options;
   if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
-  const checkFields = unknownFieldCheck(errorReporter(runtime, options));
+  const report = errorReporter(runtime, options);
+  const checkFields = unknownFieldCheck(report);
+  const checkDelay = delayCheck(runtime, report);
   const ids = idSource(runtime);
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
   const numbered = booleanOption('numbered', options.numbered ?? false);
@@ -219,6 +221,7 @@ export function createOutbox(
             const kept = store.keep(message.payload);
             if (kept !== undefined) row = { ...row, kept };
             checkFields(message);
+            checkDelay(message);
             if (slot !== undefined) checkLoggable(row, at);
             rows.push(row);
             if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));

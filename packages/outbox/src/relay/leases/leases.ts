@@ -7,6 +7,7 @@ import { LeaseLostError } from '../../errors.js';
 import { outboxEvents } from '../../events.js';
 import type { Failures } from '../options/failures.js';
 import { ServerHistory, historyOf, setHistory } from '../../database/history.js';
+import type { PeerCheck } from '../options/peer-check.js';
 import type {
   Fetched,
   Heartbeat,
@@ -48,6 +49,7 @@ export class LeaseKeeper<T extends object> {
   readonly #claims: Claims;
   readonly #readHistory: () => Promise<string>;
   readonly #topics: () => readonly string[] | null;
+  readonly #checkPeers: PeerCheck | undefined;
   readonly #runtime: Runtime;
   readonly #failures: Failures;
   readonly #owner: string;
@@ -74,6 +76,7 @@ export class LeaseKeeper<T extends object> {
     stores: RelayStores<T>,
     options: {
       readonly topics: () => readonly string[] | null;
+      readonly checkPeers?: PeerCheck | undefined;
       readonly runtime: Runtime;
       readonly failures: Failures;
       readonly owner: string;
@@ -85,6 +88,7 @@ export class LeaseKeeper<T extends object> {
     this.#claims = stores.claims;
     this.#readHistory = () => stores.readHistory();
     this.#topics = options.topics;
+    this.#checkPeers = options.checkPeers;
     this.#runtime = options.runtime;
     this.#failures = options.failures;
     this.#owner = options.owner;
@@ -243,6 +247,7 @@ export class LeaseKeeper<T extends object> {
     this.#renewed(sentAt);
 
     this.#hasSkipped = false;
+    this.#checkPeers?.(beat.relays);
     const wanted = planClaims({ owner: this.#owner, topics: this.#topics() }, beat.relays, beat.partitions);
     const acquired = await (wanted === undefined
       ? this.#takeShare(beat, signal)

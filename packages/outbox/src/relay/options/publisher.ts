@@ -4,6 +4,7 @@ import type { PublishOutcome } from '../../core/delivery.js';
 import { InvalidOutcomeError, NoHandlerError } from '../../errors.js';
 import type { Message, TopicMessage, Topics } from '../../messages/message.js';
 import { processSpan } from '../../messages/spans.js';
+import { throwUnreadFailure } from '../../messages/unread-failures.js';
 import type { Admission } from '../../store-contracts/relay-store.js';
 import type { HandlerTable, TopicSettings } from './topic-options.js';
 
@@ -114,7 +115,8 @@ async function callHandler(
     () => processSpan(message),
     () => (admission === undefined ? call() : admission.run(call)),
   );
-  await (limit === undefined ? handled : abortable(Promise.resolve(handled), limit.signal));
+  const result = await (limit === undefined ? handled : abortable(Promise.resolve(handled), limit.signal));
+  throwUnreadFailure(result, limit?.signal ?? signal, message.headers);
 }
 
 function isOutcome(value: unknown): value is PublishOutcome {

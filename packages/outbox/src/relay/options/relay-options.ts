@@ -24,6 +24,7 @@ import { hasStores } from '../../store-contracts/event-stores.js';
 import { Failures } from './failures.js';
 import type { Topics } from '../../messages/message.js';
 import { DIALECTS } from '../../database/plain-sql.js';
+import { type PeerCheck, peerCheck } from './peer-check.js';
 import { callBatch, callHandlers, type PublishBatch, type PublishCall } from './publisher.js';
 import { HandlerTable, type TopicHandlers } from './topic-options.js';
 
@@ -46,6 +47,11 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    * may be an object `{ handle, … }` with limits, attempts and a time limit of its own.
    */
   readonly publish: PublishBatch<T> | TopicHandlers<T>;
+  /**
+   * Beside one function as `publish`: the topics that are meant for the handlers of other relays. Any other topic that such a
+   * relay takes away is reported once as `TOPIC_TAKEN`.
+   */
+  readonly localTopics?: readonly string[];
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
   /**
@@ -159,6 +165,7 @@ export interface RelaySettings<T extends object> {
   readonly handlers: HandlerTable | undefined;
   /** The topics of the handlers, sorted; null if one function takes all. A program may add handlers at any time. */
   readonly topics: () => readonly string[] | null;
+  readonly checkPeers: PeerCheck | undefined;
   readonly shape: CallShape;
   readonly policy: RetryPolicy;
   readonly runtime: Runtime;
@@ -191,6 +198,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   optionNames('options', options, {
     db: true,
     publish: true,
+    localTopics: true,
     runtime: true,
     owner: true,
     leaseMs: true,
@@ -265,6 +273,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
         : callHandlers(handlers, turn, restoreContext),
     handlers,
     topics: () => handlers?.topics() ?? null,
+    checkPeers: peerCheck(options, errorReporter(runtime, options)),
     shape: {
       callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
       maxPerCall: batchSize,
