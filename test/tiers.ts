@@ -11,7 +11,7 @@ export type Project = 'unit' | 'simulation' | 'integration' | 'silence';
 const SLOW: readonly RegExp[] = [
   // Whole programs: the examples, but for one run of the demo, and the manual's snippets, and the data of all releases.
   /^examples\/.*\/integration\/(?!demo-run\.)/,
-  /^test\/integration\/(snippets|saga-stores|tutorial|three-processes|silence|chaos|bench|portable|schemas|schema-option|lint|releases|types)\./,
+  /^test\/integration\/(between-services|snippets|saga-stores|tutorial|three-processes|silence|chaos|bench|portable|schemas|schema-option|lint|releases|types)\./,
   /^packages\/(testing|nestjs|simulator)\/test\/integration\//,
   /^test\/integration\/(changed-files|soak|statement-texts)\./,
   /\/integration\/(browser|system)\./,

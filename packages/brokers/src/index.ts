@@ -23,3 +23,11 @@ export { memoryBroker } from './memory/memory-broker.js';
 export type { ConsumerHandler, ReceivedMessage, SubscribeOptions } from './subscription/subscribe-options.js';
 export type { Subscription } from './subscription/subscription.js';
 export { TopicLeases } from './groups/topic-leases.js';
+export { type BrokerLink, createBrokerLink, type LinkedRelayOptions } from './link/broker-link.js';
+export type {
+  BrokerLinkOptions,
+  SessionBrokerLinkOptions,
+  Subscriber,
+  SubscriberOptions,
+  Subscribers,
+} from './link/link-options.js';

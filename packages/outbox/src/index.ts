@@ -47,7 +47,7 @@ export {
   type OutboxOptions,
   type SessionOutboxOptions,
 } from './publish/outbox.js';
-export type { PayloadSchema } from './messages/payload-schema.js';
+export { type PayloadSchema, type PayloadSchemas, withOlderShape } from './messages/payload-schema.js';
 export { findPublished, replayPublished } from './admin/published-messages.js';
 export type { AsJson, KeepingValues, Kept } from './messages/json-values.js';
 export { topicAdmin } from './admin/topic-admin.js';

@@ -16,7 +16,7 @@ export { KEPT_RUNS, parseJob } from './jobs/job-format.js';
 export type { JobStore } from './store-contracts/job-store.js';
 export { headersOf, stringsOf } from './messages/headers.js';
 export { type ParsedPayload, parsePayload, payloadIn, stringifyPayload } from './messages/payload-json.js';
-export { checkPayload, readPayload } from './messages/payload-schema.js';
+export { checkPayload, readPayload, schemasOption } from './messages/payload-schema.js';
 export { processSpan } from './messages/spans.js';
 export { dedupeHash, DedupeState } from './publish/dedupe-keys.js';
 export { type TopicClaim, type Claims, SHARED } from './store-contracts/claims.js';
@@ -53,3 +53,9 @@ export type {
   RelayStores,
 } from './store-contracts/relay-stores.js';
 export { throwUnreadFailure, watchOutcomes } from './messages/unread-failures.js';
+export { hashKey } from './messages/message.js';
+export { type MessageTable, messageTable } from './publish/message-table.js';
+export { ROUTE_ROW, type RoutingOptions } from './publish/outbox.js';
+export { checkedHandlers, handlerEntries } from './relay/options/checked-handlers.js';
+export { ON_PEERS } from './relay/options/peer-check.js';
+export { hasStores } from './store-contracts/event-stores.js';

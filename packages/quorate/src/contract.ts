@@ -1,3 +1,4 @@
+import type { Broker, BrokerLinkOptions, Subscribers } from '@quorate/brokers';
 import type { Lease, LockBackend, Locks, Work } from '@quorate/distributed-lock';
 import type { OnceOptions } from '@quorate/distributed-lock/cron';
 import type { Inspector, InspectorOptions } from '@quorate/inspector';
@@ -35,17 +36,22 @@ import type { SessionDatabase, SessionOf } from './session-database.js';
 type Shared = 'db' | 'schema' | 'runtime' | 'onError' | 'logger';
 
 /** Options of {@link quorate}. */
-export interface QuorateOptions<Events extends object = Topics> extends ErrorReportOptions {
+export interface QuorateOptions<Events extends object = Topics>
+  extends
+    ErrorReportOptions,
+    Pick<BrokerLinkOptions<Events>, 'schemas' | 'publishes' | 'subscribes' | 'maxBacklog' | 'format'> {
   /** A pool of `pg` or `mysql2`, a database of `better-sqlite3`, or the result of any adapter of `quorate/sql`. It stays open. */
   readonly db: DatabaseClient;
   /** The name by which other services know this one, such as `orders`. All its replicas have the same, and it never changes. */
   readonly service?: string;
+  /** Carries the topics of `publishes` and `subscribes` between services. It needs `service`. Like `db`, it stays open. */
+  readonly broker?: Broker | Broker<NoInfer<Events>>;
   /**
    * Keeps the tables in this schema; on MySQL and SQLite it is a prefix. Give each service on a shared database its own.
    * @defaultValue that of `db`, or none
    */
   readonly schema?: string;
-  /** A handler for each topic that this service handles, or `{ handle, … }` with limits and retries of its own. Without any, no relay runs here. */
+  /** A handler for each topic that this service handles, or `{ handle, … }` with limits and retries of its own. Without any and without a broker, no relay runs here. */
   readonly events?: TopicHandlers<Events>;
   /** The sagas and TCCs of this service. */
   readonly sagas?: readonly AnyDefinition[];
@@ -101,7 +107,7 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   readonly db: SqlDatabase<Dialect>;
   readonly locks: Locks;
   readonly outbox: Outbox<Events>;
-  /** Undefined without handlers of events. */
+  /** Undefined without handlers of events and without a broker. */
   readonly relay: Relay | undefined;
   readonly coordinator: Coordinator;
   /** Shows the jobs and their last runs; runs, pauses and resumes them. */
@@ -139,11 +145,13 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
 export interface SessionQuorateOptions<
   Events extends object = Topics,
   Db extends SessionDatabase = SessionDatabase,
-> extends Omit<QuorateOptions<Events>, 'db' | 'schema' | 'events' | 'outbox' | 'relay'> {
+> extends Omit<QuorateOptions<Events>, 'db' | 'schema' | 'events' | 'subscribes' | 'outbox' | 'relay'> {
   /** The result of `mongoDatabase()` of `quorate/mongodb`. Its client stays open. */
   readonly db: Db;
   /** See {@link QuorateOptions.events}. Dates and MongoDB's own values arrive as they were given. */
   readonly events?: TopicHandlers<KeepingValues<Events>>;
+  /** The topics that come from the broker. A subscriber gets the session of its transaction. */
+  readonly subscribes?: Subscribers<NoInfer<Events>, SessionOf<Db>>;
   /** Further options of `createOutbox`. */
   readonly outbox?: Omit<SessionOutboxOptions<Events>, Shared | 'onPublish'>;
   /** Further options of `createRelay`. */

@@ -1,40 +1,149 @@
-/** The option `events` as the relay gets it. */
-import type { TopicHandlers } from '@quorate/outbox';
-import { InvalidOptionError } from '@quorate/runtime';
+/** The outbox and the relay of `quorate()`, with or without a broker. */
+import { type BrokerLink, createBrokerLink, type Subscribers } from '@quorate/brokers';
+import {
+  createOutbox,
+  createRelay,
+  type Inbox,
+  type Outbox,
+  type OutboxOptions,
+  type RelayOptions,
+  type TableRelay,
+  type TopicHandlers,
+} from '@quorate/outbox';
+import { checkedHandlers, handlerEntries, schemasOption } from '@quorate/outbox/internal';
+import { type ErrorReportOptions, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { placeOf } from './any-database.js';
+import type { QuorateOptions } from './contract.js';
+import { part } from './part-options.js';
+
+/** What the events get from the other parts. */
+export interface EventContext {
+  readonly db: SqlDatabase<Dialect>;
+  readonly shared: ErrorReportOptions & { readonly runtime: Runtime };
+  /** The options that `outbox` and `relay` may replace. */
+  readonly defaults: {
+    readonly outbox: Pick<OutboxOptions, 'headers' | 'notifyThrough'>;
+    readonly relay: Pick<RelayOptions, 'restoreContext' | 'sleepAfterMs'>;
+  };
+  readonly inbox: (consumer: string) => Inbox;
+  readonly onPublish: () => void;
+  /** Called when a handler or a subscriber has succeeded. */
+  readonly onHandled: () => unknown;
+}
+
+/** The parts for events. */
+export interface EventParts<Events extends object> {
+  readonly outbox: Outbox<Events>;
+  /** Makes a relay, unless it would have nothing to do. */
+  readonly relayOf: (events: TopicHandlers<Events> | undefined) => TableRelay | undefined;
+}
+
+/** Makes them. Nothing runs yet. */
+export function eventParts<Events extends object>(
+  options: QuorateOptions<Events>,
+  context: EventContext,
+): EventParts<Events> {
+  const { db, shared, defaults, onPublish, onHandled } = context;
+  const schemas = schemasOption(options.schemas);
+  if (schemas !== undefined && options.outbox?.schemas !== undefined)
+    throw new InvalidOptionError(
+      'outbox.schemas',
+      Object.keys(options.outbox.schemas),
+      'left out beside `schemas`',
+    );
+  const link = linkOf(options, context);
+  return {
+    outbox: part('outbox', options.outbox, (own) => {
+      const all = {
+        ...defaults.outbox,
+        ...own,
+        ...(schemas && { schemas }),
+        ...placeOf(db),
+        ...shared,
+        onPublish,
+      };
+      return link?.createOutbox(all) ?? createOutbox<Events>(all);
+    }),
+    relayOf(events = {}) {
+      const publish = observed<TopicHandlers<Events>>('events', events, onHandled);
+      if (link === undefined && Object.keys(publish).length === 0) return undefined;
+      return part('relay', options.relay, (own) => {
+        const all = { ...defaults.relay, ...own, ...shared, publish };
+        return namingTopics(
+          publish,
+          () =>
+            link?.createRelay(all) ??
+            createRelay<Events>({ ...all, db, publish: checkedHandlers(publish, schemas, db) }),
+        );
+      });
+    },
+  };
+}
+
+function linkOf<Events extends object>(
+  options: QuorateOptions<Events>,
+  { db, shared, inbox, onHandled }: EventContext,
+): BrokerLink<Events> | undefined {
+  const { service, broker, schemas, publishes, subscribes, maxBacklog, format } = options;
+  if (broker === undefined) {
+    const [needy] =
+      Object.entries({ publishes, subscribes, maxBacklog, format }).find(([, one]) => one !== undefined) ??
+      [];
+    if (needy === undefined) return undefined;
+    throw new InvalidOptionError(
+      'broker',
+      broker,
+      `given beside \`${needy}\`; in a test, use memoryBroker()`,
+    );
+  }
+  if (service === undefined)
+    throw new InvalidOptionError(
+      'service',
+      service,
+      `given beside \`broker\`: the name of this service, such as 'orders'`,
+    );
+  return createBrokerLink<Events>({
+    ...shared,
+    db,
+    service,
+    broker,
+    schemas,
+    publishes,
+    maxBacklog,
+    format,
+    subscribes: observed<Subscribers<Events>>('subscribes', subscribes ?? {}, onHandled),
+    inbox: () => inbox(service),
+  });
+}
 
 /** The handlers, each of which also calls `onHandled` when it has succeeded. */
-export function observed<Events extends object>(
-  events: unknown,
-  onHandled: () => unknown,
-): TopicHandlers<Events> {
-  if (typeof events !== 'object' || events === null || Array.isArray(events))
-    throw new InvalidOptionError('events', events, 'an object with a handler for each topic');
-  const observe = (option: string, handle: unknown, owner: object): unknown => {
-    if (typeof handle !== 'function') throw new InvalidOptionError(option, handle, 'a function');
-    return async (...args: unknown[]): Promise<unknown> => {
-      const result: unknown = await Reflect.apply(handle, owner, args);
+function observed<Handlers>(option: string, handlers: Handlers, onHandled: () => unknown): Handlers {
+  const entries = handlerEntries(option, handlers).map(([topic, given]) => {
+    const handle = async (...args: never[]): Promise<unknown> => {
+      const result = await given.handle(...args);
       onHandled();
       return result;
     };
-  };
-  const entries = Object.entries(events).map(([topic, given]: [string, unknown]) => [
-    topic,
-    typeof given === 'object' && given !== null
-      ? { ...given, handle: observe(`events.${topic}.handle`, Reflect.get(given, 'handle'), given) }
-      : observe(`events.${topic}`, given, events),
-  ]);
-  return Object.fromEntries(entries) as TopicHandlers<Events>;
+    return [topic, { ...given, handle }];
+  });
+  return Object.fromEntries(entries) as Handlers;
 }
 
 /** Makes a relay. An error names the option of a topic as the caller wrote it: `events.mail.concurrency`. */
-export function namingEvents<Relay>(create: () => Relay): Relay {
+function namingTopics(events: object, create: () => TableRelay): TableRelay {
   try {
     return create();
   } catch (error) {
     if (!(error instanceof InvalidOptionError)) throw error;
-    const [, topic, rest = ''] = /^publish\[("(?:[^"\\]|\\.)*")\](.*)$/s.exec(error.option) ?? [];
+    const [, quoted, rest = ''] = /^publish\[("(?:[^"\\]|\\.)*")\](.*)$/s.exec(error.option) ?? [];
     const expected = / must be (.*?), got /s.exec(error.message)?.[1];
-    if (topic === undefined || expected === undefined) throw error;
-    throw new InvalidOptionError(`events.${JSON.parse(topic) as string}${rest}`, error.value, expected);
+    if (quoted === undefined || expected === undefined) throw error;
+    const topic = JSON.parse(quoted) as string;
+    throw new InvalidOptionError(
+      `${Object.hasOwn(events, topic) ? 'events' : 'subscribes'}.${topic}${rest}`,
+      error.value,
+      expected,
+    );
   }
 }

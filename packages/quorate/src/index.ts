@@ -5,6 +5,7 @@ export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
 export type { SessionDatabase, SessionOf } from './session-database.js';
 export { type SharedQuorate, sharedQuorate, type SharedQuorateOptions } from './shared-quorate.js';
+export type { Subscribers } from '@quorate/brokers';
 // What a service writes its handlers, sagas and probes with.
 export {
   type AsJson,
@@ -14,6 +15,7 @@ export {
   SkipTickError,
   type Tick,
   type TopicMessage,
+  withOlderShape,
   withPayloadSchema,
 } from '@quorate/outbox';
 export { type DrainOptions, type DrainResult, healthHandler, QuorateError } from '@quorate/runtime';

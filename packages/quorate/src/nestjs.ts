@@ -1,4 +1,5 @@
 import { QuorateModule } from '@quorate/nestjs';
+import type { Topics } from '@quorate/outbox';
 import { quorate, type QuorateOptions } from 'quorate';
 
 export {
@@ -19,7 +20,10 @@ export {
 export type { AsJson, Outbox, Quorate, TopicMessage } from 'quorate';
 
 /** Options of {@link quorateModule}: those of `quorate()`. Handlers of events are methods with `OnOutboxEvent`. */
-export interface QuorateModuleOptions extends Omit<QuorateOptions, 'events' | 'start'> {
+export interface QuorateModuleOptions<Events extends object = Topics> extends Omit<
+  QuorateOptions<Events>,
+  'events' | 'start'
+> {
   /** Runs when everything is closed: end the pool here. */
   readonly onClosed?: () => unknown;
 }
@@ -27,21 +31,29 @@ export interface QuorateModuleOptions extends Omit<QuorateOptions, 'events' | 's
 type AsyncOptions = Parameters<typeof QuorateModule.forRootAsync>[0];
 
 /** Options of {@link quorateModule} that come from other providers, such as a ConfigService. */
-export interface QuorateModuleFactory extends Pick<AsyncOptions, 'imports' | 'inject'> {
+export interface QuorateModuleFactory<Events extends object = Topics> extends Pick<
+  AsyncOptions,
+  'imports' | 'inject'
+> {
   /** Makes the options from the providers that `inject` names. */
-  readonly useFactory: (...injected: never[]) => QuorateModuleOptions | Promise<QuorateModuleOptions>;
+  readonly useFactory: (
+    ...injected: never[]
+  ) => QuorateModuleOptions<Events> | Promise<QuorateModuleOptions<Events>>;
 }
 
 /** `quorate()` as a module of a NestJS application, which starts and closes it. Inject it as `QUORATE`, or its parts. */
-export function quorateModule(
-  given: QuorateModuleOptions | QuorateModuleFactory,
+export function quorateModule<Events extends object = Topics>(
+  given: QuorateModuleOptions<Events> | QuorateModuleFactory<Events>,
 ): ReturnType<typeof QuorateModule.forRootAsync> {
-  const factory: QuorateModuleFactory = 'useFactory' in given ? given : { useFactory: () => given };
+  const factory: QuorateModuleFactory<Events> = 'useFactory' in given ? given : { useFactory: () => given };
   return QuorateModule.forRootAsync({
     ...factory,
     useFactory: async (...injected: unknown[]) => {
       const { onClosed, ...options } = await factory.useFactory(...(injected as never[]));
-      return { quorate: await quorate({ ...options, start: false }), ...(onClosed && { onClosed }) };
+      return {
+        quorate: await quorate({ ...(options as QuorateOptions), start: false }),
+        ...(onClosed && { onClosed }),
+      };
     },
   });
 }

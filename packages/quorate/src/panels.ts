@@ -9,13 +9,14 @@ import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { transactionPanel } from '@quorate/inspector/transactions';
 import type { Broker } from '@quorate/brokers';
-import { type JobAdmin, jobAdmin } from '@quorate/outbox';
+import { findMessages, type JobAdmin, jobAdmin } from '@quorate/outbox';
 import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, qualify, textOf } from '@quorate/sql/internal';
 import type { Coordinator } from '@quorate/tcc-saga';
 import type { AnyDatabase } from './any-database.js';
 import { storesOf } from './own-stores.js';
+import { RETENTION_JOB } from './retention.js';
 import { isSessionDatabase } from './session-database.js';
 
 /** The parts whose tables are there. */
@@ -29,31 +30,63 @@ export interface Shown {
   readonly locks: Locks | undefined;
   /** Whether `locks` are lease rows of `db`, whose keys can be listed. */
   readonly hasLeaseRows: boolean;
+  /** @defaultValue on PostgreSQL, the queue in `db` */
+  readonly broker?: Broker | undefined;
+  /** False if this process handles no events, or has no sagas. The part then gets a tab only if its tables have rows. */
+  readonly hasRelay?: boolean;
+  readonly hasSagas?: boolean;
 }
 
 const LIMITS = { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 };
 
 /** Sagas, outbox, jobs and locks; transactions in doubt; on PostgreSQL also the groups of its queue, and trials. */
 export function databasePanels(shown: Shown): Panel[] {
-  const { db, runtime, hasOutbox, jobs, coordinator, locks, hasLeaseRows } = shown;
+  const { db, runtime, hasOutbox, jobs, coordinator, locks, hasLeaseRows, broker } = shown;
   const panels: Panel[] = [];
-  if (coordinator !== undefined) panels.push(sagaPanel(coordinator));
+  if (coordinator !== undefined)
+    panels.push({
+      ...sagaPanel(coordinator),
+      isUsed: async () => shown.hasSagas !== false || (await coordinator.list({ limit: 1 })).length > 0,
+    });
+  if (hasOutbox) {
+    const tables = isSessionDatabase(db) ? db : boundedDatabase(db, LIMITS);
+    const admin = jobs ?? jobAdmin(db);
+    panels.push(
+      {
+        ...outboxPanel(tables, { runtime }),
+        isUsed: async () => shown.hasRelay !== false || (await findMessages(tables, { limit: 1 })).length > 0,
+      },
+      {
+        ...jobPanel(admin),
+        isUsed: async () => (await admin.list()).some(({ name }) => name !== RETENTION_JOB),
+      },
+    );
+  }
+  if (broker !== undefined) panels.push(usedIfFilled(groupPanel(broker)));
   if (isSessionDatabase(db)) {
     const discover = (): Promise<string[]> => storesOf(db).heldKeys();
-    if (hasOutbox) panels.push(outboxPanel(db, { runtime }), jobPanel(jobs ?? jobAdmin(db)));
     if (locks !== undefined) panels.push(lockPanel(locks, { runtime, ...(hasLeaseRows && { discover }) }));
     return panels;
   }
   const bounded = boundedDatabase(db, LIMITS);
   const server = db as SqlDatabase;
-  if (hasOutbox) panels.push(outboxPanel(bounded, { runtime }), jobPanel(jobs ?? jobAdmin(db)));
-  if (db.dialect === 'postgres')
-    panels.push(groupPanel({ group: groupsOnDemand(server, runtime), groups: () => queueGroups(bounded) }));
+  if (db.dialect === 'postgres' && broker === undefined)
+    panels.push(
+      usedIfFilled(
+        groupPanel({ group: groupsOnDemand(server, runtime), groups: () => queueGroups(bounded) }),
+      ),
+    );
   if (locks !== undefined)
     panels.push(lockPanel(locks, { runtime, ...(hasLeaseRows && { discover: () => heldKeys(bounded) }) }));
-  if (db.dialect !== 'sqlite') panels.push(transactionPanel([bounded as SqlDatabase], { runtime }));
-  if (db.dialect === 'postgres') panels.push(trialPanel(() => configurations(server, bounded, runtime)));
+  if (db.dialect !== 'sqlite')
+    panels.push(usedIfFilled(transactionPanel([bounded as SqlDatabase], { runtime })));
+  if (db.dialect === 'postgres')
+    panels.push(usedIfFilled(trialPanel(() => configurations(server, bounded, runtime))));
   return panels;
+}
+
+function usedIfFilled(panel: Panel): Panel {
+  return { ...panel, isUsed: async () => (await panel.read({ after: undefined, limit: 1 })).rows.length > 0 };
 }
 
 /** Asks first, because a statement that fails at each refresh would fill the server's log. */

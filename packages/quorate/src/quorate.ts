@@ -3,15 +3,7 @@ import { once, stopJobs } from '@quorate/distributed-lock/cron';
 import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
 import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
 import { createInspector, eventFeed, type Inspector } from '@quorate/inspector';
-import {
-  createOutbox,
-  createRelay,
-  createScheduler,
-  type TableRelay,
-  topicAdmin,
-  type TopicHandlers,
-  type Topics,
-} from '@quorate/outbox';
+import { createScheduler, type TableRelay, topicAdmin, type Topics } from '@quorate/outbox';
 import {
   booleanOption,
   type DrainOptions,
@@ -47,12 +39,12 @@ import {
   whereTablesAre,
 } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
-import { type AnyDatabase, asSql, placeOf } from './any-database.js';
+import { type AnyDatabase, asSql } from './any-database.js';
 import { storesOf } from './own-stores.js';
 import type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
 import { drainAll } from './drain.js';
-import { namingEvents, observed } from './events.js';
+import { eventParts } from './events.js';
 import { reportIgnoredOptions } from './ignored-options.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
@@ -66,6 +58,12 @@ import { missingMigrations, tablesOf } from './tables.js';
 const OPTIONS = {
   db: true,
   service: true,
+  broker: true,
+  schemas: true,
+  publishes: true,
+  subscribes: true,
+  maxBacklog: true,
+  format: true,
   schema: true,
   events: true,
   sagas: true,
@@ -145,11 +143,24 @@ export async function quorate(
       },
     });
     if (start) await q.start();
+    else if (migrates) await declareGroup(options, report);
     return q;
   } catch (error) {
     await q.close();
     throw error;
   }
+}
+
+/** Makes the broker keep events for a service that starts later, or only drains. Both of those try again. */
+async function declareGroup(
+  { broker, service = '', subscribes }: QuorateOptions,
+  report: ErrorReporter,
+): Promise<void> {
+  const topics = Object.keys(subscribes ?? {});
+  if (topics.length > 0)
+    await broker
+      ?.declare(topics, service)
+      .catch((error: unknown) => report(error, `declaring the group on ${broker.name} failed`));
 }
 
 /** Refuses a client with which nothing would work, and reports one that changes only some text. */
@@ -194,16 +205,6 @@ function join<Events extends object>(
     ...shared,
     client: lockClient(runtime),
   });
-  const outbox = part('outbox', options.outbox, (own) =>
-    createOutbox<Events>({
-      ...stores,
-      ...(hints && { notifyThrough: db }),
-      ...own,
-      ...placeOf(db),
-      ...shared,
-      onPublish: () => relay?.expect(),
-    }),
-  );
   const coordinator = part('coordinator', options.coordinator, (own) =>
     createCoordinator({
       ...stores,
@@ -240,14 +241,19 @@ function join<Events extends object>(
   );
 
   let handled = 0;
-  const relayOf = (events: TopicHandlers<Events> = {}): TableRelay | undefined => {
-    const publish = observed(events, () => handled++);
-    if (Object.keys(publish).length === 0) return undefined;
-    return part('relay', options.relay, (own) =>
-      namingEvents(() => createRelay<Events>({ ...restores, ...sleeps, ...own, ...shared, db, publish })),
-    );
-  };
-  let relay = relayOf(options.events);
+  const { outbox, relayOf } = eventParts(options, {
+    db,
+    shared,
+    defaults: {
+      outbox: { ...stores, ...(hints && { notifyThrough: db }) },
+      relay: { ...restores, ...sleeps },
+    },
+    inbox: (consumer) => inboxes.use(consumer),
+    onPublish: () => relay?.expect(),
+    onHandled: () => handled++,
+  });
+  let relay: TableRelay | undefined = relayOf(options.events);
+  const hasHandlers = Object.keys(options.events ?? {}).length > 0;
   let closed: Promise<void> | undefined;
   let hasStarted = false;
   /** A replica that only serves requests never starts its workers, and is ready without them. */
@@ -293,18 +299,32 @@ function join<Events extends object>(
     once: (name, work, onceOptions) => once(locks, name, work, onceOptions),
     inspector({ panels = [], parts, ...rest }) {
       refuseWhenClosed();
+      const { broker, service } = options as QuorateOptions;
       const hasLeaseRows = options.lockBackend === undefined;
       const own = [
-        ...databasePanels({ db, runtime, hasOutbox: true, jobs, coordinator, locks, hasLeaseRows }),
+        ...databasePanels({
+          db,
+          runtime,
+          hasOutbox: true,
+          jobs,
+          coordinator,
+          locks,
+          hasLeaseRows,
+          broker,
+          hasRelay: relay !== undefined,
+          hasSagas: sagas.length > 0,
+        }),
         eventFeed({ runtime }),
       ];
       const inspector = createInspector({
+        ...(service !== undefined && { service }),
         ...rest,
         // A panel of the user's takes the place of ours with its name.
         panels: [...own.filter(({ name }) => !panels.some((one) => one.name === name)), ...panels],
         parts: {
           Coordinator: { health: () => workerHealth(coordinator) },
           Relay: { health: () => workerHealth(relay) },
+          ...(broker && { Broker: broker }),
           Scheduler: { health: () => workerHealth(jobs) },
           'Lock backend': locks,
           ...parts,
@@ -315,9 +335,9 @@ function join<Events extends object>(
     },
     async start(events) {
       refuseWhenClosed();
-      if (events !== undefined && relay !== undefined)
+      if (events !== undefined && (hasHandlers || (hasStarted && relay !== undefined)))
         throw new InvalidOptionError('events', Object.keys(events), 'given once: as an option, or to start');
-      relay ??= relayOf(events);
+      if (events !== undefined) relay = relayOf(events);
       hasStarted = true;
       reminder?.cancel();
       // Nothing waits for the database after the relay has started, so no handler runs before the caller has the result.

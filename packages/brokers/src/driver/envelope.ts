@@ -1,8 +1,33 @@
 import { payloadIn, stringifyPayload, stringsOf } from '@quorate/outbox/internal';
 import type { BrokerRecord } from '../contract.js';
 
+/** Has the value `cloudevents` if the payload is a whole CloudEvent, which needs no envelope. */
+export const FORMAT_HEADER = 'quorate-format';
+/** The media type of such a payload. */
+export const CLOUD_EVENT_TYPE = 'application/cloudevents+json';
+
+/** The body of a message that came without an envelope. */
+export interface ForeignBody {
+  readonly text: string;
+  /** Whether the broker does not tell its topic either. */
+  readonly lacksTopic?: boolean;
+}
+
+const FOREIGN = Symbol.for('@quorate/brokers#foreignBody');
+
+/** Notes on a record the body that it was made of. Copies and comparisons do not see the note. */
+export function withForeignBody(record: BrokerRecord, body: ForeignBody): BrokerRecord {
+  return Object.defineProperty(record, FOREIGN, { value: body });
+}
+
+/** The body that {@link withForeignBody} has noted. */
+export function foreignBodyOf(record: BrokerRecord): ForeignBody | undefined {
+  return (record as { readonly [FOREIGN]?: ForeignBody })[FOREIGN];
+}
+
 /** A message as one JSON text, for brokers that carry no headers. */
 export function toEnvelope({ id, key, createdAt, headers, payload }: BrokerRecord): string {
+  if (headers[FORMAT_HEADER] === 'cloudevents') return payload;
   // The payload is JSON already.
   return `${JSON.stringify({ id, key, createdAt, headers }).slice(0, -1)},"payload":${payload}}`;
 }
@@ -16,7 +41,10 @@ export function fromEnvelope(bytes: Uint8Array, topic: string): BrokerRecord {
   } catch {
     // No JSON, or a payload that is nested too deeply to be written again.
   }
-  return { id: '', topic, key: '', payload: JSON.stringify(text), headers: {}, createdAt: 0 };
+  return withForeignBody(
+    { id: '', topic, key: '', payload: JSON.stringify(text), headers: {}, createdAt: 0 },
+    { text },
+  );
 }
 
 function readEnvelope(text: string, topic: string): BrokerRecord | undefined {
@@ -25,7 +53,7 @@ function readEnvelope(text: string, topic: string): BrokerRecord | undefined {
     typeof parsed === 'object' && parsed !== null ? parsed : {}
   ) as Readonly<Record<string, unknown>>;
   if (typeof id !== 'string' || typeof key !== 'string') return undefined;
-  return {
+  const record = {
     id,
     topic,
     key,
@@ -33,4 +61,6 @@ function readEnvelope(text: string, topic: string): BrokerRecord | undefined {
     headers: stringsOf(headers),
     createdAt: typeof createdAt === 'number' ? createdAt : 0,
   };
+  // Plain JSON may well have an id and a key of its own.
+  return payload === undefined ? withForeignBody(record, { text }) : record;
 }

@@ -1,6 +1,7 @@
 // A record as a message of AMQP, and back.
 import type { BrokerRecord } from '@quorate/brokers';
 import { stringsOf } from '@quorate/outbox/internal';
+import { CLOUD_EVENT_TYPE, FORMAT_HEADER } from '../driver/envelope.js';
 import type { AmqpMessage } from './line.js';
 
 const KEY_HEADER = 'quorate-key';
@@ -25,7 +26,7 @@ export function propertiesOf(record: BrokerRecord): object {
     messageId: record.id,
     type: record.topic,
     timestamp: Math.floor(record.createdAt / 1_000),
-    contentType: 'application/json',
+    contentType: record.headers[FORMAT_HEADER] === 'cloudevents' ? CLOUD_EVENT_TYPE : 'application/json',
     persistent: true,
     headers: {
       ...renamed(record.headers, (name) =>

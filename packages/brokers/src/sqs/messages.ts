@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { BrokerRecord } from '@quorate/brokers';
 import { randomId, type Runtime } from '@quorate/runtime';
-import { fromEnvelope, toEnvelope } from '../driver/envelope.js';
+import { fromEnvelope, toEnvelope, withForeignBody } from '../driver/envelope.js';
 
 /** The most that SNS takes by default, in one message and in one batch. */
 export const MAX_BODY_BYTES = 262_144;
@@ -42,12 +42,21 @@ export function fromBody(body: string, fallbackTopic: string): BrokerRecord {
   // A subscription without raw delivery wraps the body.
   const inner = outer['Type'] === 'Notification' ? outer['Message'] : undefined;
   const text = typeof inner === 'string' ? inner : body;
-  const { topic } = text === body ? outer : fieldsOf(text);
+  const { topic, quorateheaders } = text === body ? outer : fieldsOf(text);
   if (typeof topic === 'string') {
     const record = fromEnvelope(Buffer.from(text), topic);
-    if (record.id !== '') return record;
+    // A CloudEvent of a link names its topic too.
+    if (record.id !== '' || quorateheaders !== undefined) return record;
   }
-  return { id: '', topic: fallbackTopic, key: '', payload: JSON.stringify(text), headers: {}, createdAt: 0 };
+  const foreign = {
+    id: '',
+    topic: fallbackTopic,
+    key: '',
+    payload: JSON.stringify(text),
+    headers: {},
+    createdAt: 0,
+  };
+  return withForeignBody(foreign, { text, lacksTopic: true });
 }
 
 /** The fields of a JSON object; none of any other text. */

@@ -11,6 +11,7 @@ import {
   optionNames,
 } from '@quorate/runtime';
 import { backoffOptions, overdueOption } from '@quorate/runtime/internal';
+import type { BrokerRecord } from '../contract.js';
 
 /** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
 export type ReceivedMessage<T extends object = Topics> = {
@@ -81,6 +82,15 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   readonly schemas?: { readonly [K in keyof T & string]?: PayloadSchema<T[K]> };
 }
 
+/** Names the option of a subscription that only stores its messages. Registered, because a broker may come from another bundle. */
+export const READ_RECORD = Symbol.for('@quorate/brokers#readRecord');
+
+/** That option. No code of the user runs in such a subscription, so it has no spans and no notes on crashes. */
+export interface StoringOptions {
+  /** Replaces each record as it arrives. Must not throw. */
+  readonly [READ_RECORD]?: (record: BrokerRecord) => BrokerRecord;
+}
+
 /** Options with every default in place. */
 export interface SubscribeSettings {
   readonly group: string;
@@ -95,6 +105,7 @@ export interface SubscribeSettings {
   readonly growth: BackoffOptions;
   readonly deadLetter: string;
   readonly schemas: Readonly<Record<string, PayloadSchema | undefined>>;
+  readonly readRecord: StoringOptions[typeof READ_RECORD];
   readonly reporting: ErrorReportOptions;
 }
 
@@ -150,6 +161,7 @@ export function subscribeSettings<T extends object>(
     growth: backoffOptions(options.retry, { minMs: 100, maxMs: 30_000 }),
     deadLetter: identifierOption('deadLetter', options.deadLetter ?? `${group}.dead`),
     schemas: options.schemas ?? {},
+    readRecord: (options as StoringOptions)[READ_RECORD],
     reporting: { onError: options.onError, logger: options.logger },
   };
 }

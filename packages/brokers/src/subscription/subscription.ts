@@ -130,7 +130,7 @@ export class GroupSubscription implements Subscription {
     this.#quarantine = new Quarantine(runtime, () => {
       this.#admit();
     });
-    const record = crashRecord(driver, settings.group);
+    const record = settings.readRecord === undefined ? crashRecord(driver, settings.group) : undefined;
     this.#crashes =
       record &&
       new CrashNotes(record, {
@@ -170,7 +170,8 @@ export class GroupSubscription implements Subscription {
         this.#held.onUnblocked = wake;
       },
       deliver: (delivery) => {
-        this.#accept(delivery);
+        const record = this.#settings.readRecord?.(delivery.record);
+        this.#accept(record === undefined ? delivery : { ...delivery, record });
       },
       failed: (error) => {
         this.#report(
@@ -374,11 +375,10 @@ export class GroupSubscription implements Subscription {
       setHistory(message, historyOf(signal));
       this.#checkStart(delivery);
       hasBegun = true;
+      const { handler, group, readRecord } = this.#settings;
+      const call = (): unknown => handler(message as never, ending.signal);
       const result = await detached(() =>
-        withSpan(
-          () => processSpan(record, this.#settings.group),
-          () => this.#settings.handler(message as never, ending.signal),
-        ),
+        readRecord === undefined ? withSpan(() => processSpan(record, group), call) : call(),
       );
       throwUnreadFailure(result, ending.signal);
       return undefined;

@@ -70,6 +70,13 @@ export function adminStore(statements: Statements): AdminStore {
     pausedTopics: leases,
     status: () => status(statements, leases),
     countMessages: (withinMs) => countMessages(statements, withinMs),
+    async countPending(topics) {
+      const [counted] = await statements.aggregate<{ n: number }>(WHAT, BY.queue, [
+        { $match: { rank: EXISTS, topic: { $in: topics } } },
+        { $count: 'n' },
+      ]);
+      return counted?.n ?? 0;
+    },
     findMessages: (options) => findMessages(statements, options),
     listDead: (topic, after, limit) => listDead(statements, topic, after, limit),
     redrive: async (ids) => {

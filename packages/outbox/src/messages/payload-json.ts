@@ -29,13 +29,13 @@ export function stringifyPayload({ payload, payloadJson }: ParsedPayload): strin
   return payloadJson !== undefined && JSON.stringify(JSON.parse(payloadJson)) === json ? payloadJson : json;
 }
 
-/** The member `payload` of a JSON object, given its text and what that was parsed to. */
-export function payloadIn(json: string, parsed: unknown): ParsedPayload {
+/** A member of a JSON object, given its text and what that was parsed to. */
+export function payloadIn(json: string, parsed: unknown, member = 'payload'): ParsedPayload {
   if (isExact(json)) return { payload: parsed ?? null };
   let [depth, previous, found] = [0, '', 'null'];
   let start: number | undefined;
   for (const { 0: token, index } of json.matchAll(TOKENS)) {
-    if (depth === 1 && token === ':' && JSON.parse(previous) === 'payload') start = index + 1;
+    if (depth === 1 && token === ':' && JSON.parse(previous) === member) start = index + 1;
     if (depth === 1 && start !== undefined && (token === ',' || token === '}'))
       [found, start] = [json.slice(start, index), undefined];
     if (token === '{' || token === '[') depth++;

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import { functionOption, InvalidOptionError } from '@quorate/runtime';
 import { validate } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
 
@@ -11,12 +12,56 @@ export interface PayloadSchema<Output = unknown> {
   };
 }
 
+/** A schema for each topic. */
+export type PayloadSchemas<T extends object = Record<string, unknown>> = {
+  readonly [K in keyof T]: PayloadSchema<T[K]>;
+};
+
 type SchemaResult<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
 
 interface SchemaIssue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+/** Returns `schema` if it follows Standard Schema, else throws `InvalidOptionError`. */
+export function payloadSchemaOption<Schema>(option: string, schema: Schema): Schema {
+  if (typeof (schema as Partial<PayloadSchema> | undefined)?.['~standard']?.validate !== 'function')
+    throw new InvalidOptionError(option, schema, 'a schema that follows Standard Schema, such as one of Zod');
+  return schema;
+}
+
+/** Checks an option `schemas`. */
+export function schemasOption<Schemas>(schemas: Schemas): Schemas {
+  if (schemas === undefined) return schemas;
+  if (typeof schemas !== 'object' || schemas === null)
+    throw new InvalidOptionError('schemas', schemas, 'an object with a schema for each topic');
+  for (const [topic, schema] of Object.entries(schemas)) payloadSchemaOption(`schemas.${topic}`, schema);
+  return schemas;
+}
+
+/**
+ * A schema that also accepts an older shape of a payload, and converts it. `current` is tried first, and a payload that fits
+ * neither gets its complaints. For a third shape, pass the result as `older`.
+ */
+export function withOlderShape<Current, Older>(
+  current: PayloadSchema<Current>,
+  older: PayloadSchema<Older>,
+  convert: (payload: Older) => NoInfer<Current>,
+): PayloadSchema<Current> {
+  payloadSchemaOption('current', current);
+  payloadSchemaOption('older', older);
+  functionOption('convert', convert);
+  const read = async (payload: unknown): Promise<SchemaResult<Current>> => {
+    const asCurrent = await readPayload(current, payload);
+    if (asCurrent.problem === undefined) return { value: asCurrent.value as Current };
+    const asOlder = await readPayload(older, payload);
+    return asOlder.problem === undefined
+      ? { value: convert(asOlder.value as Older) }
+      : { issues: asCurrent.issues };
+  };
+  return { '~standard': { version: 1, vendor: 'quorate', validate: read } };
 }
 
 /**

@@ -136,6 +136,14 @@ export interface Outbox<
   status(connection: Db): Promise<OutboxStatus>;
 }
 
+/** Names the option by which a link to a broker chooses the rows of a message. */
+export const ROUTE_ROW = Symbol.for('@quorate/outbox#routeRow');
+
+/** That option. */
+export interface RoutingOptions {
+  readonly [ROUTE_ROW]?: (row: StoredRow) => StoredRow[];
+}
+
 /** The most messages of one call: it bounds the statement that goes over the wire. */
 const MAX_MESSAGES = 10_000;
 
@@ -168,6 +176,7 @@ export function createOutbox(
     logger: true,
   });
   const { schemas, headers, onPublish } = options;
+  const route = (options as RoutingOptions)[ROUTE_ROW];
   if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
   const report = errorReporter(runtime, options);
@@ -227,7 +236,7 @@ export function createOutbox(
             if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));
           }
           if (numbered) rows = await numberMessages((...args) => store.count(tx, ...args), rows, runtime);
-          await store.insert(tx, rows, order === 'commit');
+          await store.insert(tx, route === undefined ? rows : rows.flatMap(route), order === 'commit');
           onPublish?.();
           return rows.map(({ id }) => id);
         },

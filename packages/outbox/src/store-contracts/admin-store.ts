@@ -33,6 +33,8 @@ export interface AdminStore {
   readonly pausedTopics: PausedTopicStore;
   status(): Promise<OutboxStatus>;
   countMessages(withinMs: number | undefined): Promise<MessageCount[]>;
+  /** Counts the messages of the topics that are neither scheduled nor dead. */
+  countPending(topics: readonly string[]): Promise<number>;
   findMessages(options: FindMessagesOptions & { readonly limit: number }): Promise<FoundMessage[]>;
   listDead(topic: string | undefined, after: DeadPlace, limit: number): Promise<DeadMessage[]>;
   redrive(ids: readonly string[]): Promise<number>;

@@ -1,7 +1,7 @@
-import { functionOption, InvalidOptionError } from '@quorate/runtime';
+import { functionOption } from '@quorate/runtime';
 import { historyOf, setHistory } from '../../database/history.js';
 import type { TopicMessage } from '../../messages/message.js';
-import { type PayloadSchema, readPayload } from '../../messages/payload-schema.js';
+import { type PayloadSchema, payloadSchemaOption, readPayload } from '../../messages/payload-schema.js';
 import { NonRetryableError } from '../../retry-errors.js';
 
 /**
@@ -12,12 +12,7 @@ export function withPayloadSchema<Payload, K extends string = string>(
   schema: PayloadSchema<Payload>,
   handle: (message: TopicMessage<K, Payload>, signal: AbortSignal) => unknown,
 ): (message: TopicMessage<K, unknown>, signal: AbortSignal) => Promise<unknown> {
-  if (typeof (schema as Partial<PayloadSchema> | undefined)?.['~standard']?.validate !== 'function')
-    throw new InvalidOptionError(
-      'schema',
-      schema,
-      'a schema that follows Standard Schema, such as one of Zod',
-    );
+  payloadSchemaOption('schema', schema);
   functionOption('handle', handle);
   return async (message, signal) => {
     const checked = await readPayload(schema, message.payload);

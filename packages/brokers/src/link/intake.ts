@@ -1,0 +1,253 @@
+/**
+ * Moves events from the broker into the service's own tables. A batch is acknowledged once it has committed there.
+ *
+ * No code of the user runs here, and copies are not dropped here: the relay and the inbox do both. One batch is stored at a time,
+ * with at most one message of each key, so the rows of a key are in the broker's order.
+ *
+ * Waits are in real time, because a broker does not follow the clock of a test.
+ */
+import { type MessageTable, neverBegan, type StoredRow } from '@quorate/outbox/internal';
+import {
+  errorCode,
+  type Health,
+  InvalidOptionError,
+  linkSignals,
+  retry,
+  sleep,
+  systemRuntime,
+} from '@quorate/runtime';
+import {
+  CLOSE_GRACE_MS,
+  describeValue,
+  HealthTracker,
+  isOutage,
+  settleWithin,
+} from '@quorate/runtime/internal';
+import { BrokerError, UnusableMessageError } from '../errors.js';
+import { READ_RECORD, type ReceivedMessage, type StoringOptions } from '../subscription/subscribe-options.js';
+import type { BatchOptions } from '../subscription/batches.js';
+import type { Subscription } from '../subscription/subscription.js';
+import { readRecord } from './formats.js';
+import type { LinkSettings } from './link-options.js';
+import { receivedRow } from './routes.js';
+
+const MAX_BATCH = 250;
+/** The largest payload that all databases take, and the most that is stored in one transaction. */
+const MAX_BYTES = 4 * 2 ** 20;
+/** The backlog is counted again after this many messages, because other replicas may add to it. */
+const RECOUNT_AFTER = 1_000;
+const FULL_POLL_MS = 200;
+/** A backlog that is full for a shorter time is ordinary back pressure. */
+const FULL_FOR_MS = 10_000;
+/** How long a start waits for the broker. */
+const START_WAIT_MS = 10_000;
+/** The silence after which a drain stops waiting for a broker that has no count of its messages, or gives them to another replica. */
+const QUIET_MS = 2_000;
+const DRAIN_POLL_MS = 10;
+
+/** One membership in the service's consumer group. */
+export class Intake {
+  /** The number of messages that it has stored. */
+  stored = 0;
+  readonly #settings: LinkSettings;
+  readonly #topics: readonly string[];
+  readonly #table: MessageTable;
+  readonly #onStored: () => void;
+  readonly #health: HealthTracker;
+  readonly #closing = new AbortController();
+  #subscription: Promise<Subscription> | undefined;
+  /** The messages that may be stored before the next count. */
+  #room = 0;
+  #storeFailure: { readonly error: unknown } | undefined;
+
+  constructor(settings: LinkSettings, table: MessageTable, onStored: () => void) {
+    this.#settings = settings;
+    this.#topics = [...settings.subscribes.keys()];
+    this.#table = table;
+    this.#onStored = onStored;
+    this.#health = new HealthTracker(settings.runtime);
+  }
+
+  /** Resolves after the first attempt to subscribe. Further ones follow in the background, so a service starts without its broker. */
+  async start(): Promise<void> {
+    const { broker, report } = this.#settings;
+    const { signal } = this.#closing;
+    this.#health.failed(
+      new BrokerError('BROKER_UNAVAILABLE', `${broker.name} has not confirmed the subscription yet`),
+    );
+    const first = this.#subscribe();
+    retry(systemRuntime, () => this.#subscribe(), {
+      attempts: Infinity,
+      maxMs: 5_000,
+      signal,
+      onRetry: (error) => {
+        this.#health.failed(error);
+        report(error, `subscribing on ${broker.name} failed, and will be repeated`);
+      },
+    }).then(
+      () => this.#health.succeeded(),
+      () => undefined,
+    );
+    if (!(await settleWithin(systemRuntime, START_WAIT_MS, Promise.allSettled([first])))) return;
+    await first.then(
+      () => this.#health.succeeded(),
+      (error: unknown) => {
+        if (
+          error instanceof InvalidOptionError ||
+          ['BROKER_CLOSED', 'GROUP_TOPICS_DIFFER'].includes(errorCode(error) ?? '')
+        )
+          throw error;
+      },
+    );
+  }
+
+  /**
+   * Waits until it has stored more than `seen` messages, or none will come. Resolves with whether the broker has messages left
+   * that a later call could take.
+   */
+  async waitForMore(seen: number, stop: AbortSignal | undefined): Promise<boolean> {
+    const subscription = await this.#subscribe();
+    const quietAt = systemRuntime.monotonic() + QUIET_MS;
+    let wasEmpty = false;
+    for (
+      let pauseMs = DRAIN_POLL_MS;
+      this.stored === seen && stop?.aborted !== true;
+      pauseMs = Math.min(FULL_POLL_MS, 2 * pauseMs)
+    ) {
+      if (this.#storeFailure !== undefined && subscription.inFlight > 0) throw this.#storeFailure.error;
+      const lag = await this.#lag();
+      const isIdle = subscription.inFlight === 0;
+      // RabbitMQ does not count the messages that are on their way here, so it is asked twice.
+      if (isIdle && ((lag === 0 && wasEmpty) || systemRuntime.monotonic() >= quietAt)) return (lag ?? 0) > 0;
+      if (!isIdle && this.#room <= 0 && (await this.#countRoom(this.#closing.signal)) <= 0) return false;
+      wasEmpty = isIdle && lag === 0;
+      await sleep(systemRuntime, pauseMs, { signal: this.#closing.signal });
+    }
+    return true;
+  }
+
+  health(): Health {
+    return this.#health.health();
+  }
+
+  /** Leaves the group, and gives back what it has not stored. Never rejects. */
+  async close(drainMs: number): Promise<void> {
+    const left = this.#subscription?.then((one) => one.close({ drainMs }));
+    this.#closing.abort(new BrokerError('BROKER_CLOSED', 'the subscription closes'));
+    this.#health.stopped();
+    await settleWithin(systemRuntime, drainMs + CLOSE_GRACE_MS, Promise.allSettled([left]));
+  }
+
+  #subscribe(): Promise<Subscription> {
+    const { broker, service, reporting, runtime } = this.#settings;
+    this.#closing.signal.throwIfAborted();
+    const options: BatchOptions & StoringOptions = {
+      ...reporting,
+      concurrency: 1,
+      maxBatch: MAX_BATCH,
+      retry: { attempts: Infinity },
+      overdueMs: Infinity,
+      [READ_RECORD]: (record) => readRecord(record, this.#topics, runtime),
+    };
+    return (this.#subscription ??= broker
+      .subscribeBatch(this.#topics, service, (messages, signal) => this.#receive(messages, signal), options)
+      .catch((error: unknown) => {
+        this.#subscription = undefined;
+        throw error;
+      }));
+  }
+
+  /** Waits out an outage of the database. After any other failure the subscription halves the batch, to find a message at fault. */
+  async #receive(messages: readonly ReceivedMessage[], signal: AbortSignal): Promise<void> {
+    const rows = messages.map((message) => this.#storable(receivedRow(message)));
+    using open = linkSignals(signal, this.#closing.signal);
+    while (rows.length > 0) {
+      const count = await retry(systemRuntime, () => this.#storeSome(rows, open.signal), {
+        attempts: Infinity,
+        maxMs: 2_000,
+        signal: open.signal,
+        retryable: (error) => isOutage(error) || neverBegan(error),
+        onRetry: (error) =>
+          this.#settings.report(error, 'storing received events failed, and will be repeated'),
+      });
+      rows.splice(0, count);
+    }
+  }
+
+  /** A message that is refused here becomes a dead letter on the broker. */
+  #storable(row: StoredRow): StoredRow {
+    if (!this.#topics.includes(row.topic))
+      throw new UnusableMessageError(
+        'TOPIC_NOT_SUBSCRIBED',
+        `${describeValue(row.topic)} has no subscriber; name each topic in full`,
+      );
+    const bytes = Buffer.byteLength(row.payload);
+    if (bytes > MAX_BYTES)
+      throw new UnusableMessageError(
+        'MESSAGE_TOO_LARGE',
+        `a subscriber takes at most ${MAX_BYTES} bytes, and this payload has ${bytes}; store it elsewhere and publish where it is`,
+      );
+    return row;
+  }
+
+  /** Stores the first rows, as far as there is room, and returns their number. */
+  async #storeSome(rows: readonly StoredRow[], signal: AbortSignal): Promise<number> {
+    try {
+      await this.#waitForRoom(signal);
+      let bytes = 0;
+      const some = rows
+        .slice(0, this.#room)
+        .filter(({ payload }) => (bytes += Buffer.byteLength(payload)) <= MAX_BYTES);
+      this.#room -= some.length;
+      await this.#table.store(some, signal);
+      this.stored += some.length;
+      this.#storeFailure = undefined;
+      this.#health.has('database');
+      this.#onStored();
+      return some.length;
+    } catch (error) {
+      this.#storeFailure = signal.aborted ? undefined : { error };
+      // Another replica may get the messages, and this one would never learn of the cure.
+      if (!signal.aborted) this.#health.lacks('database', error, { lapsesAfterMs: FULL_FOR_MS });
+      throw error;
+    }
+  }
+
+  async #waitForRoom(signal: AbortSignal): Promise<void> {
+    if (this.#room > 0) return;
+    const { maxBacklog, broker, report } = this.#settings;
+    const debt = this.#health.owes('room', FULL_FOR_MS, () => {
+      const error = new BrokerError(
+        'BACKLOG_FULL',
+        `${maxBacklog} received events wait in the outbox; redrive its dead letters, resume its paused topics, or raise maxBacklog`,
+      );
+      report(error, `further events wait on ${broker.name}`);
+      return error;
+    });
+    try {
+      while ((this.#room = await this.#countRoom(signal)) <= 0)
+        await sleep(systemRuntime, FULL_POLL_MS, { signal });
+    } finally {
+      debt.settled();
+    }
+  }
+
+  async #countRoom(signal: AbortSignal): Promise<number> {
+    return Math.min(
+      RECOUNT_AFTER,
+      this.#settings.maxBacklog - (await this.#table.count(this.#topics, signal)),
+    );
+  }
+
+  /** Undefined on a broker that cannot count. */
+  #lag(): Promise<number | undefined> {
+    const { broker, service } = this.#settings;
+    return broker
+      .group(service)
+      .lag(this.#topics)
+      .catch((error: unknown) => {
+        if (errorCode(error) !== 'BROKER_UNSUPPORTED') throw error;
+        return undefined;
+      });
+  }
+}

@@ -1,0 +1,180 @@
+/** The options of a link, and their checks. */
+import type {
+  EventDatabase,
+  Inbox,
+  PayloadSchemas,
+  Session,
+  SessionInbox,
+  TopicMessage,
+  TopicOptions,
+  Topics,
+} from '@quorate/outbox';
+import { handlerEntries, schemasOption } from '@quorate/outbox/internal';
+import {
+  choiceOption,
+  type ErrorReporter,
+  errorReporter,
+  type ErrorReportOptions,
+  functionOption,
+  identifierOption,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import type { Broker } from '../broker/broker.js';
+
+/**
+ * Handles an event of another service. Its writes through `tx`, the events that it publishes through `tx` and the inbox's mark
+ * commit together, so they happen once. Anything else that it does happens at least once.
+ */
+export type Subscriber<K extends string = string, P = unknown, Tx = SqlTransaction<Dialect>> = {
+  // A method, for the same reason as `MessageHandler`.
+  handle(tx: Tx, message: TopicMessage<K, P>, signal: AbortSignal): unknown;
+}['handle'];
+
+/** A subscriber with the limits, retries and time limit of its topic. */
+export interface SubscriberOptions<
+  K extends string = string,
+  P = unknown,
+  Tx = SqlTransaction<Dialect>,
+> extends Omit<TopicOptions<K, P>, 'handle'> {
+  /** The subscriber. */
+  readonly handle: Subscriber<K, P, Tx>;
+}
+
+/** A subscriber for each topic. */
+export type Subscribers<T extends object = Topics, Tx = SqlTransaction<Dialect>> = {
+  readonly [K in keyof T & string]?: Subscriber<K, T[K], Tx> | SubscriberOptions<K, T[K], Tx>;
+};
+
+/** Options of {@link createBrokerLink}. */
+export interface BrokerLinkOptions<T extends object = Topics> extends ErrorReportOptions {
+  /** The service's own database, with the tables of `outboxSchema` and `inboxSchema`. */
+  readonly db: SqlDatabase<Dialect>;
+  /** Names the service's consumer group, and the source of its events. All its replicas have the same, and it never changes. */
+  readonly service: string;
+  /** The broker. It stays open. */
+  readonly broker: Broker | Broker<NoInfer<T>>;
+  /**
+   * A Standard Schema for each topic. It gives the payload its type, and checks it when it is published and when it is handled.
+   * @defaultValue payloads are not checked
+   */
+  readonly schemas?: PayloadSchemas<T> | undefined;
+  /** The topics whose events go to the broker. They may have a local handler too. */
+  readonly publishes?: readonly NoInfer<keyof T & string>[] | undefined;
+  /** The topics that come from the broker. */
+  readonly subscribes?: Subscribers<NoInfer<T>> | undefined;
+  /**
+   * The most received events that wait in the service's tables. The broker keeps the rest. Where several replicas receive, as on
+   * Kafka and SQS, each further one may add a thousand.
+   * @defaultValue 10_000
+   */
+  readonly maxBacklog?: number | undefined;
+  /**
+   * The form in which events are sent. `cloudevents` is the structured JSON format of CloudEvents 1.0. Both are always received.
+   * @defaultValue 'json'
+   */
+  readonly format?: 'json' | 'cloudevents' | undefined;
+  /**
+   * Returns the inbox for the next event, such as one with an `onGap`. Prune it from time to time.
+   * @defaultValue the inbox of the consumer named like the service
+   */
+  readonly inbox?: (() => Inbox) | undefined;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+/** Options of {@link createBrokerLink} on MongoDB. */
+export interface SessionBrokerLinkOptions<
+  T extends object = Topics,
+  Tx extends Session = Session,
+> extends Omit<BrokerLinkOptions<T>, 'db' | 'subscribes' | 'inbox'> {
+  /** The result of `mongoDatabase()`. */
+  readonly db: EventDatabase<Tx>;
+  /** See {@link BrokerLinkOptions.subscribes}. */
+  readonly subscribes?: Subscribers<NoInfer<T>, NoInfer<Tx>> | undefined;
+  /** See {@link BrokerLinkOptions.inbox}. */
+  readonly inbox?: (() => SessionInbox<Tx>) | undefined;
+}
+
+/** Options with every default in place. */
+export interface LinkSettings {
+  readonly service: string;
+  readonly broker: Broker;
+  readonly schemas: PayloadSchemas | undefined;
+  readonly publishes: ReadonlySet<string>;
+  readonly subscribes: ReadonlyMap<string, SubscriberOptions>;
+  readonly maxBacklog: number;
+  readonly format: 'json' | 'cloudevents';
+  readonly runtime: Runtime;
+  readonly reporting: ErrorReportOptions;
+  readonly report: ErrorReporter;
+}
+
+/** Leaves room for the suffixes of a topic's copy and of a group's dead letters. */
+const MAX_NAME_BYTES = 240;
+
+/** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
+export function linkSettings(options: BrokerLinkOptions): LinkSettings {
+  optionNames('options', options, {
+    db: true,
+    service: true,
+    broker: true,
+    schemas: true,
+    publishes: true,
+    subscribes: true,
+    maxBacklog: true,
+    format: true,
+    inbox: true,
+    runtime: true,
+    onError: true,
+    logger: true,
+  });
+  const { broker, publishes = [], subscribes = {}, runtime = systemRuntime, onError, logger } = options;
+  // An address or a client may hold a password.
+  if (typeof (broker as Partial<Broker> | undefined)?.subscribeBatch !== 'function')
+    throw new InvalidOptionError('broker', typeof broker, 'a broker, such as the result of rabbitmqBroker()');
+  if (!Array.isArray(publishes)) throw new InvalidOptionError('publishes', publishes, 'an array of topics');
+  const subscribers = handlerEntries<SubscriberOptions>('subscribes', subscribes);
+  if (publishes.length + subscribers.length === 0)
+    throw new InvalidOptionError(
+      'publishes',
+      options.publishes,
+      'the topics that go to the broker, unless `subscribes` names some that come from it',
+    );
+  const schemas = schemasOption(options.schemas);
+  const topicOption = (option: string, given: unknown): string => {
+    const topic = nameOption(option, given);
+    if (topic.includes('@broker')) throw new InvalidOptionError(option, topic, 'a topic without "@broker"');
+    if (schemas !== undefined && !Object.hasOwn(schemas, topic))
+      throw new InvalidOptionError(
+        option,
+        topic,
+        `a topic of \`schemas\` (${Object.keys(schemas).join(', ')})`,
+      );
+    return topic;
+  };
+  if (options.inbox !== undefined) functionOption('inbox', options.inbox);
+  return {
+    service: nameOption('service', options.service),
+    broker,
+    schemas,
+    publishes: new Set(publishes.map((topic, at) => topicOption(`publishes[${at}]`, topic))),
+    subscribes: new Map(subscribers.map(([topic, one]) => [topicOption(`subscribes.${topic}`, topic), one])),
+    maxBacklog: integerOption('maxBacklog', options.maxBacklog ?? 10_000, { min: 1 }),
+    format: choiceOption('format', options.format ?? 'json', ['json', 'cloudevents']),
+    runtime,
+    reporting: { onError, logger },
+    report: errorReporter(runtime, options),
+  };
+}
+
+function nameOption(option: string, given: unknown): string {
+  const name = identifierOption(option, given);
+  if (Buffer.byteLength(name) > MAX_NAME_BYTES)
+    throw new InvalidOptionError(option, name, `at most ${MAX_NAME_BYTES} bytes long`);
+  return name;
+}

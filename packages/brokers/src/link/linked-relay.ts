@@ -1,0 +1,105 @@
+/** A relay whose start, drain, health and close include the broker. */
+import type { TableRelay, TopicAdmin } from '@quorate/outbox';
+import type { MessageTable } from '@quorate/outbox/internal';
+import type { DrainOptions, DrainResult, Health } from '@quorate/runtime';
+import { type DrainLimit, drainOption, limitedDrain, worstHealth } from '@quorate/runtime/internal';
+import { Intake } from './intake.js';
+import type { LinkSettings } from './link-options.js';
+import { outgoingTopic } from './routes.js';
+
+/** The parts of a linked relay. */
+export interface RelayParts {
+  readonly relay: TableRelay;
+  readonly table: MessageTable;
+  /** The published topics without a local handler. */
+  readonly sentOnly: ReadonlySet<string>;
+  /** Called when the relay begins to work. */
+  readonly onWork: () => void;
+}
+
+/** Joins a relay and the intake. */
+export function linkedRelay(
+  settings: LinkSettings,
+  { relay, table, sentOnly, onWork }: RelayParts,
+): TableRelay {
+  const { runtime, broker, subscribes } = settings;
+  const newIntake = (): Intake | undefined =>
+    subscribes.size === 0 ? undefined : new Intake(settings, table, () => relay.wake());
+  /** The intake of a relay that was started. Otherwise each drain has its own. */
+  let running: Intake | undefined;
+
+  /** Returns the milliseconds until more is due. */
+  async function drain(limit: DrainLimit | undefined): Promise<number> {
+    onWork();
+    const intake = running ?? newIntake();
+    let [seen, hasMore] = [0, false];
+    let result: DrainResult | undefined;
+    const hasStored = (): boolean => (intake?.stored ?? 0) > seen;
+    try {
+      do {
+        seen = intake?.stored ?? 0;
+        if (limit === undefined) await relay.drain();
+        else result = await relay.drain({ signal: limit.stop, drainMs: limit.drainMs });
+        if (limit?.stop.aborted === true) return 0;
+        hasMore = (await intake?.waitForMore(seen, limit?.stop)) ?? false;
+      } while (hasStored());
+    } finally {
+      if (intake !== running) await intake?.close(drainOption(limit?.drainMs));
+    }
+    return hasMore || hasStored() ? 0 : (result?.nextDueAt?.getTime() ?? Infinity) - runtime.now();
+  }
+
+  const close: TableRelay['close'] = async (options = {}) => {
+    await Promise.all([running?.close(drainOption(options.drainMs)), relay.close(options)]);
+  };
+
+  return {
+    topics: linkedTopics(relay.topics, (topic) => sentOnly.has(topic) && !subscribes.has(topic)),
+    async start(options) {
+      // The relay itself refuses a second start.
+      if (relay.status().state !== 'new') return relay.start(options);
+      onWork();
+      try {
+        // The relay comes last, so that no handler runs before the caller goes on.
+        await (running ??= newIntake())?.start();
+        await relay.start(options);
+      } catch (error) {
+        await close();
+        throw error;
+      }
+    },
+    drain: ((options?: DrainOptions) => {
+      let dueMs = 0;
+      const work = async (limit: DrainLimit | undefined): Promise<void> => {
+        dueMs = await drain(limit);
+      };
+      return limitedDrain(runtime, options, { work, nextDueMs: () => dueMs });
+    }) as TableRelay['drain'],
+    health: () =>
+      worstHealth(relay.health(), atWorstDegraded(worstHealth(broker.health(), running?.health()))),
+    status: () => relay.status(),
+    wake: () => relay.wake(),
+    expect: () => relay.expect(),
+    pause: () => relay.pause(),
+    resume: () => relay.resume(),
+    close,
+    [Symbol.asyncDispose]: () => close(),
+  };
+}
+
+/** A service still takes requests while its broker is down, so it must stay in its load balancer. */
+function atWorstDegraded({ status, sinceMs, lastError }: Health): Health {
+  return { status: status === 'stalled' ? 'degraded' : status, sinceMs, lastError };
+}
+
+/** Where sending is all that happens to a topic, pausing the topic pauses the sending. */
+function linkedTopics(topics: TopicAdmin, isSentOnly: (topic: string) => boolean): TopicAdmin {
+  const stored = (topic: string): string => (isSentOnly(topic) ? outgoingTopic(topic) : topic);
+  return {
+    pause: (topic) => topics.pause(stored(topic)),
+    async resume(topic) {
+      for (const name of new Set([topic, stored(topic)])) await topics.resume(name);
+    },
+    paused: () => topics.paused(),
+  };
+}
