@@ -6,8 +6,11 @@ import { ORDERS_PER_SECOND } from './bank/protocol.js';
 import { Programs } from './bundle.js';
 import { type FaultName, faultsOn } from './plan.js';
 import { runChaos } from './run.js';
+import { type BrokerName, BROKERS } from './services/brokers.js';
+import { runServices } from './services/run.js';
 
 const USAGE = `usage: npm run chaos -- [--database postgres|mysql|mongodb] [--seed N] [--runs N] [--minutes N] [--orders N] [--faults a,b] [--warnings] [--keep]
+       npm run chaos -- --services [--broker ${Object.keys(BROKERS).join('|')}] [--seed N] [--runs N] [--minutes N] [--orders N] [--warnings]
 faults: ${faultsOn('postgres').join(', ')}
 on MongoDB: ${faultsOn('mongodb').join(', ')}`;
 
@@ -21,6 +24,8 @@ function readFlags() {
     return parseArgs({
       options: {
         database: { type: 'string', default: 'postgres' },
+        services: { type: 'boolean', default: false },
+        broker: { type: 'string' },
         seed: { type: 'string', default: String(Math.floor(systemRuntime.random() * 1e9)) },
         runs: { type: 'string', default: '1' },
         minutes: { type: 'string', default: '1' },
@@ -53,16 +58,26 @@ if (!(minutes > 0 && minutes <= 60)) refuse(`--minutes ${flags.minutes} is not a
 if (!(orders >= 0.1 && orders <= 100)) refuse(`--orders ${flags.orders} is not a number from 0.1 to 100`);
 for (const name of faults ?? [])
   if (!faultsOn(database).includes(name)) refuse(`the fault ${name} is unknown on ${database}`);
+const brokers = Object.keys(BROKERS) as BrokerName[];
+const chosenBroker = brokers.find((name) => name === flags.broker);
+if (flags.broker !== chosenBroker) refuse(`--broker ${String(flags.broker)} is unknown`);
+if (flags.broker !== undefined && !flags.services) refuse('--broker needs --services');
+if (flags.services && (database !== 'postgres' || faults !== undefined || flags.keep))
+  refuse('--services takes no --database, --faults or --keep');
 
 using programs = new Programs();
 const failed: number[] = [];
 for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
-  const command = `npm run chaos -- --database ${database} --seed ${seed} --minutes ${minutes} --orders ${orders}`;
+  // Without --broker, the seeds take the brokers in turns.
+  const broker = flags.services ? (chosenBroker ?? brokers[seed % brokers.length]) : undefined;
+  const place = broker === undefined ? `--database ${database}` : `--services --broker ${broker}`;
+  const command = `npm run chaos -- ${place} --seed ${seed} --minutes ${minutes} --orders ${orders}`;
   console.log(faults === undefined ? command : `${command} --faults ${faults.join(',')}`);
   const onFailure = flags.keep ? keepOpen : undefined;
   const options = { programs, database, seed, minutes, orders, faults, log: console.log, onFailure } as const;
+  const run = broker === undefined ? runChaos(options) : runServices({ ...options, broker });
   // A server that does not start must not keep the other seeds from running.
-  const { findings, counts, warnings } = await runChaos(options).catch((error: unknown) => ({
+  const { findings, counts, warnings } = await run.catch((error: unknown) => ({
     findings: [`the run broke off: ${describeError(error)}`],
     counts: {},
     warnings: [],
@@ -71,7 +86,7 @@ for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
   if (flags.warnings || findings.length > 0) console.log(warnings.join('\n'));
   console.log('witnessed:', JSON.stringify(counts));
   for (const finding of findings) console.log(`WRONG: ${finding}`);
-  console.log(`seed ${seed} on ${database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
+  console.log(`seed ${seed} on ${broker ?? database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
   if (findings.length > 0) failed.push(seed);
 }
 if (runs > 1)

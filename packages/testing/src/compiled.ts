@@ -4,7 +4,7 @@ import { basename, dirname, join, relative } from 'node:path';
 import { QuorateError, randomId, systemRuntime } from '@quorate/runtime';
 
 /** Packages with so many small modules that they only load quickly as part of the program. */
-const TAKEN_IN = /^(@quorate\/|typebox($|\/)|@fastify\/type-provider-typebox$)/;
+const TAKEN_IN = /^(@quorate\/|quorate($|\/)|typebox($|\/)|@fastify\/type-provider-typebox$)/;
 
 const made = new Map<string, Promise<string>>();
 

@@ -1,0 +1,179 @@
+// One run of `npm run chaos -- --services`: three services of two replicas, each with its own PostgreSQL, and one broker.
+import { join } from 'node:path';
+import { seededRandom, systemRuntime } from '@quorate/runtime';
+import { compiled, type Instance, isolated } from '@quorate/testing';
+import { pause, until } from '../waiting.js';
+import { audit, query } from './audit.js';
+import { type BrokerName, BROKERS } from './brokers.js';
+import { Replica, type Reports } from './replica.js';
+import { type ServiceName, SERVICES, TABLES } from './topology.js';
+
+export interface ServicesOptions {
+  readonly broker: BrokerName;
+  readonly seed: number;
+  readonly minutes: number;
+  /** For each replica of `orders`, in a second. */
+  readonly orders: number;
+  readonly log: (line: string) => void;
+}
+
+/** A fault lasts until `meanwhile` has ended. Two at a time never have the same target. */
+interface Fault {
+  readonly name: string;
+  readonly target: string;
+  readonly run: (meanwhile: () => Promise<void>) => Promise<void>;
+}
+
+/** Longer than a lease, so that some faults end before it and some after. */
+const LONGEST_FAULT_MS = 13_000;
+
+function fault(name: string, target: string, begin: () => unknown, end: () => unknown): Fault {
+  return {
+    name,
+    target,
+    async run(meanwhile) {
+      await begin();
+      await meanwhile();
+      await end();
+    },
+  };
+}
+
+function serverFaults(target: string, server: Instance, survivesKill: boolean): Fault[] {
+  const freeze = fault(
+    'freeze',
+    target,
+    () => server.pause(),
+    () => server.resume(),
+  );
+  const kill = fault(
+    'kill',
+    target,
+    () => server.kill(),
+    () => server.restart(),
+  );
+  return survivesKill ? [kill, kill, freeze] : [freeze];
+}
+
+function serviceFaults(target: string, replicas: readonly Replica[]): Fault[] {
+  return replicas.flatMap((one) => [
+    fault(
+      'kill a replica of',
+      target,
+      () => one.end('SIGKILL'),
+      () => one.start(),
+    ),
+    fault(
+      'close a replica of',
+      target,
+      () => one.end('SIGTERM'),
+      () => one.start(),
+    ),
+    fault(
+      'freeze a replica of',
+      target,
+      () => one.signal('SIGSTOP'),
+      () => one.signal('SIGCONT'),
+    ),
+    fault(
+      'kill',
+      target,
+      () => Promise.all(replicas.map((each) => each.end('SIGKILL'))),
+      () => replicas.forEach((each) => each.start()),
+    ),
+  ]);
+}
+
+/** Takes the kinds of faults in turns until the time is over. A third of the faults have another one inside. Returns their number. */
+async function disturb(
+  kinds: readonly (readonly Fault[])[],
+  { seed, minutes, log }: ServicesOptions,
+): Promise<number> {
+  const random = seededRandom(seed);
+  const begunAt = systemRuntime.monotonic();
+  let count = 0;
+  async function strike(outer: Fault | undefined): Promise<void> {
+    const choices =
+      kinds[(seed + count++) % kinds.length]?.filter(({ target }) => target !== outer?.target) ?? [];
+    const chosen = choices[Math.floor(random() * choices.length)];
+    if (chosen === undefined) return;
+    log(
+      `${((systemRuntime.monotonic() - begunAt) / 1_000).toFixed(1)} s: ${outer ? 'meanwhile ' : ''}${chosen.name} ${chosen.target}`,
+    );
+    await chosen.run(() =>
+      outer === undefined && random() < 1 / 3 ? strike(chosen) : pause(LONGEST_FAULT_MS * random() ** 2),
+    );
+  }
+  while (systemRuntime.monotonic() < begunAt + 60_000 * minutes) {
+    await pause(1_000 + 5_000 * random());
+    await strike(undefined);
+  }
+  return count;
+}
+
+export async function runServices(
+  options: ServicesOptions,
+): Promise<{ findings: string[]; counts: Record<string, number>; warnings: string[] }> {
+  const { broker, seed, orders } = options;
+  const { settings = {}, isEmulated = false } = BROKERS[broker];
+  const program = await compiled(join(import.meta.dirname, 'service.ts'));
+  await using server = await isolated(broker, { settings });
+  await using ofOrders = await isolated('postgres');
+  await using ofStock = await isolated('postgres');
+  await using ofBilling = await isolated('postgres');
+  const databases = { orders: ofOrders, stock: ofStock, billing: ofBilling };
+  const urlOf = (service: ServiceName): string => databases[service].url;
+  for (const service of SERVICES) await query(urlOf(service), TABLES);
+
+  const reports: Reports = { warnings: new Map(), deaths: [] };
+  const replicas = [...SERVICES, ...SERVICES].map(
+    (service, at) =>
+      new Replica(
+        program,
+        { service, databaseUrl: urlOf(service), broker, brokerUrl: server.url, seed: seed + at },
+        reports,
+      ),
+  );
+  const unhealthy = (): string[] =>
+    replicas.flatMap((one) => (one.health === 'working' ? [] : [`${one.settings.service} is ${one.health}`]));
+  /** What has not happened in time is a finding of the audit. */
+  const waitFor = (holds: () => boolean | Promise<boolean>): Promise<void> =>
+    until('the services are done', () => reports.deaths.length > 0 || holds()).catch(() => undefined);
+  try {
+    for (const replica of replicas) replica.start();
+    // A broker keeps events only for the groups that it knows.
+    await waitFor(() => unhealthy().length === 0);
+    if (unhealthy().length > 0) throw new Error([...unhealthy(), ...reports.deaths].join('\n'));
+    for (const replica of replicas) replica.send({ orders });
+
+    const ofServices = SERVICES.flatMap((name) =>
+      serviceFaults(
+        name,
+        replicas.filter((one) => one.settings.service === name),
+      ),
+    );
+    const ofDatabases = SERVICES.flatMap((name) =>
+      serverFaults(`the database of ${name}`, databases[name], true),
+    );
+    const faults = await disturb(
+      [ofServices, ofDatabases, ofServices, serverFaults('the broker', server, !isEmulated)],
+      options,
+    );
+
+    for (const replica of replicas) replica.send({ orders: 0 });
+    await waitFor(async () => {
+      await pause(1_000);
+      return replicas.every(({ isPlacing }) => !isPlacing) && (await audit(urlOf)).findings.length === 0;
+    });
+    // Late duplicates arrive meanwhile.
+    await waitFor(async () => unhealthy().length === 0 && (await audit(urlOf)).findings.length === 0);
+    const { findings, counts } = await audit(urlOf);
+    return {
+      findings: [...reports.deaths, ...unhealthy(), ...findings],
+      counts: { ...counts, faults },
+      warnings: [...reports.warnings].map(([kind, times]) => `${times} × ${kind}`),
+    };
+  } finally {
+    await Promise.all(replicas.map((one) => one.end('SIGKILL')));
+  }
+}
