@@ -13,6 +13,7 @@ export function readJson(path) {
 const FURTHER = {
   'distributed-lock': ['postgres-locks'],
   'outbox-and-event-sync': ['members', 'costs'],
+  quorate: ['services'],
   'raft-core': ['durable-puts'],
   'replication-adapters': ['backup'],
   'table-sync': ['sync-load', 'sync', 'sync-reload'],
