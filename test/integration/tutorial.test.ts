@@ -81,7 +81,7 @@ it(
   'pays one order, cancels another, runs the job and serves the inspector',
   { timeout: 180_000 },
   async () => {
-    const shop = await startShop('## Next');
+    const shop = await startShop('## 7.');
     const env = { ...process.env, DATABASE_URL: shop.databaseUrl, QUORATE_SCHEMA: 'quorate' };
     const program = ['--conditions=@quorate/source', '--import', 'tsx', 'packages/quorate/bin/quorate.mjs'];
     const quorate = async (command: string): Promise<string> => {
@@ -105,6 +105,17 @@ it(
     await stop(shop);
   },
 );
+
+it('tells a second service of an order, and still sends its own mail', { timeout: 180_000 }, async () => {
+  const shop = await startShop('## Next');
+  await shop.order('order-4', 'good');
+  const env = { ...process.env, DATABASE_URL: shop.databaseUrl };
+  const shipping = spawn(process.execPath, [await built('shipping.ts', '## Next')], { env });
+  onTestFinished(() => void shipping.kill('SIGKILL'));
+  expect(String(await once(shipping.stdout, 'data'))).toContain('Shipping: a label for order-4');
+  expect(shop.printed()).toContain('Mail: we have received order-4');
+  await stop(shop);
+});
 
 it('passes its own test', { timeout: 180_000 }, async () => {
   const { stdout } = await run(process.execPath, [

@@ -1,6 +1,6 @@
 // Everything that differs between the brokers: the client, as a service would configure it.
 // Only the chosen client is loaded, because the services start again and again.
-import type { PublishBatch } from '@quorate/outbox-and-event-sync';
+import type { InboxMessage, PublishBatch } from '@quorate/outbox-and-event-sync';
 import { bullmqPublisher } from '@quorate/outbox-and-event-sync/bullmq';
 import { kafkaBroker, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
 import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
@@ -17,13 +17,15 @@ import type { ProductEvents } from './product.js';
 
 type Change = ProductEvents['product.changed'];
 
+export type ProductMessage = InboxMessage & { readonly payload: Change };
+
 /** The part of a `Broker` that the services use. */
 interface Connection {
   readonly publish: PublishBatch<ProductEvents>;
   readonly subscribe: (
     topics: readonly 'product.changed'[],
     group: string,
-    handler: (message: { readonly id: string; readonly payload: Change }) => Promise<void>,
+    handler: (message: ProductMessage) => Promise<void>,
     options: { readonly partitioned: boolean; readonly concurrency: number },
   ) => Promise<unknown>;
 }
@@ -99,10 +101,14 @@ export const brokers: Readonly<Record<string, Choice>> = {
           // BullMQ knows no keys. Jobs keep their order if one runs at a time, that of a dead worker included.
           await queue.setGlobalConcurrency(1);
           const recovery = { lockDuration: 2_000, stalledInterval: 1_000, maxStalledCount: 1_000 };
-          return new Worker<Change>('products', ({ id = '', data }) => handler({ id, payload: data }), {
-            connection,
-            ...recovery,
-          });
+          return new Worker<Change>(
+            'products',
+            ({ id = '', name, data }) => handler({ id, topic: name, key: id, headers: {}, payload: data }),
+            {
+              connection,
+              ...recovery,
+            },
+          );
         },
       };
     },

@@ -4,7 +4,7 @@ import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { createPool } from 'mysql2/promise';
-import type { ProductEvents } from './product.js';
+import type { ProductMessage } from './brokers.js';
 import { serviceArguments } from './service.js';
 
 const { broker, database, run } = await serviceArguments();
@@ -13,16 +13,10 @@ await migrate(db, inboxSchema);
 const inbox = createInbox({ consumer: 'storefront' });
 
 // An event may arrive twice, and changes the copy once: the inbox commits with it.
-async function apply({
-  id: messageId,
-  payload,
-}: {
-  id: string;
-  payload: ProductEvents['product.changed'];
-}): Promise<void> {
-  const { id, name, cents, version } = payload;
+async function apply(message: ProductMessage): Promise<void> {
+  const { id, name, cents, version } = message.payload;
   await db.transaction((tx) =>
-    inbox.once(tx, messageId, async () => {
+    inbox.once(tx, message, async () => {
       // The last two columns are for the audit: how many events took effect, and how many out of order.
       await tx.query(
         `insert into product (id, name, cents, version, events, disordered) values (?, ?, ?, ?, 1, ?)

@@ -2,6 +2,7 @@
 import { isMap, isSet } from '@quorate/runtime/internal';
 import { describeInstance, type Instance, type StepRecord } from '@quorate/tcc-saga';
 import type { FailedAttempt, ItemAction, PanelItem, PanelRow, TimelineSpan, Tone } from './panel.js';
+import { traceIdOf } from './trace-id.js';
 import { counted } from './words.js';
 
 const MAX_STEPS = 500;
@@ -67,6 +68,7 @@ export function itemOf(instance: Instance, seen: readonly FailedAttempt[]): Pane
     tone: toneOf(instance),
     cause: troubleOf(instance) ?? refusalOf(instance),
     advice: adviceOf(instance),
+    traceId: traceIdOf(instance.headers),
     facts: {
       definition: `${definition}, version ${version}`,
       key: dedupeKey,

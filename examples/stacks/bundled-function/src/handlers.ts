@@ -38,7 +38,7 @@ const shop = sharedQuorate<Events>('shop', () => ({
 
 async function mail(message: { readonly id: string; readonly payload: { id: number } }): Promise<void> {
   const q = await shop.get();
-  await q.inbox('mailer').transaction(q.db, message.id, async (tx) => {
+  await q.inbox('mailer').transaction(q.db, message, async (tx) => {
     await tx.query('insert into mail values ($1)', [message.payload.id]);
   });
 }
