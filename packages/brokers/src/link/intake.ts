@@ -202,7 +202,7 @@ export class Intake {
       await this.#table.store(some, signal);
       this.stored += some.length;
       this.#storeFailure = undefined;
-      this.#health.has('database');
+      this.#health.regains('database');
       this.#onStored();
       return some.length;
     } catch (error) {
