@@ -8,7 +8,7 @@ const root = join(import.meta.dirname, '..');
 interface Manifest {
   readonly name: string;
   readonly private?: boolean;
-  readonly sideEffects?: boolean;
+  readonly sideEffects?: boolean | readonly string[];
   readonly exports: Record<string, string | { '@quorate/source': string }>;
   readonly dependencies?: Record<string, string>;
   readonly peerDependencies?: Record<string, string>;
@@ -85,7 +85,8 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
   });
 
   it('has no side effects and publishes entries that exist', () => {
-    expect(manifest.sideEffects).toBe(false);
+    // If esbuild drops a file that only has `export *`, it forgets to run a module behind it that is also loaded on demand.
+    expect(manifest.sideEffects).toEqual(manifest.name === 'quorate' ? ['./*/subpaths/**'] : false);
     for (const [subpath, target] of Object.entries(manifest.exports)) {
       if (subpath.includes('*')) continue;
       expect(existsSync(join(dir, typeof target === 'string' ? target : target['@quorate/source']))).toBe(
