@@ -294,7 +294,9 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       };
     };
     const terms = { ...limits, hasConnection: tx !== undefined };
-    return this.attempt(op, name, terms, (...given) => this.limited(limits, given, () => work(given)));
+    return this.attempt(op, name, terms, (...given) =>
+      this.limited(limits, this.#table.steps.get(name), given, () => work(given)),
+    );
   }
 
   #failed(call: StepAttempt, error: unknown): StepResult {

@@ -17,6 +17,8 @@ import type { StepLimits } from '../definition/step.js';
 /** An attempt, as far as its limits need it. */
 export interface LimitedAttempt {
   readonly limits: StepLimits;
+  /** How often this step has been refused a permit. */
+  readonly refusals: number;
   readonly gid: string;
   readonly input: () => unknown;
   readonly signal: AbortSignal;
@@ -32,6 +34,8 @@ interface Request {
 const AFTER_FAILURE_MS = 1_000;
 /** Waiting steps come back a little faster than the limit allows, so that no slot stays empty. */
 const SPACING = 0.9;
+/** The furthest position in the line that a step takes after its first refusal. It doubles with each further one. */
+const FIRST_REACH_MS = 5_000;
 
 /** The limiter of one coordinator. Without a database, as in a simulation, nothing is limited. */
 export class RateLimits {
@@ -82,7 +86,8 @@ export class RateLimits {
     timer?.cancel();
     progress();
     if (answer === undefined) return { outcome: 'throttled', retryMs: AFTER_FAILURE_MS };
-    if (!(answer instanceof Permit)) return { outcome: 'throttled', retryMs: this.#placeInLine(answer) };
+    if (!(answer instanceof Permit))
+      return { outcome: 'throttled', retryMs: this.#placeInLine(answer, attempt.refusals) };
     if (!signal.aborted && answer.isValid()) return answer.run(work);
     answer.cancel();
     return { outcome: 'throttled', retryMs: 0 };
@@ -103,10 +108,17 @@ export class RateLimits {
     this.#isAsking = false;
   }
 
-  /** Spreads the steps that wait over time, so that a long line is not read again for each free slot. */
-  #placeInLine({ bucket: { id, limit, perMs }, waitMs }: Refusal): number {
+  /**
+   * Spreads the steps that wait over time, so that a long line is not read again for each free slot. The steps ahead may be cancelled
+   * in any process. So a step stays away only about as long as it has waited already, and takes no position beyond that.
+   */
+  #placeInLine({ bucket: { id, limit, perMs }, waitMs }: Refusal, refusals: number): number {
     const now = this.#runtime.monotonic();
-    const endsAt = Math.max(now + waitMs, (this.#lineEnds.get(id) ?? -Infinity) + (SPACING * perMs) / limit);
+    const spacingMs = (SPACING * perMs) / limit;
+    const reachMs = Math.max(FIRST_REACH_MS, spacingMs) * 2 ** refusals;
+    const endsAt = Math.max(now + waitMs, (this.#lineEnds.get(id) ?? -Infinity) + spacingMs);
+    if (endsAt > now + waitMs + reachMs)
+      return Math.ceil(waitMs + (reachMs * (1 + this.#runtime.random())) / 2);
     this.#lineEnds.set(id, endsAt);
     return Math.ceil(endsAt - now);
   }

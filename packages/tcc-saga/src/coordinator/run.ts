@@ -254,19 +254,26 @@ export abstract class Run {
    *
    * A transaction that cannot begin, as for want of a connection, is no failure of `work`: it is tried until it begins.
    */
-  protected async saveAfter(work: (tx: SqlTransaction) => Promise<StoreRow>): Promise<Stored | 'stopped'> {
+  protected async saveAfter(
+    work: (tx: SqlTransaction) => Promise<StoreRow>,
+    timeoutMs?: number,
+  ): Promise<Stored | 'stopped'> {
     const { runtime, store } = this.host;
     const { signal } = this.#stopped;
     const progress: { hasBegun?: true; sent?: { readonly row: CheckedRow; readonly atMs: number } } = {};
     const transact = (): Promise<Stored | undefined> =>
-      store.storeAfter(this, async (tx) => {
-        signal.throwIfAborted();
-        progress.hasBegun = true;
-        const row = this.#checked(await work(tx));
-        this.#storing = true;
-        progress.sent = { row, atMs: runtime.monotonic() };
-        return row;
-      });
+      store.storeAfter(
+        this,
+        async (tx) => {
+          signal.throwIfAborted();
+          progress.hasBegun = true;
+          const row = this.#checked(await work(tx));
+          this.#storing = true;
+          progress.sent = { row, atMs: runtime.monotonic() };
+          return row;
+        },
+        timeoutMs,
+      );
     let stored: Stored | undefined;
     try {
       stored = await retry(runtime, transact, {

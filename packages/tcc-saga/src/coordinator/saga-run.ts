@@ -123,14 +123,14 @@ export class SagaRun extends StepRun<AnySaga> {
       // Results of other steps could make the request larger than the participant takes, when it has taken the run.
       const scope = step.scopeOf(this.#scope(record, lineOf(step, this.definition.steps)));
       const { compensate } = step;
-      return this.limited(step, [attempt.signal, attempt.progress], async () => {
+      return this.limited(step, known, [attempt.signal, attempt.progress], async () => {
         await compensate.call(step, { ...context, ...scope, op, output: outputOf(known) });
         return { outcome: 'succeeded' };
       });
     }
     const scope = step.scopeOf(whole());
     if (step.wait !== undefined) return this.#look(step.name, step.wait, scope);
-    return this.limited(step, [attempt.signal, attempt.progress], async () => {
+    return this.limited(step, known, [attempt.signal, attempt.progress], async () => {
       const answer = await step.run({ ...context, ...scope, op });
       return { outcome: 'succeeded', ...storedOutput(`the result of step ${step.name}`, answer) };
     });

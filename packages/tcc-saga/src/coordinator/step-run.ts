@@ -93,11 +93,13 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   /** Calls the user's code within an attempt, unless a rate limit makes the step wait. */
   protected limited(
     limits: StepLimits,
+    known: Pick<SagaRecord['steps'][string], 'throttled'> | undefined,
     [signal, progress]: readonly [AbortSignal, () => void],
     work: () => Promise<StepResult>,
   ): Promise<StepResult> {
     const input = (): unknown => inputOf(this.instance);
-    return this.host.rateLimits.run({ limits, gid: this.id, input, signal, progress }, work);
+    const refusals = known?.throttled ?? 0;
+    return this.host.rateLimits.run({ limits, refusals, gid: this.id, input, signal, progress }, work);
   }
 
   /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */

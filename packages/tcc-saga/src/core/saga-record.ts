@@ -56,6 +56,8 @@ export interface StepRecord {
   readonly handOvers?: number;
   /** Failures of `op` that used no attempt, and the time since which another process could not be reached. */
   readonly spared?: { readonly op: SagaOp; readonly count: number; readonly outageMs?: number };
+  /** How often a rate limit has made it wait. */
+  readonly throttled?: number;
   /** The fences of the runs that took it up after a lost lease, and got no answer from it. */
   readonly watchedBy?: readonly number[];
   /** The time of the next attempt, in the database's clock. */
@@ -83,13 +85,15 @@ export interface StepRecord {
   readonly pivot?: true;
   /** In a function saga: set if it runs in the coordinator's database, or as a child saga. */
   readonly via?: 'transaction' | 'child';
+  /** In a function saga: a checksum of the calls to `s.random()` and `s.uuid()` before it, if there were any. */
+  readonly draws?: number;
   /** In a function saga: the position at which the function gets its outcome, from 0. */
   readonly seq?: number;
   /** In a function saga: set if the function gets an error from it. */
   readonly failure?: 'refused' | 'failed';
   /** In a function saga: set if nobody waits for it any more, as after a lost race. */
   readonly dropped?: true;
-  /** In a function saga: set if its child saga completed although it had lost a race. It is compensated. */
+  /** In a function saga: set if it is compensated because it, or its branch, has lost a race. */
   readonly lost?: true;
   /** In a function saga: set if no signal came in time. */
   readonly timedOut?: true;

@@ -215,10 +215,14 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
         error: result.error,
       };
     case 'throttled':
-      return { ...known, dueMs: nowMs + result.retryMs };
+      return afterThrottling(known, nowMs + result.retryMs);
     case 'later':
       return { ...without(known, 'watchedBy'), untilMs: result.untilMs, dueMs: result.untilMs };
   }
+}
+
+function afterThrottling(known: StepRecord, dueMs: number): StepRecord {
+  return { ...known, dueMs, throttled: (known.throttled ?? 0) + 1 };
 }
 
 /** A step after an attempt at its compensation. */
@@ -230,7 +234,7 @@ export function afterCompensation(
 ): StepRecord {
   if (result.outcome === 'succeeded')
     return { ...without(known, 'attempts', 'dueMs'), state: 'compensated', compensatedMs: nowMs };
-  if (result.outcome === 'throttled') return { ...known, dueMs: nowMs + result.retryMs };
+  if (result.outcome === 'throttled') return afterThrottling(known, nowMs + result.retryMs);
   // A compensation has to succeed in the end, so a refusal is a failure too.
   const failure = { error: 'it did not end', retryMs: 0, ...result };
   const failed = afterFailure(known, 'compensate', failure, nowMs);

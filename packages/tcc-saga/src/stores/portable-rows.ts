@@ -1,14 +1,7 @@
 /** The rows of `saga_instance` as MySQL, MariaDB and SQLite give them, and the parts of statements over them. */
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { textOf } from '@quorate/sql/internal';
-import {
-  type CheckedRow,
-  type ClaimedInstance,
-  recordOf,
-  type Stored,
-  UNSTORABLE,
-  versionAndTurn,
-} from './store.js';
+import { type CheckedRow, type ClaimedInstance, recordOf, UNSTORABLE, versionAndTurn } from './store.js';
 
 export interface InstanceRow {
   readonly id: string | Uint8Array;
@@ -45,16 +38,16 @@ export async function inOrder<Row extends { readonly id: string }, Result>(
   return results;
 }
 
-/** The answer to an end that was refused, if new messages may be the reason. */
+/** All messages, if there are more than the writer knows. */
 export async function unreadMail(
   connection: SqlConnection<Dialect>,
   row: CheckedRow,
-): Promise<Stored | undefined> {
+): Promise<string | undefined> {
   const { rows } = await connection.query<{ mail: string }>(
     'select mail from saga_instance where id = ? and fence = ? and ended_ms is null and mail_count > ?',
     [row.id, row.fence, row.mailCount],
   );
-  return rows[0] && { mail: rows[0].mail, locked: true };
+  return rows[0]?.mail;
 }
 
 export function marks(values: readonly unknown[]): string {

@@ -21,6 +21,7 @@ import {
   SHOWN_STATUS,
   unreadMail,
 } from './portable-rows.js';
+import { awaitKey, findBegun, seesKey } from './portable-repeats.js';
 import { updateOf, writeAlone } from './portable-update.js';
 import {
   type BeginRow,
@@ -49,6 +50,9 @@ import {
 /** Rows that share a transaction, and with it a commit; a value that the database refuses fails its own instance only. */
 const BATCHES = { maxItems: 64, oneToBlame: isDataError };
 
+/** A longer row is written alone. One that exceeds the server's packet size ends its connection, and would fail a whole batch. */
+const LARGE_CHARACTERS = 500_000;
+
 /** A claim looks at so many more rows than it wants, since other coordinators may be claiming the first ones. */
 const SPARE_CANDIDATES = 256;
 
@@ -65,8 +69,6 @@ const DIALECTS = {
     replacePage: 'on duplicate key update steps = values(steps)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
-    // A locking read sees what is committed now; the snapshot of the caller's transaction may be older.
-    latest: 'lock in share mode',
   },
   sqlite: {
     now: NOW_MS.sqlite,
@@ -75,7 +77,6 @@ const DIALECTS = {
     spared: `'{"spared":true,' || substr(state, 2)`,
     replacePage: 'on conflict (id, page) do update set steps = excluded.steps',
     lock: '',
-    latest: '',
   },
 } as const;
 
@@ -84,7 +85,7 @@ type Big = number | string;
 
 /**
  * The table `saga_instance` in MySQL, MariaDB and SQLite: one statement for each row, and one transaction for the calls of one
- * moment. A writer learns of new messages with its next renewal.
+ * moment.
  */
 export class PortableStore implements Store {
   readonly begin: Store['begin'];
@@ -108,37 +109,29 @@ export class PortableStore implements Store {
           : this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
-    this.store = coalesce(async (rows) => {
+    const storeAll = async (rows: readonly CheckedRow[]): Promise<(Stored | undefined)[]> => {
       if (await writeAlone(db, rows)) return [{ mail: undefined }];
       return this.#transaction((tx) => this.#writeAll(tx, rows), URGENT);
-    }, BATCHES);
+    };
+    const batched = coalesce(storeAll, BATCHES);
+    this.store = async (row) =>
+      row.state.length + (row.page?.text.length ?? 0) > LARGE_CHARACTERS
+        ? (await storeAll([row]))[0]
+        : batched(row);
     this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
     this.storeAfter = storeAfterWork(db, options, (tx, rows) => this.#writeAll(tx, rows));
   }
 
-  beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
-    return this.#insert(ours(connection ?? this.#db, this.#db), row);
+  async beginIn(tx: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
+    const connection = ours(tx ?? this.#db, this.#db);
+    const isRepeat =
+      connection.dialect === 'mysql' &&
+      row.dedupeKey !== undefined &&
+      (await (tx === undefined ? awaitKey(connection, row, this.#options) : seesKey(connection, row)));
+    return isRepeat ? undefined : this.#insert(connection, row);
   }
 
-  async findBegun(
-    connection: SqlConnection<Dialect> | undefined,
-    { id, definition, dedupeKey }: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>,
-  ): Promise<{ readonly id: string; readonly definition: string } | undefined> {
-    const find = async (condition: string, ...values: unknown[]) => {
-      const text = `select id, definition from saga_instance where ${condition} ${this.#sql.latest}`;
-      return (
-        await ours(connection ?? this.#db, this.#db).query<Pick<InstanceRow, 'id' | 'definition'>>(
-          text,
-          values,
-        )
-      ).rows[0];
-    };
-    // One index at a time: with `or` the server may read, and lock, every row.
-    const row =
-      (await find('id = ?', id)) ??
-      (await find('definition = ? and dedupe_key = ?', definition, dedupeKey ?? null));
-    return row === undefined ? undefined : { id: textOf(row.id), definition: textOf(row.definition) };
-  }
+  readonly findBegun: Store['findBegun'] = (tx, row) => findBegun(ours(tx ?? this.#db, this.#db), row);
 
   claim(
     owner: string,
@@ -441,19 +434,27 @@ export class PortableStore implements Store {
 
   async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
     const { page } = row;
-    const { text, values } = updateOf(connection.dialect, row);
-    const { rowCount } = await connection.query(`update saga_instance ${text} and id = ?`, [
-      ...values,
-      row.id,
-    ]);
-    if (rowCount === 0) return row.record.status === 'completed' ? unreadMail(connection, row) : undefined;
+    const update = async (mail: 'known' | 'new'): Promise<boolean> => {
+      const { text, values } = updateOf(connection.dialect, row, mail);
+      return (
+        (await connection.query(`update saga_instance ${text} and id = ?`, [...values, row.id])).rowCount > 0
+      );
+    };
+    // An update returns no rows here. So the usual write requires that no message has come, and only the others read the mail.
+    let mail: string | undefined;
+    if (!(await update('known'))) {
+      mail = await unreadMail(connection, row);
+      if (mail === undefined) return undefined;
+      if (!(await update('new')))
+        return row.record.status === 'completed' ? { mail, locked: true } : undefined;
+    }
     // A write that got no answer may have left a page of this number.
     if (page !== undefined)
       await connection.query(
         `insert into saga_instance_page (id, page, steps) values (?, ?, ?) ${this.#sql.replacePage}`,
         [row.id, page.at, page.text],
       );
-    return { mail: undefined };
+    return { mail };
   }
 
   /** Runs a statement for each row, in one transaction. */

@@ -5,25 +5,29 @@ import { basisCondition } from './portable-basis.js';
 import type { CheckedRow } from './store.js';
 
 /** The `set` and `where` clauses, with the checks of the fence and of the server's history. The caller selects the row. */
-export function updateOf(dialect: Dialect, row: CheckedRow): { text: string; values: unknown[] } {
+export function updateOf(
+  dialect: Dialect,
+  row: CheckedRow,
+  mail: 'known' | 'new',
+): { text: string; values: unknown[] } {
   const now = NOW_MS[dialect];
   const { why, record, queueKey } = row;
   const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
-  const completes = record.status === 'completed';
+  const unlessCancelled = record.status === 'completed' ? `and instr(mail, '"cancel"') = 0` : '';
   const basis = basisCondition(dialect, row);
   return {
     text: `set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
        next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
        ${why === 'end' ? `, ended_ms = ${now}` : ''}${queueKey === undefined ? '' : ', queued = 1, limit_key = ?'}
        where fence = ? and ended_ms is null and ${basis.text}
-       ${completes ? `and not (mail_count > ? and instr(mail, '"cancel"') > 0)` : ''}`,
+       and ${mail === 'known' ? 'mail_count = ?' : `mail_count > ? ${unlessCancelled}`}`,
     values: [
       ...[record.status, record.reason ?? null, row.state, row.error ?? null, row.attempts],
       ...(why === 'retry' ? [row.mailCount] : []),
       Math.ceil(row.delayMs),
       ...(queueKey === undefined ? [] : [queueKey]),
       ...[row.fence, ...basis.values],
-      ...(completes ? [row.mailCount] : []),
+      row.mailCount,
     ],
   };
 }
@@ -34,14 +38,14 @@ const UNLESS_LOCKED = `(select id as free_id from saga_instance where id = ? lim
 
 /**
  * Stores a batch of one row in one round trip, where a transaction costs MySQL seven. Returns false if nothing was written:
- * the caller then uses a transaction, which also finds out whether the row is locked, fenced or cancelled.
+ * the caller then uses a transaction, which also finds out whether the row is locked or fenced, or has new mail.
  */
 export async function writeAlone(db: SqlDatabase<Dialect>, rows: readonly CheckedRow[]): Promise<boolean> {
   const [row] = rows;
   if (db.dialect !== 'mysql' || row === undefined || rows.length > 1) return false;
   // A page takes a second statement. And under `repeatable read`, the check of ended children would wait for their locks.
   if (row.page !== undefined || row.basis.ended.length > 0) return false;
-  const { text, values } = updateOf(db.dialect, row);
+  const { text, values } = updateOf(db.dialect, row, 'known');
   const { rowCount } = await db.query(`update ${UNLESS_LOCKED} ${text}`, [row.id, ...values], {
     urgent: true,
   });

@@ -6,10 +6,10 @@
  * - It has a snapshot, as under repeatable read. If a renewal or a signal changes the row meanwhile, the server refuses the write. The
  *   transaction then runs once more with the row locked from its start, so that nobody can change it or claim the saga.
  */
-import { sleep } from '@quorate/runtime';
 import {
   type Dialect,
   type IsolationLevel,
+  isDeadlock,
   isSerializationFailure,
   type SqlConnection,
   type SqlDatabase,
@@ -33,11 +33,13 @@ class Overtaken extends Error {
   }
 }
 
-const LOCKED_MS = 20;
+/** A day, which timers and the servers' settings can hold. */
+const MAX_STATEMENT_MS = 86_400_000;
 const READ_SETTINGS =
   "select current_setting('role') as role, current_setting('search_path') as path, current_setting('transaction_isolation') as isolation";
 const SWAP_SETTINGS = `select old.*, set_config('role', $1, true) as a, set_config('search_path', $2, true) as b from (${READ_SETTINGS} offset 0) old`;
 const LOCK_ROW = 'select 1 from saga_instance where id = $1 and fence = $2 for no key update';
+const LOCK_ROW_IN_MYSQL = 'select 1 from saga_instance where id = ? and fence = ? for update';
 
 /** Makes `Store.storeAfter` from a store's way to write rows in a transaction. */
 export function storeAfterWork(
@@ -45,20 +47,27 @@ export function storeAfterWork(
   options: StoreOptions,
   write: Write,
 ): Store['storeAfter'] {
-  const { runtime, idleTimeoutMs } = options;
+  const { idleTimeoutMs } = options;
   const limits = limitsOf(db, options);
   const fenced = new Error('another coordinator has the saga, or may have');
   let own: Settings | undefined;
 
   async function writeWhenFree(tx: SqlTransaction<Dialect>, row: CheckedRow): Promise<Stored> {
-    // A renewal or a signal may hold the row for a moment. After a lease, the saga is somebody else's anyway.
-    for (const untilMs = runtime.monotonic() + idleTimeoutMs; runtime.monotonic() < untilMs;) {
-      const [stored] = await write(ours(tx, db), [row]);
-      if (stored === undefined) break;
-      if (stored.locked !== true) return stored;
-      await sleep(runtime, LOCKED_MS);
+    let [stored] = await write(ours(tx, db), [row]);
+    if (stored?.locked === true) {
+      // A renewal or a signal holds the row. Waiting in the database lets it see the deadlock of two steps that signal each other's
+      // sagas, and one of them runs again. After a lease, the saga is somebody else's anyway.
+      await ours(tx, db)
+        .query(db.dialect === 'mysql' ? LOCK_ROW_IN_MYSQL : LOCK_ROW, [row.id, row.fence], {
+          timeoutMs: idleTimeoutMs,
+        })
+        .catch((error: unknown) => {
+          throw isDeadlock(error) || isSerializationFailure(error) ? error : fenced;
+        });
+      [stored] = await write(ours(tx, db), [row]);
     }
-    throw fenced;
+    if (stored === undefined || stored.locked === true) throw fenced;
+    return stored;
   }
 
   async function writeRow(tx: SqlTransaction<Dialect>, row: CheckedRow, isLocked: boolean): Promise<Stored> {
@@ -72,11 +81,15 @@ export function storeAfterWork(
     return stored;
   }
 
-  return async ({ id, fence }, work) => {
+  return async ({ id, fence }, work, timeoutMs = 0) => {
+    const statementTimeoutMs = Math.max(
+      limits.statementTimeoutMs ?? 0,
+      Math.min(timeoutMs, MAX_STATEMENT_MS),
+    );
     if (db.dialect === 'postgres') own ??= (await db.query<Settings>(READ_SETTINGS)).rows[0];
     let stage = 'begin' as 'begin' | 'work' | 'commit';
     const transact = (locked?: { readonly isolation: IsolationLevel }): Promise<Stored> =>
-      workTransaction(db, { ...limits, ...locked }, async (tx) => {
+      workTransaction(db, { ...limits, statementTimeoutMs, ...locked }, async (tx) => {
         stage = 'work';
         if (locked && (await ours(tx, db).query(LOCK_ROW, [id, fence])).rows.length === 0) throw fenced;
         const stored = await writeRow(tx, await work(tx as SqlTransaction), locked !== undefined);

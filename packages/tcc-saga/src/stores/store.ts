@@ -264,11 +264,12 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   /**
    * Runs `work`, then writes its row, in one transaction. Undefined, and rolled back, when the fence has moved on. The row is
    * not locked meanwhile, so signals and renewals get through. After a conflict it calls `work` again, and may then hold the
-   * row. Rejects with `RolledBack` if the write or the commit has certainly failed.
+   * row. Rejects with `RolledBack` if the write or the commit has certainly failed. A statement may take at least `timeoutMs`.
    */
   readonly storeAfter: (
     held: Pick<HeldInstance, 'id' | 'fence'>,
     work: RowWork<Tx>,
+    timeoutMs?: number,
   ) => Promise<Stored | undefined>;
   /** The first `count` pages of an instance's steps, without those before `from`. */
   pages(id: string, count: number, from?: number): Promise<string[]>;
