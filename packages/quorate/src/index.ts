@@ -19,4 +19,12 @@ export {
   withPayloadSchema,
 } from '@quorate/outbox';
 export { type DrainOptions, type DrainResult, healthHandler, QuorateError } from '@quorate/runtime';
-export { barrier, BranchRefused, defineSaga, defineTcc, saga, StepFailedError } from '@quorate/tcc-saga';
+export {
+  barrier,
+  BranchCancelled,
+  BranchRefused,
+  defineSaga,
+  defineTcc,
+  saga,
+  StepFailedError,
+} from '@quorate/tcc-saga';

@@ -24,6 +24,21 @@ export class BranchRefused extends TccSagaError {
 }
 
 /**
+ * Thrown into a branch of a function saga that has lost `s.race`, or whose sibling in `s.map` has failed the saga, so that its
+ * `finally` blocks run. A `catch` should throw it again. Code `BRANCH_CANCELLED`.
+ */
+export class BranchCancelled extends TccSagaError {
+  static override readonly brand: string = '@quorate/tcc-saga#BranchCancelled';
+
+  constructor(step: string) {
+    super(
+      'BRANCH_CANCELLED',
+      `the branch was cancelled at ${describeValue(step)}; let this error leave the branch`,
+    );
+  }
+}
+
+/**
  * A step of a function saga failed too often. If it has a compensation, that has been called. Catch it to go another way, or let it
  * compensate the saga. Code `STEP_FAILED`.
  */

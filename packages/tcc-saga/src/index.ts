@@ -61,6 +61,7 @@ export {
   type TccOutcome,
 } from './definition/definition.js';
 export {
+  BranchCancelled,
   BranchRefused,
   CallConflictError,
   CoordinatorClosedError,

@@ -92,9 +92,6 @@ async function firstOfFunction(
   if (replay.usedClock || replay.end !== undefined || replay.mistake !== undefined) return record;
   const intents = [...replay.asked.values()]
     .filter(({ request }) => !isWait(request.traits))
-    .map(({ name, request }): [string, StepRecord] => [
-      name,
-      { state: 'running', begunMs: 0, ...request.traits },
-    ]);
+    .map(({ name, traits }): [string, StepRecord] => [name, { state: 'running', begunMs: 0, ...traits }]);
   return { ...record, steps: Object.fromEntries(intents) };
 }

@@ -35,6 +35,7 @@ import {
   type CheckedRow,
   type ClaimedInstance,
   type EndHook,
+  NEW_MAIL,
   RolledBack,
   type Store,
   type Stored,
@@ -478,6 +479,7 @@ export abstract class Run {
       );
     } catch (error) {
       if (this.#stopped.signal.aborted) return 'stopped';
+      if (error === NEW_MAIL) return 'hook-failed';
       this.report('hook', error);
       this.instanceError = describeError(error);
       return 'hook-failed';

@@ -93,7 +93,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   /** Calls the user's code within an attempt, unless a rate limit makes the step wait. */
   protected limited(
     limits: StepLimits,
-    known: Pick<SagaRecord['steps'][string], 'throttled'> | undefined,
+    known: StepRecord | undefined,
     [signal, progress]: readonly [AbortSignal, () => void],
     work: () => Promise<StepResult>,
   ): Promise<StepResult> {

@@ -15,7 +15,8 @@
  * - `joining`: steps and children run to their end, and their branches go on up to their next wait. Children that lost a race are
  *   undone. Waits end only while a failed `s.map` has an item that is half done.
  * - `halted`: nothing begins, and nothing is compensated.
- * - `stopping`: nothing begins; steps in flight are interrupted, children are cancelled, and a pivot in doubt is asked again.
+ * - `stopping`: steps in flight are interrupted, children are cancelled, and a pivot in doubt is asked again. Nothing begins, except
+ *   the clean-up of the branches that an error of the function has cancelled.
  * - `undoing`: one compensation at a time.
  *
  * Invariants, besides those of `saga.ts`:
@@ -30,16 +31,40 @@ import { isWait, type StepTable } from './step-table.js';
 /** See the top of this file. */
 export type Phase = 'forward' | 'joining' | 'halted' | 'stopping' | 'undoing';
 
+/**
+ * The state of a step's branch, as it concerns the step.
+ *
+ * - `wanted`: the branch goes on.
+ * - `cancelled`: the branch has lost a race. The step gets no further attempt.
+ * - `finishing`: the same for a step that cannot be undone. It may be part of a `finally` block, so it runs to its end.
+ * - `stopped`: a sibling of the branch has failed the function. The step gets no further attempt, unless a pivot succeeds.
+ * - `cleanup`: the branch asked for it after it was cancelled or stopped.
+ */
+export type Fate = 'wanted' | 'cancelled' | 'finishing' | 'stopped' | 'cleanup';
+
+interface Branch {
+  readonly steps: readonly { readonly name: string }[];
+}
+
+/** A step as the function sees it. */
+interface AskedStep {
+  readonly fate: Fate;
+  readonly isAbandoned: boolean;
+  /** The number of outcomes that the function had got when it asked. */
+  readonly askedIn: number;
+  readonly request: { readonly attempts: number; readonly undoes?: readonly Branch[] };
+}
+
 /** The work that a function has left open when it returned. */
 export interface Leftovers {
   /** Whether a branch has failed, and nobody has caught its error. */
   readonly hasUncaught: boolean;
   /** The children that have lost a race, and that nobody waits for. */
   readonly losers: readonly string[];
-  /** The steps of the branches that have not come to their end. */
-  readonly stranded: readonly string[];
-  /** Whether a failed `s.map` has items that have not ended. */
-  readonly hasOpenItems: boolean;
+  /** The steps of the branches that have not come to their end; undefined until they are examined. */
+  readonly halfDone: readonly string[] | undefined;
+  /** The items of a failed `s.map` that have not ended. */
+  readonly siblings: readonly Branch[];
 }
 
 /** A function saga in the hands of one coordinator. */
@@ -49,6 +74,9 @@ export interface FunctionState {
   readonly inFlight: Pick<ReadonlySet<string>, 'has' | 'size'>;
   /** `lasting` is a mistake that a cancellation does not get around while children run, such as a child that is missing. */
   readonly mistake: 'none' | 'in the function' | 'lasting';
+  /** Whether an error of the function is the reason for turning back. */
+  readonly hasThrown: boolean;
+  asked(name: string): AskedStep;
   /** Undefined until the function has returned. */
   readonly leftovers: (() => Leftovers) | undefined;
 }
@@ -62,7 +90,7 @@ export interface Schedule {
   readonly childrenMs: number;
 }
 
-/** The next thing to do. After `turn`, `fail` and `undo-losers` the saga is asked again; `pause`, `stick` and `end` are last writes. */
+/** The next thing to do. `pause`, `stick` and `end` are last writes; after any other move the saga is asked again. */
 export type Move =
   | { readonly type: 'turn' }
   /** Invoke these steps, if any, and wait for an event or until `untilMs`. With `interrupt`, ask those in flight to stop. */
@@ -75,6 +103,8 @@ export type Move =
   /** The uncaught error of a branch counts as one that left the function. */
   | { readonly type: 'fail' }
   | { readonly type: 'undo-losers'; readonly steps: readonly string[] }
+  /** Find out which of these steps are half done. */
+  | { readonly type: 'examine'; readonly steps: readonly string[] }
   | { readonly type: 'pause'; readonly untilMs: number }
   | { readonly type: 'stick'; readonly why: 'mistake' | 'compensation' | 'stalled' }
   | { readonly type: 'stick'; readonly why: 'half done'; readonly steps: readonly string[] }
@@ -98,16 +128,71 @@ export function isGoing(state: FunctionState): boolean {
 export function waitsGoOn(state: FunctionState): boolean {
   const phase = phaseOf(state);
   const left = phase === 'joining' ? state.leftovers?.() : undefined;
-  return phase === 'forward' || (left?.hasOpenItems === true && toUndo(state, left.stranded).length > 0);
+  if (left === undefined || left.siblings.length === 0) return phase === 'forward';
+  return toUndo(state, [...stepsOf(left.siblings), ...(left.halfDone ?? [])]).length > 0;
 }
 
-/** Whether all children are to be cancelled. While a pivot may still succeed, the saga may need them. */
-export function cancelsChildren(state: FunctionState): boolean {
+/** Whether the saga is stopping, and no pivot can still succeed. */
+function mustTurn(state: FunctionState): boolean {
+  if (phaseOf(state) !== 'stopping') return false;
   const { table, inFlight } = state;
   const hasPivotInFlight = table
     .openSteps()
     .some(([name, { pivot }]) => pivot === true && inFlight.has(name));
-  return phaseOf(state) === 'stopping' && !hasPivotInFlight && inDoubt(state).length === 0;
+  return !hasPivotInFlight && inDoubt(state).length === 0;
+}
+
+/** Whether cancelled branches may still clean up, although the saga is stopping. */
+export function cleansUp(state: FunctionState): boolean {
+  return state.hasThrown && state.mistake === 'none' && mustTurn(state);
+}
+
+/** The children to cancel. */
+export function unwantedChildren(state: FunctionState): Set<string> {
+  const isAll = mustTurn(state);
+  const begun = openChildren(state).filter(([, { child }]) => child !== undefined);
+  return new Set(begun.map(([name]) => name).filter((name) => isAll || state.asked(name).isAbandoned));
+}
+
+/**
+ * The steps that get no further attempt. After the pivot a step is repeated until it succeeds, but a loser has only its own attempts:
+ * one whose branch was cancelled, or which the function has returned without, and which lost `s.race` or began before the pivot ended.
+ */
+export function unneededSteps(state: FunctionState): string[] {
+  const { table, inFlight, leftovers } = state;
+  if (!isGoing(state) && !cleansUp(state)) return [];
+  const isUnneeded = ([name, step]: [string, StepRecord]): boolean => {
+    if (step.state !== 'running' || isWait(step) || step.child !== undefined || inFlight.has(name))
+      return false;
+    const { fate, isAbandoned, askedIn, request } = state.asked(name);
+    if (fate === 'cancelled' || fate === 'stopped') return true;
+    const isLoser =
+      fate === 'finishing' || (leftovers !== undefined && (isAbandoned || askedIn <= table.pivotSeq));
+    return table.isPastPivot && isLoser && (step.attempts ?? 0) >= request.attempts;
+  };
+  return table
+    .openSteps()
+    .filter(isUnneeded)
+    .map(([name]) => name);
+}
+
+/** Once the losers of a race have cleaned up, their steps are compensated, the last one first. Then the race's wait ends. */
+export function nextInUndoing(
+  state: FunctionState,
+): { readonly type: 'compensate' | 'end'; readonly step: string } | undefined {
+  const { table } = state;
+  const seqOf = (name: string): number => table.steps.get(name)?.seq ?? 0;
+  for (const wait of isGoing(state) || cleansUp(state) ? table.open : []) {
+    const { undoes } = state.asked(wait).request;
+    if (undoes === undefined) continue;
+    const steps = stepsOf(undoes);
+    const isBusy = ([name, step]: [string, StepRecord]): boolean =>
+      table.open.has(name) && (!isWait(step) || state.asked(name).request.undoes !== undefined);
+    if (table.entries(steps).some(isBusy)) continue;
+    const [last] = toUndo(state, steps).sort((a, b) => seqOf(b) - seqOf(a));
+    return last === undefined ? { type: 'end', step: wait } : { type: 'compensate', step: last };
+  }
+  return undefined;
 }
 
 /** The children that run, or are about to begin. */
@@ -125,7 +210,11 @@ export function stepsToInvoke(state: FunctionState): [string, StepRecord][] {
     const name = inFlight.size > 0 ? undefined : table.nextToUndo();
     return table.entries(name === undefined ? [] : [name]);
   }
-  const open = isGoing(state) ? table.openSteps() : mistake === 'none' ? inDoubt(state) : [];
+  const open = isGoing(state)
+    ? table.openSteps()
+    : mistake === 'none'
+      ? [...inDoubt(state), ...cleanUps(state)]
+      : [];
   return open.filter(([name, step]) => !inFlight.has(name) && !isWait(step) && !isChild(step));
 }
 
@@ -134,15 +223,16 @@ export function nextMove(state: FunctionState, { nowMs, waitsMs, childrenMs }: S
   const { table, inFlight, mistake } = state;
   const hasChildren = openChildren(state).length > 0;
   const mayTurn = phaseOf(state) === 'stopping' && inDoubt(state).length === 0;
-  if (mayTurn && inFlight.size === 0 && !hasChildren) return { type: 'turn' };
-
   const steps = stepsToInvoke(state);
+  if (mayTurn && inFlight.size + steps.length === 0 && !hasChildren) return { type: 'turn' };
+
   const due = steps.filter(([, { dueMs = 0 }]) => dueMs <= nowMs).map(([name]) => name);
   const untilMs = Math.min(
     waitsGoOn(state) ? waitsMs : Infinity,
     ...steps.map(([, { dueMs = 0 }]) => (dueMs > nowMs ? dueMs : Infinity)),
   );
-  if (due.length + inFlight.size > 0) return { type: 'invoke', steps: due, untilMs, interrupt: mayTurn };
+  const interrupt = mayTurn && !cleanUps(state).some(([name]) => inFlight.has(name));
+  if (due.length + inFlight.size > 0) return { type: 'invoke', steps: due, untilMs, interrupt };
 
   const isStuck = mistake === 'lasting' || (mistake === 'in the function' && !mayTurn);
   if (isStuck && !table.turned) return { type: 'stick', why: 'mistake' };
@@ -161,7 +251,8 @@ function lastMove(state: FunctionState): Move {
   if (table.stuck.size > 0) return { type: 'stick', why: 'compensation' };
   if (table.turned) return { type: 'end', status: 'compensated' };
   if (left === undefined) return { type: 'stick', why: 'stalled' };
-  const halfDone = toUndo(state, left.stranded);
+  if (left.halfDone === undefined) return { type: 'examine', steps: toUndo(state, table.settled) };
+  const halfDone = toUndo(state, left.halfDone);
   if (halfDone.length > 0) return { type: 'stick', why: 'half done', steps: halfDone };
   return { type: 'end', status: 'completed' };
 }
@@ -174,6 +265,19 @@ function toUndo({ table }: FunctionState, names: readonly string[]): string[] {
       ([, { state, kind, inherited }]) => state === 'done' && kind === 'compensable' && inherited !== true,
     )
     .map(([name]) => name);
+}
+
+function stepsOf(branches: readonly Branch[]): string[] {
+  return branches.flatMap(({ steps }) => steps.map(({ name }) => name));
+}
+
+/** The steps and compensations that cancelled branches wait for while the saga is stopping. */
+function cleanUps(state: FunctionState): [string, StepRecord][] {
+  return (cleansUp(state) ? state.table.openSteps() : []).filter(([name, step]) => {
+    const { fate } = state.asked(name);
+    if (step.state !== 'running') return fate !== 'wanted' || step.lost === true;
+    return (fate === 'cleanup' || fate === 'finishing') && step.unstorable !== true;
+  });
 }
 
 function inDoubt({ table, inFlight }: FunctionState): [string, StepRecord][] {

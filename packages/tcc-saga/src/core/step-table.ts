@@ -38,6 +38,8 @@ export class StepTable {
   reason: SagaReason | undefined;
   turned: boolean;
   isPastPivot = false;
+  /** The position of the pivot's outcome, once it is past. */
+  pivotSeq = 0;
 
   readonly #steps = new Map<string, StepRecord>();
   /** After the turn: the steps that may still have to be undone, the next one last. */
@@ -131,6 +133,19 @@ export class StepTable {
     };
   }
 
+  /** Returns a function that takes back all waits that begin or end from now on. No other step may change, and nothing be written. */
+  beforeWaits(): () => void {
+    const [size, count] = [this.#steps.size, this.settled.length];
+    return () => {
+      for (const [name, step] of this.entries(this.settled.splice(count))) {
+        const open = without(step, 'seq', 'endedMs', 'timedOut', 'message', 'output', 'types');
+        this.set(name, { ...open, state: 'running' });
+      }
+      for (const name of [...this.#steps.keys()].slice(size))
+        for (const index of [this.#steps, this.open, this.changed]) index.delete(name);
+    };
+  }
+
   /** All steps, with the open waits dropped. The table stays as it is, for the case that the end is not stored. */
   stepsAtEnd(): SagaRecord['steps'] {
     const steps = new Map(this.#steps);
@@ -161,9 +176,16 @@ export class StepTable {
   giveUpIfExhausted(name: string, limits: Attempts, nowMs: number): void {
     const step = this.#steps.get(name);
     if (step?.state !== 'running' || (step.attempts ?? 0) < limits.attempts) return;
-    if (this.isPastPivot || isFinalPivot(step)) return;
+    if (!this.isPastPivot && !isFinalPivot(step)) this.giveUp(name, nowMs);
+  }
+
+  /** Makes no further attempt at a step. The function gets its error once it is undone. */
+  giveUp(name: string, nowMs: number): void {
+    const step = this.#steps.get(name);
+    if (step === undefined) return;
     this.set(name, {
-      ...without(step, 'attempts', 'dueMs'),
+      error: 'its branch was cancelled',
+      ...without(step, 'attempts', 'dueMs', 'unstorable'),
       state: 'failed',
       failure: 'failed',
       endedMs: nowMs,
@@ -248,6 +270,7 @@ export class StepTable {
     else this.stuck.delete(name);
     if (step.pivot !== true || !isPast(step) || step.dropped === true || this.turned) return;
     this.isPastPivot = true;
+    this.pivotSeq = step.seq ?? 0;
     this.reason = undefined;
   }
 }
@@ -271,7 +294,7 @@ function doubtOf({ via }: StepRecord): Pick<StepRecord, 'unsure'> {
   return via === undefined ? { unsure: true } : {};
 }
 
-function traitsOf({ kind, pivot, via, child }: StepRecord): Partial<StepRecord> {
-  const traits = Object.entries({ kind, pivot, via, child });
+function traitsOf({ kind, pivot, via, child, draws }: StepRecord): Partial<StepRecord> {
+  const traits = Object.entries({ kind, pivot, via, child, draws });
   return Object.fromEntries(traits.filter(([, value]) => value !== undefined));
 }

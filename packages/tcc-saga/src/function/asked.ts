@@ -1,14 +1,25 @@
 /** The promise that a saga's function gets for a step, a wait or a child. */
 import { AsyncResource } from 'node:async_hooks';
 import { type Deferred, deferred } from '@quorate/runtime';
+import type { Fate } from '../core/function.js';
+import type { StepRecord } from '../core/saga.js';
+import { isWait } from '../core/step-table.js';
+import { BranchCancelled, BranchRefused, StepFailedError } from '../errors.js';
+import { outputOf } from '../values.js';
+import { TIMED_OUT } from './contract.js';
 import type { Request } from './requests.js';
 
 /** Learns what the function does with its steps. */
 export interface AskedObserver {
-  /** It waits for a step that has no outcome yet. */
-  readonly awaited: (step: Asked) => void;
+  /** The number of the present turn. */
+  readonly turn: () => number;
   /** It has abandoned a step, or waits for it again. */
   readonly changed: (step: Asked) => void;
+}
+
+/** Whether a branch that was cancelled may still do this. */
+export function mayCleanUp({ traits: { kind, pivot, via }, undoes }: Request): boolean {
+  return undoes !== undefined || (kind === 'plain' && pivot !== true && via !== 'child');
 }
 
 /** A step that the function has asked for. It is the promise that the function gets, so that it knows who waits for it. */
@@ -16,6 +27,13 @@ export class Asked implements Promise<unknown> {
   readonly [Symbol.toStringTag] = 'Promise';
   readonly name: string;
   readonly request: Request;
+  /** The part of it that is stored with its intent. */
+  readonly traits: Request['traits'] & Pick<StepRecord, 'draws'>;
+  /** The turns in which it was asked for, last awaited, and given its outcome. */
+  readonly askedIn: number;
+  awaitedIn: number;
+  answeredIn: number | undefined;
+  fate: Fate = 'wanted';
   readonly answer: Deferred<unknown> = deferred();
   /** The asynchronous context in which the function asked. The step runs in it, and so sees the function's `AsyncLocalStorage`. */
   readonly scope: AsyncResource = new AsyncResource('SagaStep');
@@ -27,23 +45,55 @@ export class Asked implements Promise<unknown> {
   isAnswered = false;
   readonly #observer: AskedObserver;
 
-  constructor(name: string, request: Request, observer: AskedObserver) {
+  constructor(name: string, request: Request, draws: number, observer: AskedObserver) {
     this.name = name;
     this.request = request;
+    this.traits = draws === 0 ? request.traits : { ...request.traits, draws };
+    this.askedIn = this.awaitedIn = observer.turn();
     this.#observer = observer;
     this.answer.promise.catch(() => undefined);
   }
 
+  /** Its name without the number. */
+  get given(): string {
+    return this.name.replace(/#\d+$/, '');
+  }
+
   /** Whether it has lost a race, and nobody else waits for it. */
   get isAbandoned(): boolean {
-    return this.awaited && this.watchers === 0;
+    return this.fate === 'cancelled' || (this.awaited && this.watchers === 0);
+  }
+
+  /** Hands the function the outcome. */
+  settle(step: StepRecord): void {
+    this.isAnswered = true;
+    this.answeredIn = this.#observer.turn();
+    const { failure, error = '' } = step;
+    if (this.fate !== 'wanted' && this.fate !== 'cleanup') this.answer.reject(new BranchCancelled(this.name));
+    else if (failure === 'refused')
+      this.answer.reject(new BranchRefused(error.replace(/^BRANCH_REFUSED: /, '')));
+    else if (failure === 'failed') this.answer.reject(new StepFailedError(this.name, error));
+    else this.answer.resolve(step.timedOut === true ? TIMED_OUT : outputOf(step));
+  }
+
+  /** Its branch is cancelled. A wait rejects at once, and anything else when it has ended, so that no clean-up overtakes it. */
+  cancel(fate: 'cancelled' | 'stopped'): void {
+    // A step that the branch had not awaited yet is not forgotten.
+    if (!this.awaited) this.watch(1);
+    if (this.isAnswered || this.fate !== 'wanted') return;
+    const finishes = this.request.undoes !== undefined || (fate === 'cancelled' && mayCleanUp(this.request));
+    this.fate = finishes ? 'finishing' : fate;
+    this.#observer.changed(this);
+    if (finishes || !isWait(this.traits)) return;
+    this.isAnswered = true;
+    this.answer.reject(new BranchCancelled(this.name));
   }
 
   watch(change: 1 | -1): void {
     const was = this.isAbandoned;
     this.watchers += change;
     this.awaited = true;
-    if (change === 1 && !this.isAnswered) this.#observer.awaited(this);
+    if (change === 1) this.awaitedIn = this.#observer.turn();
     if (was !== this.isAbandoned) this.#observer.changed(this);
   }
 

@@ -1,206 +1,155 @@
 /**
- * The promises of one execution of a saga's function, and what each of them has waited for. An async helper or a `.then` starts a
- * branch without telling `s`, so only the promises show that it exists. They answer two questions when the function has returned:
- *
- * - Did a branch fail without anybody catching its error? Such a rejection never reaches the process.
- * - Is a branch half done? It is if a promise still waits, and follows from a step that the function's result does not follow from.
- *
- * V8's promise hooks are on only during a turn of some function, and ignore all promises that the function did not cause. A runtime
- * without these hooks has `lineage.ts`.
+ * `s.race` and `s.map`, and the branches that they start. The number of promise callbacks in each decides the order of steps in stored
+ * sagas, and must not change.
  */
-import v8 from 'node:v8';
-import { causesApart } from './lineage.js';
+import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { Asked } from './asked.js';
+import type { SagaContext } from './contract.js';
+import { Scope } from './scope.js';
 
-/** A promise of the function. */
-class Link {
-  /** The promises that had to settle, and the callbacks that had to run, before this one was made, was called back or settled. */
-  readonly causes: Link[] = [];
-  /** For a callback: the promise on which `then` or `await` was used. */
-  parent: Link | undefined;
-  /** For a callback of `Promise.all` or its like: the promise that collects the results. */
-  collector: Link | undefined;
-  /** For the answer of a step: its name. */
-  step: string | undefined;
-  isSettled = false;
-  isHandled = false;
-  hasCallback = false;
+export type Entrants = Readonly<Record<string, PromiseLike<unknown> | ((s: SagaContext) => unknown)>>;
 
-  constructor(readonly owner: Branches) {}
+/** The execution of the function, as its branches need it. */
+export interface BranchHost {
+  /** The number of the present turn. */
+  readonly turn: () => number;
+  readonly contextOf: (scope: Scope) => SagaContext;
+  /** Asks for a wait that ends when these scopes have cleaned up, and their steps are compensated. */
+  readonly undo: (scopes: readonly Scope[], within: Scope | undefined) => PromiseLike<unknown>;
 }
 
-/** A callback of the function while it runs. */
-interface Frame {
-  readonly link: Link;
-  /** The promises without a parent that it has made. */
-  readonly made: Link[];
-  last: Link | undefined;
-  /** Whether it has made or settled a promise. */
-  leadsOn: boolean;
-}
-
-const links = new WeakMap<object, Link>();
-let frame: Frame | undefined;
-let turns = 0;
-let stopHooks: (() => void) | undefined;
-
-/** See the top of this file. */
+/** The branches of one execution of a function. */
 export class Branches {
-  /** The promises that still wait, except those of `s` itself. */
-  readonly #waiting = new Set<Link>();
-  readonly #unguarded = new Map<Link, Promise<unknown>>();
-  readonly #rejected = new Map<Link, unknown>();
-  readonly #failedLosers: Link[] = [];
-  #result: Link | undefined;
-  #isInternal = false;
-  /** Whether the runtime has promise hooks. It is known from the first turn on. */
-  hasHooks = false;
+  /** The item of `s.map` that runs now: the one that was just called, or that asked for the step of this turn. */
+  item: Scope | undefined;
+  /** For each turn in which a race or a map settled: the turns in which its branches ended. */
+  readonly joins: Map<number, (readonly number[])[]> = new Map<number, (readonly number[])[]>();
+  /** The promises of the user that were entered in a race and have not settled, with the turn of that race. */
+  readonly unsettled: Map<object, number> = new Map<object, number>();
+  /** The turns in which such a promise failed after it had lost. */
+  readonly failedLosers: number[] = [];
+  /** The items that have begun and not ended, of each map that has failed. */
+  readonly #failedMaps = new Set<ReadonlySet<Scope>>();
+  readonly #host: BranchHost;
 
-  /** Watches promises until `turn` has settled. Calls may overlap. */
-  async watch<T>(turn: () => Promise<T>): Promise<T> {
-    if (turns++ === 0) stopHooks = Branches.#startHooks();
-    this.hasHooks = stopHooks !== undefined;
+  constructor(host: BranchHost) {
+    this.#host = host;
+  }
+
+  /** The items that still run, although another item of their map has failed. */
+  siblings(): Scope[] {
+    return [...this.#failedMaps].flatMap((items) => [...items]);
+  }
+
+  /** An error has left the function. The siblings of failed items may still clean up. */
+  stopSiblings(): void {
+    const siblings = this.siblings();
+    for (const item of siblings) item.cancel('stopped');
+    this.item = siblings[0];
+  }
+
+  race(within: Scope | undefined, entrants: Entrants): Promise<unknown> {
+    if (Object.keys(entrants).length === 0)
+      throw new InvalidOptionError('entrants', entrants, 'an object with at least one function or promise');
+    const scopes = new Map<string, Scope>();
+    const named = Object.entries(entrants).map(([name, entrant]): [string, PromiseLike<unknown>] => {
+      if (typeof entrant !== 'function') return [name, entrant];
+      const scope = new Scope(within);
+      scopes.set(name, scope);
+      return [name, (async () => await entrant(this.#host.contextOf(scope)))()];
+    });
+    const decided = this.#first(named, scopes);
+    return scopes.size === 0 ? decided : this.#undoLosers(decided, scopes, within);
+  }
+
+  map(
+    items: Iterable<unknown>,
+    work: (item: unknown, index: number) => unknown,
+    options: { readonly limit?: number } = {},
+  ): Promise<unknown[]> {
+    const { limit } = optionNames('options', options, { limit: true });
+    const all = [...items];
+    const width =
+      limit === undefined ? all.length : Math.min(all.length, integerOption('limit', limit, { min: 1 }));
+    const [outer, open] = [this.item, new Set<Scope>()];
+    const results: unknown[] = [];
+    const ends: number[] = [];
+    let next = 0;
+    const lane = async (): Promise<void> => {
+      for (let at = next++; at < all.length; at = next++) {
+        const item = (this.item = new Scope(outer));
+        open.add(item);
+        try {
+          results[at] = await work(all[at], at);
+        } catch (error) {
+          next = all.length;
+          if (!this.#failedMaps.has(open)) this.#join(ends);
+          this.#failedMaps.add(open);
+          throw error;
+        } finally {
+          open.delete(item);
+          ends.push(this.#host.turn());
+          // Siblings are stopped in one turn, and the others may not have cleaned up yet.
+          if (!item.isCancelled) this.item = outer;
+        }
+      }
+    };
+    const lanes = Array.from({ length: width }, lane);
+    this.item = outer;
+    return Promise.all(lanes).then(() => {
+      this.#join(ends);
+      return results;
+    });
+  }
+
+  #first(
+    named: readonly (readonly [string, PromiseLike<unknown>])[],
+    scopes: ReadonlyMap<string, Scope>,
+  ): Promise<{ readonly winner: string }> {
+    const own = named.map(([, one]) => one).filter((one) => one instanceof Asked);
+    for (const step of own) step.watch(1);
+    const ends: number[] = [];
+    let first: PromiseLike<unknown> | undefined;
+    const all = named.map(async ([winner, one]) => {
+      const isHelper = !(one instanceof Asked) && !scopes.has(winner);
+      if (isHelper && !this.unsettled.has(one)) this.unsettled.set(one, this.#host.turn());
+      try {
+        const value = await (one instanceof Asked ? one.answer.promise : one);
+        if (isHelper) ends.push(this.#host.turn());
+        return { winner, value };
+      } catch (error) {
+        if (first !== undefined && isHelper) this.failedLosers.push(this.#host.turn());
+        throw error;
+      } finally {
+        this.unsettled.delete(one);
+        first ??= one;
+      }
+    });
+    return Promise.race(all).finally(() => {
+      this.#join(ends);
+      for (const step of own) if (step !== first) step.watch(-1);
+    });
+  }
+
+  /** Settles like `decided`, once all functions that did not win have been undone. */
+  async #undoLosers(
+    decided: Promise<{ readonly winner: string }>,
+    scopes: ReadonlyMap<string, Scope>,
+    within: Scope | undefined,
+  ): Promise<unknown> {
+    const won = await decided.catch(() => undefined);
+    const losers = [...scopes].filter(([name]) => name !== won?.winner).map(([, scope]) => scope);
+    for (const scope of losers) scope.cancel('cancelled');
     try {
-      return await turn();
+      if (losers.length > 0) await this.#host.undo(losers, within);
     } finally {
-      if (--turns === 0) stopHooks?.();
+      for (const scope of losers) scope.close();
     }
+    return decided;
   }
 
-  /** Calls the function itself. All promises that follow from this call are the function's. */
-  enter(call: () => void): void {
-    within(frameOf(new Link(this)), call);
-  }
-
-  /** Ends a turn. Node reports a rejection only after the pending ticks, so a handler that is added now is in time. */
-  guard(): void {
-    for (const [link, promise] of this.#unguarded) {
-      if (link.isHandled) continue;
-      promise.then(undefined, (error: unknown) => {
-        if (link.isSettled) this.#rejected.set(link, error);
-      });
-    }
-    this.#unguarded.clear();
-  }
-
-  /** Makes the answer of a step. */
-  answerOf<Made extends { readonly answer: { readonly promise: object } }>(
-    step: string,
-    make: () => Made,
-  ): Made {
-    const made = within(undefined, make);
-    links.set(made.answer.promise, Object.assign(new Link(this), { step }));
-    return made;
-  }
-
-  /** Runs code of `s` whose promises are no branches. */
-  internally<T>(call: () => T): T {
-    this.#isInternal = true;
-    try {
-      return call();
-    } finally {
-      this.#isInternal = false;
-    }
-  }
-
-  /** The callback that runs now has the function's result. */
-  returned(): void {
-    this.#result = frame?.link;
-  }
-
-  /** The callback that runs now has the error of a branch that had lost its race. */
-  loserFailed(): void {
-    if (frame !== undefined) this.#failedLosers.push(frame.link);
-  }
-
-  /** The first error that nobody has caught so far. */
-  uncaught(): { readonly error: unknown } | undefined {
-    for (const [link, error] of this.#rejected) if (!link.isHandled) return { error };
-    return undefined;
-  }
-
-  /** The steps of the branches that still wait, or that failed after they had lost a race. */
-  stranded(): string[] {
-    return causesApart(
-      [...this.#waiting, ...this.#failedLosers],
-      this.#result === undefined ? [] : [this.#result],
-    );
-  }
-
-  static #startHooks(): (() => void) | undefined {
-    try {
-      return v8.promiseHooks.createHook({
-        init: (promise, parent) => {
-          if (frame !== undefined) frame.link.owner.#made(frame, promise, parent);
-        },
-        before: (promise) => {
-          const link = links.get(promise);
-          frame = link && link.owner.#calledBack(link);
-        },
-        after: () => {
-          // A callback that leads nowhere, as most of `Promise.all`, has handed its outcome to the promise that collects them.
-          const { collector, hasCallback = true } = frame?.link ?? {};
-          if (frame?.leadsOn === false && !hasCallback && collector?.isSettled === false)
-            collector.causes.push(frame.link);
-          frame = undefined;
-        },
-        settled: (promise) => {
-          const link = links.get(promise);
-          if (link !== undefined) link.owner.#settled(link);
-        },
-      }) as () => void;
-    } catch {
-      return undefined;
-    }
-  }
-
-  #made(by: Frame, promise: Promise<unknown>, parent: object | undefined): void {
-    const link = new Link(this);
-    link.causes.push(by.link);
-    if (parent === undefined) {
-      by.made.push(link);
-    } else {
-      link.parent = links.get(parent);
-      if (link.parent !== undefined) link.parent.hasCallback = true;
-      // `Promise.all` makes its result first, and then a wrapper for each step just before the callback on that wrapper.
-      if (by.last === link.parent && by.made.at(-1) === link.parent) by.made.pop();
-      link.collector = by.made.at(-1);
-    }
-    by.last = link;
-    by.leadsOn = true;
-    links.set(promise, link);
-    this.#unguarded.set(link, promise);
-    if (!this.#isInternal) this.#waiting.add(link);
-  }
-
-  #calledBack(link: Link): Frame {
-    // The wrapper that `await` puts around a step also has a parent: the async function, which has not settled.
-    if (link.parent?.isSettled === true) {
-      link.parent.isHandled = true;
-      link.causes.push(link.parent);
-      this.#waiting.delete(link);
-    }
-    return frameOf(link);
-  }
-
-  #settled(link: Link): void {
-    link.isSettled = true;
-    this.#waiting.delete(link);
-    if (frame === undefined || frame.link === link) return;
-    link.causes.push(frame.link);
-    frame.leadsOn = true;
-  }
-}
-
-function frameOf(link: Link): Frame {
-  return { link, made: [], last: undefined, leadsOn: false };
-}
-
-function within<T>(inner: Frame | undefined, call: () => T): T {
-  const outer = frame;
-  frame = inner;
-  try {
-    return call();
-  } finally {
-    frame = outer;
+  #join(ends: readonly number[]): void {
+    const turn = this.#host.turn();
+    this.joins.set(turn, [...(this.joins.get(turn) ?? []), ends]);
   }
 }

@@ -58,7 +58,10 @@ export interface ChildOptions<Input, ChildInput, Result> extends Omit<StepSettin
 
 /** The first of several to settle, by its name. */
 export type RaceResult<Entrants> = {
-  [Name in keyof Entrants]: { readonly winner: Name; readonly value: Awaited<Entrants[Name]> };
+  [Name in keyof Entrants]: {
+    readonly winner: Name;
+    readonly value: Awaited<Entrants[Name] extends (s: never) => infer Result ? Result : Entrants[Name]>;
+  };
 }[keyof Entrants];
 
 /** Made by {@link SagaContext.continueAs}; return it from the function. */
@@ -128,10 +131,17 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
     options?: Pick<WaitForOptions<PayloadOf<Signals, Name, Payload>>, 'parse'>,
   ): Promise<PayloadOf<Signals, Name, Payload>>;
   /**
-   * Settles like the first of its entrants. A wait that loses takes no signal, unless it is awaited again. A child that loses is
-   * cancelled, or undone by its `compensate` if it completes all the same. A step that loses runs to its end.
+   * Settles like the first of its entrants. An entrant that is a function gets an `s` of its own. If it loses or fails, it gets
+   * `BranchCancelled`, its `finally` blocks run and its steps are compensated, all before the race settles.
+   *
+   * A wait that loses takes no signal, unless it is awaited again. A child that loses is cancelled, or undone by its `compensate` if
+   * it completes all the same. A single step that loses runs to its end, and stays.
    */
-  race<Entrants extends Readonly<Record<string, PromiseLike<unknown>>>>(
+  race<
+    Entrants extends Readonly<
+      Record<string, PromiseLike<unknown> | ((s: SagaContext<Input, Signals, Tx>) => PromiseLike<unknown>)>
+    >,
+  >(
     entrants: Entrants,
   ): Promise<RaceResult<Entrants>>;
   /** Calls `work` for each item, side by side but at most `limit` at a time. After an error it rejects at once, and begins no more. */

@@ -29,8 +29,8 @@ export function branchNotFinished(steps: readonly string[]): Error {
   const named = steps.slice(0, 5).map((name) => describeValue(name));
   return new TccSagaError(
     'BRANCH_NOT_FINISHED',
-    `the function returned, but the branch that did ${named.join(', ')}${steps.length > 5 ? ' and more' : ''} still waits, or failed after it had lost a race; ` +
-      'deploy code that awaits the branch or makes it a child saga, cancel the saga, or settle these steps by hand and skip them',
+    `the function returned, but the branch that did ${named.join(', ')}${steps.length > 5 ? ' and more' : ''} still waits, or has failed; ` +
+      'deploy code that awaits the branch or passes it to s.race as a function, cancel the saga, or settle these steps by hand and skip them',
   );
 }
 

@@ -6,18 +6,17 @@
  */
 import { createHash } from 'node:crypto';
 import { nextTick } from 'node:process';
-import { asError, describeError, integerOption, optionNames } from '@quorate/runtime';
+import { asError, describeError, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { Leftovers } from '../core/function.js';
 import type { SagaRecord, StepRecord } from '../core/saga.js';
 import type { StepTable } from '../core/step-table.js';
-import { BranchRefused, StepFailedError, TccSagaError } from '../errors.js';
-import { outputOf, type StoredOutput, storedOutput } from '../values.js';
-import { Asked, type AskedObserver } from './asked.js';
-import { Branches } from './branches.js';
-import { type Lanes, map, race } from './combinators.js';
+import { BranchCancelled, TccSagaError } from '../errors.js';
+import { type StoredOutput, storedOutput } from '../values.js';
+import { Asked, type AskedObserver, mayCleanUp } from './asked.js';
+import { Branches, type Entrants } from './branches.js';
 import { type Continuation, CONTINUES, type FunctionSaga, type SagaContext, TIMED_OUT } from './contract.js';
-import { Lineage } from './lineage.js';
+import { Rejections } from './rejections.js';
 import {
   childRequest,
   copyOf,
@@ -26,11 +25,17 @@ import {
   signalRequest,
   sleepRequest,
   stepRequest,
+  undoRequest,
 } from './requests.js';
+import type { Scope } from './scope.js';
 
 /** The most steps, waits and children of one run. */
 const MAX_FUNCTION_STEPS = 10_000;
 const STEP_WEIGHT = 1_000;
+/** The name of the wait at the end of a race of functions. */
+const UNDO_LOSERS = '(undo the losers)';
+/** A loop that catches every error would never end, so only this many calls of a cancelled branch are rejected. The next one hangs. */
+const MAX_REJECTED_CALLS = 20;
 
 /** The facts of a run that its function can see. */
 export interface ReplayStart {
@@ -47,13 +52,41 @@ type FunctionEnd =
   | { readonly next: unknown; readonly version: number | undefined }
   | { readonly error: unknown };
 
+/** The code that ran after one outcome, or at the start. */
+interface Turn {
+  readonly step?: Asked | undefined;
+  readonly outcome?: StepRecord;
+  readonly asked: Asked[];
+  /** The time and the number of random values at its start. */
+  readonly nowMs: number;
+  readonly draws: number;
+}
+
+/** The end of a replay without some outcomes. */
+export interface Trial {
+  readonly hasReturned: boolean;
+  /** The steps that it also asked for, by those of the whole replay. */
+  readonly twins: ReadonlyMap<Asked, Asked>;
+  readonly failedLosers: number;
+}
+
 /** See the top of this file. */
 export class Replay {
   /** All steps that the function has asked for, by their numbered names. */
   readonly asked: Map<string, Asked> = new Map<string, Asked>();
   /** Steps that were asked for, abandoned or awaited again. The caller empties it. */
   readonly news: Asked[] = [];
+  readonly turns: Turn[] = [];
+  readonly branches: Branches = new Branches({
+    turn: () => this.delivered,
+    contextOf: (scope) => this.#context(scope),
+    undo: (scopes, within) => this.#ask(within, UNDO_LOSERS, () => undoRequest(scopes)),
+  });
   end: FunctionEnd | undefined;
+  /** The turn in which the function returned. */
+  endedIn = 0;
+  /** The verdict of `half-done.ts`. It holds until the next outcome. */
+  halfDone: readonly string[] | undefined;
   /** The first mistake of the code. The function gets nothing more after it. */
   mistake: Error | undefined;
   /** Learns of a call on the context that came between two turns. */
@@ -68,21 +101,23 @@ export class Replay {
   readonly #outcomes: (readonly [name: string, step: StepRecord])[] = [];
   /** How often each name was used, and in which turn last. */
   readonly #uses = new Map<string, { readonly count: number; readonly turn: number }>();
-  readonly #branches = new Branches();
-  readonly #lineage = new Lineage();
+  readonly #rejections = new Rejections();
+  /** The item of `s.map` that asked for each step. */
+  readonly #items = new Map<string, Scope>();
+  readonly #rejectedCalls = new Map<Scope, number>();
   readonly #observer: AskedObserver = {
-    awaited: ({ name }) => {
-      if (!this.#branches.hasHooks) this.#lineage.awaited(name);
-    },
+    turn: () => this.delivered,
     changed: (step) => this.news.push(step),
   };
   readonly #weighed = { outcomes: 0, characters: 0 };
-  #hasBegun = false;
+  /** Whether the function has returned, even with a mistake. */
+  #hasResolved = false;
   #wasCalledOutside = false;
-  readonly #failedMaps = new Set<Lanes>();
   #inTurn = false;
   #nowMs: number;
   #draws = 0;
+  /** A checksum of the kinds of the random values so far. */
+  #drawn = 0;
 
   constructor(start: ReplayStart) {
     this.#start = start;
@@ -92,6 +127,10 @@ export class Replay {
   /** The number of outcomes that the function has got. */
   get delivered(): number {
     return this.#outcomes.length;
+  }
+
+  get hasReturned(): boolean {
+    return this.end !== undefined && !('error' in this.end);
   }
 
   /** Whether the function is without fault and unfinished, and has got just what it would get from this stored saga. */
@@ -113,17 +152,17 @@ export class Replay {
 
   /** The first turn. */
   begin({ body }: FunctionSaga): Promise<void> {
-    this.#hasBegun = true;
-    return this.#turn(() => {
-      this.#branches.enter(() => {
+    return this.#turn({}, () => {
+      Rejections.ownedBy(this.#rejections, () => {
         new Promise((resolve) => {
-          resolve(body(this.#context(), this.#start.input));
+          resolve(body(this.#context(undefined), this.#start.input));
         }).then(
           (value) => {
             this.#returned(value);
           },
           (error: unknown) => {
             this.end = { error };
+            this.branches.stopSiblings();
           },
         );
       });
@@ -133,46 +172,58 @@ export class Replay {
   /** A turn with the outcome of a step. */
   deliver(name: string, step: StepRecord): Promise<void> {
     this.#outcomes.push([name, step]);
-    if (!this.#branches.hasHooks) this.#lineage.delivering(name);
     this.#nowMs = Math.max(this.#nowMs, step.endedMs ?? 0);
+    this.halfDone = undefined;
+    this.branches.item = this.#items.get(name);
     const asked = this.asked.get(name);
-    if (asked !== undefined) asked.isAnswered = true;
-    const answer = asked?.answer;
-    const { failure, error = '' } = step;
-    return this.#turn(() => {
-      if (failure === 'refused') answer?.reject(new BranchRefused(error.replace(/^BRANCH_REFUSED: /, '')));
-      else if (failure === 'failed') answer?.reject(new StepFailedError(name, error));
-      else answer?.resolve(step.timedOut === true ? TIMED_OUT : outputOf(step));
+    return this.#turn({ step: asked, outcome: step }, () => asked?.settle(step));
+  }
+
+  /**
+   * Runs the function anew, as if these steps had never ended. The numbers in names may shift then, so a step is recognized by its
+   * position in its turn. A turn that asks for more or fewer steps than before has gone another way, and they get no outcomes.
+   */
+  without(withheld: ReadonlySet<Asked>, definition: FunctionSaga, input: unknown): Promise<Trial> {
+    const [trial, twins] = [new Replay({ ...this.#start, input }), new Map<Asked, Asked>()];
+    return Rejections.during(async () => {
+      for (const { step, outcome, asked, nowMs, draws } of this.turns) {
+        const twin = step === undefined || withheld.has(step) ? undefined : twins.get(step);
+        [trial.#nowMs, trial.#draws] = [nowMs, draws];
+        if (outcome === undefined) await trial.begin(definition);
+        else if (twin !== undefined) await trial.deliver(twin.name, outcome);
+        else continue;
+        const again = trial.turns.at(-1)?.asked ?? [];
+        if (again.length === asked.length) asked.forEach((one, at) => twins.set(one, again[at] ?? one));
+      }
+      return { hasReturned: trial.#hasResolved, twins, failedLosers: trial.branches.failedLosers.length };
     });
   }
 
   /** Runs the function through a stored history, or through the rest of it. Returns how it departs from it, if it does. */
   catchUp(definition: FunctionSaga, steps: ReadonlyMap<string, StepRecord>): Promise<string | undefined> {
-    return this.#branches.watch(() => this.#catchUp(definition, steps));
+    return Rejections.during(() => this.#catchUp(definition, steps));
   }
 
   /** The work that the function has left open, once it has returned. The lists cost a walk over the whole run, when they are read. */
   leftovers(): Leftovers {
-    const [branches, asked] = [this.#follower(), this.asked];
+    const [rejections, asked] = [this.#rejections, this.asked];
     return {
-      hasOpenItems: [...this.#failedMaps].some(({ open }) => open > 0),
+      siblings: this.branches.siblings(),
+      halfDone: this.halfDone,
       get hasUncaught() {
-        return branches.uncaught() !== undefined || forgotten(asked) !== undefined;
+        return rejections.uncaught() !== undefined || forgotten(asked) !== undefined;
       },
       get losers() {
         return [...asked.values()]
           .filter(({ isAbandoned, request }) => isAbandoned && request.child !== undefined)
           .map(({ name }) => name);
       },
-      get stranded() {
-        return branches.stranded();
-      },
     };
   }
 
   /** Takes the uncaught error of a branch for the end of the function. A step that a branch never awaited is a mistake. */
   failByBranch(): void {
-    const uncaught = this.#follower().uncaught();
+    const uncaught = this.#rejections.uncaught();
     if (uncaught === undefined) this.mistake ??= forgotten(this.asked);
     else this.end = uncaught;
   }
@@ -184,7 +235,7 @@ export class Replay {
     const { delivered } = this;
     const settled = [...steps].filter(([, { seq = -1 }]) => seq >= delivered);
     settled.sort(([, a], [, b]) => (a.seq ?? 0) - (b.seq ?? 0));
-    if (!this.#hasBegun) await this.begin(definition);
+    if (this.turns.length === 0) await this.begin(definition);
     // The intents of these steps may not be in this history.
     else for (const asked of this.asked.values()) if (!asked.isAnswered) this.news.push(asked);
     for (const [name, step] of settled) {
@@ -200,9 +251,11 @@ export class Replay {
   }
 
   #difference(name: string, step: StepRecord, steps: ReadonlyMap<string, StepRecord>): string | undefined {
-    const now = this.asked.get(name)?.request.traits;
+    const now = this.asked.get(name)?.traits;
     if (now === undefined)
       return `its history has the step ${describeValue(name)}, but the function ${this.#instead(steps)}`;
+    if (step.draws !== undefined && step.draws !== now.draws)
+      return `it makes other calls to s.random() and s.uuid() before ${describeValue(name)}, so their values may have changed`;
     // A compensation may be added.
     const kind = step.kind === 'plain' && now.kind === 'compensable' ? now.kind : step.kind;
     if (kind === now.kind && step.pivot === now.pivot && step.via === now.via) return undefined;
@@ -217,22 +270,20 @@ export class Replay {
     return 'error' in this.end ? `throws ${describeError(this.end.error)}` : 'returns without it';
   }
 
-  #follower(): Branches | Lineage {
-    return this.#branches.hasHooks ? this.#branches : this.#lineage;
-  }
-
-  #turn(begin: () => void): Promise<void> {
-    return this.#branches.watch(async () => {
+  #turn(cause: Pick<Turn, 'step' | 'outcome'>, begin: () => void): Promise<void> {
+    this.turns.push({ ...cause, asked: [], nowMs: this.#nowMs, draws: this.#draws });
+    return Rejections.during(async () => {
       this.#inTurn = true;
       begin();
       await callbacksDone();
-      this.#branches.guard();
+      this.#rejections.guardAll();
       this.#inTurn = false;
     });
   }
 
   #returned(value: unknown): void {
-    this.#follower().returned();
+    this.#hasResolved = true;
+    this.endedIn = this.delivered;
     try {
       const mistake = forgotten(this.asked);
       if (mistake !== undefined) throw mistake;
@@ -248,19 +299,19 @@ export class Replay {
     }
   }
 
-  #context(): SagaContext {
+  #context(scope: Scope | undefined): SagaContext {
+    const ask = this.#ask.bind(this, scope);
     const context: Record<keyof SagaContext, unknown> = {
       id: this.#start.id,
       timedOut: TIMED_OUT,
-      step: (name: string, options: object) => this.#ask(name, () => stepRequest(name, options)),
+      step: (name: string, options: object) => ask(name, () => stepRequest(name, options)),
       transaction: (name: string, options: object) =>
-        this.#ask(name, () => stepRequest(name, options, 'transaction')),
-      child: (...call: Parameters<typeof childRequest>) => this.#ask(call[0], () => childRequest(...call)),
-      sleep: (name: string, delayMs: number) => this.#ask(name, () => sleepRequest(name, delayMs)),
-      waitFor: (name: string, options = {}) => this.#ask(name, () => signalRequest(name, options)),
-      race: (entrants: Parameters<typeof race>[0]) => this.#combined(() => this.#race(entrants)),
-      map: (items: Iterable<unknown>, work: () => unknown, options?: object) =>
-        this.#combined(() => map((lanes) => this.#failedMaps.add(lanes), items, work, options)),
+        ask(name, () => stepRequest(name, options, 'transaction')),
+      child: (...call: Parameters<typeof childRequest>) => ask(call[0], () => childRequest(...call)),
+      sleep: (name: string, delayMs: number) => ask(name, () => sleepRequest(name, delayMs)),
+      waitFor: (name: string, options = {}) => ask(name, () => signalRequest(name, options)),
+      race: (entrants: Entrants) => this.#combined(() => this.branches.race(scope, entrants)),
+      map: (...call: Parameters<Branches['map']>) => this.#combined(() => this.branches.map(...call)),
       now: () => {
         this.#refuseOutside('s.now()');
         this.usedClock = true;
@@ -279,45 +330,61 @@ export class Replay {
   }
 
   #combined(call: () => Promise<unknown>): Promise<unknown> {
-    return this.#branches.hasHooks ? this.#checked(call) : this.#lineage.guarded(this.#checked(call));
+    return this.#rejections.guarded(this.#checked(call));
   }
 
-  #race(entrants: Parameters<typeof race>[0]): Promise<unknown> {
-    return this.#branches.internally(() =>
-      race(entrants, () => {
-        this.#follower().loserFailed();
-      }),
-    );
-  }
-
-  #ask(given: string, requestOf: () => Request): Promise<unknown> {
+  #ask(scope: Scope | undefined, given: string, requestOf: () => Request): Promise<unknown> {
     try {
       this.#refuseOutside(`the step ${describeValue(given)}`);
     } catch (error) {
-      const refused = Promise.reject(asError(error));
-      refused.catch(() => undefined);
-      return refused;
+      return rejected(asError(error));
     }
     return this.#checked(() => {
-      const { count = 0, turn } = this.#uses.get(nameOption(given)) ?? {};
-      const request = requestOf();
-      if (turn === this.delivered && request.traits.kind !== 'signal')
-        throw new TccSagaError(
-          'DUPLICATE_STEP',
-          `two steps that begin together are named ${describeValue(given)}; put something that tells them apart into their names, such as an id`,
+      nameOption(given);
+      const [request, { item }] = [requestOf(), this.branches];
+      if (scope !== undefined && request.traits.pivot === true)
+        throw new InvalidOptionError(
+          `${given}.pivot`,
+          true,
+          'left out in a branch of s.race, which may be undone; move the pivot behind the race',
         );
-      if (this.asked.size >= MAX_FUNCTION_STEPS)
-        throw new TccSagaError(
-          'TOO_MANY_STEPS',
-          `${describeValue(given)} would exceed the 10000 steps of a run; return s.continueAs(input) earlier, or use child sagas`,
-        );
-      this.#uses.set(given, { count: count + 1, turn: this.delivered });
-      const name = count === 0 ? given : `${given}#${String(count + 1)}`;
-      const step = this.#branches.answerOf(name, () => new Asked(name, request, this.#observer));
+      const cancelled = [scope, item].find((one) => one?.isCancelled);
+      if (cancelled !== undefined && (cancelled.isClosed || !mayCleanUp(request)))
+        return this.#reject(cancelled, given);
+      const mayRepeat = cancelled !== undefined || (request.signal ?? request.undoes) !== undefined;
+      const name = this.#numbered(given, mayRepeat);
+      const step = Rejections.ownedBy(undefined, () => new Asked(name, request, this.#drawn, this.#observer));
+      if (cancelled !== undefined) step.fate = 'cleanup';
+      if (item !== undefined) this.#items.set(name, item);
+      for (const owner of [scope, item]) owner?.add(step);
       this.asked.set(name, step);
+      this.turns.at(-1)?.asked.push(step);
       this.news.push(step);
       return step;
     });
+  }
+
+  #reject(cancelled: Scope, given: string): Promise<never> {
+    const count = this.#rejectedCalls.get(cancelled) ?? 0;
+    this.#rejectedCalls.set(cancelled, count + 1);
+    return count < MAX_REJECTED_CALLS ? rejected(new BranchCancelled(given)) : new Promise(() => undefined);
+  }
+
+  /** The name of the next step. `mayRepeat` allows the same name twice in one turn. */
+  #numbered(given: string, mayRepeat: boolean): string {
+    const { count = 0, turn } = this.#uses.get(given) ?? {};
+    if (turn === this.delivered && !mayRepeat)
+      throw new TccSagaError(
+        'DUPLICATE_STEP',
+        `two steps that begin together are named ${describeValue(given)}; put something that tells them apart into their names, such as an id`,
+      );
+    if (this.asked.size >= MAX_FUNCTION_STEPS)
+      throw new TccSagaError(
+        'TOO_MANY_STEPS',
+        `${describeValue(given)} would exceed the 10000 steps of a run; return s.continueAs(input) earlier, or use child sagas`,
+      );
+    this.#uses.set(given, { count: count + 1, turn: this.delivered });
+    return count === 0 ? given : `${given}#${String(count + 1)}`;
   }
 
   /** A mistake is not thrown into the function, which might catch it, or compensate because of it. Its promise never settles. */
@@ -330,8 +397,9 @@ export class Replay {
     return new Promise(() => undefined);
   }
 
-  #draw(what: string): Buffer {
+  #draw(what: 's.random()' | 's.uuid()'): Buffer {
     this.#refuseOutside(what);
+    this.#drawn = (3 * this.#drawn + (what === 's.uuid()' ? 1 : 2)) % 2_147_483_647;
     const [, seed = this.#start.seed] =
       this.#start.reseeds?.findLast(([from]) => from <= this.delivered) ?? [];
     return createHash('sha256')
@@ -357,6 +425,13 @@ export async function callbacksDone(): Promise<void> {
   await new Promise((resolve) => {
     nextTick(resolve);
   });
+}
+
+/** A rejected promise that nobody has to catch. */
+function rejected(error: Error): Promise<never> {
+  const promise = Promise.reject(error);
+  promise.catch(() => undefined);
+  return promise;
 }
 
 /** The mistake of a step that nobody has waited for. A signal that never mattered has no effect to lose. */

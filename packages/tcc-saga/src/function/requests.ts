@@ -32,6 +32,8 @@ export interface Request extends StepLimits {
   /** The time after which a wait ends by itself. */
   readonly waitMs?: number | undefined;
   readonly signal?: { readonly name: string; readonly parse: WaitForOptions<unknown>['parse'] };
+  /** For the wait at the end of a race: the branches that have to be undone first. */
+  readonly undoes?: readonly { readonly steps: readonly { readonly name: string }[] }[];
   readonly child?: { readonly definition: FunctionSaga; readonly input: unknown };
 }
 
@@ -98,6 +100,11 @@ export function childRequest(
 export function sleepRequest(name: string, delayMs: number): Request {
   const waitMs = numberOption(`${name}.delayMs`, delayMs, { min: -MAX_MS, max: MAX_MS });
   return { ...WAITING, traits: { kind: 'sleep' }, waitMs };
+}
+
+/** The wait of `s.race` for its losers. Its end is an outcome like any other, so a replay goes on at the same point. */
+export function undoRequest(undoes: NonNullable<Request['undoes']>): Request {
+  return { ...WAITING, traits: { kind: 'sleep' }, undoes };
 }
 
 /** The request of `s.waitFor`. */

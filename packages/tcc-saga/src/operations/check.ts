@@ -65,10 +65,9 @@ export async function replayDefinitions(
       origin === undefined
     )
       continue;
-    const steps = Object.entries(instance.steps).map(([step, known]): [string, StepRecord] => [
-      step,
-      { ...known, ...storedOutput(step, known.output) },
-    ]);
+    const steps = Object.entries(origin.unstarted === true ? {} : instance.steps).map(
+      ([step, known]): [string, StepRecord] => [step, { ...known, ...storedOutput(step, known.output) }],
+    );
     const replay = new Replay({ id, input: copyOf('input', input), ...origin });
     const problem =
       (await replay.catchUp(definition, new Map(steps))) ?? (replay.mistake && describeError(replay.mistake));

@@ -71,6 +71,8 @@ export interface Instance {
     readonly seed: string;
     readonly startedMs: number;
     readonly reseeds?: SagaRecord['reseeds'];
+    /** Set until a coordinator takes it up. Until then, its first steps may change. */
+    readonly unstarted?: true;
   };
 }
 
@@ -140,7 +142,12 @@ function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
   return {
     stepKinds: stepValues(record, ({ kind }) => kind),
     error: found.error ?? thrown,
-    origin: { seed, startedMs, ...(reseeds !== undefined && { reseeds }) },
+    origin: {
+      seed,
+      startedMs,
+      ...(reseeds !== undefined && { reseeds }),
+      ...(record.startedMs === undefined && found.attempts === 0 && { unstarted: true }),
+    },
     ...(result !== undefined && { result: outputOf(result) }),
     ...(thrown !== undefined && { thrown }),
     ...(thrownStack !== undefined && { thrownStack }),

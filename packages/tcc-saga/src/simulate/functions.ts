@@ -38,8 +38,9 @@ export function wrapFunction(saga: FunctionSaga, wrappers: Wrappers): FunctionSa
   return { ...saga, body: (s, input) => saga.body(wrapContext(s, wrappers), input) };
 }
 
-function wrapContext(s: SagaContext, { seen, call, transact, longestWaitMs }: Wrappers): SagaContext {
-  let reversible = true;
+function wrapContext(s: SagaContext, wrappers: Wrappers, beforePivot = true): SagaContext {
+  const { seen, call, transact, longestWaitMs } = wrappers;
+  let reversible = beforePivot;
   const wrap = <Given extends Options>(name: string, options: Given, through: Wrappers['call']): Given => {
     const { run, compensate, pivot = false } = options;
     if (run !== undefined)
@@ -59,6 +60,13 @@ function wrapContext(s: SagaContext, { seen, call, transact, longestWaitMs }: Wr
     step: (name, options) => s.step(name, wrap(name, options, call)),
     transaction: (name, options) => s.transaction(name, wrap(name, options, transact)),
     child: (name, definition, options) => s.child(name, definition, wrap(name, options, call)),
+    race: (entrants) => {
+      const wrapped = Object.entries(entrants).map(([name, one]) => [
+        name,
+        typeof one === 'function' ? (own: SagaContext) => one(wrapContext(own, wrappers, reversible)) : one,
+      ]);
+      return s.race(Object.fromEntries(wrapped) as typeof entrants);
+    },
     sleep: (name, delayMs) => s.sleep(name, Math.min(delayMs, longestWaitMs)),
     waitFor: ((name: string, options: Options = {}) => {
       seen({ name, pivot: false, compensable: false, wait: { for: 'signal' } }, reversible);

@@ -5,7 +5,7 @@
  * and they are not sent again unless they change. A short saga has no page. Reading applies the pages in order, then the row.
  */
 import { describeValue } from '@quorate/runtime/internal';
-import { type SagaRecord, type StepRecord, without } from '../core/saga.js';
+import { isSagaOver, type SagaRecord, type StepRecord, without } from '../core/saga.js';
 import { TccSagaError } from '../errors.js';
 import { type InstanceRecord, isPaged, type Store, type StoreRow } from './store.js';
 
@@ -113,12 +113,15 @@ export class Pager {
 
   /** `steps` needs to hold only those that changed. The result holds all that no confirmed write has paged. */
   pack({ steps, ...rest }: SagaRecord): Pick<StoreRow, 'record' | 'page'> {
+    // An end leaves no trace here: if it is rolled back, the saga may go another way.
+    const isEnd = isSagaOver(rest.status);
+    const unpaged = isEnd ? new Map(this.#recent) : this.#recent;
     for (const [name, step] of Object.entries(steps)) {
       if (this.#known.get(name) === step) continue;
-      this.#known.set(name, step);
-      this.#recent.set(name, step);
+      if (!isEnd) this.#known.set(name, step);
+      unpaged.set(name, step);
     }
-    const recent = [...this.#recent];
+    const recent = [...unpaged];
     const text = JSON.stringify(recent);
     const isFull = text.length > PAGE_CHARACTERS;
     const record: PagedRecord = isFull

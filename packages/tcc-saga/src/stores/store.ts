@@ -156,6 +156,9 @@ export function renewalTimeoutMs({ timeoutMs }: StoreOptions, leaseMs: number): 
 /** Runs in the transaction of an instance's last write. */
 export type EndHook<Tx = SqlTransaction> = (tx: Tx) => unknown;
 
+/** Thrown by a hook of ours to roll the end back. It is no failure. */
+export const NEW_MAIL: Error = /* @__PURE__ */ new Error('a message has overtaken the end of the saga');
+
 /** An instance as it stands in the database. */
 export interface StoredInstance extends Omit<
   ClaimedInstance,

@@ -1,0 +1,247 @@
+/**
+ * A function saga in memory: its function, its steps and its mail. It hands the function its outcomes, and makes the moves that need
+ * no input or output. `core/function.ts` names its states, and `function-run.ts` stores it and calls its steps.
+ */
+import * as core from '../core/function.js';
+import { type SagaOrder, type SagaRecord, type SagaStatus, type StepRecord, without } from '../core/saga.js';
+import { isWait, type StepTable } from '../core/step-table.js';
+import { BranchRefused } from '../errors.js';
+import type { Asked } from '../function/asked.js';
+import * as mistakes from '../function/mistakes.js';
+import { callbacksDone, type Replay } from '../function/replay.js';
+import type { StoredMessage } from '../stores/mail.js';
+import { type Answer, Arrivals } from './arrivals.js';
+import type { ChildEnd } from './child-steps.js';
+import { resultOfChild } from './children.js';
+import { thrownOf } from './failures.js';
+import type { StepAttempt } from './step-run.js';
+import { type Accept, Waits } from './waits.js';
+
+/** A write takes no further result once it has this many characters, so it stays far below the 16 MB of MariaDB and MongoDB. */
+const FULL_CHARACTERS = 1_000_000;
+
+/** The run, as its machine needs it. */
+export interface MachineHost {
+  readonly mail: readonly StoredMessage[];
+  readonly accept: Accept;
+  readonly nowMs: () => number;
+  readonly isStopped: () => boolean;
+  /** The next write depends on the end of this child. */
+  readonly sawEnd: (child: string) => void;
+  readonly threw: (error: unknown) => void;
+}
+
+/** See the top of this file. */
+export class FunctionMachine implements core.FunctionState {
+  /** All of the durable state except the steps. */
+  record: SagaRecord;
+  readonly table: StepTable;
+  readonly replay: Replay;
+  readonly waits: Waits;
+  readonly arrivals: Arrivals;
+  readonly inFlight: Map<string, StepAttempt> = new Map<string, StepAttempt>();
+  /** A mistake that keeps the saga from going forward, besides those that the replay finds. */
+  problem: Error | undefined;
+  readonly #host: MachineHost;
+  /** The size of the results that the next write carries. */
+  #unwritten = 0;
+
+  constructor(host: MachineHost, record: SagaRecord, table: StepTable, replay: Replay, knownMs: number) {
+    this.#host = host;
+    this.record = { ...without(record, 'reason'), steps: {} };
+    this.table = table;
+    this.replay = replay;
+    this.waits = new Waits(table, replay.asked, host.mail, host.accept);
+    this.arrivals = new Arrivals(knownMs);
+  }
+
+  get mistake(): core.FunctionState['mistake'] {
+    if (this.problem !== undefined) return 'lasting';
+    return this.whyHalted() === undefined ? 'none' : 'in the function';
+  }
+
+  get leftovers(): core.FunctionState['leftovers'] {
+    return this.replay.hasReturned ? () => this.replay.leftovers() : undefined;
+  }
+
+  get hasThrown(): boolean {
+    return this.record.thrown !== undefined;
+  }
+
+  /** Whether it has decided something that is not stored yet. */
+  get hasChanges(): boolean {
+    return this.table.changed.size > 0 || this.table.turned !== (this.record.turned === true);
+  }
+
+  /** Whether it has to be stored before it takes another result. */
+  get isFull(): boolean {
+    return this.#unwritten >= FULL_CHARACTERS;
+  }
+
+  whyHalted(): Error | string | undefined {
+    const { halted, repeatsUndone } = this.record;
+    const isRisky = repeatsUndone === true && this.replay.repeatsUuid;
+    return (
+      halted ?? this.replay.mistake ?? this.problem ?? (isRisky ? mistakes.rerunRepeatsUuid() : undefined)
+    );
+  }
+
+  asked(name: string): Asked {
+    const asked = this.replay.asked.get(name);
+    if (asked === undefined) throw new Error(`the step ${name} is stored, but the replay did not ask for it`);
+    return asked;
+  }
+
+  follow(orders: readonly SagaOrder[]): void {
+    for (const order of orders) {
+      if (order.type === 'retry') this.record = without(this.record, 'halted', 'repeatsUndone');
+      if (order.type === 'skip' && this.record.halfDone?.includes(order.step) === true)
+        this.table.amend([order.step], { state: 'compensated' });
+      // The answer of a step that was skipped no longer counts.
+      this.table.follow(order, order.type === 'skip' && this.inFlight.delete(order.step));
+    }
+    this.arrivals.childrenMs = 0;
+  }
+
+  /** Hands the function all outcomes that there are, one at a time, and notes the steps that it asks for. */
+  async tellFunction(): Promise<void> {
+    const { table, replay } = this;
+    while (!this.#host.isStopped()) {
+      const [next] = table.entries(table.settled.slice(replay.delivered, replay.delivered + 1));
+      if (next === undefined) {
+        this.#noteError();
+        this.#noteNews();
+        if (this.isFull || !(this.#unwind() || this.#takeEvent())) return;
+        continue;
+      }
+      if (isWait(next[1])) this.#weigh(next[1]);
+      // Callbacks of steps in flight must not be taken for the function's.
+      if (this.inFlight.size > 0) await callbacksDone();
+      await replay.deliver(...next);
+    }
+  }
+
+  /** Takes the answers that have come into a write that cannot wait for a poll. */
+  takeAnswers(): void {
+    while (!this.isFull) {
+      const answer = this.arrivals.answers.shift();
+      if (answer === undefined) return;
+      this.#takeAnswer(answer);
+    }
+  }
+
+  /** The time of the next poll of the mail and the children. */
+  pollMs(): number {
+    if (!this.#listens()) return Infinity;
+    const limitMs = core.waitsGoOn(this) ? this.waits.dueMs() : Infinity;
+    return this.arrivals.pollMs(core.openChildren(this).length > 0, limitMs);
+  }
+
+  nextMove(nowMs: number): core.Move {
+    const { retryMs, childrenMs } = this.arrivals;
+    const hasNewChild = core.openChildren(this).some(([, { child }]) => child === undefined);
+    return core.nextMove(this, {
+      nowMs,
+      waitsMs: Math.max(this.waits.dueMs(), retryMs ?? 0),
+      childrenMs: retryMs ?? (hasNewChild ? childrenMs : Infinity),
+    });
+  }
+
+  /** The record for the next write, with the steps that changed and those that need attention. */
+  takeChanges(status: SagaStatus = this.table.turned ? 'compensating' : 'running'): SagaRecord {
+    if (this.table.turned) this.record = { ...this.record, turned: true };
+    this.#unwritten = 0;
+    this.waits.keepTimeOuts();
+    return this.recordWith({ status, steps: this.table.takeChanges() });
+  }
+
+  recordWith(fields: Partial<SagaRecord>): SagaRecord {
+    const { reason, turned } = this.table;
+    const record = { ...this.record, ...fields, read: this.#host.mail.length };
+    return { ...record, ...(reason !== undefined && { reason }), ...(turned && { turned }) };
+  }
+
+  /** An error that leaves the function turns the saga back. */
+  #noteError(): void {
+    const { end } = this.replay;
+    if (end === undefined || !('error' in end) || !core.isGoing(this)) return;
+    if (this.table.isPastPivot) {
+      this.problem = mistakes.failedAfterPivot(end.error);
+      return;
+    }
+    this.table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
+    this.record = { ...this.record, ...thrownOf(end.error) };
+    this.arrivals.childrenMs = 0;
+    this.#host.threw(end.error);
+  }
+
+  /** Notes the intents of new steps, and the waits and children that have lost a race. */
+  #noteNews(): void {
+    const isGoing = core.isGoing(this);
+    if (!isGoing && !core.cleansUp(this)) return;
+    const nowMs = this.#host.nowMs();
+    for (const asked of this.replay.news.splice(0)) {
+      if (!isGoing && asked.fate === 'wanted') continue;
+      const { traits } = asked;
+      if (traits.via === 'child') this.arrivals.childrenMs = 0;
+      if (isWait(traits)) this.waits.update(asked, nowMs);
+      else if (!this.table.steps.has(asked.name))
+        this.table.set(asked.name, { state: 'running', begunMs: nowMs, ...traits });
+    }
+  }
+
+  /** Gives up the steps that nobody needs, and moves on with undoing the branches that lost. Returns whether anything changed. */
+  #unwind(): boolean {
+    const nowMs = this.#host.nowMs();
+    const unneeded = core.unneededSteps(this);
+    for (const name of unneeded) this.table.giveUp(name, nowMs);
+    if (unneeded.length > 0) return true;
+    const next = core.nextInUndoing(this);
+    if (next?.type === 'compensate') this.table.amend([next.step], { lost: true });
+    if (next?.type === 'end') this.table.amend([next.step], { state: 'done', endedMs: nowMs });
+    return next !== undefined;
+  }
+
+  /** Takes the earliest signal, time limit, answer or end of a child. Returns whether there was one. */
+  #takeEvent(): boolean {
+    const nowMs = this.#host.nowMs();
+    const { firstMs } = this.arrivals;
+    const knownMs = this.#listens() ? this.arrivals.knownMs : nowMs;
+    if (core.waitsGoOn(this) && this.waits.endOne(nowMs, firstMs, Math.min(firstMs, knownMs))) return true;
+    const arrival = this.arrivals.take(knownMs);
+    if (arrival === undefined) return false;
+    this.waits.keepTimeOuts();
+    if ('child' in arrival) this.#takeEnd(arrival);
+    else this.#takeAnswer(arrival);
+    return true;
+  }
+
+  #takeAnswer({ call, result, atMs }: Answer): void {
+    if (this.inFlight.get(call.name) !== call) return;
+    this.inFlight.delete(call.name);
+    this.table.returned(call.name, call.op, result, call.limits, atMs);
+    this.#weigh(this.table.steps.get(call.name));
+    // A pivot that has failed no longer keeps the children.
+    if (this.table.reason !== undefined) this.arrivals.childrenMs = 0;
+  }
+
+  #takeEnd({ name, child }: ChildEnd): void {
+    if (this.table.steps.get(name)?.state !== 'running') return;
+    const { isAbandoned, request } = this.asked(name);
+    const [result, nowMs] = [resultOfChild(child), this.#host.nowMs()];
+    this.#host.sawEnd(child.id);
+    if (isAbandoned && result.outcome === 'succeeded' && request.compensate !== undefined)
+      this.table.completedTooLate(name, result, nowMs);
+    else this.table.returned(name, 'run', result, request, nowMs);
+    this.#weigh(this.table.steps.get(name));
+  }
+
+  #weigh(step: StepRecord | undefined): void {
+    this.#unwritten += JSON.stringify(step ?? null).length;
+  }
+
+  /** Whether the function waits for something that happens in other processes. */
+  #listens(): boolean {
+    return (this.waits.wantsSignal() && core.waitsGoOn(this)) || core.openChildren(this).length > 0;
+  }
+}
