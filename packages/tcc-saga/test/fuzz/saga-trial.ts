@@ -4,53 +4,11 @@ import { type Coordinator, createCoordinator, type Instance } from '@quorate/tcc
 import { judge } from './oracle.js';
 import { ASK_MS, Books, definitionsOf, type Job } from './program-sagas.js';
 import { drawProgram, type Program, type Sending, smaller, statementsOf } from './programs.js';
+import { Workers } from './workers.js';
 import { simulatedWorld, type World } from './worlds.js';
 
 const FAULTY_ROUNDS = 16;
 const MAX_ROUNDS = 2_000;
-
-/** The processes that work on sagas. */
-class Workers {
-  #version = 1;
-  #running: { readonly coordinator: Coordinator; isAlive: boolean }[] = [];
-
-  constructor(
-    private readonly world: World,
-    private readonly books: Books,
-    private readonly count: number,
-  ) {}
-
-  /** Starts those that are missing. */
-  start(): void {
-    const { runtime, slowness, connect } = this.world;
-    while (this.#running.length < this.count) {
-      const coordinator = createCoordinator({
-        db: connect(() => worker.isAlive),
-        definitions: definitionsOf(this.world, this.books, this.#version),
-        ...{ runtime, leaseMs: 300 * slowness, pollMs: 100 * slowness, onError: () => undefined },
-      });
-      const worker = { coordinator, isAlive: true };
-      this.#running.push(worker);
-      void coordinator.start().then(undefined, () => undefined);
-    }
-  }
-
-  kill(count = this.count): void {
-    for (const worker of this.#running.splice(0, count)) {
-      worker.isAlive = false;
-      void worker.coordinator.close({ drainMs: 0 });
-    }
-  }
-
-  /** Closes all in order, so that the next ones have a new version. */
-  async retire(drainMs: number): Promise<void> {
-    const closing = new Set(this.#running.splice(0));
-    for (const worker of closing)
-      void worker.coordinator.close({ drainMs }).then(() => closing.delete(worker));
-    while (closing.size > 0) await this.world.pass(20);
-    this.#version++;
-  }
-}
 
 /** Sends each signal at its time, and knows by the clock which way its wait must go. */
 class Sender {
@@ -121,7 +79,7 @@ class Sender {
 }
 
 /** Whether a saga took a message. It may have ended or turned back since it was listed. */
-function unlessEnded(sent: Promise<void>): Promise<boolean> {
+export function unlessEnded(sent: Promise<void>): Promise<boolean> {
   return sent.then(
     () => true,
     (error: unknown) => {
@@ -138,7 +96,11 @@ export async function trial(world: World, seed: number, program: Program): Promi
   const { runtime, db, slowness } = world;
   const [main] = definitionsOf(world, books, 1);
   await using client = createCoordinator({ db, runtime, definitions: [main] });
-  const workers = new Workers(world, books, random() < 0.7 ? 1 : 2);
+  const workers = new Workers(
+    world,
+    (version) => definitionsOf(world, books, version),
+    random() < 0.7 ? 1 : 2,
+  );
   const sender = new Sender(world, client, program);
   await client.begin(main, { id: 'it', input: { program, run: 0 } });
   await sender.sendEarly();

@@ -1,11 +1,15 @@
 // Random function sagas against a ledger: `npm run fuzz -- sagas --seed 1 --runs 1000`. An unhandled rejection ends the run.
 //
+// `--generator spellings` writes each program as source text in three spellings, which must all come to one known end.
+// `--generator timings` draws programs whose way depends on timing, and adds deployments and prunes. By default a seed runs both.
+//
 // `--database postgres|mysql|sqlite|mongodb` runs them in real time, `--lanes` of them side by side; a seed then fixes the program, but not
 // the timing. `--no-helpers` leaves out the helpers that are awaited late or never, for runtimes without promise hooks.
 import { parseArgs } from 'node:util';
 import { choiceOption, integerOption } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type Conditions, failureOf } from './saga-trial.js';
+import { misspellingOf } from './spelling-trial.js';
 import { databaseLane, type Lanes } from './worlds.js';
 
 const { values } = parseArgs({
@@ -13,6 +17,7 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     runs: { type: 'string', default: '1000' },
     database: { type: 'string', default: 'memory' },
+    generator: { type: 'string', default: 'both' },
     lanes: { type: 'string', default: '16' },
     'no-helpers': { type: 'boolean', default: false },
   },
@@ -28,12 +33,15 @@ const database = choiceOption('--database', values.database, [
   'sqlite',
   'mongodb',
 ]);
+const generator = choiceOption('--generator', values.generator, ['both', 'spellings', 'timings']);
 let [next, failures] = [first, 0];
 
 async function work(conditions: Conditions): Promise<void> {
   while (next < first + runs && failures < 3) {
     const seed = next++;
-    const failure = await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
+    let failure = generator === 'timings' ? undefined : await misspellingOf(seed, conditions);
+    if (generator !== 'spellings')
+      failure ??= await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
     if (failure !== undefined) console.error(failure);
     failures += Number(failure !== undefined);
     if ((seed + 1 - first) % 250 === 0) console.log(`at seed ${String(seed)}`);
