@@ -24,6 +24,7 @@ import { replicaStores } from './stores/replicas.js';
 import { s3Stores } from './stores/s3.js';
 import { sagaBranchStores } from './stores/saga-branches.js';
 import { sagaHeaderStore } from './stores/saga-headers.js';
+import { sagaRaceStores } from './stores/saga-races.js';
 import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
 import { sqsStore } from './stores/sqs.js';
@@ -53,6 +54,7 @@ const STORES = [
   s3Stores,
   sagaBranchStores,
   sagaHeaderStore,
+  sagaRaceStores,
   sagaStores,
   schemaStores,
   sqsStore,

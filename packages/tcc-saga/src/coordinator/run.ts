@@ -18,7 +18,6 @@ import {
   Lease,
   type Quarantine,
 } from '@quorate/runtime/internal';
-import type { SqlTransaction } from '@quorate/sql';
 import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';
@@ -37,6 +36,8 @@ import {
   type EndHook,
   NEW_MAIL,
   RolledBack,
+  type RowWork,
+  type StepWork,
   type Store,
   type Stored,
   type StoreRow,
@@ -255,29 +256,21 @@ export abstract class Run {
    *
    * A transaction that cannot begin, as for want of a connection, is no failure of `work`: it is tried until it begins.
    */
-  protected async saveAfter(
-    work: (tx: SqlTransaction) => Promise<StoreRow>,
-    timeoutMs?: number,
-  ): Promise<Stored | 'stopped'> {
+  protected async saveAfter(work: StepWork, timeoutMs?: number): Promise<Stored | 'stopped'> {
     const { runtime, store } = this.host;
     const { signal } = this.#stopped;
     const progress: { hasBegun?: true; sent?: { readonly row: CheckedRow; readonly atMs: number } } = {};
-    const transact = (): Promise<Stored | undefined> =>
-      store.storeAfter(
-        this,
-        async (tx) => {
-          signal.throwIfAborted();
-          progress.hasBegun = true;
-          const row = this.#checked(await work(tx));
-          this.#storing = true;
-          progress.sent = { row, atMs: runtime.monotonic() };
-          return row;
-        },
-        timeoutMs,
-      );
+    const rowOf: RowWork = async (tx) => {
+      signal.throwIfAborted();
+      progress.hasBegun = true;
+      const row = this.#checked(await work(tx));
+      this.#storing = true;
+      progress.sent = { row, atMs: runtime.monotonic() };
+      return row;
+    };
     let stored: Stored | undefined;
     try {
-      stored = await retry(runtime, transact, {
+      stored = await retry(runtime, () => store.storeAfter(this, rowOf, timeoutMs), {
         ...AFTER_FAILURE,
         attempts: Infinity,
         signal,

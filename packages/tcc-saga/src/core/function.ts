@@ -28,6 +28,9 @@
 import { NEVER_MS, type StepRecord } from './saga.js';
 import { isWait, type StepTable } from './step-table.js';
 
+/** The name of the wait at the end of a race of functions. */
+export const UNDO_LOSERS = '(undo the losers)';
+
 /** See the top of this file. */
 export type Phase = 'forward' | 'joining' | 'halted' | 'stopping' | 'undoing';
 
@@ -168,7 +171,9 @@ export function unneededSteps(state: FunctionState): string[] {
     if (fate === 'cancelled' || fate === 'stopped') return true;
     const isLoser =
       fate === 'finishing' || (leftovers !== undefined && (isAbandoned || askedIn <= table.pivotSeq));
-    return table.isPastPivot && isLoser && (step.attempts ?? 0) >= request.attempts;
+    return (
+      table.isPastPivot && isLoser && (step.unstorable === true || (step.attempts ?? 0) >= request.attempts)
+    );
   };
   return table
     .openSteps()

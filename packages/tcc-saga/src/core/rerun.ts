@@ -1,4 +1,5 @@
 /** The state with which a rerun begins. It needs only the stored shape, so that the command line needs no definitions. */
+import { UNDO_LOSERS } from './function.js';
 import { isPast, type SagaRecord, type SagaRerun, type StepRecord, without } from './saga.js';
 
 /** Reads a shape such as `reserve pay! ship<reserve+pay`: each step, with those that it comes after. */
@@ -32,6 +33,17 @@ export function rerunRecord(shape: string, ended: SagaRecord, rerun: SagaRerun):
   };
 }
 
+/** The outcomes before that of a step, and before the first that was undone. Those of a race's losers stay if the whole race does. */
+function outcomesBefore(settled: [string, StepRecord][], from: string): [string, StepRecord][] {
+  const [, lastRace] = settled.findLast(([name]) => name.startsWith(UNDO_LOSERS)) ?? [];
+  const hasLost = ({ lost, seq = 0, compensatedMs = Infinity }: StepRecord): boolean =>
+    lost === true && seq < (lastRace?.seq ?? 0) && compensatedMs <= (lastRace?.endedMs ?? 0);
+  const stop = settled.findIndex(
+    ([name, step]) => name === from || (!isPast(step) && step.failure === undefined && !hasLost(step)),
+  );
+  return stop < 0 ? settled : outcomesBefore(settled.slice(0, stop), from);
+}
+
 /**
  * The same for a function saga: keeps the outcomes that its function got before that of the named step, up to the first that
  * was undone. Random values that the function draws after the last kept outcome come from the new `seed`.
@@ -40,10 +52,7 @@ export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun, seed: strin
   const settled = Object.entries(ended.steps).filter(([, { seq }]) => seq !== undefined);
   settled.sort(([, a], [, b]) => (a.seq ?? 0) - (b.seq ?? 0));
   // A failure is kept only if the function went on from it to a step that stands.
-  const stop = settled.findIndex(
-    ([name, step]) => name === rerun.from || (!isPast(step) && step.failure === undefined),
-  );
-  const before = stop < 0 ? settled : settled.slice(0, stop);
+  const before = outcomesBefore(settled, rerun.from);
   const kept = before.slice(0, before.findLastIndex(([, step]) => isPast(step)) + 1);
   const steps = kept.map(([name, step]): [string, StepRecord] => [
     name,

@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 import { nextTick } from 'node:process';
 import { asError, describeError, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import type { Leftovers } from '../core/function.js';
+import { type Leftovers, UNDO_LOSERS } from '../core/function.js';
 import type { SagaRecord, StepRecord } from '../core/saga.js';
 import type { StepTable } from '../core/step-table.js';
 import { BranchCancelled, TccSagaError } from '../errors.js';
@@ -32,8 +32,6 @@ import type { Scope } from './scope.js';
 /** The most steps, waits and children of one run. */
 const MAX_FUNCTION_STEPS = 10_000;
 const STEP_WEIGHT = 1_000;
-/** The name of the wait at the end of a race of functions. */
-const UNDO_LOSERS = '(undo the losers)';
 /** A loop that catches every error would never end, so only this many calls of a cancelled branch are rejected. The next one hangs. */
 const MAX_REJECTED_CALLS = 20;
 

@@ -2,16 +2,17 @@
  * Repeated begins in MySQL, MariaDB and SQLite. In InnoDB, an insert that meets its dedupe key locks the gap before that key, and so
  * does a locking read that finds nothing. Other sagas could not begin in those gaps, so a repeat is found by reading first.
  */
-import { DeadlineError, sleep } from '@quorate/runtime';
+import { DeadlineError, type Runtime, sleep } from '@quorate/runtime';
 import { backoffDelayMs } from '@quorate/runtime/internal';
 import { type Dialect, isLockTimeout, type SqlConnection } from '@quorate/sql';
 import { textOf, withSchema } from '@quorate/sql/internal';
 import type { InstanceRow } from './portable-rows.js';
-import type { BeginRow, StoreOptions } from './store.js';
+import type { BeginRow, Store, StoreOptions } from './store.js';
 
 type Names = Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>;
 type Begun = Pick<BeginRow, 'id' | 'definition'>;
 
+const STALL_MS = 1_000;
 const BY_KEY = 'definition = ? and dedupe_key = ?';
 
 /** `Store.findBegun`. It locks only if the snapshot of the caller's transaction is older than the row. */
@@ -54,6 +55,24 @@ export async function awaitKey(
     timeoutMs,
     'waiting for an open transaction that has begun a saga with the same dedupeKey',
   );
+}
+
+/**
+ * Begins in batches, unless one has been waiting for a second. A repeat that an old snapshot could not see still locks a gap, and only
+ * the batch that falls into it should wait.
+ */
+export function aroundStalls(
+  runtime: Runtime,
+  batched: Store['begin'],
+  alone: Store['begin'],
+): Store['begin'] {
+  const waiting = new Map<BeginRow, number>();
+  return (row) => {
+    const [oldestMs = Infinity] = waiting.values();
+    if (runtime.monotonic() - oldestMs > STALL_MS) return alone(row);
+    waiting.set(row, runtime.monotonic());
+    return batched(row).finally(() => waiting.delete(row));
+  };
 }
 
 async function find(

@@ -21,7 +21,7 @@ import {
   SHOWN_STATUS,
   unreadMail,
 } from './portable-rows.js';
-import { awaitKey, findBegun, seesKey } from './portable-repeats.js';
+import { aroundStalls, awaitKey, findBegun, seesKey } from './portable-repeats.js';
 import { updateOf, writeAlone } from './portable-update.js';
 import {
   type BeginRow,
@@ -101,7 +101,7 @@ export class PortableStore implements Store {
     this.#options = options;
     this.#db = db;
     this.#sql = DIALECTS[db.dialect === 'mysql' ? 'mysql' : 'sqlite'];
-    this.begin = coalesce(
+    const begin = coalesce(
       // A transaction would cost a single row five more round trips on MySQL.
       (rows: readonly BeginRow[]) =>
         rows.length === 1
@@ -109,6 +109,7 @@ export class PortableStore implements Store {
           : this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
+    this.begin = aroundStalls(options.runtime, begin, (row) => this.#insert(db, row));
     const storeAll = async (rows: readonly CheckedRow[]): Promise<(Stored | undefined)[]> => {
       if (await writeAlone(db, rows)) return [{ mail: undefined }];
       return this.#transaction((tx) => this.#writeAll(tx, rows), URGENT);

@@ -47,7 +47,6 @@ export function storeAfterWork(
   options: StoreOptions,
   write: Write,
 ): Store['storeAfter'] {
-  const { idleTimeoutMs } = options;
   const limits = limitsOf(db, options);
   const fenced = new Error('another coordinator has the saga, or may have');
   let own: Settings | undefined;
@@ -56,11 +55,9 @@ export function storeAfterWork(
     let [stored] = await write(ours(tx, db), [row]);
     if (stored?.locked === true) {
       // A renewal or a signal holds the row. Waiting in the database lets it see the deadlock of two steps that signal each other's
-      // sagas, and one of them runs again. After a lease, the saga is somebody else's anyway.
+      // sagas, and one of them runs again. At the statement's deadline, the saga is somebody else's anyway.
       await ours(tx, db)
-        .query(db.dialect === 'mysql' ? LOCK_ROW_IN_MYSQL : LOCK_ROW, [row.id, row.fence], {
-          timeoutMs: idleTimeoutMs,
-        })
+        .query(db.dialect === 'mysql' ? LOCK_ROW_IN_MYSQL : LOCK_ROW, [row.id, row.fence])
         .catch((error: unknown) => {
           throw isDeadlock(error) || isSerializationFailure(error) ? error : fenced;
         });

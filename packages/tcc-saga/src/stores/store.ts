@@ -123,6 +123,9 @@ export interface CheckedRow extends StoreRow {
 /** Work in a transaction, and the write that commits with it. */
 export type RowWork<Tx = SqlTransaction> = (tx: Tx) => Promise<CheckedRow>;
 
+/** The same before the write has its basis. */
+export type StepWork = (tx: SqlTransaction) => Promise<StoreRow>;
+
 /** A transaction has certainly not committed. Its `cause` says why. */
 export class RolledBack extends Error {
   static {

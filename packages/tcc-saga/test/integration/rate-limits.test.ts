@@ -5,6 +5,21 @@ import { sagaServer } from './support.js';
 
 const HOUR = 3_600_000;
 
+it('a step does not wait behind sagas that were cancelled', async () => {
+  const server = await sagaServer('postgres');
+  onTestFinished(() => server.drop());
+  const rateLimit = { name: 'partner', limit: 1, perMs: HOUR };
+  const call = saga('call').step('call', { run: () => 0, compensate: 'none', rateLimit });
+  await using coordinator = createCoordinator({ db: server.db, definitions: [call] });
+  for (let n = 0; n < 10; n++) await coordinator.begin(call, { input: null });
+  await coordinator.drain();
+  for (const { id } of await coordinator.list({ unfinished: true })) await coordinator.cancel(id);
+  const { id } = await coordinator.begin(call, { input: null });
+  await coordinator.drain();
+  const { nextRunAt, createdAt } = (await coordinator.status(id)) ?? {};
+  expect(Number(nextRunAt) - Number(createdAt)).toBeLessThan(2 * HOUR);
+});
+
 it.each(['postgres', 'mysql'] as const)(
   'two coordinators on %s share the rate limit of a step, and the other sagas wait without an attempt',
   async (kind) => {

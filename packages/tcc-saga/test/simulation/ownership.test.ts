@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import v8 from 'node:v8';
-import { defineSaga, type FunctionSaga, saga, type SagaContext } from '@quorate/tcc-saga';
+import { defineSaga, type FunctionSaga, replayDefinitions, saga, type SagaContext } from '@quorate/tcc-saga';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { fleet, refuse } from './support.js';
 
@@ -198,6 +198,7 @@ describe('a living saga', () => {
     );
     const { client, start, after } = fleet(old);
     await client.begin(old, { id: 'it', input: 0, delayMs: 1_000 });
+    expect(await replayDefinitions([fresh], [await after(0)])).toEqual([]);
     start({ definitions: [fresh] });
     const { result, steps } = await after(3_000);
     expect([result, Object.keys(steps)]).toEqual(['a', ['new']]);

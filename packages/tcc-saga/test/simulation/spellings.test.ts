@@ -1,0 +1,44 @@
+import { seededRandom } from '@quorate/runtime';
+import type { SagaContext, WaitForOptions } from '@quorate/tcc-saga';
+import { expect, it } from 'vitest';
+import { drawPlot } from '../fuzz/plots.js';
+import { misspellingOf } from '../fuzz/spelling-trial.js';
+import { Spelling } from '../fuzz/spellings.js';
+
+type OptionsOf<
+  Method extends 'step' | 'transaction' | 'child' | 'map' | 'continueAs',
+  At extends number,
+> = `${Method}.${keyof NonNullable<Parameters<SagaContext[Method]>[At]> & string}`;
+
+/** A new member or option of `s` does not compile until it is listed here. */
+const ALPHABET: Record<
+  | keyof SagaContext
+  | OptionsOf<'step', 1>
+  | OptionsOf<'transaction', 1>
+  | OptionsOf<'child', 2>
+  | OptionsOf<'map', 2>
+  | OptionsOf<'continueAs', 1>
+  | `waitFor.${keyof WaitForOptions<unknown>}`,
+  true
+> = {
+  ...{ id: true, timedOut: true, now: true, random: true, uuid: true, sleep: true, race: true },
+  ...{ step: true, 'step.run': true, 'step.compensate': true, 'step.pivot': true },
+  ...{ 'step.timeoutMs': true, 'step.retry': true, 'step.rateLimit': true },
+  ...{ transaction: true, 'transaction.run': true, 'transaction.compensate': true },
+  ...{ 'transaction.pivot': true, 'transaction.timeoutMs': true, 'transaction.retry': true },
+  ...{ child: true, 'child.input': true, 'child.compensate': true },
+  ...{ 'child.timeoutMs': true, 'child.retry': true },
+  ...{ waitFor: true, 'waitFor.timeoutMs': true, 'waitFor.parse': true },
+  ...{ map: true, 'map.limit': true, continueAs: true, 'continueAs.version': true },
+};
+
+it('draws every member and option of s', () => {
+  const random = seededRandom(1);
+  const uses = Array.from({ length: 100 }, () => [...new Spelling(drawPlot(random), random).uses]);
+  expect(new Set(uses.flat())).toEqual(new Set(Object.keys(ALPHABET)));
+});
+
+// More seeds: npm run fuzz -- sagas --generator spellings --runs 20000
+it('ends a function saga the same way however it is spelled', async () => {
+  for (let seed = 1; seed <= 20; seed++) expect(await misspellingOf(seed)).toBeUndefined();
+});
