@@ -79,10 +79,7 @@ export function storeAfterWork(
   }
 
   return async ({ id, fence }, work, timeoutMs = 0) => {
-    const statementTimeoutMs = Math.max(
-      limits.statementTimeoutMs ?? 0,
-      Math.min(timeoutMs, MAX_STATEMENT_MS),
-    );
+    const statementTimeoutMs = Math.max(limits.statementTimeoutMs, Math.min(timeoutMs, MAX_STATEMENT_MS));
     if (db.dialect === 'postgres') own ??= (await db.query<Settings>(READ_SETTINGS)).rows[0];
     let stage = 'begin' as 'begin' | 'work' | 'commit';
     const transact = (locked?: { readonly isolation: IsolationLevel }): Promise<Stored> =>

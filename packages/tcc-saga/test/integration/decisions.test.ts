@@ -48,7 +48,13 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (kind) => {
     const ending = nextEvent(tccSagaEvents.step, ({ id, point }) => id === 'session' && point === 'ending');
     const [begun, posted] = [deferred(), deferred()];
     const outcome = run('session', async (s) => {
-      await s.step('open', { run: () => (handled.push('open'), begun.resolve(), posted.promise) });
+      await s.step('open', {
+        run() {
+          handled.push('open');
+          begun.resolve();
+          return posted.promise;
+        },
+      });
       for (;;) {
         const message = await s.waitFor('message', { timeoutMs: 0 });
         if (message === s.timedOut) return;

@@ -1,7 +1,7 @@
 import { sleep } from '@quorate/runtime';
 import { defineSaga, replayDefinitions, type SagaContext } from '@quorate/tcc-saga';
 import { describe, expect, expectTypeOf, it } from 'vitest';
-import { fleet, hang, refuse } from './support.js';
+import { fleet, hang } from './support.js';
 
 /** A saga whose steps note their calls. `book` has a compensation, and `note` has none. */
 function stage() {
