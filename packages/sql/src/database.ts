@@ -18,6 +18,7 @@ import { Hints, HINTS, type HintSource, SHARED_LISTENER } from './hints.js';
 import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
+import { leavingOneFree, RUNS_USER_CODE } from './pool-share.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
@@ -193,6 +194,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   readonly #connection: SqlConnection<Dialect>;
   readonly #urgent: SessionSource;
   readonly #hints: Hints | undefined;
+  readonly #forUserCode: SessionSource;
   #isPinging = false;
 
   constructor(
@@ -208,6 +210,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       });
     };
     this.watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence };
+    this.#forUserCode = leavingOneFree(driver);
     this.#urgent = driver.openSpare === undefined ? driver : new UrgentSource(driver, this.watchdog);
     if (driver.dialect === 'postgres' && !driver.single)
       this.#hints = new Hints((...call) => this.query(...call), (driver as HintSource)[SHARED_LISTENER]);
@@ -232,8 +235,9 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
+    const source = RUNS_USER_CODE in options ? this.#forUserCode : this.driver;
     return runTransaction(
-      options.urgent === true ? this.#urgent : this.driver,
+      options.urgent === true ? this.#urgent : source,
       this.watchdog,
       work,
       options,

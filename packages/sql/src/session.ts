@@ -36,6 +36,11 @@ export interface SessionSource {
   acquire(signal: AbortSignal | undefined): Promise<Session>;
   /** The number of idle connections, where the pool tells. They are pinged when another connection has fallen silent. */
   idleCount?(): number;
+  /**
+   * The user's pool, and the most connections that it lends; 0 or undefined for no limit. With it, the transactions of handlers
+   * and steps leave one connection free.
+   */
+  readonly pool?: { readonly client: object; size(): number | undefined };
   /** Opens a small second pool with the same settings, for urgent calls. Undefined unless the first pool is open and full. */
   openSpare?(): SparePool | undefined;
 }

@@ -3,6 +3,7 @@ import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from './contract.js';
 import { theirs } from './in-schema.js';
+import { RUNS_USER_CODE } from './pool-share.js';
 
 /** The limits of {@link workTransaction}. */
 export interface WorkLimits extends TransactionOptions {
@@ -20,7 +21,8 @@ export function workLimits(timeoutMs = 30_000): WorkLimits {
 
 /**
  * Runs `work` in a transaction that the server ends when this process vanishes, but not when `work` is merely slow: after
- * each third of `idleTimeoutMs` a statement shows that the process is alive.
+ * each third of `idleTimeoutMs` a statement shows that the process is alive. Together, such transactions leave one connection
+ * of their pool free.
  */
 export function workTransaction<T, D extends Dialect>(
   db: SqlDatabase<D>,
@@ -28,6 +30,7 @@ export function workTransaction<T, D extends Dialect>(
   work: (tx: SqlTransaction<D>) => Promise<T>,
 ): Promise<T> {
   const everyMs = limits.idleTimeoutMs / 3;
+  const options = { ...limits, [RUNS_USER_CODE]: true };
   return db.transaction(async (tx) => {
     let heartbeats: Loop | undefined;
     // Nearly all work ends before the first heartbeat, and needs no loop.
@@ -48,7 +51,7 @@ export function workTransaction<T, D extends Dialect>(
       first.cancel();
       await heartbeats?.stop(Infinity);
     }
-  }, limits);
+  }, options);
 }
 
 /** Our own transactions refuse other statements beside a savepoint, and have a way around that. */

@@ -32,3 +32,9 @@ export function sparePoolOf<Pool extends object>(pool: Pool): (Pool & { end(): P
   for (const listener of core.listeners('connection')) spare.on('connection', listener as () => void);
   return spare.promise();
 }
+
+/** The pool that all results of `promise()` share, with its size. */
+export function sharedPoolOf(pool: object): { client: object; size(): number | undefined } {
+  const core = (pool as { readonly pool?: Partial<CorePool<object>> }).pool;
+  return { client: core ?? pool, size: () => core?.config?.connectionLimit };
+}

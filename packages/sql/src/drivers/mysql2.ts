@@ -31,7 +31,7 @@ import {
   sqlConnection,
   tracedToCaller,
 } from '@quorate/sql/internal';
-import { sparePoolOf } from './mysql2-spare.js';
+import { sharedPoolOf, sparePoolOf } from './mysql2-spare.js';
 import {
   type Done,
   executePrepared,
@@ -93,7 +93,7 @@ export function mysqlDatabase(
       run: runAlone(given),
       acquire: single ? () => Promise.resolve(session(given)) : (signal) => borrow(given, signal, runtime),
       idleCount: () => idleCountOf(given),
-      ...(!single && { openSpare: () => openSpare(given, runtime) }),
+      ...(!single && { pool: sharedPoolOf(given), openSpare: () => openSpare(given, runtime) }),
     },
     options,
   );

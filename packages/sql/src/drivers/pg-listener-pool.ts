@@ -13,6 +13,11 @@ type Pool = PgPool & { readonly idleCount?: number; readonly options?: { readonl
 /** The number of listeners that keep a connection of each pool. */
 const reserved = /* @__PURE__ */ processWide('sql#reservedListeners', () => new WeakMap<PgPool, number>());
 
+/** The connections of a pool that no listener keeps. */
+export function sizeBesideListeners(pool: Pool): number {
+  return (pool.options?.max ?? Infinity) - (reserved.get(pool) ?? 0);
+}
+
 /** One listener's share of a pool. */
 export class ListenerPool {
   readonly #pool: Pool;

@@ -31,6 +31,7 @@ import {
   type PgQueryable,
   watchPool,
 } from './pg-client.js';
+import { sizeBesideListeners } from './pg-listener-pool.js';
 import { connectProven, copyPool, isCopyable } from './pg-second-pool.js';
 import { sharedListener } from './pg-shared-listener.js';
 
@@ -69,6 +70,7 @@ export function pgDatabase(
       single,
       run: runOn(client),
       acquire: single ? () => Promise.resolve(endingSession(client)) : (signal) => borrow(client, signal),
+      ...(!single && { pool: { client, size: () => sizeBesideListeners(client) } }),
       idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
       ...(!single && { openSpare: () => openSpare(client, extraPool) }),
       ...(!single && { [SHARED_LISTENER]: sharedListener(client, extraPool) }),

@@ -58,6 +58,10 @@ export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions =
     {
       dialect: 'postgres',
       single: false,
+      pool: {
+        client: sql,
+        size: () => (sql as { readonly options?: { readonly max?: number } }).options?.max,
+      },
       run: runOn(sql),
       acquire: async (signal) =>
         session(
