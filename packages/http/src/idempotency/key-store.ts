@@ -16,6 +16,7 @@ import {
   TransactionAbortedError,
 } from '@quorate/sql';
 import {
+  awaitStandbys,
   connectionOption,
   DIALECTS,
   lockKeyOf,
@@ -49,7 +50,13 @@ export const idempotencySchema: MigrationSet = {
 
 /** MySQL cannot limit the wait of one statement for a row, as MariaDB can. So our own clock does. */
 const MYSQL_CLAIM = { timeoutMs: 5_000, what: 'claiming an idempotency key' };
-const READ = 'select fingerprint, response from quorate_idempotency_key where id = ?';
+const READ: Record<Dialect, string> = {
+  postgres: `select fingerprint, response, current_setting('synchronous_standby_names', true) as standbys
+    from quorate_idempotency_key where id = $1`,
+  // A locking read also sees a row that was committed after the snapshot of REPEATABLE READ.
+  mysql: 'select fingerprint, response from quorate_idempotency_key where id = ? lock in share mode',
+  sqlite: 'select fingerprint, response from quorate_idempotency_key where id = ?',
+};
 const KEEP = 'update quorate_idempotency_key set response = ? where id = ?';
 /**
  * An insert that waits for a row which is then rolled back inherits a lock on the whole gap around it. That lock would stop the
@@ -58,6 +65,9 @@ const KEEP = 'update quorate_idempotency_key set response = ? where id = ?';
  */
 const SLOW_CLAIM = { microseconds: 2_000, errorNumber: 1690, restarts: 2 };
 
+/** The reasons why claims have ended the transactions of one request. They are not in the errors, which an ORM may wrap. */
+type Restarts = ('slow' | 'standbys')[];
+
 /** The keys in a SQL database. `isForeign` says that the transactions are an ORM's. */
 export function sqlKeyStore<Tx>(
   run: TransactionRunner<Tx>,
@@ -65,27 +75,24 @@ export function sqlKeyStore<Tx>(
 ): IdempotencyStore<Tx> {
   return {
     async transaction(work, { hasKey }) {
-      for (let restarts = 0; ; restarts++) {
-        const mayRestart = restarts < SLOW_CLAIM.restarts;
-        // Kept outside of the error, which an ORM may wrap.
-        const claim = { wasSlow: false };
-        const noteSlow = (error: unknown): never => {
-          claim.wasSlow = mayRestart && mysqlErrorNumber(error) === SLOW_CLAIM.errorNumber;
-          throw error;
-        };
+      const restarts: Restarts = [];
+      for (;;) {
+        const before = restarts.length;
         try {
           return await run((wrapped, tx) => {
             const own = ours(wrapped, { quorateSchema: schema ?? wrapped.quorateSchema });
             const respond = (): ReturnType<typeof work> =>
               work(tx, {
-                claim: (key) => claimKey(own, key, mayRestart, runtime).catch(noteSlow),
+                claim: (key) => claimKey(own, key, restarts, runtime),
                 keep: (id, response) => keepResponse(own, id, response),
               });
             return isForeign && !hasKey ? unlessRolledBack(own, respond) : respond();
           });
         } catch (error) {
-          if (!claim.wasSlow) throw error;
+          if (restarts.length === before) throw error;
         }
+        // The transaction of a repeat is rolled back, and only a commit waits for the standbys.
+        if (restarts.at(-1) === 'standbys') await run(awaitStandbys);
       }
     },
   };
@@ -111,9 +118,10 @@ async function unlessRolledBack<R>(tx: SqlConnection<Dialect>, work: () => Promi
 async function claimKey(
   tx: SqlConnection<Dialect>,
   key: NewIdempotencyKey,
-  mayRestart: boolean,
+  restarts: Restarts,
   runtime: Runtime,
 ): Promise<'claimed' | EarlierRequest> {
+  const mayRestart = tx.dialect === 'mysql' && restarts.length < SLOW_CLAIM.restarts;
   const insert = (): Promise<boolean> =>
     withSchema('idempotencySchema', () => insertKey(tx, key, mayRestart));
   try {
@@ -122,9 +130,10 @@ async function claimKey(
   } catch (error) {
     const hasWaited = error instanceof DeadlineError || isLockTimeout(error) || isDeadlock(error);
     if (tx.dialect === 'mysql' && hasWaited) return 'running';
+    if (mayRestart && mysqlErrorNumber(error) === SLOW_CLAIM.errorNumber) restarts.push('slow');
     throw error;
   }
-  return readKey(tx, key.id);
+  return readKey(tx, key.id, restarts);
 }
 
 async function insertKey(
@@ -141,16 +150,22 @@ async function insertKey(
   return (await tx.query(text, values)).rowCount > 0;
 }
 
-async function readKey(tx: SqlConnection<Dialect>, id: string): Promise<EarlierRequest> {
-  // A locking read also sees a row that was committed after the snapshot of REPEATABLE READ.
-  const text = tx.dialect === 'mysql' ? `${READ} lock in share mode` : withPlaceholders(tx.dialect, READ);
+async function readKey(tx: SqlConnection<Dialect>, id: string, restarts: Restarts): Promise<EarlierRequest> {
   const [row] = rowsWith(
-    await tx.query<{ fingerprint: string | Uint8Array; response: string | Uint8Array | null }>(text, [id]),
+    await tx.query<{
+      fingerprint: string | Uint8Array;
+      response: string | Uint8Array | null;
+      standbys?: string | null;
+    }>(READ[tx.dialect], [id]),
     'fingerprint',
     'response',
   );
   if (row === undefined) return 'running';
   if (row.response === null) throw transactionEnded();
+  if ((row.standbys ?? '') !== '' && !restarts.includes('standbys')) {
+    restarts.push('standbys');
+    throw new Error('a response is replayed only when the synchronous standbys have it');
+  }
   return { fingerprint: textOf(row.fingerprint), response: textOf(row.response) };
 }
 

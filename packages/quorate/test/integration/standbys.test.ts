@@ -7,6 +7,7 @@ import { postgresBroker, queueSchema } from 'quorate/brokers/postgres';
 import { createBatchInbox, createInbox } from 'quorate/outbox';
 import { migrate } from 'quorate/sql';
 import { pgDatabase } from 'quorate/sql/pg';
+import { createIdempotency } from 'quorate/http';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 
 const PATIENT = { timeout: 40_000, interval: 20 };
@@ -31,6 +32,12 @@ const WRITES: Record<string, (q: typeof first) => Promise<unknown>> = {
   begin: (q) => q.coordinator.begin(order, { dedupeKey: 'a', input: undefined }),
   'begin in a transaction': (q) =>
     q.db.transaction((tx) => q.coordinator.begin(order, { id: 'b', input: undefined, tx })),
+  request: ({ db }) =>
+    createIdempotency({ db }).run(
+      new Request('http://shop.test/', { method: 'POST', headers: { 'idempotency-key': 'k' } }),
+      { scope: 'ann' },
+      () => new Response(),
+    ),
   signal: (q) => q.coordinator.signal('open', 'paid', true, { dedupeKey: 'c' }),
   'message of an inbox': (q) => createInbox({ consumer: 'c' }).transaction(q.db, 'd', () => undefined),
   'batch of an inbox': (q) => createBatchInbox({ consumer: 'c' }).transaction(q.db, ['e'], () => undefined),
