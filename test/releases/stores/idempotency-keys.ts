@@ -37,4 +37,28 @@ const idempotencyKeys = (dialect: Dialect): Store => ({
   },
 });
 
-export const idempotencyKeyStores: Store[] = DIALECTS.map(idempotencyKeys);
+/** A type, a body, and another spelling of it. */
+const SPELLINGS = [
+  ['application/json', '{"b":[1.50,"é"],"a":null}', '{"a":null, "b":[15e-1,"\\u00e9"]}'],
+  ['application/x-www-form-urlencoded', 'b=x+y&a=%E4', 'a=%e4&b=x%20y'],
+  ['multipart/form-data; boundary=b', '--b\r\n\r\nx\r\n--b--', '--b\r\n\r\nx\r\n--b--'],
+] as const;
+
+async function sendSpellings(site: Site, spelling: 1 | 2, answer: () => Response): Promise<void> {
+  const kit = await import('@quorate/http');
+  const idempotency = kit.createIdempotency({ db: await site.database('sqlite', kit.idempotencySchema) });
+  for (const [index, row] of SPELLINGS.entries()) {
+    const headers = { 'idempotency-key': String(index), 'content-type': row[0] };
+    const request = new Request('http://shop.test/?b=1&a', { method: 'POST', headers, body: row[spelling] });
+    assert.equal((await idempotency.run(request, { scope: 'ann' }, answer)).status, 200);
+  }
+}
+
+const canonicalFingerprints: Store = {
+  name: 'idempotency-fingerprints-sqlite',
+  since: 5,
+  write: (site) => sendSpellings(site, 1, () => new Response()),
+  read: (site) => sendSpellings(site, 2, () => assert.fail('the request ran again')),
+};
+
+export const idempotencyKeyStores: Store[] = [...DIALECTS.map(idempotencyKeys), canonicalFingerprints];
