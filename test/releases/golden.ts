@@ -13,6 +13,7 @@ import { functionStores } from './stores/function-sagas.js';
 import { groupBackupStores } from './stores/group-backups.js';
 import { groupStores } from './stores/groups.js';
 import { idempotencyKeyStores } from './stores/idempotency-keys.js';
+import { webhookEndpointStore } from './stores/webhook-endpoints.js';
 import { jobStores } from './stores/jobs.js';
 import { mongoServiceStore } from './stores/mongodb-service.js';
 import { lockStores } from './stores/locks.js';

@@ -1,5 +1,6 @@
+import { BlockList } from 'node:net';
 // The guard is a pure function. Nothing here resolves or dials an address.
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { addressGuard } from '../src/webhooks/address-guard.js';
 
 const words = (text: string): string[] => text.trim().split(/\s+/);
@@ -35,3 +36,9 @@ it.each([true, ['localhost'], ['10.0.0.0/33'], ['10.0.0.0/']].map((allow) => ({ 
     expect(() => addressGuard(allow as string[])).toThrow(/INVALID_OPTION/);
   },
 );
+
+it('refuses to work in a runtime whose BlockList matches nothing', () => {
+  using check = vi.spyOn(BlockList.prototype, 'check');
+  check.mockReturnValue(false);
+  expect(() => addressGuard()).toThrow('WEBHOOK_GUARD_UNAVAILABLE');
+});

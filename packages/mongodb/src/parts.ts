@@ -1,9 +1,10 @@
 // The needs of `quorate()` beyond events and sagas. It finds them on the database, so that users of SQL load none of this package.
 import type { LockBackend } from '@quorate/distributed-lock';
 import type { PruneOptions } from '@quorate/sql';
+import type { LimitStore } from '@quorate/sql/internal';
 import { INBOX_SET, lineOf, OUTBOX_SET, OUTBOX_STATE } from './events/layout.js';
 import type { Handle } from './handle.js';
-import { LIMIT_SET } from './limits.js';
+import { LIMIT_SET, limitStore } from './limits.js';
 import { LOCK_COLLECTIONS, lockBackend, pruneLockDocuments } from './locks/backend.js';
 import { BARRIER_COLLECTIONS } from './sagas/barrier-rows.js';
 import { SAGA_COLLECTIONS } from './sagas/documents.js';
@@ -12,6 +13,7 @@ import { SAGA_COLLECTIONS } from './sagas/documents.js';
 export interface DatabaseParts {
   /** Checks the server, and creates the collections of all parts. Without `migrate` they must be there. */
   setUp(migrate: boolean): Promise<void>;
+  limitStore(): LimitStore;
   lockBackend(): LockBackend;
   pruneLocks(options: PruneOptions): Promise<number>;
   /** Some keys that are held or waited for. */
@@ -30,6 +32,7 @@ export function databaseParts(handle: Handle): DatabaseParts {
     async setUp(migrate) {
       for (const set of SETS) await handle.setUp(set, { migrate });
     },
+    limitStore: () => limitStore(handle),
     lockBackend: () => lockBackend(handle),
     pruneLocks: (options) => pruneLockDocuments(handle, options),
     async heldKeys() {

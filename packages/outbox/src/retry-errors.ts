@@ -20,6 +20,11 @@ export interface RetryAfterOptions extends QuorateErrorOptions {
    * @defaultValue true
    */
   readonly usesAttempt?: boolean;
+  /**
+   * Keeps a relay from reporting this to `onError` and `logger`, as when a whole backlog waits for one known reason.
+   * @defaultValue false
+   */
+  readonly quiet?: boolean;
 }
 
 /** Throw it from a job or a relay's handler to have the next attempt after `retryAfterMs`, in place of the backoff. Code `RETRY_AFTER`. */
@@ -30,12 +35,15 @@ export class RetryAfterError extends OutboxError {
   readonly retryAfterMs: number;
   /** Whether this counts as a failed attempt. */
   readonly usesAttempt: boolean;
+  /** Whether a relay leaves it out of its reports. */
+  readonly quiet: boolean;
 
   constructor(retryAfterMs: number, options: RetryAfterOptions = {}) {
     const why = options.cause === undefined ? '' : `: ${describeError(options.cause)}`;
     super('RETRY_AFTER', `try again after ${String(retryAfterMs)} ms${why}`, options);
     this.retryAfterMs = Math.max(1, Math.ceil(numberOption('retryAfterMs', retryAfterMs, { max: YEAR_MS })));
     this.usesAttempt = booleanOption('usesAttempt', options.usesAttempt ?? true);
+    this.quiet = booleanOption('quiet', options.quiet ?? false);
   }
 }
 

@@ -13,9 +13,12 @@ import {
 import { checkedHandlers, handlerEntries, schemasOption } from '@quorate/outbox/internal';
 import { type ErrorReportOptions, InvalidOptionError, type Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { type LimitStore, limitStoreOf, WITH_LIMIT_STORE } from '@quorate/sql/internal';
 import { placeOf } from './any-database.js';
 import type { QuorateOptions } from './contract.js';
+import { storesOf } from './own-stores.js';
 import { part } from './part-options.js';
+import { isSessionDatabase } from './session-database.js';
 
 /** What the events get from the other parts. */
 export interface EventContext {
@@ -66,7 +69,7 @@ export function eventParts<Events extends object>(
       return link?.createOutbox(all) ?? createOutbox<Events>(all);
     }),
     relayOf(events = {}) {
-      const publish = observed<TopicHandlers<Events>>('events', events, onHandled);
+      const publish = observed<TopicHandlers<Events>>('events', withLimitStore(events, context), onHandled);
       if (link === undefined && Object.keys(publish).length === 0) return undefined;
       return part('relay', options.relay, (own) => {
         const all = { ...defaults.relay, ...own, ...shared, publish };
@@ -115,6 +118,18 @@ function linkOf<Events extends object>(
     subscribes: observed<Subscribers<Events>>('subscribes', subscribes ?? {}, onHandled),
     inbox: () => inbox(service),
   });
+}
+
+/** Gives the store of limits to the handlers that ask for it. The sender of webhooks shares the rests of endpoints there. */
+function withLimitStore<Handlers>(handlers: Handlers, { db, shared }: EventContext): Handlers {
+  type Asking = Record<string, { handle?: { [WITH_LIMIT_STORE]?: (store: LimitStore) => unknown } }>;
+  const entries = handlerEntries('events', handlers).map(([topic, given]) => {
+    const handle = (handlers as Asking)[topic]?.handle?.[WITH_LIMIT_STORE]?.(
+      isSessionDatabase(db) ? storesOf(db).limitStore() : limitStoreOf(db, shared.runtime),
+    );
+    return [topic, { ...given, handle: handle ?? given.handle }];
+  });
+  return Object.fromEntries(entries) as Handlers;
 }
 
 /** The handlers, each of which also calls `onHandled` when it has succeeded. */

@@ -41,5 +41,6 @@ export type { Bucket, BucketState } from './limits/bucket.js';
 export { bucketsOf, concurrencyOption, type Limit, rateLimitOption } from './limits/limit-options.js';
 export { endOf, LIMIT_TABLE, type LimitStore, sqlLimitStore } from './limits/limit-store.js';
 export { Limiter, type Refusal } from './limits/limiter.js';
+export { limitStoreOf, WITH_LIMIT_STORE } from './limits/handler-store.js';
 export { Permit } from './limits/permit.js';
 export { optionalRoutine } from './migrations/optional-routine.js';

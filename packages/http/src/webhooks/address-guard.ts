@@ -1,6 +1,6 @@
 /** Decides which IP addresses a webhook may go to. The ranges are those of IANA's registries of special-purpose addresses. */
 import { BlockList, isIP } from 'node:net';
-import { InvalidOptionError } from '@quorate/runtime';
+import { InvalidOptionError, QuorateError } from '@quorate/runtime';
 
 const SPECIAL_V4 = [
   '0.0.0.0/8', // this network
@@ -39,6 +39,12 @@ export function addressGuard(allow: readonly string[] = []): (address: string) =
   );
   const special = listOf([...SPECIAL_V4, ...SPECIAL_V6, ...translated]);
   const global = listOf(GLOBAL_V6);
+  // Some runtimes have a BlockList that matches nothing, which would let every address pass.
+  if (!special.check('10.0.0.1', 'ipv4') || !special.check('2002::1', 'ipv6'))
+    throw new QuorateError(
+      'WEBHOOK_GUARD_UNAVAILABLE',
+      'net.BlockList does not work in this runtime, so private addresses cannot be refused; upgrade it, or send webhooks from Node',
+    );
   return (address) => {
     const family = familyOf(address);
     if (family === undefined) return false;

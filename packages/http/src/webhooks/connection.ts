@@ -4,11 +4,11 @@
  */
 import { Resolver } from 'node:dns/promises';
 import { once } from 'node:events';
-import { type IncomingMessage, request } from 'node:http';
 import { connect, isIP, type Socket } from 'node:net';
-import { connect as connectTls, type SecureContext } from 'node:tls';
+import { checkServerIdentity, connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { NonRetryableError } from '@quorate/outbox';
 import { abortable, deadline, onAbort, QuorateError, type Runtime } from '@quorate/runtime';
+import { type Answer, type Content, exchange } from './exchange.js';
 
 /** Finds the IP addresses of a host. */
 export type Resolve = (hostname: string, signal: AbortSignal) => PromiseLike<readonly string[]>;
@@ -21,14 +21,8 @@ export interface Network {
   readonly isAllowed: (address: string) => boolean;
   readonly resolve?: Resolve | undefined;
   readonly dial?: Dial | undefined;
-  readonly secureContext: SecureContext;
+  readonly tls: ConnectionOptions;
   readonly runtime: Runtime;
-}
-
-/** The part of a response that counts. Its body is never read. */
-export interface Answer {
-  readonly status: number;
-  readonly retryAfter: string | undefined;
 }
 
 /** An address that stays silent for this long gives way to the next one of its host. */
@@ -38,7 +32,7 @@ const NEXT_ADDRESS_MS = 3_000;
 export async function post(
   network: Network,
   url: URL,
-  content: { readonly headers: Readonly<Record<string, string>>; readonly body: Buffer },
+  content: Content,
   signal: AbortSignal,
 ): Promise<Answer> {
   // URL has brought every spelling of an address, such as 0x7f.1, into the usual one.
@@ -47,21 +41,28 @@ export async function post(
   const defaultPort = isSecure ? 443 : 80;
   const addresses = await allowedAddresses(network, host, signal);
   const plain = await connectToAny(network, addresses, Number(url.port || defaultPort), signal);
-  const name = isIP(host) === 0 && { servername: host };
-  const { secureContext } = network;
-  const socket = isSecure ? connectTls({ socket: plain, host, secureContext, ...name }) : plain;
+  let secure: TLSSocket | undefined;
   try {
-    const { statusCode = 0, headers } = await new Promise<IncomingMessage>((resolve, reject) => {
-      const options = { protocol: 'http:', defaultPort, method: 'POST', headers: content.headers, signal };
-      request(url, { ...options, createConnection: () => socket }, resolve)
-        .on('error', reject)
-        .on('upgrade', resolve)
-        .end(content.body);
-    });
-    return { status: statusCode, retryAfter: headers['retry-after'] };
+    if (isSecure) {
+      const name = isIP(host) === 0 && { servername: host };
+      secure = connectTls({ ...network.tls, socket: plain, host, ...name }).on('error', () => undefined);
+      await abortable(once(secure, 'secureConnect'), signal);
+      checkPeer(secure, host);
+    }
+    return await abortable(exchange(secure ?? plain, url, content), signal);
   } finally {
-    socket.on('error', () => undefined).destroy();
+    secure?.destroy();
+    plain.destroy();
   }
+}
+
+/** Node has checked this already. Another runtime may not, on a socket that it did not connect itself. */
+function checkPeer(socket: TLSSocket, host: string): void {
+  if (process.env['NODE_TLS_REJECT_UNAUTHORIZED'] === '0') return;
+  if (!socket.authorized)
+    throw new Error(`the certificate was not verified: ${String(socket.authorizationError)}`);
+  const mismatch = checkServerIdentity(host, socket.getPeerCertificate());
+  if (mismatch !== undefined) throw mismatch;
 }
 
 async function allowedAddresses(network: Network, host: string, signal: AbortSignal): Promise<string[]> {

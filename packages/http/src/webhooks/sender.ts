@@ -13,8 +13,13 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { backoffDelayMs, backoffOptions, withDeadline } from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { databaseOption, DIALECTS, limitStoreOf, WITH_LIMIT_STORE } from '@quorate/sql/internal';
 import { addressGuard } from './address-guard.js';
 import { type Dial, type Network, post, type Resolve } from './connection.js';
+import { EndpointGate, type Reply } from './endpoint-gate.js';
+import type { Content } from './exchange.js';
+import type { RestStore } from './rests.js';
 import { keysOf, sign, type WebhookSecret } from './signature.js';
 
 /** Where the webhooks of one subscriber go. */
@@ -34,6 +39,11 @@ export interface SendWebhooksOptions {
   readonly endpoint: (
     id: string,
   ) => WebhookEndpoint | null | undefined | PromiseLike<WebhookEndpoint | null | undefined>;
+  /**
+   * The database of the outbox. Through it, all processes know which endpoints rest.
+   * @defaultValue that of `quorate()`; without one, each process keeps its own states
+   */
+  readonly db?: SqlDatabase<Dialect>;
   /** Called when an endpoint answers 410, before the message becomes a dead letter. Disable the endpoint here. */
   readonly onGone?: (id: string) => unknown;
   /**
@@ -81,6 +91,7 @@ type Message = TopicMessage<string, unknown>;
 
 const OPTIONS = {
   endpoint: true,
+  db: true,
   onGone: true,
   allow: true,
   timeoutMs: true,
@@ -100,7 +111,7 @@ const CALLBACKS_MS = 30_000;
 /**
  * The handler and the options of a topic whose messages are sent as webhooks. The payload is the body, and the header `endpoint`
  * names the receiver. Each message is sent until it gets a status of 2xx or becomes a dead letter. It can arrive more than once,
- * always with the same `webhook-id`.
+ * always with the same `webhook-id`. After a time-out or a 429, the endpoint rests until a trial request gets an answer.
  */
 export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
   const { runtime = systemRuntime, onGone, resolve, dial } = optionNames('options', options, OPTIONS);
@@ -110,10 +121,27 @@ export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 15_000, { min: 1, max: HOUR_MS });
   const limit = integerOption('concurrencyPerEndpoint', options.concurrencyPerEndpoint ?? 4, { min: 1 });
   const backoff = backoffOptions(options.backoff, { minMs: 5_000, maxMs: 12 * HOUR_MS });
-  const secureContext = createSecureContext(options.tls);
-  const network: Network = { isAllowed: addressGuard(options.allow), resolve, dial, secureContext, runtime };
+  const { maxAttempts = 25, db } = options;
+  const tls = { secureContext: createSecureContext(options.tls) };
+  const network: Network = { isAllowed: addressGuard(options.allow), resolve, dial, tls, runtime };
 
-  async function handle(message: Message, signal: AbortSignal): Promise<void> {
+  async function request(name: string, url: URL, content: Content, signal: AbortSignal): Promise<Reply> {
+    try {
+      const { status, retryAfter } = await withDeadline(
+        runtime,
+        { timeoutMs, what: 'the request', signal },
+        (limited) => post(network, url, content, limited),
+      );
+      return { status, askedMs: retryAfterMs(retryAfter, runtime.now()) };
+    } catch (cause) {
+      if (cause instanceof NonRetryableError) throw cause;
+      throw new QuorateError('WEBHOOK_UNREACHABLE', `${name} did not answer: ${describeError(cause)}`, {
+        cause,
+      });
+    }
+  }
+
+  async function deliver(gate: EndpointGate, message: Message, signal: AbortSignal): Promise<void> {
     const id = message.headers['endpoint'];
     if (id === undefined) throw new NonRetryableError('a webhook needs the header "endpoint"');
     const name = `the endpoint ${JSON.stringify(id)}`;
@@ -121,18 +149,11 @@ export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
     if (endpoint === undefined || endpoint === null)
       throw new NonRetryableError(`${name} is unknown or disabled`);
     const url = urlOf(name, endpoint.url);
-    const content = signedContent(message, endpoint.secret, runtime.now());
+    const keys = keysOf(endpoint.secret);
 
-    const { status, retryAfter } = await withDeadline(
-      runtime,
-      { timeoutMs, what: 'the request', signal },
-      (limited) => post(network, url, content, limited),
-    ).catch((cause: unknown) => {
-      if (cause instanceof NonRetryableError) throw cause;
-      throw new QuorateError('WEBHOOK_UNREACHABLE', `${name} did not answer: ${describeError(cause)}`, {
-        cause,
-      });
-    });
+    const { status, askedMs } = await gate.pass({ endpoint: id, url, message, signal }, () =>
+      request(name, url, signedContent(message, keys, runtime.now()), signal),
+    );
     if (status >= 200 && status < 300) return;
 
     const cause = new QuorateError('WEBHOOK_REJECTED', `${name} answered with the status ${String(status)}`);
@@ -140,17 +161,26 @@ export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
       await onGone?.(id);
       throw new NonRetryableError(cause.message, { cause });
     }
-    const askedMs = retryAfterMs(retryAfter, runtime.now());
     if (askedMs === undefined) throw cause;
     // Never sooner than the backoff, or "Retry-After: 1" would use up all attempts within a minute.
     const ownMs = backoffDelayMs(runtime, message.attempts + 1, backoff);
     throw new RetryAfterError(Math.max(askedMs, ownMs), { cause });
   }
 
+  function handlerOn(store?: RestStore): TopicOptions['handle'] {
+    const gate = new EndpointGate({ runtime, timeoutMs, maxAttempts, backoff }, store);
+    return (message, signal) => deliver(gate, message, signal);
+  }
+
   return {
-    handle,
+    handle:
+      db === undefined
+        ? Object.assign(handlerOn(), { [WITH_LIMIT_STORE]: handlerOn })
+        : handlerOn(limitStoreOf(databaseOption('db', db, ...DIALECTS), runtime)),
     concurrency: { limit, key: ({ headers }) => headers['endpoint'] ?? '' },
-    maxAttempts: options.maxAttempts ?? 25,
+    // A dead letter must not stop the webhooks of an endpoint that was repaired.
+    afterDead: 'continue-key',
+    maxAttempts,
     backoff,
     timeoutMs: timeoutMs + CALLBACKS_MS,
   };
@@ -163,11 +193,7 @@ function urlOf(name: string, text: string): URL {
   throw new NonRetryableError(`${name} has no URL that begins with https: or http:`);
 }
 
-function signedContent(
-  message: Message,
-  secret: WebhookSecret,
-  nowMs: number,
-): { headers: Record<string, string>; body: Buffer } {
+function signedContent(message: Message, keys: readonly Buffer[], nowMs: number): Content {
   const body = Buffer.from(message.payloadJson ?? JSON.stringify(message.payload));
   // A full stop separates the signed parts, so the id must have none.
   const id = encodeURIComponent(message.id).replaceAll('.', '%2E');
@@ -177,7 +203,7 @@ function signedContent(
     'user-agent': 'quorate-webhooks',
     'webhook-id': id,
     'webhook-timestamp': timestamp,
-    'webhook-signature': sign(keysOf(secret), id, timestamp, body),
+    'webhook-signature': sign(keys, id, timestamp, body),
   };
   return { headers, body };
 }

@@ -1,9 +1,14 @@
 // Bun is the program in the variable BUN, or comes from conda-forge. Deno runs only if the variable DENO names it.
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, type Server } from 'node:http';
+import { createServer as createSecureServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { compiled, condaPrograms } from '@quorate/testing';
-import { describe, expect, it } from 'vitest';
+import { Authority } from '@quorate/testing/certificates';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { openDatabase } from '../databases.js';
 
 const { BUN, DENO } = process.env;
@@ -40,6 +45,42 @@ describe.each(RUNTIMES)('on $name', { timeout: 180_000 }, ({ command = '', flags
       // Without a key, with one, repeated, changed; and what the handler got.
       expect(outcomes.filter(([, outcome]) => outcome !== '400 201 201 422 as sent')).toEqual([]);
       expect(outcomes).toHaveLength(98);
+    },
+  );
+
+  it.skipIf(command === '')(
+    'a webhook travels on the checked connection, and https: only to a verified peer',
+    async () => {
+      const received: string[] = [];
+      async function listen(name: string, server: Server): Promise<number> {
+        server.on('request', (request, response) => {
+          received.push(name);
+          request.resume().on('end', () => response.end());
+        });
+        await once(server.listen(0, '127.0.0.1'), 'listening');
+        onTestFinished(() => server.close().closeAllConnections());
+        return (server.address() as AddressInfo).port;
+      }
+      const authority = await Authority.create('hooks');
+      const identity = await authority.issue({ type: 'dns', value: 'localhost' });
+      const tls = { ca: authority.pem };
+      const named = await listen('named', createServer());
+      const dials = await listen('dialled', createServer());
+      const secure = await listen('secure', createSecureServer(identity));
+      const mutual = await listen('mutual', createSecureServer({ ...identity, ...tls, requestCert: true }));
+      const cases = [
+        [{ url: `http://127.0.0.1:${named}`, dials }, 'sent'],
+        [{ url: `https://localhost:${secure}`, tls }, 'sent'],
+        [{ url: `https://localhost:${mutual}`, tls: { ...identity, ...tls } }, 'sent'],
+        [{ url: `https://localhost:${secure}` }, 'WEBHOOK_UNREACHABLE'],
+        [{ url: `https://127.0.0.1:${secure}`, tls }, 'WEBHOOK_UNREACHABLE'],
+        [{ url: `https://127.0.0.1:${named}` }, 'WEBHOOK_UNREACHABLE'],
+        [{ url: `http://127.0.0.1:${named}`, allow: [] }, 'NON_RETRYABLE'],
+        [{ url: `http://[::ffff:127.0.0.1]:${named}`, allow: [] }, 'NON_RETRYABLE'],
+      ];
+      const outcomes = await run('send-webhooks.ts', JSON.stringify(cases.map(([given]) => given)));
+      expect(outcomes).toEqual(cases.map(([, outcome]) => outcome));
+      expect(received).toEqual(['dialled', 'secure', 'mutual']);
     },
   );
 });

@@ -129,6 +129,21 @@ describe('a webhook', () => {
     await closed.promise;
   });
 
+  it('waits for the final status behind early hints', async () => {
+    answer = (response) =>
+      response.writeEarlyHints({ link: '</a>; rel=preload' }, () => response.writeHead(404).end());
+    await expect(attempt('http://hooks.test')).rejects.toThrow('the status 404');
+  });
+
+  it.each([
+    ['SSH-2.0 200\r\n\r\n', 'not HTTP/1'],
+    ['HTTP/1.1 200 OK\r\n', 'closed before a response'],
+    ['HTTP/1.1 100\r\n\r\n'.repeat(2_000), 'more than 16384 bytes'],
+  ])('fails if the response is broken (%#)', async (bytes, why) => {
+    answer = ({ socket }) => socket?.end(bytes);
+    await expect(attempt('http://hooks.test')).rejects.toThrow(why);
+  });
+
   it('gives up a silent endpoint after timeoutMs', async () => {
     answer = () => undefined;
     const failure = { code: 'WEBHOOK_UNREACHABLE', cause: { name: 'DeadlineError' } };

@@ -1,6 +1,7 @@
 import type { ErrorReporter } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { outboxEvents, type RelayErrorEvent, type RelayFailedEvent } from '../../events.js';
+import { RetryAfterError } from '../../retry-errors.js';
 
 const FAILED: Readonly<Record<RelayErrorEvent['during'], string>> = {
   heartbeat: 'the relay could not renew its leases, and tries again',
@@ -47,7 +48,7 @@ export class Failures {
           `message ${describeValue(id)} of ${describeValue(topic)} with key ${describeValue(key)} is a dead letter ` +
             `after ${attempts} attempts (see ${this.#deadLetters})`,
         );
-      } else if (!reported.has(error)) {
+      } else if (!reported.has(error) && !(error instanceof RetryAfterError && error.quiet)) {
         reported.add(error);
         this.report(error, `publishing ${describeValue(topic)} failed, and will be repeated`);
       }
