@@ -16,6 +16,7 @@ import { kyselyTransaction } from '@quorate/sql/kysely';
 import { mysqlDatabase, mysqlPoolOn } from '@quorate/sql/mysql2';
 import { pgDatabase, pgPoolOn } from '@quorate/sql/pg';
 import { prismaOn, prismaPool, prismaTransaction } from '@quorate/sql/prisma';
+import { typeormOn, typeormTransaction } from '@quorate/sql/typeorm';
 import { barrier, barrierSchema } from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';
 import { sql } from 'drizzle-orm';
@@ -27,6 +28,7 @@ import knex from 'knex';
 import { type Generated, Kysely, MysqlDialect, PostgresDialect } from 'kysely';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
+import { DataSource, type EntityManager, EntitySchema } from 'typeorm';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { PrismaClient } from '../../examples/existing-service/src/nestjs/generated/client.js';
 
@@ -58,6 +60,14 @@ const prisma = new PrismaClient({ adapter: new PrismaPg(prismaPool(pools.postgre
 const knexes = { postgres: knex({ client: 'pg' }), mysql: knex({ client: 'mysql2' }) };
 const pgInvoice = pgCore.pgTable('invoice', { id: pgCore.serial(), cents: pgCore.integer() });
 const myInvoice = my.mysqlTable('invoice', { id: my.serial().primaryKey(), cents: my.int() });
+const invoices = new EntitySchema<{ id: number; cents: number }>({
+  name: 'invoice',
+  columns: { id: { type: 'int', primary: true, generated: true }, cents: { type: 'int' } },
+});
+const sources = {
+  postgres: await new DataSource({ type: 'postgres', url: left.url, entities: [invoices] }).initialize(),
+  mysql: await new DataSource({ type: 'mysql', url: right.url, entities: [invoices] }).initialize(),
+};
 
 beforeEach(async () => {
   for (const db of Object.values(dbs))
@@ -67,6 +77,7 @@ beforeEach(async () => {
 afterAll(async () => {
   await manager.close();
   await prisma.$disconnect();
+  for (const source of Object.values(sources)) await source.destroy();
   await Promise.all([pools.postgres.end(), pools.mysql.end()]);
   await Promise.all([left.drop(), right.drop()]);
 });
@@ -123,6 +134,10 @@ const prismed = (db: Pick<typeof prisma, 'invoice' | '$transaction'>): Orm => ({
   insert: async (cents) => (await db.invoice.create({ data: { customer: 'a', cents } })).id,
   transaction: (work) => db.$transaction((trx) => work(prismed(trx), prismaTransaction(trx))),
 });
+const typeormed = (db: EntityManager): Orm => ({
+  insert: async (cents) => (await db.save(invoices, { cents })).id,
+  transaction: (work) => db.transaction((trx) => work(typeormed(trx), typeormTransaction(trx))),
+});
 
 type Use = (tx: SqlTransaction, work: (orm: Orm) => Promise<unknown>) => Promise<unknown>;
 const orms: readonly (readonly [string, 'postgres' | 'mysql', Use])[] = [
@@ -145,6 +160,8 @@ const orms: readonly (readonly [string, 'postgres' | 'mysql', Use])[] = [
   ],
   ['Knex', 'postgres', (tx, work) => knexOn(tx, knexes.postgres, (trx) => work(knexed(trx)))],
   ['Knex', 'mysql', (tx, work) => knexOn(tx, knexes.mysql, (trx) => work(knexed(trx)))],
+  ['TypeORM', 'postgres', (tx, work) => typeormOn(tx, sources.postgres, (db) => work(typeormed(db)))],
+  ['TypeORM', 'mysql', (tx, work) => typeormOn(tx, sources.mysql, (db) => work(typeormed(db)))],
   ['Prisma', 'postgres', (tx, work) => prismaOn(tx, prisma, (client) => work(prismed(client)))],
 ];
 

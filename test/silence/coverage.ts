@@ -13,6 +13,7 @@ const EXEMPT = {
   'the parts that use them have the rows: a spare pool serves renewals, and the lease keeper is that of locks on a log':
     ['LeaseKeeper', 'SparePool'],
   'it is a piece of a broker driver, and the subscriptions that use it have rows': ['CrashRecord'],
+  'it runs the transactions of a Participant, which has a row': ['ServedParticipant'],
   'they wait for no other process': [
     'CausalReceiver',
     'FileHandle',

@@ -259,10 +259,16 @@ function timelineOf(instance: Instance): TimelineSpan[] {
     (last, [, step]) => Math.max(last, step.compensatedMs ?? step.endedMs ?? step.begunMs),
     0,
   );
+  const lastFailureMs = steps.reduce(
+    (last, [, { failures }]) => Math.max(last, failures?.at(-1)?.atMs ?? 0),
+    lastMs,
+  );
   // Nothing goes on in a stuck saga until somebody acts.
-  const endMs = status === 'stuck' ? lastMs : endedAt?.getTime();
-  const failed = ({ attempts = 0 }: StepRecord): string =>
-    attempts > 0 ? `${counted(attempts, 'attempt')} failed` : 'failed';
+  const endMs = status === 'stuck' ? lastFailureMs : endedAt?.getTime();
+  const failed = ({ attempts = 0, spared }: StepRecord): string => {
+    if (attempts > 0) return `${counted(attempts, 'attempt')} failed`;
+    return spared?.outageMs === undefined ? 'failed' : 'waits for a service that cannot be reached';
+  };
   const runs = steps.map(([name, step]) => {
     const { state, begunMs, endedMs, error: cause } = step;
     const outcome = (note: string, tone: Tone): TimelineSpan =>
@@ -285,6 +291,13 @@ function timelineOf(instance: Instance): TimelineSpan[] {
     const rest = { note: failed(step), error: compensationError };
     return compensationError === undefined ? [] : [span(`compensation of ${name}`, lastMs, endMs, rest)];
   });
+  // A span that goes on has no end, so only its latest failure shows how long it has been failing.
+  const latest = steps.flatMap(([name, { state, compensatedMs, failures }]) => {
+    const { op, attempt = 0, atMs = 0 } = failures?.at(-1) ?? {};
+    const goesOn = endMs === undefined && (op === 'run' ? state === 'running' : compensatedMs === undefined);
+    const label = `${op === 'run' ? name : `compensation of ${name}`}, attempt ${attempt}`;
+    return goesOn && attempt > 1 ? [span(label, atMs, atMs, { note: 'failed', tone: 'warning' })] : [];
+  });
   const sent = messages.map(({ atMs, by, signal, order }) => {
     const label = signal === undefined ? Object.values(order ?? {}).join(' ') : `signal ${signal.name}`;
     return span(label, atMs, atMs, { note: by === undefined ? 'sent' : `by ${by}`, tone: 'neutral' });
@@ -295,7 +308,7 @@ function timelineOf(instance: Instance): TimelineSpan[] {
   });
   return [
     whole,
-    ...[...runs, ...compensations, ...sent].sort((a, b) => a.startMs - b.startMs),
+    ...[...runs, ...compensations, ...latest, ...sent].sort((a, b) => a.startMs - b.startMs),
     ...branchesOf(instance),
   ];
 }

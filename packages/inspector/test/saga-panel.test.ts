@@ -174,3 +174,25 @@ it('shows the failed attempts of a TCC that this process has seen', async () => 
     stack: expect.stringContaining('saga-panel.test') as string,
   });
 });
+
+it('the timeline of a saga that waits for a service reaches to its latest failure', async () => {
+  const down = Object.assign(new Error('stock cannot be reached'), { code: 'ECONNREFUSED' });
+  const page = await pageOf(
+    defineSaga('order', (s) => s.step('reserve', { run: () => Promise.reject(down) })),
+  );
+  expect(page?.cause).toContain('stock cannot be reached');
+  expect(page?.timeline?.[1]?.note).toBe('waits for a service that cannot be reached');
+  expect(page?.timeline?.at(-1)?.label).toBe(page?.attempts?.at(-1)?.label);
+  expect(page?.timeline?.at(-1)?.endMs).toBeGreaterThan(2_000);
+});
+
+it('the timeline of a stuck saga ends at its last failure', async () => {
+  const retry = { minMs: 5_000, jitter: 'none', compensationAttempts: 2 } as const;
+  const page = await pageOf(
+    defineSaga('order', async (s) => {
+      await s.step('reserve', { run: () => 1, compensate: () => Promise.reject(new Error('down')), retry });
+      throw new BranchRefused('no credit');
+    }),
+  );
+  expect(page?.timeline?.[0]?.endMs).toBeGreaterThanOrEqual(5_000);
+});

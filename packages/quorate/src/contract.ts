@@ -26,7 +26,14 @@ import type {
   Runtime,
 } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import type { AnyDefinition, Coordinator, CoordinatorOptions } from '@quorate/tcc-saga';
+import type {
+  AnyDefinition,
+  Coordinator,
+  CoordinatorOptions,
+  ParticipantContract,
+  ServedParticipant,
+  ServeOptions,
+} from '@quorate/tcc-saga';
 import type { DatabaseClient } from './database.js';
 import type { Job } from './jobs.js';
 import type { Pruned, Retention } from './retention.js';
@@ -116,6 +123,14 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   readonly topics: TopicAdmin;
   /** The inbox of a consumer, which lets a repeated message take effect once. From now on its old marks are pruned. */
   inbox(consumer: string): Inbox;
+  /**
+   * Serves a contract of `defineParticipant` to the sagas of other services: mount its `handler`. Its failures count in
+   * {@link Quorate.health}, and its rows are kept for `retention.barrierMs`.
+   */
+  participant<Sent, Input, Result, Output>(
+    contract: ParticipantContract<Sent, Input, Result, Output>,
+    options: NoInfer<ServeOptions<Input, Result, Output>>,
+  ): ServedParticipant<Sent, Output>;
   /** Runs a tick of a job on one replica, and resolves with undefined on the others. Call it from any scheduler. */
   once<T>(name: string, work: Work<Lease, T>, options?: OnceOptions): Promise<T | undefined>;
   /** A page of all that is in the database, the health of the parts, recent events, and further `panels`. Mount its `handler`. */
@@ -162,13 +177,18 @@ export interface SessionQuorateOptions<
 export interface SessionQuorate<
   Events extends object = Topics,
   Db extends SessionDatabase = SessionDatabase,
-> extends Omit<Quorate<Events>, 'db' | 'outbox' | 'coordinator' | 'inbox' | 'start'> {
+> extends Omit<Quorate<Events>, 'db' | 'outbox' | 'coordinator' | 'inbox' | 'participant' | 'start'> {
   /** The database, for transactions of your own. */
   readonly db: Db;
   readonly outbox: Outbox<Events, SessionOf<Db>, Db>;
   readonly coordinator: Coordinator<SessionOf<Db>>;
   /** See {@link Quorate.inbox}. */
   inbox(consumer: string): SessionInbox<SessionOf<Db>>;
+  /** See {@link Quorate.participant}. */
+  participant<Sent, Input, Result, Output>(
+    contract: ParticipantContract<Sent, Input, Result, Output>,
+    options: NoInfer<ServeOptions<Input, Result, Output, SessionOf<Db>>>,
+  ): ServedParticipant<Sent, Output>;
   /** See {@link Quorate.start}. */
   start(events?: TopicHandlers<KeepingValues<Events>>): Promise<void>;
 }

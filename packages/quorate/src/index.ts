@@ -23,6 +23,7 @@ export {
   barrier,
   BranchCancelled,
   BranchRefused,
+  defineParticipant,
   defineSaga,
   defineTcc,
   saga,

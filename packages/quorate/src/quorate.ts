@@ -50,6 +50,7 @@ import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
 import { part } from './part-options.js';
 import { databasePanels } from './panels.js';
+import { participantsOn } from './participants.js';
 import { RetainedInboxes } from './retained-inboxes.js';
 import { prune, RETENTION_JOB, retentionOf } from './retention.js';
 import { isSessionDatabase, type SessionDatabase } from './session-database.js';
@@ -223,6 +224,7 @@ function join<Events extends object>(
     { onError, logger },
     retention === false ? Infinity : ages.inboxMs,
   );
+  const participants = participantsOn(db, shared);
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
   const pruning = { ...RETENTION_SCHEDULE, run: (signal: AbortSignal) => prune(tables, ages, signal) };
@@ -296,6 +298,7 @@ function join<Events extends object>(
       return relay;
     },
     inbox: (consumer) => inboxes.use(consumer),
+    participant: participants.serve,
     once: (name, work, onceOptions) => once(locks, name, work, onceOptions),
     inspector({ panels = [], parts, ...rest }) {
       refuseWhenClosed();
@@ -326,6 +329,7 @@ function join<Events extends object>(
           Relay: { health: () => workerHealth(relay) },
           ...(broker && { Broker: broker }),
           Scheduler: { health: () => workerHealth(jobs) },
+          Participants: participants,
           'Lock backend': locks,
           ...parts,
         },
@@ -358,7 +362,8 @@ function join<Events extends object>(
       return drainAll(runtime, { jobs, coordinator, relay, handled: () => handled }, limits);
     }) as Quorate['drain'],
     prune: () => prune(tables, ages),
-    health: () => worstHealth(locks.health(), ...[coordinator, relay, jobs].map(workerHealth)),
+    health: () =>
+      worstHealth(locks.health(), participants.health(), ...[coordinator, relay, jobs].map(workerHealth)),
     close,
     [Symbol.asyncDispose]: () => close(),
   };

@@ -27,6 +27,7 @@ export {
   QuorateError,
   type QuorateErrorOptions,
 } from './errors/errors.js';
+export { NonRetryableError, RetryAfterError, type RetryAfterOptions } from './errors/retry-errors.js';
 export { type EventChannel, eventChannel, subscribeToAllEvents } from './telemetry/events.js';
 export type { Health, HealthSource, HealthStatus } from './health/health.js';
 export {

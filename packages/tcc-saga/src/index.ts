@@ -107,6 +107,24 @@ export {
   type ParticipantOptions,
   type SessionParticipantOptions,
 } from './participant/participant.js';
+export {
+  type CallContext,
+  type CallInput,
+  type CallOperations,
+  defineParticipant,
+  type ParticipantClient,
+  type ParticipantClientOptions,
+  type ParticipantContract,
+  type ParticipantSchemas,
+} from './participant/contract.js';
+export type { ParticipantRoutes } from './participant/routes.js';
+export {
+  type FollowingCall,
+  type ServedParticipant,
+  type ServeOptions,
+  serveParticipant,
+} from './participant/serve.js';
+export type { ParticipantSecret } from './participant/signature.js';
 export { type RequestTransport, transportHandler, transportParticipant } from './participant/transport.js';
 export {
   type TwoPhaseMessage,

@@ -129,15 +129,17 @@ export async function redisBarrier(
     namespace: hash,
     participant: JSON.stringify([work.script, keys, args]),
   };
-  const reply = sendDistinct(call, destination, () => run(''));
+  const answer = sendDistinct(call, destination, async () => {
+    const [verdict, result] = await run('');
+    const outcome = String(verdict) as CancelBarrierResult<unknown>['outcome'] | 'refused' | 'suspended';
+    if (outcome === 'refused') throw new BranchRefused(String(result));
+    if (outcome === 'suspended') throw new SuspendedError(gid, branch);
+    return { outcome, result };
+  });
   void redis.warnOfEviction({
     code: 'BARRIER_EVICTABLE',
     what: 'the records of a barrier',
     keysExpire: true,
   });
-  const [verdict, result] = await reply;
-  const outcome = String(verdict) as CancelBarrierResult<unknown>['outcome'] | 'refused' | 'suspended';
-  if (outcome === 'refused') throw new BranchRefused(String(result));
-  if (outcome === 'suspended') throw new SuspendedError(gid, branch);
-  return { outcome, result };
+  return answer;
 }

@@ -146,24 +146,37 @@ const saga = (dialect: Dialect): Store => ({
   },
 });
 
-async function openBarrier(site: Site, kind: Dialect | 'redis') {
+async function openBarrier(site: Site, kind: Dialect | 'redis' | 'mongodb') {
   type Op = 'try' | 'confirm' | 'cancel';
+  if (kind === 'mongodb') {
+    const { mongoBarrier } = await import('@quorate/mongodb');
+    const db = await site.mongoDatabase();
+    return (gid: string, op: Op, result: string, identity = {}) =>
+      db.transaction((session) =>
+        mongoBarrier(db, session, { gid, branch: 'stock', op, ...identity }, () => result),
+      );
+  }
   if (kind === 'redis') {
     const { redisBarrier } = await import('@quorate/tcc-saga/redis');
     const redis = await site.redis();
-    return (gid: string, op: Op, result: string) =>
+    return (gid: string, op: Op, result: string, identity = {}) =>
       redisBarrier(
         redis,
-        { gid, branch: 'stock', op },
+        { gid, branch: 'stock', op, ...identity },
         { script: 'return ARGV[1]', keys: [], args: [result] },
       );
   }
   const kit = await import('@quorate/tcc-saga');
   const db = await site.database(kind, schemaOf(kit, 'barrier', 'quorate_barrier'));
   await kit.pruneBarrier(db, { olderThanMs: HOUR_MS });
-  return (gid: string, op: Op, result: string) =>
-    db.transaction((tx) => kit.barrier(tx, { gid, branch: 'stock', op }, () => result));
+  return (gid: string, op: Op, result: string, identity = {}) =>
+    db.transaction((tx) => kit.barrier(tx, { gid, branch: 'stock', op, ...identity }, () => result));
 }
+
+const identityOf = (service: string, input: unknown = ORDER): object => ({
+  caller: { id: 'reserved', saga: 'order', service },
+  input,
+});
 
 /** A try that ran, and a cancel that overtook its try. */
 const barrier = (kind: Dialect | 'redis'): Store => ({
@@ -178,12 +191,32 @@ const barrier = (kind: Dialect | 'redis'): Store => ({
   async read(site) {
     const call = await openBarrier(site, kind);
     assert.deepEqual(await call('reserved', 'try', 'again'), { outcome: 'duplicate', result: 'shelf é' });
+    assert.equal((await call('reserved', 'try', 'again', identityOf('shop'))).result, 'shelf é');
     assert.deepEqual(await call('reserved', 'confirm', 'sold'), { outcome: 'executed', result: 'sold' });
     await assert.rejects(call('overtaken', 'try', 'too late'), { code: 'BARRIER_SUSPENDED' });
+  },
+});
+
+/** The tries of two services with one id. */
+const stamps = (kind: Dialect | 'redis' | 'mongodb'): Store => ({
+  name: `barrier-stamps-${kind}`,
+  since: 5,
+  serverTimes: true,
+  goldenOnly: kind === 'mongodb',
+  async write(site) {
+    const call = await openBarrier(site, kind);
+    for (const service of ['shop', 'club']) await call('reserved', 'try', service, identityOf(service));
+  },
+  async read(site) {
+    const call = await openBarrier(site, kind);
+    for (const service of ['shop', 'club'])
+      assert.equal((await call('reserved', 'try', 'again', identityOf(service))).result, service);
+    await assert.rejects(call('reserved', 'try', 'again', identityOf('club', 1)), { code: 'CALL_CONFLICT' });
   },
 });
 
 export const sagaStores: Store[] = [
   ...DIALECTS.flatMap((dialect) => [tcc(dialect), saga(dialect), barrier(dialect)]),
   barrier('redis'),
+  ...[...DIALECTS, 'redis' as const, 'mongodb' as const].map(stamps),
 ];

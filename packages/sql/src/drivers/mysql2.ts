@@ -1,6 +1,7 @@
 import { asError, deferred, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { isBytes, withDeadline } from '@quorate/runtime/internal';
 import {
+  type Dialect,
   adoptTransaction,
   createDatabase,
   type DatabaseOptions,
@@ -126,7 +127,7 @@ export function mysqlTransaction(
  * `Pool` is the type that the ORM asks for. The result has only what ORMs use of it: no events, cursors or streams.
  */
 // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- this package has none of the driver's types
-export function mysqlPoolOn<Pool extends object = MysqlPool>(tx: SqlTransaction): Pool {
+export function mysqlPoolOn<Pool extends object = MysqlPool>(tx: SqlTransaction<Dialect>): Pool {
   return new LentPool(() => new LentMysqlClient(tx)) as Pool;
 }
 

@@ -1,5 +1,6 @@
 import { InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import {
+  type Dialect,
   adoptTransaction,
   createDatabase,
   type DatabaseOptions,
@@ -104,7 +105,7 @@ export function pgTransaction(client: PgClient | PgPoolClient): SqlTransaction {
  * `Pool` is the type that the ORM asks for. The result has only what ORMs use of it: no events, cursors or streams.
  */
 // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- this package has none of the driver's types
-export function pgPoolOn<Pool extends object = PgPool>(tx: SqlTransaction): Pool {
+export function pgPoolOn<Pool extends object = PgPool>(tx: SqlTransaction<Dialect>): Pool {
   return new LentPool(() => new LentPgClient(tx)) as Pool;
 }
 

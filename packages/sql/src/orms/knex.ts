@@ -1,5 +1,11 @@
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, type RunStatement, type SqlTransaction, type StatementResult } from '@quorate/sql';
+import {
+  type Dialect,
+  adoptTransaction,
+  type RunStatement,
+  type SqlTransaction,
+  type StatementResult,
+} from '@quorate/sql';
 import { arraysAsText, LentMysqlClient, LentPgClient } from '@quorate/sql/internal';
 
 /** A transaction of Knex. */
@@ -41,7 +47,7 @@ export interface KnexInstance<Trx> {
  * apply, and its pool is not used. Inside, `tx` works too.
  */
 export async function knexOn<Trx, T>(
-  tx: SqlTransaction,
+  tx: SqlTransaction<Dialect>,
   knex: KnexInstance<Trx>,
   work: (trx: Trx) => PromiseLike<T>,
 ): Promise<T> {

@@ -1,7 +1,7 @@
 /** The faces of `pg` and `mysql2` on a {@link LentConnection}, as far as ORMs use them. */
 
 import { InvalidOptionError } from '@quorate/runtime';
-import type { SqlTransaction } from '../contract.js';
+import type { Dialect, SqlTransaction } from '../contract.js';
 import type { StatementResult } from '../database.js';
 import { answer, LentConnection } from './lent-connection.js';
 
@@ -30,7 +30,7 @@ interface PgDriver {
 
 /** Looks like a client of `pg`. */
 export class LentPgClient extends LentClient {
-  constructor(tx: SqlTransaction) {
+  constructor(tx: SqlTransaction<Dialect>) {
     super(new LentConnection(tx, 'postgres'));
   }
 
@@ -63,7 +63,7 @@ type MysqlDriver = Record<'query' | 'execute', (options: object, values: unknown
 
 /** Looks like a connection of `mysql2` with a callback, and like one of `mysql2/promise` without. */
 export class LentMysqlClient extends LentClient {
-  constructor(tx: SqlTransaction) {
+  constructor(tx: SqlTransaction<Dialect>) {
     super(new LentConnection(tx, 'mysql'));
   }
 

@@ -4,7 +4,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { deferred, InvalidOptionError } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import { transactionOption } from '../drivers/connection-options.js';
-import type { ServerDialect, SqlTransaction } from '../contract.js';
+import type { Dialect, ServerDialect, SqlTransaction } from '../contract.js';
 import { splitStatements } from '../core/statements.js';
 import { type TransactionControl, transactionControl } from '../core/transaction-control.js';
 import type { StatementResult } from '../database.js';
@@ -39,7 +39,7 @@ export class LentConnection {
   readonly #number = ++lent.count;
   #nested: Nested | undefined;
 
-  constructor(tx: SqlTransaction, dialect: ServerDialect) {
+  constructor(tx: SqlTransaction<Dialect>, dialect: ServerDialect) {
     this.#tx = transactionOption('tx', tx, dialect);
   }
 

@@ -87,7 +87,11 @@ export type PrismaClientOn<Client> = Omit<Client, '$connect' | '$disconnect' | '
 export async function prismaOn<
   Client extends { $transaction(work: never, options: never): Promise<unknown> },
   T,
->(tx: SqlTransaction, prisma: Client, work: (client: PrismaClientOn<Client>) => PromiseLike<T>): Promise<T> {
+>(
+  tx: SqlTransaction<Dialect>,
+  prisma: Client,
+  work: (client: PrismaClientOn<Client>) => PromiseLike<T>,
+): Promise<T> {
   functionOption('work', work);
   const connection = new LentPgClient(tx);
   const offer: { connection: LentPgClient | undefined } = { connection };

@@ -1,6 +1,6 @@
-import { InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, type SqlTransaction } from '@quorate/sql';
-import { arraysAsText } from '@quorate/sql/internal';
+import { functionOption, InvalidOptionError } from '@quorate/runtime';
+import { adoptTransaction, type Dialect, type SqlTransaction } from '@quorate/sql';
+import { arraysAsText, LentMysqlClient, LentPgClient } from '@quorate/sql/internal';
 
 /** The `EntityManager` of a TypeORM transaction. */
 export interface TypeormManager {
@@ -43,4 +43,38 @@ export function typeormTransaction(manager: TypeormManager): SqlTransaction {
       return { rows: Array.isArray(records) ? (records as unknown[]) : [], rowCount: affected };
     },
   });
+}
+
+/** A `DataSource` of TypeORM, whose entity managers are of the type `Manager`. */
+export interface TypeormDataSource<Manager> {
+  readonly options: { readonly type: string };
+  createQueryRunner(): { readonly manager: Manager; release(): Promise<void> };
+}
+
+/**
+ * Runs `work` with a transaction of `dataSource` that is a savepoint of `tx`, such as that of a participant or a step. The entities
+ * and subscribers of `dataSource` apply, and its pool is not used. Inside, `tx` works too.
+ */
+export async function typeormOn<Manager extends { transaction(work: never): Promise<unknown> }, T>(
+  tx: SqlTransaction<Dialect>,
+  dataSource: TypeormDataSource<Manager>,
+  work: (manager: Manager) => PromiseLike<T>,
+): Promise<T> {
+  functionOption('work', work);
+  const client = /mysql|mariadb/.test(dataSource.options.type)
+    ? new LentMysqlClient(tx)
+    : new LentPgClient(tx);
+  // TypeORM 1 asks a connection of `mysql2` for its form with promises, which a lent one has itself.
+  const connection = Object.assign(client, { promise: () => client });
+  // A runner calls `connect` before each statement.
+  const runner = Object.assign(dataSource.createQueryRunner(), {
+    connect: () => Promise.resolve(connection),
+  });
+  const inside = (manager: Manager): Promise<T> => client.lent.inside(async () => work(manager));
+  try {
+    return (await runner.manager.transaction(inside as never)) as T;
+  } finally {
+    await runner.release();
+    await client.lent.end(false);
+  }
 }

@@ -8,7 +8,7 @@
  * any other error                   an attempt, and backoff
  * ```
  */
-import { errorCode, type Runtime } from '@quorate/runtime';
+import { NonRetryableError, RetryAfterError, type Runtime } from '@quorate/runtime';
 import { backoffDelayMs } from '@quorate/runtime/internal';
 import type { RetryTerms } from '../core/saga-events.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
@@ -33,12 +33,10 @@ export function retryTerms(
   error: unknown,
   nowMs: number,
 ): RetryTerms {
-  if (errorCode(error) === 'NON_RETRYABLE' || conflictIn(error) !== undefined)
+  if (error instanceof NonRetryableError || conflictIn(error) !== undefined)
     return { retryMs: 0, isFinal: true };
-  if (errorCode(error) === 'RETRY_AFTER') {
-    const { retryAfterMs, usesAttempt } = error as { retryAfterMs: number; usesAttempt: boolean };
-    return { retryMs: retryAfterMs, usesAttempt };
-  }
+  if (error instanceof RetryAfterError)
+    return { retryMs: error.retryAfterMs, usesAttempt: error.usesAttempt };
   if (limits.isPatient !== true || !isUnreachable(error))
     return { retryMs: backoffDelayMs(runtime, attempt, limits.retry) };
   const outageMs = (known?.spared?.op === op ? known.spared.outageMs : undefined) ?? nowMs;
@@ -48,6 +46,7 @@ export function retryTerms(
 
 /** The pause of `Retry-After` and up to half as much again, so that callers who got the same answer come back apart. */
 export function requestedPauseMs(runtime: Runtime, error: unknown): number {
+  if (error instanceof RetryAfterError) return error.retryAfterMs;
   const askedMs = askedPauseMs(error);
   return askedMs === undefined ? 0 : Math.min(askedMs, PATIENCE_MS) * (1 + runtime.random() / 2);
 }

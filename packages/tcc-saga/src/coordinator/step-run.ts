@@ -20,6 +20,7 @@ import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE 
 import { inputOf, type StoredOutput, storedOutput } from '../values.js';
 import type { StuckEvent } from '../events.js';
 import { afterReopening } from './history.js';
+import { isOfOneAmongSeveral } from '../participant/attempt-calls.js';
 import { conflictIn, isConflictText } from '../participant/error-kinds.js';
 import { retryTerms } from './retry-policy.js';
 import { Run, type RunHost, type Saved } from './run.js';
@@ -118,7 +119,14 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     if (!refused && !this.isStopped())
       this.host.failures.attempt({ id: this.id, definition, branch: name, op, attempt, error }, goesOn);
     const stack = refused ? undefined : stackTraceOf(error);
-    return { outcome: refused ? 'refused' : 'failed', error: describeError(error), ...terms, stack };
+    const isPartial = refused && isOfOneAmongSeveral(error);
+    return {
+      outcome: refused ? 'refused' : 'failed',
+      error: describeError(error),
+      ...terms,
+      isPartial,
+      stack,
+    };
   }
 
   /** The payload of a signal as the result of a wait; undefined if `parse` refuses it. */

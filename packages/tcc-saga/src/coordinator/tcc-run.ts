@@ -1,4 +1,4 @@
-import { describeError } from '@quorate/runtime';
+import { describeError, NonRetryableError } from '@quorate/runtime';
 import { UnstorableValueError } from '@quorate/runtime/internal';
 import {
   advance,
@@ -106,7 +106,7 @@ export class TccRun extends Run {
       const error = conflictIn(thrown) ?? thrown;
       this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.host.runtime, error));
       // Another try would do no better, and every branch is cancelled whatever its try did.
-      if (op === 'try' && error instanceof UnstorableValueError) {
+      if (op === 'try' && (error instanceof UnstorableValueError || error instanceof NonRetryableError)) {
         this.host.failures.unstorable(this.id, definition, branch, error);
         return { outcome: 'refused', error: describeError(error) };
       }

@@ -19,6 +19,8 @@ export type StepResult =
   | (RetryTerms & {
       readonly outcome: 'refused' | 'failed';
       readonly error: string;
+      /** Set for a refusal if other calls of the step may have had an effect. */
+      readonly isPartial?: boolean;
       readonly stack?: string | undefined;
     })
   | { readonly outcome: 'throttled'; readonly retryMs: number }

@@ -206,7 +206,13 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
         dueMs: NEVER_MS,
       };
     case 'refused':
-      return { state: 'refused', ...kept, endedMs: nowMs, error: result.error };
+      return {
+        state: 'refused',
+        ...kept,
+        ...(result.isPartial === true && { unsure: true }),
+        endedMs: nowMs,
+        error: result.error,
+      };
     case 'failed':
       return {
         ...without(known, 'watchedBy'),

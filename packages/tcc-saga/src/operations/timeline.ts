@@ -86,6 +86,9 @@ function momentsOf(name: string, step: StepRecord, startMs: number): Moment[] {
       what: `${name} ${error === undefined ? 'begun' : `of unknown outcome${why}`}`,
     });
   }
+  const { op, attempt = 0, atMs = 0 } = step.failures?.at(-1) ?? {};
+  if (attempt > 1 && (op === 'run' ? state === 'running' : state !== 'stuck' && state !== 'compensated'))
+    moments.push({ atMs, what: `attempt ${String(attempt)} to ${String(op)} ${name} failed` });
   if (compensatedMs !== undefined) moments.push({ atMs: compensatedMs, what: `${name} compensated` });
   if (state === 'stuck')
     moments.push({

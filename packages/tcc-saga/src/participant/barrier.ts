@@ -1,5 +1,6 @@
 import type { Dialect, PruneOptions, SqlConnection, SqlTransaction } from '@quorate/sql';
 import {
+  awaitStandbys,
   connectionOption,
   DIALECTS,
   ours,
@@ -110,7 +111,10 @@ async function enter(
       ? sql['barrier-enter.postgres']
       : sql[`barrier-enter${rows.length === 1 ? '' : '-two'}.${tx.dialect}`];
   const entered = await withSchema('barrierSchema', () => ours(tx).query(text, values), whereToLook(tx));
-  return tx.dialect === 'postgres' ? entered.rows.length : entered.rowCount;
+  const count = tx.dialect === 'postgres' ? entered.rows.length : entered.rowCount;
+  // A duplicate writes nothing, but its answer must be as durable as the first one.
+  if (count === 0) await awaitStandbys(tx);
+  return count;
 }
 
 /** The transaction of an ORM knows no schema. A migration would then make a second, empty barrier. */

@@ -33,9 +33,9 @@ const UNREACHABLE_CODES = new Set(
     'PROTOCOL_CONNECTION_LOST ER_CON_COUNT_ERROR ER_SERVER_SHUTDOWN P1001 P1017',
   ].flatMap((line) => line.split(' ')),
 );
-/** `pg` and MongoDB's driver have no codes for these. */
+/** The drivers have no codes for these. A pool is closed while its service shuts down. */
 const UNREACHABLE_TEXTS =
-  /^(?:Connection terminated|Client has encountered a connection error|Mongo(?:Network|ServerSelection)Error)/;
+  /^(?:Connection terminated|Client has encountered a connection error|Cannot use a pool after calling end|Pool is closed|Mongo(?:Network|ServerSelection)Error)/;
 const MAX_CAUSES = 32;
 
 /** Whether another process could not be reached. */

@@ -13,8 +13,9 @@ import type { TccBranch } from '../definition/definition.js';
 import { MAX_JSON_BYTES } from '../values.js';
 import { sendDistinct } from './attempt-calls.js';
 import { isUnreachable, UnreachableError } from './error-kinds.js';
+import type { Received } from './failure-answers.js';
 import type { Participant } from './participant.js';
-import { answerRequest, encodeCall, type Received, resultOf } from './wire.js';
+import { answerRequest, encodeCall, resultOf } from './wire.js';
 
 /** An answer carries one result and its notes; a call carries the input and all results so far. */
 const MAX_BYTES = { ANSWER: 4 * MAX_JSON_BYTES, CALL: 16 * MAX_JSON_BYTES };
@@ -115,7 +116,7 @@ export type RouteHandler = (
 
 /**
  * Serves a participant as a POST route of Fastify, of Express (after `express.json()`), or of a NestJS controller (pass `@Req()`
- * and `@Res()`). A body that is not a call gets 400; errors other than refusals go to the framework's error handler.
+ * and `@Res()`). A body that is not a call gets 400; errors other than refusals, outages and the two retry errors go to the framework's error handler.
  * Authentication and the limit of the body's size are the framework's.
  */
 export function routeHandler<Input>(perform: Participant<Input>): RouteHandler {
@@ -135,20 +136,23 @@ export function routeHandler<Input>(perform: Participant<Input>): RouteHandler {
 
 /**
  * Serves a participant in Hono (pass `c.req.raw`), or wherever a handler maps a `Request` to a `Response`. A body
- * that is not a call or exceeds 16 MiB gets 400; errors other than refusals are thrown on. It authenticates nobody.
+ * that is not a call or exceeds 16 MiB gets 400; errors are treated as in {@link routeHandler}. It authenticates nobody.
  */
 export function fetchHandler<Input>(perform: Participant<Input>): (request: Request) => Promise<Response> {
   functionOption('participant', perform);
   return async (request) => {
     const { status, body } = await answerRequest(perform, async () => {
-      // Browsers send forms and plain text to other sites without asking.
-      const type = request.headers.get('content-type') ?? '';
-      if (!/^application\/json\b/i.test(type))
-        throw new InvalidOptionError('content-type', type, 'application/json');
+      checkContentType(request.headers.get('content-type') ?? '');
       return JSON.parse(await readText(request, 'CALL')) as unknown;
     });
     return Response.json(body, { status });
   };
+}
+
+/** Refuses all but JSON: browsers send forms and plain text to other sites without asking. */
+export function checkContentType(type: string): void {
+  if (!/^application\/json\b/i.test(type))
+    throw new InvalidOptionError('content-type', type, 'application/json');
 }
 
 /** A URL for an error, which is stored with its saga: without user, password and query. */
@@ -156,7 +160,11 @@ function withoutSecrets(url: string): string {
   return url.replace(/[?#].*/s, '').replace(/\/\/[^/]*@/, '//');
 }
 
-async function readText({ body, url }: Request | Response, kind: keyof typeof MAX_BYTES): Promise<string> {
+/** Reads a body within its limit. */
+export async function readText(
+  { body, url }: { readonly body: unknown; readonly url: string },
+  kind: keyof typeof MAX_BYTES,
+): Promise<string> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of (body ?? []) as AsyncIterable<Uint8Array>) {

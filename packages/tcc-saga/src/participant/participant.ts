@@ -132,11 +132,11 @@ export function participant<Input, Output, Tx>(
       const { input, outputs } = decodeFields(values) as unknown as BranchRequest;
       return operation?.(tx, { ...call, input: parsed(parse, input), outputs });
     };
-    const { result, refused } = await sendDistinct(call, { barrier: db, participant: options }, () =>
-      decideOnce(site, call, work),
+    return sendDistinct(
+      call,
+      { barrier: db, participant: options },
+      async () => resultOfVerdict(await decideOnce(site, call, work)) as Output,
     );
-    if (refused !== undefined) throw new BranchRefused(refused);
-    return result as Output;
   };
 }
 
@@ -152,6 +152,12 @@ export function branchOf<Input, Output>(
 interface Verdict {
   readonly result?: unknown;
   readonly refused?: string;
+}
+
+/** The result in a verdict. Throws its refusal. */
+export function resultOfVerdict({ result, refused }: Verdict): unknown {
+  if (refused !== undefined) throw new BranchRefused(refused);
+  return result;
 }
 
 /** The transactions of a database, and its barrier. */

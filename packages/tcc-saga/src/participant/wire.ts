@@ -1,10 +1,11 @@
 /** Calls and answers between a coordinator and a participant in another process, whatever carries them. */
-import { asError, describeError, functionOption, InvalidOptionError, QuorateError } from '@quorate/runtime';
+import { asError, describeError, functionOption, InvalidOptionError } from '@quorate/runtime';
 import { learnBsonClasses, UnstorableValueError } from '@quorate/runtime/internal';
 import { type BarrierCall, callerOption, callOption } from './barrier-call.js';
 import { undoOf } from '../core/barrier.js';
 import { digestOfJson } from './digest.js';
-import { conflictIn, isUnreachable, UnreachableError } from './error-kinds.js';
+import { conflictIn } from './error-kinds.js';
+import { type Answer, answerOrThrow, errorOfAnswer, type Received } from './failure-answers.js';
 import { BranchRefused, CallConflictError, SuspendedError } from '../errors.js';
 import type { BranchRequest, Participant } from './participant.js';
 import { decodeFields, encodeFields, isObject } from '../values.js';
@@ -39,17 +40,12 @@ export async function answerBranch(work: () => unknown): Promise<BranchResponse>
   }
 }
 
-/** An answer with any status. */
-export interface Answer {
-  readonly status: number;
-  readonly body: object;
-}
-
-/** The statuses of a participant, or of its proxy, that is down or overloaded. */
-const UNREACHABLE_STATUSES = [429, 502, 503, 504];
-
 /** Answers a request that anybody may have sent. `read` returns its parsed body, or throws. */
-export async function answerRequest(perform: Participant<never>, read: () => unknown): Promise<Answer> {
+export async function answerRequest(
+  perform: Participant<never>,
+  read: () => unknown,
+  answerFailure: (error: unknown) => Answer = answerOrThrow,
+): Promise<Answer> {
   let call: BranchRequest<never>;
   try {
     const body = await read();
@@ -64,10 +60,7 @@ export async function answerRequest(perform: Participant<never>, read: () => unk
   } catch (error) {
     return { status: 400, body: { error: describeError(error) } };
   }
-  return answerBranch(() => perform(call)).catch((error: unknown) => {
-    if (!isUnreachable(error)) throw error;
-    return { status: 503, body: { error: 'the participant cannot reach a server that it needs' } };
-  });
+  return answerBranch(() => perform(call)).catch(answerFailure);
 }
 
 /** The body of a request to the path or channel `route`. */
@@ -78,21 +71,16 @@ export function encodeCall(call: BranchRequest<unknown, unknown>, route: string,
   return JSON.stringify(encodeFields('the call', { gid, branch, op, seq, input, outputs, caller }));
 }
 
-/** An answer as it has arrived. */
-export interface Received {
-  readonly status: number;
-  readonly text: string;
-  readonly retryAfterMs?: number | undefined;
-}
-
 /** The result in an answer of `peer`. Throws for a refusal, and for an unknown outcome. */
-export function resultOf(peer: string, call: BarrierCall, { status, text, retryAfterMs }: Received): unknown {
+export function resultOf(peer: string, call: BarrierCall, answer: Received): unknown {
+  const { status, text } = answer;
   // Express's `sendStatus` sends these words. Any other text may be the page of a proxy, and is no proof of the work.
   if (status >= 200 && status < 300) {
     const body: unknown = ['', 'OK', 'Created'].includes(text) ? undefined : JSON.parse(text);
     return isObject(body) ? resultIn(body) : undefined;
   }
-  const { refused, error, unstorable, conflict } = fieldsIn(text);
+  const fields = fieldsIn(text);
+  const { refused, error, unstorable, conflict } = fields;
   if (status === 409 && undoOf(call.op) !== undefined) {
     // A participant in another language may give any text as its reason.
     const reason = text === '' ? 'the participant answered 409' : text.slice(0, 1_000);
@@ -102,11 +90,7 @@ export function resultOf(peer: string, call: BarrierCall, { status, text, retryA
     throw new UnstorableValueError(`the result of ${peer}`, undefined, `storable (${String(error)})`);
   if (status === 400 && typeof conflict === 'string')
     throw new CallConflictError(call, conflict.slice(0, 1_000));
-  const cure = status === 413 ? "; raise its limit for bodies, such as express.json({ limit: '16mb' })" : '';
-  const message = `${peer} answered ${status}: ${text.slice(0, 200)}${cure}`;
-  if (UNREACHABLE_STATUSES.includes(status))
-    throw new UnreachableError('HTTP_STATUS', message, { retryAfterMs });
-  throw new QuorateError('HTTP_STATUS', message);
+  throw errorOfAnswer(peer, answer, fields);
 }
 
 function resultIn(body: Readonly<Record<string, unknown>>): unknown {

@@ -23,7 +23,10 @@ import {
   pruneBarrier,
   routeHandler,
   saga,
+  transportHandler,
+  transportParticipant,
 } from '@quorate/tcc-saga';
+import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import Database from 'better-sqlite3';
 import express from 'express';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -268,6 +271,26 @@ describe('a participant that is down', () => {
     const coordinator = await begun(KINDS.function(httpParticipant(`${url}/stock?key=secret`)), 'lamp');
     await reaches(coordinator, spared);
     expect(coordinator.health().lastError?.message).toContain(`${url}/stock cannot be reached`);
+  });
+
+  it('costs none while its node is away from a transport', async () => {
+    const network = createMemoryNetwork();
+    await using client = createTransport(network.link('orders'));
+    await client.start();
+    const serve = async () => {
+      const server = createTransport(network.link('stock'));
+      server.respond('stock', transportHandler(newStock()));
+      await server.start();
+      return server;
+    };
+    const stock = transportParticipant<string>(client, { to: 'stock', channel: 'stock' });
+    const before = await serve();
+    await stock(callOf('earlier'));
+    await before.close();
+    const coordinator = await begun(KINDS.function(stock), 'lamp');
+    await reaches(coordinator, spared);
+    await using _ = await serve();
+    expect(await coordinator.wait('1001')).toMatchObject({ status: 'completed' });
   });
 
   it('costs none while its own database restarts', async () => {

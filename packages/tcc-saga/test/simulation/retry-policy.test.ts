@@ -1,4 +1,4 @@
-import { NonRetryableError, RetryAfterError } from '@quorate/outbox-and-event-sync';
+import { NonRetryableError, RetryAfterError } from '@quorate/runtime';
 import {
   type AnyDefinition,
   defineSaga,

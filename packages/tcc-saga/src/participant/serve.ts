@@ -1,0 +1,220 @@
+/** The serving end of a contract: signature, schemas, transaction, barrier, and the health of the work. */
+import {
+  booleanOption,
+  choiceOption,
+  describeError,
+  errorReporter,
+  type ErrorReportOptions,
+  functionOption,
+  type Health,
+  InvalidOptionError,
+  NonRetryableError,
+  optionNames,
+  RetryAfterError,
+  type Runtime,
+  systemRuntime,
+  withSpan,
+} from '@quorate/runtime';
+import { describeValue, HealthTracker, validate } from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { type BarrierOp, undoOf } from '../core/barrier.js';
+import { BranchRefused, SuspendedError } from '../errors.js';
+import type { SagaDatabase, Session } from '../saga-database.js';
+import { codec } from '../values.js';
+import { sendDistinct } from './attempt-calls.js';
+import type { ParticipantContract } from './contract.js';
+import { type Answer, failureAnswer } from './failure-answers.js';
+import { type BranchRequest, decideOnce, type Participant, resultOfVerdict, siteOf } from './participant.js';
+import { type Incoming, type ParticipantRoutes, routesOf } from './routes.js';
+import { type ParticipantSecret, SIGNATURE_HEADER, signerOf } from './signature.js';
+import { answerRequest } from './wire.js';
+
+/** A confirm, cancel or compensation. */
+export interface FollowingCall<Input, Output> extends BranchRequest<Input> {
+  /** The result of the try or run. The barrier has kept it, so it is there even if the caller never got it. */
+  readonly output: Output;
+}
+
+/**
+ * Options of {@link serveParticipant}: `run` and `compensate` for sagas, or `try`, `confirm` and `cancel` for TCCs. Each gets a
+ * transaction, may run again after a rollback, and commits once. Throw `BranchRefused` from a run or try for a definite no.
+ */
+export interface ServeOptions<
+  Input,
+  Result,
+  Output,
+  Tx = SqlTransaction<Dialect>,
+> extends ErrorReportOptions {
+  /** A call over HTTP must be signed with one of these secrets. */
+  readonly secret: ParticipantSecret;
+  readonly run?: (tx: Tx, call: BranchRequest<Input>) => Result | PromiseLike<Result>;
+  /** Required beside `run`. `'none'` says that there is nothing to undo. */
+  readonly compensate?: ((tx: Tx, call: FollowingCall<Input, Output>) => unknown) | 'none';
+  readonly try?: (tx: Tx, call: BranchRequest<Input>) => Result | PromiseLike<Result>;
+  readonly confirm?: (tx: Tx, call: FollowingCall<Input, Output>) => unknown;
+  readonly cancel?: (tx: Tx, call: FollowingCall<Input, Output>) => unknown;
+  /**
+   * Whether callers get the message and the stack of an error. They store both with their sagas.
+   * @defaultValue false
+   */
+  readonly exposeErrors?: boolean;
+  /**
+   * The deadline of each statement, in milliseconds.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+/** Made by {@link serveParticipant}. It holds no resource, so there is nothing to close. */
+export interface ServedParticipant<Sent = never, Output = unknown> extends ParticipantRoutes {
+  /** Performs a call without a signature: in this process, or behind `transportHandler`. */
+  readonly perform: Participant<Sent, Output>;
+  /** `degraded` while the last call of an operation has failed, for up to two minutes. A refusal is not a failure. */
+  health(): Health;
+}
+
+const OPTIONS = {
+  secret: true,
+  run: true,
+  compensate: true,
+  try: true,
+  confirm: true,
+  cancel: true,
+  exposeErrors: true,
+  timeoutMs: true,
+  runtime: true,
+  onError: true,
+  logger: true,
+} as const;
+/** The next attempt may go to another replica, so this one may never see the cure. */
+const LAPSE_MS = 120_000;
+
+/** Serves a contract on MongoDB. Its operations get a session. */
+export function serveParticipant<Sent, Input, Result, Output, Tx extends Session>(
+  db: SagaDatabase<Tx>,
+  contract: ParticipantContract<Sent, Input, Result, Output>,
+  options: NoInfer<ServeOptions<Input, Result, Output, Tx>>,
+): ServedParticipant<Sent, Output>;
+/**
+ * Serves a contract with the guarantees of `participant`. Migrate `barrierSchema` first. It checks signatures and schemas, and
+ * reports the errors of its work to `onError`.
+ * @throws InvalidOptionError naming the option that cannot be honoured
+ */
+export function serveParticipant<Sent, Input, Result, Output, D extends Dialect>(
+  db: SqlDatabase<D>,
+  contract: ParticipantContract<Sent, Input, Result, Output>,
+  options: NoInfer<ServeOptions<Input, Result, Output, SqlTransaction<D>>>,
+): ServedParticipant<Sent, Output>;
+export function serveParticipant<Sent, Input, Result, Output, Tx>(
+  db: SqlDatabase<Dialect> | SagaDatabase,
+  contract: ParticipantContract<Sent, Input, Result, Output>,
+  options: ServeOptions<Input, Result, Output, Tx>,
+): ServedParticipant<Sent, Output> {
+  if (typeof (contract as Partial<typeof contract> | undefined)?.via !== 'function')
+    throw new InvalidOptionError('contract', contract, 'made by defineParticipant()');
+  const { runtime = systemRuntime, exposeErrors = false } = optionNames('options', options, OPTIONS);
+  booleanOption('exposeErrors', exposeErrors);
+  const signer = signerOf(contract.name, options.secret);
+  const guarded = guardedWork(db, contract, options);
+  const report = errorReporter(runtime, options);
+  const health = new HealthTracker(runtime, { stalledAfterMs: Infinity });
+
+  const perform: Participant<Sent, Output> = async (call) => {
+    try {
+      const output = await guarded(call);
+      health.has(call.op);
+      return output;
+    } catch (error) {
+      if (isAnswer(call.op, error)) throw error;
+      health.lacks(call.op, error, { lapsesAfterMs: LAPSE_MS });
+      report(error, `the ${call.op} of participant ${describeValue(contract.name)} failed`);
+      throw error;
+    }
+  };
+
+  async function answer({ header, json }: Incoming): Promise<Answer> {
+    let body: unknown;
+    try {
+      body = await json();
+      const problem = signer?.problemOf(header(SIGNATURE_HEADER), body, runtime.now());
+      if (problem !== undefined) return { status: 401, body: { failure: problem } };
+    } catch (error) {
+      return { status: 400, body: { error: describeError(error) } };
+    }
+    const causes = [
+      { traceparent: header('traceparent'), tracestate: header('tracestate'), baggage: header('baggage') },
+    ];
+    return answerRequest(
+      (call) =>
+        withSpan(
+          () => ({ name: `${call.op} ${contract.name}`, kind: 'server', causes }),
+          () => perform(call),
+        ),
+      () => body,
+      (error) => failureAnswer(error, exposeErrors),
+    );
+  }
+
+  return { ...routesOf(contract.name, answer), perform, health: () => health.health() };
+}
+
+/** Whether an error is the work's considered answer, and says nothing about its health. */
+function isAnswer(op: BarrierOp, error: unknown): boolean {
+  if (error instanceof RetryAfterError) return !error.usesAttempt;
+  return undoOf(op) !== undefined && (error instanceof BranchRefused || error instanceof SuspendedError);
+}
+
+/** The operations between their schemas, behind the barrier. */
+function guardedWork<Sent, Input, Result, Output, Tx>(
+  db: SqlDatabase<Dialect> | SagaDatabase,
+  contract: ParticipantContract<Sent, Input, Result, Output>,
+  options: ServeOptions<Input, Result, Output, Tx>,
+): Participant<Sent, Output> {
+  const site = siteOf<Tx>(db, options.timeoutMs);
+  const ops = operationsOption(options);
+  return (call) => {
+    const operation = options[choiceOption('op', call.op, ops)];
+    // A transaction may run again, and each run gets the input that was given.
+    const given = codec.stringify('the call', call.input);
+    const work = async (tx: Tx, kept: () => unknown): Promise<unknown> => {
+      if (typeof operation !== 'function') return undefined;
+      const input = await validate(contract.input, codec.parse(given), 'input');
+      if (input.problem !== undefined) throw new BranchRefused(`invalid ${input.problem}`);
+      const result = await operation(tx, {
+        ...call,
+        input: input.value,
+        outputs: {},
+        output: kept() as Output,
+      });
+      if (contract.output === undefined || undoOf(call.op) === undefined) return undefined;
+      const output = await validate(contract.output, result, 'output');
+      if (output.problem === undefined) return output.value;
+      throw new NonRetryableError(
+        `the result does not fit the contract, and was rolled back: ${output.problem}`,
+      );
+    };
+    return sendDistinct(
+      call,
+      { barrier: db, participant: options },
+      async () => resultOfVerdict(await decideOnce(site, call, work)) as Output,
+    );
+  };
+}
+
+/** Checks that the operations of a saga, of a TCC or of both are complete, and returns their names. */
+function operationsOption(options: Partial<Record<BarrierOp, unknown>>): BarrierOp[] {
+  const sets: BarrierOp[][] = [
+    ['run', 'compensate'],
+    ['try', 'confirm', 'cancel'],
+  ];
+  const ops = sets.filter((set) => set.some((op) => options[op] !== undefined)).flat();
+  if (ops.length === 0) functionOption('run', options.run);
+  for (const op of ops) {
+    if (op !== 'compensate') functionOption(op, options[op]);
+    else if (options[op] !== 'none' && typeof options[op] !== 'function')
+      throw new InvalidOptionError(op, options[op], "a function, or 'none' if there is nothing to undo");
+  }
+  return ops;
+}
