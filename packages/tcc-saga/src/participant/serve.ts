@@ -124,7 +124,7 @@ export function serveParticipant<Sent, Input, Result, Output, Tx>(
   const perform: Participant<Sent, Output> = async (call) => {
     try {
       const output = await guarded(call);
-      health.has(call.op);
+      health.regains(call.op);
       return output;
     } catch (error) {
       if (isAnswer(call.op, error)) throw error;
