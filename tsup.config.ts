@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs';
-import { decode, encode } from '@jridgewell/sourcemap-codec';
-import type { Plugin } from 'esbuild';
+import { decode, encode, type SourceMapSegment } from '@jridgewell/sourcemap-codec';
+import { type Plugin, transformSync } from 'esbuild';
 import { defineConfig } from 'tsup';
+import { minifySync } from 'vite';
 
 // One configuration for every package: tsup runs in the package's folder, and the entries are what its
 // `exports` publish, so that a subpath cannot be published without being built.
@@ -22,6 +23,57 @@ const alternatives = Object.values(imports).flatMap((targets) =>
   Object.values(targets).map((target) => target['@quorate/source']),
 );
 
+/** Node 20 has them. Without this a literal with \p{…} becomes a `new RegExp` wherever it is used. */
+const SUPPORTED = { 'regexp-unicode-property-escapes': true };
+
+interface Mapped {
+  readonly mappings: string;
+}
+
+/** Joins the source maps of two steps. The `later` step must have copied the tokens that the `earlier` one wrote. */
+function chained(later: Mapped, earlier: Mapped): Mapped {
+  const origins = decode(earlier.mappings).map((line) => new Map(line.map((one) => [one[0], one])));
+  const lines = decode(later.mappings).map((segments) =>
+    segments.flatMap(([column, , line = -1, from = -1]) => {
+      const origin = origins[line]?.get(from);
+      return origin === undefined ? [] : [[column, ...origin.slice(1, 4)] as SourceMapSegment];
+    }),
+  );
+  return { mappings: encode(lines) };
+}
+
+/**
+ * Makes CommonJS smaller: no whitespace, and short names for variables. Functions and classes keep their names for stack traces,
+ * which esbuild could only do at a cost at run time. ESM stays readable, and keeps the comments by which bundlers drop unused code.
+ */
+const compactCommonJs: Plugin = {
+  name: 'compact-commonjs',
+  setup(build) {
+    build.onEnd(({ outputFiles = [] }) => {
+      for (const map of outputFiles.filter(({ path }) => path.endsWith('.cjs.map'))) {
+        const file = outputFiles.find(({ path }) => `${path}.map` === map.path);
+        if (file === undefined) continue;
+        const mangle = { toplevel: true, keepNames: true };
+        const short = minifySync(file.path, file.text, { compress: false, mangle, sourcemap: true });
+        if (short.errors[0] !== undefined) throw new Error(`${file.path}: ${short.errors[0].message}`);
+        // Node prints the whole line in which an uncaught error was thrown.
+        const wrapped = transformSync(short.code, {
+          target: 'node20',
+          supported: SUPPORTED,
+          minifySyntax: true,
+          minifyWhitespace: true,
+          lineLimit: 160,
+          sourcemap: true,
+        });
+        const original = JSON.parse(map.text) as Mapped;
+        const steps = [JSON.parse(wrapped.map) as Mapped, short.map as Mapped, original];
+        file.contents = Buffer.from(wrapped.code);
+        map.contents = Buffer.from(JSON.stringify({ ...original, ...steps.reduce(chained) }));
+      }
+    });
+  },
+};
+
 /**
  * Keeps one mapping for each stretch of output that comes from one source line, and none for each token in it. Stack traces and
  * breakpoints find their file and line as before, and the maps take a fifth of the space.
@@ -31,7 +83,7 @@ const lineMaps: Plugin = {
   setup(build) {
     build.onEnd(({ outputFiles = [] }) => {
       for (const file of outputFiles.filter(({ path }) => path.endsWith('.map'))) {
-        const map = JSON.parse(file.text) as { mappings: string };
+        const map = JSON.parse(file.text) as Mapped;
         const lines = decode(map.mappings).map((segments) =>
           segments
             .filter(
@@ -53,16 +105,13 @@ export default defineConfig({
   // Subpaths import the package's own classes by its name. Left external, each class exists once per module
   // system, however many subpaths a service loads.
   external: [manifest.name, ...Object.keys(imports)],
-  esbuildOptions(options, { format }) {
-    // Node 20 has them. Without this a literal with \p{…} becomes a `new RegExp` wherever it is used.
-    options.supported = { 'regexp-unicode-property-escapes': true };
+  esbuildOptions(options) {
+    options.supported = SUPPORTED;
     // The maps name files and lines of `src` for stack traces. The sources themselves would make an install 60 % larger.
     options.sourcesContent = false;
-    // Makes installs smaller, and keeps all names. ESM stays as it is, because bundlers need its comments to drop unused code.
-    if (format === 'cjs') Object.assign(options, { minifyWhitespace: true, lineLimit: 160 });
   },
   sourcemap: true,
-  esbuildPlugins: [lineMaps],
+  esbuildPlugins: [compactCommonJs, lineMaps],
   // The declarations in `dist` are those of scripts/declarations.mjs.
   clean: ['!**/*.d.{ts,cts}'],
   removeNodeProtocol: false,
