@@ -11,6 +11,7 @@ export const NOISE = {
   cursors: 2,
   sessions: 10,
   rows: 300,
+  'rows of key locks': 300,
   'tables, kB': 512,
   'indexes, kB': 512,
   'heap, kB': 1_024,
@@ -21,6 +22,9 @@ export const NOISE = {
 
 export type Gauge = keyof typeof NOISE;
 export type Sample = Partial<Record<Gauge, number>>;
+
+/** These fill up by design, which takes days, so they are held against their stated limit. */
+export const LIMITS: Sample = { 'rows of key locks': 2 ** 20 };
 
 /** These level off only after some minutes, when retention, vacuum and the compiler have done their work. */
 export const SLOW_TO_SETTLE: readonly Gauge[] = ['rows', 'tables, kB', 'indexes, kB', 'heap, kB'];

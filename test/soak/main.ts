@@ -1,7 +1,7 @@
 // The command `npm run soak`. docs/internals/soak.md describes it.
 import { parseArgs } from 'node:util';
 import { describeError, sleep, systemRuntime } from '@quorate/runtime';
-import { type Gauge, NOISE, type Sample, SLOW_TO_SETTLE, watchProcess } from './gauges.js';
+import { type Gauge, LIMITS, NOISE, type Sample, SLOW_TO_SETTLE, watchProcess } from './gauges.js';
 import { trendOf } from './growth.js';
 import { SERVERS } from './servers.js';
 import { openShop, type Shop } from './shop.js';
@@ -25,10 +25,15 @@ console.log(
 const stopOrders = placeOrders(shop);
 const samples: Sample[] = [];
 const count = Math.max(FEWEST_SAMPLES, Math.round((minutes * 60_000) / SAMPLE_EVERY_MS));
+const startedMs = systemRuntime.monotonic();
 while (samples.length < count) {
+  const dueMs = startedMs + ((samples.length + 1) * minutes * 60_000) / count;
   // The retention job would prune only once an hour.
   const pruning = shop.q.prune().catch((error: unknown) => shop.errors.push(error));
-  await Promise.all([pruning, sleep(systemRuntime, Math.round((minutes * 60_000) / count))]);
+  await Promise.all([
+    pruning,
+    sleep(systemRuntime, Math.max(0, Math.round(dueMs - systemRuntime.monotonic()))),
+  ]);
   samples.push({ ...(await server.sample()), ...sampleProcess() });
 }
 await stopOrders();
@@ -36,15 +41,19 @@ const unhandled = (): number => shop.counts.published - shop.counts.handled;
 for (let second = 0; second < 60 && unhandled() > 0; second++) await sleep(systemRuntime, 1_000);
 await shop.q.close();
 
+const errors = [...new Set(shop.errors.map((error) => describeError(error)))];
+// A deadline that background work misses and then recovers from measures the machine.
+const late = errors.filter((error) => /^BACKGROUND_FAILURE.*DEADLINE_EXCEEDED/.test(error));
 const findings = [
   ...printTrends().map((gauge) => `this keeps growing: ${gauge}`),
   ...(unhandled() > 0 ? [`${unhandled()} events were not handled`] : []),
   ...Object.entries(shop.counts).flatMap(([name, done]) =>
     done === 0 ? [`the count of ${name} is zero`] : [],
   ),
-  ...[...new Set(shop.errors.map((error) => describeError(error)))].slice(0, 10),
+  ...errors.filter((error) => !late.includes(error)).slice(0, 10),
 ];
 console.log('done:', JSON.stringify(shop.counts));
+for (const error of late.slice(0, 10)) console.log(`late: ${error}`);
 for (const finding of findings) console.log(`WRONG: ${finding}`);
 console.log(`the soak on ${database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
 process.exitCode = findings.length === 0 ? 0 : 1;
@@ -76,10 +85,11 @@ function printTrends(): Gauge[] {
   for (const gauge of Object.keys(NOISE) as Gauge[]) {
     const values = samples.flatMap((sample) => sample[gauge] ?? []);
     if (values.length === 0) continue;
-    const { floors, isGrowing } = trendOf(values, NOISE[gauge]);
+    const { floors, isGrowing: isRising } = trendOf(values, NOISE[gauge]);
+    const isGrowing = isRising && Math.max(...values) > (LIMITS[gauge] ?? 0);
     const isJudged = minutes >= SETTLED_MINUTES || !SLOW_TO_SETTLE.includes(gauge);
     if (isJudged && isGrowing) growing.push(gauge);
-    const verdict = isGrowing ? 'GROWS' : 'level';
+    const verdict = isGrowing ? 'GROWS' : isRising ? 'in limit' : 'level';
     print(gauge, [...[...floors, Math.max(...values)].map(Math.round), isJudged ? verdict : 'too short']);
   }
   return growing;

@@ -72,7 +72,8 @@ async function onMysql(): Promise<Server> {
         'prepared statements': `show global status like 'Prepared_stmt_count'`,
         connections: `show global status like 'Threads_connected'`,
         locks: 'select trx_lock_structs from information_schema.innodb_trx',
-        rows: countRows(await ask(`select table_name ${tables}`)),
+        rows: countRows(await ask(`select table_name ${tables} and table_name <> 'outbox_key_lock'`)),
+        'rows of key locks': countRows(['outbox_key_lock']),
         'tables, kB': `select data_length / 1024 ${tables}`,
         'indexes, kB': `select index_length / 1024 ${tables}`,
       }),
@@ -97,6 +98,7 @@ async function onMongodb(): Promise<Server> {
     db: mongoDatabase(db) as never,
     async sample() {
       const status = (await db.admin().serverStatus()) as MongoStatus;
+      const keyLocks = await db.collection('quorate_outbox').countDocuments({ _id: { $type: 'number' } });
       const stats = await db.stats({ scale: 1_024 });
       return {
         connections: status.connections.current,
@@ -104,7 +106,8 @@ async function onMongodb(): Promise<Server> {
         locks: status.transactions.currentOpen,
         cursors: status.metrics.cursor.open.total,
         sessions: status.logicalSessionRecordCache.activeSessionsCount,
-        rows: Number(stats['objects']),
+        rows: Number(stats['objects']) - keyLocks,
+        'rows of key locks': keyLocks,
         'tables, kB': Number(stats['storageSize']),
         'indexes, kB': Number(stats['indexSize']),
       };
