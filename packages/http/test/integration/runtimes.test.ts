@@ -41,7 +41,7 @@ describe.each(RUNTIMES)('on $name', { timeout: 180_000 }, ({ command = '', flags
     'ordinary requests take effect once, behind any parser and validator',
     async () => {
       await using opened = await openDatabase('postgres');
-      const outcomes = Object.entries((await run('ordinary-requests.ts', opened.url)) as object);
+      const outcomes = Object.entries((await run('ordinary-requests.fixture.ts', opened.url)) as object);
       // Without a key, with one, repeated, changed; and what the handler got.
       expect(outcomes.filter(([, outcome]) => outcome !== '400 201 201 422 as sent')).toEqual([]);
       expect(outcomes).toHaveLength(98);
@@ -78,7 +78,7 @@ describe.each(RUNTIMES)('on $name', { timeout: 180_000 }, ({ command = '', flags
         [{ url: `http://127.0.0.1:${named}`, allow: [] }, 'NON_RETRYABLE'],
         [{ url: `http://[::ffff:127.0.0.1]:${named}`, allow: [] }, 'NON_RETRYABLE'],
       ];
-      const outcomes = await run('send-webhooks.ts', JSON.stringify(cases.map(([given]) => given)));
+      const outcomes = await run('send-webhooks.fixture.ts', JSON.stringify(cases.map(([given]) => given)));
       expect(outcomes).toEqual(cases.map(([, outcome]) => outcome));
       expect(received).toEqual(['dialled', 'secure', 'mutual']);
     },
