@@ -249,7 +249,12 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     work: (connection: SqlConnection<Dialect>) => Promise<T>,
     options: SessionOptions = {},
   ): Promise<T> {
-    return runSession(this.driver, this.watchdog, work, options);
+    return runSession(
+      RUNS_USER_CODE in options ? this.#forUserCode : this.driver,
+      this.watchdog,
+      work,
+      options,
+    );
   }
 }
 

@@ -29,6 +29,7 @@ export { awaitStandbys } from './server/standbys.js';
 export { checkServer } from './server/server-check.js';
 export { OldSnapshots } from './server/old-snapshots.js';
 export { type Rights, RIGHTS_SQL, withRights } from './server/rights.js';
+export { joinPoolQueue } from './pool-share.js';
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
 export { whereTablesAre } from './migrations/find-tables.js';

@@ -4,9 +4,10 @@
  */
 import { abortable, deferred } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase } from './contract.js';
 import type { SessionSource } from './session.js';
 
-/** A member of `TransactionOptions`, so that it passes the wrappers of a database. */
+/** A member of the options of a transaction or session, so that it passes the wrappers of a database. */
 export const RUNS_USER_CODE = Symbol.for('@quorate/sql#runsUserCode');
 
 /** A smaller pool is not shared out: one such transaction inside another would never begin. */
@@ -60,4 +61,10 @@ export function leavingOneFree(source: SessionSource): SessionSource {
       }
     },
   };
+}
+
+/** Waits for a connection as long as a transaction around the user's code would, and gives it back. */
+export async function joinPoolQueue(db: SqlDatabase<Dialect>, signal: AbortSignal): Promise<void> {
+  const options = { signal, [RUNS_USER_CODE]: true };
+  await db.session(() => Promise.resolve(), options);
 }

@@ -4,6 +4,7 @@ import type { Dialect, SqlDatabase } from '@quorate/sql';
 import {
   boundedDatabase,
   databaseOption,
+  joinPoolQueue,
   type LimitStore,
   OldSnapshots,
   sqlLimitStore,
@@ -60,7 +61,7 @@ function sqlBackend(db: SqlDatabase<Dialect>, options: StoreOptions): Backend {
     survey: () => tableSurvey(db, store(), timeoutMs),
     oldSnapshots: (signal, report) =>
       db.dialect === 'postgres' ? new OldSnapshots(bounded(signal), options.runtime, report) : undefined,
-    joinQueue: async (signal) => db.session(() => Promise.resolve(), { signal }),
+    joinQueue: (signal) => joinPoolQueue(db, signal),
   };
 }
 

@@ -1,4 +1,5 @@
 import { type Runtime, sleep, systemRuntime } from '@quorate/runtime';
+import { workLimits, workTransaction } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';
 import type { SqlDatabase } from '@quorate/sql';
 import { createCoordinator, defineSaga, saga, tccSagaEvents } from '@quorate/tcc-saga';
@@ -47,13 +48,16 @@ it('a saga is claimed, renewed and stored while the pool has no connection', asy
   await pool.end();
 });
 
-it("a step's wait for the pool does not count against its time limit", async () => {
-  const pool = new Pool({ connectionString: database.url, max: 1 });
-  const taken = await pool.connect();
+it.each([1, 3])("a step's wait for a pool of %i does not count against its time limit", async (max) => {
+  const pool = new Pool({ connectionString: database.url, max });
+  const inPool = (work: () => Promise<void>) => workTransaction(pgDatabase(pool), workLimits(), work);
+  const released = deferred();
+  // Of three connections, such transactions get two.
+  const holders = [1, 2].map(() => inPool(() => released.promise));
   const begun = deferred();
   const run = async (): Promise<void> => {
     begun.resolve();
-    await pool.query('select 1');
+    await (max === 1 ? pool.query('select 1') : inPool(() => Promise.resolve()));
   };
   const order = saga('queued').step('a', {
     run,
@@ -66,7 +70,8 @@ it("a step's wait for the pool does not count against its time limit", async () 
   await coordinator.start();
   await begun.promise;
   await sleep(systemRuntime, 3_100);
-  taken.release();
+  released.resolve();
+  await Promise.all(holders);
   expect((await coordinator.wait(id)).status).toBe('completed');
   await coordinator.close();
   await pool.end();
