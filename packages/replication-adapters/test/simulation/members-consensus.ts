@@ -161,7 +161,9 @@ class World {
     const wanted = this.#members.toSorted().join();
     for (const id of this.#members.filter((one) => !this.#gone.has(one))) {
       const { node } = this.#nodes.get(id) ?? {};
-      if (node === undefined) return ['progress', `${id} does not run`];
+      // A change that ends late cuts the power after the other faults, and a call to a dead process never returns.
+      if (node === undefined || this.simulation.nodes.get(id)?.up !== true)
+        return ['progress', `${id} does not run`];
       const status = node.status();
       if (!status.complete || status.change !== undefined || status.members.toSorted().join() !== wanted)
         return ['members', `${id} has ${JSON.stringify(status)} instead of ${wanted}`];

@@ -1,6 +1,6 @@
 import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
-import { consensusMembersScenario } from './members-consensus.js';
+import { consensusMembersScenario, powerCutScenario } from './members-consensus.js';
 import { replacementScenario } from './members-replacement.js';
 import { memberCounts } from './members-world.js';
 import { scenarios } from './members.scenario.js';
@@ -15,6 +15,10 @@ describe('a group whose members change', () => {
     { seed: 10, what: 'the leader leaves with half of the voters' },
   ])('goes on over a log when $what', async ({ seed }) => {
     await checkSeeds(consensusMembersScenario, { from: seed, count: 1 });
+  });
+
+  it('goes on when the power fails just before the members are compared', async () => {
+    await checkSeeds(powerCutScenario, { from: 32_000_017, count: 1 });
   });
 
   it.each([5, 22])(
