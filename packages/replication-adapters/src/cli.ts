@@ -61,11 +61,15 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
       async run(flags) {
         const status = describe(await withStore(flags, (store) => store.load()));
         if (flags['backups'] === undefined) return status;
-        const points = await withBackups(flags, listBackups);
+        const { finished, points } = await withBackups(flags, async (storage) => ({
+          finished: (await listSeries(storage)).flatMap((series) => series.points).length,
+          points: await listBackups(storage),
+        }));
         const last = points.at(-1);
         return {
           ...status,
           backups: points.length,
+          ...(finished > points.length && { damagedBackups: finished - points.length }),
           ...(last && { lastBackup: { ...last, at: last.at.toISOString() } }),
         };
       },

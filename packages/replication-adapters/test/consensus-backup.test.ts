@@ -3,7 +3,14 @@ import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
 import { createKvClient, KvMachine } from '@quorate/replicated-log/kv';
 import { memoryStore, replicate } from '@quorate/replication-adapters';
-import { backup, type BackupStorage, restore, verifyBackup } from '@quorate/replication-adapters/backup';
+import {
+  backup,
+  type BackupStorage,
+  listBackups,
+  pruneBackups,
+  restore,
+  verifyBackup,
+} from '@quorate/replication-adapters/backup';
 import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
@@ -29,7 +36,7 @@ const inVirtualTime = (story: () => Promise<void>) => async (): Promise<void> =>
 };
 
 /** Starts a new group. `node` writes through one member, and `log` is that of another. */
-async function group() {
+async function group(options: { readonly originInTokens?: boolean } = {}) {
   const network = createMemoryNetwork({ runtime, latencyMs: 1 });
   const membership = { voters: ['a', 'b', 'c'], learners: [] };
   const start = async (id: string) => {
@@ -45,7 +52,7 @@ async function group() {
     return log;
   };
   const [log, other] = await Promise.all([start('a'), start('b'), start('c')]);
-  const node = await replicate<number>({ mode: 'consensus', log: other });
+  const node = await replicate<number>({ mode: 'consensus', log: other, transactions: true, ...options });
   const values = (...keys: string[]) =>
     Promise.all(keys.map(async (key) => (await node.read(key, { level: 'newest' })).value));
   return { log, node, values };
@@ -99,18 +106,74 @@ it(
   }),
 );
 
+it.each([true, false])(
+  'refuses another log, unless it was restored from these backups (originInTokens: %s)',
+  (originInTokens) =>
+    inVirtualTime(async () => {
+      const [old, wiped, restored] = [
+        await group({ originInTokens }),
+        await group({ originInTokens }),
+        await group({ originInTokens }),
+      ];
+      await old.node.write('x', 1);
+      const first = await backup(old.node, storage);
+      await wiped.node.write('x', 1);
+      for (const source of [wiped.node, wiped.log])
+        await expect(backup(source, storage, { full: true })).rejects.toMatchObject({ code: 'WRONG_GROUP' });
+      await restore(storage, restored.log);
+      expect((await backup(restored.node, storage)).series).not.toBe(first.series);
+    })(),
+);
+
 it(
-  'does not continue the backup of another log that ends with the same entry',
+  'verifies and continues a backup after one key of a transaction was written again',
   inVirtualTime(async () => {
-    const series = new Set<string>();
-    for (const value of [1, 2]) {
-      const { log, node } = await group();
-      await node.write('x', value);
-      await node.write('last', 0);
-      series.add((await backup(log, storage)).series);
-    }
-    expect(series.size).toBe(2);
+    const { node } = await group();
+    await node.transact(['ann', 'bob', 'eve'].map((key) => ({ type: 'write', key, value: 1 })));
+    const first = await backup(node, storage);
+    await node.write('ann', 2);
+    await node.delete('eve');
+    expect((await verifyBackup(storage, node)).keys).toBe(3);
+    expect((await backup(node, storage)).series).toBe(first.series);
+    const [next, other] = [await group(), await group()];
+    await restore(storage, next.log);
+    expect(await next.values('ann', 'bob', 'eve')).toEqual([2, 1, undefined]);
+    await other.node.write('bob', 7);
+    await expect(verifyBackup(storage, other.node)).rejects.toThrow('"bob" is not what the log has');
   }),
+);
+
+it(
+  'gives a backup its own position when a key has vanished without a trace',
+  inVirtualTime(async () => {
+    const { log, node } = await group();
+    for (const key of ['gone', 'kept']) await node.write(key, 1);
+    const { position } = await backup(log, storage);
+    await createKvClient(log).delete('gone');
+    await backup(log, storage);
+    const next = await group();
+    await restore(storage, next.log, { to: position });
+    expect(await next.values('gone', 'kept')).toEqual([1, 1]);
+  }),
+);
+
+it.each(['.point', '.chunk'])('keeps and restores the backup between two with a damaged %s', (ending) =>
+  inVirtualTime(async () => {
+    const { node } = await group();
+    const backUp = (value: number) =>
+      node.write('x', value).then(() => backup(node, storage, { full: true, runtime }));
+    const [, whole] = [await backUp(1), await backUp(2), await backUp(3)];
+    for (const [name, bytes] of files)
+      if (name.endsWith(ending) && !name.startsWith(whole.series)) files.set(name, bytes.slice(0, 5));
+    for (const to of [whole.position, whole.at]) {
+      const next = await group();
+      await expect(restore(storage, next.log)).rejects.toThrow(`latest whole backup is ${whole.position} `);
+      await restore(storage, next.log, { to });
+      expect(await next.values('x')).toEqual([2]);
+    }
+    await pruneBackups(storage, { keep: 1 });
+    expect((await listBackups(storage))[0]).toEqual(whole);
+  })(),
 );
 
 it(
@@ -135,7 +198,7 @@ it(
       );
       await expect(backup(next.log, storage)).rejects.toMatchObject({ code: 'RESTORE_UNFINISHED' });
       await restore(storage, next.log, { to: position });
-      expect(await createKvClient(next.log).list('')).toHaveLength(keys);
+      expect((await next.node.scan({ limit: 1_000, level: 'newest' })).items).toHaveLength(keys);
     }
   }),
 );

@@ -138,6 +138,34 @@ const consensus: Store = {
   },
 };
 
+/** The backups of a log with one entry for each key of a transaction, and a log that remembers being restored from them. */
+const restoredLog: Store = {
+  name: 'replica-restored-log',
+  since: 5,
+  async write(site) {
+    const { replicate } = await import('@quorate/replication-adapters');
+    const { backup, restore, storage } = await openBackup(site);
+    const { log, close } = await openConsensus(site, 'node');
+    const values = await replicate({ mode: 'consensus', log, transactions: true });
+    await values.transact(['paired', 'changed'].map((key) => ({ type: 'write', key, value: 0 })));
+    await backup(log, storage);
+    await fill(values, () => backup(log, storage));
+    await backup(log, storage);
+    await close();
+    const restored = await openConsensus(site, 'restored');
+    await restore(storage, restored.log);
+    await restored.close();
+  },
+  async read(site) {
+    const { backup, restore, storage } = await openBackup(site);
+    const { log, values } = await openConsensus(site, 'again');
+    await restore(storage, log);
+    assert.equal((await values.read('paired')).value, 0);
+    await check(values);
+    await backup((await openConsensus(site, 'restored')).log, storage);
+  },
+};
+
 const table = {
   schema: 'public',
   name: 'product',
@@ -186,5 +214,6 @@ export const replicaStores: Store[] = [
   replica('causal', 'sqlite'),
   mergingValues,
   consensus,
+  restoredLog,
   rowsInRedis,
 ];

@@ -1,16 +1,16 @@
 import { booleanOption, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
-import type { StoredLog } from '@quorate/replication-adapters';
 import { encodePoint, type Point } from '../core/backup-format.js';
 import { notesOf } from '../log/notes.js';
 import { type BackupPoint, describePoint } from './catalog.js';
 import { copyEntries } from './chunks.js';
-import { type Begun, continued } from './increment.js';
+import type { LogState } from './consensus.js';
+import { continued } from './increment.js';
 import { LOCK_WAIT_MS, type LockedStorage, withLock } from './lock.js';
 import { behind, checkNotBehind } from './recency.js';
-import { latestBackup, listSeries, type Saved, type Series, unlessCorrupt } from './series.js';
-import { checkGroup, checkWhole, incomplete } from './source.js';
+import { endOf, latestBackup, listSeries, type Series, unlessCorrupt } from './series.js';
+import { checkGroup, checkGroupOfLog, checkWhole, incomplete } from './source.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
-import { type BackupSource, type Subject, subjectOf } from './subject.js';
+import { type BackupSource, subjectOf } from './subject.js';
 
 /** How often a backup begins when the history of its store changes under it. */
 const ATTEMPTS = 5;
@@ -113,15 +113,20 @@ async function tryBackup(
   const all = await listSeries(storage);
   const latest = await latestBackup(storage, all);
   const beganMs = runtime.now();
-  const subject = await subjectOf(source, storage, full ? undefined : latest, settings);
-  const { kind, store } = subject;
+  const lastSeq = Math.max(0, ...all.map(endOf));
+  const subject = await subjectOf(source, storage, { latest, lastSeq }, settings);
+  const { kind, store, log } = subject;
   const head = await store.load();
   checkWhole(head);
-  if (kind !== 'log') await checkGroup(head, storage, all);
+  if (log !== undefined && latest !== undefined && !settings.force) checkLogNotBehind(log, latest.point);
+  await (log === undefined ? checkGroup(head, storage, all) : checkGroupOfLog(log, storage, all));
   const isChained = kind === 'store' || kind === 'own copy';
   const continuable = await unlessCorrupt(continued(storage, all.at(-1), { store, head, isChained }));
-  if (latest !== undefined && !settings.force)
-    await checkRecency(subject, head, {
+  // A group that confirms its data is never behind.
+  if (kind === 'store' && latest !== undefined && !settings.force)
+    await checkNotBehind({
+      store,
+      head,
       storage,
       all,
       latest,
@@ -146,7 +151,8 @@ async function tryBackup(
     atMs: runtime.now(),
     causal: notes.causal !== undefined,
     consensus: kind === 'log',
-    origin: subject.origin ?? notes.lineage?.origin?.id,
+    logIndex: log?.index,
+    origin: log?.origin ?? notes.lineage?.origin?.id,
     reaped: notesOf(head).reaped,
     scope: kind === 'store' ? 'store' : 'group',
     beganMs,
@@ -157,36 +163,16 @@ async function tryBackup(
     swept: notes.lineage?.swept,
     copyName: subject.copyName,
   };
-  if (wouldReplace(begun, point)) return undefined;
   await storage.put(fileOf(point.seq, 'point'), encodePoint(point));
   return describePoint(series, point);
 }
 
-/** A group that confirms its data is never behind. An empty log may be a new group that has yet to be restored. */
-async function checkRecency(
-  { kind, store, origin }: Subject,
-  head: StoredLog,
-  backups: {
-    readonly storage: BackupStorage;
-    readonly all: readonly Series[];
-    readonly latest: Saved;
-    readonly isContinued: boolean;
-  },
-): Promise<void> {
-  const { point } = backups.latest;
-  if (kind === 'store') await checkNotBehind({ store, head, ...backups });
-  if (
-    kind === 'log' &&
-    head.last === undefined &&
-    point.seq > 0 &&
-    (origin === undefined || origin !== point.origin)
-  )
-    throw behind('the log is empty, and that backup is not');
-}
-
-/** Keys of a log can vanish without a new entry. The point would then take the name of one with other content. */
-function wouldReplace(begun: Begun | undefined, { consensus, seq, deleted }: Point): boolean {
-  return consensus === true && begun?.point?.seq === seq && begun.point.deleted.length !== deleted.length;
+/** Refuses a new log that has yet to be restored. If the latest backup has no origin, only the log's length can tell. */
+function checkLogNotBehind({ origin, parent, items, applied }: LogState, latest: Point): void {
+  if (parent !== undefined || origin === latest.origin) return;
+  if (items.length === 0 && latest.seq > 0) throw behind('the log is empty, and that backup is not');
+  if (latest.origin === undefined && applied < latest.seq)
+    throw behind(`the log ends at ${String(applied)}, and that backup at ${String(latest.seq)}`);
 }
 
 /** Names a series by the time, but always after the last one: the clock may have stood still or gone back. */

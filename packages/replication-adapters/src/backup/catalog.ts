@@ -4,7 +4,7 @@ import type { Point } from '../core/backup-format.js';
 import { formatToken } from '../core/position.js';
 import { UnknownOptions } from '../support/unknown-options.js';
 import { LOCK_WAIT_MS, withLock } from './lock.js';
-import { listSeries, readPoint } from './series.js';
+import { endOf, lastBackups, latestWholeBackup, listSeries, type Series } from './series.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
 
 /** A backup that can be restored. */
@@ -40,18 +40,23 @@ export function describePoint(series: string, point: Point): BackupPoint {
   };
 }
 
-/** All backups that can be restored, the oldest first. */
+/**
+ * All finished backups, the oldest first. It reads only the small file that ends each backup, and leaves a backup out if
+ * that file is damaged. `verifyBackup` also checks the data.
+ */
 export async function listBackups(storage: BackupStorage): Promise<readonly BackupPoint[]> {
   const bounded = boundedStorage(storage, systemRuntime);
   const points: BackupPoint[] = [];
-  for (const { id, points: files } of await listSeries(bounded))
-    for (const file of files) points.push(describePoint(id, await readPoint(bounded, file)));
-  return points;
+  for await (const { series, point } of lastBackups(bounded, await listSeries(bounded)))
+    points.push(describePoint(series.id, point));
+  return points.reverse();
 }
 
 /**
  * Deletes old backups: keeps the last `keep` full ones that were finished, with all that continue them. Make full ones
  * regularly, or nothing ever gets old. It waits for a backup that is running, as `backup` does.
+ *
+ * Before it deletes anything, it reads the backups that stay. A damaged one does not count towards `keep`.
  */
 export async function pruneBackups(
   storage: BackupStorage,
@@ -73,7 +78,7 @@ export async function pruneBackups(
   const limits = { runtime, timeoutMs: BACKUP_TIMEOUT_MS, waitMs: numberOption('waitMs', waitMs) };
   await withLock(boundedStorage(storage, runtime), limits, async (locked) => {
     const all = await listSeries(locked);
-    const oldest = all.filter(({ points }) => points.length > 0).at(-keep);
+    const oldest = await oldestToKeep(locked, all, keep);
     for (const { id, files } of all) {
       if (oldest === undefined || id >= oldest.id) return;
       // Points first: what is left after a crash is no backup any more.
@@ -81,4 +86,19 @@ export async function pruneBackups(
       for (const file of new Set([...points, ...files])) await locked.delete(file);
     }
   });
+}
+
+/** The oldest of the last `keep` series that are finished and whole, if there is any series before it. */
+async function oldestToKeep(
+  storage: BackupStorage,
+  all: readonly Series[],
+  keep: number,
+): Promise<Series | undefined> {
+  const candidates = all.slice(1).filter(({ points }) => points.length > 0);
+  for (let missing = keep; candidates.length >= missing;) {
+    const whole = await latestWholeBackup(storage, candidates.splice(-1));
+    if (whole !== undefined && whole.point.seq === endOf(whole.series) && --missing === 0)
+      return whole.series;
+  }
+  return undefined;
 }

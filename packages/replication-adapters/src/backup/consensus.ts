@@ -1,6 +1,6 @@
 /**
  * Backups of the mode consensus, whose data is in a state machine. A snapshot of it becomes a fully compacted store in
- * memory, with each key at the index that wrote it, so the files and their checks are those of the other modes.
+ * memory, with one entry for each key, so the files and their checks are those of the other modes.
  */
 import { createKvClient, type KvAnswer, type KvItem, type KvReadOptions } from '@quorate/replicated-log/kv';
 import {
@@ -10,12 +10,15 @@ import {
   type ReplicaStore,
 } from '@quorate/replication-adapters';
 import type { Runtime } from '@quorate/runtime';
-import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
+import { ByteReader } from '@quorate/runtime/bytes';
+import { digestOf, type Point } from '../core/backup-format.js';
 import { FORMER_MEMBER, valueOf } from '../core/log-values.js';
 import { chain, expiryOf } from '../core/position.js';
-import { ORIGIN_KEY } from '../consensus/log-origin.js';
+import { ORIGIN_KEY, readOrigin } from '../consensus/log-origin.js';
 import type { LogNotes } from '../log/notes.js';
-import { BackupError } from './series.js';
+import { type Predecessors, savedKeys } from './increment.js';
+import { BackupError, unlessCorrupt } from './series.js';
+import type { BackupStorage } from './storage.js';
 
 /** The data of a node: its `store` or, in the mode consensus, its `log`. */
 export type NodeData = ReplicaStore | ConsensusOptions<unknown>['log'];
@@ -26,7 +29,9 @@ export const isLog = (data: NodeData): data is Log => 'propose' in data;
 
 /** Names the backup that is being restored, until that is done. Users cannot write this key. */
 const RESTORING = '\0restoring';
-/** Begins the key of an entry that has all keys of one transaction, because a store has one entry for each place. */
+/** Has the origin of the backup from which the log was restored. With this prefix, release 4 also leaves it out of backups. */
+const PARENT = `${FORMER_MEMBER}\0parent`;
+/** In backups of release 4, begins the key of an entry that has all keys of one transaction. */
 const TRANSACTION = '\0transaction ';
 /** Limits of the proposals that are under way at a time. */
 const PAGE_BYTES = 64 * 1024;
@@ -45,25 +50,15 @@ function restoringIn(items: KvAnswer): string | undefined {
 
 type Row = readonly [key: string, item: Omit<KvItem, 'version'>];
 
-/** The content of the entry for the keys that one command wrote. */
-function changeOf(
-  version: number,
-  rows: readonly Row[],
-): Pick<Entry, 'key' | 'value'> & { readonly expiresAtMs?: number | undefined } {
-  const isDeletion = ([, item]: Row): boolean =>
-    item.expiresAtMs !== undefined && valueOf(item) === undefined;
-  const [only] = rows;
-  if (only !== undefined && rows.length === 1)
-    return isDeletion(only) ? { key: only[0], value: undefined } : { key: only[0], ...only[1] };
-  const to = new ByteWriter();
-  for (const [key, { expiresAtMs = 0, value }] of rows
-    .filter((row) => !isDeletion(row))
-    .sort(([a], [b]) => (a < b ? -1 : 1)))
-    to.string(key).varint(expiresAtMs).bytes(value);
-  return { key: TRANSACTION + String(version), value: to.finish() };
+const isDeletion = (item: Row[1]): boolean => item.expiresAtMs !== undefined && valueOf(item) === undefined;
+
+/** The hash leaves out the time and the entry before, so it is the same in every snapshot. */
+function entryAt(seq: number, key: string, item?: Row[1]): Entry {
+  const content = item === undefined || isDeletion(item) ? { value: undefined } : item;
+  return chain({ seq: seq - 1, hash: '' }, { epoch: 1, atMs: 0, key, ...content });
 }
 
-/** The keys in an entry of {@link changeOf}. */
+/** The keys in an entry of a backup. */
 function rowsOf(entry: Entry): Row[] {
   const rowOf = (key: string, expiresAtMs: number, value: Uint8Array): Row => [
     key,
@@ -81,25 +76,96 @@ function rowsOf(entry: Entry): Row[] {
 export const keyCountOf = (entry: Entry | undefined): number =>
   entry?.key.startsWith(TRANSACTION) === true ? rowsOf(entry).length : 1;
 
-/** The state of one moment. Unless the read is stale, it has every write that was acknowledged before the call. */
-export async function snapshotOf(log: Log, now: () => number, options: KvReadOptions): Promise<ReplicaStore> {
-  const items = await itemsOf(log, options);
-  const atMs = now();
-  const byVersion = new Map<number, Row[]>();
-  for (const row of items) {
-    const rows = byVersion.get(row[1].version) ?? [];
-    if (rows.push(row) === 1) byVersion.set(row[1].version, rows);
+/** The keys and the identity of a log at one moment. */
+export interface LogState {
+  /** In the order in which they were written. */
+  readonly items: KvAnswer;
+  /** The index that wrote the last item, and the last index that the node has applied. */
+  readonly index: number;
+  readonly applied: number;
+  readonly origin: string | undefined;
+  /** The origin of the backup from which the log was restored; empty if that backup had none. */
+  readonly parent: string | undefined;
+}
+
+/** Unless the read is stale, the state has every write that was acknowledged before the call. */
+export async function stateOf(log: Log, options: KvReadOptions): Promise<LogState> {
+  const items = [...(await itemsOf(log, options))].sort(([, a], [, b]) => a.version - b.version);
+  const parent = await createKvClient(log).get(PARENT, { level: 'stale' });
+  return {
+    items,
+    index: items.at(-1)?.[1].version ?? 0,
+    applied: log.status().applied,
+    origin: await readOrigin(log, { level: 'stale' }),
+    parent: parent && Buffer.from(parent.value).toString(),
+  };
+}
+
+const logIndexOf = ({ logIndex, seq }: Point): number => logIndex ?? seq;
+
+/**
+ * Gives each key a place. An unchanged key keeps the one that it has in the latest backup. Any other key takes the index that
+ * wrote it or, since a transaction writes many keys at one index, the next free place.
+ */
+async function entriesOf(
+  { items, origin }: LogState,
+  storage: BackupStorage,
+  { latest, lastSeq }: Predecessors,
+): Promise<Entry[]> {
+  const base =
+    latest?.point.consensus === true && (latest.point.origin ?? origin) === origin ? latest : undefined;
+  const saved = base && (await unlessCorrupt(savedKeys(storage, base.series)));
+  for (const [key, seq] of base?.point.deleted ?? []) if (saved?.get(key)?.seq === seq) saved.delete(key);
+  const savedIndex = base === undefined ? 0 : logIndexOf(base.point);
+  const entries: Entry[] = [];
+  let seq = lastSeq;
+  for (const [key, item] of items) {
+    if (item.version <= savedIndex && isDeletion(item)) continue;
+    const known = item.version <= savedIndex ? saved?.get(key) : undefined;
+    const kept = known !== undefined && known.seq <= lastSeq ? entryAt(known.seq, key, item) : undefined;
+    if (kept !== undefined && digestOf(kept) === known?.digest) entries.push(kept);
+    else entries.push(entryAt((seq = Math.max(seq + 1, item.version)), key, item));
   }
-  const entries = [...byVersion].map(([version, rows]) => {
-    // The hash leaves out the time, so it is the same in every snapshot.
-    const change = { epoch: 1, atMs: 0, ...changeOf(version, rows) };
-    return { ...chain({ seq: version - 1, hash: '' }, change), atMs };
-  });
-  const last = entries.sort((a, b) => a.seq - b.seq).at(-1)?.seq ?? 0;
+  const end = entries.sort((a, b) => a.seq - b.seq).at(-1)?.seq ?? 0;
+  // Keys can vanish without a new entry. An empty entry then gives the backup a position of its own.
+  if (end < lastSeq || (end === lastSeq && entries.length < (saved?.size ?? 0)))
+    entries.push(entryAt(lastSeq + 1, ''));
+  return entries;
+}
+
+/** The first key that a log has not written since a backup, and that the restored backup lacks or has with another value. */
+export async function firstDifference(
+  { items }: LogState,
+  point: Point,
+  restored: ReplicaStore,
+  keys: Iterable<string>,
+): Promise<string | undefined> {
+  const saved = new Map<string, Row[1]>();
+  for (const name of keys) {
+    const entry = await restored.get(name);
+    for (const [key, item] of entry === undefined ? [] : rowsOf(entry)) saved.set(key, item);
+  }
+  return items.find(([key, item]) => {
+    if (item.version > logIndexOf(point)) return false;
+    const copy = saved.get(key);
+    if (copy === undefined) return !isDeletion(item);
+    return Buffer.compare(copy.value, item.value) !== 0 || copy.expiresAtMs !== item.expiresAtMs;
+  })?.[0];
+}
+
+/** The state of a log as a store, which continues the latest backup if that is of the same log. */
+export async function storeOfLog(
+  state: LogState,
+  atMs: number,
+  storage: BackupStorage,
+  predecessors: Predecessors,
+): Promise<ReplicaStore> {
+  const entries = (await entriesOf(state, storage, predecessors)).map((entry) => ({ ...entry, atMs }));
+  const last = entries.at(-1)?.seq ?? 0;
   const notes: LogNotes = { commit: last, compacted: last, reaped: last, completeAt: 0 };
   const store = memoryStore();
   await store.append(
-    { epoch: 1, notes: JSON.stringify({ ...notes, restoring: restoringIn(items) }) },
+    { epoch: 1, notes: JSON.stringify({ ...notes, restoring: restoringIn(state.items) }) },
     0,
     entries,
   );
@@ -110,7 +176,7 @@ export async function snapshotOf(log: Log, now: () => number, options: KvReadOpt
 export async function fillLog(
   log: Log,
   restored: ReplicaStore,
-  name: string,
+  { name, origin }: { readonly name: string; readonly origin: string | undefined },
   clock: Pick<Runtime, 'now'>,
   afterPage: (seq: number) => void,
 ): Promise<void> {
@@ -145,5 +211,6 @@ export async function fillLog(
     after = end.seq;
     afterPage(after);
   }
+  await kv.put(PARENT, origin ?? '');
   await kv.delete(RESTORING);
 }

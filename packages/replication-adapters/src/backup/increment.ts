@@ -2,13 +2,20 @@
 import type { Entry, ReplicaStore, StoredLog } from '@quorate/replication-adapters';
 import { digestOf, type Point } from '../core/backup-format.js';
 import { notesOf } from '../log/notes.js';
-import { placeOfFile, readIndex, readPoint, type Series } from './series.js';
+import { placeOfFile, readIndex, readPoint, type Saved, type Series } from './series.js';
 import { type BackupStorage, PAGE_BYTES } from './storage.js';
 
 /** Each fence makes the names of files longer. */
 const MAX_FENCE = 50;
 
 type End = Pick<Entry, 'epoch' | 'seq' | 'hash'>;
+
+/** The backups that a snapshot follows. */
+export interface Predecessors {
+  readonly latest: Saved | undefined;
+  /** The highest place of any backup. New entries come after it, so that a position names only one state. */
+  readonly lastSeq: number;
+}
 
 /** A series that can be continued. */
 export interface Begun {

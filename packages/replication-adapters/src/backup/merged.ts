@@ -9,8 +9,8 @@ import { EPOCH } from '../log/disk.js';
 import type { LogNotes } from '../log/notes.js';
 import { NAME_BYTES } from '../support/random-name.js';
 import type { MergedCopies } from './group-source.js';
-import { savedKeys } from './increment.js';
-import { type Saved, unlessCorrupt } from './series.js';
+import { type Predecessors, savedKeys } from './increment.js';
+import { unlessCorrupt } from './series.js';
 import type { BackupStorage } from './storage.js';
 
 /** A node checks the hashes of neighbouring entries against each other. These have no chain, so they leave gaps. */
@@ -23,17 +23,17 @@ const entryAt = (seq: number, key: string, value: Uint8Array): Entry =>
 /** Without a primary, a log begins with the name of its disk. `restore` adds a real one. */
 const markAt = (seq: number): Entry => entryAt(seq, '', new Uint8Array(NAME_BYTES));
 
-/** The merged copies as a store, which continues `last` if that was made in the same way. */
+/** The merged copies as a store, which continues the latest backup if that was made in the same way. */
 export async function storeOfMerged(
   { values, lineage: group }: MergedCopies,
   storage: BackupStorage,
-  last: Saved | undefined,
+  { latest: last, lastSeq }: Predecessors,
 ): Promise<ReplicaStore> {
   const base = last?.point.merged === true && last.point.origin === group.origin?.id ? last : undefined;
   const saved = base && (await unlessCorrupt(savedKeys(storage, base.series)));
   const deleted = new Map(base?.point.deleted);
   const end = saved === undefined ? 1 : (base?.point.seq ?? 1);
-  let seq = end;
+  let seq = Math.max(end, lastSeq);
   const entries = [markAt(1)];
   for (const [key, value] of values) {
     const known = deleted.has(key) ? undefined : saved?.get(key);

@@ -14,7 +14,18 @@ import {
 } from '../core/position.js';
 import { decodeVersions } from '../core/versions.js';
 import { scopeOf } from './catalog.js';
-import { BackupError, chunksTo, listSeries, readPoint, type Saved, type Series } from './series.js';
+import {
+  BackupError,
+  chunksTo,
+  latestBackup,
+  latestWholeBackup,
+  listSeries,
+  placeOfFile,
+  readPoint,
+  type Saved,
+  type Series,
+  unlessCorrupt,
+} from './series.js';
 import type { BackupStorage } from './storage.js';
 
 /** A write that is younger than this many milliseconds may be on its way to a node, even in a healthy group. */
@@ -28,53 +39,96 @@ export interface Place extends Saved {
   readonly scope: 'group' | 'store';
 }
 
-/** Finds a position, a time, or the last backup. Throws `BACKUP_MISSING` and `BACKUP_CORRUPT`. */
-export async function findPlace(storage: BackupStorage, to: string | Date | undefined): Promise<Place> {
-  const all = await listSeries(storage);
-  const known: string[] = [];
-  async function* backups(): AsyncGenerator<Saved> {
-    for (const series of to === undefined ? [...all].reverse() : all) {
-      for (const file of to === undefined ? series.points.slice(-1) : series.points) {
-        const point = await readPoint(storage, file);
-        known.push(`${formatToken(point)} (${new Date(point.atMs).toISOString()})`);
-        yield { series, point };
+/** A search through the backups of a storage, which passes over damaged files and remembers them. */
+class Search {
+  readonly seen: Saved[] = [];
+  readonly damagedPoints: { readonly series: Series; readonly seq: number }[] = [];
+  damage: BackupError | undefined;
+
+  constructor(
+    readonly storage: BackupStorage,
+    readonly all: readonly Series[],
+  ) {}
+
+  /** The backups whose points can be read, the oldest first. */
+  async *backups(): AsyncGenerator<Saved> {
+    for (const series of this.all) {
+      for (const file of series.points) {
+        const point = await this.unlessDamaged(readPoint(this.storage, file));
+        if (point === undefined) this.damagedPoints.push({ series, seq: placeOfFile(file) });
+        else {
+          this.seen.push({ series, point });
+          yield { series, point };
+        }
       }
     }
   }
-  const found = await (isDate(to)
-    ? findTime(storage, backups(), to.getTime())
-    : findPosition(storage, backups(), to));
+
+  unlessDamaged<T>(work: Promise<T>): Promise<T | undefined> {
+    return unlessCorrupt(work, (error) => (this.damage = error));
+  }
+}
+
+const describe = ({ point }: Saved): string =>
+  `${formatToken(point)} (${new Date(point.atMs).toISOString()})`;
+
+/** Finds a position, a time, or the last backup. Throws `BACKUP_MISSING` and `BACKUP_CORRUPT`. */
+export async function findPlace(storage: BackupStorage, to: string | Date | undefined): Promise<Place> {
+  const search = new Search(storage, await listSeries(storage));
+  const found = await (to === undefined
+    ? search.unlessDamaged(findLast(search))
+    : isDate(to)
+      ? findTime(search, to.getTime())
+      : findPosition(search, to));
   if (found !== undefined) return found;
+  const { damage, seen, all } = search;
+  if (damage !== undefined) {
+    const usable = await latestWholeBackup(storage, all);
+    const advice =
+      usable === undefined
+        ? 'No backup is whole'
+        : `The latest whole backup is ${describe(usable)}: to restore it, pass its position or time as \`to\``;
+    throw new BackupError('BACKUP_CORRUPT', `${damage.message.replace(`${damage.code}: `, '')}. ${advice}`, {
+      cause: damage,
+    });
+  }
   throw new BackupError(
     'BACKUP_MISSING',
-    known.length === 0
+    seen.length === 0
       ? 'there is no finished backup'
-      : `no backup has the exact state of ${isDate(to) ? to.toISOString() : String(to)}; there are ${known.join(', ')}`,
+      : `no backup has the exact state of ${isDate(to) ? to.toISOString() : String(to)}; there are ${seen.map(describe).join(', ')}`,
   );
 }
 
-/** Without a primary, backups of different nodes can have the same position. The latest one counts. */
-async function findPosition(
-  storage: BackupStorage,
-  backups: AsyncIterable<Saved>,
-  to: string | undefined,
-): Promise<Place | undefined> {
-  const token = to === undefined ? undefined : splitToken(to);
-  const wanted = token && placeOf(token.place);
+/** Never takes an earlier backup in place of a damaged one: the caller would lose writes without knowing it. */
+async function findLast({ storage, all }: Search): Promise<Place | undefined> {
+  const series = all.findLast(({ points }) => points.length > 0);
+  return series && whole(storage, { series, point: await readPoint(storage, series.points.at(-1) ?? '') });
+}
+
+/**
+ * Without a primary, the stores of different nodes can have the same position with other data. The latest backup counts, and
+ * if it is damaged, no other series can stand in for it.
+ */
+async function findPosition(search: Search, to: string): Promise<Place | undefined> {
+  const token = splitToken(to);
+  const wanted = placeOf(token.place);
   const [ending, passing]: [Saved[], Saved[]] = [[], []];
-  for await (const saved of backups) {
+  for await (const saved of search.backups()) {
     const { point } = saved;
-    if (wanted === undefined) return whole(storage, saved);
-    if (token?.origin !== undefined && token.origin !== (point.origin ?? token.origin)) continue;
-    if (comparePositions(point, wanted) === 0) ending.push(saved);
+    if (token.origin !== undefined && token.origin !== (point.origin ?? token.origin)) continue;
+    if (comparePositions(point, wanted) === 0) ending.unshift(saved);
     else if (point.seq > wanted.seq && point.exactFrom <= wanted.seq) passing.push(saved);
   }
-  const latest = ending.at(-1);
-  if (latest !== undefined) return whole(storage, latest);
-  for (const saved of passing) {
-    const { end, isExact } = await cut(storage, saved, ({ seq }) => seq > (wanted?.seq ?? 0));
-    if (isExact && end.epoch === wanted?.epoch)
-      return { ...saved, seq: end.seq, scope: saved.point.causal ? 'store' : scopeOf(saved.point) };
+  const rivals = [...ending, ...search.damagedPoints.filter(({ seq }) => seq === wanted.seq)];
+  const meant = search.all.findLast((series) => rivals.some((one) => one.series === series));
+  for (const saved of [...ending, ...passing]) {
+    const { series, point } = saved;
+    const found = await search.unlessDamaged(cut(search.storage, saved, ({ seq }) => seq > wanted.seq));
+    if (found === undefined || (!found.hasOneOrder && series !== (meant ?? series))) continue;
+    if (point.seq === wanted.seq) return { ...saved, seq: point.seq, scope: scopeOf(point) };
+    if (found.isExact && found.end.epoch === wanted.epoch)
+      return { ...saved, seq: found.end.seq, scope: point.causal ? 'store' : scopeOf(point) };
   }
   return undefined;
 }
@@ -83,26 +137,26 @@ async function findPosition(
  * A store may have lagged when it was backed up, or have had writes that a fail-over took back. So the search goes on until a
  * backup proves that it has all of a time, and later backups overrule earlier ones.
  */
-async function findTime(
-  storage: BackupStorage,
-  backups: AsyncIterable<Saved>,
-  toMs: number,
-): Promise<Place | undefined> {
+async function findTime(search: Search, toMs: number): Promise<Place | undefined> {
+  const { storage } = search;
   let best: (Place & { readonly end: Position }) | undefined;
-  for await (const saved of backups) {
+  for await (const saved of search.backups()) {
     const { series, point } = saved;
     if (point.atMs < toMs) continue;
     if (best !== undefined && best.point.origin !== point.origin) break;
     if (point.beganMs !== undefined && (point.consensus === true || point.merged === true)) {
       // A snapshot knows nothing of the times before it.
-      if (point.beganMs <= toMs) return whole(storage, saved);
+      const place = point.beganMs <= toMs ? await search.unlessDamaged(whole(storage, saved)) : undefined;
+      if (place !== undefined) return place;
       continue;
     }
-    const { end, next, isExact, hasOneOrder } = await cut(storage, saved, ({ atMs }) => atMs > toMs);
+    const found = await search.unlessDamaged(cut(storage, saved, ({ atMs }) => atMs > toMs));
+    if (found === undefined) continue;
+    const { end, next, isExact, hasOneOrder } = found;
     if (!hasOneOrder && best !== undefined && best.series !== series) break;
     if (best !== undefined && comparePositions(end, best.end) > 0) best = undefined;
     if (!isExact) continue;
-    if (!hasOneOrder && (await hasLagged(storage, series, end.seq, toMs))) continue;
+    if (!hasOneOrder && (await unlessCorrupt(hasLagged(storage, saved, end.seq, toMs))) === true) continue;
     const isProven =
       (next !== undefined && next.seq <= (point.commit ?? Infinity)) ||
       (point.scope === 'group' && (point.beganMs ?? 0) > toMs);
@@ -153,11 +207,11 @@ async function cut(
 /** Whether a store without a primary got writes from before a time only after it, so that it did not have the group's state. */
 async function hasLagged(
   storage: BackupStorage,
-  series: Series,
+  saved: Saved,
   endSeq: number,
   toMs: number,
 ): Promise<boolean> {
-  const point = await readPoint(storage, series.points.at(-1) ?? '');
+  const { series, point } = (await latestBackup(storage, [saved.series])) ?? saved;
   const had = new Set<string>();
   for await (const { entries } of chunksTo(storage, series, point)) {
     for (const { key, seq, value } of entries) {

@@ -5,7 +5,15 @@ import { isOutdated } from '../core/lineage.js';
 import { comparePositions, formatToken, START } from '../core/position.js';
 import { decodeVersions, isDeleted, type Versions } from '../core/versions.js';
 import { notesOf } from '../log/notes.js';
-import { BackupError, chunksTo, lastBackups, type Saved, type Series, unlessCorrupt } from './series.js';
+import {
+  BackupError,
+  chunksTo,
+  lastBackups,
+  latestWholeBackup,
+  type Saved,
+  type Series,
+  unlessCorrupt,
+} from './series.js';
 import { type BackupStorage, PAGE_BYTES } from './storage.js';
 
 /** A store, and the backups that it is compared with. */
@@ -19,15 +27,14 @@ export interface Comparison {
   readonly isContinued: boolean;
 }
 
-/** Throws `STORE_BEHIND` if a store lacks writes that the latest backup has. */
-export async function checkNotBehind({
-  store,
-  head,
-  storage,
-  all,
-  latest,
-  isContinued,
-}: Comparison): Promise<void> {
+/** Throws `STORE_BEHIND` if a store lacks writes of the latest backup or, if that one is damaged, of the latest whole one. */
+export async function checkNotBehind(comparison: Comparison): Promise<void> {
+  if (await unlessCorrupt(compare(comparison).then(() => true))) return;
+  const latest = await latestWholeBackup(comparison.storage, comparison.all);
+  if (latest !== undefined) await unlessCorrupt(compare({ ...comparison, latest }));
+}
+
+async function compare({ store, head, storage, all, latest, isContinued }: Comparison): Promise<void> {
   const { lineage, causal } = notesOf(head);
   const origin = lineage?.origin?.id;
   if (origin === undefined || latest.point.origin === undefined) return;
@@ -52,7 +59,7 @@ export async function checkNotBehind({
     isOutdated({ announced: latest.point.announced }, notesOf(stored).lineage?.swept);
   const rules = causal === undefined ? QUORUM : CAUSAL;
   const findOlderKey = (mayHaveForgotten: boolean): Promise<string | undefined> =>
-    unlessCorrupt(firstOlderKey(store, storage, latest, rules, mayHaveForgotten));
+    firstOlderKey(store, storage, latest, rules, mayHaveForgotten);
   let key = await findOlderKey(hasSweptSince(head));
   // The node runs on, so that sweep may have happened during the comparison.
   if (key !== undefined && !hasSweptSince(head) && hasSweptSince(await store.load()))

@@ -8,7 +8,7 @@ import { decodeVersions } from '../core/versions.js';
 import { randomName } from '../support/random-name.js';
 import { EXTENDED_FORMAT, type LogNotes, notesOf } from '../log/notes.js';
 import type { BackupPoint } from './catalog.js';
-import { fillLog, isLog, keyCountOf, type NodeData } from './consensus.js';
+import { fillLog, firstDifference, isLog, keyCountOf, type NodeData } from './consensus.js';
 import { findPlace, type Place } from './place.js';
 import { BackupError, chunksTo } from './series.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage, PAGE_BYTES } from './storage.js';
@@ -81,10 +81,16 @@ async function restoreLog(
   checkMode(place, 'log');
   const scratch = memoryStore();
   await copy(storage, place, scratch, options);
-  await fillLog(log, scratch, nameOf(place), clockOf(options), (seq) => {
-    onProgress?.({ seq, last: place.seq });
-    options.signal?.throwIfAborted();
-  });
+  await fillLog(
+    log,
+    scratch,
+    { name: nameOf(place), origin: place.point.origin },
+    clockOf(options),
+    (seq) => {
+      onProgress?.({ seq, last: place.seq });
+      options.signal?.throwIfAborted();
+    },
+  );
   return { series: place.series.id, position: formatToken(place.point), scope: place.scope };
 }
 
@@ -140,7 +146,8 @@ async function verify(
   const scratch = memoryStore();
   const place = await findPlace(storage, undefined);
   const limits = { runtime: systemRuntime, timeoutMs: BACKUP_TIMEOUT_MS, signal: options.signal };
-  const { kind, store } = live === undefined ? {} : await subjectOf(live, storage, place, limits);
+  const { kind, store, log } =
+    live === undefined ? {} : await subjectOf(live, storage, { latest: place, lastSeq: place.seq }, limits);
   if (kind !== undefined) checkMode(place, kind);
   if (kind !== undefined && (kind === 'merged copies') !== (place.point.merged === true)) {
     const source = place.point.merged === true ? 'a node' : 'a store';
@@ -158,15 +165,32 @@ async function verify(
     if (end === undefined) break;
     after = end.seq;
   }
-  for (const key of live === undefined ? [] : keys) {
-    const [copied, original] = [await scratch.get(key), await store?.get(key)];
+  if (log !== undefined) {
+    const key = await firstDifference(log, place.point, scratch, keys);
+    if (key !== undefined)
+      throw new BackupError('BACKUP_CORRUPT', `${JSON.stringify(key)} is not what the log has`);
+  } else if (store !== undefined) await compareWithStore(store, place, scratch, keys);
+  let count = 0;
+  for (const key of keys) count += keyCountOf(await scratch.get(key));
+  return { series: place.series.id, position, keys: count };
+}
+
+/** Throws `BACKUP_CORRUPT` if the restored `keys` in `scratch` are not what the store had at the time of the backup. */
+async function compareWithStore(
+  store: ReplicaStore,
+  place: Place,
+  scratch: ReplicaStore,
+  keys: ReadonlySet<string>,
+): Promise<void> {
+  for (const key of keys) {
+    const [copied, original] = [await scratch.get(key), await store.get(key)];
     // The key may have been written again, or deleted and forgotten, since the backup.
     if (original === undefined || copied === undefined || original.seq > copied.seq) continue;
     if (original.seq < copied.seq || original.hash !== copied.hash)
       throw new BackupError('BACKUP_CORRUPT', `${JSON.stringify(key)} is not what the store has`);
   }
   // The store's entries up to the end of the backup were all there when it was made.
-  for (let after = 0; store !== undefined && after < place.seq;) {
+  for (let after = 0; after < place.seq;) {
     const page = await store.read(after, PAGE_BYTES);
     const lacking = page.find(
       ({ key, seq, value }) => seq <= place.seq && key !== '' && value !== undefined && !keys.has(key),
@@ -178,9 +202,6 @@ async function verify(
       );
     after = page.at(-1)?.seq ?? place.seq;
   }
-  let count = 0;
-  for (const key of keys) count += keyCountOf(await scratch.get(key));
-  return { series: place.series.id, position, keys: count };
 }
 
 /** Tells an interrupted call from one for another place, or from later files. */

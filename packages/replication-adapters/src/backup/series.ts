@@ -96,10 +96,14 @@ const byPlace = (a: string, b: string): number => placeOfFile(a) - placeOfFile(b
 export const indexFileOf = (chunkFile: string): string => chunkFile.replace(/chunk$/, 'index');
 
 /** The result of `work`, or undefined if that meets a damaged file. A damaged backup must not prevent a new one. */
-export function unlessCorrupt<T>(work: Promise<T>): Promise<T | undefined> {
+export function unlessCorrupt<T>(
+  work: Promise<T>,
+  onDamage?: (error: BackupError) => void,
+): Promise<T | undefined> {
   return work.catch((error: unknown) => {
-    if (error instanceof BackupError && error.code === 'BACKUP_CORRUPT') return undefined;
-    throw error;
+    if (!(error instanceof BackupError) || error.code !== 'BACKUP_CORRUPT') throw error;
+    onDamage?.(error);
+    return undefined;
   });
 }
 
@@ -145,14 +149,38 @@ export interface Saved {
   readonly point: Point;
 }
 
-/** The last backup of each series, the latest first, without those whose points are damaged. */
+/** All backups, the latest first, without those whose points are damaged. */
 export async function* lastBackups(storage: BackupStorage, all: readonly Series[]): AsyncGenerator<Saved> {
   for (const series of [...all].reverse()) {
-    const file = series.points.at(-1);
-    const point = file === undefined ? undefined : await unlessCorrupt(readPoint(storage, file));
-    if (point !== undefined) yield { series, point };
+    for (const file of [...series.points].reverse()) {
+      const point = await unlessCorrupt(readPoint(storage, file));
+      if (point !== undefined) yield { series, point };
+    }
   }
 }
+
+/** The latest backup of which no file is damaged. Reads all of its files. */
+export async function latestWholeBackup(
+  storage: BackupStorage,
+  all: readonly Series[],
+): Promise<Saved | undefined> {
+  const damagedAfter = new Map<Series, number>();
+  for await (const { series, point } of lastBackups(storage, all)) {
+    if (point.seq > (damagedAfter.get(series) ?? Infinity)) continue;
+    let reached = 0;
+    const readAll = async (): Promise<true> => {
+      for await (const { entries } of chunksTo(storage, series, point))
+        reached = entries.at(-1)?.seq ?? reached;
+      return true;
+    };
+    if (await unlessCorrupt(readAll())) return { series, point };
+    damagedAfter.set(series, reached);
+  }
+  return undefined;
+}
+
+/** The place of the last backup of a series, even if its point is damaged; 0 if it has none. */
+export const endOf = ({ points }: Series): number => placeOfFile(points.at(-1) ?? '/0.');
 
 /** The latest backup whose point can be read. */
 export async function latestBackup(

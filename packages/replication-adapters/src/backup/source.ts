@@ -1,8 +1,10 @@
 /** Checks that a store is worth a backup. */
 import type { StoredLog } from '@quorate/replication-adapters';
+import { isSameLog } from '../consensus/log-origin.js';
 import { isOutdated } from '../core/lineage.js';
 import { notesOf } from '../log/notes.js';
-import { BackupError, lastBackups, type Series } from './series.js';
+import type { LogState } from './consensus.js';
+import { BackupError, lastBackups, latestBackup, type Series } from './series.js';
 import type { BackupStorage } from './storage.js';
 
 /** Refuses a store that has only a part of the group's data. Its backup would succeed, and replace good ones. */
@@ -47,18 +49,43 @@ export async function checkGroup(
   const isEmpty = last === undefined || (last.seq === 1 && last.key === '' && last.value !== undefined);
   const hasOrigin = lineage?.origin !== undefined;
   const accepted = [lineage?.origin?.id, lineage?.origin?.parent, lineage?.parent];
-  let other: string | undefined;
-  for await (const { series, point } of lastBackups(storage, all)) {
-    if (isEmpty && point.seq > 1) throw incomplete('is empty, and earlier backups are not');
-    if (point.origin === undefined || accepted.includes(point.origin)) return;
-    other ??= series.id;
-  }
+  if (isEmpty && ((await latestBackup(storage, all))?.point.seq ?? 0) > 1)
+    throw incomplete('is empty, and earlier backups are not');
+  const other = await foreignSeries(storage, all, (origin) => accepted.includes(origin));
   // A store without a lineage was written by a release that keeps none.
   if (other === undefined || lineage === undefined) return;
   if (!hasOrigin && lineage.began !== 'restored') throw incomplete('has not met its group yet');
-  throw new BackupError(
+  throw wrongGroup(other, 'store');
+}
+
+/** Refuses a log that is not the one whose backups a storage has, nor restored from one of them. */
+export async function checkGroupOfLog(
+  { origin: own, parent }: LogState,
+  storage: BackupStorage,
+  all: readonly Series[],
+): Promise<void> {
+  const other = await foreignSeries(storage, all, (origin) => origin === parent || isSameLog(origin, own));
+  if (other !== undefined) throw wrongGroup(other, 'log');
+}
+
+/** The latest series of another group, unless some backup has a related origin. A backup without an origin has the empty one. */
+async function foreignSeries(
+  storage: BackupStorage,
+  all: readonly Series[],
+  isRelated: (origin: string) => boolean,
+): Promise<string | undefined> {
+  let other: string | undefined;
+  for await (const { series, point } of lastBackups(storage, all)) {
+    if (isRelated(point.origin ?? '')) return undefined;
+    if (point.origin !== undefined) other ??= series.id;
+  }
+  return other;
+}
+
+function wrongGroup(other: string, data: 'store' | 'log'): BackupError {
+  return new BackupError(
     'WRONG_GROUP',
-    `${other} is the backup of another group than that of this store. Check the store, or give a new group a storage of its own`,
+    `${other} is the backup of another group than that of this ${data}. Check the ${data}. If the group has lost its data, restore it first; give a new group a storage of its own`,
   );
 }
 

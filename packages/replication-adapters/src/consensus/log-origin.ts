@@ -2,7 +2,7 @@
 import { createKvClient, type KvReadOptions } from '@quorate/replicated-log/kv';
 import type { Runtime } from '@quorate/runtime';
 import type { CallOptions, ConsensusOptions } from '../contract.js';
-import { randomName } from '../support/random-name.js';
+import { NAME_BYTES, randomName } from '../support/random-name.js';
 
 type Log = ConsensusOptions<unknown>['log'];
 
@@ -31,4 +31,10 @@ export async function ensureOrigin(
     ifVersion: 0,
   });
   return readOrigin(log, { ...call(), level: { atLeast: version } });
+}
+
+/** Whether two origins begin with the same random name, which a log keeps through its recoveries. */
+export function isSameLog(origin: string, other: string | undefined): boolean {
+  const nameLength = Math.ceil((NAME_BYTES * 4) / 3);
+  return origin.slice(0, nameLength) === other?.slice(0, nameLength);
 }

@@ -104,6 +104,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
     return this.#call(options, async (step) => {
       // After a linearizable read, this node has applied every acknowledged write.
       await readOrigin(this.log, step());
+      await ensureOrigin(this.log, this.settings.runtime, step);
       return { kind: 'log', log: this.log };
     });
   }

@@ -130,6 +130,8 @@ export interface Point {
   readonly merged?: boolean;
   /** With a primary: no fail-over takes back the entries up to here. */
   readonly commit?: number;
+  /** Of a replicated log: the index of the last write that the data has. Without it, that index is `seq`. */
+  readonly logIndex?: number | undefined;
   /** How many chunks lead up to the point. */
   readonly chunks?: number;
   /** The store's stamp, the sweeps that it knew to be announced and finished, and its name. */

@@ -45,10 +45,10 @@ interface Running {
 export class BackupGroup {
   readonly runtime: VirtualRuntime;
   readonly running = new Map<string, Running>();
-  readonly stores = new Map<string, ReplicaStore>();
+  stores = new Map<string, ReplicaStore>();
   members: readonly string[];
-  readonly #firstMembers: readonly string[];
-  readonly #media = new Map<string, ReturnType<typeof createMemoryMedium>>();
+  #firstMembers: readonly string[];
+  #media = new Map<string, ReturnType<typeof createMemoryMedium>>();
   readonly #network: ReturnType<typeof createMemoryNetwork>;
   #cuts: (readonly [string, string])[] = [];
 
@@ -90,6 +90,22 @@ export class BackupGroup {
     const running = this.running.get(id);
     this.running.delete(id);
     await running?.close();
+  }
+
+  /** Stops all nodes and takes their disks away. The function returned does so again, and puts the first disks back. */
+  async removeDisks(): Promise<() => Promise<void>> {
+    this.heal();
+    for (const id of [...this.running.keys()]) await this.stop(id);
+    const [stores, media, firstMembers] = [this.stores, this.#media, this.#firstMembers];
+    [this.stores, this.#media, this.#firstMembers] = [
+      new Map<string, never>(),
+      new Map<string, never>(),
+      this.members,
+    ];
+    return async () => {
+      await this.removeDisks();
+      [this.stores, this.#media, this.#firstMembers] = [stores, media, firstMembers];
+    };
   }
 
   /** Cuts these nodes off from all others. */

@@ -1,10 +1,13 @@
 /**
- * One run of the backup fuzzer. A group of a random mode takes writes, deletions and expiring values while its nodes are cut
+ * One run of the backup fuzzer. A group of a random mode takes writes, transactions and expiring values while its nodes are cut
  * off, restarted, wiped and replaced. Backups of any node or store overlap with each other, with the writes and with pruning,
- * on a storage that is slow and sometimes fails. Each restore is compared with the history of the writes.
+ * on a storage that is slow and sometimes fails. Each restore is compared with the history of the writes. Disasters
+ * happen too: files are damaged, and the whole group loses its disks or is restored, and goes on with the same storage.
  *
  * - The latest backup can always be restored, and has every write that any successful backup promised.
  * - A restore to a position, token or time gives the state of that moment, or is refused with `BACKUP_MISSING`.
+ * - A damaged file costs only the backups that need it, and pruning never deletes the last whole backup.
+ * - A group that has lost its disks is refused, and one that was restored is not.
  * - Once the faults are over, a backup of any member's store succeeds, and so does one through any node.
  */
 import { memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
@@ -13,14 +16,18 @@ import {
   type BackupPoint,
   type BackupSource,
   type BackupStorage,
+  listBackups,
   pruneBackups,
+  restore,
+  verifyBackup,
 } from '@quorate/replication-adapters/backup';
 import { errorCode, seededRandom, sleep } from '@quorate/runtime';
 import { copyOf } from '../changing-disk.js';
 import { memoryStorage } from '../simulation/history-backups.js';
 import { BackupGroup, type Kind, KINDS } from './backup-group.js';
+import { DamagedFiles } from './damaged-files.js';
 import { restoredState } from './restored-state.js';
-import { type Window, type Write, WriteHistory } from './write-history.js';
+import { PAIR, type RestoredState, type Window, type Write, WriteHistory } from './write-history.js';
 
 const STEPS = 60;
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
@@ -28,11 +35,11 @@ const START_MS = 1_000_000;
 const CALL = { timeoutMs: 300 };
 /** The reasons for which a backup may be refused while there are faults. */
 const REFUSALS =
-  /^(STORE_(BEHIND|INCOMPLETE|PARTIAL|CHANGED|DIVERGED)|NOT_(CONFIRMED|CAUGHT_UP|A_MEMBER)|NO_PRIMARY|CLOSED|DISK_FULL)$/;
+  /^(STORE_(BEHIND|INCOMPLETE|PARTIAL|CHANGED|DIVERGED)|NOT_(CONFIRMED|CAUGHT_UP|A_MEMBER)|NO_PRIMARY|UNKNOWN_OUTCOME|CLOSED|DISK_FULL)$/;
 
-/** Runs one seed, and returns how often each thing happened. Rejects if a rule is broken. */
-export async function backupTrial(seed: number): Promise<Record<string, number>> {
-  const trial = new Trial(seed, KINDS[seed % KINDS.length] ?? 'primary');
+/** Runs one seed, and returns how often each thing happened. Rejects if a rule is broken. A `plain` run has no transactions or disasters. */
+export async function backupTrial(seed: number, { plain = false } = {}): Promise<Record<string, number>> {
+  const trial = new Trial(seed, KINDS[seed % KINDS.length] ?? 'primary', plain);
   try {
     await trial.run();
   } catch (error) {
@@ -56,14 +63,21 @@ class Trial {
   readonly #oldStores: ReplicaStore[] = [];
   readonly #background: Promise<unknown>[] = [];
   readonly #hasOneOrder: boolean;
+  readonly #damage: DamagedFiles;
+  /** Every later backup must have the writes that were acknowledged by this time. */
+  #promisedMs = 0;
+  /** The times between the loss of a group and the start of the restored one. */
+  readonly #outages: Window[] = [];
   #isCalm = false;
   #names = 5;
 
   constructor(
     private readonly seed: number,
     readonly kind: Kind,
+    private readonly isPlain: boolean,
   ) {
     this.#random = seededRandom(seed);
+    this.#damage = new DamagedFiles(this.#files, this.#random);
     this.#group = new BackupGroup(kind, { seed, startMs: START_MS, size: kind === 'ring' ? 5 : 3 });
     this.#hasOneOrder = kind === 'primary' || kind === 'consensus';
   }
@@ -74,6 +88,7 @@ class Trial {
     for (let step = 0; step < STEPS; step++) {
       // The group's time stands still during a restore.
       if (this.#random() < 0.05) await this.#checkRestore();
+      if (!this.isPlain && this.#random() < 0.035) await this.#disaster();
       await group.settled(this.#step().then(() => sleep(group.runtime, 2 + this.#random() * 30)));
     }
     await group.settled(Promise.all(this.#background));
@@ -84,6 +99,7 @@ class Trial {
     const id = this.#pick(group.members);
     if (this.kind !== 'ring') await group.settled(this.#backUp(`data of ${id}`, group.at(id).data));
     await group.settled(this.#backUp(id, group.at(id).node));
+    if (!this.isPlain) await group.settled(this.#verifyAfterWrite(group.at(id).node));
     // By now the group has forgotten deletions that the old stores never had.
     for (const old of this.#oldStores.slice(-2)) await group.settled(this.#backUp('an old store', old));
     await this.#checkLatest(this.#pick([1, group.members.length]));
@@ -93,6 +109,7 @@ class Trial {
     const group = this.#group;
     const choices: (readonly [weight: number, action: () => unknown])[] = [
       [50, () => this.#write()],
+      [this.#hasOneOrder && !this.isPlain ? 15 : 0, () => this.#transact()],
       [14, () => this.#inBackground(this.#backUpAny())],
       [3, () => this.#inBackground(this.#prune())],
       [6, () => sleep(group.runtime, this.#random() * 1_500)],
@@ -129,6 +146,104 @@ class Trial {
     }
   }
 
+  async #transact(): Promise<void> {
+    const { runtime, running } = this.#group;
+    const [id, { node }] = this.#pick([...running]);
+    const keys = new Set([...this.#pick([PAIR, []]), this.#pick(KEYS), this.#pick(KEYS)]);
+    const writes = [...keys].map((key): Write => {
+      const value = KEYS.includes(key) && this.#random() < 0.2 ? undefined : this.#history.writes.length;
+      return { key, value, expiresAtMs: undefined, beganMs: runtime.now(), ackedMs: Infinity };
+    });
+    this.#history.writes.push(...writes);
+    const steps = writes.map(({ key, value }) =>
+      value === undefined
+        ? ({ type: 'delete', key } as const)
+        : ({ type: 'write', key, value, expiresAt: null } as const),
+    );
+    const result = await node.transact(steps, CALL).catch(() => undefined);
+    if (result !== undefined) for (const write of writes) write.ackedMs = runtime.now();
+    this.#note(result === undefined ? 'failed transaction' : 'transaction', `${id} ${JSON.stringify(steps)}`);
+  }
+
+  async #verifyAfterWrite(node: BackupSource): Promise<void> {
+    await this.#write();
+    await verifyBackup(memoryStorage(this.#files), node);
+  }
+
+  async #disaster(): Promise<void> {
+    const group = this.#group;
+    await group.settled(Promise.all(this.#background));
+    const whole = this.#wholeBackups();
+    if (whole.length === 0) return;
+    const what = this.#random();
+    if (what < 0.5) await this.#damageFile();
+    else if (what < 0.7) await group.settled(this.#loseAllDisks());
+    else {
+      const { position } = this.#pick(whole);
+      const state = await this.#compare(position, ({ series }) => this.#windowOf({ series, position }));
+      if (state !== undefined) await group.settled(this.#restoreGroup(position, state));
+    }
+  }
+
+  #wholeBackups(): (BackupPoint & Window)[] {
+    return this.#backups.filter((one) => this.#damage.isWhole(one));
+  }
+
+  async #damageFile(): Promise<void> {
+    const storage = memoryStorage(this.#files);
+    this.#note('damaged file', String(this.#damage.damageOne()));
+    const [whole, listed] = [this.#wholeBackups(), await listBackups(storage)];
+    this.#promisedMs = whole.at(-1)?.fromMs ?? 0;
+    if (whole.length === 0) return;
+    const made = this.#pick(whole);
+    if (!listed.some(({ series, position }) => series === made.series && position === made.position))
+      throw new Error(`${made.position} is whole, and not listed`);
+    await this.#compare(made.position, ({ series }) => this.#windowOf({ ...made, series }));
+    if (this.#random() < 0.5) return;
+    await this.#group.settled(this.#prune());
+    if (!(await listBackups(storage)).some((one) => this.#damage.isWhole(one)))
+      throw new Error('pruning has left no whole backup');
+  }
+
+  /** The group runs on empty disks for a while, and the nightly job tries to back it up. */
+  async #loseAllDisks(): Promise<void> {
+    const group = this.#group;
+    await this.#converge();
+    const putBack = await group.removeDisks();
+    await this.#converge();
+    const { node, data } = group.at(this.#pick(group.members));
+    for (let left = this.#pick([0, 1, 40]); left > 0; left--) await node.write('stranger', left);
+    const options = { runtime: group.runtime, full: this.#random() < 0.5 };
+    const code = await backup(this.#pick([node, data]), memoryStorage(this.#files), options).then(
+      () => 'accepted',
+      errorCode,
+    );
+    this.#note(`group without its disks ${String(code)}`, '');
+    if (!/^(WRONG_GROUP|STORE_(BEHIND|INCOMPLETE|PARTIAL))$/.test(String(code)))
+      throw new Error(`the backup of a new group was not refused: ${String(code)}`);
+    await putBack();
+    await this.#converge();
+  }
+
+  /** Replaces the group with a restored one, whose first backup must succeed. `state` is the content of that position. */
+  async #restoreGroup(to: string, state: RestoredState): Promise<void> {
+    const group = this.#group;
+    const { runtime } = group;
+    await sleep(runtime, 2);
+    const [id, store, fromMs] = [this.#pick(group.members), memoryStore(), runtime.now()];
+    await group.removeDisks();
+    if (this.kind === 'consensus') await this.#converge();
+    else group.stores.set(id, store);
+    await restore(memoryStorage(this.#files), group.running.get(id)?.data ?? store, { to, runtime });
+    await this.#converge();
+    this.#history.restart([...KEYS, ...PAIR], state, fromMs, runtime.now() - 1);
+    this.#outages.push({ fromMs, toMs: runtime.now() });
+    this.#note('restored group', to);
+    this.#isCalm = true;
+    await this.#backUp(id, group.at(id).node);
+    this.#isCalm = false;
+  }
+
   #backUpAny(): Promise<void> {
     const { running, stores } = this.#group;
     const what = this.#random();
@@ -146,21 +261,22 @@ class Trial {
 
   async #backUp(name: string, source: BackupSource): Promise<void> {
     const { runtime } = this.#group;
-    const [beganMs, full] = [runtime.now(), this.#random() < 0.25];
+    // An increment does not read the earlier data, so only a full backup is sure to leave the damage behind.
+    const full = this.#random() < 0.25 || (this.#isCalm && this.#damage.hasAny({ onlyLast: false }));
+    const beganMs = runtime.now();
     try {
       const point = await backup(source, this.#unreliableStorage(), { runtime, full, timeoutMs: 600 });
-      const promisedMs = Math.max(this.#backups.at(-1)?.fromMs ?? 0, 'status' in source ? beganMs : 0);
-      this.#backups.push({ ...point, fromMs: promisedMs, toMs: runtime.now() });
+      const fromMs = Math.max(this.#promisedMs, 'status' in source ? beganMs : 0);
+      if (this.#damage.isWhole(point)) this.#promisedMs = fromMs;
+      this.#backups.push({ ...point, fromMs, toMs: runtime.now() });
       this.#note(
         `backup of a ${String(point.scope)}`,
         `${name} since ${String(beganMs)}: ${point.series} ${point.position}`,
       );
     } catch (error) {
-      if (
-        (this.#isCalm && !this.#oldStores.includes(source as ReplicaStore)) ||
-        !REFUSALS.test(String(errorCode(error)))
-      )
-        throw error;
+      const isOld = this.#oldStores.includes(source as ReplicaStore);
+      const isForeign = isOld && this.#outages.length > 0 && errorCode(error) === 'WRONG_GROUP';
+      if ((this.#isCalm && !isOld) || !(isForeign || REFUSALS.test(String(errorCode(error))))) throw error;
       this.#note(`refused backup ${String(errorCode(error))}`, `${name} since ${String(beganMs)}`);
     }
   }
@@ -276,12 +392,15 @@ class Trial {
   }
 
   async #checkLatest(size: number): Promise<void> {
-    const latest = this.#backups.at(-1);
-    if (latest === undefined) return;
-    await this.#compare(undefined, () => ({ fromMs: latest.fromMs, toMs: this.#group.runtime.now() }), size);
+    if (this.#backups.length === 0) return;
+    await this.#compare(
+      undefined,
+      () => ({ fromMs: this.#promisedMs, toMs: this.#group.runtime.now() }),
+      size,
+    );
   }
 
-  async #checkRestore(): Promise<void> {
+  async #checkRestore(): Promise<unknown> {
     const what = this.#random();
     if (what < 0.35 || this.#backups.length === 0) return this.#checkLatest(1);
     const { position, at } = this.#pick(this.#backups);
@@ -291,7 +410,8 @@ class Trial {
       return this.#compare(token, () => ({ fromMs: ackedMs + 1, toMs: ackedMs + 1 }));
     }
     const toMs = Math.floor(at.getTime() - this.#random() * this.#pick([0, 200, 3_000]));
-    await this.#compare(new Date(toMs), (result) => {
+    if (this.#outages.some((outage) => toMs >= outage.fromMs && toMs <= outage.toMs)) return undefined;
+    return this.#compare(new Date(toMs), (result) => {
       if (result.scope !== 'group') return { fromMs: 0, toMs };
       // A snapshot stands for all the times at which it ran.
       if (this.kind === 'primary') return { fromMs: toMs, toMs };
@@ -312,17 +432,29 @@ class Trial {
     to: string | Date | undefined,
     windowOf: (result: Pick<BackupPoint, 'series' | 'position' | 'scope'>) => Window,
     size = 1,
-  ): Promise<void> {
+  ): Promise<RestoredState | undefined> {
     const { kind, seed } = this;
     const target = to instanceof Date ? 'time' : to === undefined ? 'latest' : 'position';
     const restoring = { kind, seed, nowMs: this.#group.runtime.now(), size, to };
     const state = await restoredState(memoryStorage(this.#files), restoring).catch((error: unknown) => {
-      if (to === undefined || errorCode(error) !== 'BACKUP_MISSING') throw error;
+      if (!this.#mayRefuse(to, errorCode(error))) throw error;
+      return undefined;
     });
     const place = `${String(to?.valueOf())}: ${String(state?.series)} ${String(state?.position)} ${String(state?.scope)}`;
     this.#note(`${state === undefined ? 'refused ' : ''}restore to ${target}`, place);
     const mismatch = state && this.#history.findMismatch(state, windowOf(state), this.#hasOneOrder);
     if (mismatch !== undefined) throw new Error(mismatch);
+    return state;
+  }
+
+  #mayRefuse(to: string | Date | undefined, code: unknown): boolean {
+    // Without a primary, a position stands for the latest series that has it.
+    const isOwed = ({ series, position }: BackupPoint): boolean =>
+      position === to &&
+      (this.#hasOneOrder || this.#damage.seriesEndingAt(position).every((other) => other <= series));
+    if (this.#wholeBackups().some(isOwed)) return false;
+    if (code === 'BACKUP_CORRUPT') return this.#damage.hasAny({ onlyLast: to === undefined });
+    return to !== undefined && code === 'BACKUP_MISSING';
   }
 
   /** The run waits for the work at its end, and fails with it. */

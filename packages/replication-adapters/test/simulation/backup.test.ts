@@ -17,5 +17,5 @@ it.each([
   [1033, 'a current store was refused, because a key was written again after its deletion was forgotten'],
   [10233, 'a current store was refused, because it forgot a deletion while it was compared'],
 ])('passes seed %i, in which %s', async (seed) => {
-  await expect(backupTrial(seed)).resolves.toHaveProperty('restore to latest');
+  await expect(backupTrial(seed, { plain: true })).resolves.toHaveProperty('restore to latest');
 });
