@@ -21,7 +21,7 @@ const SLOW: readonly RegExp[] = [
   /\/integration\/(client-settings|loaded-twice|drain|redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|sqs|sqs-conformance|redis-target|tcp-members)\./,
   // Large amounts of data, and waits in real time.
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|own-listener|published-messages|relay-drain|relay-failures|scarce-connections)\./,
-  /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads)\./,
+  /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads|repairs)\./,
   /\/topic-options\./,
   /\/integration\/(resting|standbys|pg-pools)\./,
   /^packages\/tcc-saga\/test\/integration\/decisions\./,

@@ -56,10 +56,11 @@ describe('with a driver that parses as little as it can', () => {
   );
 });
 
-test.for([mongoServiceStore, ...mongodbStores])(
-  '$name is written, restored elsewhere and read',
-  async (store) => {
-    const options = { redisUrl: redis.url };
-    await read(store, await write(store, options), options);
-  },
-);
+test.for([
+  mongoServiceStore,
+  ...mongodbStores,
+  ...storesOf().filter(({ name }) => name === 'replica-restored-log'),
+])('$name is written, restored elsewhere and read', async (store) => {
+  const options = { redisUrl: redis.url };
+  await read(store, await write(store, options), options);
+});

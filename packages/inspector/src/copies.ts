@@ -13,13 +13,23 @@ import { askAll, byId } from './sources.js';
 const TONES: Readonly<Record<string, Tone>> = { streaming: 'good', loading: 'busy', waiting: 'warning' };
 
 /**
- * A panel of copies that follow PostgreSQL's log: each table as streaming, loading or waiting, and the lag. It takes the `health`
- * of `startSync`, `followPostgres` or `pgChanges`: `copyPanel({ shop: () => sync.health() })`.
+ * A panel of copies that follow PostgreSQL's log: each table as streaming, loading or waiting, when it was last proven equal, and
+ * the lag. It takes the `health` of `startSync`, `followPostgres` or `pgChanges`: `copyPanel({ shop: () => sync.health() })`.
  */
 export function copyPanel(copies: Sources<SyncHealth>, options: SourceOptions = {}): Panel {
   return listPanel({
     name: 'Copies',
-    columns: ['copy', 'table', 'state', 'progress', 'rows', 'waiting for', 'lag, ms', 'trouble'],
+    columns: [
+      'copy',
+      'table',
+      'state',
+      'progress',
+      'rows',
+      'waiting for',
+      'proven equal',
+      'lag, ms',
+      'trouble',
+    ],
     badge: 'state',
     bars: ['progress'],
     charts: ['most lag, ms'],
@@ -36,7 +46,10 @@ export function copyPanel(copies: Sources<SyncHealth>, options: SourceOptions = 
 }
 
 /** A row for the copy, and one for each of its tables. */
-function rowsOf(copy: string, { status, lastError, tables = [], lagMs }: SyncHealth): PanelRow[] {
+function rowsOf(
+  copy: string,
+  { status, lastError, tables = [], leftTables = [], lagMs }: SyncHealth,
+): PanelRow[] {
   const trouble = status === 'working' || lastError === undefined ? undefined : describeError(lastError);
   return [
     {
@@ -45,13 +58,20 @@ function rowsOf(copy: string, { status, lastError, tables = [], lagMs }: SyncHea
       detail: trouble,
       alert: status !== 'working',
     },
-    ...tables.map(({ table, state, rows, estimatedRows, waitingFor }) => {
+    ...tables.map(({ table, state, rows, estimatedRows, waitingFor, verifiedAtMs, uncompared }) => {
+      const proven = verifiedAtMs === undefined ? undefined : new Date(verifiedAtMs).toISOString();
       const progress = rows === undefined || estimatedRows === undefined ? undefined : rows / estimatedRows;
       return {
         id: `${copy}: ${table}`,
-        cells: { copy, table, state, progress, rows, 'waiting for': waitingFor },
+        cells: { copy, table, state, progress, rows, 'waiting for': waitingFor, 'proven equal': proven },
+        detail: uncompared && `Not compared: ${uncompared.join(', ')}`,
         tone: TONES[state],
       };
     }),
+    ...leftTables.map((table) => ({
+      id: `${copy}: ${table}`,
+      cells: { copy, table, state: 'left the publication' },
+      tone: TONES['waiting'],
+    })),
   ];
 }

@@ -123,15 +123,23 @@ it('replicas: shows the lag of a replica that is away', async () => {
 it('copies: shows each table with its progress or what it waits for, and the lag', async () => {
   const tables = [
     { table: 'a', state: 'loading', rows: 25, estimatedRows: 100 },
-    { table: 'b', state: 'waiting', waitingFor: 'process 7' },
+    { table: 'b', state: 'waiting', waitingFor: 'process 7', verifiedAtMs: 0 },
   ] as const;
   const panel = copyPanel({
-    shop: () => ({ status: 'degraded', sinceMs: 0, lastError: new Error('blocked'), tables, lagMs: 40 }),
+    shop: () => ({
+      status: 'degraded',
+      sinceMs: 0,
+      lastError: new Error('blocked'),
+      tables,
+      leftTables: ['c'],
+      lagMs: 40,
+    }),
   });
   expect(await cells(panel)).toMatchObject([
     { copy: 'shop', state: 'degraded', 'lag, ms': 40, trouble: expect.stringContaining('blocked') },
     { table: 'a', state: 'loading', progress: 0.25 },
-    { table: 'b', state: 'waiting', 'waiting for': 'process 7' },
+    { table: 'b', state: 'waiting', 'waiting for': 'process 7', 'proven equal': '1970-01-01T00:00:00.000Z' },
+    { table: 'c', state: 'left the publication' },
   ]);
 });
 

@@ -35,6 +35,8 @@ export { type WorkLimits, workLimits, workTransaction } from './work-transaction
 export { whereTablesAre } from './migrations/find-tables.js';
 export { dialectOfSyntax, ormDialect } from './orms/orm-dialect.js';
 export { copyIn } from './drivers/pg-copy.js';
+export { SCAN_SETTINGS, sumRows } from './core/pg-row-sum.js';
+export { STREAM_CONTROL, type StreamControl } from './core/stream-control.js';
 export { amended, type CopyText, unreadText, withText } from './core/copy-text.js';
 export { unprepared, withLiterals } from './unprepared.js';
 export { inPowersOfTwo, upsert, type UpsertTarget } from './upsert.js';

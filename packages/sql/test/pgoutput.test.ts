@@ -43,6 +43,7 @@ test('decodes each kind of message', () => {
     kind: 'begin',
     committedAtMs: 946_684_800_000,
     commitPosition: 0n,
+    xid: 5,
   });
   expect(decode(messages.commit)).toEqual({ kind: 'commit', position: 2n ** 32n + 9n });
   expect(decode(messages.message)).toEqual({

@@ -37,6 +37,8 @@ export interface SourceTable {
   readonly types?: readonly string[];
   /** The source does not send its deletions. A new load must then keep the rows that it lacks. */
   readonly archived?: boolean;
+  /** The target has refused the table. It is `outdated`, and gets no rows or changes until the run tries it again. */
+  readonly waiting?: boolean;
 }
 
 /** Changes that travel together. */

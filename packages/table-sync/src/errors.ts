@@ -27,3 +27,25 @@ export class ReloadRefusedError extends OutboxError {
     super('SYNC_INTERRUPTED', `the target cannot reload single tables: ${why}`);
   }
 }
+
+/** The facts of a {@link WriteRefusedError}, as they travel between processes. */
+export interface Refusal {
+  readonly code: string;
+  readonly reason: string;
+  /** The `id`s of the tables at fault. Empty if the run cannot go on without them. */
+  readonly tables: readonly string[];
+  /** Whether the source's present rows may be accepted, although this change was not. */
+  readonly mayReload: boolean;
+}
+
+/** A target refuses a batch of a log, and would do so again. */
+export class WriteRefusedError extends OutboxError {
+  static override readonly brand: string = '@quorate/table-sync#WriteRefusedError';
+
+  constructor(
+    readonly refusal: Refusal,
+    cause?: unknown,
+  ) {
+    super(refusal.code, refusal.reason, { cause });
+  }
+}

@@ -15,6 +15,8 @@ export type {
   TargetCall,
   Version,
 } from './contract.js';
+export type { SyncTableStatus } from './checksums/comparisons.js';
+export type { CompareOptions } from './core/comparison-schedule.js';
 export { OutboxError } from './errors.js';
 export { type Merge, mergeChanges, type Merged } from './core/merge.js';
 export {

@@ -49,7 +49,7 @@ async function openCopies(site: Site, rows: string) {
     });
   const toRedis = (signal: AbortSignal) =>
     followPostgres({ ...stream('whole', 'redis'), target: redisTarget(redis), signal });
-  return { source, db, redis, inSql, inRedis, toSql, toRedis };
+  return { source, db, redis, inSql, inRedis, toSql, toRedis, stream };
 }
 
 /** Runs copies until `work` is done. A copy that fails before that fails the call. */
@@ -124,4 +124,35 @@ const checkpoints: Store = {
   },
 };
 
-export const copyStores: Store[] = [checkpoints];
+/** Runs a copy until its table has a proof, and resolves with the time of that proof. */
+async function proofOf(site: Site, compare: false | { everyMs: number }): Promise<number | undefined> {
+  const { pgTablesSource, sqlTables, startSync } = await import('@quorate/outbox-and-event-sync/sync');
+  const { db, stream } = await openCopies(site, `(1, 'one')`);
+  // The source is a new server each time.
+  for (const statement of ['delete from whole', `delete from sync_position where name = 'whole'`])
+    await db.query(statement);
+  const from = pgTablesSource({ ...stream('whole', 'whole'), timeoutMs: 3_000, compare });
+  const sync = startSync({ name: 'whole', from, to: sqlTables({ db }) });
+  site.atEnd(() => sync.close());
+  let atMs: number | undefined;
+  await until('a saved proof', async () => {
+    atMs = sync.health().tables?.[0]?.verifiedAtMs;
+    return (
+      (await db.query('select from sync_position where position like $1', [`%:${String(atMs)}%`])).rowCount >
+      0
+    );
+  });
+  await sync.close();
+  return atMs;
+}
+
+const comparisons: Store<number> = {
+  name: 'copy-comparisons-postgres',
+  since: 5,
+  write: (site) => proofOf(site, { everyMs: 60_000 }),
+  async read(site, atMs) {
+    assert.equal(await proofOf(site, false), atMs);
+  },
+};
+
+export const copyStores: Store[] = [checkpoints, comparisons];

@@ -13,6 +13,7 @@ import {
 } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
 import { quoteIdentifier } from '@quorate/sql';
+import type { StreamControl } from '../core/stream-control.js';
 import type { PgChangesOptions, PgTableName } from './pg-changes-contract.js';
 import { LoadHistory } from './pg-load-history.js';
 import { TableStates } from './pg-table-states.js';
@@ -32,6 +33,12 @@ export interface ReaderSettings extends PgChangesOptions {
   readonly loads: LoadHistory;
   /** The tables that the consumer wants loaded again, with the reasons. */
   readonly requests: Map<PgTableName, string>;
+  /** The arguments of {@link StreamControl.hold}, until that time is over. */
+  readonly held: { tables: ReadonlyMap<string, string>; forMs: number };
+  /** Has the reader of the stream while there is one. `hurry` makes it check the tables soon. */
+  readonly active: {
+    follower?: (Pick<StreamControl, 'tables' | 'checksum'> & { hurry(): void }) | undefined;
+  };
   readonly limit?: { readonly slots: Set<string>; readonly exceeded: AbortSignal } | undefined;
 }
 
@@ -90,5 +97,7 @@ export function readerSettings(options: PgChangesOptions): Omit<ReaderSettings, 
     states: new TableStates(runtime),
     loads: new LoadHistory(),
     requests: new Map(),
+    held: { tables: new Map(), forMs: 0 },
+    active: {},
   };
 }

@@ -31,6 +31,7 @@ import {
   startingAt,
   trustedAt,
 } from '../core/pg-checkpoint.js';
+import { STREAM_CONTROL, type StreamControl } from '../core/stream-control.js';
 import {
   lostSlot,
   type PgChangeBatch,
@@ -99,7 +100,7 @@ type Batches<Result = void> = AsyncGenerator<PgChangeBatch, Result, undefined>;
  */
 export function pgChanges(options: PgChangesOptions): PgChangeStream {
   const settings = readerSettings(options);
-  const { slot, maxRetainedBytes, health, states } = settings;
+  const { slot, maxRetainedBytes, health, states, held, active } = settings;
   const consumer = new ConsumerHealth(settings);
   const closing = new AbortController();
   health.stopped();
@@ -124,7 +125,14 @@ export function pgChanges(options: PgChangesOptions): PgChangeStream {
   }
 
   const batches = read();
+  const control: StreamControl = {
+    tables: () => active.follower?.tables(),
+    checksum: async (request) => active.follower?.checksum(request),
+    hold: (tables, forMs) => void Object.assign(held, { tables, forMs }),
+    isHeld: (table) => held.tables.has(table),
+  };
   return Object.assign(batches, {
+    [STREAM_CONTROL]: control,
     health: () => ({
       ...worstHealth(health.health(), states.health(), consumer.health()),
       ...states.status(),
@@ -137,6 +145,7 @@ export function pgChanges(options: PgChangesOptions): PgChangeStream {
           'given, with `snapshot`, to load a table again',
         );
       settings.requests.set({ schema, name }, reason);
+      active.follower?.hurry();
     },
     async close() {
       closing.abort();

@@ -13,10 +13,12 @@ import { abortable, describeError, errorCode } from '@quorate/runtime';
 import { sqlStateOf } from '@quorate/sql';
 import { type Checkpoint, encodeCheckpoint, Replay, restingPlace } from '../core/pg-checkpoint.js';
 import type { PgChange, PgTable } from '../core/pgoutput.js';
+import type { ChecksumRequest, StreamControl } from '../core/stream-control.js';
 import { type PgChangeBatch, PgChangesError, type PgTableName } from './pg-changes-contract.js';
 import type { ReaderSettings } from './pg-changes-settings.js';
+import { Checksum } from './pg-checksum.js';
 import type { Findings } from './pg-log-watch.js';
-import { type CatalogTable, Publication } from './pg-publication.js';
+import { type CatalogTable, Publication, stampOf } from './pg-publication.js';
 import { Reload, type ReloadStep } from './pg-reload.js';
 import { ReplicationSession } from './pg-replication-session.js';
 import { OutdatedError, type Part, type Progress, ReplicationStream } from './pg-replication-stream.js';
@@ -84,8 +86,11 @@ class Follower {
   #publication: Publication | undefined;
   #names: readonly PgTableName[] = [];
   #checkedAt = 0;
+  /** The duration of the last reading of the catalog. */
+  #checkMs = 0;
   #outdated: readonly CatalogTable[] = [];
   #loading: Loading | undefined;
+  #checksum: Checksum | undefined;
   #stream: ReplicationStream | undefined;
   /** The commit time of the batch that the consumer works on. */
   #workingOnMs: number | undefined;
@@ -99,7 +104,7 @@ class Follower {
 
   async *follow(session: ReplicationSession): Batches {
     const settings = this.#settings;
-    const { slot, signal, runtime, states, requests } = settings;
+    const { slot, signal, runtime, states, requests, held, active } = settings;
     states.streaming(states.known);
     if (settings.checkpoint !== undefined || settings.tables !== undefined) {
       const { shape, part } = this.#checkpoint;
@@ -124,15 +129,21 @@ class Follower {
     }));
     states.oldestCommitMs = () => this.#workingOnMs ?? stream.oldestCommitMs;
     await session.stream(stream);
+    active.follower = this;
+    const release = runtime.setTimer(held.forMs, () => {
+      if (held.tables.size > 0) stream.wake();
+      held.tables = new Map();
+    });
     try {
       for (;;) {
         const isBetween = this.#checkpoint.part === undefined;
-        if (isBetween && (this.#outdated.length > 0 || this.#loading !== undefined))
-          yield* this.#reload(stream);
-        const isReloadDue = (): boolean =>
-          isBetween &&
-          (this.#loading === undefined ? this.#outdated.length > 0 : this.#loading.ready !== undefined);
-        const part = await abortable(stream.next(isReloadDue), signal);
+        if (isBetween && this.#isReloading()) yield* this.#reload(stream);
+        if (isBetween && this.#checksum !== undefined)
+          await this.#checksum.between(this.#checkpoint.position);
+        const part = await abortable(
+          stream.next(() => isBetween && this.#hasOtherWork()),
+          signal,
+        );
         if (part === undefined) return;
         if (part === 'interrupted') continue;
         this.#workingOnMs = part.commit?.committedAtMs;
@@ -142,6 +153,7 @@ class Follower {
           runtime.monotonic() - this.#checkedAt >= stream.statusMs;
         if (this.#publication !== undefined && isDue)
           await ReplicationSession.once(settings, (other) => this.#checkTables(other, part.findings));
+        if (this.#checksum !== undefined) await this.#checksum.before(part);
         yield this.#batchOf(part, stream);
         this.#workingOnMs = undefined;
       }
@@ -155,15 +167,64 @@ class Follower {
         );
       throw error;
     } finally {
+      active.follower = undefined;
+      release.cancel();
+      this.#checksum?.cancel();
       await Promise.all([stream.close(), this.#loading?.reload.close()]);
     }
   }
 
+  tables(): ReturnType<StreamControl['tables']> {
+    if (this.#isReloading() || this.#settings.requests.size > 0) return new Map();
+    const current = this.#publication?.tables.filter((table) => !this.#outdated.includes(table)) ?? [];
+    return new Map(
+      current.map((table) => [
+        labelOf(table),
+        { definition: stampOf(table), types: table.columns.map(({ declared }) => declared) },
+      ]),
+    );
+  }
+
+  async checksum(request: ChecksumRequest): ReturnType<StreamControl['checksum']> {
+    const table = this.#publication?.tables.find((one) => labelOf(one) === request.table);
+    if (table === undefined || this.#stream === undefined || this.#isReloading()) return undefined;
+    this.#checksum = new Checksum(table, request, this.#stream, this.#settings);
+    this.#stream.wake();
+    // Bringing the stream up to the snapshot causes a check of the catalog.
+    request.onWork(this.#checkMs);
+    return this.#checksum.result().finally(() => (this.#checksum = undefined));
+  }
+
+  hurry(): void {
+    // A reload waits for a position of its own, and checks the tables anyway.
+    if (!this.#isReloading()) this.#stream?.reach(0n);
+  }
+
+  #isHeld(table: PgTableName): boolean {
+    return this.#settings.held.tables.has(labelOf(table));
+  }
+
+  #dueForReload(): CatalogTable[] {
+    return this.#outdated.filter((table) => !this.#isHeld(table));
+  }
+
+  #isReloading(): boolean {
+    return this.#loading !== undefined || this.#dueForReload().length > 0;
+  }
+
+  /** Whether a reload or a checksum waits for its turn between two transactions. */
+  #hasOtherWork(): boolean {
+    if (this.#loading !== undefined) return this.#loading.ready !== undefined;
+    return this.#isReloading() || this.#checksum?.isRequested === true;
+  }
+
   /** Reads the catalog, and finds the tables that are outdated. */
   async #checkTables(session: ReplicationSession, findings?: Findings): Promise<void> {
-    const { runtime, report, states, requests, reloadTables } = this.#settings;
+    const { runtime, report, states, requests, reloadTables, held } = this.#settings;
+    const beganAt = runtime.monotonic();
     const publication = (this.#publication = await Publication.read(session, this.#settings));
     this.#checkedAt = runtime.monotonic();
+    this.#checkMs = this.#checkedAt - beganAt;
     this.#stream?.use(publication);
     states.list((this.#names = publication.tables.map(nameOf)));
 
@@ -176,11 +237,15 @@ class Follower {
       for (const [table, why] of requests) reasons.set(publication.named(table)?.oid ?? '', why);
       requests.clear();
     }
-    const outdated = publication.tables.filter(({ oid }) => reasons.has(oid));
+    const outdated = publication.tables.filter((table) => reasons.has(table.oid) || this.#isHeld(table));
     if (this.#copiesAnew && !reloadTables && (outdated.length > 0 || publication.lostTableSince(shape)))
       throw new OutdatedError(reasons.get(outdated[0]?.oid ?? '') ?? RESHAPED);
 
-    const fresh = outdated.filter(({ oid }) => !this.#outdated.some((known) => known.oid === oid));
+    for (const table of outdated.filter((one) => this.#isHeld(one)))
+      states.waiting([table], held.tables.get(labelOf(table)) ?? '');
+    const fresh = outdated.filter(
+      (table) => !this.#isHeld(table) && !this.#outdated.some(({ oid }) => oid === table.oid),
+    );
     if (fresh.length > 0) {
       const why = [...new Set(fresh.map(({ oid }) => reasons.get(oid)))].join('; ');
       report(new PgChangesError('COPY_OUTDATED', why), `a reload of ${fresh.map(labelOf).join(', ')} begins`);
@@ -199,8 +264,10 @@ class Follower {
 
   /** Begins a reload, or hands over its next step if that is ready. */
   async *#reload(stream: ReplicationStream): Batches {
+    // Both would hold a connection on each side, and tell the stream which position to reach.
+    this.#checksum?.cancel();
     const loading = (this.#loading ??= {
-      reload: new Reload(this.#outdated, this.#settings, () => this.#checkpoint),
+      reload: new Reload(this.#dueForReload(), this.#settings, () => this.#checkpoint),
       resumesAt: 0n,
       ready: undefined,
       checked: undefined,
@@ -277,7 +344,7 @@ class Follower {
     const isRelated = (other: CatalogTable): boolean =>
       !reload.tables.some(({ oid }) => oid === other.oid) &&
       reload.tables.some(({ oid, parents }) => parents.includes(other.oid) || other.parents.includes(oid));
-    if (this.#outdated.some(isRelated)) throw interrupted('a related table has to be loaded, too');
+    if (this.#dueForReload().some(isRelated)) throw interrupted('a related table has to be loaded, too');
     return publication;
   }
 
@@ -312,9 +379,16 @@ class Follower {
     };
   }
 
-  /** Acknowledges the present checkpoint. The slot waits for a reload, so that its position still tells how far the copy is whole. */
+  /**
+   * Acknowledges the present checkpoint. The slot waits for a reload, so that its position still tells how far the copy is whole.
+   * It does not wait for a table that is held, which may take days.
+   */
   #acknowledgement(): () => void {
-    const [{ progress }, checkpoint, isWhole] = [this.#start, this.#checkpoint, this.#outdated.length === 0];
+    const [{ progress }, checkpoint, isWhole] = [
+      this.#start,
+      this.#checkpoint,
+      this.#dueForReload().length === 0,
+    ];
     return () => {
       if (checkpoint.position < progress.acknowledged) return;
       progress.acknowledged = checkpoint.position;
@@ -333,7 +407,11 @@ class Follower {
       return changes;
     const isUsable = (table: PgTable): boolean => {
       const known = publication?.named(table);
-      return known === undefined || !this.#outdated.includes(known) || watch.isCurrent(table);
+      return (
+        known === undefined ||
+        !this.#outdated.includes(known) ||
+        (watch.isCurrent(table) && !this.#isHeld(known))
+      );
     };
     return changes.flatMap((change): PgChange[] => {
       if (change.kind === 'message') return [change];

@@ -54,6 +54,8 @@ export interface CatalogTable extends PgPublishedTable {
   readonly mayBeRelogged: boolean;
   /** Whether updates and deletions of its partitions fail to say which of its rows they mean. */
   readonly lacksIdentity: boolean;
+  /** Changes with the catalog's rows about it, its partitions, their constraints and indexes, and its composite types. */
+  readonly catalogRows: string;
   /** Negative if the server has none. */
   readonly estimatedRows: number;
 }
@@ -121,6 +123,16 @@ const LACKS_IDENTITY = `c.relkind = 'p' and not exists (select from pg_index whe
     select from tree join pg_class l on l.oid = id where l.relkind = 'r' and l.relreplident <> 'f'
       and exists (select from pg_index where indrelid = id and (indisprimary or indisreplident))))`;
 
+/** Of table `c`. Every change of the catalog gives its row another `xmin`. */
+const CATALOG_ROWS = `(with recursive tree (id) as (select c.oid union select inhrelid from tree join pg_inherits on inhparent = id),
+  part (id) as (select atttypid from pg_attribute where attrelid = c.oid and atttypid >= 16384
+    union select unnest(array[y.typelem, y.typbasetype] || array(select atttypid from pg_attribute where attrelid = y.typrelid))
+    from part join pg_type y on y.oid = part.id)
+  select sum(made::text::int8)::text from (select id from tree union select (select typrelid from pg_type where oid = id) from part) r,
+    lateral (select xmin from pg_class where oid = r.id union all select xmin from pg_attribute where attrelid = r.id
+      union all select xmin from pg_constraint where conrelid = r.id union all select xmin from pg_index where indrelid = r.id) x (made)
+  where r.id <> 0)`;
+
 /** `attnames` and `rowfilter` exist from PostgreSQL 15 on, and stored generated columns can be published from 18 on. */
 const catalog = (publication: string, version: number): string => `
   select (select json_agg(json_build_object(
@@ -133,7 +145,7 @@ const catalog = (publication: string, version: number): string => `
     'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),
     'files', ${FILES}, 'partitions', ${PARTITIONS},
     'membership', ${membership(version)}, 'mayBeRelogged', ${MAY_BE_RELOGGED},
-    'lacksIdentity', ${LACKS_IDENTITY}, 'estimatedRows', c.reltuples,
+    'lacksIdentity', ${LACKS_IDENTITY}, 'estimatedRows', c.reltuples, 'catalogRows', ${CATALOG_ROWS},
     'defersKey', exists (select from pg_constraint where conrelid = c.oid and contype = 'p' and condeferrable),
     'generated', array(select attname from pg_attribute where attrelid = c.oid and attgenerated <> '' and not attisdropped order by attnum),
     'primaryKey', array(select a.attname from pg_constraint k, unnest(k.conkey) with ordinality as u (number, place), pg_attribute a
@@ -200,6 +212,10 @@ const definitionOf = (table: CatalogTable, width: number | undefined): unknown =
 
 const tableHash = (table: CatalogTable, width: number | undefined): string =>
   hashOf([definitionOf(table, width), table.membership, table.lacksIdentity], 12);
+
+/** Changes with any change to the definition of a table, whether or not that is known to change its rows. */
+export const stampOf = (table: CatalogTable): string =>
+  hashOf([tableHash(table, undefined), table.catalogRows], 12);
 
 /** Whether a table that had `width` columns and some marks has only got rows that the log has, and columns without values. */
 function keepsRows(

@@ -31,6 +31,8 @@ export interface Progress {
 export interface Part {
   /** The last transaction; undefined if the log has only moved on. */
   commit: Commit | undefined;
+  /** The id of the first transaction. */
+  readonly xid: number;
   readonly changes: PgChange[];
   readonly first: boolean;
   /** The end of the transaction; undefined while more parts follow. */
@@ -61,6 +63,8 @@ export const SET_BACK =
 const STATUS_MS = 10_000;
 /** A consumer that is behind loses no more progress than this with its connection. */
 const ACKNOWLEDGE_MS = 50;
+/** More transactions than a server has connections, each of which can wait with one commit. */
+const RECENT_XIDS = 10_000;
 const CLOSE_MS = 500;
 /** The memory of a decoded change beyond its bytes on the wire, roughly. */
 const CHANGE_OVERHEAD_BYTES = 400;
@@ -78,6 +82,10 @@ export class ReplicationStream {
   readonly #start: StreamStart;
   readonly #decoder: PgoutputDecoder;
   readonly watch: LogWatch;
+  /** The ids of the last transactions that `next` has returned. */
+  readonly recentXids: number[] = [];
+  /** Transactions for which this gives different results never share a part. */
+  sideOf: ((part: Part) => boolean) | undefined;
   #waiting: Part[] = [];
   #waitingBytes = 0;
   #paused = false;
@@ -97,6 +105,7 @@ export class ReplicationStream {
 
   /** The transaction that is being received. */
   #commit: Commit | undefined;
+  #xid = 0;
   #changes: PgChange[] = [];
   #bytes = 0;
   #count = 0;
@@ -141,7 +150,16 @@ export class ReplicationStream {
         if (this.#hasReachedAwaited()) this.#awaited = undefined;
         const position = this.#sent > progress.delivered ? this.#sent : progress.delivered;
         const findings = this.watch.take() ?? { partitions: new Map(), broken: new Map() };
-        return { commit: undefined, changes: [], first: true, position, count: 0, bytes: 0, findings };
+        return {
+          commit: undefined,
+          xid: 0,
+          changes: [],
+          first: true,
+          position,
+          count: 0,
+          bytes: 0,
+          findings,
+        };
       }
       if (isInterrupted?.() === true) return 'interrupted';
       this.#sendStatus();
@@ -221,10 +239,14 @@ export class ReplicationStream {
     if (part === undefined) return undefined;
     let { bytes } = part;
     let taken = 1;
+    if (this.recentXids.push(part.xid) > 2 * RECENT_XIDS)
+      this.recentXids.splice(0, this.recentXids.length - RECENT_XIDS);
     for (let next = this.#waiting[1]; combine === true && next !== undefined; next = this.#waiting[++taken]) {
       const fits = part.changes.length + next.changes.length <= maxChanges && bytes < maxBufferedBytes / 4;
       if (!fits || part.position === undefined || next.position === undefined || next.findings !== undefined)
         break;
+      if (this.sideOf?.(next) !== this.sideOf?.(part)) break;
+      this.recentXids.push(next.xid);
       for (const change of next.changes) part.changes.push(change);
       ({ commit: part.commit, position: part.position } = next);
       bytes += next.bytes;
@@ -319,6 +341,7 @@ export class ReplicationStream {
     if (message === undefined) return;
     if (message.kind === 'begin') {
       this.#commit = { commitPosition: message.commitPosition, committedAtMs: message.committedAtMs };
+      this.#xid = message.xid;
       this.#start.replay.begin(this.#commit);
       this.watch.begin(message.commitPosition >= this.#start.progress.delivered);
       this.#isFirst = true;
@@ -362,6 +385,7 @@ export class ReplicationStream {
   #hand(position: bigint | undefined): void {
     this.#waiting.push({
       commit: this.#commit,
+      xid: this.#xid,
       changes: this.#changes,
       first: this.#isFirst,
       position,

@@ -7,7 +7,7 @@ import { Publication } from './pg-publication.js';
 import type { ReplicationSession } from './pg-replication-session.js';
 import { createSlot, dropSlot, type Server, surviveFailOver } from './pg-slot.js';
 import { readTables } from './pg-table-rows.js';
-import { OPEN_TRANSACTIONS } from './pg-table-states.js';
+import { labelOf, OPEN_TRANSACTIONS } from './pg-table-states.js';
 
 const TEMPORARY = 'quorate_';
 const FINISH_MS = 500;
@@ -29,13 +29,15 @@ export async function* copyTables(
   const publication = await Publication.read(session, settings);
   states.list(publication.tables);
 
-  const checkpoint = startingAt(server, publication.shape(), position);
+  const held = publication.tables.filter((table) => settings.held.tables.has(labelOf(table)));
+  const checkpoint = startingAt(server, publication.shape(new Set(held.map(({ oid }) => oid))), position);
   let count = 0;
   const batch = (copying?: string): PgChangeBatch => ({
     changes: [],
     committedAtMs: undefined,
     snapshot: true,
     ...(server.slot !== 'missing' && { again: true }),
+    ...(held.length > 0 && { outdated: held }),
     first: count++ === 0,
     position: undefined,
     ...(settings.checkpoint && { checkpoint: encodeCheckpoint({ ...checkpoint, copying }) }),

@@ -27,7 +27,7 @@ export async function* readTables(
   settings: ReaderSettings,
 ): AsyncGenerator<Page, void, undefined> {
   const { states, loads, runtime } = settings;
-  const tables = publication.parentsFirst();
+  const tables = publication.parentsFirst().filter((table) => !settings.held.tables.has(labelOf(table)));
   const changed = (table: CatalogTable, cause?: unknown): PgChangesError => {
     loads.volatile.add(table.oid);
     return interrupted(`table ${labelOf(table)} was altered or truncated before its rows were read`, cause);
@@ -86,11 +86,15 @@ export async function* readTables(
   loads.finished();
 }
 
+/** A table in a statement, without the tables that inherit from it. */
+export const scopeOf = ({ schema, name, partitioned }: CatalogTable): string =>
+  `${partitioned ? '' : 'only '}${quoteIdentifier('postgres', schema, name)}`;
+
 /** The query that reads a table as the publication has it. */
-function queryOf({ schema, name, partitioned, filter, columns }: CatalogTable, condition = 'true'): string {
+function queryOf(table: CatalogTable, condition = 'true'): string {
+  const { filter, columns } = table;
   const list = columns.map((column) => quoteIdentifier('postgres', column.name)).join(', ');
-  const from = `${partitioned ? '' : 'only '}${quoteIdentifier('postgres', schema, name)}`;
-  return `select ${list} from ${from} where (${filter ?? 'true'}) and ${condition}`;
+  return `select ${list} from ${scopeOf(table)} where (${filter ?? 'true'}) and ${condition}`;
 }
 
 /** A query with a row if a table is not the snapshot's any more. `pg_class` is read as of the snapshot, the functions as of now. */

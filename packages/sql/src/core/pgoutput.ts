@@ -54,7 +54,12 @@ export type PgChange =
 export type PgoutputMessage =
   | PgChange
   /** `commitPosition` is the start of its commit record in the log. */
-  | { readonly kind: 'begin'; readonly committedAtMs: number; readonly commitPosition: bigint }
+  | {
+      readonly kind: 'begin';
+      readonly committedAtMs: number;
+      readonly commitPosition: bigint;
+      readonly xid: number;
+    }
   /** `position` is the end of the transaction in the log. */
   | { readonly kind: 'commit'; readonly position: bigint };
 
@@ -127,7 +132,7 @@ export class PgoutputDecoder {
       case 'B': {
         const commitPosition = this.#int64();
         const committedAtMs = Number((this.#int64() + POSTGRES_EPOCH_US) / 1000n);
-        return { kind: 'begin', committedAtMs, commitPosition };
+        return { kind: 'begin', committedAtMs, commitPosition, xid: this.#int32() >>> 0 };
       }
       case 'C':
         this.#skip(9);

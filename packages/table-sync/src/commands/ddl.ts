@@ -65,6 +65,36 @@ const TYPES = `
         from pg_attribute where attrelid = y.typrelid and attnum > 0 and not attisdropped)) end) as statement
   from part join pg_type y on y.oid = part.id where y.oid >= 16384 and (y.typcategory <> 'A' or y.typtype = 'd') order by y.oid`;
 
+/** The labels of an enum or the attributes of a composite type, in their order, each with the statement that adds it. */
+const MEMBERS = `
+  select enumlabel::text as name, format('alter type %s add value %L', $1::text, enumlabel) as statement, quote_literal(enumlabel) as label, enumsortorder as place
+  from pg_enum where enumtypid = $1::text::regtype
+  union all select attname::text, format('alter type %s add attribute %I %s', $1::text, attname, format_type(atttypid, atttypmod)), null, attnum
+  from pg_attribute join pg_class c on c.oid = attrelid where c.reltype = $1::text::regtype and c.relkind = 'c' and attnum > 0 and not attisdropped
+  order by place`;
+
+/** A label of an enum, or an attribute of a composite type. */
+interface Member {
+  readonly name: string;
+  readonly statement: string;
+  /** The label as SQL. */
+  readonly label: string | null;
+}
+
+/** The members of a type. Most types have none. */
+export async function readMembers(tx: SqlConnection, type: string): Promise<readonly Member[]> {
+  return (await tx.query<Member>(MEMBERS, [type])).rows;
+}
+
+/** The statements that give the copy's type the members that it lacks. A label gets the place that it has in the source. */
+export function addMembers(wanted: readonly Member[], present: readonly Member[]): string[] {
+  const isPresent = ({ name }: Member): boolean => present.some((member) => member.name === name);
+  return wanted.flatMap((member, at) => {
+    const next = wanted.slice(at).find(isPresent)?.label ?? undefined;
+    return isPresent(member) ? [] : [member.statement + (next === undefined ? '' : ` before ${next}`)];
+  });
+}
+
 /** The first pattern that fits a type of PostgreSQL gives that of MySQL. */
 const MYSQL_TYPES: readonly (readonly [RegExp, string])[] = [
   [/^(smallint|integer|bigint|boolean|date|bit\((?:[1-5]?\d|6[0-4])\))$/, '$1'],

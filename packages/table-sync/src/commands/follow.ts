@@ -8,7 +8,7 @@ import {
   syncSchema,
 } from '@quorate/table-sync';
 import { deferred, describeError, errorCode, systemRuntime, type Timer } from '@quorate/runtime';
-import { isDataError, migrate, type SqlDatabase } from '@quorate/sql';
+import { migrate, type SqlDatabase } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
 import { rowsOfRun } from '../targets/sql-target.js';
 import { type CopyNames, keepsPositions } from './prepare.js';
@@ -21,8 +21,9 @@ const REDRAW_MS = 1_000;
 /** More tables in one state are counted instead of named. */
 const MAX_NAMED = 3;
 /** Errors that no further attempt cures. */
-const REFUSALS =
-  /^(?:TABLE_|COLUMN_|KEY_|TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|VALUE_|UNIQUE_|FOREIGN_KEY_|INVALID_)/;
+const FATAL = /^(?:TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|INVALID_)/;
+/** Errors that a migration cures. They end the command only during the first load, which leaves no slot behind. */
+const REFUSALS = /^(?:TABLE_(?!LEFT)|COLUMN_|KEY_|VALUE_|UNIQUE_|FOREIGN_KEY_|WRITE_)/;
 
 /** Runs until SIGINT or SIGTERM. `show` gets the state, and `warn` the reports. */
 export async function followLog(
@@ -35,10 +36,17 @@ export async function followLog(
   const { default: pg } = await import('pg');
   await migrate(copy, syncSchema);
   const ended = deferred();
-  const onError = (error: Error): void => {
-    if (REFUSALS.test(errorCode(error.cause) ?? '') || isDataError(error.cause)) ended.reject(error.cause);
-    else warn(describeError(error));
-  };
+  const to = sqlTables({ db: copy });
+  async function judge(error: Error): Promise<void> {
+    const code = errorCode(error.cause) ?? '';
+    if (!FATAL.test(code) && !REFUSALS.test(code)) return warn(describeError(error));
+    const isLoaded = (await to.position(name))?.includes(' copying ') === false;
+    if (isLoaded && !FATAL.test(code)) return warn(describeError(error));
+    if (isLoaded)
+      warn(`slot ${slot} keeps the source's log until you start this copy again, or end it with --end`);
+    ended.reject(error.cause);
+  }
+  const onError = (error: Error): void => void judge(error).catch(() => warn(describeError(error)));
   let received = 0;
   await using sync = startSync({
     name,
@@ -49,7 +57,7 @@ export async function followLog(
       ...(tables && { tables }),
       onError,
     }),
-    to: sqlTables({ db: copy }),
+    to,
     onError,
     onProgress(progress) {
       ({ received } = progress);
@@ -76,7 +84,10 @@ export async function followLog(
 }
 
 /** The state of every table, and the lag, on one line. */
-export function describeCopy({ tables = [], lagMs = 0 }: SyncHealth, received: number): string {
+export function describeCopy(
+  { tables = [], lagMs = 0, leftTables = [] }: SyncHealth,
+  received: number,
+): string {
   const groups = new Map<string, string[]>();
   for (const { table, state, rows = 0, estimatedRows = 0, waitingFor = '' } of tables) {
     const text = {
@@ -86,10 +97,29 @@ export function describeCopy({ tables = [], lagMs = 0 }: SyncHealth, received: n
     }[state];
     groups.set(text, [...(groups.get(text) ?? []), table]);
   }
+  if (leftTables.length > 0) groups.set('left the publication:', [...leftTables]);
   const parts = [...groups].map(
     ([text, names]) => `${text} ${names.length > MAX_NAMED ? `${names.length} tables` : names.join(', ')}`,
   );
-  return [...parts, `lag ${(lagMs / 1_000).toFixed(1)} s`, `${received} rows so far`].join('; ');
+  return [
+    ...parts,
+    `lag ${(lagMs / 1_000).toFixed(1)} s`,
+    `${received} rows so far`,
+    ...describeProofs(tables),
+  ].join('; ');
+}
+
+/** The time at which each table was last proven equal; of many tables, only the oldest proofs. */
+function describeProofs(tables: Required<SyncHealth>['tables']): string[] {
+  if (tables.every(({ verifiedAtMs }) => verifiedAtMs === undefined)) return [];
+  const oldest = tables
+    .toSorted((a, b) => (a.verifiedAtMs ?? 0) - (b.verifiedAtMs ?? 0))
+    .slice(0, MAX_NAMED)
+    .map(
+      ({ table, verifiedAtMs }) =>
+        `${table} ${verifiedAtMs === undefined ? 'not yet' : new Date(verifiedAtMs).toISOString().replace(/\.\d+/, '')}`,
+    );
+  return [`proven equal: ${oldest.join(', ')}${tables.length > MAX_NAMED ? ', …' : ''}`];
 }
 
 /** A bar with the counts beside it. */
@@ -127,7 +157,7 @@ export async function endCopy(
   if (found !== undefined) await source.query('select pg_drop_replication_slot($1)::text', [slot]);
   const result = { slot: found === undefined ? 'not found' : 'dropped' };
   if (copy === undefined) return result;
-  const remove = withPlaceholders(copy.dialect, 'delete from sync_position where name in (?, ?, ?)');
+  const remove = withPlaceholders(copy.dialect, 'delete from sync_position where name in (?, ?, ?, ?)');
   const isRemoved = (await keepsPositions(copy)) && (await copy.query(remove, rowsOfRun(name))).rowCount > 0;
   return { ...result, position: isRemoved ? 'deleted' : 'not found' };
 }

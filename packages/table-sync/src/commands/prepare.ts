@@ -9,7 +9,9 @@ import { sameName } from '../targets/sql-tables.js';
 import { readLayout, tablePath } from '../tables/table-layout.js';
 import { keyColumns, Table } from '../tables/table.js';
 import {
+  addMembers,
   columnDefinition,
+  readMembers,
   createTable,
   type PublishedTable,
   readPublished,
@@ -113,8 +115,23 @@ export async function prepareCopy(
   if (dialect !== 'postgres') return { statements, obstacles };
 
   const types = new Set<string>();
-  for (const { name, schema, statement } of await qualified((tx) => readTypes(tx, added))) {
-    if ((await copy.query('select 1 where to_regtype($1::text) is not null', [name])).rowCount > 0) continue;
+  const alterations: string[] = [];
+  const needed = await qualified((tx) => readTypes(tx, added));
+  for (const { name, schema, statement } of await qualified((tx) =>
+    readTypes(
+      tx,
+      tables.flatMap(({ columns }) => columns),
+    ),
+  )) {
+    if ((await copy.query('select 1 where to_regtype($1::text) is not null', [name])).rowCount > 0) {
+      const present = await copy.transaction((tx) => readMembers(tx, name));
+      if (present.length > 0)
+        alterations.push(...addMembers(await qualified((tx) => readMembers(tx, name)), present));
+      continue;
+    }
+    // A column that the copy has may have another type there.
+    if (!needed.some((type) => type.name === name) && !alterations.some((text) => text.includes(name)))
+      continue;
     if (schema !== 'public') schemas.add(schema);
     if (statement === null) obstacles.push(`the copy has no type ${name}: create it`);
     else types.add(statement);
@@ -129,7 +146,7 @@ export async function prepareCopy(
   const createSchemas = [...schemas].map(
     (schema) => `create schema if not exists ${quoteIdentifier('postgres', schema)}`,
   );
-  return { statements: [...createSchemas, ...types, ...statements], obstacles };
+  return { statements: [...createSchemas, ...types, ...alterations, ...statements], obstacles };
 }
 
 function describe(table: PublishedTable): SourceTable {

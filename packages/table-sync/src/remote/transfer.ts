@@ -1,11 +1,18 @@
 /** The transfer step: a target in another process, over anything that answers bytes with bytes. */
 import { functionOption, systemRuntime } from '@quorate/runtime';
-import { isIdentifier } from '@quorate/runtime/internal';
-import { CopyDiffersError, OutboxError, ReloadRefusedError } from '../errors.js';
+import { isIdentifier, withDeadline } from '@quorate/runtime/internal';
+import {
+  CopyDiffersError,
+  OutboxError,
+  type Refusal,
+  ReloadRefusedError,
+  WriteRefusedError,
+} from '../errors.js';
 import type { ChangeBatch, Conflict, SyncTarget } from '../contract.js';
 import { exactText, remember } from '../core/exact-values.js';
 import { decodeFrame, encodeFrame } from './frame.js';
 import { type LoadPart, ServedLoads } from './served-loads.js';
+import { COMPARE, type Comparable, type CompareRequest } from '../checksums/requests.js';
 
 /** Sends a request and resolves with its answer: a POST, or `request` of `@quorate/transport`. */
 export type Exchange = (request: Uint8Array) => Promise<Uint8Array>;
@@ -22,6 +29,10 @@ interface Request<Row> {
   /** Belongs to a load that stays open between requests. Without a `part` it gives the load up. */
   readonly load?: LoadPart;
   readonly part?: ChangeBatch<Row>;
+  /** The sender understands a {@link Refusal} as the answer. */
+  readonly refusals?: true;
+  /** A step of a comparison. An earlier release answers with the position. */
+  readonly compare?: CompareRequest & { readonly timeoutMs: number };
   /** The server's text of parsed values: the index of the change, the column, the text. */
   readonly texts?: readonly (readonly [number, string, string])[];
 }
@@ -68,12 +79,13 @@ export function remoteTarget<Row>(exchange: Exchange): SyncTarget<Row> {
 
   async function send(request: Request<Row>): Promise<Conflicts<Row>> {
     const texts = textsOf(request.batch ?? request.part);
-    const answer = await decodeFrame(await ask({ ...request, texts }), isAnswer<Row>);
+    const answer = await decodeFrame(await ask({ ...request, texts, refusals: true }), isAnswer<Row>);
     if (typeof answer !== 'object')
       throw new OutboxError(
         'SYNC_INTERRUPTED',
         'the serving process has given the load up, or was replaced; synchronize again to begin it anew',
       );
+    if ('refusal' in answer) throw new WriteRefusedError(answer.refusal);
     if ('differing' in answer) throw new CopyDiffersError(answer.differing, answer.reason);
     return answer;
   }
@@ -100,7 +112,11 @@ export function remoteTarget<Row>(exchange: Exchange): SyncTarget<Row> {
     }
   };
 
-  const target: SyncTarget<Row> = {
+  const target: SyncTarget<Row> & Comparable = {
+    async [COMPARE](name, request, { timeoutMs }) {
+      const answer = await decodeFrame(await ask({ name, compare: { ...request, timeoutMs } }), isAnything);
+      return typeof answer === 'object' ? fieldsOf(answer) : {};
+    },
     async position(name) {
       const { position, server } = await about(name);
       Object.assign(target, server === undefined ? { reloads: false } : { reloads: true, receiveWhole });
@@ -122,8 +138,24 @@ export function remoteTarget<Row>(exchange: Exchange): SyncTarget<Row> {
 export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
   const loads = new ServedLoads(target, systemRuntime);
   const id = randomId();
+  const comparable: SyncTarget<Row> & Comparable = target;
 
-  async function answer({ name, batch, after, history, about, load, part }: Request<Row>): Promise<unknown> {
+  async function answer({
+    name,
+    batch,
+    after,
+    history,
+    about,
+    load,
+    part,
+    compare,
+  }: Request<Row>): Promise<unknown> {
+    if (compare !== undefined) {
+      const { timeoutMs } = compare;
+      return withDeadline(systemRuntime, { timeoutMs, what: 'a step of a comparison' }, async (signal) =>
+        comparable[COMPARE]?.(name, compare, { signal, timeoutMs }),
+      );
+    }
     if (history === true) return { history: await target.history?.(name) };
     if (load !== undefined) {
       if (part !== undefined) return loads.add(name, load, part, after);
@@ -147,6 +179,8 @@ export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
     try {
       return await encodeFrame(await answer(request));
     } catch (error) {
+      if (error instanceof WriteRefusedError && request.refusals === true)
+        return encodeFrame({ refusal: error.refusal });
       // Only a batch that is `repairable` or belongs to a reload meets this error, and no earlier release sends one.
       if (!(error instanceof CopyDiffersError)) throw error;
       return encodeFrame({ differing: error.tables, reason: error.reason });
@@ -185,12 +219,31 @@ function isAbout(value: unknown): value is About | string | undefined {
 
 function isAnswer<Row>(
   value: unknown,
-): value is Conflict<Row>[] | { readonly differing: string[]; readonly reason: string } | string | undefined {
-  const { differing, reason } = fieldsOf(value);
-  const isDiffering =
-    Array.isArray(differing) &&
-    [reason, ...(differing as unknown[])].every((text) => typeof text === 'string');
-  return isOptionalText(value) || isDiffering || areConflicts(value);
+): value is
+  | Conflict<Row>[]
+  | { readonly differing: string[]; readonly reason: string }
+  | { readonly refusal: Refusal }
+  | string
+  | undefined {
+  const { differing, reason, refusal } = fieldsOf(value);
+  const isDiffering = areTexts(differing) && typeof reason === 'string';
+  return isOptionalText(value) || isDiffering || isRefusal(refusal) || areConflicts(value);
+}
+
+const areTexts = (value: unknown): boolean =>
+  Array.isArray(value) && value.every((text) => typeof text === 'string');
+
+function isRefusal(value: unknown): boolean {
+  const { code, reason, tables } = fieldsOf(value);
+  return areTexts([code, reason]) && areTexts(tables);
+}
+
+function isCompareRequest(value: unknown): boolean {
+  const { step, timeoutMs, text, id, position, table, types } = fieldsOf(value);
+  if (typeof timeoutMs !== 'number' || !(timeoutMs >= 1)) return false;
+  if (step === 'begin') return [[id, position], types, fieldsOf(table)['columns']].every(areTexts);
+  if (step === 'result' || step === 'cancel') return typeof id === 'string';
+  return step === 'save' ? typeof text === 'string' : step === 'load' || step === 'definitions';
 }
 
 function isBatch(value: unknown): boolean {
@@ -211,7 +264,7 @@ function isLoadPart(value: unknown): boolean {
 }
 
 function isRequest<Row>(value: unknown): value is Request<Row> {
-  const { name, batch, after, load, part, texts = [] } = fieldsOf(value);
+  const { name, batch, after, load, part, compare, texts = [] } = fieldsOf(value);
   return (
     typeof name === 'string' &&
     isIdentifier(name) &&
@@ -219,6 +272,7 @@ function isRequest<Row>(value: unknown): value is Request<Row> {
     Array.isArray(texts) &&
     texts.every((one) => Array.isArray(one) && typeof one[2] === 'string') &&
     [batch, part].every((one) => one === undefined || isBatch(one)) &&
+    (compare === undefined || isCompareRequest(compare)) &&
     (load === undefined || isLoadPart(load))
   );
 }

@@ -7,6 +7,7 @@ import {
   type HealthSource,
   numberOption,
   QuorateError,
+  sleep,
   systemRuntime,
 } from '@quorate/runtime';
 import {
@@ -20,6 +21,8 @@ import {
 } from '@quorate/runtime/internal';
 import type { PgChangesHealth } from '@quorate/sql/pg-changes';
 import { Run, type SynchronizeOptions } from './synchronize.js';
+import { WaitingTables } from './waiting-tables.js';
+import type { SyncTableStatus } from '../checksums/comparisons.js';
 
 /** Options of {@link startSync}. */
 export interface StartSyncOptions<Row> extends Omit<SynchronizeOptions<Row>, 'signal'>, ErrorReportOptions {
@@ -31,7 +34,12 @@ export interface StartSyncOptions<Row> extends Omit<SynchronizeOptions<Row>, 'si
 }
 
 /** The health of a synchronisation. A source that follows PostgreSQL's log adds the state of each table, and the lag. */
-export type SyncHealth = Health & Partial<Pick<PgChangesHealth, 'tables' | 'lagMs'>>;
+export type SyncHealth = Health &
+  Partial<Pick<PgChangesHealth, 'lagMs'>> & {
+    readonly tables?: readonly SyncTableStatus[];
+    /** The tables that have left the publication within the last week, if there are any. Their copies get no more changes. */
+    readonly leftTables?: readonly string[];
+  };
 
 /** A synchronisation that runs until it is closed. */
 export interface Sync extends HealthSource, AsyncDisposable {
@@ -47,6 +55,8 @@ const NO_DEADLINE_MS = 2 ** 31 - 1;
 /**
  * Runs `synchronize` again and again. Each failure goes to `onError` and shows in `health()`, and the next run goes on behind
  * the last batch that was stored. The counts of `onProgress` start again with each run.
+ *
+ * If the target refuses one table of a log after the first load, that table waits for a growing time, and the others go on.
  */
 export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   const { pollMs = 1_000, onError, logger, ...steps } = options;
@@ -56,24 +66,34 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   let run = new Run(steps);
   /** The tables of the last run, which wait for the next. */
   let waiting: SyncHealth['tables'];
+  const report = errorReporter(runtime, { onError, logger });
+  const refused = new WaitingTables(runtime, report);
   const loop: Loop = startLoop({
     runtime,
     what: `synchronizing ${name}`,
-    report: errorReporter(runtime, { onError, logger }),
+    report,
     turnTimeoutMs: NO_DEADLINE_MS,
     async turn({ signal, stopping, progress, watch }) {
       const stored: typeof onProgress = (counts) => {
         progress();
         onProgress?.(counts);
       };
-      run = new Run({ ...watched(steps, watch), signal: stopping, onProgress: stored }, signal);
+      // A load of all tables was refused.
+      if (refused.pauseMs > 0 && refused.held().size === 0)
+        await sleep(runtime, refused.pauseMs, { signal: stopping });
+      run = new Run({ ...watched(steps, watch), signal: stopping, onProgress: stored }, signal, refused);
       try {
         await run.run();
       } catch (error) {
         const waitingFor = stopping.aborted ? 'a new start' : `a cure of ${describeError(error)}`;
         const { tables = [] }: SyncHealth = run.connection?.health() ?? loop.health();
         const known = tables.length > 0 ? tables : waiting;
-        waiting = known?.map(({ table }) => ({ table, state: 'waiting', waitingFor }));
+        waiting = known?.map(({ table, verifiedAtMs }) => ({
+          table,
+          state: 'waiting',
+          waitingFor,
+          ...(verifiedAtMs !== undefined && { verifiedAtMs }),
+        }));
         throw error;
       } finally {
         run.connection = undefined;
@@ -88,7 +108,8 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
       const source: SyncHealth | undefined = run.connection?.health();
       const tables = source?.tables === undefined || source.tables.length === 0 ? waiting : source.tables;
       return {
-        ...worstHealth(loop.health(), source),
+        ...worstHealth(loop.health(), source, refused.health()),
+        ...(source?.leftTables && { leftTables: source.leftTables }),
         ...(tables && { tables }),
         ...(source?.lagMs !== undefined && { lagMs: source.lagMs }),
       };

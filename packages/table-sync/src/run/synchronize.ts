@@ -21,10 +21,12 @@ import {
 } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, settleWithin, withDeadline } from '@quorate/runtime/internal';
 import { amended, unreadText } from '@quorate/sql/internal';
-import { CopyDiffersError, OutboxError, ReloadRefusedError } from '../errors.js';
+import { CopyDiffersError, OutboxError, ReloadRefusedError, WriteRefusedError } from '../errors.js';
 import type { ChangeBatch, Conflict, SyncRun, SyncSource, SyncTarget, TargetCall } from '../contract.js';
 import { type ValidationOptions, validator } from './validation.js';
 import { WholeCall } from './whole-call.js';
+import type { WaitingTables } from './waiting-tables.js';
+import { COMPARE, type Comparable, type CompareAnswer, type CompareRequest } from '../checksums/requests.js';
 
 /** The progress of {@link synchronize}. */
 export interface SyncProgress {
@@ -88,6 +90,14 @@ const EMPTYING_FACTOR = 20;
 /** Targets that refused a reload, or timed out during one, as one with a single connection does. Their next load is a whole one. */
 const crowded = new WeakSet<object>();
 
+/** The run as our own source of a log sees it. */
+export interface LogRun extends SyncRun {
+  readonly compare?: ((request: CompareRequest) => Promise<CompareAnswer>) | undefined;
+  /** Whether the run leaves out rows on purpose. */
+  readonly isFiltered?: boolean;
+  readonly waiting?: Pick<WaitingTables, 'held' | 'pauseMs'> | undefined;
+}
+
 /** One call of {@link synchronize}. */
 export class Run<Row> {
   /** The source's connection, if it has one. */
@@ -97,9 +107,15 @@ export class Run<Row> {
   readonly #timeoutMs: number;
   readonly #valid: ReturnType<typeof validator<Row>>;
   readonly #abandon: AbortSignal | undefined;
+  readonly #waiting: WaitingTables | undefined;
+  readonly #isFiltered: boolean;
   readonly #began: number;
   readonly #counts = { collected: 0, received: 0, conflicts: 0 };
   #position: string | undefined;
+  /** The last batch, as the source gave it. */
+  #batch: ChangeBatch<Row> | undefined;
+  /** Whether the last batch belongs to a new load that is merged into the rows. */
+  #isMerging = false;
   /** The call with the parts of a transaction or load. While it is open, the target is ahead of its saved position. */
   #parts: WholeCall<Row> | undefined;
   /** The call with a reload, beside the others. */
@@ -107,8 +123,8 @@ export class Run<Row> {
   /** The tables that the target found wrong since the last batch that it stored. */
   readonly #differing = new Map<string, string>();
 
-  /** `abandon` also ends the batch under way. */
-  constructor(options: SynchronizeOptions<Row>, abandon?: AbortSignal) {
+  /** `abandon` also ends the batch under way. Without `waiting`, a table that is refused ends the run. */
+  constructor(options: SynchronizeOptions<Row>, abandon?: AbortSignal, waiting?: WaitingTables) {
     optionNames('options', options, OPTIONS);
     identifierOption('name', options.name);
     functionOption('from.collect', options.from.collect);
@@ -117,6 +133,8 @@ export class Run<Row> {
     this.#timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 1 });
     this.#valid = validator(options);
     this.#abandon = abandon;
+    this.#waiting = waiting;
+    this.#isFiltered = (options.schema ?? options.validate) !== undefined;
     this.#began = this.#runtime.monotonic();
   }
 
@@ -129,13 +147,33 @@ export class Run<Row> {
           crowded.add(this.#options.to);
           continue;
         }
-        const found =
-          error instanceof CopyDiffersError ? error.tables.filter((id) => !this.#differing.has(id)) : [];
-        if (found.length === 0) throw error;
-        // The batch was not stored. It comes again with a position that says which tables need a reload.
-        for (const id of found) this.#differing.set(id, (error as CopyDiffersError).reason);
+        if (error instanceof CopyDiffersError && this.#reloads(error.tables, error.reason)) continue;
+        if (!(error instanceof WriteRefusedError && this.#getsPast(error))) throw error;
       }
     }
+  }
+
+  /** Asks for a reload, unless it has done so already. The batch then comes again, with a position that names these tables. */
+  #reloads(tables: readonly string[], reason: string): boolean {
+    const found = tables.filter((id) => !this.#differing.has(id));
+    for (const id of found) this.#differing.set(id, reason);
+    return found.length > 0;
+  }
+
+  /** A table whose change is refused is loaded again, and one whose load is refused waits. Returns false if neither can be done. */
+  #getsPast(error: WriteRefusedError): boolean {
+    const [batch, { tables, mayReload, reason }] = [this.#batch, error.refusal];
+    if (batch === undefined) return false;
+    const isChange = batch.log === 'changes' && batch.repairable === true;
+    if (isChange && mayReload && this.#reloads(tables, reason)) return true;
+    // An archive would miss the rows that come and go while it waits.
+    const mayWait =
+      (isChange || this.#isMerging) &&
+      !crowded.has(this.#options.to) &&
+      batch.tables?.some(({ archived }) => archived === true) !== true;
+    if (mayWait && this.#waiting?.setAside(error, batch, this.#timeoutMs / 3) === true) return true;
+    if (batch.log === 'rows' || this.#isMerging) this.#waiting?.pause();
+    return false;
   }
 
   /** Stores the batches behind the target's position. */
@@ -147,8 +185,15 @@ export class Run<Row> {
         : this.#position;
     // A remote target learns from this answer what it can do.
     const after = await position();
-    const run: SyncRun = {
+    const { [COMPARE]: compare }: SyncTarget<Row> & Comparable = to;
+    const run: LogRun = {
       position,
+      compare:
+        compare &&
+        ((request) =>
+          this.#ask((call) => compare(name, request, call), this.#timeoutMs, request.step === 'cancel')),
+      isFiltered: this.#isFiltered,
+      waiting: this.#waiting,
       ...(to.batchSize !== undefined && { batchSize: to.batchSize }),
       history: () => this.#ask(async (call) => to.history?.(name, call)),
       watch: (connection) => (this.connection = connection),
@@ -164,7 +209,7 @@ export class Run<Row> {
     try {
       for (let next = await batches.next(); next.done !== true; next = await batches.next()) {
         signal?.throwIfAborted();
-        const conflicts = await this.#store(await this.#validated(next.value));
+        const conflicts = await this.#store(await this.#validated((this.#batch = next.value)));
         for (const conflict of conflicts) await onConflict?.(conflict);
         this.#counts.conflicts += conflicts.length;
         this.#options.onProgress?.(this.#progress());
@@ -186,6 +231,7 @@ export class Run<Row> {
     const { name, to } = this.#options;
     const { reload, more = false } = batch;
     const timeoutMs = this.#timeFor(batch);
+    this.#isMerging = reload !== undefined || (batch.log === 'rows' && (more || this.#parts !== undefined));
     let conflicts: readonly Conflict<Row>[];
     if (reload?.step === 'cancel') {
       this.#cancel();
@@ -205,6 +251,7 @@ export class Run<Row> {
     this.#position = batch.position;
     if (more) return conflicts;
     this.#differing.clear();
+    this.#waiting?.stored(batch);
     if (batch.log === 'rows') crowded.delete(to);
     return conflicts;
   }
@@ -226,8 +273,7 @@ export class Run<Row> {
 
   async #validated(batch: ChangeBatch<Row>): Promise<ChangeBatch<Row>> {
     const count = unreadText(batch)?.count ?? batch.changes.length;
-    const isFiltered = (this.#options.schema ?? this.#options.validate) !== undefined;
-    const changes = isFiltered ? await this.#valid(batch.changes) : undefined;
+    const changes = this.#isFiltered ? await this.#valid(batch.changes) : undefined;
     this.#counts.collected += count;
     this.#counts.received += changes?.length ?? count;
     if (changes === undefined) return batch;
@@ -236,8 +282,12 @@ export class Run<Row> {
     return { ...batch, changes, ...(isExempt && { repairable: false }) };
   }
 
-  #ask<T>(work: (call: TargetCall) => Promise<T>, timeoutMs = this.#timeoutMs): Promise<T> {
-    const limits = { timeoutMs, what: 'a call of the target', signal: this.#abandon };
+  #ask<T>(
+    work: (call: TargetCall) => Promise<T>,
+    timeoutMs = this.#timeoutMs,
+    isCleanUp = false,
+  ): Promise<T> {
+    const limits = { timeoutMs, what: 'a call of the target', signal: isCleanUp ? undefined : this.#abandon };
     return withDeadline(this.#runtime, limits, (signal) => work({ signal, timeoutMs }));
   }
 

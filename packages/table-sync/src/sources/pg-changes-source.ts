@@ -8,10 +8,13 @@ import {
   type PgChangeStream,
   type PgPublishedTable,
 } from '@quorate/sql/pg-changes';
-import { unreadText, withText } from '@quorate/sql/internal';
+import { STREAM_CONTROL, type StreamControl, unreadText, withText } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { ChangeBatch, SyncSource } from '../contract.js';
 import { idOf, LogTable, pickTable } from '../tables/log-table.js';
+import { Comparisons } from '../checksums/comparisons.js';
+import type { CompareOptions } from '../core/comparison-schedule.js';
+import type { LogRun } from '../run/synchronize.js';
 
 type StreamOptions = Omit<
   PgChangesOptions,
@@ -35,6 +38,12 @@ export interface PgTablesSourceOptions extends StreamOptions {
    * @defaultValue all of them
    */
   readonly tables?: readonly string[];
+  /**
+   * Compares each table with its copy by checksums, after every change of its definition and slowly in the background. A table
+   * that differs is loaded again. Pass `false` if the copy differs on purpose. Needs `sqlTables` or `sqlTable` as the target.
+   * @defaultValue `{ share: 0.01, everyMs: 60_000 }`
+   */
+  readonly compare?: false | CompareOptions;
 }
 
 /**
@@ -57,31 +66,37 @@ export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<Sql
  * change names its `table`. The target is `sqlTables`, or `sqlTable` for a single one, and must be empty at first.
  */
 export function pgTablesSource(options: PgTablesSourceOptions): SyncSource<SqlRow> {
-  const { tables, ...stream } = options;
+  const { tables, compare = {}, ...stream } = options;
   if (tables !== undefined && (!Array.isArray(tables) || tables.length === 0))
     throw new InvalidOptionError('tables', tables, 'an array of at least one name');
-  return logSource(stream, 'many', (published) => {
-    const picked = options.tables?.map((name) => pickTable(published, name)) ?? published;
-    if (picked.length === 0)
-      throw new OutboxError(
-        'TABLE_NOT_PUBLISHED',
-        `publication ${stream.publication} has no tables; add them with \`alter publication\``,
-      );
-    return [...new Set(picked)].map((table) => new LogTable(table, stream.types));
-  });
+  return logSource(
+    stream,
+    'many',
+    (published) => {
+      const picked = options.tables?.map((name) => pickTable(published, name)) ?? published;
+      if (picked.length === 0)
+        throw new OutboxError(
+          'TABLE_NOT_PUBLISHED',
+          `publication ${stream.publication} has no tables; add them with \`alter publication\``,
+        );
+      return [...new Set(picked)].map((table) => new LogTable(table, stream.types));
+    },
+    new Comparisons(compare, stream),
+  );
 }
 
 function logSource(
   options: StreamOptions,
   form: 'one' | 'many',
   pick: (published: readonly PgPublishedTable[]) => readonly LogTable[],
+  comparisons?: Comparisons,
 ): SyncSource<SqlRow> {
   // The parsers are applied later, where the text is kept beside their values.
   const stream = { ...options };
   delete stream.types;
   const report = errorReporter(options.runtime ?? systemRuntime, options);
   return {
-    async *collect(after, signal, run) {
+    async *collect(after, signal, run?: LogRun) {
       let position = after;
       let tables: readonly LogTable[] = [];
       let isReload = false;
@@ -99,6 +114,7 @@ function logSource(
         tables(published) {
           const isFirst = tables.length === 0;
           tables = pick(published);
+          comparisons?.list(tables, new Set(published.map(idOf)));
           for (const table of isFirst ? tables : []) {
             const why = run?.differing?.get(table.id);
             if (why !== undefined) batches.reload(table.published, why);
@@ -125,10 +141,29 @@ function logSource(
           ? { ...changesOf(batch, known, form), ...fields }
           : withText(fields, text, () => changesOf(batch, known, form).changes);
       };
-      run?.watch(batches);
+      const control = Reflect.get(batches, STREAM_CONTROL) as StreamControl;
+      if (reloadTables && run.waiting !== undefined) control.hold(run.waiting.held(), run.waiting.pauseMs);
+      run?.watch({ health: () => comparisons?.describe(batches.health()) ?? batches.health() });
+      // If the publication leaves out a kind of change, a missing or surplus row is no evidence of a fault.
+      const isRepairable = (): boolean =>
+        run?.reloads !== undefined &&
+        stream.snapshot !== false &&
+        (tables[0]?.published.unpublished ?? []).length === 0;
+      const comparing =
+        run?.compare &&
+        comparisons?.start({
+          stream: batches,
+          control,
+          ask: run.compare,
+          position: () => position,
+          isMirror: () => isRepairable() && run.isFiltered !== true,
+        });
+      await using _comparing = { [Symbol.asyncDispose]: async () => comparing?.stop(0) };
       for await (const batch of batches) {
         const outdated = batch.outdated?.map(idOf);
-        const described = tables.map((table) => table.describe());
+        const described = tables.map((table) =>
+          control.isHeld(table.id) ? { ...table.describe(), waiting: true } : table.describe(),
+        );
         if (batch.reload !== undefined) {
           const { step } = batch.reload;
           yield withChanges(batch, {
@@ -137,7 +172,7 @@ function logSource(
             more: step !== 'end',
             log: step === 'rows' ? 'rows' : 'changes',
             tables: described,
-            position: batch.checkpoint ?? position ?? '',
+            position: (position = batch.checkpoint ?? position) ?? '',
           });
           batch.acknowledge();
           continue;
@@ -148,8 +183,6 @@ function logSource(
         if (begins)
           isReload ||=
             position !== undefined && (!position.includes(' copying ') || (run?.differing?.size ?? 0) > 0);
-        // If the publication leaves out a kind of change, a missing or surplus row is no evidence of a fault.
-        const isMirror = (tables[0]?.published.unpublished ?? []).length === 0;
         yield withChanges(batch, {
           ...(begins &&
             position !== undefined &&
@@ -165,10 +198,7 @@ function logSource(
           log: batch.snapshot ? 'rows' : 'changes',
           tables: described,
           ...(outdated && { outdated }),
-          ...(run?.reloads !== undefined &&
-            stream.snapshot !== false &&
-            isMirror &&
-            !batch.snapshot && { repairable: true }),
+          ...(isRepairable() && !batch.snapshot && { repairable: true }),
           position: (position = batch.checkpoint ?? ''),
         });
         batch.acknowledge();

@@ -49,8 +49,10 @@ const TIMES: readonly Kind[] = ['instant', 'datetime', 'time'];
 const HEX = /^\\x[\da-f]*$/i;
 const TRUTH: Readonly<Record<string, string>> = { t: '1', true: '1', f: '0', false: '0' };
 
+type Spelled = Pick<Column, 'dialect' | 'kind' | 'quoted'> & Partial<Pick<Column, 'scale'>>;
+
 /** SQL for the exact text of a column. */
-export function textSql({ dialect, kind, quoted, scale = 1 }: Column): string {
+export function textSql({ dialect, kind, quoted, scale = 1 }: Spelled): string {
   if (dialect === 'postgres') return `${quoted}::text`;
   const asText = (value: string): string => `convert(${value} using utf8mb4)`;
   switch (kind) {
@@ -73,7 +75,7 @@ export function textSql({ dialect, kind, quoted, scale = 1 }: Column): string {
 }
 
 /** SQL for a text that differs for different values, and that both servers mostly write alike for the same one. */
-export function comparableSql(column: Column): string {
+export function comparableSql(column: Spelled): string {
   const { dialect, kind, quoted } = column;
   if (kind === 'boolean') return `${quoted}::bool::int::text`;
   if (dialect === 'postgres' && (kind === 'float4' || kind === 'float8'))

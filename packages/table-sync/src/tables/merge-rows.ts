@@ -50,7 +50,7 @@ export function uniqueConflict(where: string, cause: unknown): OutboxError {
     'UNIQUE_CONFLICT',
     `${where} refuses a row: ${describeError(cause)}. If another row of the copy is out of date, run reconcile; otherwise ` +
       "give the copy the source's constraints and a collation that tells the values apart. If rows of the source shifted or " +
-      'swapped their values, make the constraint deferrable, or drop the slot for a new load',
+      'swapped their values, make the constraint deferrable, or for a new load `grant set on parameter session_replication_role`',
     { cause },
   );
 }

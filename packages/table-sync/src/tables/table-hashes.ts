@@ -1,5 +1,5 @@
 /** Hashes of rows, and sums of them over ranges of hashed keys. Both servers compute them alike. */
-import type { SqlConnection } from '@quorate/sql';
+import type { ServerDialect, SqlConnection } from '@quorate/sql';
 import { type Column, comparableSql } from './columns.js';
 import { verb } from './statements.js';
 import { keyOf, keySql } from './table-rows.js';
@@ -21,9 +21,12 @@ export const KEY_BITS = 32;
 /** The one range that holds every key. */
 export const ALL_KEYS: Ranges = { bits: 0, ranges: [0] };
 
-/** The first bits of SHA-256 over some columns, as an integer. */
-function hashSql({ dialect }: Table, columns: readonly Column[], bits: number): string {
-  const texts = columns.map(comparableSql);
+const hashSql = ({ dialect }: Table, columns: readonly Column[], bits: number): string =>
+  hashOfTexts(dialect, columns.map(comparableSql), bits);
+
+/** SQL for the first bits of SHA-256 over some texts, as an integer. */
+export function hashOfTexts(dialect: ServerDialect, texts: readonly string[], bits = 60): string {
+  if (texts.length === 0) return '0';
   if (dialect === 'postgres') {
     const text = texts.map((one) => `coalesce('+' || ${one}, '-')`).join(' || chr(31) || ');
     return `('x' || left(encode(sha256(convert_to(${text}, 'UTF8')), 'hex'), ${bits / 4}))::bit(${bits})::bigint`;

@@ -158,8 +158,7 @@ interface Group {
   readonly keys: string[];
 }
 
-function groupsOf(table: Table, changes: Changes): Group[] {
-  const { writable } = table;
+function groupsOf(table: Table, changes: Changes, writable = table.writable): Group[] {
   const places = writable.map(({ name }, index) => ({
     name,
     index,
@@ -202,7 +201,9 @@ export async function insertRows(tx: SqlConnection, table: Table, changes: Chang
 /** Updates rows that are known to exist. Resolves with false if one did not. */
 export async function updateRows(tx: SqlConnection, table: Table, changes: Changes): Promise<boolean> {
   let count = 0;
-  for (const group of groupsOf(table, changes)) {
+  // A generated key is never written, but finds the row.
+  const generatedKey = table.dialect === 'postgres' ? table.key.filter(({ generated }) => generated) : [];
+  for (const group of groupsOf(table, changes, [...generatedKey, ...table.writable])) {
     const { columns } = group;
     const isKey = ({ name }: Column): boolean => table.key.some((column) => column.name === name);
     const others = columns.filter((column) => !isKey(column));
@@ -274,17 +275,31 @@ async function updateInMysql(
   return (await readRows(tx, table, keys)).length;
 }
 
-/** Gives a row another key, so that the target's foreign keys can follow it as the source's did. */
-export async function moveRow(tx: SqlConnection, table: Table, from: string, to: string): Promise<void> {
+/** Gives a row another key, so that the target's foreign keys can follow it as the source's did. A generated key follows from `row`. */
+export async function moveRow(
+  tx: SqlConnection,
+  table: Table,
+  from: string,
+  to: string,
+  row: SqlRow,
+): Promise<void> {
   const values: unknown[] = [];
   const parts = table.splitKey(to);
   const former = table.splitKey(from);
   // The server refuses to set an identity, even to the value that it has.
   const set = table.key.flatMap((column, index) =>
-    column.isIdentity && parts[index] === former[index]
+    column.generated || (column.isIdentity && parts[index] === former[index])
       ? []
       : [`${column.quoted} = ${bind(table, column, parts[index], values)}`],
   );
+  if (table.key.some(({ generated }) => generated))
+    for (const column of table.writable)
+      if (
+        row[column.name] !== undefined &&
+        !column.isIdentity &&
+        !table.key.some(({ name }) => name === column.name)
+      )
+        set.push(`${column.quoted} = ${bind(table, column, row[column.name], values)}`);
   await tx.query(
     `${table.verb('update')} ${table.scope} set ${set.join(', ')} where ${keyIs(table, from, values)}`,
     values,

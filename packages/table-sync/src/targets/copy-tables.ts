@@ -1,4 +1,5 @@
 /** The tables of a copy as the catalog has them, each with its table of the source. */
+import { createHash } from 'node:crypto';
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { parentsFirst } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
@@ -41,6 +42,24 @@ export class CopyTables implements Copy {
   /** Whether it keeps the rows that the source deletes. */
   isArchive(table: Table): boolean {
     return this.sources.some(({ id, archived }) => archived === true && id === this.idOf(table));
+  }
+
+  /** Whether it gets no rows or changes at present. */
+  isWaiting(table: Table): boolean {
+    return this.sources.some(({ id, waiting }) => waiting === true && id === this.idOf(table));
+  }
+
+  /** A fingerprint of each table that a comparison can judge. Triggers change rows on purpose, and row-level security hides some. */
+  definitions(): [id: string, definition: string][] {
+    return [...this.byId]
+      .filter(([, { layout }]) => layout.triggers.length === 0 && !layout.isFiltered)
+      .map(([id, { layout, columns }]) => [
+        id,
+        createHash('sha256')
+          .update(JSON.stringify([layout.stamp, columns]))
+          .digest('hex')
+          .slice(0, 12),
+      ]);
   }
 
   /** The tables with some `id`s, parents first. */

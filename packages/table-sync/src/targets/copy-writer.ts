@@ -13,7 +13,7 @@ import {
   type SqlRow,
   type SqlTransaction,
 } from '@quorate/sql';
-import { CopyDiffersError, OutboxError } from '../errors.js';
+import { CopyDiffersError, OutboxError, WriteRefusedError } from '../errors.js';
 import { findReferenced, clearTables } from '../tables/clear-tables.js';
 import type { Change, ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { CopyTables } from './copy-tables.js';
@@ -21,6 +21,8 @@ import { loadRows, replayChanges } from './replay-log.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
 import type { Table } from '../tables/table.js';
+import type { CopyCatalog } from '../checksums/copy-checksums.js';
+import { culpritOf, isRefusal, refused } from './refusals.js';
 
 type Batch = ChangeBatch<SqlRow>;
 type Conflicts = readonly Conflict<SqlRow>[];
@@ -40,10 +42,19 @@ interface Memory {
   known?: { readonly key: string; readonly copy: CopyTables } | undefined;
 }
 
-/** Makes the writers of one target. */
-export function copyWriter(describe: Describe, hooks: Hooks = {}): (writing: Writing) => Writer {
+/** Makes the writers of one target, and shows their tables to comparisons. */
+export function copyWriter(
+  describe: Describe,
+  hooks: Hooks = {},
+): { readonly begin: (writing: Writing) => Writer; readonly catalog: CopyCatalog } {
   const memory: Memory = {};
-  return (writing) => new CopyWriter(writing, describe, hooks, memory);
+  return {
+    begin: (writing) => new CopyWriter(writing, describe, hooks, memory),
+    catalog: {
+      definitions: () => (hooks.merge === undefined ? (memory.known?.copy.definitions() ?? []) : []),
+      read: async (tx, source) => (await describe(tx, [source])).get(source.id),
+    },
+  };
 }
 
 class CopyWriter implements Writer {
@@ -72,7 +83,13 @@ class CopyWriter implements Writer {
     else if (log === 'rows' && reset) {
       await this.#staging?.drop(tx);
       const endsHere = more ? isWhole : !provisional;
-      this.#staging = endsHere ? await Staging.create(tx, copy, copy.tables) : undefined;
+      this.#staging = endsHere
+        ? await Staging.create(
+            tx,
+            copy,
+            copy.tables.filter((table) => !copy.isWaiting(table)),
+          )
+        : undefined;
       // An interrupted first load has no `more`, and no history to lose.
       if (!endsHere && more) checkNoArchive(copy);
       const referenced = endsHere ? undefined : await findReferenced(tx, copy.tables);
@@ -95,15 +112,41 @@ class CopyWriter implements Writer {
     return [];
   }
 
-  /** A constraint that refuses what the source has accepted is evidence too. A reload also gets past a wrong order of changes. */
   failed(error: unknown): Error | undefined {
     // The catalog is read again, because somebody may have changed the tables.
     this.memory.known = undefined;
     const [copy, batch] = [this.#known?.copy, this.#last];
+    if (copy === undefined || batch === undefined || error instanceof WriteRefusedError || !isRefusal(error))
+      return undefined;
+    // A reload would overwrite the rows of a table that merges them.
+    return (
+      this.#evidenceIn(error, copy, batch) ??
+      refused(error, this.hooks.merge === undefined ? this.#culprits(error, copy) : [])
+    );
+  }
+
+  /** The `id`s of the tables that an error is about; if nothing tells, of all that this transaction has written. */
+  #culprits(error: unknown, copy: CopyTables): string[] {
+    const written =
+      this.#staging === undefined
+        ? copy.tables.filter(({ layout }) => this.#touched.has(layout.id))
+        : copy.named(this.#staging.ids);
+    const [path, name] = [culpritOf(error), violatedTable(error)];
+    const suspects = [
+      copy.tables.filter(
+        (table) => path !== undefined && [table.path, this.#staging?.pathOf(copy.idOf(table))].includes(path),
+      ),
+      written.filter(({ naming }) => naming.table === name),
+      written.filter(({ layout }) => layout.referrers.some((referrer) => referrer.name === name)),
+    ];
+    return (suspects.find((tables) => tables.length > 0) ?? written).map((table) => copy.idOf(table));
+  }
+
+  /** A key that refuses what the source has accepted is evidence too. A reload also gets past a wrong order of changes. */
+  #evidenceIn(error: unknown, copy: CopyTables, batch: Batch): CopyDiffersError | undefined {
     const cause = error instanceof OutboxError && error.code === 'UNIQUE_CONFLICT' ? error.cause : error;
     const isForeign = isForeignKeyViolation(cause);
-    if (copy === undefined || batch === undefined || !(isForeign || isUniqueViolation(cause)))
-      return undefined;
+    if (!isForeign && !isUniqueViolation(cause)) return undefined;
     if (batch.reload === undefined ? batch.repairable !== true || this.hooks.merge !== undefined : !isForeign)
       return undefined;
 
@@ -161,16 +204,28 @@ class CopyWriter implements Writer {
     const loaded = copy.named(staging.ids);
     const others = (tables: readonly Table[]): Table[] => tables.filter((table) => !loaded.includes(table));
     const neighbours = others([...copy.parentsOf(loaded), ...copy.childrenOf(loaded)]);
-    if (copy.named(batch.outdated).some((table) => neighbours.includes(table)))
+    for (const child of neighbours.filter(
+      (table) => copy.isWaiting(table) && table.layout.children.length > 0,
+    )) {
+      const parents = loaded.filter(({ layout }) => child.layout.cascadingParents.includes(layout.id));
+      if (parents.length === 0) continue;
+      const why = `a new load could delete rows from which a deletion cascades to ${child.path}, which waits. Cure that table first`;
+      throw refused(
+        new OutboxError('TABLE_REFERENCED', why),
+        parents.map((table) => copy.idOf(table)),
+      );
+    }
+    if (copy.named(batch.outdated).some((table) => neighbours.includes(table) && !copy.isWaiting(table)))
       throw differs(copy, loaded, 'a related table has to be loaded, too');
     if (!staging.fits(copy)) throw differs(copy, loaded, 'the copy was altered during the load');
     const grown = await staging.mergeInto(this.writing.tx, copy);
     // A row may have been missing because a deletion cascaded to it while its table was behind. Then it went further.
     const endangered = others(
       copy.childrenOf(grown.filter(({ layout }) => layout.cascadingParents.length > 0)),
-    );
+    ).filter((table) => !copy.isWaiting(table));
     if (endangered.length > 0)
       throw differs(copy, endangered, 'a deletion may have cascaded to rows that the source has');
+    for (const { layout } of loaded) this.#touched.add(layout.id);
     this.#staging = undefined;
   }
 

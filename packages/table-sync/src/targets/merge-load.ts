@@ -2,23 +2,14 @@
  * Makes tables equal to a load that is in temporary tables. It writes only the rows that differ, and deletes only those that the
  * load lacks, so rows of other tables that refer to the copy stay. From an archive it deletes nothing.
  */
-import { isUniqueViolation, type SqlConnection, type SqlTransaction } from '@quorate/sql';
+import { isForeignKeyViolation, type SqlConnection, type SqlTransaction } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
-import type { Column } from '../tables/columns.js';
-import { uniqueConflict } from '../tables/merge-rows.js';
 import { isCyclic } from './replay-log.js';
 import { listOf } from '../tables/statements.js';
 import type { Table } from '../tables/table.js';
-
-/** A table of the copy, which statements call `t`, and its new rows, which they call `s`. */
-export interface LoadedTable {
-  readonly table: Table;
-  readonly scratch: Table;
-  /** The columns to write. */
-  readonly columns: readonly Column[];
-  /** Whether the rows that the load lacks stay. */
-  readonly isArchive: boolean;
-}
+import { differ, type LoadedTable, sameKey } from './loaded-table.js';
+import { makeRoom } from './make-room.js';
+import { blaming, isRefusal } from './refusals.js';
 
 /** Merges tables that are ordered parents first. `all` are all tables of the copy. Resolves with those that lacked rows. */
 export async function mergeLoad(
@@ -27,43 +18,54 @@ export async function mergeLoad(
   all: readonly Table[],
 ): Promise<Table[]> {
   if (loaded.length === 0) return [];
-  const merge = (on: SqlConnection): Promise<Table[]> =>
-    tx.dialect === 'postgres' ? mergeInPostgres(on, loaded) : mergeInMysql(on, loaded, all);
+  const merge = (on: SqlConnection, tables = loaded): Promise<Table[]> =>
+    tx.dialect === 'postgres' ? mergeInPostgres(on, tables) : mergeInMysql(on, tables, all);
+  const mergeWithRoom = async (on: SqlTransaction, tables = loaded): Promise<Table[]> => {
+    const prepared = await makeRoom(on, tables);
+    const grown = await merge(on, prepared);
+    for (const { lifted } of prepared)
+      if (lifted !== undefined)
+        await on.query(`drop ${tx.dialect === 'mysql' ? 'temporary ' : ''}table ${lifted.path}`);
+    return grown;
+  };
   if (tx.dialect === 'postgres')
     await tx.query(`analyze ${loaded.map(({ scratch }) => scratch.path).join(', ')}`);
   try {
     return await tx.savepoint(merge);
   } catch (error) {
-    if (!isUniqueViolation(error)) throw error;
+    if (!isRefusal(error)) throw error;
   }
   try {
-    for (const one of loaded) await freeUniqueValues(tx, one);
-    return await merge(tx);
+    return await tx.savepoint(mergeWithRoom);
   } catch (error) {
-    throw isUniqueViolation(error) ? uniqueConflict('the copy', error) : error;
+    if (!isRefusal(error) || isForeignKeyViolation(error) || loaded.length === 1) throw error;
+    // Many errors name no table. The transaction is lost anyway, so each table is tried alone to find the culprit.
+    for (const one of loaded)
+      await blaming(
+        one.table,
+        tx.savepoint((inner) => mergeWithRoom(inner, [one])),
+      ).catch((own: unknown) => {
+        if (!isForeignKeyViolation(own)) throw own;
+      });
+    throw error;
   }
 }
 
-const sameKey = ({ key }: Table): string =>
-  key.map(({ quoted }) => `t.${quoted} = s.${quoted}`).join(' and ');
-
-/** Compares texts, because `=` takes `1.0` for `1.00`, and some types have none. */
-function differ(columns: readonly Column[]): string {
-  const one = ({ dialect, quoted, kind }: Column): string => {
-    if (dialect === 'postgres')
-      return `t.${quoted}::text collate "C" is distinct from s.${quoted}::text collate "C"`;
-    const isText = kind === 'text' || kind === 'json';
-    return isText
-      ? `not cast(t.${quoted} as binary) <=> cast(s.${quoted} as binary)`
-      : `not t.${quoted} <=> s.${quoted}`;
-  };
-  return `(${columns.map(one).join(' or ')})`;
+/** The part of a statement after `insert` that puts lifted rows back: with their new values, and their own columns as they were. */
+function putBack(
+  { table, scratch, columns }: LoadedTable,
+  { path, own }: Required<LoadedTable>['lifted'],
+): string {
+  const values = [...columns.map(({ quoted }) => `s.${quoted}`), ...own.map(({ quoted }) => `l.${quoted}`)];
+  return `into ${table.path} (${listOf([...columns, ...own])}) ${table.dialect === 'postgres' ? 'overriding system value' : ''}
+    select ${values.join(', ')} from ${scratch.path} as s join ${path} as l on ${sameKey(table, 'l')}`;
 }
 
 /** One statement for all tables: foreign keys are checked and followed at its end, so no order of rows or tables is wrong. */
 async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]): Promise<Table[]> {
   const steps: { readonly sql: string; readonly insertsInto?: Table; readonly unkeyed?: Table }[] = [];
-  for (const { table, scratch, columns, isArchive } of loaded) {
+  for (const one of loaded) {
+    const { table, scratch, columns, isArchive, lifted } = one;
     const { scope, path } = table;
     const insert = `insert into ${path} (${listOf(columns)}) overriding system value select ${listOf(columns)}`;
     if (table.key.length === 0) {
@@ -107,9 +109,13 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
         sql: `update ${scope} as t set ${set.map(({ quoted }) => `${quoted} = s.${quoted}`).join(', ')}
           from ${scratch.path} as s where ${same} and ${differ(set)}`,
       });
+    if (lifted !== undefined) steps.push({ sql: `insert ${putBack(one, lifted)}` });
+    const isNew = [scope, ...(lifted ? [lifted.path] : [])].map(
+      (from) => `not exists (select from ${from} as t where ${same})`,
+    );
     if (columns.length > 0)
       steps.push({
-        sql: `${insert} from ${scratch.path} as s where not exists (select from ${scope} as t where ${same})`,
+        sql: `${insert} from ${scratch.path} as s where ${isNew.join(' and ')}`,
         insertsInto: table,
       });
   }
@@ -149,6 +155,14 @@ async function mergeInMysql(
   const isEarly = ({ table }: LoadedTable): boolean => table.key.length === 0 || isInner(table);
   const mirrors = loaded.filter(({ isArchive }) => !isArchive);
   for (const { table, scratch } of mirrors.filter(isEarly)) await remove(table.unchecked(), scratch);
+  // These deletions follow the foreign keys of tables that only the copy has.
+  const removeLate = async (): Promise<void> => {
+    for (const { table, scratch } of mirrors.filter((one) => !isEarly(one)).toReversed())
+      await remove(table, scratch);
+  };
+  // They free unique values. Once all changed rows are lifted, they cannot cascade to a row that gets another parent.
+  if (loaded.every(({ table, lifted }) => table.key.length === 0 || lifted?.isAll === true))
+    await removeLate();
 
   const grown: Table[] = [];
   const hasCycle = isCyclic(all);
@@ -166,11 +180,10 @@ async function mergeInMysql(
         `${target.verb('update')} ${table.path} as t join ${scratch.path} as s on ${sameKey(table)}
          set ${columns.map(({ quoted }) => `t.${quoted} = s.${quoted}`).join(', ')} where ${differ(columns)}`,
       );
+    if (one.lifted !== undefined) await tx.query(`${target.verb('insert')} ${putBack(one, one.lifted)}`);
     if ((await insert()).rowCount > 0) grown.push(table);
   }
-  // These deletions follow the foreign keys of tables that only the copy has.
-  for (const { table, scratch } of mirrors.filter((one) => !isEarly(one)).toReversed())
-    await remove(table, scratch);
+  await removeLate();
   return grown;
 }
 
@@ -186,39 +199,4 @@ function missingInMysql({ table, scratch, columns, isArchive }: LoadedTable): st
     `(select ${hash} as sync_hash, row_number() over (partition by ${hash}) as sync_number${more} from ${from})`;
   return `${numbered(scratch.path, `, ${listOf(columns)}`)} as s left join ${numbered(table.path, '')} as t
     on t.sync_hash = s.sync_hash and t.sync_number = s.sync_number where t.sync_number is null`;
-}
-
-/**
- * Takes unique values from the rows that will lose them, so that two rows can swap theirs: by setting them to null, or by deleting
- * the rows where that loses nothing.
- */
-async function freeUniqueValues(
-  tx: SqlConnection,
-  { table, scratch, columns, isArchive }: LoadedTable,
-): Promise<void> {
-  const { layout, scope, key } = table;
-  if (key.length === 0) return;
-  const isKey = (column: Column): boolean => key.some(({ name }) => name === column.name);
-  const unique = columns.filter((column) => !isKey(column) && layout.uniqueKeys.flat().includes(column.name));
-  if (unique.length === 0) return;
-  const loadedRow = `select 1 from ${scratch.path} as s where ${sameKey(table)}`;
-  const changing = isArchive
-    ? `exists (${loadedRow} and ${differ(unique)})`
-    : `not exists (${loadedRow} and not ${differ(unique)})`;
-  const isWhole = layout.columns.every(
-    ({ name, generated }) => generated || columns.some((column) => column.name === name),
-  );
-  const free = unique.filter(
-    ({ name }) =>
-      layout.nullable.includes(name) &&
-      !layout.referrers.some((referrer) => referrer.columns?.includes(name) === true),
-  );
-  if (isWhole && layout.children.length === 0)
-    await tx.query(
-      `${table.verb('delete')} ${tx.dialect === 'mysql' ? 't' : ''} from ${scope} as t where ${changing}`,
-    );
-  else if (free.length > 0)
-    await tx.query(
-      `${table.unchecked().verb('update')} ${scope} as t set ${free.map(({ quoted }) => `${quoted} = null`).join(', ')} where ${changing}`,
-    );
 }

@@ -18,6 +18,7 @@ import { idOf } from '../tables/log-table.js';
 import { uniqueConflict } from '../tables/merge-rows.js';
 import { deleteOne, deleteRows, insertRows, moveRow, readRows, updateRows } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
+import { blaming } from './refusals.js';
 
 type Changes = readonly Change<SqlRow>[];
 
@@ -33,11 +34,20 @@ interface Net {
   readonly change: Change<SqlRow>;
 }
 
+const VIOLATED_CONSTRAINT = '23';
 const INSUFFICIENT_PRIVILEGE = '42501';
 
 type MayBeGone = (table: Table) => boolean;
 
 class RowMissing extends Error {}
+
+/** Names the table in the error of a write. */
+function explained<T>(table: Table, work: Promise<T>): Promise<T> {
+  const named = work.catch((error: unknown) => {
+    throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
+  });
+  return blaming(table, named);
+}
 
 /** Whether tables that are ordered parents first refer to themselves or each other. */
 export function isCyclic(tables: readonly Table[]): boolean {
@@ -61,10 +71,6 @@ export async function loadRows(
         // The rows may still come in an order that the keys accept.
         if (sqlStateOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
       });
-  const explained = <T>(table: Table, work: Promise<T>): Promise<T> =>
-    work.catch((error: unknown) => {
-      throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
-    });
   const text = unreadText(batch);
   if (text !== undefined) {
     const table = tableOf({ table: idOf(text.table) });
@@ -95,7 +101,7 @@ export async function replayChanges(
       await tx.savepoint((inner) => together(inner, copy, changes, mayBeGone));
       return [];
     } catch (error) {
-      if (!(error instanceof RowMissing) && !isUniqueViolation(error) && !isForeignKeyViolation(error))
+      if (!(error instanceof RowMissing) && sqlStateOf(error)?.startsWith(VIOLATED_CONSTRAINT) !== true)
         throw error;
     }
   }
@@ -128,9 +134,7 @@ async function inOrder(
     const isDone = change.row === undefined && change.key === moved;
     moved = change.formerKey;
     if (isDone) continue;
-    const conflict = await alone(tx, table, change).catch((error: unknown) => {
-      throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
-    });
+    const conflict = await explained(table, alone(tx, table, change));
     if (conflict !== undefined && !(change.row === undefined && mayBeGone(table))) conflicts.push(conflict);
   }
   return conflicts;
@@ -160,12 +164,13 @@ async function together(
       .filter((net) => net.existed === existed && (net.change.row !== undefined) === exists)
       .map(({ change }) => change);
   for (const table of tables) {
-    await insertRows(tx, table, pick(table, false, true));
-    if (!(await updateRows(tx, table, pick(table, true, true)))) throw new RowMissing();
+    await blaming(table, insertRows(tx, table, pick(table, false, true)));
+    if (!(await blaming(table, updateRows(tx, table, pick(table, true, true))))) throw new RowMissing();
   }
   for (const table of tables.toReversed()) {
     const keys = pick(table, true, false).map(({ key }) => key);
-    if ((await deleteRows(tx, table, keys)) !== keys.length && !mayBeGone(table)) throw new RowMissing();
+    if ((await blaming(table, deleteRows(tx, table, keys))) !== keys.length && !mayBeGone(table))
+      throw new RowMissing();
   }
 }
 
@@ -181,7 +186,7 @@ async function alone(
   if (table.key.length === 0) await insertRows(tx, table, [incoming]);
   else if (row === undefined) return (await deleteRows(tx, table, [key])) === 1 ? undefined : missing;
   else {
-    if (formerKey !== undefined) await moveRow(tx, table, formerKey, key);
+    if (formerKey !== undefined) await moveRow(tx, table, formerKey, key, row);
     // A collation may find the row of another key.
     const stored = (await readRows(tx, table, [key], 'for update')).filter(
       (one) => one.key === table.normalKey(key),

@@ -238,7 +238,7 @@ export function sqlTable(options: TableOptions): SqlTable {
   let sourceColumns: string | undefined;
   function begin(writing: Writing): Writer {
     const { tx } = writing;
-    const ofLog = logWriter(writing);
+    const ofLog = logWriter.begin(writing);
     return {
       failed: (error) => ofLog.failed?.(error),
       write(batch) {
@@ -263,7 +263,7 @@ export function sqlTable(options: TableOptions): SqlTable {
     isMerged: typeof merge === 'function',
   };
   const table: SqlTable = {
-    ...sqlTarget(db, timeoutMs, begin),
+    ...sqlTarget(db, timeoutMs, begin, logWriter.catalog),
     async *collect(start, signal, run) {
       let history = start === undefined ? undefined : await run?.history();
       known = undefined;

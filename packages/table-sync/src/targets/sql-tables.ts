@@ -1,11 +1,13 @@
 /** Several tables as the target of one log. */
 import { booleanOption, functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
-import type { ServerDialect, SqlDatabase, SqlRow } from '@quorate/sql';
+import type { ServerDialect, SqlConnection, SqlDatabase, SqlRow } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
 import type { SourceTable, SyncTarget } from '../contract.js';
 import { copyWriter } from './copy-writer.js';
 import { sqlTarget, TIMEOUT_MS } from './sql-target.js';
 import { Table } from '../tables/table.js';
+import { OutboxError } from '../errors.js';
+import { refused } from './refusals.js';
 
 /** Options of {@link sqlTables}. */
 export interface SqlTablesOptions {
@@ -44,26 +46,37 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
   );
   const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
 
-  return sqlTarget(
-    db,
-    TIMEOUT_MS,
-    copyWriter(async (tx, sources) => {
-      const byId = new Map<string, Table>();
-      for (const source of sources) {
-        const table = await Table.read(tx, { ...copyOf(source), only: true });
-        table.checkSource(source);
-        if (!allowTriggers) table.checkNoTriggers();
-        if ([...byId.values()].some(({ path }) => path === table.path))
-          throw new InvalidOptionError(
-            'copyOf',
-            table.path,
-            'a function that gives each table a copy of its own',
-          );
-        byId.set(source.id, table);
-      }
-      return byId;
-    }),
-  );
+  async function describe(tx: SqlConnection, source: SourceTable): Promise<Table | undefined> {
+    try {
+      const table = await Table.read(tx, { ...copyOf(source), only: true });
+      // A table that waits is not written. Only its foreign keys matter.
+      if (source.waiting === true) return table;
+      table.checkSource(source);
+      if (!allowTriggers) table.checkNoTriggers();
+      return table;
+    } catch (error) {
+      if (!(error instanceof OutboxError)) throw error;
+      if (source.waiting === true) return undefined;
+      throw refused(error, [source.id]);
+    }
+  }
+
+  const { begin, catalog } = copyWriter(async (tx, sources) => {
+    const byId = new Map<string, Table>();
+    for (const source of sources) {
+      const table = await describe(tx, source);
+      if (table === undefined) continue;
+      if ([...byId.values()].some(({ path }) => path === table.path))
+        throw new InvalidOptionError(
+          'copyOf',
+          table.path,
+          'a function that gives each table a copy of its own',
+        );
+      byId.set(source.id, table);
+    }
+    return byId;
+  });
+  return sqlTarget(db, TIMEOUT_MS, begin, catalog);
 }
 
 /** The default of `copyOf`. */

@@ -56,6 +56,11 @@ export class Staging {
     return [...this.staged.keys()];
   }
 
+  /** The temporary table for an `id`. */
+  pathOf(id: string): string | undefined {
+    return this.staged.get(id)?.scratch.path;
+  }
+
   /** Stores rows of the load, or changes that were made since it began. */
   async add(tx: SqlTransaction, batch: ChangeBatch<SqlRow>): Promise<void> {
     const { log, reset, truncated = [] } = batch;

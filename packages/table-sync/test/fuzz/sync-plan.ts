@@ -1,5 +1,14 @@
 // Draws a schema and a history for `npm run fuzz -- sync`. Pure: a seed always gives the same plan.
 import { createHash } from 'node:crypto';
+import {
+  CONSTRAINTS,
+  insertion,
+  MIGRATIONS,
+  REFERRER,
+  SCHEMA,
+  SOURCE_ONLY,
+  writes,
+} from './sync-definitions.js';
 
 /** One event of a run. Any of them may be left out: a statement that the source refuses counts as not made. */
 export type Step =
@@ -13,6 +22,10 @@ export type Step =
       readonly between: readonly string[];
       readonly pauseMs: number;
     }
+  /** The source gets constraints, and the copy too once it has caught up. */
+  | { readonly kind: 'constrain'; readonly statements: readonly string[] }
+  /** Somebody changes the copy, and the source never touches those rows. */
+  | { readonly kind: 'tamper'; readonly statement: string }
   /** The copy loses a row, and the source updates it. */
   | { readonly kind: 'damage'; readonly table: string; readonly id: number }
   /** The source does something that the run must refuse with this code. */
@@ -29,6 +42,8 @@ export interface Plan {
   /** The tables that only the copy has. Each refers to the first rows of a copied one, which the source never deletes. */
   readonly own: readonly { readonly parent: string; readonly action: string }[];
   readonly maxChanges: number;
+  /** Frequent comparisons would repair the faults of the stream before the judge sees them, so few plans have them. */
+  readonly compare: false | { readonly share?: number; readonly everyMs?: number };
   /** The target is called directly, after something has read the rows, or behind `remoteTarget`. */
   readonly route: 'direct' | 'read' | 'remote';
   readonly steps: readonly Step[];
@@ -126,7 +141,52 @@ class Generator {
     if (this.chance(0.06)) steps.push(this.#provocation());
     const maxChanges = this.pick([2, 7, 5_000]);
     const route = this.pick(['direct', 'direct', 'direct', 'read', 'remote'] as const);
-    return { schema, source, own, maxChanges, route, steps };
+    return { schema, source, own, maxChanges, compare: false, route, steps };
+  }
+
+  /** Adds the tables of `sync-definitions.ts` to a plan, and their steps between its own. */
+  widen(plan: Plan): Plan {
+    const names = ['flat', 'parts'];
+    const referred = names.filter(() => this.chance(0.5));
+    const all = ['kind', ...names, ...referred.map((name) => `${name}_notes`)];
+    const steps = plan.steps.flatMap((step) => [...(this.chance(0.45) ? this.#definitionSteps() : []), step]);
+    const statements = names.flatMap((name) => this.some(2, 6, () => on(name, this.pick(CONSTRAINTS))));
+    return {
+      ...plan,
+      schema: [...plan.schema, ...SCHEMA, ...referred.map((name) => on(name, REFERRER))],
+      source: [
+        ...plan.source,
+        'insert into kind select generate_series(0, 9)',
+        ...names.flatMap((name) => Array.from({ length: 8 }, (_, id) => on(name, insertion(id + 1)))),
+        ...referred.map((name) => `insert into ${name}_notes select id, zone from ${name} where id < 5`),
+        ...(this.#isAllTables ? [] : [`alter publication p add table ${all.join(', ')}`]),
+      ],
+      compare: steps.some(({ kind }) => kind === 'tamper') ? { share: 0.5, everyMs: 1_000 } : {},
+      steps: [{ kind: 'constrain', statements }, ...steps],
+    };
+  }
+
+  #definitionSteps(): Step[] {
+    const name = this.pick(['flat', 'parts']);
+    const written = (): string[] =>
+      this.some(2, 6, () => on(name, this.pick(writes(1 + this.below(6), 1 + this.below(6)))));
+    const before: Step = { kind: 'write', statements: written() };
+    const roll = this.below(100);
+    if (roll < 2) return [{ kind: 'tamper', statement: `update ${name} set d = 77 where id < 4` }];
+    if (roll < 10) return [{ kind: 'constrain', statements: [on(name, this.pick(CONSTRAINTS))] }];
+    if (roll < 25) return [{ kind: 'lose slot' }, before, { kind: 'start' }];
+    if (roll < 45)
+      return [
+        {
+          kind: 'write',
+          statements: this.pick(SOURCE_ONLY).flatMap((part) => [on(name, part), ...written()]),
+        },
+      ];
+    const [statement, first] = [on(name, this.pick(MIGRATIONS)), this.pick(['source', 'copy'] as const)];
+    return [
+      before,
+      { kind: 'migrate', statement, first, between: written(), pauseMs: this.pick([0, 40, 400]) },
+    ];
   }
 
   #column(): Column {
@@ -334,4 +394,11 @@ const pin = (table: string): string =>
    create trigger pinned before delete on ${table} for each row when (old.id <= ${PINNED}) execute function refuse();
    create trigger whole before truncate on ${table} execute function refuse()`;
 
-export const planOf = (seed: number): Plan => new Generator(seed).plan();
+const on = (table: string, form: string): string =>
+  form.replaceAll('$t', table).replaceAll('$l', table === 'parts' ? 'parts_0' : table);
+
+/** A `plain` plan has no comparisons, and only the migrations that the stream must notice by itself. */
+export function planOf(seed: number, { plain = seed % 4 === 0 } = {}): Plan {
+  const generator = new Generator(seed);
+  return plain ? generator.plan() : generator.widen(generator.plan());
+}

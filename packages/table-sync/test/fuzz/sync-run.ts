@@ -86,7 +86,7 @@ class World {
     const { source, copy, plan } = this;
     await this.#dropSlot();
     for (const side of [source, copy])
-      await side.rows(`drop publication if exists p; drop schema public cascade; create schema public;
+      await side.rows(`drop publication if exists p; drop schema if exists public, elsewhere cascade; create schema public;
         create table beat (id int primary key); ${plan.schema.join(';')}`);
     for (const statement of plan.source) await source.rows(statement);
     await migrate(pgDatabase(copy.pool), syncSchema);
@@ -121,6 +121,16 @@ class World {
         await wait(step.pauseMs);
         return (step.first === 'copy' ? source : copy).rows(step.statement);
       }
+      case 'constrain': {
+        const accepted: string[] = [];
+        for (const statement of step.statements)
+          if (await source.attempt(statement)) accepted.push(statement);
+        await this.#compare();
+        for (const statement of accepted) await copy.rows(statement);
+        return;
+      }
+      case 'tamper':
+        return copy.attempt(step.statement);
       case 'damage':
         await copy.rows(
           `set local session_replication_role = replica; delete from ${step.table} where id = ${step.id}`,
@@ -155,7 +165,7 @@ class World {
       replication: 'database',
       application_name: 'copy',
     };
-    const { maxChanges, route } = this.plan;
+    const { maxChanges, compare, route } = this.plan;
     const connect = (): pg.Client => new pg.Client(config);
     const from = pgTablesSource({
       connect,
@@ -163,6 +173,7 @@ class World {
       publication: 'p',
       timeoutMs: TIMEOUT_MS,
       maxChanges,
+      compare,
       onError,
     });
     const to = sqlTables({ db: pgDatabase(this.#target.pool) });

@@ -14,6 +14,8 @@ const { values } = parseArgs({
     'patience-ms': { type: 'string', default: '60000' },
     /** Runs at a time, each on servers of its own. A run mostly waits. */
     parallel: { type: 'string', default: '1' },
+    /** Runs on PostgreSQL 18 instead of the local version. */
+    recent: { type: 'boolean', default: false },
     'no-shrink': { type: 'boolean', default: false },
   },
 });
@@ -24,8 +26,8 @@ const [first, runs, patienceMs] = [number('seed'), number('runs'), number('patie
 let [next, passed, reloads] = [first, 0, 0];
 
 async function playSeeds(): Promise<void> {
-  await using source = await startPostgres();
-  await using copy = await startPostgres();
+  await using source = await startPostgres({ recent: values.recent });
+  await using copy = await startPostgres({ recent: values.recent });
   while (next < first + runs) {
     const seed = next++;
     const plan = planOf(seed);

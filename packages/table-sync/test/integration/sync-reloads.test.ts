@@ -91,7 +91,9 @@ describe('the generator', () => {
   // With seeds 1051 and 10026, PostgreSQL 15 fails to decode its own log after a partitioned table was altered. With 10239 it fails
   // after a table with large values was rewritten.
   it.each([1, 2, 1051, 10026, 10239])('finds the copy equal to its source with seed %i', async (seed) => {
-    expect(await play({ source: origin, copy: elsewhere }, planOf(seed), 60_000)).toMatchObject({
+    expect(
+      await play({ source: origin, copy: elsewhere }, planOf(seed, { plain: seed !== 1 }), 60_000),
+    ).toMatchObject({
       failure: undefined,
     });
   });
@@ -134,7 +136,7 @@ describe('the generator', () => {
   });
 
   it('shrinks a plan to the steps that make it fail', async () => {
-    const plan = planOf(1);
+    const plan = planOf(1, { plain: true });
     const needed = plan.steps.filter((_, index) => index === 1 || index === 6);
     const smallest = await shrink(plan, ({ steps }) =>
       Promise.resolve(needed.every((step) => steps.includes(step))),

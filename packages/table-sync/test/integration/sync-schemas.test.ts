@@ -19,8 +19,11 @@ async function expectEqual(source: Place, copy: Place, ...tables: string[]): Pro
   for (const table of tables) expect(await all(copy, table), table).toEqual(await all(source, table));
 }
 
+/** The output of the last command. */
+const lines: string[] = [];
+
 async function sync(source: Place, copy: Place, ...args: string[]) {
-  const lines: string[] = [];
+  lines.length = 0;
   const add = (line: string) => void lines.push(line);
   return [
     await main(['sync', '--from', source.url, '--to', copy.url, ...args], { out: add, error: add }),
@@ -266,7 +269,7 @@ describe.each([
     await expectEqual(source, copy, 'a', 'b', 'c');
   });
 
-  it('the command copies, compares, and follows until the source is refused', async () => {
+  it('the command copies, compares, and follows through a migration until the source is refused', async () => {
     const [source, copy] = await both(ITEM);
     await source.sql(`insert into item values (1, 'a', 1), (2, 'b', 1); create publication p for table item`);
     const command = (...args: string[]) => sync(source, copy, ...args);
@@ -288,7 +291,11 @@ describe.each([
     await source.sql(`insert into item values (3, 'd', 1)`);
     await expect.poll(() => copy.sql('select id from item order by id')).toEqual([[1], [2], [3]]);
     await source.sql('alter table item add note text; update item set version = 2');
-    expect(await ended).toEqual(saying(1, /loading: \[.*COLUMN_MISSING/s));
+    await expect.poll(() => lines.join()).toContain('COLUMN_MISSING');
+    await copy.sql('alter table item add note text');
+    await expect.poll(() => copy.sql('select id from item where version = 2')).toHaveLength(3);
+    await source.sql('drop publication p; update item set version = 3');
+    expect(await ended).toEqual(saying(1, /loading: \[.*PUBLICATION_MISSING/s));
   });
 });
 

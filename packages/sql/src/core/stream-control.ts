@@ -1,0 +1,43 @@
+/** The access that a copy of tables has to its stream of `pgChanges`, beyond the batches. Tables are named as in `health()`. */
+
+/** The property of a stream that holds its {@link StreamControl}. */
+export const STREAM_CONTROL: unique symbol = Symbol.for('@quorate/sql#streamControl');
+
+/** A table that streams. */
+interface StreamedTable {
+  /** Changes with any change to the definition of the table, its partitions or the types of its columns. */
+  readonly definition: string;
+  /** The types of its published columns, with their lengths. */
+  readonly types: readonly string[];
+}
+
+/** A request for the checksum of a table at a position of the stream. */
+export interface ChecksumRequest {
+  readonly table: string;
+  /**
+   * Called between two batches, when the consumer has exactly the transactions that the checksum will cover. The stream waits
+   * for it. Resolves with SQL for the hash of a row, or with undefined to give up.
+   */
+  readonly inStep: () => Promise<string | undefined>;
+  /** Gets the milliseconds that the source has worked on the request. */
+  readonly onWork: (ms: number) => void;
+}
+
+/** Compares and holds the tables of one stream. */
+export interface StreamControl {
+  /** The tables that stream, or none during a reload. Undefined unless this process reads the slot and has loaded the tables. */
+  tables(): ReadonlyMap<string, StreamedTable> | undefined;
+  /**
+   * One call at a time. Resolves with undefined if this was a bad moment, as during a migration or a reload. The sum of a standby
+   * is not `isExact`: it may be that of a moment earlier.
+   */
+  checksum(
+    request: ChecksumRequest,
+  ): Promise<{ readonly sum: string; readonly isExact: boolean } | undefined>;
+  /**
+   * Makes tables outdated, and neither loads nor streams them until the stream has run for `forMs`. Each has a phrase that
+   * follows "waiting for". Call it before the first batch, and only with `reloadTables`.
+   */
+  hold(tables: ReadonlyMap<string, string>, forMs: number): void;
+  isHeld(table: string): boolean;
+}

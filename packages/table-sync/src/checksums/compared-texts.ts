@@ -1,0 +1,54 @@
+/** SQL with which the source and the copy spell the same value alike, even if the copy's column has another type. Pure. */
+import { quoteIdentifier } from '@quorate/sql';
+import { type Column, comparableSql, type Kind } from '../tables/columns.js';
+
+/** The type of a column of the copy. */
+export type ColumnType = Pick<Column, 'dialect' | 'kind' | 'type' | 'declared'>;
+
+/** Types that every PostgreSQL has. No other text of a target gets into a statement on the source. */
+const BUILT_IN =
+  /^(?:smallint|integer|bigint|numeric|real|double precision|boolean|bytea|jsonb?|uuid|date|time|timestamp|interval|inet|text|character(?: varying)?)(?:\(\d+(?:,-?\d+)?\))?(?: with(?:out)? time zone)?(?:\[\])?$/;
+
+/** The type of PostgreSQL for each kind of MySQL. The two spell floats, JSON and bits too differently. */
+const LIKE_MYSQL = new Map<Kind, string>([
+  ['integer', 'numeric'],
+  ['decimal', 'numeric'],
+  ['instant', 'timestamp'],
+  ['datetime', 'timestamp'],
+  ['date', 'date'],
+  ['time', 'time'],
+]);
+
+/** The texts of a column on both sides; undefined if they cannot be compared. `type` is the source's, with its length. */
+export function comparedTexts(
+  name: string,
+  type: string,
+  own: ColumnType | undefined,
+): { readonly source: string; readonly copy: string } | undefined {
+  if (own === undefined) return undefined;
+  const quoted = quoteIdentifier('postgres', name);
+  // The log has the type's own output, which is not always the result of a cast to text.
+  const sent = `(case when num_nulls(${quoted}) = 0 then concat(${quoted}) end)`;
+  const { dialect, kind, declared = '' } = own;
+  if (dialect === 'postgres') {
+    const copy = `${quoted}::text`;
+    if (declared === type) return { source: copy, copy };
+    if (kind === 'text') return { source: sent, copy };
+    return BUILT_IN.test(declared) ? { source: `${sent}::${declared}::text`, copy } : undefined;
+  }
+  const copy = comparableSql({ dialect, kind, quoted: quoteIdentifier(dialect, name) });
+  if (kind === 'text') return { source: own.type.startsWith('char') ? `rtrim(${sent})` : sent, copy };
+  if (kind === 'bytes')
+    return type === 'bytea' && !own.type.startsWith('binary') ? { source: sent, copy } : undefined;
+  const like = LIKE_MYSQL.get(kind);
+  if (like === undefined) return undefined;
+  const value = type === 'boolean' ? `${quoted}::bool::int` : `${sent}::${like}`;
+  return {
+    source: comparableSql({
+      dialect: 'postgres',
+      kind: like === 'numeric' ? 'decimal' : 'other',
+      quoted: value,
+    }),
+    copy,
+  };
+}

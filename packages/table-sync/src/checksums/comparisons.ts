@@ -1,0 +1,228 @@
+/** Compares the tables of a running copy with the source by checksums, one at a time, and has those that differ loaded again. */
+import {
+  describeError,
+  type ErrorReporter,
+  errorReporter,
+  numberOption,
+  optionNames,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { type Loop, startLoop } from '@quorate/runtime/internal';
+import type { StreamControl } from '@quorate/sql/internal';
+import type {
+  PgChangesHealth,
+  PgChangesOptions,
+  PgChangeStream,
+  PgTableStatus,
+} from '@quorate/sql/pg-changes';
+import { type CompareOptions, ComparisonSchedule, type Outcome } from '../core/comparison-schedule.js';
+import { OutboxError } from '../errors.js';
+import type { LogTable } from '../tables/log-table.js';
+import { hashOfTexts } from '../tables/table-hashes.js';
+import { comparedTexts } from './compared-texts.js';
+import type { CompareAnswer, CompareRequest } from './requests.js';
+
+/** The state of one table of a copy. */
+export interface SyncTableStatus extends PgTableStatus {
+  /** The last time at which its copy was proven equal to the source, in milliseconds since the Unix epoch. */
+  readonly verifiedAtMs?: number;
+  /** The source's columns that this proof left out, if there are any. */
+  readonly uncompared?: readonly string[];
+}
+
+/** The two ends of a running copy. */
+interface Ends {
+  readonly stream: PgChangeStream;
+  readonly control: StreamControl;
+  readonly ask: (request: CompareRequest) => Promise<CompareAnswer>;
+  /** The position of the last batch that the target has stored. */
+  readonly position: () => string | undefined;
+  /** False if the copy may differ on purpose, or cannot be loaded again. */
+  readonly isMirror: () => boolean;
+}
+
+const MAX_POLL_MS = 10_000;
+/** Each call of the source and of the target has a deadline of its own. */
+const NO_DEADLINE_MS = 2 ** 31 - 1;
+/** Attempts in a row without a verdict before `onError` is called. A migration in progress causes a few. */
+const REPORTED_MISSES = 8;
+
+/** The comparisons of one source, over all its runs. */
+export class Comparisons {
+  readonly #schedule: ComparisonSchedule;
+  readonly #isEnabled: boolean;
+  readonly #runtime: Runtime;
+  readonly #report: ErrorReporter;
+  readonly #pollMs: number;
+  #tables: readonly LogTable[] = [];
+  #published: ReadonlySet<string> = new Set();
+
+  constructor(
+    options: false | CompareOptions,
+    private readonly source: Omit<PgChangesOptions, 'tables'>,
+  ) {
+    if (options !== false) optionNames('compare', options, { share: true, everyMs: true });
+    const { share = 0.01, everyMs = 60_000 } = options === false ? {} : options;
+    numberOption('compare.share', share, { min: 0.0001, max: 1 });
+    numberOption('compare.everyMs', everyMs, { min: 1 });
+    this.#schedule = new ComparisonSchedule({ share, everyMs });
+    this.#isEnabled = options !== false;
+    this.#runtime = source.runtime ?? systemRuntime;
+    this.#report = errorReporter(this.#runtime, source);
+    this.#pollMs = Math.min(MAX_POLL_MS, everyMs, (source.timeoutMs ?? Infinity) / 3);
+  }
+
+  /** Notes the tables that are copied, and the `id`s of all that are published. Reports those that have left. */
+  list(tables: readonly LogTable[], published: ReadonlySet<string>): void {
+    [this.#tables, this.#published] = [tables, published];
+    for (const id of this.#schedule.list(
+      tables.map((table) => table.id),
+      published,
+      this.#runtime.now(),
+    ))
+      this.#report(
+        new OutboxError(
+          'TABLE_LEFT_PUBLICATION',
+          `table ${id} is no longer in publication ${this.source.publication}: it was taken out, dropped, renamed or rebuilt. ` +
+            'To go on copying it, run `alter publication … add table`',
+        ),
+        `the copy of ${id} gets no more changes`,
+      );
+  }
+
+  /** Adds the outcomes to the health of the stream. */
+  describe(health: PgChangesHealth): PgChangesHealth & { readonly leftTables?: readonly string[] } {
+    const leftTables = this.#schedule.left();
+    const tables = health.tables.map((status): SyncTableStatus => {
+      const { verifiedAtMs, uncompared = [] } = this.#schedule.recordOf(status.table);
+      return {
+        ...status,
+        ...(verifiedAtMs !== undefined && { verifiedAtMs }),
+        ...(uncompared.length > 0 && { uncompared }),
+      };
+    });
+    return { ...health, tables, ...(leftTables.length > 0 && { leftTables }) };
+  }
+
+  /** Compares tables until the loop is stopped. A process that stands by does nothing. */
+  start(ends: Ends): Loop {
+    const [schedule, runtime] = [this.#schedule, this.#runtime];
+    let saved: string | undefined;
+    return startLoop({
+      runtime,
+      what: 'comparing the copy with its source',
+      report: this.#report,
+      firstDelayMs: this.#pollMs,
+      turnTimeoutMs: NO_DEADLINE_MS,
+      backoff: { minMs: this.#pollMs, maxMs: 6 * this.#pollMs },
+      turn: async ({ signal }) => {
+        if (ends.control.tables() === undefined) {
+          saved = undefined;
+          return this.#pollMs;
+        }
+        if (saved === undefined) {
+          ({ saved } = await ends.ask({ step: 'load' }));
+          schedule.load(saved, runtime.now());
+          this.list(this.#tables, this.#published);
+        }
+        const definitions = await this.#definitions(ends);
+        schedule.meet(definitions);
+        const text = schedule.save();
+        if (text !== saved) await ends.ask({ step: 'save', text });
+        saved = text;
+
+        const { id, dueAtMs = Infinity } = schedule.next(definitions) ?? {};
+        const table = this.#tables.find((one) => one.id === id);
+        if (table === undefined) return this.#pollMs;
+        const waitMs = dueAtMs - runtime.now();
+        if (waitMs > 0) return Math.min(this.#pollMs, waitMs);
+        await this.#check(table, definitions.get(table.id) ?? '', ends, signal);
+        return 0;
+      },
+    });
+  }
+
+  /** The tables that can be compared now, each with its definitions on both sides. */
+  async #definitions({ control, ask, isMirror }: Ends): Promise<Map<string, string>> {
+    if (!this.#isEnabled || !isMirror()) return new Map();
+    const { definitions = [] } = await ask({ step: 'definitions' });
+    const streamed = control.tables();
+    return new Map(
+      definitions.flatMap(([id, own]) => {
+        const original = streamed?.get(id)?.definition;
+        return original === undefined ? [] : [[id, `${original} ${own}`] as const];
+      }),
+    );
+  }
+
+  async #check(table: LogTable, definition: string, ends: Ends, signal: AbortSignal): Promise<void> {
+    let outcome = await this.#compare(table, ends, signal);
+    if (outcome.verdict === 'different' && !outcome.isExact) {
+      const again = await this.#compare(table, ends, signal);
+      outcome = { ...again, costMs: outcome.costMs + again.costMs };
+    }
+    this.#schedule.note(table.id, definition, outcome, this.#runtime.now());
+    const { repairs = 0, misses } = this.#schedule.recordOf(table.id);
+    if (outcome.verdict === 'different') {
+      const advice =
+        repairs > 1
+          ? ' again. Does something else write to it? If it differs on purpose, pass `compare: false`'
+          : '';
+      ends.stream.reload(table.published, `its checksum differs from the source's${advice}`);
+    } else if (misses === REPORTED_MISSES) {
+      const { cause = 'the stream was behind, or the table was locked or altered' } = outcome;
+      const why = `${REPORTED_MISSES} comparisons of ${table.id} in a row had no result: ${describeError(cause)}`;
+      this.#report(
+        new OutboxError('COPY_UNVERIFIED', why, { cause: outcome.cause }),
+        `the copy of ${table.id} is not proven equal`,
+      );
+    }
+  }
+
+  /** One attempt. Never rejects. */
+  async #compare(
+    table: LogTable,
+    { control, ask, position }: Ends,
+    signal: AbortSignal,
+  ): Promise<Outcome & { readonly isExact?: boolean; readonly cause?: unknown }> {
+    const id = Buffer.from(this.#runtime.randomBytes(12)).toString('hex');
+    const [source, types] = [table.describe(), control.tables()?.get(table.id)?.types ?? []];
+    const facts = { atMs: this.#runtime.now(), costMs: 0, uncompared: [] as string[] };
+    try {
+      const original = await control.checksum({
+        table: table.id,
+        onWork: (ms) => (facts.costMs += ms),
+        async inStep() {
+          const { columns } = await ask({
+            step: 'begin',
+            id,
+            table: source,
+            types,
+            position: position() ?? '',
+          });
+          if (columns === undefined) return undefined;
+          const texts = source.columns.map((name, at) => comparedTexts(name, types[at] ?? '', columns[at]));
+          facts.uncompared = source.columns.filter((_, at) => texts[at] === undefined);
+          return hashOfTexts(
+            'postgres',
+            texts.flatMap((text) => text?.source ?? []),
+          );
+        },
+      });
+      let copy: CompareAnswer = { isRunning: original !== undefined };
+      while (copy.isRunning === true && !signal.aborted) copy = await ask({ step: 'result', id });
+      if (original === undefined || copy.sum === undefined) return { ...facts, verdict: 'none' };
+      return {
+        ...facts,
+        verdict: original.sum === copy.sum ? 'equal' : 'different',
+        isExact: original.isExact,
+      };
+    } catch (cause) {
+      return { ...facts, verdict: 'none', cause };
+    } finally {
+      // Without this request, the scan ends by itself or with the next one.
+      await ask({ step: 'cancel', id }).catch(() => undefined);
+    }
+  }
+}

@@ -1,0 +1,236 @@
+// Copies that compare themselves with their source, and get past writes that they refuse.
+import {
+  pgTablesSource,
+  type PgTablesSourceOptions,
+  remoteTarget,
+  serveTarget,
+  sqlTables,
+  startSync,
+} from '@quorate/table-sync';
+import { isolated, startPostgres } from '@quorate/testing';
+import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
+import { prepareCopy } from '../../src/commands/prepare.js';
+import { follow, logOf, mysql, type Place, postgresAt, postgresOn } from './sync-support.js';
+
+const server = await isolated('postgres', { settings: { max_replication_slots: '40' } });
+afterAll(() => server.stop());
+
+const OFTEN = { compare: { share: 1, everyMs: 100 } };
+const rowsOf = async ({ sql }: Place, table: string) =>
+  (await sql(`select * from ${table}`)).map(String).sort();
+
+/** A copy whose role may not set `session_replication_role`. */
+async function withFewRights(): Promise<Place> {
+  const { url, sql } = await postgresOn(server);
+  await sql('create role modest; grant all on schema public to modest; grant all on sync_position to modest');
+  return postgresAt(`${url}?options=${encodeURIComponent('-c role=modest')}`);
+}
+
+async function pair(schema: string, rows: string, { own = schema, target = () => postgresOn(server) } = {}) {
+  const [source, copy] = await Promise.all([postgresOn(server), target()]);
+  await Promise.all([
+    source.sql(`drop table sync_position, quorate_migration; ${schema}; ${rows}`),
+    copy.sql(own),
+  ]);
+  const reports: string[] = [];
+  const log = { ...logOf(source), onError: ({ message }: Error) => void reports.push(message) };
+  return {
+    source,
+    copy,
+    reports,
+    equal: async (...tables: string[]) => {
+      for (const table of tables)
+        await expect.poll(() => rowsOf(copy, table), { message: table }).toEqual(await rowsOf(source, table));
+    },
+    catchUp: async () => {
+      const run = follow(source, sqlTables({ db: copy.db }), { ...log, compare: false });
+      await run.caughtUp();
+      await run.stop();
+    },
+    loseSlot: () =>
+      expect.poll(() => source.sql(`select pg_drop_replication_slot('${log.slot}')`)).toHaveLength(1),
+    start: (more: Partial<PgTablesSourceOptions> = {}, to = sqlTables({ db: copy.db })) => {
+      const from = pgTablesSource({ ...log, timeoutMs: 3_000, ...more });
+      const sync = startSync({ name: log.slot, from, to, timeoutMs: 6_000, onError: log.onError });
+      onTestFinished(() => sync.close({ drainMs: 0 }));
+      const statusOf = (name: string) => sync.health().tables?.find(({ table }) => table === name);
+      /** Waits for the next proof. */
+      const proven = (name: string, afterMs = statusOf(name)?.verifiedAtMs ?? 0) =>
+        expect.poll(() => statusOf(name)?.verifiedAtMs).toBeGreaterThan(afterMs);
+      return { sync, statusOf, proven };
+    },
+  };
+}
+
+describe('comparisons', () => {
+  it.each([
+    [
+      'PostgreSQL with other types',
+      'id bigint primary key, n numeric(9, 3), b text, at timestamptz, c text, x bytea, f float8',
+      undefined,
+    ],
+    [
+      'MySQL',
+      'id int primary key, n decimal(9, 3), b boolean, at datetime(6), c char(5), x blob, f double',
+      ['f'],
+    ],
+  ])('find a row that was changed by hand, and repair it: %s', async (name, columns, uncompared) => {
+    const { copy, reports, start } = await pair(
+      'create table t (id int primary key, n numeric, b boolean, at timestamptz, c char(3), x bytea, f float4)',
+      `insert into t select n, 1.50, n > 1, '2024-01-01 10:00:00.25+02', 'ä', '\\x00ff', 0.00001 from generate_series(1, 2000) n;
+       insert into t values (0); create publication p for table t where (id <> 5)`,
+      { own: `create table t (${columns})`, ...(name === 'MySQL' && { target: mysql }) },
+    );
+    const { proven, statusOf } = start(OFTEN, remoteTarget(serveTarget(sqlTables({ db: copy.db }))));
+    await proven('t');
+    expect([reports.join(), statusOf('t')?.uncompared]).toEqual([
+      expect.not.stringContaining('checksum'),
+      uncompared,
+    ]);
+    await copy.sql('update t set n = 7 where id = 1999');
+    await expect.poll(() => copy.sql('select n from t where id = 1999')).toEqual([['1.500']]);
+    await proven('t');
+    expect(reports.filter((report) => report.includes('checksum differs'))).toHaveLength(1);
+  });
+
+  it('raise no false alarm under concurrent writes and an open transaction', async () => {
+    const { source, reports, start } = await pair(
+      'create table t (id int, n int); alter table t replica identity full',
+      'insert into t select n, 0 from generate_series(0, 9) n; create publication p for table t',
+    );
+    const { proven } = start(OFTEN);
+    await proven('t');
+    const load = { isOver: false };
+    const write = async (id: number) => {
+      const { sql } = postgresAt(source.url);
+      while (!load.isOver)
+        await sql(
+          `set local synchronous_commit = ${id % 2}; update t set n = n + 1 where id = ${id}; select pg_sleep(0.03)`,
+        );
+    };
+    await source.db.transaction(async (tx) => {
+      await tx.query('delete from t where id = 0');
+      const writers = Promise.all([1, 2, 3, 4].map(write));
+      try {
+        for (let round = 0; round < 6; round++) await proven('t');
+      } finally {
+        load.isOver = true;
+        await writers;
+      }
+    });
+    expect(reports.join()).not.toContain('COPY_OUTDATED');
+  });
+
+  it('notice a table that was altered, and one that was rebuilt, while the copy was stopped', async () => {
+    const { source, copy, reports, equal, start } = await pair(
+      'create table t (id int primary key, g int generated always as (id * 2) stored); create table u (id int primary key)',
+      'create publication p for table t, u',
+    );
+    const rarely = { compare: { share: 0.0001, everyMs: 3_600_000 } };
+    const first = start(rarely);
+    await expect
+      .poll(() => copy.sql(`select from sync_position where position like '%verifiedAtMs%'`))
+      .toHaveLength(1);
+    await first.sync.close();
+    await source.sql('insert into t values (1); drop table u; create table u (id int primary key)');
+    for (const { sql } of [source, copy]) await sql('alter table t alter g drop expression');
+    const { sync } = start(rarely);
+    await equal('t');
+    await expect.poll(() => sync.health().leftTables).toEqual(['u']);
+    expect(reports.filter((report) => report.includes('TABLE_LEFT_PUBLICATION: table u '))).toHaveLength(1);
+  });
+});
+
+describe('refused writes', () => {
+  it.each([
+    ['PostgreSQL', () => postgresOn(server)],
+    ['a role with few rights', withFewRights],
+    ['MySQL', mysql],
+  ])(
+    'a new load passes unique values between rows, and keeps the own data of the copy: %s',
+    async (name, target) => {
+      const { source, copy, catchUp, loseSlot } = await pair(
+        'create table t (id int primary key, n int not null)',
+        'insert into t select n, n from generate_series(1, 6) n; create publication p for table t',
+        { target },
+      );
+      await catchUp();
+      await copy.sql(`alter table t add remark int; update t set remark = 10 * id;
+      create table own (id int, foreign key (id) references t (id) on delete cascade); insert into own values (1), (2), (3);
+      ${name === 'MySQL' ? 'alter table t add unique (n)' : 'alter table t add exclude (abs(n) with =); create unique index on t (n) where n > 0'}`);
+      await source.sql(
+        'delete from t where id = 4; update t set n = case when id < 4 then n + 1 else 11 - n end; insert into t values (7, 1)',
+      );
+      await loseSlot();
+      await catchUp();
+      expect(await rowsOf(copy, 't')).toEqual(['1,2,10', '2,3,20', '3,4,30', '5,6,50', '6,5,60', '7,1,']);
+      expect(await rowsOf(copy, 'own')).toEqual(['1', '2', '3']);
+    },
+  );
+
+  it('a change from before a type was altered gives way to a reload, and --prepare adds what the types lack', async () => {
+    const { source, copy, catchUp, equal } = await pair(
+      `create type place as (city text); create type mood as enum ('ok'); create table t (id int primary key, p place, m mood[])`,
+      'create publication p for table t',
+    );
+    const prepare = async () =>
+      (await prepareCopy(source.db, copy.db, { name: 'n', slot: 'n', publication: 'p', tables: undefined }))
+        .statements;
+    await catchUp();
+    await source.sql(`insert into t values (1, row('Rome')); alter type place add attribute zip text`);
+    await copy.sql((await prepare()).join(';'));
+    await catchUp();
+    await equal('t');
+    await source.sql(`alter type mood add value 'it''s bad' before 'ok'`);
+    expect(await prepare()).toEqual([`alter type public.mood add value 'it''s bad' before 'ok'`]);
+  });
+
+  it.each([
+    ['a constraint', 'add constraint c check (a < 2)', 'drop constraint c', 'WRITE_REFUSED', false],
+    ['a missing column', 'rename a to b', 'rename b to a', 'COLUMN_MISSING', false],
+    [
+      'a narrow type, after a lost slot',
+      'alter a type numeric(1)',
+      'alter a type int',
+      'WRITE_REFUSED',
+      true,
+    ],
+  ])('a table waits, and the others go on: %s', async (_, harm, cure, code, losesSlot) => {
+    const { source, copy, catchUp, loseSlot, equal, start } = await pair(
+      'create table other (id int primary key); create table t (id int primary key, a int)',
+      'create publication p for all tables',
+    );
+    await catchUp();
+    await copy.sql(`alter table t ${harm}`);
+    await source.sql('insert into t values (1, 22); insert into other values (1)');
+    if (losesSlot) await loseSlot();
+    const { sync, statusOf } = start();
+    await expect.poll(() => statusOf('t')?.waitingFor).toContain(code);
+    await source.sql('insert into t values (2, 22); insert into other values (2)');
+    await equal('other');
+    expect(sync.health().status).not.toBe('working');
+    await copy.sql(`alter table t ${cure}`);
+    await equal('t');
+    await expect.poll(() => sync.health().status).toBe('working');
+  });
+
+  it('a generated primary key finds and moves its row', async () => {
+    const recent = await startPostgres({ recent: true });
+    onTestFinished(() => recent.stop());
+    const [source, copy] = [await postgresOn(recent), await postgresOn(recent)];
+    for (const { sql } of [source, copy])
+      await sql('create table t (id int, a int, g int generated always as (id * 2) stored primary key)');
+    await source.sql(
+      'insert into t values (1, 1), (2, 2); create publication p for table t with (publish_generated_columns = stored)',
+    );
+    const reports: Error[] = [];
+    const run = follow(source, sqlTables({ db: copy.db }), {
+      ...logOf(source),
+      onError: (error) => void reports.push(error),
+    });
+    await run.caughtUp();
+    await source.sql('update t set a = 5; update t set id = 3 where id = 2');
+    await run.caughtUp();
+    expect([await rowsOf(copy, 't'), reports]).toEqual([['1,5,2', '3,5,6'], []]);
+  });
+});
