@@ -5,7 +5,8 @@ import type { Dialect, SqlConnection } from './contract.js';
  * Runs statements whose text varies, because it has a list or a limit in it. MySQL would prepare and keep each such text, so there
  * the values are written into the statement. PostgreSQL and SQLite keep none of our statements, and get the values as usual.
  *
- * It is for our own statements with short values, such as ids: every `?` counts as a placeholder.
+ * It is for our own statements with short values, such as ids: every `?` counts as a placeholder. Compare a text only with a
+ * column. Unlike a parameter it lacks the connection's collation, so the server refuses to compare it with a literal.
  */
 export function unprepared<D extends Dialect>(connection: SqlConnection<D>): SqlConnection<D> {
   if (connection.dialect !== 'mysql') return connection;

@@ -1,6 +1,6 @@
 import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { connectionOption, ours, withSchema, unprepared } from '@quorate/sql/internal';
+import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
 import { sql } from '../sql.gen.js';
 import type { EventDatabase } from '../database/event-database.js';
@@ -66,7 +66,7 @@ export async function listDead(
           limit,
         ])
       : runPlain<DeadColumns>(
-          unprepared(ours(connection)),
+          ours(connection),
           sql['list-dead.plain'].replace('{behind}', behind).replace('{limit}', String(limit)),
           [topic ?? '', topic ?? '', ...place],
         ),

@@ -1,6 +1,6 @@
 import { choiceOption, identifierOption, integerOption, numberOption } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
-import { connectionOption, ours, withSchema, unprepared } from '@quorate/sql/internal';
+import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, NEVER, runPlain, textOf } from '../database/plain-sql.js';
 import { sql } from '../sql.gen.js';
 import type { EventDatabase } from '../database/event-database.js';
@@ -42,7 +42,7 @@ export async function findMessages(
           limit,
           withinMs,
         ])
-      : runPlain<Columns>(unprepared(ours(connection)), sql['find.plain'].replace('{limit}', String(limit)), [
+      : runPlain<Columns>(ours(connection), sql['find.plain'].replace('{limit}', String(limit)), [
           ...wanted.flatMap((value = '') => [value, value]),
           withinMs,
         ]),
