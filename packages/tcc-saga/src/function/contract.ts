@@ -58,10 +58,7 @@ export interface ChildOptions<Input, ChildInput, Result> extends Omit<StepSettin
 
 /** The first of several to settle, by its name. */
 export type RaceResult<Entrants> = {
-  [Name in keyof Entrants]: {
-    readonly winner: Name;
-    readonly value: Awaited<Entrants[Name] extends (s: never) => infer Result ? Result : Entrants[Name]>;
-  };
+  [Name in keyof Entrants]: { readonly winner: Name; readonly value: Awaited<Entrants[Name]> };
 }[keyof Entrants];
 
 /** Made by {@link SagaContext.continueAs}; return it from the function. */
@@ -131,11 +128,15 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
     options?: Pick<WaitForOptions<PayloadOf<Signals, Name, Payload>>, 'parse'>,
   ): Promise<PayloadOf<Signals, Name, Payload>>;
   /**
-   * Settles like the first of its entrants. An entrant that is a function gets an `s` of its own. If it loses or fails, it gets
-   * `BranchCancelled`, its `finally` blocks run and its steps are compensated, all before the race settles.
-   *
-   * A wait that loses takes no signal, unless it is awaited again. A child that loses is cancelled, or undone by its `compensate` if
-   * it completes all the same. A single step that loses runs to its end, and stays.
+   * Settles like the first of its entrants. A wait that loses takes no signal, unless it is awaited again. A child that loses is
+   * cancelled, or undone by its `compensate` if it completes all the same. A step that loses runs to its end.
+   */
+  race<Entrants extends Readonly<Record<string, PromiseLike<unknown>>>>(
+    entrants: Entrants,
+  ): Promise<RaceResult<Entrants>>;
+  /**
+   * An entrant that is a function gets an `s` of its own. If it loses or fails, it gets `BranchCancelled`, its `finally` blocks run
+   * and its steps are compensated, all before the race settles.
    */
   race<
     Entrants extends Readonly<
@@ -143,7 +144,11 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
     >,
   >(
     entrants: Entrants,
-  ): Promise<RaceResult<Entrants>>;
+  ): Promise<
+    RaceResult<{
+      [Name in keyof Entrants]: Entrants[Name] extends (s: never) => infer Result ? Result : Entrants[Name];
+    }>
+  >;
   /** Calls `work` for each item, side by side but at most `limit` at a time. After an error it rejects at once, and begins no more. */
   map<Item, Result>(
     items: Iterable<Item>,
