@@ -4,7 +4,7 @@
  */
 import * as core from '../core/function.js';
 import { type SagaOrder, type SagaRecord, type SagaStatus, type StepRecord, without } from '../core/saga.js';
-import { isWait, type StepTable } from '../core/step-table.js';
+import { isFinalPivot, isWait, type StepTable } from '../core/step-table.js';
 import { BranchRefused } from '../errors.js';
 import type { Asked } from '../function/asked.js';
 import * as mistakes from '../function/mistakes.js';
@@ -24,6 +24,8 @@ const FULL_CHARACTERS = 1_000_000;
 export interface MachineHost {
   readonly mail: readonly StoredMessage[];
   readonly accept: Accept;
+  /** Never rejects. */
+  readonly readMail: () => Promise<void>;
   readonly nowMs: () => number;
   readonly isStopped: () => boolean;
   /** The next write depends on the end of this child. */
@@ -110,8 +112,11 @@ export class FunctionMachine implements core.FunctionState {
       const [next] = table.entries(table.settled.slice(replay.delivered, replay.delivered + 1));
       if (next === undefined) {
         this.#noteError();
+        // After a kill, a stored pivot counts as begun. So the mail that the write of its intent returns would come too late.
+        if (this.#asksForPivot()) await this.#host.readMail();
         this.#noteNews();
-        if (this.isFull || !(this.#unwind() || this.#takeEvent())) return;
+        const hasOutcome = table.settled.length > replay.delivered;
+        if (!hasOutcome && (this.isFull || !(this.#unwind() || this.#takeEvent()))) return;
         continue;
       }
       if (isWait(next[1])) this.#weigh(next[1]);
@@ -173,6 +178,12 @@ export class FunctionMachine implements core.FunctionState {
     this.record = { ...this.record, ...thrownOf(end.error) };
     this.arrivals.childrenMs = 0;
     this.#host.threw(end.error);
+  }
+
+  #asksForPivot(): boolean {
+    const isNewPivot = ({ name, traits }: Asked): boolean =>
+      isFinalPivot(traits) && !this.table.steps.has(name);
+    return core.isGoing(this) && this.replay.news.some(isNewPivot);
   }
 
   /** Notes the intents of new steps, and the waits and children that have lost a race. */

@@ -285,7 +285,7 @@ function needsUndo(step: StepRecord): boolean {
 }
 
 /** A pivot without a compensation is asked until it gives a definite answer. */
-function isFinalPivot({ pivot, kind, via }: StepRecord): boolean {
+export function isFinalPivot({ pivot, kind, via }: Pick<StepRecord, 'pivot' | 'kind' | 'via'>): boolean {
   return pivot === true && kind === 'plain' && via === undefined;
 }
 

@@ -34,11 +34,13 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (kind) => {
   };
 
   it('no step begins after a cancellation has resolved', async () => {
+    let calls = 0;
     const outcome = await run('order', async (s) => {
       await s.step('reserve', { run: () => client.cancel(s.id) });
-      await s.step('charge', { run: () => 1, pivot: true });
+      await s.step('check', { run: () => ++calls });
+      await s.step('charge', { run: () => ++calls, pivot: true });
     });
-    expect(outcome.status).toBe('compensated');
+    expect([outcome.status, calls]).toEqual(['compensated', 0]);
   });
 
   if (kind === 'sqlite') return;

@@ -38,6 +38,10 @@ it('draws every member and option of s', () => {
   expect(new Set(uses.flat())).toEqual(new Set(Object.keys(ALPHABET)));
 });
 
+it('does not ask the pivot of a cancelled saga after a kill', async () => {
+  expect(await misspellingOf(1443)).toBeUndefined();
+});
+
 // More seeds: npm run fuzz -- sagas --generator spellings --runs 20000
 it('ends a function saga the same way however it is spelled', async () => {
   for (let seed = 1; seed <= 20; seed++) expect(await misspellingOf(seed)).toBeUndefined();
