@@ -15,7 +15,7 @@ export class Spelling {
 
   constructor({ body, ending }: Plot, random: () => number) {
     this.#random = random;
-    const main = this.#sequence([...body.map((part) => this.#part(part)), ...this.#ending(ending)]);
+    const main = this.#sequence([...body.map((part) => this.#part(part)), ...this.#ending({ body, ending })]);
     const next = ending === 'continue' ? `isNext ? ${this.#mark('next run')} : ` : '';
     const options =
       ending === 'deadline' ? '{ deadlineMs: w.ms(700) }' : this.#pick('{}', '{ limit: { total: 1 } }');
@@ -113,7 +113,7 @@ return [main, ...Object.values(children)];\n}`;
     return spellings[is]();
   }
 
-  #ending(ending: Plot['ending']): string[] {
+  #ending({ body, ending }: Plot): string[] {
     const pivot = (): string =>
       this.#random() < 0.5
         ? this.#mark('paid', { pivot: 'true' })
@@ -126,7 +126,12 @@ return [main, ...Object.values(children)];\n}`;
     if (ending === 'deadline') return [this.#wait('never')];
     if (ending === 'continue')
       return [`Promise.resolve(${this.#call('continueAs', 'true', { version: '1' })})`];
-    if (ending === 'cancel') return [this.#step('"cancel"', { run: 'w.cancel' }), pivot()];
+    // No step follows a cancellation. Half of the plots try the pivot, and the others an ordinary step.
+    if (ending === 'cancel')
+      return [
+        this.#step('"cancel"', { run: 'w.cancel' }),
+        body.length % 2 === 1 ? pivot() : this.#mark('checked'),
+      ];
     if (ending === 'pivot') {
       // Nothing can be refused any more, except by a step that has lost.
       const once = { retry: '{ attempts: 1, minMs: 10, maxMs: 100 }' };
