@@ -300,6 +300,30 @@ describe('scheduled jobs', () => {
     await expect(admin.pause('reprot')).rejects.toThrow(/UNKNOWN_JOB.*there are: report/);
   });
 
+  it.each([
+    ['all', [1, 2, 5, 6, 9]],
+    ['latest', [6, 9]],
+  ] as const)('keep the ticks that were due before each pause, with missed: %s', async (missed, ran) => {
+    const { replica, advance, admin, minutes } = await stage();
+    await replica({ missed }).prepare();
+    for (const change of ['pause', 'resume', 'pause', 'resume'] as const) {
+      await advance(2 * MINUTE);
+      await admin[change]('report');
+    }
+    await replica({ missed }).start();
+    await advance(MINUTE);
+    expect(minutes()).toEqual(ran);
+  });
+
+  it('take a step from a number, and warn of six fields in the order of AWS', async () => {
+    const { replica, advance, minutes, errors } = await stage();
+    await replica({ cron: '0 1/5 * * * ?' }).start();
+    await advance(11 * MINUTE);
+    expect([minutes(), errors]).toEqual([[1, 6, 11], []]);
+    replica({ cron: '0 10 * * ? *' });
+    expect(errors).toEqual([expect.stringContaining('the order of AWS')]);
+  });
+
   it('invent no missed tick when the schedule changes, and keep one that is owed', async () => {
     const { replica, advance, minutes } = await stage();
     await replica({ cron: '0 20 * * *' }).drain();

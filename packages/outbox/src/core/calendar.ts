@@ -41,6 +41,12 @@ export function calendarOf(at: string, { everyMs, cron, timeZone }: ScheduleOpti
   return intervalCalendar(integerOption(`${at}.everyMs`, everyMs, { min: 1_000 }));
 }
 
+/** Whether six fields have a `?` where only AWS's order, with the minutes first and the year last, has a day. */
+export function looksLikeAwsCron(expression: string): boolean {
+  const fields = expression.trim().split(/\s+/);
+  return fields.length === 6 && (fields[2] === '?' || fields[4] === '?');
+}
+
 function intervalCalendar(everyMs: number): Calendar {
   const indexOf = (time: number): number => Math.floor(time / everyMs);
   return {
@@ -61,7 +67,7 @@ function cronCalendar(at: string, expression: string, timeZone: string, now: num
   if (typeof expression !== 'string' || expression.includes(':')) throw refusal('five or six fields');
   let cron: Cron;
   try {
-    cron = new Cron(expression, { timezone: timeZone, fixedTimeRule: 'no-wildcard' });
+    cron = new Cron(expression, { timezone: timeZone, fixedTimeRule: 'no-wildcard', sloppyRanges: true });
   } catch (error) {
     throw refusal(describeError(error));
   }

@@ -75,8 +75,10 @@ export interface JobState {
   /** When a scheduler has to look at the row; null for never. */
   wakeAt: number | null;
   paused: boolean;
-  /** Ticks up to this time fell into a pause. */
+  /** Ticks up to this time fell into a pause, unless they are in `owed`. */
   pausedUntil: number;
+  /** The times before and between pauses whose ticks were still due when the next pause began, the earliest first. */
+  owed?: { readonly after: number; readonly until: number }[];
   runs: OpenRun[];
   last: JobRun | null;
   /** The last failure, until a run succeeds. */
@@ -152,6 +154,13 @@ export function adoptCalendar({ state, now }: JobRow, calendar: Calendar, knownS
   state.nextAt = calendar.after(Math.max(state.doneUntil, knownSince));
 }
 
+/** Begins a pause. The ticks that are due already stay owed. */
+export function pauseJob({ state, now }: JobRow): void {
+  if (!state.paused && state.nextAt !== null && state.nextAt <= now)
+    (state.owed ??= []).push({ after: state.pausedUntil, until: now });
+  state.paused = true;
+}
+
 /** Turns the ticks that are due into a run or into records. One call does a bounded amount of work. */
 export function takeTicks(row: JobRow, name: string, rules: JobRules): void {
   // At most: the ticks of a pause, the missed ticks, and the one that runs.
@@ -170,18 +179,28 @@ function takeNext(row: JobRow, name: string, rules: JobRules): void {
   };
   const first = state.nextAt;
   if (first === null || first > now || tickWaits(state, rules)) return;
-  if (first <= state.pausedUntil) {
-    skip(calendar.span(first, Math.min(now, state.pausedUntil)), 'paused');
+  if (state.owed) state.owed = state.owed.filter(({ until }) => first <= until);
+  const { after: pausedUntil, until } = state.owed?.[0] ?? { after: state.pausedUntil, until: now };
+  if (first <= pausedUntil) {
+    skip(calendar.span(first, Math.min(now, pausedUntil)), 'paused');
   } else if (rules.overlap === 'skip' && state.runs.length > 0) {
-    skip(calendar.span(first, now), 'busy');
-  } else if (missed !== 'all' && (calendar.after(first) ?? Infinity) <= now) {
-    skip(calendar.span(first, calendar.span(first, now).last - 1), 'missed');
+    skip(calendar.span(first, until), 'busy');
+  } else if (missed !== 'all' && isDueAfterPause(row, calendar)) {
+    skip(calendar.span(first, until), 'missed');
+  } else if (missed !== 'all' && (calendar.after(first) ?? Infinity) <= until) {
+    skip(calendar.span(first, calendar.span(first, until).last - 1), 'missed');
   } else if (missed === 'none' && now - first > rules.graceMs) {
     skip({ first, last: first, count: 1 }, 'missed');
   } else {
     openRun(row, `${name}@${new Date(first).toISOString()}`, first, false);
     pass(first);
   }
+}
+
+/** Whether the next tick is from before a pause, and a later one is due that fell into none. */
+function isDueAfterPause({ state, now }: JobRow, calendar: Calendar): boolean {
+  const [, ...later] = [...(state.owed ?? []), { after: state.pausedUntil, until: now }];
+  return later.some(({ after, until }) => (calendar.after(after) ?? Infinity) <= until);
 }
 
 /** Whether the next tick can neither run nor be skipped until something else has happened. */

@@ -6,7 +6,7 @@ import type { EventDatabase } from '../database/event-database.js';
 import { DIALECTS } from '../database/plain-sql.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { KEPT_RUNS } from './job-format.js';
-import { type JobRow, type JobRun, type JobState, openRun, troubleOf } from '../core/job-state.js';
+import { type JobRow, type JobRun, type JobState, openRun, pauseJob, troubleOf } from '../core/job-state.js';
 import { SqlJobStore } from './sql-job-store.js';
 import type { JobStore } from '../store-contracts/job-store.js';
 
@@ -37,7 +37,7 @@ export interface JobAdmin {
   runNow(name: string): Promise<void>;
   /** Starts no further tick or retry, in any process. An attempt that is at work goes on. */
   pause(name: string): Promise<void>;
-  /** Goes on with the next tick. The ticks of the pause are recorded as skipped. */
+  /** Goes on, first with the ticks that were due before the pause. The ticks of the pause are recorded as skipped. */
   resume(name: string): Promise<void>;
   /** Forgets a job and its runs. A scheduler that still has the job adds it again. */
   remove(name: string): Promise<void>;
@@ -93,10 +93,7 @@ export function adminOf(
         const serial = `${String(state.last?.number ?? 0)}.${String(state.runs.length)}`;
         openRun(row, `${name}@${new Date(now).toISOString()}#${serial}`, now, true);
       }),
-    pause: (name) =>
-      change(name, ({ state }) => {
-        state.paused = true;
-      }),
+    pause: (name) => change(name, pauseJob),
     resume: (name) =>
       change(name, ({ state, now }) => {
         if (state.paused) state.pausedUntil = now;
