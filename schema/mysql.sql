@@ -54,7 +54,12 @@ create table outbox_dedupe (
   hash varbinary(64) not null,
   id varbinary(255) not null,
   state tinyint not null,
-  key outbox_dedupe_hash (hash),
+  token varbinary(64) not null default '',
+  due_at bigint,
+  latest_at bigint,
+  pinned tinyint not null default 0,
+  key outbox_dedupe_state (hash, state, seq),
+  key outbox_dedupe_token (token, hash),
   primary key (seq)
 ) engine = InnoDB;
 

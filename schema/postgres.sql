@@ -80,9 +80,14 @@ create table outbox_dedupe (
   hash text not null,
   id text not null,
   state smallint not null,
+  token text not null default ''::text,
+  due_at bigint,
+  latest_at bigint,
+  pinned smallint not null default 0,
   constraint outbox_dedupe_pkey PRIMARY KEY (seq)
 );
-CREATE INDEX outbox_dedupe_hash ON outbox_dedupe USING btree (hash);
+CREATE INDEX outbox_dedupe_state ON outbox_dedupe USING btree (hash, state, seq);
+CREATE INDEX outbox_dedupe_token ON outbox_dedupe USING btree (token, hash);
 
 create table outbox_job (
   name text not null,

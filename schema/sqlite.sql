@@ -51,8 +51,9 @@ CREATE TABLE outbox_dedupe (
   hash text not null,
   id text not null,
   state integer not null
-);
-CREATE INDEX outbox_dedupe_hash on outbox_dedupe (hash);
+, token text not null default '', due_at bigint, latest_at bigint, pinned smallint not null default 0);
+CREATE INDEX outbox_dedupe_state on outbox_dedupe (hash, state, seq);
+CREATE INDEX outbox_dedupe_token on outbox_dedupe (token, hash);
 
 CREATE TABLE outbox_job (
   name text primary key,

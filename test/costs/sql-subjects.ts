@@ -30,6 +30,7 @@ import {
   saga,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
+import { dedupeNameOf } from '../../packages/outbox/src/publish/dedupe-keys.js';
 import { PlainRelayStore } from '../../packages/outbox/src/relay/stores/plain-relay-store.js';
 import { PostgresRelayStore } from '../../packages/outbox/src/relay/stores/postgres-relay-store.js';
 import { type SqlStage, type Subject, unused } from './growth.js';
@@ -78,6 +79,7 @@ async function outbox({ db, inserting }: SqlStage): Promise<Subject> {
     assert.equal((await store.heartbeat(leases, signal)).held.length, 16);
     await store.leave(leases);
   };
+  const busyKey = dedupeNameOf('t', '', { 'dedupe-key': 'busy' })?.hash ?? '';
   const bury = async () => {
     const ids = await publish();
     await drain(() => assert.fail('no'));
@@ -92,12 +94,15 @@ async function outbox({ db, inserting }: SqlStage): Promise<Subject> {
       `insert into outbox_key_block (\`partition\`, topic, \`key\`, until, reason) select n % 16, 't', concat('k', n), ${later}, 'no'`,
       `insert into outbox_published (${columns}, created_at, published_at) select ${message}, ${nowMs}, ${nowMs}`,
       `insert into outbox_key (name, series, last_number) select concat('k', n), 's', 1`,
+      `insert into outbox_dedupe (hash, id, token, state) select '${busyKey}', concat('m', n), concat('m', n), 2`,
     ),
     flat: {
       publish: () => publish(),
       'publish, numbered': () => publish(numbered),
       'publish for later': () => publish(plain, { deliverAt: new Date('2100-01-01') }),
       'a relay starts, publishes and leaves': () => publish().then(() => drain()),
+      'a relay delivers the last of many with one dedupe key': () =>
+        publish(plain, { dedupeKey: 'busy', deliverAt: 1, maxDelayMs: 1 }).then(() => drain()),
       'a relay renews its leases': heartbeat,
       'a relay delivers a message that is due': () => publish(plain, { deliverAt: 1 }).then(() => drain()),
       'a message dies, and discardDead': async () => assert.equal(await discardDead(db, await bury()), 1),

@@ -18,7 +18,7 @@ export { headersOf, stringsOf } from './messages/headers.js';
 export { type ParsedPayload, parsePayload, payloadIn, stringifyPayload } from './messages/payload-json.js';
 export { checkPayload, readPayload, schemasOption } from './messages/payload-schema.js';
 export { processSpan } from './messages/spans.js';
-export { dedupeHash, DedupeState } from './publish/dedupe-keys.js';
+export { dedupeNameOfRow, DedupeState } from './publish/dedupe-keys.js';
 export { type TopicClaim, type Claims, SHARED } from './store-contracts/claims.js';
 export { hasEnded, processIdentity } from './relay/leases/process-identity.js';
 export { type KeyPlace, KeyWalk, type Stretch } from './relay/reading/pages.js';
@@ -45,13 +45,8 @@ export {
   type Settlement,
   sortVerdicts,
 } from './store-contracts/relay-store.js';
-export type {
-  ChangeFeed,
-  DedupeRow,
-  DedupeStore,
-  ParkedKeyStore,
-  RelayStores,
-} from './store-contracts/relay-stores.js';
+export type { ChangeFeed, ParkedKeyStore, RelayStores } from './store-contracts/relay-stores.js';
+export type { DedupeRow, DedupeStore } from './store-contracts/dedupe-store.js';
 export { throwUnreadFailure, watchOutcomes } from './messages/unread-failures.js';
 export { hashKey } from './messages/message.js';
 export { type MessageTable, messageTable } from './publish/message-table.js';

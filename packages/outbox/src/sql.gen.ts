@@ -33,13 +33,13 @@ from {due_rows}
 order by deliver_at, seq`,
   'discard.postgres': `-- Parameters: identifiers. The messages are gone, and their keys go on without them.
 with discarded as (
-  delete from outbox_dead where id = any ($1::text[]) returning partition, topic, key
+  delete from outbox_dead where id = any ($1::text[]) returning partition, topic, key, id, headers
 ),
 unblocked as (
   delete from outbox_key_block as b using discarded as d
   where b.partition = d.partition and b.topic = d.topic and b.key = d.key
 )
-select count(*)::integer as discarded from discarded`,
+select topic, id, headers::text as headers from discarded`,
   'fail': `-- Parameters: the owner, one array per column, the history; \`delay_ms\` is null where the message dies. Attempts are written
 -- as a number, not counted up, so that the statement may run twice. Locking the partitions keeps them from changing hands until
 -- the verdicts are in.
@@ -1133,6 +1133,25 @@ begin
   return id;
 end
 $$`,
+  'outbox-15.mysql': `-- The statements for the other dialects explain the columns.
+alter table outbox_dedupe
+  add column token varbinary(64) not null default '',
+  add column due_at bigint,
+  add column latest_at bigint,
+  add column pinned tinyint not null default 0,
+  add key outbox_dedupe_state (hash, state, seq),
+  add key outbox_dedupe_token (token, hash),
+  drop key outbox_dedupe_hash`,
+  'outbox-15': `-- Identifies the message, also among others with its id. Empty in the rows of earlier releases.
+alter table outbox_dedupe add column token text not null default '';
+-- When the message is due, and the end of its debounce: milliseconds since the Unix epoch.
+alter table outbox_dedupe add column due_at bigint;
+alter table outbox_dedupe add column latest_at bigint;
+-- 1 if it stands in for a message whose turn has come.
+alter table outbox_dedupe add column pinned smallint not null default 0;
+create index outbox_dedupe_state on outbox_dedupe (hash, state, seq);
+create index outbox_dedupe_token on outbox_dedupe (token, hash);
+drop index outbox_dedupe_hash`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

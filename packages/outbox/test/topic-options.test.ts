@@ -214,6 +214,74 @@ describe('retries of a topic', () => {
   });
 });
 
+describe('a dedupe key that keeps changing', () => {
+  it.each([
+    ['with a key', 'busy', undefined],
+    ['without a key', undefined, undefined],
+    ['of a tenant', undefined, () => 'tenant'],
+  ])('is handled behind a standing line, %s', async (_, key, limitKey) => {
+    const { runtime, start, publish, calls, note } = await stage();
+    await publish(many(10, 'index'));
+    await start({ index: { handle: note, rateLimit: { limit: 2, perMs: 1_000, key: limitKey } } });
+    for (let payload = 0; payload < 120; payload++) {
+      await publish([{ topic: 'index', key, dedupeKey: 'busy', payload }, ...many(1, 'index')]);
+      await runtime.advance(500);
+    }
+    const versions = () => calls.map(({ payload }) => payload).filter((one) => typeof one === 'number');
+    expect(versions().length).toBeGreaterThan(1);
+    await runtime.advance(30_000);
+    expect(versions()).toEqual(versions().sort((a, b) => a - b));
+    expect(versions().length).toBeLessThan(30);
+    expect(versions().at(-1)).toBe(119);
+  });
+
+  it.each([undefined, 'doc'])('spends a scarce slot on its latest message, key %s', async (key) => {
+    const { runtime, start, publish, calls, note } = await stage();
+    await start({ index: { handle: note, rateLimit: { limit: 1, perMs: 10_000, key: () => 'tenant' } } });
+    for (const first of [0, 2, 4]) {
+      await publish(
+        [first, first + 1].map((payload) => ({ topic: 'index', key, dedupeKey: 'doc', payload })),
+      );
+      await runtime.advance(2_000);
+    }
+    await runtime.advance(6_000);
+    expect(calls.map(({ payload }) => payload)).toEqual([1, 5]);
+  });
+
+  it.each([
+    [undefined, [11]],
+    [10_000, [3, 7, 11]],
+  ])('is debounced for at most a maxDelayMs of %s', async (maxDelayMs, handled) => {
+    const { runtime, start, publish, calls, note } = await stage();
+    await start({ index: note });
+    for (let payload = 0; payload < 12; payload++) {
+      await publish([
+        { topic: 'index', dedupeKey: 'doc', payload, deliverAt: runtime.now() + 5_000, maxDelayMs },
+      ]);
+      await runtime.advance(3_000);
+    }
+    await runtime.advance(3_000);
+    expect(calls.map(({ payload }) => payload)).toEqual(handled);
+    await expect(publish([{ topic: 'index', payload: 0, maxDelayMs: 1 }])).rejects.toThrow(
+      'used with dedupeKey',
+    );
+  });
+});
+
+it('an id that waits twice is reported, unless it is also the dedupe key', async () => {
+  const { runtime, start, publish, calls, note, errors } = await stage();
+  await publish(
+    many(2, 'mail').flatMap((one) => [
+      { ...one, id: 'a' },
+      { ...one, id: 'b', dedupeKey: 'b' },
+    ]),
+  );
+  await start({ mail: note });
+  await runtime.advance(1_000);
+  expect(calls.map(({ id }) => id).sort()).toEqual(['a', 'a', 'b']);
+  expect(errors).toEqual([expect.stringMatching(/more than once.*"a"/)]);
+});
+
 describe('a paused topic', () => {
   it('stops between two messages of a key, and in a relay with one function for all topics', async () => {
     const { runtime, start, publish, calls, note, db } = await stage();

@@ -44,4 +44,29 @@ const topics = (kind: Database): Store<null> => ({
   },
 });
 
-export const topicStores: Store[] = DATABASES.map(topics);
+const replacedLetters = (kind: Database): Store<null> => ({
+  name: `replaced-letters-${kind}`,
+  since: 5,
+  serverTimes: true,
+  goldenOnly: kind !== 'sqlite',
+  async write(site) {
+    const { kit, db, publish } = await openEvents(site, kind);
+    const index = (): Promise<void> => Promise.reject(new Error('refused'));
+    await using relay = kit.createRelay({ db, publish: { index }, maxAttempts: 1, onError: () => undefined });
+    for (const id of ['stale', 'latest']) {
+      await publish([{ topic: 'index', id, dedupeKey: 'doc', payload: null }]);
+      await relay.drain();
+    }
+    return null;
+  },
+  async read(site) {
+    const { kit, db } = await openEvents(site, kind);
+    const seen: string[] = [];
+    await using relay = kit.createRelay({ db, publish: { index: ({ id }) => seen.push(id) } });
+    assert.equal(await kit.redrive(db, ['stale', 'latest']), 2);
+    await relay.drain();
+    assert.deepEqual(seen, ['latest']);
+  },
+});
+
+export const topicStores: Store[] = [...DATABASES.map(topics), ...DATABASES.map(replacedLetters)];

@@ -69,6 +69,10 @@ export interface MessageDocument {
   /** Like `seq`, which changes when a scheduled message becomes due. */
   dedupeSeq?: Timestamp;
   dedupeState?: number;
+  dedupeToken?: string;
+  dedupePinned?: true;
+  /** The end of its debounce. */
+  latestAt?: number;
 }
 
 /** The names of the indexes of messages. Every query names its own, so that no plan depends on the backlog. */

@@ -6,13 +6,13 @@
  * commits. MongoDB does not let the second one wait: it aborts, and its caller runs it again.
  */
 import { InvalidMessageError } from '@quorate/outbox';
-import { dedupeHash, DedupeState, type PublishStore, type StoredRow } from '@quorate/outbox/internal';
+import { dedupeNameOfRow, DedupeState, type PublishStore, type StoredRow } from '@quorate/outbox/internal';
 import { randomId } from '@quorate/runtime';
 import type { AnyBulkWriteOperation } from 'mongodb';
 import type { Handle } from '../handle.js';
 import { OpenTransaction, type Transaction } from '../open-transaction.js';
 import { type KeptValue, keptValuesOf, withKeptValues } from './kept-values.js';
-import { byPartition, lineOf, OUTBOX, OUTBOX_SET, partitionOf } from './layout.js';
+import { BY, byPartition, lineOf, OUTBOX, OUTBOX_SET, partitionOf } from './layout.js';
 
 /** A message, a lock or a counter. */
 interface Entry {
@@ -49,6 +49,22 @@ export function publishStore(handle: Handle): PublishStore<Transaction> {
         { session },
       );
       return { series: counter?.series ?? series, last: (counter?.last ?? 0) + by };
+    },
+    async debounceEnd(session, dedupe) {
+      const query = {
+        hint: BY.dedupe,
+        sort: { dedupeSeq: -1 },
+        projection: { latestAt: 1, dedupePinned: 1 },
+      } as const;
+      const newest = await handle.runIn(
+        OUTBOX_SET,
+        'reading a dedupe key',
+        (o) => entries.findOne({ dedupe, dedupeState: DedupeState.waiting }, { ...o, ...query }),
+        { session },
+      );
+      return newest?.['latestAt'] === undefined || newest['dedupePinned'] === true
+        ? undefined
+        : Number(newest['latestAt']);
     },
     async insert(session, rows, inCommitOrder) {
       const locked = inCommitOrder
@@ -91,7 +107,8 @@ function idsOf({ runtime }: Handle): () => string {
 
 /** An upsert, because an insert cannot read the server's clock. */
 function updateOf(row: StoredRow): object {
-  const { id, topic, key, keyHash, priority, payload, headers, kept, deliverAt, dedupeKey } = row;
+  const { id, topic, key, keyHash, priority, payload, headers, kept, deliverAt, latestAt } = row;
+  const name = dedupeNameOfRow(row);
   if (payload.length * 3 > MAX_BYTES && Buffer.byteLength(payload) > MAX_BYTES)
     throw new InvalidMessageError(
       'MESSAGE_TOO_LARGE',
@@ -103,11 +120,13 @@ function updateOf(row: StoredRow): object {
       ...{ id, topic, key, line: lineOf(topic, key), keyHash, priority, payload, headers, attempts: 0 },
       ...(kept !== undefined && { kept }),
       ...(deliverAt === undefined ? { rank: 1 - priority } : { dueAt: deliverAt }),
-      ...(dedupeKey !== undefined && {
-        dedupe: dedupeHash(topic, dedupeKey),
+      ...(name !== undefined && {
+        dedupe: name.hash,
+        dedupeToken: name.token,
+        ...(latestAt !== undefined && { latestAt }),
         dedupeState: DedupeState.waiting,
       }),
     },
-    $currentDate: { createdAt: true, seq: TICK, ...(dedupeKey !== undefined && { dedupeSeq: TICK }) },
+    $currentDate: { createdAt: true, seq: TICK, ...(name !== undefined && { dedupeSeq: TICK }) },
   };
 }

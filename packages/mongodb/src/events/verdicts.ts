@@ -14,7 +14,9 @@ import type { Statements } from './statements.js';
 type Write = AnyBulkWriteOperation<MessageDocument>;
 
 /** The fields that only a message on its way has. */
-const QUEUED = ['rank', 'limitId', 'dedupe', 'dedupeSeq', 'dedupeState'];
+const QUEUED = ['rank', 'limitId'];
+/** A dead letter keeps these, so that it can still be replaced. */
+const DEDUPE = ['dedupe', 'dedupeSeq', 'dedupeState', 'dedupeToken', 'dedupePinned', 'latestAt'];
 
 /** Returns how many of the verdicts took effect. With `keeps`, acknowledged messages stay as published ones. */
 export async function writeVerdicts<T extends object>(
@@ -45,7 +47,7 @@ function acknowledgements<T extends object>(acked: readonly Fetched<T>[], keeps:
       _id: { $in: own.map(({ _id }) => _id) },
     };
     if (!keeps) return { deleteMany: { filter, hint: BY.queue } };
-    const update = [{ $set: { publishedAt: NOW } }, { $unset: [...QUEUED, 'until', 'reason'] }];
+    const update = [{ $set: { publishedAt: NOW } }, { $unset: [...QUEUED, ...DEDUPE, 'until', 'reason'] }];
     return { updateMany: { filter, update, hint: BY.queue } };
   });
 }

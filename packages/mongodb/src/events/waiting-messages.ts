@@ -7,6 +7,8 @@ import { addressOf, fetchedOf } from './pages.js';
 import type { Statements } from './statements.js';
 
 type Write = AnyBulkWriteOperation<MessageDocument>;
+type WithDedupeKey = MessageDocument &
+  Required<Pick<MessageDocument, 'dedupe' | 'dedupeSeq' | 'dedupeState'>> & { isDue: boolean };
 type Noted = DedupeRow & Pick<MessageDocument, '_id' | 'partition'>;
 
 /** A parked message blocks its key, and names its limit. */
@@ -51,30 +53,43 @@ export function parkedKeys<T extends object>(statements: Statements): ParkedKeyS
 
 /** The notes on dedupe keys are fields of the messages. */
 export function dedupeNotes(statements: Statements): DedupeStore {
-  const setState = (rows: readonly DedupeRow[], dedupeState: number): Write[] =>
+  const set = (
+    rows: readonly DedupeRow[],
+    fields: Pick<MessageDocument, 'dedupeState' | 'dedupePinned'>,
+  ): Write[] =>
     (rows as readonly Noted[]).map(({ _id, partition }) => ({
       updateOne: {
         filter: { _id, partition, dedupe: EXISTS },
-        update: { $set: { dedupeState } },
+        update: { $set: fields },
         hint: '_id_',
       },
     }));
   return {
-    async lines(hashes) {
-      const found = await statements.aggregate<Required<MessageDocument>>('reading dedupe keys', BY.dedupe, [
-        { $match: { dedupe: { $in: hashes } } },
-        { $project: { partition: 1, id: 1, dedupe: 1, dedupeSeq: 1, dedupeState: 1 } },
+    async read(names) {
+      const isWanted = [
+        { dedupeState: { $ne: DedupeState.replaced } },
+        { dedupeToken: { $in: [null, ...names.map(({ token }) => token)] } },
+      ];
+      const notes = { dedupe: 1, dedupeSeq: 1, dedupeState: 1, dedupeToken: 1, dedupePinned: 1 };
+      const found = await statements.aggregate<WithDedupeKey>('reading dedupe keys', BY.dedupe, [
+        { $match: { dedupe: { $in: [...new Set(names.map(({ hash }) => hash))] }, $or: isWanted } },
+        { $project: { partition: 1, id: 1, ...notes, isDue: { $lte: [{ $ifNull: ['$dueAt', 0] }, NOW] } } },
         { $sort: { dedupeSeq: 1, _id: 1 } },
       ]);
-      const lines = new Map<string, Noted[]>(hashes.map((hash) => [hash, []]));
-      for (const { _id, partition, id, dedupe, dedupeSeq, dedupeState } of found)
-        lines.get(dedupe)?.push({ _id, partition, id, seq: numberOf(dedupeSeq), state: dedupeState });
-      return lines;
+      return found.map(({ _id, partition, id, isDue, ...note }): Noted => ({
+        ...{ _id, partition, id, isDue },
+        hash: note.dedupe,
+        token: note.dedupeToken ?? '',
+        seq: numberOf(note.dedupeSeq),
+        state: note.dedupeState,
+        isPinned: note.dedupePinned === true,
+      }));
     },
-    mark: (fetched, replaced) =>
+    mark: ({ fetched, replaced, pinned }) =>
       write(statements, 'noting replaced messages', [
-        ...setState(fetched, DedupeState.fetched),
-        ...setState(replaced, DedupeState.replaced),
+        ...set(pinned, { dedupePinned: true }),
+        ...set(fetched, { dedupeState: DedupeState.fetched }),
+        ...set(replaced, { dedupeState: DedupeState.replaced }),
       ]),
   };
 }

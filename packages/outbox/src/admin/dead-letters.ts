@@ -6,6 +6,7 @@ import { sql } from '../sql.gen.js';
 import type { EventDatabase } from '../database/event-database.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import type { DeadMessage } from '../store-contracts/admin-types.js';
+import { deleteDedupeKey } from '../publish/dedupe-keys.js';
 
 /** Options of {@link listDead}. */
 export interface ListDeadOptions {
@@ -114,20 +115,25 @@ export async function discardDead(
   if (hasStores(connection)) return storesOf(connection).admin.discardDead(idsOption(ids));
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
-  if (dialect !== 'postgres') return takeDead(connection, wanted, () => Promise.resolve());
+  if (dialect !== 'postgres') return takeDead(connection, wanted, (tx, _place, dead) => forget(tx, dead));
   const { rows } = await withSchema('outboxSchema', () =>
-    ours(connection).query<{ discarded: unknown }>(sql['discard.postgres'], [wanted]),
+    ours(connection).query<DeadColumns>(sql['discard.postgres'], [wanted]),
   );
-  return Number(rows[0]?.discarded ?? 0);
+  for (const dead of rows) await forget(ours(connection), dead);
+  return rows.length;
+}
+
+function forget(connection: SqlConnection<Dialect>, { topic, id, headers }: DeadColumns): Promise<void> {
+  return deleteDedupeKey(connection, textOf(topic), textOf(id), headers);
 }
 
 type Place = readonly [partition: number, seq: number, id: string];
 
-/** Removes dead messages and lets their keys go on, after `keep` has had each of them. Returns how many there were. */
+/** Removes dead messages and lets their keys go on, after `each` has had them. Returns how many there were. */
 async function takeDead(
   connection: SqlConnection<Dialect>,
   ids: readonly string[],
-  keep: (tx: SqlConnection<Dialect>, place: Place) => Promise<void>,
+  each: (tx: SqlConnection<Dialect>, place: Place, dead: DeadColumns) => Promise<void>,
 ): Promise<number> {
   let taken = 0;
   for (const id of new Set(ids))
@@ -135,13 +141,14 @@ async function takeDead(
       const { rows } = await withSchema('outboxSchema', () =>
         runPlain<DeadColumns>(
           tx,
-          'select `partition`, seq, topic, `key` from outbox_dead where id = ? order by `partition`, seq {lock}',
+          'select `partition`, seq, id, topic, `key`, headers from outbox_dead where id = ? order by `partition`, seq {lock}',
           [id],
         ),
       );
-      for (const { partition, seq, topic, key } of rows) {
+      for (const dead of rows) {
+        const { partition, seq, topic, key } = dead;
         const place: Place = [Number(partition), Number(seq), id];
-        await keep(tx, place);
+        await each(tx, place, dead);
         await runPlain(tx, 'delete from outbox_dead where `partition` = ? and seq = ? and id = ?', place);
         await runPlain(tx, 'delete from outbox_key_block where `partition` = ? and topic = ? and `key` = ?', [
           partition,

@@ -1,7 +1,9 @@
 import {
   type Dialect,
+  isUndefinedTable,
   type SqlConnection,
   type SqlResult,
+  sqlStateOf,
   type SqlTransaction,
   toSafeInteger,
 } from '@quorate/sql';
@@ -61,4 +63,11 @@ export async function lockHeld(
   return new Set(
     rows.flatMap(({ partition, fence }) => (leases.get(partition) === String(fence) ? [partition] : [])),
   );
+}
+
+/** Whether a statement named a table or a column that a missing migration would add. */
+export function lacksMigration(error: unknown): boolean {
+  if (isUndefinedTable(error) || ['42703', '42S22'].includes(sqlStateOf(error) ?? '')) return true;
+  // SQLite has no code for it.
+  return /no such column|has no column named/.test(String(error));
 }

@@ -145,6 +145,11 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: [],
         },
       },
+      {
+        id: 15,
+        name: 'busy dedupe keys',
+        sql: { postgres: sql['outbox-15'], mysql: sql['outbox-15.mysql'], sqlite: sql['outbox-15'] },
+      },
     ],
   };
 }

@@ -3,6 +3,7 @@ import {
   choiceOption,
   describeError,
   identifierOption,
+  integerOption,
   InvalidOptionError,
   numberOption,
   type Runtime,
@@ -53,6 +54,12 @@ export type OutgoingMessage<T extends object = Topics> = {
      * @defaultValue replaces nothing
      */
     readonly dedupeKey?: string | undefined;
+    /**
+     * The longest wait of a debounce, in milliseconds. However often the message is replaced, its replacement is due this long
+     * after the first one was published. It needs `dedupeKey` and `deliverAt`.
+     * @defaultValue no limit
+     */
+    readonly maxDelayMs?: number | undefined;
     /**
      * Identifies the message forever: an inbox lets each id take effect once. 1 to 255 bytes.
      * @defaultValue a UUID of version 7
@@ -109,10 +116,14 @@ export interface MessageRow {
   /** Milliseconds since the Unix epoch; undefined for at once. */
   readonly deliverAt: number | undefined;
   readonly dedupeKey?: string | undefined;
+  /** The end of its debounce, in milliseconds since the Unix epoch. */
+  readonly latestAt?: number | undefined;
 }
 
 /** The header that carries a message's dedupe key. */
 export const DEDUPE_HEADER = 'dedupe-key';
+/** A random text that tells such a message from others to which the user has given the same id. */
+export const DEDUPE_NONCE_HEADER = 'dedupe-nonce';
 
 const PRIORITIES: Readonly<Record<Priority, number>> = { high: 1, normal: 0, low: -1 };
 
@@ -141,6 +152,7 @@ export function toRow(
       ...commonHeaders,
       ...checkHeaders(`${at}.headers`, message.headers ?? {}),
       ...(dedupeKey !== undefined && { [DEDUPE_HEADER]: dedupeKey }),
+      ...(dedupeKey !== undefined && message.id !== undefined && { [DEDUPE_NONCE_HEADER]: uuid7(runtime) }),
     },
     bounds.maxHeaderBytes,
   );
@@ -156,7 +168,22 @@ export function toRow(
     priority: PRIORITIES[choiceOption(`${at}.priority`, priority, ['high', 'normal', 'low'])],
     deliverAt: dueTimeOf(message, at, runtime),
     dedupeKey,
+    latestAt: endOfDebounce(message, at, runtime),
   };
+}
+
+function endOfDebounce(
+  { maxDelayMs, dedupeKey, deliverAt }: OutgoingMessage,
+  at: string,
+  runtime: Pick<Runtime, 'now'>,
+): number | undefined {
+  if (maxDelayMs === undefined) return undefined;
+  if (dedupeKey === undefined || deliverAt === undefined)
+    throw new InvalidOptionError(`${at}.maxDelayMs`, maxDelayMs, 'used with dedupeKey and deliverAt');
+  return Math.min(
+    LAST_TIME,
+    Math.ceil(runtime.now()) + integerOption(`${at}.maxDelayMs`, maxDelayMs, { min: 1 }),
+  );
 }
 
 /** Later times are mistakes, such as microseconds for milliseconds. */

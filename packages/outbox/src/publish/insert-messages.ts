@@ -1,16 +1,9 @@
-import {
-  type Dialect,
-  isUndefinedTable,
-  type SqlResult,
-  type SqlRow,
-  sqlStateOf,
-  type SqlTransaction,
-} from '@quorate/sql';
+import { type Dialect, type SqlResult, type SqlRow, sqlStateOf, type SqlTransaction } from '@quorate/sql';
 import { channelOf, hintAfterCommitOf, type Hints } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
 import { CHANNEL, Hint } from '../messages/hints.js';
 import type { MessageRow } from '../messages/message.js';
-import { runPlain } from '../database/plain-sql.js';
+import { lacksMigration, runPlain } from '../database/plain-sql.js';
 import { insertDedupeKeys } from './dedupe-keys.js';
 import { hashesToLock, lockKeysInMysql } from './key-locks.js';
 import { sql } from '../sql.gen.js';
@@ -46,7 +39,7 @@ export async function insertMessages(
     }
     await insertDedupeKeys(tx, rows);
   } catch (error) {
-    if (!isUndefinedTable(error) && !NOT_MIGRATED.has(sqlStateOf(error))) throw error;
+    if (!lacksMigration(error) && !NOT_MIGRATED.has(sqlStateOf(error))) throw error;
     throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
       cause: error,
     });

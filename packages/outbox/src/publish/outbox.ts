@@ -43,6 +43,7 @@ import { delayCheck, unknownFieldCheck } from './unknown-fields.js';
 import { sendSpan } from '../messages/spans.js';
 import type { OutboxStatus } from '../store-contracts/admin-types.js';
 import { readStatus } from './status.js';
+import { debounceEndInSql, limitDebounces } from './dedupe-keys.js';
 
 /** Options of {@link createOutbox}. `onError` or `logger` is told once of each field of a message that `publish` does not know. */
 export interface OutboxOptions<T extends object = Topics> extends ErrorReportOptions {
@@ -235,6 +236,8 @@ export function createOutbox(
             rows.push(row);
             if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));
           }
+          if (rows.some(({ latestAt }) => latestAt !== undefined))
+            rows = await limitDebounces((hash) => store.debounceEnd(tx, hash), rows);
           if (numbered) rows = await numberMessages((...args) => store.count(tx, ...args), rows, runtime);
           await store.insert(tx, route === undefined ? rows : rows.flatMap(route), order === 'commit');
           onPublish?.();
@@ -269,6 +272,7 @@ function sqlStore(
     keep: () => undefined,
     arrived: ({ payload }) => JSON.parse(payload) as unknown,
     count: countInSql,
+    debounceEnd: debounceEndInSql,
     insert: (tx, rows, inCommitOrder) =>
       slot === undefined ? insertMessages(tx, rows, inCommitOrder, hints) : emitMessages(tx, slot, rows),
   };

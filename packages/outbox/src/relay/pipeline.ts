@@ -15,6 +15,7 @@ import type { RelayStores } from '../store-contracts/relay-stores.js';
 import { Courier, type NextPage } from './delivery/courier.js';
 import { CrashWatch } from './delivery/crash-watch.js';
 import { forgetDedupeKeys, markReplaced } from './delivery/dedupe.js';
+import { reportRepeatedId } from './delivery/repeated-ids.js';
 import { type Hold, LeaseKeeper } from './leases/leases.js';
 import { LimitedTopics } from './limits/limited-topics.js';
 import type { RelaySettings } from './options/relay-options.js';
@@ -167,7 +168,10 @@ export class Pipeline<T extends object> {
   /** Counts the messages that are still ours as in flight, and groups them into calls. */
   #admit(page: readonly Fetched<T>[], holds: readonly Hold[]): (readonly Fetched<T>[])[] {
     if (this.courier.isClosing || this.pauses.isRelayPaused) return [];
-    return this.inFlight.admit(this.leases.adopt(page, holds));
+    const { shape, failures } = this.settings;
+    const calls = this.inFlight.admit(this.leases.adopt(page, holds));
+    if (shape.callOf === 'key') for (const call of calls) reportRepeatedId(call, failures.report);
+    return calls;
   }
 
   /** Writes verdicts down: a message is deleted, waits for another attempt, or becomes a dead letter. */
@@ -176,7 +180,7 @@ export class Pipeline<T extends object> {
     const settlement = await this.leases.settle(judged);
     // A message without its row is delivered, so the row stays unless the message has certainly left.
     if (settlement.fenced + settlement.refused.length > 0) return settlement;
-    const gone = judged.filter(({ verdict }) => verdict.do === 'ack' || verdict.do === 'bury');
+    const gone = judged.filter(({ verdict }) => verdict.do === 'ack');
     await forgetDedupeKeys(
       this.stores.dedupe,
       gone.map(({ fetched }) => fetched),

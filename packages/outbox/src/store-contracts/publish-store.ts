@@ -23,6 +23,8 @@ export interface PublishStore<Tx> {
   arrived(row: StoredRow): unknown;
   /** Adds to the counter of `row`'s key. A counter that is new gets the name `series`. */
   count(tx: Tx, row: MessageRow, by: number, series: string): Promise<KeyCounter>;
+  /** The `latestAt` of the newest waiting message of a dedupe key, unless that message is pinned. */
+  debounceEnd(tx: Tx, hash: string): Promise<number | undefined>;
   /** With `inCommitOrder`, the messages of a key get their places in the order of the commits. */
   insert(tx: Tx, rows: readonly StoredRow[], inCommitOrder: boolean): Promise<void>;
 }

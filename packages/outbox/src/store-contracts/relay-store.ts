@@ -6,6 +6,7 @@ import type { ServerHistory } from '../database/history.js';
 import type { Message, Topics } from '../messages/message.js';
 import { parsePayload } from '../messages/payload-json.js';
 import { runPlain, textOf } from '../database/plain-sql.js';
+import type { DedupeRow } from './dedupe-store.js';
 
 /** A message in the hands of a relay. */
 export interface Fetched<T extends object = Topics> extends Deliverable {
@@ -14,6 +15,7 @@ export interface Fetched<T extends object = Topics> extends Deliverable {
   readonly fence: string;
   /** Set if a later message with its dedupe key replaces it. It is acknowledged without being handed over. */
   readonly isReplaced?: true;
+  readonly dedupeRow?: DedupeRow;
   /** Set if its topic has limits. */
   readonly admission?: Admission;
 }

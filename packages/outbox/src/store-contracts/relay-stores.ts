@@ -4,6 +4,7 @@ import type { PausedTopicStore } from './admin-store.js';
 import type { SharedText } from '../crashes/crash-notes.js';
 import type { Claims } from './claims.js';
 import type { Fetched, Leases, RelayStore } from './relay-store.js';
+import type { DedupeStore } from './dedupe-store.js';
 
 /** A partition that has messages of a topic. */
 export interface TopicPlace {
@@ -33,24 +34,6 @@ export interface ParkedKeyStore<T extends object> {
   ): Promise<Fetched<T>[]>;
   /** Blocks the keys of `parked`, after it has ended the blocks of `freed`. */
   change(freed: readonly Fetched<T>[], parked: readonly Parking<T>[]): Promise<void>;
-}
-
-/** The note on a message with a dedupe key. */
-export interface DedupeRow {
-  /** Rises within a dedupe key in the order of publishing. */
-  readonly seq: number;
-  readonly id: string;
-  readonly state: number;
-}
-
-/** The notes on messages with dedupe keys; see `dedupe.ts`. */
-export interface DedupeStore {
-  /** The rows of each hash, the earliest first. */
-  lines(hashes: readonly string[]): Promise<ReadonlyMap<string, readonly DedupeRow[]>>;
-  /** Sets the states of rows that `lines` has returned. */
-  mark(fetched: readonly DedupeRow[], replaced: readonly DedupeRow[]): Promise<void>;
-  /** Deletes the rows of messages that have left the outbox. Absent where a row leaves with its message. */
-  forget?(rows: readonly DedupeRow[]): Promise<void>;
 }
 
 /** A feed of hints that messages were committed. A relay that misses one finds the message with its next poll. */

@@ -1,5 +1,5 @@
 // The statements behind the options of topics, in each dialect. The rules are tested in virtual time, in ../topic-options.test.ts.
-import { RetryAfterError, type TopicMessage } from '@quorate/outbox';
+import { discardDead, RetryAfterError, type TopicMessage } from '@quorate/outbox';
 import { systemRuntime } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
 import { useRelaysOn } from './relay-fixture.js';
@@ -129,6 +129,15 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('options of topics on %s
     expect(await Promise.all(['outbox_message', 'outbox_scheduled', 'outbox_dedupe'].map(count))).toEqual([
       0, 0, 0,
     ]);
+  });
+
+  it('forget the dedupe key of a dead letter that is discarded', async () => {
+    const ids = await fixture.publish({ topic: 'index', dedupeKey: 'doc', payload: 1 });
+    const index = () => Promise.reject(new Error('no'));
+    await fixture.relay({ publish: { index }, maxAttempts: 1, onError: () => undefined }).drain();
+    expect(await count('outbox_dedupe')).toBe(1);
+    expect(await discardDead(fixture.database.db, ids)).toBe(1);
+    expect(await count('outbox_dedupe')).toBe(0);
   });
 
   it.skipIf(dialect === 'sqlite')(

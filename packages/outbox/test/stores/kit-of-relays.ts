@@ -101,6 +101,42 @@ export function publishKit(open: Open): void {
     await stage.publish({ topic: 't', payload: 5, dedupeKey: 'x' });
     expect(await stage.drain()).toEqual([5]);
   });
+
+  it('tells messages with one id and one dedupe key apart', async () => {
+    const stage = await open();
+    await stage.publish(...numbers(4).map((payload) => ({ topic: 't', id: 'x', dedupeKey: 'x', payload })));
+    expect(await stage.drain({ batchSize: 2 })).toEqual([3]);
+  });
+
+  it('drops a redriven dead letter that was replaced, and delivers one that was not', async () => {
+    const stage = await open();
+    const ids = await stage.publish(
+      ...['x', 'y'].map((dedupeKey) => ({ topic: 't', dedupeKey, payload: dedupeKey })),
+    );
+    await stage.relay({ t: () => Promise.reject(new Error('no')) }, { maxAttempts: 1 }).drain();
+    await stage.publish({ topic: 't', dedupeKey: 'x', payload: 'newer' });
+    expect(await stage.drain()).toEqual(['newer']);
+    expect(await redrive(stage.db, ids)).toBe(2);
+    expect(await stage.drain()).toEqual(['y']);
+  });
+
+  it('passes the end of a debounce on to the replacement, and no further', async () => {
+    const stage = await open();
+    const message = {
+      topic: 't',
+      dedupeKey: 'x',
+      deliverAt: systemRuntime.now() + HOUR_MS,
+      maxDelayMs: HOUR_MS,
+    };
+    const earlier = stage.outbox({
+      runtime: { ...systemRuntime, now: () => systemRuntime.now() - 2 * HOUR_MS },
+    });
+    await stage.db.transaction((tx) => earlier.publish(tx, { ...message, payload: 1 }));
+    await stage.publish({ ...message, payload: 2 });
+    expect(await stage.drain()).toEqual([2]);
+    await stage.publish({ ...message, payload: 3 });
+    expect(await stage.drain()).toEqual([]);
+  });
 }
 
 export function relayKit(open: Open): void {

@@ -3,62 +3,99 @@
  *
  * A message is dropped only if the handler of its replacement begins after that was decided. So the handler sees whatever the
  * transaction of the dropped message wrote. When in doubt, as when a row is missing, a message is delivered.
+ *
+ * A replacement joins the end of the queue, where it could be replaced again, without end. So a message that is dropped at its
+ * turn pins its replacement, if that is due. A pinned message gives way only to a later one that is delivered.
  */
-import { DEDUPE_HEADER } from '../../messages/message.js';
-import { dedupeHash, DedupeState } from '../../publish/dedupe-keys.js';
+import { dedupeNameOf, DedupeState } from '../../publish/dedupe-keys.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
-import type { DedupeRow, DedupeStore } from '../../store-contracts/relay-stores.js';
+import type { DedupeMarks, DedupeRow, DedupeStore } from '../../store-contracts/dedupe-store.js';
 
-/** Returns the page with `isReplaced` set. It sends no statement unless a message has a dedupe key. */
-export async function markReplaced<T extends object>(
+/** The rows of one dedupe key that are not replaced, the earliest first. */
+type Line = readonly DedupeRow[];
+
+/** Sets `isReplaced` in messages whose turn has come. It sends no statement unless a message has a dedupe key. */
+export function markReplaced<T extends object>(
   store: DedupeStore,
   page: Fetched<T>[],
 ): Promise<Fetched<T>[]> {
-  if (!page.some(hasDedupeKey)) return page;
-  const lines = await store.lines(hashesOf(page));
-  const fetchedRows: DedupeRow[] = [];
-  const replacedRows: DedupeRow[] = [];
-  const marked = page.map((fetched) => {
-    const line = lines.get(hashOf(fetched)) ?? [];
-    const own = line.findLast(({ id }) => id === fetched.message.id);
-    if (own === undefined) return fetched;
-    const hasSuccessor = line.some(({ seq, state }) => seq > own.seq && state === DedupeState.waiting);
-    if (own.state === DedupeState.replaced || hasSuccessor) {
-      if (own.state !== DedupeState.replaced) replacedRows.push(own);
-      return { ...fetched, isReplaced: true as const };
-    }
-    if (own.state === DedupeState.waiting) fetchedRows.push(own);
-    // Earlier messages may be due later, when this one is gone.
-    for (const row of line)
-      if (row.seq < own.seq && row.state !== DedupeState.replaced) replacedRows.push(row);
-    return fetched;
+  return mark(store, page, (line, inPage) => {
+    const newest = line.findLast(isWaiting);
+    const delivered = line.findLast(
+      (row) =>
+        inPage.has(row) && (!isBefore(row, newest) || (row.isPinned && inPage.get(row)?.attempts === 0)),
+    );
+    const replaced = line.filter(
+      (row) =>
+        row !== delivered &&
+        (isBefore(row, delivered) || (isBefore(row, newest) && (!row.isPinned || inPage.has(row)))),
+    );
+    return {
+      replaced,
+      fetched: delivered !== undefined && isWaiting(delivered) ? [delivered] : [],
+      pinned: replaced.length > 0 && newest?.isDue === true && !newest.isPinned ? [newest] : [],
+    };
   });
-  if (fetchedRows.length + replacedRows.length > 0) await store.mark(fetchedRows, replacedRows);
-  return marked;
 }
 
-/** Deletes the rows of messages that have left the outbox. */
+/** The same for messages that have yet to wait for a limit. The first due message of a dedupe key stays, to hold its place. */
+export function thinOut<T extends object>(store: DedupeStore, page: Fetched<T>[]): Promise<Fetched<T>[]> {
+  return mark(store, page, (line) => {
+    const [first, newest] = [line.find((row) => isWaiting(row) && row.isDue), line.findLast(isWaiting)];
+    const replaced = line.filter((row) => row !== first && !row.isPinned && isBefore(row, newest));
+    return { replaced, fetched: [], pinned: [] };
+  });
+}
+
+/** Deletes the rows of messages that have left the outbox. A dead letter keeps its row, so that it can still be replaced. */
 export async function forgetDedupeKeys<T extends object>(
   store: DedupeStore,
   gone: readonly Fetched<T>[],
 ): Promise<void> {
-  if (store.forget === undefined || !gone.some(hasDedupeKey)) return;
-  const lines = await store.lines(hashesOf(gone));
-  const rows = gone.flatMap(
-    (fetched) => lines.get(hashOf(fetched))?.find(({ id }) => id === fetched.message.id) ?? [],
+  const rows = gone.flatMap(({ dedupeRow }) => dedupeRow ?? []);
+  if (rows.length > 0) await store.forget?.(rows);
+}
+
+/** Reads the rows of a page, and writes what `decide` makes of each line that has a message in the page. */
+async function mark<T extends object>(
+  store: DedupeStore,
+  page: Fetched<T>[],
+  decide: (line: Line, inPage: ReadonlyMap<DedupeRow | undefined, Fetched<T>>) => DedupeMarks,
+): Promise<Fetched<T>[]> {
+  const names = page.map(({ topic, message, isReplaced }) =>
+    isReplaced ? undefined : dedupeNameOf(topic, message.id, message.headers),
   );
-  if (rows.length > 0) await store.forget(rows);
+  const wanted = names.filter((name) => name !== undefined);
+  if (wanted.length === 0) return page;
+  const rows = await store.read(wanted);
+  const byName = new Map(rows.map((row) => [row.token || row.hash + row.id, row]));
+  const own = names.map((name) => name && (byName.get(name.token) ?? byName.get(name.hash + name.id)));
+  const inPage = new Map(page.map((fetched, at) => [own[at], fetched]));
+  const decisions = linesOf(rows)
+    .filter((line) => line.some((row) => inPage.has(row)))
+    .map((line) => decide(line, inPage));
+  const all = (kind: keyof DedupeMarks): DedupeRow[] => decisions.flatMap((marks) => marks[kind]);
+  const marks = { fetched: all('fetched'), replaced: all('replaced'), pinned: all('pinned') };
+  if (Object.values(marks).some(({ length }) => length > 0)) await store.mark(marks);
+  const replaced = new Set(marks.replaced);
+  return page.map((fetched, at) => {
+    const dedupeRow = own[at];
+    if (dedupeRow === undefined) return fetched;
+    const isReplaced = dedupeRow.state === DedupeState.replaced || replaced.has(dedupeRow);
+    return { ...fetched, dedupeRow, ...(isReplaced && { isReplaced }) };
+  });
 }
 
-function hasDedupeKey<T extends object>({ message }: Fetched<T>): boolean {
-  // A row that was written by SQL may have anything for its headers.
-  return typeof (message.headers as Record<string, unknown> | null)?.[DEDUPE_HEADER] === 'string';
+function linesOf(rows: readonly DedupeRow[]): Line[] {
+  const lines = new Map(rows.map(({ hash }) => [hash, [] as DedupeRow[]]));
+  for (const row of rows) if (row.state !== DedupeState.replaced) lines.get(row.hash)?.push(row);
+  return [...lines.values()];
 }
 
-function hashOf<T extends object>(fetched: Fetched<T>): string {
-  return hasDedupeKey(fetched) ? dedupeHash(fetched.topic, fetched.message.headers[DEDUPE_HEADER] ?? '') : '';
+function isWaiting({ state }: DedupeRow): boolean {
+  return state === DedupeState.waiting;
 }
 
-function hashesOf<T extends object>(messages: readonly Fetched<T>[]): string[] {
-  return [...new Set(messages.filter(hasDedupeKey).map(hashOf))];
+function isBefore(row: DedupeRow, other: DedupeRow | undefined): boolean {
+  return other !== undefined && row.seq < other.seq;
 }

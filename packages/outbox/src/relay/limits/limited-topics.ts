@@ -21,7 +21,7 @@ import { type Bucket, bucketsOf, Limiter, Permit } from '@quorate/sql/internal';
 import type { InFlight } from '../../core/delivery.js';
 import { OutboxError } from '../../errors.js';
 import { BACKED_UP_MS, type Courier } from '../delivery/courier.js';
-import { markReplaced } from '../delivery/dedupe.js';
+import { markReplaced, thinOut } from '../delivery/dedupe.js';
 import { type Hold, leasesOf } from '../leases/leases.js';
 import type { PageReader } from '../reading/page-reader.js';
 import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from '../reading/pages.js';
@@ -240,14 +240,17 @@ export class LimitedTopics<T extends object> {
     let passed: readonly Fetched<T>[] = [];
     try {
       await this.#parkedKeys.change(sorted.unparked, sorted.toPark);
+      sorted.admitted = await markReplaced(this.#host.stores.dedupe, sorted.admitted);
       signal.throwIfAborted();
       passed = await this.#host.handOver(sorted.admitted, holds);
     } finally {
-      for (const fetched of sorted.admitted) if (!passed.includes(fetched)) fetched.admission?.cancel();
+      for (const fetched of sorted.admitted)
+        if (fetched.isReplaced || !passed.includes(fetched)) fetched.admission?.cancel();
     }
     if (passed.length > 0) lane.turn = ++this.#turns;
     lane.isParking = sorted.toPark.length > 0;
-    lane.lastPartition = passed.at(-1)?.partition ?? lane.lastPartition;
+    // Dropping a replaced message does not use up the turn of its partition.
+    lane.lastPartition = passed.findLast(({ isReplaced }) => !isReplaced)?.partition ?? lane.lastPartition;
     return (
       passed.length > 0 || lane.isParking || (lane.closed === undefined && this.#dueBuckets(lane).length > 0)
     );
@@ -270,7 +273,8 @@ export class LimitedTopics<T extends object> {
     for (const parkedFor of this.#dueBuckets(lane).slice(0, MOST.parkedLimits)) {
       if (candidates.length >= most) break;
       const rows = await this.#parkedKeys.read(lane.topic, parkedFor, partitions, each, leasesOf(holds));
-      const free = rows.filter(({ keyHash }) => !busyKeys.has(keyHash));
+      const idle = rows.filter(({ keyHash }) => !busyKeys.has(keyHash));
+      const free = await thinOut(this.#host.stores.dedupe, idle);
       candidates.push(...free.map((fetched) => ({ fetched, parkedFor })));
       // It goes to the end of the map, so that the limits take turns.
       lane.parked.delete(parkedFor);
@@ -304,7 +308,13 @@ export class LimitedTopics<T extends object> {
     const begunAt = runtime.monotonic();
     if (begunAt < lane.searchAt) return [];
     const limit = lane.isParking ? Math.max(most, batchSize) : most;
-    const page = await this.#host.pages.read({ limit, topic: lane.topic, withoutTopics: [] }, holds);
+    const { pages, stores } = this.#host;
+    const read = async (rows: number): Promise<Fetched<T>[]> =>
+      thinOut(stores.dedupe, await pages.read({ limit: rows, topic: lane.topic, withoutTopics: [] }, holds));
+    let page = await read(limit);
+    // Replaced messages need no permit, and must leave faster than they come.
+    if (page.length === limit && limit < batchSize && page.some(({ isReplaced }) => isReplaced))
+      page = await read(batchSize);
     const now = runtime.monotonic();
     // A page that is not full has passed over all blocked keys, of which there may be many.
     const mayBeSlow = page.length === 0 || topic.limits.some(({ key }) => key !== undefined);
@@ -329,13 +339,9 @@ export class LimitedTopics<T extends object> {
       if (parkedFor !== undefined) sorted.unparked.push(fetched);
       sorted.toPark.push({ fetched, bucketId, forMs: this.#nextBlockMs() });
     };
-    const marked = await markReplaced(
-      this.#host.stores.dedupe,
-      candidates.map(({ fetched }) => fetched),
-    );
     const asking: (Candidate<T> & { readonly buckets: readonly Bucket[] })[] = [];
-    for (const [index, fetched] of marked.entries()) {
-      const candidate = { ...candidates[index], fetched };
+    for (const candidate of candidates) {
+      const { fetched } = candidate;
       try {
         const buckets = fetched.isReplaced === true ? [] : bucketsOf(limits, fetched.message);
         // A new message joins the end of the line of its key.
@@ -438,12 +444,14 @@ function newLane(topic: string): Lane {
   };
 }
 
+/** The first message of each key that needs a handler, and all that are replaced. */
 function firstOfEachKey<T extends object>(candidates: readonly Candidate<T>[]): Candidate<T>[] {
-  const first = new Map<number, Candidate<T>>();
+  const first = new Map<number | string, Candidate<T>>();
   for (const candidate of candidates) {
-    const { keyHash } = candidate.fetched;
+    const { keyHash, seq, isReplaced } = candidate.fetched;
+    const name = isReplaced ? `${keyHash} ${seq}` : keyHash;
     // A block that has just ended shows its key in both reads.
-    if (!first.has(keyHash)) first.set(keyHash, candidate);
+    if (!first.has(name)) first.set(name, candidate);
   }
   return [...first.values()];
 }

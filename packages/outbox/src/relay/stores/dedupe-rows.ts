@@ -1,60 +1,94 @@
-/** The table of dedupe keys; see `dedupe.ts`. */
+/** The table of dedupe keys; see `delivery/dedupe.ts`. */
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { inPowersOfTwo, unprepared } from '@quorate/sql/internal';
-import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
+import { runPlain, textOf } from '../../database/plain-sql.js';
 import { DedupeState } from '../../publish/dedupe-keys.js';
-import type { DedupeRow, DedupeStore } from '../../store-contracts/relay-stores.js';
+import type { DedupeName, DedupeRow, DedupeStore } from '../../store-contracts/dedupe-store.js';
+
+type Columns = Record<keyof DedupeName, string | Uint8Array> &
+  Record<'seq' | 'state' | 'due' | 'pinned', unknown>;
+
+const COLUMNS = 'seq, hash, id, token, state, pinned, case when due_at <= {now} then 1 else 0 end as due';
 
 /** The rows of a database. */
 export function sqlDedupe(db: SqlDatabase<Dialect>): DedupeStore {
   return {
-    lines: (hashes) => readLines(db, hashes),
-    mark: (fetched, replaced) =>
+    read: (messages) => read(db, messages),
+    mark: ({ fetched, replaced, pinned }) =>
       db.transaction(async (tx) => {
-        await change(tx, fetched, DedupeState.fetched);
-        await change(tx, replaced, DedupeState.replaced);
+        await change(tx, replaced, `state = ${DedupeState.replaced}`);
+        await change(tx, fetched, `state = ${DedupeState.fetched}`);
+        await change(tx, pinned, 'pinned = 1');
       }),
     forget: (rows) => db.transaction((tx) => change(tx, rows, 'deleted')),
   };
 }
 
-async function readLines(
-  db: SqlDatabase<Dialect>,
-  hashes: readonly string[],
-): Promise<Map<string, DedupeRow[]>> {
-  const lines = new Map(hashes.map((hash) => [hash, [] as DedupeRow[]]));
-  for (const some of inPowersOfTwo(hashes)) {
-    const { rows } = await runPlain<
-      Record<'hash' | 'id', string | Uint8Array> & Record<'seq' | 'state', unknown>
-    >(
-      unprepared(db),
-      `select seq, hash, id, state from outbox_dedupe where hash in (${some.map(() => '?').join()}) order by seq`,
-      some,
-    );
-    for (const { seq, hash, id, state } of rows)
-      lines.get(textOf(hash))?.push({ seq: Number(seq), id: textOf(id), state: Number(state) });
-  }
-  return lines;
+/** One statement, so that all rows are of one moment. It passes over no replaced rows but those of earlier releases. */
+async function read(db: SqlDatabase<Dialect>, messages: readonly DedupeName[]): Promise<DedupeRow[]> {
+  const { dialect } = db;
+  const among = (column: string, index: string, condition: string): string =>
+    ({
+      postgres: `select found.* from unnest(?::text[]) as wanted (name) cross join lateral
+        (select ${COLUMNS} from outbox_dedupe where ${column} = wanted.name and ${condition} offset 0) as found`,
+      mysql: `select ${COLUMNS} from json_table(?, '$[*]' columns (name varchar(64) path '$')) as wanted
+        straight_join outbox_dedupe force index (${index}) on ${column} = cast(wanted.name as binary) where ${condition}`,
+      sqlite: `select ${COLUMNS} from outbox_dedupe indexed by ${index}
+        where ${column} in (select value from json_each(?)) and ${condition}`,
+    })[dialect];
+  // The sum keeps the planner from choosing the index of states.
+  const isReplaced = `state + 0 = ${DedupeState.replaced}`;
+  const parts = [
+    among('hash', 'outbox_dedupe_state', `state = ${DedupeState.waiting}`),
+    among('hash', 'outbox_dedupe_state', `state = ${DedupeState.fetched}`),
+    among('hash', 'outbox_dedupe_token', `token = '' and ${isReplaced}`),
+    among('token', 'outbox_dedupe_token', isReplaced),
+  ];
+  const hashes = asList(
+    dialect,
+    messages.map(({ hash }) => hash),
+  );
+  const tokens = asList(
+    dialect,
+    messages.map(({ token }) => token),
+  );
+  const { rows } = await runPlain<Columns>(db, `${parts.join(' union all ')} order by seq`, [
+    hashes,
+    hashes,
+    hashes,
+    tokens,
+  ]);
+  return rows.map((row) => ({
+    hash: textOf(row.hash),
+    id: textOf(row.id),
+    token: textOf(row.token),
+    seq: Number(row.seq),
+    state: Number(row.state),
+    isDue: Number(row.due) === 1,
+    isPinned: Number(row.pinned) === 1,
+  }));
 }
 
-async function change(
-  tx: SqlTransaction<Dialect>,
-  rows: readonly DedupeRow[],
-  to: number | 'deleted',
-): Promise<void> {
+/** `to` is an assignment, or `deleted`. */
+async function change(tx: SqlTransaction<Dialect>, rows: readonly DedupeRow[], to: string): Promise<void> {
   if (rows.length === 0) return;
-  const numbers = listOf(rows.map(({ seq }) => seq).sort((a, b) => a - b));
   // With a plain list, MariaDB scans a small table, and waits for each open transaction that has published.
-  const joined = `json_table('[${numbers}]', '$[*]' columns (n bigint path '$')) as wanted
+  const joined = `json_table(?, '$[*]' columns (n bigint path '$')) as wanted
     straight_join outbox_dedupe force index (primary) on seq = wanted.n`;
-  const [table, target, where] =
-    tx.dialect === 'mysql'
-      ? [joined, 'outbox_dedupe', '']
-      : ['outbox_dedupe', '', `where seq in (${numbers})`];
+  const { table, target, where } = {
+    mysql: { table: joined, target: 'outbox_dedupe', where: '' },
+    postgres: { table: 'outbox_dedupe', target: '', where: 'where seq = any (?::bigint[])' },
+    sqlite: { table: 'outbox_dedupe', target: '', where: 'where seq in (select value from json_each(?))' },
+  }[tx.dialect];
+  const numbers = rows.map(({ seq }) => seq).sort((a, b) => a - b);
   await runPlain(
     tx,
-    to === 'deleted'
-      ? `delete ${target} from ${table} ${where}`
-      : `update ${table} set state = ${String(to)} ${where}`,
+    to === 'deleted' ? `delete ${target} from ${table} ${where}` : `update ${table} set ${to} ${where}`,
+    [asList(tx.dialect, numbers)],
   );
+}
+
+/** The different values as one parameter. */
+function asList(dialect: Dialect, values: readonly (string | number)[]): unknown {
+  const different = [...new Set(values)];
+  return dialect === 'postgres' ? different : JSON.stringify(different);
 }

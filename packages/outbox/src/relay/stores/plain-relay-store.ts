@@ -1,17 +1,11 @@
 import { describeError } from '@quorate/runtime';
-import {
-  type Dialect,
-  isUndefinedTable,
-  type SqlDatabase,
-  type SqlResult,
-  type SqlTransaction,
-} from '@quorate/sql';
+import { type Dialect, type SqlDatabase, type SqlResult, type SqlTransaction } from '@quorate/sql';
 import { unprepared } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../../errors.js';
 import { type ServerHistory, HISTORY_SQL } from '../../database/history.js';
 import type { Topics } from '../../messages/message.js';
 import { plainPages } from './plain-pages.js';
-import { listOf, lockHeld, NEVER, runPlain, textOf } from '../../database/plain-sql.js';
+import { lacksMigration, listOf, lockHeld, NEVER, runPlain, textOf } from '../../database/plain-sql.js';
 import { hasEnded, processIdentity } from '../leases/process-identity.js';
 import {
   type Failure,
@@ -49,9 +43,9 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
 
   async check(): Promise<void> {
     try {
-      await this.#query('select 1 from outbox_dedupe limit 1');
+      await this.#query('select token from outbox_dedupe limit 1');
     } catch (error) {
-      if (!isUndefinedTable(error)) throw error;
+      if (!lacksMigration(error)) throw error;
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
         cause: error,
       });

@@ -66,7 +66,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async check(): Promise<void> {
     const { rows } = await this.#query<{ found: unknown }>(
-      `select (to_regclass('outbox_dedupe') is not null and to_regclass('outbox_message_key') is not null)::int as found`,
+      `select (to_regclass('outbox_dedupe_token') is not null and to_regclass('outbox_message_key') is not null)::int as found`,
     );
     if (Number(rows[0]?.found) !== 1)
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version');
