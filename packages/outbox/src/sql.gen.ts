@@ -106,8 +106,8 @@ select * from (
   union all
   select id, 'dead', topic, \`key\`, payload, headers, attempts, reason, created_at from outbox_dead
 ) as found
-where (? = '' or id = ?) and (? = '' or state = ?) and (? = '' or topic = ?) and (? = '' or \`key\` = ?)
-  and (? = '' or instr(payload, ?) > 0)
+where (length(?) = 0 or id = ?) and (length(?) = 0 or hex(state) = hex(?)) and (length(?) = 0 or topic = ?) and (length(?) = 0 or \`key\` = ?)
+  and (length(?) = 0 or instr(payload, ?) > 0)
   and created_at >= {now} - ?
 order by created_at, id
 limit {limit}`,
@@ -273,7 +273,7 @@ order by seq`,
   'list-dead.plain': `-- Parameters: topic twice, then those of the place after which to begin.
 select \`partition\`, seq, id, topic, \`key\`, payload, headers, attempts, reason, created_at, died_at
 from outbox_dead
-where (? = '' or topic = ?) and {behind}
+where (length(?) = 0 or topic = ?) and {behind}
 order by \`partition\`, seq, id
 limit {limit}`,
   'list-dead.postgres': `-- Parameters: topic or null, the place after which to begin, the most rows.

@@ -10,8 +10,8 @@ select * from (
   union all
   select id, 'dead', topic, `key`, payload, headers, attempts, reason, created_at from outbox_dead
 ) as found
-where (? = '' or id = ?) and (? = '' or state = ?) and (? = '' or topic = ?) and (? = '' or `key` = ?)
-  and (? = '' or instr(payload, ?) > 0)
+where (length(?) = 0 or id = ?) and (length(?) = 0 or hex(state) = hex(?)) and (length(?) = 0 or topic = ?) and (length(?) = 0 or `key` = ?)
+  and (length(?) = 0 or instr(payload, ?) > 0)
   and created_at >= {now} - ?
 order by created_at, id
 limit {limit}
