@@ -61,6 +61,8 @@ function relayStore(db: SqlDatabase<Dialect>) {
 
 async function outbox({ db, inserting }: SqlStage): Promise<Subject> {
   await migrate(db, outboxSchema);
+  // Beyond the numbers of the dead letters below, or a relay would repair the sequence.
+  if (db.dialect === 'postgres') await db.query(`select setval('outbox_message_seq_seq', 10000000)`);
   const [now, later, nowMs] = [inDays(db.dialect, 0), inDays(db.dialect, 9), NOW_MS[db.dialect]];
   const columns = 'id, topic, `key`, payload, headers, priority';
   const message = `concat('m', n), 't', concat('k', n), '1', '{}', 0`;
