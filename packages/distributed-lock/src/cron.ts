@@ -14,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { processWide, settleWithin } from '@quorate/runtime/internal';
+import { processWide, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
 
 /** Options of {@link once}. */
 export interface OnceOptions extends Pick<AcquireOptions, 'leaseMs'> {
@@ -98,6 +98,7 @@ export interface StopJobsOptions extends ErrorReportOptions {
  * in the cause: give it more time, or let it do less at a tick. Idempotent.
  */
 export async function stopJobs(locks: Locks, options: StopJobsOptions = {}): Promise<void> {
+  reportUnknownOptions('stopJobs', options, ['drainMs', 'runtime', 'onError', 'logger']);
   const { runtime = systemRuntime } = options;
   const drainMs = numberOption('drainMs', options.drainMs ?? 5_000);
   const report = errorReporter(runtime, options);

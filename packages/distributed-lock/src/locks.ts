@@ -13,6 +13,7 @@ import {
   Deadlines,
   describeValue,
   drainOption,
+  reportUnknownOptions,
   settleWithin,
   worstHealth,
 } from '@quorate/runtime/internal';
@@ -131,6 +132,19 @@ const READ: Kind = { mode: 'shared', permits: 1, total: 1 };
 
 /** Creates locks on a backend, which they own and close. */
 export function createLocks(backend: LockBackend, options: LocksOptions = {}): Locks {
+  reportUnknownOptions('createLocks', options, [
+    'leaseMs',
+    'renew',
+    'driftRatio',
+    'driftMs',
+    'backoff',
+    'attempts',
+    'overdueMs',
+    'client',
+    'runtime',
+    'onError',
+    'logger',
+  ]);
   return new LocksOverBackend(backend, options);
 }
 

@@ -7,7 +7,7 @@ import type {
 } from '@quorate/distributed-lock';
 import { LockClosedError } from '@quorate/distributed-lock';
 import { type Runtime, systemRuntime, type Timer } from '@quorate/runtime';
-import { Deadlines } from '@quorate/runtime/internal';
+import { Deadlines, reportUnknownOptions } from '@quorate/runtime/internal';
 import { claimKey, LockTable } from './core/lock-table.js';
 
 /** Capabilities of locks in memory, for the clients of one space. */
@@ -101,5 +101,6 @@ export function memoryLockSpace(options: { readonly runtime?: Runtime } = {}): M
 
 /** A backend of a space of its own: mutual exclusion among the callers of one `createLocks`, in this process. */
 export function memoryBackend(options: { readonly runtime?: Runtime } = {}): LockBackend {
+  reportUnknownOptions('memoryBackend', options, ['runtime']);
   return memoryLockSpace(options).backend();
 }

@@ -6,6 +6,7 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { dirname } from 'node:path';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type {
   Entry,
   Index,
@@ -76,6 +77,14 @@ const GROUP_BYTES = { min: 512, max: 256 * MIB };
  * what it said was synced and that a sector is written whole or not at all. See {@link LogStorage} for the rest.
  */
 export function createFileLog(options: FileLogOptions): LogStorage {
+  reportUnknownOptions('createFileLog', options, [
+    'directory',
+    'segmentBytes',
+    'groupBytes',
+    'blockingSync',
+    'runtime',
+    'fileSystem',
+  ]);
   const { directory, runtime = systemRuntime, blockingSync = false } = options;
   if (typeof directory !== 'string' || directory === '') {
     throw new InvalidOptionError('directory', directory, 'the path of a directory');

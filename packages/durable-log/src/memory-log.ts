@@ -1,5 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
-import { shareIdentity } from '@quorate/runtime/internal';
+import { reportUnknownOptions, shareIdentity } from '@quorate/runtime/internal';
 import type {
   Entry,
   Index,
@@ -103,7 +103,9 @@ export interface MemoryLogOptions {
  * order, the same refusals, and over a {@link MemoryMedium} the same crashes. A sync takes one turn of the microtask
  * queue.
  */
-export function createMemoryLog({ medium = createMemoryMedium() }: MemoryLogOptions = {}): LogStorage {
+export function createMemoryLog(options: MemoryLogOptions = {}): LogStorage {
+  reportUnknownOptions('createMemoryLog', options, ['medium']);
+  const { medium = createMemoryMedium() } = options;
   if (!(medium instanceof Medium)) {
     throw new InvalidOptionError('medium', medium, 'what createMemoryMedium() returns');
   }

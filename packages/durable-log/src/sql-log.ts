@@ -16,6 +16,7 @@ import {
   drainOption,
   HealthTracker,
   type Loop,
+  reportUnknownOptions,
   settleWithin,
   worstHealth,
 } from '@quorate/runtime/internal';
@@ -89,6 +90,14 @@ const SNAPSHOTS_PER_EPOCH = 2 ** 20;
  * database no longer has what it had committed, as after a fail-over to a replica that lagged, the write is refused.
  */
 export function createSqlLog(options: SqlLogOptions): LogStorage {
+  reportUnknownOptions('createSqlLog', options, [
+    'database',
+    'name',
+    'timeoutMs',
+    'runtime',
+    'onError',
+    'logger',
+  ]);
   return new SqlLog(options);
 }
 

@@ -18,6 +18,7 @@ import {
   resolveNodes,
   resolveOptions,
 } from '@quorate/hash-ring/internal';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { AnchorBuckets } from './core/anchor-buckets.js';
 
 /** Options of {@link createAnchor}. */
@@ -112,6 +113,7 @@ export class Anchor extends TokenPlacement {
  * nodes than `capacity` throw `PLACEMENT_TOO_LARGE`, now and later.
  */
 export function createAnchor(nodes: Iterable<string | NodeSpec> = [], options: AnchorOptions = {}): Anchor {
+  reportUnknownOptions('createAnchor', options, ['capacity', 'hash', 'seed', 'epoch']);
   const members = resolveNodes(nodes, 'equal');
   const capacity = integerOption(
     'capacity',

@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { KeyStack } from './core/key-stack.js';
 import { boundOf, loadFactorOption, totalWeight } from './partitioned.js';
 import type { Placement, PlacementNode } from '@quorate/hash-ring';
@@ -212,6 +213,7 @@ export class BoundedKeys {
 
 /** Bounded loads over the nodes of a placement of any strategy. */
 export function createBoundedKeys(placement: Placement, options: BoundedKeysOptions = {}): BoundedKeys {
+  reportUnknownOptions('createBoundedKeys', options, ['loadFactor']);
   return new BoundedKeys(placement, loadFactorOption(options.loadFactor));
 }
 

@@ -1,4 +1,5 @@
 import { integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Key, Placement } from './placement.js';
 
 /** Options of {@link cacheHotKeys}. */
@@ -18,6 +19,7 @@ export function cacheHotKeys(
   placement: Placement,
   options: HotKeyOptions = {},
 ): (key: Key) => string | undefined {
+  reportUnknownOptions('cacheHotKeys', options, ['maxKeys']);
   // Uses two generations instead of a list by age: a key found in the older one moves to the newer one, and the older
   // one is dropped when the newer one is full.
   // one is dropped when the younger is full.

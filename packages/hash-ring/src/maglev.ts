@@ -20,6 +20,7 @@ import {
   resolveNodes,
   resolveOptions,
 } from '@quorate/hash-ring/internal';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** Options of {@link createMaglev}. */
 export interface MaglevOptions extends PlacementOptions {
@@ -111,6 +112,7 @@ export class Maglev extends TokenPlacement implements RangedPlacement {
 
 /** Maglev hashing over these nodes. */
 export function createMaglev(nodes: Iterable<string | NodeSpec> = [], options: MaglevOptions = {}): Maglev {
+  reportUnknownOptions('createMaglev', options, ['tableSize', 'hash', 'seed', 'epoch']);
   return new Maglev(
     { ...resolveOptions(options), nodes: resolveNodes(nodes, 'any') },
     options.tableSize ?? DEFAULT_TABLE_SIZE,

@@ -9,6 +9,7 @@ import {
   systemRuntime,
   type Timer,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { Damper, type Settled } from './core/damping.js';
 import { resolveNodes } from './core/members.js';
 import type { NodeSpec, Placement, PlacementChange } from './placement.js';
@@ -310,6 +311,15 @@ export function createMembership<P extends Placement>(
   placement: P,
   options: MembershipOptions = {},
 ): Membership<P> {
+  reportUnknownOptions('createMembership', options, [
+    'joinAfterMs',
+    'leaveAfterMs',
+    'batchMs',
+    'halfLifeMs',
+    'suppressAbove',
+    'reuseBelow',
+    'runtime',
+  ]);
   return new Membership(placement, options);
 }
 

@@ -1,5 +1,5 @@
 import { abortable, functionOption, integerOption, linkSignals, QuorateError } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, reportUnknownOptions } from '@quorate/runtime/internal';
 import { decodeCheckpoint, encodeCheckpoint } from './core/checkpoint.js';
 import type { Move, MovementPlan } from './plan.js';
 
@@ -98,6 +98,7 @@ export async function migrate(
   mover: Mover,
   options: MigrateOptions = {},
 ): Promise<MigrationReport> {
+  reportUnknownOptions('migrate', options, ['concurrency', 'signal', 'onProgress', 'checkpoint']);
   functionOption('mover', mover);
   const concurrency = integerOption('concurrency', options.concurrency ?? 4, { min: 1 });
   const { signal, onProgress, checkpoint } = options;

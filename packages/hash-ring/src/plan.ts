@@ -1,4 +1,5 @@
 import { InvalidOptionError, integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { checksumOf } from './core/plan-checksum.js';
 import { IncompatiblePlacementsError } from './errors.js';
 import { type RangedPlacement, type ReplicaOptions, type TokenRange, TOKENS } from './placement.js';
@@ -76,6 +77,7 @@ export function plan(
   after: RangedPlacement,
   options: PlanOptions = {},
 ): MovementPlan {
+  reportUnknownOptions('plan', options, ['replicas', 'unavailable', 'distinctZones', 'distinctRacks']);
   const replicas = integerOption('replicas', options.replicas ?? 1, { min: 1 });
   requireRanges('before', before);
   requireRanges('after', after);

@@ -16,6 +16,7 @@ import {
   resolveNodes,
   resolveOptions,
 } from '@quorate/hash-ring/internal';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** Options of {@link createRendezvous}. */
 export type RendezvousOptions = PlacementOptions;
@@ -89,6 +90,7 @@ export function createRendezvous(
   nodes: Iterable<string | NodeSpec> = [],
   options: RendezvousOptions = {},
 ): Rendezvous {
+  reportUnknownOptions('createRendezvous', options, ['hash', 'seed', 'epoch']);
   return new Rendezvous({ ...resolveOptions(options), nodes: resolveNodes(nodes, 'any') });
 }
 

@@ -6,6 +6,7 @@ import {
   type Sources,
   type Tone,
 } from '@quorate/inspector';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { SyncHealth } from '@quorate/table-sync';
 import { describeError } from '@quorate/runtime';
 import { askAll, byId } from './sources.js';
@@ -17,6 +18,7 @@ const TONES: Readonly<Record<string, Tone>> = { streaming: 'good', loading: 'bus
  * the lag. It takes the `health` of `startSync`, `followPostgres` or `pgChanges`: `copyPanel({ shop: () => sync.health() })`.
  */
 export function copyPanel(copies: Sources<SyncHealth>, options: SourceOptions = {}): Panel {
+  reportUnknownOptions('copyPanel', options, ['timeoutMs', 'runtime']);
   return listPanel({
     name: 'Copies',
     columns: [

@@ -6,7 +6,7 @@ import {
   subscribeToAllEvents,
   systemRuntime,
 } from '@quorate/runtime';
-import { isError } from '@quorate/runtime/internal';
+import { isError, reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Panel, PanelPage, PageRequest, PanelRow } from './panel.js';
 
 /** Options of {@link eventFeed}. */
@@ -31,6 +31,7 @@ interface FeedEvent {
  * lead, requests, messages and sagas that failed. It hears every channel `quorate:*` of `node:diagnostics_channel`.
  */
 export function eventFeed(options: EventFeedOptions = {}): Panel {
+  reportUnknownOptions('eventFeed', options, ['perChannel', 'runtime']);
   const perChannel = integerOption('perChannel', options.perChannel ?? 100, { min: 1, max: 10_000 });
   const { runtime = systemRuntime } = options;
   const channels = new Map<string, { count: number; readonly events: FeedEvent[] }>();

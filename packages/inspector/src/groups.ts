@@ -1,6 +1,7 @@
 import { type Finding, listPanel, type Panel, type PanelItem, type PanelRow } from '@quorate/inspector';
 import type { Broker, DeadLetter } from '@quorate/brokers';
 import { choiceOption, describeError, errorCode, InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, spellings } from './filters.js';
 import { traceIdOf } from './trace-id.js';
@@ -44,6 +45,7 @@ const MAX_LETTERS = 1_000;
  * ends a group's interest in its topics, and drops what waits for it.
  */
 export function groupPanel(broker: GroupSource, options: GroupPanelOptions = {}): Panel {
+  reportUnknownOptions('groupPanel', options, ['groups']);
   async function known(): Promise<readonly ConsumerGroup[]> {
     const all = options.groups ?? (await broker.groups?.()) ?? [];
     // The dead letters of a group wait in a group of their own.

@@ -1,5 +1,6 @@
 import { type LockEvent, lockEvents, type Locks } from '@quorate/distributed-lock';
 import { listPanel, type Panel, type PanelRow, type SourceOptions } from '@quorate/inspector';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { askAll, byId } from './sources.js';
 
 /** Options of {@link lockPanel}. */
@@ -19,6 +20,7 @@ const MAX_KEYS = 50;
  * any other lock by its whole key.
  */
 export function lockPanel(locks: Pick<Locks, 'inspect'>, options: LockPanelOptions = {}): Panel {
+  reportUnknownOptions('lockPanel', options, ['keys', 'discover', 'timeoutMs', 'runtime']);
   const { keys = [] } = options;
   const held = new Map<string, string>();
   const claimOf = ({ key, owner }: LockEvent): string => `${owner} ${key}`;

@@ -26,6 +26,7 @@ import {
   redrive,
 } from '@quorate/outbox';
 import { choiceOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
 import { pageFromStart } from './panel.js';
@@ -76,6 +77,7 @@ const TABS = ['dead', 'blocked', 'waiting', 'scheduled'] as const;
  * place; `skip` (right `outbox.skip`, the button "delete") deletes it for good, so that its key goes on without it.
  */
 export function outboxPanel(db: Database, options: { readonly runtime?: Runtime } = {}): Panel {
+  reportUnknownOptions('outboxPanel', options, ['runtime']);
   const { runtime = systemRuntime } = options;
   const status = (): Promise<OutboxStatus> =>
     'quorateEvents' in db ? createOutbox({ db }).status(db) : createOutbox().status(db);

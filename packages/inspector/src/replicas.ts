@@ -1,6 +1,7 @@
 import { inspect } from 'node:util';
 import { listPanel, type Panel, type PanelRow, type SourceOptions, type Sources } from '@quorate/inspector';
 import type { PrimaryStatus } from '@quorate/replication-adapters';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { askAll, byId } from './sources.js';
 
 /**
@@ -8,6 +9,7 @@ import { askAll, byId } from './sources.js';
  * is among `nodes`, all its replicas are listed. `replicaPanel({ a: () => node.status() })`.
  */
 export function replicaPanel(nodes: Sources<PrimaryStatus>, options: SourceOptions = {}): Panel {
+  reportUnknownOptions('replicaPanel', options, ['timeoutMs', 'runtime']);
   return listPanel({
     name: 'Replicas',
     columns: ['node', 'role', 'epoch', 'seq', 'commit', 'lag, entries', 'lag, ms', 'trouble'],

@@ -1,5 +1,6 @@
 import { balance, plan, type RangedPlacement, TOKENS } from '@quorate/hash-ring';
 import { listPanel, type Panel, type PanelRow } from '@quorate/inspector';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** Options of {@link ringPanel}. */
 export interface RingPanelOptions {
@@ -11,7 +12,9 @@ export interface RingPanelOptions {
  * A panel of the placement that `current` returns: each node's share of the keys, its load, and the keys that it gained and gave
  * up between the last two placements that the panel has seen. It looks when it is made, and while somebody watches.
  */
-export function ringPanel(current: () => RangedPlacement, { load }: RingPanelOptions = {}): Panel {
+export function ringPanel(current: () => RangedPlacement, options: RingPanelOptions = {}): Panel {
+  reportUnknownOptions('ringPanel', options, ['load']);
+  const { load } = options;
   let seen = current();
   let movement: ReturnType<typeof compare> | undefined;
   return listPanel({

@@ -1,4 +1,5 @@
 import { abortable, deferred, functionOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type CausalInbox, type CausalInboxOptions, createCausalInbox } from './core/causal-inbox.js';
 import type { MissingEvents } from './core/dot.js';
 import type { CausalEvent } from './core/causal-event.js';
@@ -41,6 +42,7 @@ export interface CausalReceiverOptions<T> extends CausalInboxOptions {
 
 /** Creates a receiver that continues after `delivered`. */
 export function createCausalReceiver<T>(options: CausalReceiverOptions<T>): CausalReceiver<T> {
+  reportUnknownOptions('createCausalReceiver', options, ['deliver', 'maxBuffered', 'delivered']);
   return new Receiver(options);
 }
 

@@ -1,4 +1,5 @@
 import { integerOption, type Runtime, systemRuntime } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type Hlc, HlcCore, hlcOption } from './core/hlc.js';
 import { type NodeId, nodeOption } from './core/node-id.js';
 import { HlcDriftError } from './errors.js';
@@ -51,6 +52,7 @@ const DEFAULT_MAX_DRIFT_MS = 60_000;
  * @throws {@link HlcDriftError} if `restore` is more than `maxDriftMs` ahead of the wall clock
  */
 export function createHlc(options: HlcOptions & { readonly restore?: Hlc }): HlcClock {
+  reportUnknownOptions('createHlc', options, ['node', 'maxDriftMs', 'runtime', 'restore']);
   const { runtime = systemRuntime, restore } = options;
   const core = createHlcCore(options);
   if (restore !== undefined) {

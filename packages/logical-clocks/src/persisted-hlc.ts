@@ -6,6 +6,7 @@ import {
   systemRuntime,
   type Timer,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type Hlc, type HlcCore, MAX_HLC_LOGICAL, MAX_HLC_WALL } from './core/hlc.js';
 import type { NodeId } from './core/node-id.js';
 import { HlcBoundError, HlcClosedError } from './errors.js';
@@ -73,6 +74,7 @@ export interface PersistedHlcClock extends HlcClock, AsyncDisposable {
  * set back: other nodes would refuse its times. Errors of the store and the signal's reason are passed on.
  */
 export async function openHlc(options: PersistedHlcOptions): Promise<PersistedHlcClock> {
+  reportUnknownOptions('openHlc', options, ['store', 'blockMs', 'runtime', 'signal', 'node', 'maxDriftMs']);
   const { runtime = systemRuntime, store, signal } = options;
   const core = createHlcCore(options);
   const blockMs = integerOption(

@@ -1,4 +1,5 @@
 import { once, type OnceOptions } from '@quorate/distributed-lock/cron';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { guardMethod } from './guarded-method.js';
 
 /** Options of {@link OncePerTick}. */
@@ -28,6 +29,7 @@ export function OncePerTick(
   method: string | symbol,
   descriptor: TypedPropertyDescriptor<() => Promise<void>>,
 ) => void {
+  reportUnknownOptions('OncePerTick', options, ['name', 'atLeastMs', 'leaseMs']);
   return (target, method, descriptor) => {
     const { name = `${target.constructor.name}.${String(method)}`, ...rest } = options;
     guardMethod(target, method, descriptor, (locks, _, run) =>

@@ -6,6 +6,7 @@ import {
   type Topics,
 } from '@quorate/outbox';
 import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** Records what a relay publishes, for the tests of a service. */
 export interface OutboxSpy<T extends object = Topics> {
@@ -31,6 +32,7 @@ export interface OutboxSpy<T extends object = Topics> {
 export function outboxSpy<T extends object = Topics>(
   options: { readonly forward?: PublishBatch<T>; readonly runtime?: Runtime } = {},
 ): OutboxSpy<T> {
+  reportUnknownOptions('outboxSpy', options, ['forward', 'runtime']);
   const { forward, runtime = systemRuntime } = options;
   const messages: Message<T>[] = [];
   const checks = new Set<() => void>();

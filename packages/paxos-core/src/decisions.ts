@@ -8,6 +8,7 @@ import {
   QuorateError,
   sleep,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { NodeId, RequestContext, Transport, Unsubscribe } from '@quorate/transport';
 import { isReachable, nextBallot } from './core/ballot.js';
 import {
@@ -58,6 +59,7 @@ export class UndecidedError extends QuorateError {
  * earlier promises. Rejects with the storage's error if that fails.
  */
 export async function openDecisions(options: DecisionsOptions): Promise<Decisions> {
+  reportUnknownOptions('openDecisions', options, ['transport', 'storage', 'voters', 'channel']);
   const { transport, storage, voters } = options;
   for (const voter of voters) identifierOption('voters', voter);
   if (!voters.includes(transport.self) || new Set(voters).size !== voters.length)

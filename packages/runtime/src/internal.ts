@@ -43,4 +43,4 @@ export { processWide, shareIdentity } from './process-wide.js';
 export { type DrainLimit, limitedDrain } from './scheduling/drain.js';
 export { IdleClock, LONGEST_SLEEP_MS, sleepAfterOption } from './scheduling/idle-clock.js';
 export { detached, inRestoredContext } from './context.js';
-export { reportIgnoredOption } from './errors/ignored-options.js';
+export { reportIgnoredOption, reportUnknownOptions } from './errors/ignored-options.js';

@@ -7,6 +7,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Capabilities,
   type DownReason,
@@ -64,6 +65,7 @@ export interface MemoryNetwork {
 
 /** Creates a network without nodes. Throws `InvalidOptionError` for an invalid option. */
 export function createMemoryNetwork(options: MemoryNetworkOptions = {}): MemoryNetwork {
+  reportUnknownOptions('createMemoryNetwork', options, ['runtime', 'latencyMs', 'maxPayload', 'queueBytes']);
   const { runtime = systemRuntime } = options;
   const latencyMs = numberOption('latencyMs', options.latencyMs ?? 0);
   const maxPayload = integerOption('maxPayload', options.maxPayload ?? 1024 * 1024, { min: 1 });

@@ -5,7 +5,7 @@
  * node asks the other members. A group whose nodes all list each other sends no messages.
  */
 import { sleep } from '@quorate/runtime';
-import { type Loop, startLoop } from '@quorate/runtime/internal';
+import { type Loop, reportUnknownOptions, startLoop } from '@quorate/runtime/internal';
 import type { AddressBook, NodeId, Transport, Unsubscribe } from './contract.js';
 import { fromJson, toJson } from './json.js';
 
@@ -45,6 +45,7 @@ export function shareAddresses(
   transport: Transport,
   options: ShareAddressesOptions,
 ): AddressSharing | undefined {
+  reportUnknownOptions('shareAddresses', options, ['channel', 'members']);
   return transport.addresses && new AddressExchange(transport, transport.addresses, options);
 }
 

@@ -13,7 +13,7 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import { Deadlines, detached, drainOption, isBytes } from '@quorate/runtime/internal';
+import { Deadlines, detached, drainOption, isBytes, reportUnknownOptions } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   DownReason,
@@ -48,6 +48,12 @@ import { InFlight } from './in-flight.js';
  * Throws `InvalidOptionError` for an invalid option.
  */
 export function createTransport(link: Link, options: TransportOptions = {}): Transport & HealthSource {
+  reportUnknownOptions('createTransport', options, [
+    'runtime',
+    'maxConcurrentRequestsPerPeer',
+    'maxWaitingAnswerBytes',
+    'traceparent',
+  ]);
   return new LinkTransport(link, options);
 }
 

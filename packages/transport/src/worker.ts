@@ -11,7 +11,7 @@ import {
   SendWindow,
 } from '@quorate/transport';
 import type { MessagePort } from 'node:worker_threads';
-import { isBytes } from '@quorate/runtime/internal';
+import { isBytes, reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** Options of {@link createPortLink}. */
 export interface PortLinkOptions {
@@ -41,6 +41,7 @@ export interface PortLink extends Link {
 
 /** A link over `node:worker_threads`. Throws `InvalidOptionError` for an invalid option. */
 export function createPortLink(options: PortLinkOptions): PortLink {
+  reportUnknownOptions('createPortLink', options, ['self', 'maxPayload', 'queueBytes']);
   return new WorkerLink(options);
 }
 

@@ -4,6 +4,7 @@
  * @packageDocumentation
  */
 import type { Message, PublishBatch, Topics } from '@quorate/outbox';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** The method of a `Queue` of `bullmq` that the publisher calls. */
 export interface JobQueue {
@@ -26,8 +27,10 @@ export interface BullmqPublisherOptions<T extends object = Topics> {
  */
 export function bullmqPublisher<T extends object = Topics>(
   queue: JobQueue,
-  { job }: BullmqPublisherOptions<T> = {},
+  options: BullmqPublisherOptions<T> = {},
 ): PublishBatch<T> {
+  reportUnknownOptions('bullmqPublisher', options, ['job']);
+  const { job } = options;
   return async (messages) => {
     const jobs = messages.map((message) => ({
       name: message.topic,

@@ -1,5 +1,6 @@
 import type { PublishOutcome, Topics } from '@quorate/outbox';
 import { type Deferred, deferred } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type Broker, type BrokerOptions, createBroker } from '../broker/broker.js';
 import type {
   BrokerDriver,
@@ -28,6 +29,7 @@ interface Group {
  * process is.
  */
 export function memoryBroker<T extends object = Topics>(options: BrokerOptions = {}): Broker<T> {
+  reportUnknownOptions('memoryBroker', options, ['timeoutMs', 'runtime', 'onError', 'logger']);
   return createBroker<T>(new MemoryDriver(), options);
 }
 

@@ -1,5 +1,6 @@
 // The registry as the source of addresses for a link of `@quorate/transport`.
 import { errorReporter, type ErrorReportOptions, systemRuntime } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Naming } from './naming.js';
 
 /** The part of a TCP link of `@quorate/transport` that is used. */
@@ -17,6 +18,7 @@ export function followPeers(
   service: string,
   options: ErrorReportOptions = {},
 ): void {
+  reportUnknownOptions('followPeers', options, ['onError', 'logger']);
   const report = errorReporter(systemRuntime, options);
   let peers = new Map<string, string>();
   const use = (next: Map<string, string>): boolean => {

@@ -1,6 +1,7 @@
 // Service names as hosts, for undici and for every `fetch` that takes a dispatcher.
 import type { Naming, PickOptions } from '@quorate/config-and-naming';
 import type { Dispatcher } from 'undici';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /**
  * Makes a dispatcher of undici 7 that calls services by name: `new Agent().compose(serviceInterceptor(naming))`. Hosts that
@@ -12,6 +13,7 @@ export function serviceInterceptor(
   naming: Pick<Naming, 'acquire'>,
   options: PickOptions = {},
 ): Dispatcher.DispatcherComposeInterceptor {
+  reportUnknownOptions('serviceInterceptor', options, ['zone', 'key', 'strategy']);
   return (dispatch) => (request, handler) => {
     const call =
       request.origin === undefined ? undefined : naming.acquire(new URL(request.origin).hostname, options);

@@ -21,6 +21,7 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import type { Etcd3, IKeyValue, IRangeRequest, ITxnRequest, ITxnResponse } from 'etcd3';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { holdersOf, predecessorOf, type QueuedClaim } from '../core/etcd-queue.js';
 import { KeepAlives } from './keep-alives.js';
 import { Requests } from './requests.js';
@@ -78,6 +79,7 @@ export interface EtcdBackendOptions {
  * a snapshot takes revisions back, unless it bumps them: a client then refuses fences below a revision that it has seen.
  */
 export function etcdBackend(options: EtcdBackendOptions): LockBackend {
+  reportUnknownOptions('etcdBackend', options, ['client', 'prefix', 'timeoutMs', 'runtime']);
   return new EtcdBackend(options);
 }
 

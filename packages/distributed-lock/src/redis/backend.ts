@@ -16,6 +16,7 @@ import {
 } from '@quorate/distributed-lock';
 import { integerOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import type { Reachability, Redis, RedisScript } from '@quorate/runtime/internal/redis';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { assertOpen, clientOption, warnOfEviction } from './client.js';
 import type { NodeRedisClient, RedisClient } from './contract.js';
 import { GrantChannel, type GrantListener } from './grants.js';
@@ -87,6 +88,7 @@ export function redisBackend(
   client: RedisClient | NodeRedisClient,
   options: RedisBackendOptions = {},
 ): LockBackend {
+  reportUnknownOptions('redisBackend', options, ['prefix', 'wait', 'runtime']);
   return new RedisBackend(client, options);
 }
 

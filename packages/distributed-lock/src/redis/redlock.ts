@@ -18,6 +18,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { clientOption } from './client.js';
 import type { NodeRedisClient, RedisServerClient } from './contract.js';
 import { prefixOption } from './options.js';
@@ -80,6 +81,7 @@ export function redlockBackend(
   clients: readonly (RedisServerClient | NodeRedisClient)[],
   options: RedlockOptions = {},
 ): LockBackend {
+  reportUnknownOptions('redlockBackend', options, ['prefix', 'nodeTimeoutMs', 'runtime']);
   return new RedlockBackend(clients, options);
 }
 

@@ -11,7 +11,7 @@ import type {
 import { LockBackendError, LockClosedError } from '@quorate/distributed-lock';
 import type { ReplicatedLog } from '@quorate/replicated-log';
 import { describeError, InvalidOptionError, type Runtime } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, reportUnknownOptions } from '@quorate/runtime/internal';
 import { encodeLockCommand, type LockCommand, MAX_LEASE_MS } from '../core/lock-format.js';
 import { claimKey } from '../core/lock-table.js';
 import { keepLeases, type LeaseKeeper } from './lease-keeper.js';
@@ -76,6 +76,7 @@ const MAX_CALL_MS = 10_000;
  * restart measure it from the beginning again, and without a majority nothing ends and nothing is granted.
  */
 export function replicatedLockSpace(options: ReplicatedLockSpaceOptions): ReplicatedLockSpace {
+  reportUnknownOptions('replicatedLockSpace', options, ['log', 'machine', 'runtime']);
   return new LockSpace(options);
 }
 

@@ -1,4 +1,5 @@
 import type { LockBackend } from '@quorate/distributed-lock';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { SqlDatabase } from '@quorate/sql';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 
@@ -20,5 +21,6 @@ export type { SessionLocksOptions } from './session-locks.js';
  * It takes two statements to acquire and one to release (more under contention), and no connection in between. Waiting claims poll.
  */
 export function leaseRowBackend(db: SqlDatabase, options: LeaseRowsOptions = {}): LockBackend {
+  reportUnknownOptions('leaseRowBackend', options, ['timeoutMs', 'runtime']);
   return leaseRows(db, 'mysql', options);
 }

@@ -10,7 +10,12 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffOptions, describeValue, isPlainObject } from '@quorate/runtime/internal';
+import {
+  backoffOptions,
+  describeValue,
+  isPlainObject,
+  reportUnknownOptions,
+} from '@quorate/runtime/internal';
 import {
   isRetryable,
   quoteIdentifier,
@@ -102,6 +107,16 @@ export async function updateWithVersion<Row extends object = SqlRow>(
   change: (row: Row) => Partial<Row> | undefined | PromiseLike<Partial<Row> | undefined>,
   options: UpdateWithVersionOptions = {},
 ): Promise<UpdateOutcome<Row>> {
+  reportUnknownOptions('updateWithVersion', options, [
+    'idColumn',
+    'versionColumn',
+    'retries',
+    'backoff',
+    'pessimisticAfter',
+    'idleTimeoutMs',
+    'signal',
+    'runtime',
+  ]);
   databaseOption('db', db);
   functionOption('change', change);
   const { signal, runtime = systemRuntime } = options;
@@ -144,6 +159,7 @@ export async function updateWithVersion<Row extends object = SqlRow>(
  * service that speaks both.
  */
 export function leaseRowBackend(db: SqlDatabase, options: LeaseRowsOptions = {}): LockBackend {
+  reportUnknownOptions('leaseRowBackend', options, ['timeoutMs', 'runtime']);
   return leaseRows(db, undefined, options);
 }
 

@@ -1,4 +1,5 @@
 import { type LockBackend, LockBackendError, type LockCapabilities } from '@quorate/distributed-lock';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type SqlConnection, type SqlDatabase, type SqlResult, toSafeInteger } from '@quorate/sql';
 import { checkEngine, engineOf } from '@quorate/sql/internal';
 import { advisoryId } from '../core/advisory-id.js';
@@ -148,6 +149,7 @@ function numbers({ rows }: SqlResult<Result>): (number | undefined)[] {
  * and frees nothing in a statement that does not find its mark.
  */
 export function sessionLockBackend(db: SqlDatabase, options: SessionLocksOptions = {}): LockBackend {
+  reportUnknownOptions('sessionLockBackend', options, ['timeoutMs', 'runtime']);
   const kind = {
     name: 'session-locks',
     dialect: 'postgres',

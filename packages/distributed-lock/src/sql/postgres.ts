@@ -1,4 +1,5 @@
 import type { LockBackend } from '@quorate/distributed-lock';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { SqlDatabase } from '@quorate/sql';
 import { leaseRows, type NotifiedLeaseRowsOptions } from './lease-rows.js';
 
@@ -30,5 +31,6 @@ export { advisoryId } from '../core/advisory-id.js';
  * between. It works through any pooler. With a `listener`, waiting claims are notified when they are granted.
  */
 export function leaseRowBackend(db: SqlDatabase, options: NotifiedLeaseRowsOptions = {}): LockBackend {
+  reportUnknownOptions('leaseRowBackend', options, ['listener', 'timeoutMs', 'runtime']);
   return leaseRows(db, 'postgres', options);
 }

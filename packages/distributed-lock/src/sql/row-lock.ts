@@ -1,4 +1,5 @@
 import { choiceOption, functionOption, integerOption, InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Dialect,
   isDeadlock,
@@ -54,6 +55,7 @@ export async function withRowLock<T, Row extends object = SqlRow>(
   options: RowLockOptions,
   work: (rows: readonly Row[]) => T | PromiseLike<T>,
 ): Promise<T> {
+  reportUnknownOptions('withRowLock', options, ['wait', 'mode', 'orderBy', 'limit']);
   functionOption('work', work);
   return work(await lockRows<Row>(tx, table, where, options));
 }

@@ -1,4 +1,5 @@
 import { numberOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
@@ -16,6 +17,7 @@ export async function countMessages(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: { readonly withinMs?: number | undefined } = {},
 ): Promise<MessageCount[]> {
+  reportUnknownOptions('countMessages', options, ['withinMs']);
   const withinMs =
     options.withinMs === undefined ? undefined : Math.round(numberOption('withinMs', options.withinMs));
   if (hasStores(connection)) return storesOf(connection).admin.countMessages(withinMs);

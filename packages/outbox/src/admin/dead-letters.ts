@@ -1,4 +1,5 @@
 import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
@@ -39,6 +40,7 @@ export async function listDead(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: ListDeadOptions = {},
 ): Promise<DeadMessage[]> {
+  reportUnknownOptions('listDead', options, ['topic', 'after', 'limit']);
   const { after } = options;
   const topic = options.topic === undefined ? undefined : identifierOption('topic', options.topic);
   const partition = after === undefined ? -1 : integerOption('after.partition', after.partition);

@@ -1,4 +1,5 @@
 import { choiceOption, identifierOption, integerOption, numberOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, NEVER, runPlain, textOf } from '../database/plain-sql.js';
@@ -26,6 +27,15 @@ export async function findMessages(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: FindMessagesOptions = {},
 ): Promise<FoundMessage[]> {
+  reportUnknownOptions('findMessages', options, [
+    'id',
+    'state',
+    'topic',
+    'key',
+    'content',
+    'withinMs',
+    'limit',
+  ]);
   const { id, state, topic, key, content } = options;
   for (const [option, value] of Object.entries({ id, topic, key }))
     if (value !== undefined) identifierOption(option, value);

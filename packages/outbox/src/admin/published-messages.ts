@@ -7,6 +7,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { connectionOption, databaseOption, ours, withSchema } from '@quorate/sql/internal';
 import { insertMessages } from '../publish/insert-messages.js';
@@ -38,6 +39,15 @@ export async function findPublished(
   connection: SqlConnection<Dialect> | EventDatabase,
   options: PublishedFilter & { readonly limit?: number | undefined } = {},
 ): Promise<PublishedMessage[]> {
+  reportUnknownOptions('findPublished', options, [
+    'id',
+    'topic',
+    'key',
+    'content',
+    'since',
+    'until',
+    'limit',
+  ]);
   const { limit = 100, ...filter } = options;
   const [choice, most] = [choiceOf(filter), integerOption('limit', limit, { min: 1, max: 10_000 })];
   if (hasStores(connection)) return storesOf(connection).admin.findPublished(choice, most);
@@ -58,6 +68,15 @@ export async function replayPublished(
   db: SqlDatabase<Dialect> | EventDatabase,
   options: PublishedFilter & { readonly runtime?: Runtime },
 ): Promise<number> {
+  reportUnknownOptions('replayPublished', options, [
+    'id',
+    'topic',
+    'key',
+    'content',
+    'since',
+    'until',
+    'runtime',
+  ]);
   const { runtime = systemRuntime, ...filter } = options;
   const choice = choiceOf(filter);
   const pages = hasStores(db)

@@ -1,4 +1,5 @@
 import { integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { MigrationSet } from '@quorate/sql';
 import { LIMIT_TABLE } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
@@ -15,6 +16,7 @@ export const LOCK_CLASS = 0x514f4258;
  * refused, as a migration that was changed. PostgreSQL, MySQL, MariaDB and SQLite.
  */
 export function outboxSchemaWith(options: { readonly partitions: number }): MigrationSet {
+  reportUnknownOptions('outboxSchemaWith', options, ['partitions']);
   const partitions = integerOption('partitions', options.partitions, { min: 1, max: 1_024 });
   const fill = (text: string): string => text.replaceAll('{partitions}', String(partitions));
   return {

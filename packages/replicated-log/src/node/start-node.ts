@@ -1,3 +1,4 @@
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { CoreStatus, Recovered } from '../contract.js';
 import { HardState } from './hard-state.js';
 import { LogNode } from './node.js';
@@ -13,6 +14,25 @@ import { SessionMachine } from '../session-machine.js';
 export async function startNode<M, S extends CoreStatus, R, Q, A>(
   options: NodeOptions<M, S, R, Q, A>,
 ): Promise<ReplicatedLog<R, Q, A, S>> {
+  reportUnknownOptions('startNode', options, [
+    'core',
+    'codec',
+    'transport',
+    'storage',
+    'stateMachine',
+    'channel',
+    'tickMs',
+    'timeoutMs',
+    'snapshotEntries',
+    'snapshotBytes',
+    'keepEntries',
+    'snapshotChunkBytes',
+    'snapshotChunkTimeoutMs',
+    'maxWaiting',
+    'maxWaitingBytes',
+    'onError',
+    'logger',
+  ]);
   const checked = checkNodeOptions(options);
   const { storage, transport } = options;
   const loaded = await storage.load();

@@ -23,3 +23,20 @@ export function reportIgnoredOption(
     platform.warn(error);
   }
 }
+
+/** Fails to compile, and names the missing ones, unless `Name` covers all options. */
+type Complete<Options, Name> = [Exclude<keyof Options, Name>] extends [never]
+  ? unknown
+  : { readonly missing: Exclude<keyof Options, Name> };
+
+/** Gives the process one warning for each option that the function `place` does not have. New functions refuse those with `optionNames`. */
+export function reportUnknownOptions<Options extends object, Name extends keyof Options & string>(
+  place: string,
+  options: Options | undefined,
+  known: readonly Name[] & Complete<Options, NoInfer<Name>>,
+): void {
+  if (typeof options !== 'object') return;
+  for (const [name, value] of Object.entries({ ...options }))
+    if (value !== undefined && !known.includes(name as Name))
+      reportIgnoredOption({}, name, `${place} has no such option, only ${known.join(', ')}`);
+}

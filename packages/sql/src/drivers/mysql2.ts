@@ -1,5 +1,5 @@
 import { asError, deferred, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
-import { isBytes, withDeadline } from '@quorate/runtime/internal';
+import { isBytes, reportUnknownOptions, withDeadline } from '@quorate/runtime/internal';
 import {
   type Dialect,
   adoptTransaction,
@@ -84,6 +84,7 @@ export function mysqlDatabase(
   client: MysqlPool | MysqlConnection | MysqlCallbackClient<MysqlPool | MysqlConnection>,
   options: DatabaseOptions = {},
 ): SqlDatabase {
+  reportUnknownOptions('mysqlDatabase', options, ['runtime', 'schema']);
   const given = withPromises(client);
   const single = !isPool(given);
   const { runtime = systemRuntime } = options;

@@ -18,6 +18,7 @@ import {
   CLOSE_GRACE_MS,
   detached,
   type Loop,
+  reportUnknownOptions,
   settleWithin,
   startLoop,
   type Turn,
@@ -112,6 +113,16 @@ export class ListenUnavailableError extends SqlError {
  * sends itself a notification over a second connection, to find out whether notifications come through at all.
  */
 export function pgListener(pool: PgPool, options: PgListenerOptions = {}): PgListener {
+  reportUnknownOptions('pgListener', options, [
+    'runtime',
+    'pingMs',
+    'timeoutMs',
+    'selfTestMs',
+    'minMs',
+    'maxMs',
+    'onError',
+    'logger',
+  ]);
   return new Listener(pool, options);
 }
 

@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   createDatabase,
   type DatabaseOptions,
@@ -31,6 +32,7 @@ export interface PgliteClient extends PgliteQueryable {
  * not tell them apart: never use it for locks, leaders or queues between instances of a service.
  */
 export function pgliteDatabase(pglite: PgliteClient, options: DatabaseOptions = {}): SqlDatabase {
+  reportUnknownOptions('pgliteDatabase', options, ['runtime', 'schema']);
   if (typeof (pglite as Partial<PgliteClient> | undefined)?.transaction !== 'function') {
     throw new InvalidOptionError('pglite', pglite, 'an instance of PGlite');
   }

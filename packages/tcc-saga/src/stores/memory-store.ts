@@ -1,6 +1,6 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
-import { shareIdentity } from '@quorate/runtime/internal';
+import { reportUnknownOptions, shareIdentity } from '@quorate/runtime/internal';
 import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
@@ -62,6 +62,7 @@ interface Row {
  * It has no transactions, so hooks get no `tx` to write with.
  */
 export function memoryStore(options: { readonly runtime?: Runtime } = {}): MemoryStore {
+  reportUnknownOptions('memoryStore', options, ['runtime']);
   return new MemoryStore(options.runtime ?? systemRuntime);
 }
 

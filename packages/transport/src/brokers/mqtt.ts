@@ -3,7 +3,7 @@
  *
  * @packageDocumentation
  */
-import { processWide } from '@quorate/runtime/internal';
+import { processWide, reportUnknownOptions } from '@quorate/runtime/internal';
 import { Socket } from 'node:net';
 import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
@@ -34,6 +34,7 @@ export interface MqttBusOptions {
  * socket, because it holds some messages back for 40 ms. Do the same at the broker: `set_tcp_nodelay true` in Mosquitto.
  */
 export function mqttBus(client: MqttClientLike, options: MqttBusOptions = {}): Bus {
+  reportUnknownOptions('mqttBus', options, ['maxBytes']);
   return new MqttBus(client, options.maxBytes ?? 2 ** 20);
 }
 

@@ -4,7 +4,14 @@
  * @packageDocumentation
  */
 import { abortable, type Deferred, deferred, onAbort, type Runtime, systemRuntime } from '@quorate/runtime';
-import { isError, type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
+import {
+  isError,
+  type Loop,
+  reportUnknownOptions,
+  settleWithin,
+  startLoop,
+  type Turn,
+} from '@quorate/runtime/internal';
 import type { Bus, BusEvents } from '@quorate/transport';
 
 /** The methods of a channel of `amqplib` that the bus calls. */
@@ -48,6 +55,7 @@ const GOODBYE_MS = 500;
  * them again when they are lost or fall silent. Each node has a queue of its own, which goes with its connection.
  */
 export function rabbitmqBus(connect: () => Promise<AmqpConnection>, options: RabbitmqBusOptions = {}): Bus {
+  reportUnknownOptions('rabbitmqBus', options, ['runtime']);
   return new RabbitmqBus(connect, options.runtime ?? systemRuntime);
 }
 

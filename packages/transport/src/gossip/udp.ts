@@ -2,6 +2,7 @@ import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { parseAddress, splitAddress } from '../tcp/options.js';
 
 /** Carries packets between addresses. Packets may be lost, repeated and overtaken. */
@@ -33,6 +34,7 @@ const MAX_UDP_BYTES = 1_400;
 
 /** Gossip over UDP. `start` rejects if the port is taken. */
 export function udp(options: UdpOptions): Datagrams {
+  reportUnknownOptions('udp', options, ['port', 'host', 'advertise']);
   const port = integerOption('port', options.port, { max: 65_535 });
   const { host = '127.0.0.1', advertise } = options;
   if (advertise !== undefined) parseAddress('advertise', advertise);

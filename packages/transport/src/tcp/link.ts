@@ -10,6 +10,7 @@ import {
   type Runtime,
   type Timer,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { TransportError } from '@quorate/transport';
 import type { Capabilities, DownReason, LinkEvents, LinkPeer, NodeId, SendOutcome } from '../contract.js';
 import { arbitrate, type EndedSession, follows, isArbiter, type RemoteEnd } from '../core/handshake.js';
@@ -67,6 +68,24 @@ interface Peer {
  * ```
  */
 export function createTcpLink(options: TcpLinkOptions): TcpLink {
+  reportUnknownOptions('createTcpLink', options, [
+    'self',
+    'clusterId',
+    'listen',
+    'peers',
+    'auth',
+    'acceptUnknown',
+    'maxPayload',
+    'maxQueueBytes',
+    'connectTimeoutMs',
+    'handshakeTimeoutMs',
+    'heartbeatMs',
+    'heartbeatMisses',
+    'reconnect',
+    'runtime',
+    'onError',
+    'logger',
+  ]);
   return new SocketLink(tcpSettings(options));
 }
 
