@@ -114,6 +114,15 @@ const PARTS: Record<string, (see: See) => unknown> = {
     };
     await closed(createRelay({ db: q.db, publish })).drain();
   },
+  async 'a subscribed topic'(see) {
+    const q = await service({
+      service: 's',
+      broker: closed(memoryBroker()),
+      publishes: ['a'],
+      subscribes: { a: see('subscriber') },
+    });
+    await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'a', payload: 1 }));
+  },
   'the loop of any part, and onError'(see) {
     const turn = see('turn');
     const report = errorReporter(systemRuntime, { onError: see('onError') });

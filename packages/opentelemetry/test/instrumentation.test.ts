@@ -5,8 +5,8 @@ import { createLocks, lockEvents } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
 import { storageEvents } from '@quorate/durable-log';
 import { QuorateInstrumentation } from '@quorate/opentelemetry';
-import { memoryBroker } from '@quorate/brokers';
-import { createOutbox, createRelay, outboxEvents, outboxSchema } from '@quorate/outbox';
+import { createBrokerLink, memoryBroker } from '@quorate/brokers';
+import { createOutbox, createRelay, inboxSchema, outboxEvents, outboxSchema } from '@quorate/outbox';
 import { nodeEvents } from '@quorate/replicated-log';
 import { replicationEvents } from '@quorate/replication-adapters';
 import { deferred, QuorateError, traceHeaders, withSpan } from '@quorate/runtime';
@@ -56,6 +56,27 @@ describe('spans', () => {
     expect(acquire.attributes).toEqual({ 'quorate.lock.backend': 'memory', 'quorate.lock.key': 'stock' });
     await locks.close();
   });
+
+  it.each(['json', 'cloudevents'] as const)(
+    'follow an event to its subscriber, sent as %s',
+    async (format) => {
+      const db = sqliteDatabase(new Database(':memory:'));
+      for (const tables of [outboxSchema, inboxSchema]) await migrate(db, tables);
+      const topics = { publishes: ['placed'], subscribes: { placed: () => undefined } };
+      const link = createBrokerLink({ db, service: 'stock', broker: memoryBroker(), format, ...topics });
+      await using relay = link.createRelay();
+      await relay.drain();
+      await db.transaction((tx) => link.createOutbox().publish(tx, { topic: 'placed', payload: 1 }));
+      await relay.drain();
+      const ofEvent = recorder.spans.filter(({ name }) => name.includes('placed'));
+      expect(ofEvent.map((span) => [span.name, span.spanContext().traceId])).toEqual(
+        ['send placed', 'process placed@broker', 'process placed'].map((name) => [
+          name,
+          traceOf('send placed'),
+        ]),
+      );
+    },
+  );
 
   it('follow a request to the other service and further', async () => {
     const network = createMemoryNetwork();

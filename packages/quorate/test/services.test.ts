@@ -176,6 +176,23 @@ describe('a subscribed topic', () => {
     expect(got).toEqual([1, 'desk', 2, 3]);
   });
 
+  it('shows its dead letter in an inspector that names the service and hides unused parts', async () => {
+    const stock = await subscriber({
+      subscribes: { price: () => Promise.reject(new NonRetryableError('no')) },
+    });
+    await send(await publisher(), [1]);
+    await stock.drain();
+    const token = 'sixteen-characters';
+    const inspector = stock.inspector({ token });
+    const ask = (query: string) =>
+      inspector.fetch(
+        new Request(`http://stock.test/?${query}`, { headers: { authorization: `Bearer ${token}` } }),
+      );
+    expect(await (await ask('frame')).json()).toEqual({ service: 'stock', unused: ['Sagas', 'Jobs'] });
+    const first = await (await ask('overview')).body?.getReader().read();
+    expect(Buffer.from(first?.value as Uint8Array).toString()).toContain('1 dead letter');
+  });
+
   it('keeps its rate limit', async () => {
     const stock = await subscriber({
       subscribes: { price: { handle: collect, rateLimit: { limit: 2, perMs: 60_000 } } },
