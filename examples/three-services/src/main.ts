@@ -1,0 +1,89 @@
+// Starts the servers and the three services, and places three orders for two lamps. One service is killed on the way.
+import assert from 'node:assert/strict';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { compiled, freePorts, freshDatabase, isolated } from '@quorate/testing';
+import { Pool } from 'pg';
+import { retry, systemRuntime } from 'quorate/runtime';
+
+interface Service extends AsyncDisposable {
+  readonly url: string;
+  start(): void;
+  stop(signal: NodeJS.Signals): Promise<void>;
+}
+
+await using redis = await isolated('redis', { settings: { appendonly: 'yes' } });
+
+async function launch(name: string, tables: string): Promise<Service> {
+  const database = await freshDatabase('postgres');
+  const pool = new Pool({ connectionString: database.url });
+  await pool.query(tables).finally(() => pool.end());
+  const port = String((await freePorts(1))[0]);
+  const env = { ...process.env, PORT: port, DATABASE_URL: database.url, REDIS_URL: redis.url };
+  const program = await compiled(join(import.meta.dirname, name, 'server.ts'));
+  let child: ChildProcess | undefined;
+  const service: Service = {
+    url: `http://127.0.0.1:${port}/${name}`,
+    start: () => void (child = spawn(process.execPath, [program], { env, stdio: 'inherit' })),
+    async stop(signal) {
+      if (child?.kill(signal) === true) await once(child, 'exit');
+    },
+    [Symbol.asyncDispose]: () => service.stop('SIGTERM').then(() => database.drop()),
+  };
+  service.start();
+  return service;
+}
+
+/** Waits until a service lists these rows. */
+function expectRows({ url }: Service, rows: readonly object[]): Promise<void> {
+  const check = async (): Promise<void> => assert.deepEqual(await (await fetch(url)).json(), rows);
+  return retry(systemRuntime, check, { attempts: 500, maxMs: 500 });
+}
+
+await using orders = await launch(
+  'orders',
+  `create table orders (id text primary key, item text not null, cents int not null, status text not null)`,
+);
+await using stock = await launch(
+  'stock',
+  `create table stock (item text primary key, units int not null); insert into stock values ('lamp', 2)`,
+);
+await using billing = await launch(
+  'billing',
+  'create table invoice (id text primary key, cents int not null)',
+);
+await Promise.all([
+  expectRows(orders, []),
+  expectRows(stock, [{ item: 'lamp', units: 2 }]),
+  expectRows(billing, []),
+]);
+
+async function order(id: string): Promise<void> {
+  const body = JSON.stringify({ id, item: 'lamp', cents: 4_900 });
+  const answer = await fetch(orders.url, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body,
+  });
+  assert.equal(answer.status, 202);
+}
+
+await order('order-1');
+await stock.stop('SIGKILL');
+console.log('stock was killed; orders still takes orders');
+await order('order-2');
+await order('order-3');
+stock.start();
+
+await expectRows(orders, [
+  { id: 'order-1', status: 'invoiced' },
+  { id: 'order-2', status: 'invoiced' },
+  { id: 'order-3', status: 'sold out' },
+]);
+await expectRows(stock, [{ item: 'lamp', units: 0 }]);
+await expectRows(billing, [
+  { id: 'order-1', cents: 4_900 },
+  { id: 'order-2', cents: 4_900 },
+]);
+console.log('the first two orders have a lamp and an invoice, and the third is sold out');
