@@ -23,6 +23,7 @@ import {
 import type { Etcd3, IKeyValue, IRangeRequest, ITxnRequest, ITxnResponse } from 'etcd3';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { holdersOf, predecessorOf, type QueuedClaim } from '../core/etcd-queue.js';
+import type { EtcdBackendOptions } from './backend-options.js';
 import { KeepAlives } from './keep-alives.js';
 import { Requests } from './requests.js';
 import { deletionWatches, type WatchDeletions } from './streams.js';
@@ -41,23 +42,7 @@ export const etcdCapabilities: LockCapabilities = Object.freeze({
   maxKeyBytes: 255,
 });
 
-/** Options of {@link etcdBackend}. */
-export interface EtcdBackendOptions {
-  /** A client of the cluster, of the package `etcd3`. It stays yours: close it after the locks. */
-  readonly client: Pick<Etcd3, 'kv' | 'leaseClient' | 'watch'>;
-  /**
-   * The prefix of all keys in etcd. Clients with the same prefix exclude each other.
-   * @defaultValue 'quorate/locks/'
-   */
-  readonly prefix?: string;
-  /**
-   * The time that one member has to answer, in milliseconds. Then the client replaces its connection to that member.
-   * @defaultValue a sixth of the longest lease, from 2_000 to 5_000
-   */
-  readonly timeoutMs?: number;
-  /** @defaultValue systemRuntime */
-  readonly runtime?: Runtime;
-}
+export type { EtcdBackendOptions };
 
 /**
  * Locks in an etcd cluster that you already run. Each claim is a key, made in one transaction and attached to an etcd

@@ -1,4 +1,5 @@
 import { InvalidOptionError, systemRuntime } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Dialect,
   adoptTransaction,
@@ -53,10 +54,9 @@ export interface PgDatabaseOptions extends DatabaseOptions {
  * time, and is ended when a transaction has to give it up in the middle; make one database of a client and use
  * the client in no other way. The caller ends the pool or client.
  */
-export function pgDatabase(
-  client: PgPool | PgClient,
-  { extraPool, ...options }: PgDatabaseOptions = {},
-): SqlDatabase {
+export function pgDatabase(client: PgPool | PgClient, given: PgDatabaseOptions = {}): SqlDatabase {
+  reportUnknownOptions('pgDatabase', given, ['extraPool', 'runtime', 'schema']);
+  const { extraPool, ...options } = given;
   checkClient(client);
   const single = !isPool(client);
   if (!single) watchPool(client);
