@@ -24,6 +24,7 @@ import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
 import { s3Stores } from './stores/s3.js';
 import { sagaBranchStores } from './stores/saga-branches.js';
+import { brokerLinkStore } from './stores/broker-link.js';
 import { sagaHeaderStore } from './stores/saga-headers.js';
 import { sagaRaceStores } from './stores/saga-races.js';
 import { sagaStores } from './stores/sagas.js';
@@ -54,6 +55,7 @@ const STORES = [
   replicaStores,
   s3Stores,
   sagaBranchStores,
+  brokerLinkStore,
   sagaHeaderStore,
   sagaRaceStores,
   sagaStores,
