@@ -51,7 +51,9 @@ it.each(Object.keys(BROKERS) as BrokerName[])(
   async (name) => {
     const url = await serverOf(name);
     const { broker, end } = await BROKERS[name].open(url, QUIET);
-    onTestFinished(async () => void (await broker.close().then(end)));
+    onTestFinished(async () => {
+      await broker.close().then(end);
+    });
     const run = randomId(systemRuntime).slice(0, 8);
     const [to, from] = [`in.${run}`, `out.${run}`];
     const got: unknown[] = [];

@@ -38,7 +38,9 @@ const CONTENDERS: Readonly<Record<string, Contender>> = {
   async 'hand-written'(ofOrders, ofStock, broker) {
     const [orders, stock] = [await quorate({ db: ofOrders }), await quorate({ db: ofStock })];
     await broker.subscribe(['placed'], 'stock', (message) =>
-      stock.inbox('stock').transaction(stock.db, message, async (tx) => void (await reserve(tx, message))),
+      stock.inbox('stock').transaction(stock.db, message, async (tx) => {
+        await reserve(tx, message);
+      }),
     );
     const relay = createRelay({ db: orders.db, publish: broker.publish });
     await relay.start();

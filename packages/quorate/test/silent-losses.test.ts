@@ -26,11 +26,15 @@ it.each<[string, (broker: Broker, message: TopicMessage<string, unknown>, signal
   ['returns', (broker, message) => broker.publish([{ ...message, headers: {} }], never())],
   [
     'drops',
-    async (broker, message, signal) => void (await broker.publish([{ ...message, headers: {} }], signal)),
+    async (broker, message, signal) => {
+      await broker.publish([{ ...message, headers: {} }], signal);
+    },
   ],
   [
     'drops, with a signal of its own,',
-    async (broker, message) => void (await broker.publish([{ ...message }], never())),
+    async (broker, message) => {
+      await broker.publish([{ ...message }], never());
+    },
   ],
 ])('a handler that %s the refusal of a broker keeps its event', async (_, forward) => {
   await using broker = memoryBroker();

@@ -49,5 +49,5 @@ const events = quorateModule({
 @Module({ imports: [events], controllers: [BillingController] })
 class BillingModule {}
 
-const app = await NestFactory.create(BillingModule, { logger: ['error'] });
+const app = await NestFactory.create(BillingModule);
 await app.enableShutdownHooks().listen(env.PORT, '127.0.0.1');

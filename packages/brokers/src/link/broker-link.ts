@@ -80,7 +80,14 @@ export function createBrokerLink(
       : (createSessionInbox({ ...consumer, db: place.db }) as unknown as Inbox);
   const once: LinkStore['once'] = (mark, signal, work) =>
     // A result would be stored for duplicates, and nobody reads it.
-    (options.inbox?.() ?? own).transaction(db, mark, async (tx) => void (await work(tx)), { signal });
+    (options.inbox?.() ?? own).transaction(
+      db,
+      mark,
+      async (tx) => {
+        await work(tx);
+      },
+      { signal },
+    );
   /** The published topics that have no local handler. A process whose relay never works cannot know of any. */
   let knownSentOnly: ReadonlySet<string> = new Set();
 

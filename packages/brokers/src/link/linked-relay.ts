@@ -32,7 +32,8 @@ export function linkedRelay(
   async function drain(limit: DrainLimit | undefined): Promise<number> {
     onWork();
     const intake = running ?? newIntake();
-    let [seen, hasMore] = [0, false];
+    let seen = 0;
+    let hasMore: boolean;
     let result: DrainResult | undefined;
     const hasStored = (): boolean => (intake?.stored ?? 0) > seen;
     try {

@@ -10,7 +10,7 @@
 import { createHash } from 'node:crypto';
 import type { TopicMessage } from '@quorate/outbox';
 import { hashKey, historyOf, setHistory, type StoredRow, stringifyPayload } from '@quorate/outbox/internal';
-import { isIdentifier } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 import type { ReceivedMessage } from '../subscription/subscribe-options.js';
 
 /** A message of any topic. */
