@@ -45,6 +45,7 @@ const STORES = [
   groupBackupStores,
   groupStores,
   idempotencyKeyStores,
+  webhookEndpointStore,
   jobStores,
   mongoServiceStore,
   lockStores,

@@ -124,7 +124,8 @@ function linkOf<Events extends object>(
 function withLimitStore<Handlers>(handlers: Handlers, { db, shared }: EventContext): Handlers {
   type Asking = Record<string, { handle?: { [WITH_LIMIT_STORE]?: (store: LimitStore) => unknown } }>;
   const entries = handlerEntries('events', handlers).map(([topic, given]) => {
-    const handle = (handlers as Asking)[topic]?.handle?.[WITH_LIMIT_STORE]?.(
+    const bind = (handlers as Asking)[topic]?.handle?.[WITH_LIMIT_STORE];
+    const handle = bind?.(
       isSessionDatabase(db) ? storesOf(db).limitStore() : limitStoreOf(db, shared.runtime),
     );
     return [topic, { ...given, handle: handle ?? given.handle }];

@@ -11,7 +11,7 @@ function dial(): Socket {
     write: () => socket.push('HTTP/1.1 429\r\nRetry-After: 600\r\n\r\n'),
   });
   queueMicrotask(() => socket.emit('connect'));
-  return socket as Socket;
+  return socket as unknown as Socket;
 }
 
 async function attempt(site: Site, usesAttempt: boolean): Promise<void> {

@@ -31,7 +31,7 @@ async function stage(answer: (endpoint: string) => string | undefined) {
       },
     });
     queueMicrotask(() => socket.emit('connect'));
-    return socket as Socket;
+    return socket as unknown as Socket;
   };
   const sender = (options: Partial<SendWebhooksOptions> = {}) =>
     sendWebhooks({
@@ -109,7 +109,7 @@ it('the trial of a process that hangs passes to another', async () => {
   const heads = ['429', undefined, '200'];
   const { runtime, sender, attempt, requests } = await stage(() => heads.shift());
   await Promise.all([attempt(sender(), 'first'), runtime.advance(6_000)]);
-  void attempt(sender({ runtime: { ...runtime, setTimer: () => ({ cancel() {} }) } as never }), 'lost');
+  void attempt(sender({ runtime: { ...runtime, setTimer: () => ({ cancel() {} }) } }), 'lost');
   await runtime.advance(19_000);
   expect(await attempt(sender(), 'early')).toMatchObject({ usesAttempt: false });
   await runtime.advance(2_000);
