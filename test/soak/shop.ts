@@ -1,5 +1,6 @@
 // The load of the soak and of the count of statements: a shop that uses every part of `quorate()`.
 import { createIdempotency } from '@quorate/http';
+import { mongoIdempotency } from '@quorate/mongodb';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { BranchRefused, defineSaga, saga } from '@quorate/tcc-saga';
 import { type Quorate, quorate, type QuorateOptions } from 'quorate';
@@ -64,12 +65,15 @@ export async function openShop({ longestMs, ...options }: ShopOptions) {
       indexed: ({ payload }) => work(payload),
     },
     sagas: [checkout, delivery],
-    jobs: { report: { everyMs: 1_000, run: () => void counts.ticks++ } },
+    jobs: { report: { everyMs: 1_000, run: () => counts.ticks++ } },
     retention: { sagasMs: KEEP_MS, inboxMs: KEEP_MS, locksMs: KEEP_MS },
-    onError: (error) => void (String(error).includes(planned.message) || errors.push(error)),
+    onError: (error) => String(error).includes(planned.message) || errors.push(error),
   });
   const inbox = q.inbox('shop');
-  const requests = 'quorateParts' in q.db ? undefined : createIdempotency({ db: q.db, keepMs: KEEP_MS });
+  const requests = createIdempotency({
+    ...('quorateParts' in q.db ? { store: mongoIdempotency<never>(q.db as never) } : { db: q.db }),
+    keepMs: KEEP_MS,
+  });
 
   /** One order: a request under a lock that publishes events, and a saga. Keys and tenants never stop changing. */
   async function order(n: number): Promise<void> {
@@ -92,9 +96,8 @@ export async function openShop({ longestMs, ...options }: ShopOptions) {
       headers: { 'idempotency-key': key },
       body: key,
     });
-    const response = await q.locks.using(
-      `customer-${n >> 1}`,
-      () => requests?.run(request, { scope: 'shop' }, place) ?? q.db.transaction(place),
+    const response = await q.locks.using(`customer-${n >> 1}`, () =>
+      requests.run(request, { scope: 'shop' }, place),
     );
     if (response.status !== 201) throw new Error(`${key} was answered with ${response.status}`);
     counts.published += events.length;

@@ -55,7 +55,8 @@ export function mongoDatabase(
   const own = driverDatabase(db);
   const isMongoose = own !== db && 'transaction' in db && 'base' in db;
   const handle = new Handle(own, options, isMongoose ? mongooseScope(db as Connection) : undefined);
-  if (!isMongoose && own.client.options.driverInfo.name === 'Mongoose') warnOfBareDatabase(handle);
+  const { driverInfo } = own.client.options as { readonly driverInfo?: { readonly name?: string } };
+  if (!isMongoose && driverInfo?.name === 'Mongoose') warnOfBareDatabase(handle);
   return Object.assign(handle, {
     quorateEvents: eventStores(handle),
     quorateSagas: sagaStores(handle),

@@ -82,7 +82,7 @@ const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 const SET_UP_TIMEOUT_MS = 60_000;
 
 /** The inside of a database that a user passed as the argument `name`. */
-export function handleOf(database: { readonly dialect: 'mongodb' }, name = 'db'): Handle {
+export function handleOf(database: object, name = 'db'): Handle {
   if (!(database instanceof Handle)) {
     throw new InvalidOptionError(name, database, 'the result of mongoDatabase(client.db(name))');
   }
@@ -173,10 +173,15 @@ export class Handle {
     }
   }
 
+  /** Whether a part may create its collections by itself. */
+  mayMigrate(set: CollectionSet): boolean {
+    return !this.#onlyChecked.has(set.name);
+  }
+
   /** Sets a part up at its first use, and again after a failure. `signal` ends only this wait. */
   async ready(set: CollectionSet, signal?: AbortSignal): Promise<void> {
     if (this.#ready.has(set.name)) return;
-    const migrate = !this.#onlyChecked.has(set.name);
+    const migrate = this.mayMigrate(set);
     const setUp =
       this.#setUps.get(set.name) ?? this.setUp(set, { migrate }).finally(() => this.#setUps.delete(set.name));
     this.#setUps.set(set.name, setUp);

@@ -1,6 +1,7 @@
 export { type MongoDatabase, mongoDatabase, type MongooseConnection } from './database.js';
 export type { MongoTransactionOptions } from './transaction.js';
 export type { MongoDatabaseOptions } from './handle.js';
+export { mongoIdempotency, type MongoIdempotencyStore } from './idempotency.js';
 export type { MongoLocksOptions } from './locks/backend.js';
 export {
   dropMongoFenceGuard,

@@ -4,6 +4,7 @@ import type { PruneOptions } from '@quorate/sql';
 import type { LimitStore } from '@quorate/sql/internal';
 import { INBOX_SET, lineOf, OUTBOX_SET, OUTBOX_STATE } from './events/layout.js';
 import type { Handle } from './handle.js';
+import { IDEMPOTENCY_SET } from './idempotency.js';
 import { LIMIT_SET, limitStore } from './limits.js';
 import { LOCK_COLLECTIONS, lockBackend, pruneLockDocuments } from './locks/backend.js';
 import { BARRIER_COLLECTIONS } from './sagas/barrier-rows.js';
@@ -23,7 +24,15 @@ export interface DatabaseParts {
   retainedInboxes(): Promise<Map<string, number | null>>;
 }
 
-const SETS = [LOCK_COLLECTIONS, OUTBOX_SET, INBOX_SET, LIMIT_SET, SAGA_COLLECTIONS, BARRIER_COLLECTIONS];
+const SETS = [
+  LOCK_COLLECTIONS,
+  OUTBOX_SET,
+  INBOX_SET,
+  LIMIT_SET,
+  SAGA_COLLECTIONS,
+  BARRIER_COLLECTIONS,
+  IDEMPOTENCY_SET,
+];
 
 /** Sends nothing. */
 export function databaseParts(handle: Handle): DatabaseParts {

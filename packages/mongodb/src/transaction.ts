@@ -46,7 +46,8 @@ export async function runTransaction<T>(
   work: (session: ClientSession) => Promise<T>,
   limits: Limits,
 ): Promise<T> {
-  const { client, runtime, scope = (_, attempt) => attempt() } = site;
+  const { client, runtime } = site;
+  const scope: AttemptScope = site.scope ?? ((_, attempt) => attempt());
   const { signal, timeoutMs, conflictsMs, retries = Number.POSITIVE_INFINITY } = limits;
   const delays = backoff(runtime, BACKOFF);
   const begunAt = runtime.monotonic();

@@ -47,7 +47,8 @@ import { testDatabase } from './integration/server.js';
 export const CLIENT_OPTIONS: readonly (readonly MongoClientOptions[])[] = [
   [
     { serverApi: { version: '1', strict: true, deprecationErrors: true } },
-    { w: 1 },
+    { writeConcern: { w: 1 } },
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- clients of driver 6 have it
     { timeoutMS: 60_000 },
     { useBigInt64: true },
     { promoteBuffers: true },

@@ -1,5 +1,11 @@
 import type { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
-import { createInbox, type Inbox, type MessageHandler, type TopicOptions } from '@quorate/outbox';
+import {
+  createInbox,
+  createSessionInbox,
+  type EventDatabase,
+  type MessageHandler,
+  type TopicOptions,
+} from '@quorate/outbox';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type OnOutboxEventOptions, TOPIC_OPTIONS, TOPICS } from './on-outbox-event.js';
@@ -17,6 +23,13 @@ interface Handler {
   readonly consumer: string;
   readonly handle: MessageHandler;
   readonly options: OnOutboxEventOptions | undefined;
+}
+
+/** The events that one method has handled. */
+interface Marks {
+  has(id: string): Promise<boolean>;
+  add(id: string): Promise<unknown>;
+  prune(): Promise<unknown>;
 }
 
 /** The age at which marks of half-handled events go: by then they are handled, or dead letters. */
@@ -64,7 +77,7 @@ export function findHandlers({ discovery, scanner, reflector }: Search): Map<str
  */
 export async function publisherOf(
   found: ReadonlyMap<string, readonly Handler[]>,
-  db: SqlDatabase<Dialect>,
+  db: SqlDatabase<Dialect> | EventDatabase,
 ): Promise<Record<string, MessageHandler | TopicOptions>> {
   const publish: Record<string, MessageHandler | TopicOptions> = {};
   for (const [topic, handlers] of found) {
@@ -85,7 +98,7 @@ export async function publisherOf(
 async function together(
   topic: string,
   handlers: readonly Handler[],
-  db: SqlDatabase<Dialect>,
+  db: SqlDatabase<Dialect> | EventDatabase,
 ): Promise<MessageHandler> {
   const consumers = new Set(handlers.map(({ consumer }) => consumer));
   if (consumers.size < handlers.length)
@@ -94,29 +107,44 @@ async function together(
       [...consumers],
       'of modules and providers with different names, so that their marks differ',
     );
-  const parts = handlers.map(({ consumer, handle }) => ({ handle, inbox: createInbox({ consumer }) }));
+  const parts = handlers.map(({ consumer, handle }) => ({ handle, marks: marksOf(db, consumer) }));
   // Also tells at the start, and not at the first failure, that the table is missing.
-  for (const { inbox } of parts) await inbox.prune(db, { olderThanMs: MARKS_KEPT_MS });
+  for (const { marks } of parts) await marks.prune();
 
   return async (message, signal) => {
-    const succeeded: Inbox[] = [];
+    const succeeded: Marks[] = [];
     const errors: unknown[] = [];
     await Promise.all(
-      parts.map(async ({ handle, inbox }) => {
+      parts.map(async ({ handle, marks }) => {
         try {
-          if (await inbox.has(db, message.id)) return;
+          if (await marks.has(message.id)) return;
           await handle(message, signal);
-          succeeded.push(inbox);
+          succeeded.push(marks);
         } catch (error) {
           errors.push(error);
         }
       }),
     );
     if (errors.length === 0) return;
-    if (succeeded.length > 0)
-      await db.transaction(async (tx) => {
-        for (const inbox of succeeded) await inbox.once(tx, message.id, () => undefined);
-      });
+    for (const marks of succeeded) await marks.add(message.id);
     throw errors.length === 1 ? errors[0] : new AggregateError(errors);
+  };
+}
+
+function marksOf(db: SqlDatabase<Dialect> | EventDatabase, consumer: string): Marks {
+  const old = { olderThanMs: MARKS_KEPT_MS };
+  if ('quorateEvents' in db) {
+    const inbox = createSessionInbox({ db, consumer });
+    return {
+      has: (id) => inbox.has(db, id),
+      add: (id) => inbox.transaction(db, id, () => undefined),
+      prune: () => inbox.prune(db, old),
+    };
+  }
+  const inbox = createInbox({ consumer });
+  return {
+    has: (id) => inbox.has(db, id),
+    add: (id) => db.transaction((tx) => inbox.once(tx, id, () => undefined)),
+    prune: () => inbox.prune(db, old),
   };
 }

@@ -3,5 +3,5 @@ export { QuorateModule } from './module.js';
 export { OncePerTick, type OncePerTickOptions } from './once-per-tick.js';
 export { OnOutboxEvent, type OnOutboxEventOptions } from './on-outbox-event.js';
 export { WithLock } from './with-lock.js';
-export type { JoinedParts, QuorateOptions } from './options.js';
+export type { JoinedParts, QuorateOptions, SessionParts } from './options.js';
 export { COORDINATOR, LOCKS, OUTBOX, QUORATE } from './tokens.js';

@@ -1,11 +1,14 @@
 import { ConfigurableModuleBuilder, type DynamicModule, type Provider } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
-import { createOutbox } from '@quorate/outbox';
+import { createOutbox, type EventDatabase } from '@quorate/outbox';
+import type { SqlDatabase } from '@quorate/sql';
 import { LifeCycle } from './life-cycle.js';
-import { checkOptions, type QuorateOptions } from './options.js';
+import { checkOptions, type QuorateOptions, type SessionParts } from './options.js';
 import { COORDINATOR, LOCKS, OUTBOX, QUORATE } from './tokens.js';
 
-const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModuleBuilder<QuorateOptions>()
+const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModuleBuilder<
+  QuorateOptions | SessionParts
+>()
   .setClassMethodName('forRoot')
   .setExtras({}, (definition) => ({
     ...definition,
@@ -52,10 +55,14 @@ function providers(): Provider[] {
       ) => new LifeCycle(checkOptions(options), { discovery, scanner, reflector }),
     },
     from(LOCKS, ({ locks }) => locks),
-    from(OUTBOX, ({ outbox }) => outbox ?? createOutbox()),
+    from(OUTBOX, ({ outbox, relay }) => outbox ?? defaultOutbox(relay?.db)),
     from(COORDINATOR, ({ coordinator }) => coordinator),
     from(QUORATE, ({ quorate }) => quorate),
   ];
+}
+
+function defaultOutbox(db: SqlDatabase | EventDatabase | undefined): unknown {
+  return db !== undefined && 'quorateEvents' in db ? createOutbox({ db }) : createOutbox();
 }
 
 function from(provide: symbol, useFactory: (options: QuorateOptions) => unknown): Provider {

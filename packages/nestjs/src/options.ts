@@ -1,5 +1,12 @@
 import type { Locks } from '@quorate/distributed-lock';
-import type { Outbox, Relay, RelayOptions, TopicHandlers } from '@quorate/outbox';
+import type {
+  Outbox,
+  Relay,
+  RelayOptions,
+  SessionRelayOptions,
+  TopicHandlers,
+  Topics,
+} from '@quorate/outbox';
 import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { Coordinator } from '@quorate/tcc-saga';
@@ -38,6 +45,19 @@ export interface QuorateOptions {
    * being released still needs them.
    */
   readonly onClosed?: () => unknown;
+}
+
+/** {@link QuorateOptions} on MongoDB. */
+export interface SessionParts extends Pick<QuorateOptions, 'locks' | 'onClosed'> {
+  /**
+   * For `OUTBOX`.
+   * @defaultValue `createOutbox({ db })` on the database of `relay`
+   */
+  readonly outbox?: Outbox<Topics, never, never>;
+  /** Hands events to the methods with `OnOutboxEvent`. Its `db` is the result of `mongoDatabase()`. */
+  readonly relay?: Omit<SessionRelayOptions, 'publish'>;
+  /** For `COORDINATOR`. */
+  readonly coordinator?: Pick<Coordinator, 'start' | 'close'>;
 }
 
 /** Takes the parts out of `quorate`. Throws `InvalidOptionError` for an option that does not exist, or would be ignored. */

@@ -10,6 +10,7 @@ import type {
   OutboxOptions,
   Relay,
   RelayOptions,
+  Session,
   SessionInbox,
   SessionOutboxOptions,
   SessionRelayOptions,
@@ -171,6 +172,15 @@ export interface SessionQuorateOptions<
   readonly outbox?: Omit<SessionOutboxOptions<Events>, Shared | 'onPublish'>;
   /** Further options of `createRelay`. */
   readonly relay?: Omit<SessionRelayOptions<Events>, Shared | 'publish'>;
+}
+
+/** Options of {@link quorate} with Mongoose. `Tx` is the type of its sessions. */
+export interface MongooseQuorateOptions<
+  Events extends object = Topics,
+  Tx extends Session = Session,
+> extends Omit<SessionQuorateOptions<Events, SessionDatabase<Tx>>, 'db'> {
+  /** A connection of Mongoose, after `connect()`. It stays open. */
+  readonly db: { readonly name: string; getClient(): unknown; startSession(): Promise<Tx> };
 }
 
 /** A {@link Quorate} on MongoDB: it takes a session wherever the other takes a transaction. */

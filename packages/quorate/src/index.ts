@@ -1,4 +1,10 @@
-export type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } from './contract.js';
+export type {
+  MongooseQuorateOptions,
+  Quorate,
+  QuorateOptions,
+  SessionQuorate,
+  SessionQuorateOptions,
+} from './contract.js';
 export type { DatabaseClient } from './database.js';
 export type { Job } from './jobs.js';
 export { quorate } from './quorate.js';

@@ -1,6 +1,6 @@
 import { QuorateModule } from '@quorate/nestjs';
-import type { Topics } from '@quorate/outbox';
-import { quorate, type QuorateOptions } from 'quorate';
+import type { Session, Topics } from '@quorate/outbox';
+import { type MongooseQuorateOptions, quorate, type QuorateOptions, type SessionDatabase } from 'quorate';
 
 export {
   COORDINATOR,
@@ -15,6 +15,7 @@ export {
   QUORATE,
   QuorateModule,
   type QuorateOptions,
+  type SessionParts,
   WithLock,
 } from '@quorate/nestjs';
 export type { AsJson, Outbox, Quorate, TopicMessage } from 'quorate';
@@ -26,6 +27,15 @@ export interface QuorateModuleOptions<Events extends object = Topics> extends Om
 > {
   /** Runs when everything is closed: end the pool here. */
   readonly onClosed?: () => unknown;
+}
+
+/** Options of {@link quorateModule} on MongoDB. `Tx` is the type of its sessions. */
+export interface SessionModuleOptions<Events extends object = Topics, Tx extends Session = Session>
+  extends
+    Omit<MongooseQuorateOptions<Events, Tx>, 'db' | 'events' | 'start'>,
+    Pick<QuorateModuleOptions, 'onClosed'> {
+  /** A connection of Mongoose, or the result of `mongoDatabase()`. */
+  readonly db: MongooseQuorateOptions<Events, Tx>['db'] | SessionDatabase<Tx>;
 }
 
 type AsyncOptions = Parameters<typeof QuorateModule.forRootAsync>[0];
@@ -41,17 +51,33 @@ export interface QuorateModuleFactory<Events extends object = Topics> extends Pi
   ) => QuorateModuleOptions<Events> | Promise<QuorateModuleOptions<Events>>;
 }
 
+/** {@link SessionModuleOptions} that come from other providers, such as the connection of a MongooseModule. */
+export interface SessionModuleFactory<
+  Events extends object = Topics,
+  Tx extends Session = Session,
+> extends Pick<AsyncOptions, 'imports' | 'inject'> {
+  /** Makes the options from the providers that `inject` names. */
+  readonly useFactory: (
+    ...injected: never[]
+  ) => SessionModuleOptions<Events, Tx> | Promise<SessionModuleOptions<Events, Tx>>;
+}
+
+/** `quorate()` on MongoDB as a module of a NestJS application. */
+export function quorateModule<Events extends object = Topics, Tx extends Session = Session>(
+  given: SessionModuleOptions<Events, Tx> | SessionModuleFactory<Events, Tx>,
+): ReturnType<typeof QuorateModule.forRootAsync>;
 /** `quorate()` as a module of a NestJS application, which starts and closes it. Inject it as `QUORATE`, or its parts. */
 export function quorateModule<Events extends object = Topics>(
   given: QuorateModuleOptions<Events> | QuorateModuleFactory<Events>,
-): ReturnType<typeof QuorateModule.forRootAsync> {
-  const factory: QuorateModuleFactory<Events> = 'useFactory' in given ? given : { useFactory: () => given };
+): ReturnType<typeof QuorateModule.forRootAsync>;
+export function quorateModule(given: object): ReturnType<typeof QuorateModule.forRootAsync> {
+  const factory = ('useFactory' in given ? given : { useFactory: () => given }) as QuorateModuleFactory;
   return QuorateModule.forRootAsync({
     ...factory,
     useFactory: async (...injected: unknown[]) => {
       const { onClosed, ...options } = await factory.useFactory(...(injected as never[]));
       return {
-        quorate: await quorate({ ...(options as QuorateOptions), start: false }),
+        quorate: await quorate({ ...options, start: false }),
         ...(onClosed && { onClosed }),
       };
     },

@@ -3,7 +3,7 @@ import { once, stopJobs } from '@quorate/distributed-lock/cron';
 import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
 import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
 import { createInspector, eventFeed, type Inspector } from '@quorate/inspector';
-import { createScheduler, type TableRelay, topicAdmin, type Topics } from '@quorate/outbox';
+import { createScheduler, type Session, type TableRelay, topicAdmin, type Topics } from '@quorate/outbox';
 import {
   booleanOption,
   type DrainOptions,
@@ -41,20 +41,27 @@ import {
 import { createCoordinator } from '@quorate/tcc-saga';
 import { type AnyDatabase, asSql } from './any-database.js';
 import { storesOf } from './own-stores.js';
-import type { Quorate, QuorateOptions, SessionQuorate, SessionQuorateOptions } from './contract.js';
+import type {
+  MongooseQuorateOptions,
+  Quorate,
+  QuorateOptions,
+  SessionQuorate,
+  SessionQuorateOptions,
+} from './contract.js';
 import { databaseOf } from './database.js';
 import { drainAll } from './drain.js';
 import { eventParts } from './events.js';
 import { reportIgnoredOptions } from './ignored-options.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
+import { refuseLostObjects } from './lost-tables.js';
 import { part } from './part-options.js';
 import { databasePanels } from './panels.js';
 import { participantsOn } from './participants.js';
 import { RetainedInboxes } from './retained-inboxes.js';
 import { prune, RETENTION_JOB, retentionOf } from './retention.js';
-import { isSessionDatabase, type SessionDatabase } from './session-database.js';
-import { missingMigrations, tablesOf } from './tables.js';
+import { isMongooseConnection, isSessionDatabase, type SessionDatabase } from './session-database.js';
+import { missingMigrations, neededParts, tablesOf } from './tables.js';
 
 const OPTIONS = {
   db: true,
@@ -99,6 +106,13 @@ export function quorate<Events extends object = Topics, Db extends SessionDataba
   options: SessionQuorateOptions<Events, Db>,
 ): Promise<SessionQuorate<Events, Db>>;
 /**
+ * The same on a connection of Mongoose. If you name the type of the events, name that of its sessions too:
+ * `quorate<Events, mongoose.ClientSession>(…)`.
+ */
+export function quorate<Events extends object = Topics, Tx extends Session = Session>(
+  options: MongooseQuorateOptions<Events, Tx>,
+): Promise<SessionQuorate<Events, SessionDatabase<Tx>>>;
+/**
  * Makes the tables, and starts locks, events, sagas and jobs on one database.
  * @throws InvalidOptionError naming the option that cannot be honoured
  * @throws QuorateError with the code `SCHEMA_MISSING` if `migrate` is false and the tables are not there
@@ -107,13 +121,18 @@ export function quorate<Events extends object = Topics>(
   options: QuorateOptions<Events>,
 ): Promise<Quorate<Events>>;
 export async function quorate(
-  given: QuorateOptions | SessionQuorateOptions,
+  given: QuorateOptions | SessionQuorateOptions | MongooseQuorateOptions,
 ): Promise<Quorate | SessionQuorate> {
   const options = given as QuorateOptions;
   const { db, start = true, migrate: migrates = true } = optionNames('options', options, OPTIONS);
   if (options.service !== undefined) identifierOption('service', options.service);
   booleanOption('start', start);
   booleanOption('migrate', migrates);
+  if (isMongooseConnection(db)) {
+    const { mongoDatabase } = await import('@quorate/mongodb');
+    const own = given as MongooseQuorateOptions;
+    return quorate({ ...own, db: mongoDatabase(own.db, { runtime: own.runtime }) as SessionDatabase });
+  }
   if (isSessionDatabase(db) && options.schema !== undefined)
     throw new InvalidOptionError(
       'schema',
@@ -131,8 +150,14 @@ export async function quorate(
     const bounded = boundedDatabase(q.db, limits);
     await checkClient(bounded, report);
     await checkServer(bounded, { writes: waitForDatabase && (start || migrates) });
-    if (!migrates) return checkTables(q.db, runtime);
-    for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, { ...set, onError, logger });
+    if (!migrates) await checkTables(q.db, runtime);
+    else
+      for (const set of Object.values(tablesOf(q.db.dialect)))
+        await migrate(q.db, { ...set, onError, logger });
+    // The parts whose tables are whole can still work.
+    await refuseLostObjects(q.db, neededParts(q.db.dialect)).catch((error: unknown) => {
+      report(error, 'checking the tables failed');
+    });
   };
   try {
     await retry(runtime, prepare, {
@@ -175,8 +200,7 @@ async function checkClient(db: SqlDatabase<Dialect>, report: ErrorReporter): Pro
 
 async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<void> {
   const limit = { timeoutMs: CHECK_TIMEOUT_MS, what: 'checking the tables' };
-  // Only a service that takes idempotency keys needs their table, and its first request says so.
-  const parts = Object.entries(tablesOf(db.dialect)).filter(([part]) => part !== 'idempotency');
+  const parts = neededParts(db.dialect);
   const behind = await withDeadline(runtime, limit, (signal) => missingMigrations(db, parts, signal));
   if (behind.length > 0)
     throw new QuorateError(

@@ -93,7 +93,7 @@ export async function prune(
   if (isSessionDatabase(db)) await run('locks', (options) => storesOf(db).pruneLocks(options));
   else if (db.dialect !== 'sqlite') await run('locks', (options) => pruneLeases(db as SqlDatabase, options));
   await run('barrier', (options) => pruneBarrier(asSql(db), options));
-  // Idempotency keys are kept in SQL only.
+  // MongoDB removes expired idempotency keys by itself.
   const idempotencyKeys = isSessionDatabase(db)
     ? 0
     : await pruneIdempotencyKeys(db, signal && { signal }).catch((error: unknown) => {

@@ -16,3 +16,8 @@ export type SessionOf<Db> = Db extends EventDatabase<infer Tx> ? Tx : never;
 export function isSessionDatabase(db: unknown): db is SessionDatabase {
   return typeof db === 'object' && db !== null && 'quorateParts' in db;
 }
+
+/** Whether a database is a connection of Mongoose. */
+export function isMongooseConnection(db: unknown): boolean {
+  return typeof db === 'object' && db !== null && 'getClient' in db && 'startSession' in db;
+}

@@ -20,6 +20,11 @@ export function tablesOf(dialect: Dialect): Record<string, MigrationSet> {
   };
 }
 
+/** The parts that a start checks. Only a service that takes idempotency keys needs their table, and its first request says so. */
+export function neededParts(dialect: Dialect): Parts {
+  return Object.entries(tablesOf(dialect)).filter(([part]) => part !== 'idempotency');
+}
+
 /** Names the first migration that has not run, for each part that has one: such as `outbox from 8`. */
 export async function missingMigrations(
   db: SqlDatabase<Dialect>,

@@ -79,4 +79,31 @@ const sagas: Store<Note> = {
   },
 };
 
-export const mongodbStores: Store<Note>[] = [sagas];
+async function send(site: Site, order: unknown, answer: () => Response): Promise<Response> {
+  const { createIdempotency } = await import('@quorate/http');
+  const store = (await import('@quorate/mongodb')).mongoIdempotency(await site.mongoDatabase());
+  const init = { method: 'POST', headers: { 'idempotency-key': 'order-1' }, body: JSON.stringify(order) };
+  return createIdempotency({ store }).run(
+    new Request('http://shop.test/', init),
+    { scope: ORDER.customer },
+    answer,
+  );
+}
+
+const idempotencyKeys: Store<Note> = {
+  name: 'idempotency-keys-mongodb',
+  since: 5,
+  serverTimes: true,
+  goldenOnly: true,
+  async write(site) {
+    await send(site, ORDER, () => Response.json(ORDER, { status: 201 }));
+  },
+  async read(site) {
+    const never = (): never => assert.fail('the request ran again');
+    const repeat = await send(site, ORDER, never);
+    assert.deepEqual([repeat.status, await repeat.json()], [201, ORDER]);
+    assert.equal((await send(site, 'another', never)).status, 422);
+  },
+};
+
+export const mongodbStores: Store<Note>[] = [sagas, idempotencyKeys];

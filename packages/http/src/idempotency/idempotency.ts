@@ -182,6 +182,12 @@ function storeOf<Tx>(
   runtime: Runtime,
 ): IdempotencyStore<Tx> {
   const { store, db, transaction, schema } = options;
+  if ((db?.dialect as string | undefined) === 'mongodb')
+    throw new InvalidOptionError(
+      'db',
+      'a MongoDB database',
+      'left out; give store: mongoIdempotency(db) of @quorate/mongodb',
+    );
   if (store === undefined)
     return sqlKeyStore(runnerOf(options, limits, runtime), {
       schema: schemaOption(schema),

@@ -76,8 +76,9 @@ function messageStore<T extends object>(
   const pages = new Pages(statements);
   return {
     async check() {
+      const { handle } = statements;
       for (const set of [OUTBOX_SET, LIMIT_SET])
-        await statements.handle.setUp(set, { timeoutMs, signal: abandon });
+        await handle.setUp(set, { timeoutMs, signal: abandon, migrate: handle.mayMigrate(set) });
     },
     async buryRelays() {
       if ((await leases.read()).bury(hasEnded)) await leases.change((table) => table.bury(hasEnded));

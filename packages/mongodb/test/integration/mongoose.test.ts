@@ -94,6 +94,6 @@ describe.for(['passed', 'ambient'])('with the session %s', async (mode) => {
     mongoDatabase(mongoose.connection);
     expect(warn).not.toHaveBeenCalled();
     mongoDatabase(db.db);
-    expect(String(warn.mock.calls)).toContain('mongoDatabase(mongoose.connection)');
+    expect(String(warn.mock.calls[0]?.[0])).toContain('mongoDatabase(mongoose.connection)');
   });
 });

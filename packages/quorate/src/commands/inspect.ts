@@ -67,7 +67,11 @@ export function inspect(args: readonly string[], output: CliOutput): Promise<num
       return {};
     },
   };
-  return runCli('quorate', { inspect: command }, ['inspect', ...args], output);
+  // The address is the command's whole answer, so its empty result is not printed.
+  const out = (line: string): void => {
+    if (line !== '{}') output.out(line);
+  };
+  return runCli('quorate', { inspect: command }, ['inspect', ...args], { ...output, out });
 }
 
 /** A database that stays open until this is disposed of. */

@@ -2,6 +2,7 @@ import { choiceOption, integerOption, InvalidOptionError } from '@quorate/runtim
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, printGrants, printMigrations } from '@quorate/sql';
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
+import { refuseLostObjects } from '../lost-tables.js';
 import { storesOf } from '../own-stores.js';
 import { partOption, partsOf } from './parts.js';
 
@@ -41,8 +42,9 @@ export const migrateCommand: CliCommand = {
     if ('sharded' in values) throw new InvalidOptionError('--sharded', true, 'used with MongoDB');
     await using opened = await openDatabase(database, { schema });
     const ran: Record<string, { readonly applied: readonly number[] }> = {};
-    for (const [name, set] of partsOf(opened.database.dialect, part))
-      ran[name] = await migrate(opened.database, set);
+    const parts = partsOf(opened.database.dialect, part);
+    for (const [name, set] of parts) ran[name] = await migrate(opened.database, set);
+    await refuseLostObjects(opened.database, parts);
     return ran;
   },
 };

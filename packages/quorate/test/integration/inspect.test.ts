@@ -41,15 +41,24 @@ async function ask(address: string, query: string, method = 'GET'): Promise<stri
 /** Runs the command for as long as `work` takes, and returns its exit code. */
 async function inspecting(args: string[], work: (address: string) => Promise<void>): Promise<number> {
   const printed = deferred<string>();
-  const output = { out: printed.resolve, error: printed.reject };
+  const lines: string[] = [];
+  const output = {
+    out: (line: string) => {
+      lines.push(line);
+      printed.resolve(line);
+    },
+    error: printed.reject,
+  };
   const others = process.listeners('SIGINT');
   const ended = main(['inspect', ...args], { program: '', version: '', output });
   try {
-    await work(/http:\/\/127\.0\.0\.1:\S+/.exec(await printed.promise)?.[0] ?? '');
+    await work(/http:\/\/127\.0\.0\.1:[^\s"]+/.exec(await printed.promise)?.[0] ?? '');
   } finally {
     for (const listener of process.listeners('SIGINT')) if (!others.includes(listener)) listener('SIGINT');
   }
-  return ended;
+  const code = await ended;
+  expect(lines).toHaveLength(1);
+  return code;
 }
 
 it('quorate inspect shows groups, trials and locks from the tables alone, and acts only with rights', async () => {
@@ -77,7 +86,7 @@ it('quorate inspect shows groups, trials and locks from the tables alone, and ac
     expect(await ask(address, promote, 'POST')).toBe('this takes the right config.trials');
   });
   expect(code).toBe(0);
-  await inspecting([...args, '--rights', 'all'], async (address) => {
+  await inspecting([...args, '--rights', 'all', '--json'], async (address) => {
     expect(await ask(address, promote, 'POST')).toContain('"done":1');
   });
   expect(await config.trials()).toEqual([]);

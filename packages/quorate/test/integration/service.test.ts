@@ -49,6 +49,21 @@ async function database(kind: 'postgres' | 'mysql', { isHealthy = false } = {}) 
 afterEach(() => vi.unstubAllEnvs());
 
 describe.each(['postgres', 'mysql'] as const)('a service on %s', (kind) => {
+  it('is told of a dropped table and index by its start, by migrate and by the doctor', async () => {
+    const { pool, run } = await database(kind);
+    const every = `locks,outbox,inbox,sagas,barrier,idempotency,sync,decisions,followers,log,replication`;
+    expect(
+      await cli('migrate', '--part', kind === 'postgres' ? `${every},queue,config` : every),
+    ).toMatchObject({ code: 0 });
+    await run('drop table outbox_scheduled');
+    await run(`drop index inbox_seen_age${kind === 'mysql' ? ' on inbox_seen' : ''}`);
+    const text = expect.stringContaining(': the table outbox_scheduled, the index inbox_seen_age') as string;
+    for (const command of ['migrate', 'doctor']) expect(await cli(command)).toEqual({ code: 1, text });
+    const errors: string[] = [];
+    await (await quorate({ db: pool, start: false, onError: ({ message }) => errors.push(message) })).close();
+    expect(errors).toEqual([text]);
+  });
+
   it('runs in its schema on printed migrations, and the commands see it', async () => {
     const { pool, run } = await database(kind, { isHealthy: true });
     vi.stubEnv('QUORATE_SCHEMA', 'billing');
