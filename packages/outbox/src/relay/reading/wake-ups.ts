@@ -113,7 +113,7 @@ export class WakeUps {
     const onHint = (hint?: unknown): void => this.#onHint(typeof hint === 'string' ? hint : undefined);
     try {
       const stop = await listener.listen(channel, onHint, { missed: this.#wake });
-      if (this.#isClosed) await stop?.();
+      if (this.#isClosed) await stop();
       else this.#stopListening = stop;
       // There were no notifications of earlier commits.
       this.#wake();
