@@ -158,50 +158,53 @@ function logSource(
           position: () => position,
           isMirror: () => isRepairable() && run.isFiltered !== true,
         });
-      await using _comparing = { [Symbol.asyncDispose]: async () => comparing?.stop(0) };
-      for await (const batch of batches) {
-        const outdated = batch.outdated?.map(idOf);
-        const described = tables.map((table) =>
-          control.isHeld(table.id) ? { ...table.describe(), waiting: true } : table.describe(),
-        );
-        if (batch.reload !== undefined) {
-          const { step } = batch.reload;
+      try {
+        for await (const batch of batches) {
+          const outdated = batch.outdated?.map(idOf);
+          const described = tables.map((table) =>
+            control.isHeld(table.id) ? { ...table.describe(), waiting: true } : table.describe(),
+          );
+          if (batch.reload !== undefined) {
+            const { step } = batch.reload;
+            yield withChanges(batch, {
+              reload: { step, tables: batch.reload.tables.map(idOf) },
+              ...(outdated && { outdated }),
+              more: step !== 'end',
+              log: step === 'rows' ? 'rows' : 'changes',
+              tables: described,
+              position: (position = batch.checkpoint ?? position) ?? '',
+            });
+            batch.acknowledge();
+            continue;
+          }
+          const begins = batch.snapshot && batch.first;
+          // A whole copy stays readable until the next one is whole. A first load is stored batch by batch, unless the
+          // target has refused to delete the rows of an interrupted one.
+          if (begins)
+            isReload ||=
+              position !== undefined && (!position.includes(' copying ') || (run?.differing?.size ?? 0) > 0);
           yield withChanges(batch, {
-            reload: { step, tables: batch.reload.tables.map(idOf) },
-            ...(outdated && { outdated }),
-            more: step !== 'end',
-            log: step === 'rows' ? 'rows' : 'changes',
+            ...(begins &&
+              position !== undefined &&
+              !isReload &&
+              run?.reloads !== undefined && { repairable: true }),
+            // Rows of an earlier load may have been deleted since, and no change will say so.
+            ...(begins && position !== undefined && { reset: true }),
+            ...(begins &&
+              position === undefined &&
+              (form === 'many' || batch.again === true) && { expectsEmpty: true }),
+            more: batch.position === undefined && (isReload || !batch.snapshot),
+            ...(batch.snapshot && batch.position === undefined && { provisional: true }),
+            log: batch.snapshot ? 'rows' : 'changes',
             tables: described,
-            position: (position = batch.checkpoint ?? position) ?? '',
+            ...(outdated && { outdated }),
+            ...(isRepairable() && !batch.snapshot && { repairable: true }),
+            position: (position = batch.checkpoint ?? ''),
           });
           batch.acknowledge();
-          continue;
         }
-        const begins = batch.snapshot && batch.first;
-        // A whole copy stays readable until the next one is whole. A first load is stored batch by batch, unless the
-        // target has refused to delete the rows of an interrupted one.
-        if (begins)
-          isReload ||=
-            position !== undefined && (!position.includes(' copying ') || (run?.differing?.size ?? 0) > 0);
-        yield withChanges(batch, {
-          ...(begins &&
-            position !== undefined &&
-            !isReload &&
-            run?.reloads !== undefined && { repairable: true }),
-          // Rows of an earlier load may have been deleted since, and no change will say so.
-          ...(begins && position !== undefined && { reset: true }),
-          ...(begins &&
-            position === undefined &&
-            (form === 'many' || batch.again === true) && { expectsEmpty: true }),
-          more: batch.position === undefined && (isReload || !batch.snapshot),
-          ...(batch.snapshot && batch.position === undefined && { provisional: true }),
-          log: batch.snapshot ? 'rows' : 'changes',
-          tables: described,
-          ...(outdated && { outdated }),
-          ...(isRepairable() && !batch.snapshot && { repairable: true }),
-          position: (position = batch.checkpoint ?? ''),
-        });
-        batch.acknowledge();
+      } finally {
+        await comparing?.stop(0);
       }
     },
   };
