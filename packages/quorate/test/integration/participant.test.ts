@@ -18,7 +18,7 @@ import {
 } from 'quorate';
 import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { OutboxError } from 'quorate/outbox-and-event-sync';
-import { setTracer } from 'quorate/runtime';
+import { setTracer, systemRuntime } from 'quorate/runtime';
 import type { pgPoolOn } from 'quorate/sql/pg';
 import { type AnyDefinition, participant, type ParticipantRoutes, type ServeOptions } from 'quorate/tcc-saga';
 import { expect, expectTypeOf, it, onTestFinished } from 'vitest';
@@ -28,7 +28,10 @@ const contract = defineParticipant('stock', {
   input: z.object({ sku: z.string(), count: z.number().default(1) }),
   output: z.object({ shelf: z.string(), at: z.date() }),
 });
-type Receipt = { shelf: string; at: Date };
+interface Receipt {
+  shelf: string;
+  at: Date;
+}
 const [secret, newer] = ['the secret of last year', 'the secret of this year'];
 const CALL = {
   gid: '1',
@@ -91,7 +94,8 @@ async function stockService(
 it.each(Object.keys(MOUNTS) as (keyof typeof MOUNTS)[])('serves signed calls through %s', async (mount) => {
   const { stock, url, reserved } = await stockService({}, mount);
   const step = stock.step({ sku: 'é' });
-  for (const _ of [1, 2]) expect(await step.run(CALL)).toEqual({ shelf: '1 é', at: new Date(5) });
+  await step.run(CALL);
+  expect(await step.run(CALL)).toEqual({ shelf: '1 é', at: new Date(5) });
   await expect(contract.at(url, { secret: false }).step(lamp).run(CALL)).rejects.toThrow(
     '401: the call is not signed',
   );
@@ -166,7 +170,7 @@ it('takes a signature that is made as documented, and no other', async () => {
   const { url } = await stockService();
   const text = '{"branch":"b","gid":"1","input":{"sku":"lamp"},"op":"run"}';
   const statusOf = async ({ body = text, key = secret, name = 'stock', age = 0 }) => {
-    const time = String(Math.floor(Date.now() / 1_000) - age);
+    const time = String(Math.floor(systemRuntime.now() / 1_000) - age);
     const signature = createHmac('sha256', key).update(`${time}.${name}.${text}`).digest('hex');
     const headers = { 'content-type': 'application/json', 'quorate-signature': `t=${time},v1=${signature}` };
     return (await fetch(url, { method: 'POST', headers, body })).status;

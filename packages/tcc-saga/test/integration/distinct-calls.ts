@@ -1,6 +1,5 @@
 // The tests that every store of the barrier must pass for calls that have the same key.
-import { randomUUID } from 'node:crypto';
-import { errorCode } from '@quorate/runtime';
+import { errorCode, randomId, systemRuntime } from '@quorate/runtime';
 import type { BarrierOp, BranchRequest, Caller } from '@quorate/tcc-saga';
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
@@ -20,7 +19,7 @@ const CALLERS: readonly Who[] = [
 export function testDistinctCalls(guarded: Guarded): void {
   /** Calls with a new id. An answer is `ran`, `skipped`, the token of an earlier call, or the code of an error. */
   function newKey() {
-    const gid = randomUUID();
+    const gid = randomId(systemRuntime);
     let count = 0;
     return (op: BarrierOp, who: Who | undefined, input?: unknown, seq = 0): Promise<unknown> =>
       guarded(

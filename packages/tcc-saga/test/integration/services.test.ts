@@ -86,7 +86,7 @@ const CONFLICT = { status: 'stuck', error: expect.stringContaining('CALL_CONFLIC
 type Work = Participant<string>;
 const KINDS = {
   function: (work: Work, name = 'checkout') =>
-    defineSaga<string, unknown>(name, (s) => s.step('stock', { run: work, compensate: work })),
+    defineSaga<string>(name, (s) => s.step('stock', { run: work, compensate: work })),
   declared: (work: Work, name = 'checkout') =>
     saga<string>(name).step('stock', { run: work, compensate: work }),
   tcc: (work: Work, name = 'checkout') =>
@@ -289,7 +289,8 @@ describe('a participant that is down', () => {
     await before.close();
     const coordinator = await begun(KINDS.function(stock), 'lamp');
     await reaches(coordinator, spared);
-    await using _ = await serve();
+    const after = await serve();
+    onTestFinished(() => after.close());
     expect(await coordinator.wait('1001')).toMatchObject({ status: 'completed' });
   });
 
