@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { claimPorts, freshDatabase } from '@quorate/testing';
+import pg from 'pg';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { filesOf } from '../../scripts/tutorial-files.mjs';
 import { bundle } from '../bundle.js';
@@ -39,10 +40,10 @@ interface Shop {
   order(id: string, card: string): Promise<number>;
 }
 
-async function startShop(before: string): Promise<Shop> {
+async function startShop(before: string, settings: Record<string, string> = {}): Promise<Shop> {
   const { url: databaseUrl } = await freshDatabase('postgres');
   const port = String((await claimPorts(5_300, [1]))[0]);
-  const env = { ...process.env, DATABASE_URL: databaseUrl, PORT: port, INSPECTOR_TOKEN: TOKEN };
+  const env = { ...process.env, ...settings, DATABASE_URL: databaseUrl, PORT: port, INSPECTOR_TOKEN: TOKEN };
   const child = spawn(process.execPath, [await built('server.ts', before)], { env });
   onTestFinished(() => void child.kill('SIGKILL'));
   let printed = '';
@@ -107,15 +108,39 @@ it(
 );
 
 it('tells a second service of an order, and still sends its own mail', { timeout: 180_000 }, async () => {
-  const shop = await startShop('## Next');
+  const shop = await startShop('## 8.');
   await shop.order('order-4', 'good');
   const env = { ...process.env, DATABASE_URL: shop.databaseUrl };
-  const shipping = spawn(process.execPath, [await built('shipping.ts', '## Next')], { env });
+  const shipping = spawn(process.execPath, [await built('shipping.ts', '## 8.')], { env });
   onTestFinished(() => void shipping.kill('SIGKILL'));
   expect(String(await once(shipping.stdout, 'data'))).toContain('Shipping: a label for order-4');
   expect(shop.printed()).toContain('Mail: we have received order-4');
   await stop(shop);
 });
+
+it(
+  'books a van at the second service, and gives it back for a declined card',
+  { timeout: 180_000 },
+  async () => {
+    const settings = { SHIPPING_SECRET: TOKEN, SHIPPING_PORT: String((await claimPorts(5_300, [1]))[0]) };
+    const shop = await startShop('## Next', settings);
+    const env = { ...process.env, ...settings, DATABASE_URL: shop.databaseUrl };
+    const shipping = spawn(process.execPath, [await built('shipping.ts', '## Next')], { env });
+    onTestFinished(() => void shipping.kill('SIGKILL'));
+    // Shipping is still starting.
+    for (const [id, card, status] of [
+      ['order-5', 'good', 'paid'],
+      ['order-6', 'declined', 'cancelled'],
+    ] as const) {
+      await shop.order(id, card);
+      await expect.poll(async () => (await shop.get(`/orders/${id}`)).text(), SOON).toBe(status);
+    }
+    const pool = new pg.Pool({ connectionString: shop.databaseUrl });
+    const { rows } = await pool.query('select * from vans').finally(() => pool.end());
+    expect(rows).toEqual([{ order_id: 'order-5' }]);
+    await stop(shop);
+  },
+);
 
 it('passes its own test', { timeout: 180_000 }, async () => {
   const { stdout } = await run(process.execPath, [
