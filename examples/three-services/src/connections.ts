@@ -4,7 +4,12 @@ import { Pool } from 'pg';
 import { z } from 'zod';
 
 export const env = z
-  .object({ PORT: z.coerce.number(), DATABASE_URL: z.string(), REDIS_URL: z.string() })
+  .object({
+    PORT: z.coerce.number(),
+    DATABASE_URL: z.string(),
+    REDIS_URL: z.string(),
+    CALL_SECRET: z.string(),
+  })
   .parse(process.env);
 export const pool = new Pool({ connectionString: env.DATABASE_URL, connectionTimeoutMillis: 20_000 });
 export const redis = new Redis(env.REDIS_URL);

@@ -1,11 +1,11 @@
-// Starts the servers and the three services, and places three orders for two lamps. One service is killed on the way.
+// Starts the servers and the three services, and places three orders, of which one is above the credit limit. One service is killed on the way.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { compiled, freePorts, freshDatabase, isolated } from '@quorate/testing';
 import { Pool } from 'pg';
-import { retry, systemRuntime } from 'quorate/runtime';
+import { randomId, retry, systemRuntime } from 'quorate/runtime';
 
 interface Service extends AsyncDisposable {
   readonly url: string;
@@ -14,13 +14,14 @@ interface Service extends AsyncDisposable {
 }
 
 await using redis = await isolated('redis', { settings: { appendonly: 'yes' } });
+const shared = { ...process.env, REDIS_URL: redis.url, CALL_SECRET: randomId(systemRuntime) };
 
-async function launch(name: string, tables: string): Promise<Service> {
+async function launch(name: string, tables: string, peers: Record<string, string> = {}): Promise<Service> {
   const database = await freshDatabase('postgres');
   const pool = new Pool({ connectionString: database.url });
   await pool.query(tables).finally(() => pool.end());
   const port = String((await freePorts(1))[0]);
-  const env = { ...process.env, PORT: port, DATABASE_URL: database.url, REDIS_URL: redis.url };
+  const env = { ...shared, ...peers, PORT: port, DATABASE_URL: database.url };
   const program = await compiled(join(import.meta.dirname, name, 'server.ts'));
   let child: ChildProcess | undefined;
   const service: Service = {
@@ -41,26 +42,27 @@ function expectRows({ url }: Service, rows: readonly object[]): Promise<void> {
   return retry(systemRuntime, check, { attempts: 500, maxMs: 500 });
 }
 
-await using orders = await launch(
-  'orders',
-  `create table orders (id text primary key, item text not null, cents int not null, status text not null)`,
-);
 await using stock = await launch(
   'stock',
-  `create table stock (item text primary key, units int not null); insert into stock values ('lamp', 2)`,
+  `create table stock (item text primary key, units int not null, demand int not null); insert into stock values ('lamp', 3, 0)`,
 );
 await using billing = await launch(
   'billing',
   'create table invoice (id text primary key, cents int not null)',
 );
+await using orders = await launch(
+  'orders',
+  `create table orders (id text primary key, item text not null, cents int not null, status text not null)`,
+  { STOCK_URL: stock.url, BILLING_URL: billing.url },
+);
 await Promise.all([
   expectRows(orders, []),
-  expectRows(stock, [{ item: 'lamp', units: 2 }]),
+  expectRows(stock, [{ item: 'lamp', units: 3, demand: 0 }]),
   expectRows(billing, []),
 ]);
 
-async function order(id: string): Promise<void> {
-  const body = JSON.stringify({ id, item: 'lamp', cents: 4_900 });
+async function order(id: string, cents = 4_900): Promise<void> {
+  const body = JSON.stringify({ id, item: 'lamp', cents });
   const answer = await fetch(orders.url, {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
@@ -73,17 +75,17 @@ await order('order-1');
 await stock.stop('SIGKILL');
 console.log('stock was killed; orders still takes orders');
 await order('order-2');
-await order('order-3');
+await order('order-3', 490_000);
 stock.start();
 
 await expectRows(orders, [
   { id: 'order-1', status: 'invoiced' },
   { id: 'order-2', status: 'invoiced' },
-  { id: 'order-3', status: 'sold out' },
+  { id: 'order-3', status: 'cancelled' },
 ]);
-await expectRows(stock, [{ item: 'lamp', units: 0 }]);
+await expectRows(stock, [{ item: 'lamp', units: 1, demand: 3 }]);
 await expectRows(billing, [
   { id: 'order-1', cents: 4_900 },
   { id: 'order-2', cents: 4_900 },
 ]);
-console.log('the first two orders have a lamp and an invoice, and the third is sold out');
+console.log('the first two orders have a lamp and an invoice, and the third gave its lamp back');

@@ -18,6 +18,7 @@ export {
   type SessionParts,
   WithLock,
 } from '@quorate/nestjs';
+export { BranchRefused } from 'quorate';
 export type { AsJson, Outbox, Quorate, TopicMessage } from 'quorate';
 
 /** Options of {@link quorateModule}: those of `quorate()`. Handlers of events are methods with `OnOutboxEvent`. */

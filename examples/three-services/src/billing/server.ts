@@ -1,13 +1,16 @@
-// Writes an invoice for each reservation. NestJS with TypeORM.
+// Writes an invoice for each order within the credit limit. NestJS with TypeORM.
 import 'reflect-metadata';
-import { Controller, Get, Module } from '@nestjs/common';
+import { Controller, Get, Module, Post, Req, Res } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
+import type { Request, Response } from 'express';
 import { redisBroker } from 'quorate/brokers/redis';
-import { OUTBOX, type Outbox, quorateModule } from 'quorate/nestjs';
+import { BranchRefused, QUORATE, type Quorate, quorateModule } from 'quorate/nestjs';
 import { typeormOn } from 'quorate/sql/typeorm';
 import { Column, DataSource, Entity, PrimaryColumn } from 'typeorm';
 import { disconnect, env, pool, redis } from '../connections.js';
-import { type Events, schemas } from '../schemas.js';
+import { type Events, invoices, schemas } from '../schemas.js';
+
+const CREDIT_LIMIT = 100_000;
 
 @Entity('invoice')
 class Invoice {
@@ -23,6 +26,11 @@ const source = await new DataSource({
 
 @Controller('billing')
 class BillingController {
+  @Post()
+  call(@Req() request: Request, @Res() response: Response): Promise<void> {
+    return served.handler(request, response);
+  }
+
   @Get()
   list(): Promise<Invoice[]> {
     return source.manager.find(Invoice, { order: { id: 'asc' } });
@@ -37,12 +45,6 @@ const events = quorateModule({
   broker,
   schemas,
   publishes: ['invoice.sent'],
-  subscribes: {
-    async 'stock.reserved'(tx, { payload: { id, cents } }) {
-      await typeormOn(tx, source, (manager) => manager.insert(Invoice, { id, cents }));
-      await app.get<Outbox<Events>>(OUTBOX).publish(tx, { topic: 'invoice.sent', payload: { id } });
-    },
-  },
   onClosed: () => broker.close().then(() => Promise.all([source.destroy(), disconnect()])),
 });
 
@@ -50,4 +52,14 @@ const events = quorateModule({
 class BillingModule {}
 
 const app = await NestFactory.create(BillingModule);
+const q = app.get<Quorate<Events>>(QUORATE);
+const served = q.participant(invoices, {
+  secret: env.CALL_SECRET,
+  async run(tx, { input: { id, cents } }) {
+    if (cents > CREDIT_LIMIT) throw new BranchRefused('above the credit limit');
+    await typeormOn(tx, source, (manager) => manager.insert(Invoice, { id, cents }));
+    await q.outbox.publish(tx, { topic: 'invoice.sent', payload: { id } });
+  },
+  compensate: 'none',
+});
 await app.enableShutdownHooks().listen(env.PORT, '127.0.0.1');

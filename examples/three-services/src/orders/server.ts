@@ -1,11 +1,11 @@
-// Takes orders, and learns from the other services what became of them. Express with Prisma.
+// Takes orders, and runs their checkout in the other services. Express with Prisma.
 import { PrismaPg } from '@prisma/adapter-pg';
 import express from 'express';
-import { quorate } from 'quorate';
+import { defineSaga, quorate } from 'quorate';
 import { redisBroker } from 'quorate/brokers/redis';
 import { prismaOn, prismaPool, prismaTransaction } from 'quorate/sql/prisma';
 import { disconnect, env, pool, redis } from '../connections.js';
-import { schemas } from '../schemas.js';
+import { type Events, invoices, reservations, schemas } from '../schemas.js';
 import { PrismaClient } from './generated/client.js';
 
 const prisma = new PrismaClient({
@@ -13,6 +13,20 @@ const prisma = new PrismaClient({
   // The defaults of 2 s and 5 s fail requests on a busy machine.
   transactionOptions: { maxWait: 30_000, timeout: 30_000 },
 });
+
+const setStatus = (tx: Parameters<typeof prismaOn>[0], id: string, status: string): Promise<unknown> =>
+  prismaOn(tx, prisma, (db) => db.order.update({ where: { id }, data: { status } }));
+
+const stock = reservations.at(process.env['STOCK_URL'] ?? '', { secret: env.CALL_SECRET });
+const billing = invoices.at(process.env['BILLING_URL'] ?? '', { secret: env.CALL_SECRET });
+const checkout = defineSaga(
+  'checkout',
+  async (s, { id, item, cents }: Events['order.placed']) => {
+    await s.step('reserve', stock.step({ item }));
+    await s.step('invoice', { run: billing.step({ id, cents }).run, pivot: true });
+  },
+  { onCompensated: (tx, { id }) => setStatus(tx, id, 'cancelled') },
+);
 
 const broker = redisBroker(redis);
 const q = await quorate({
@@ -23,12 +37,8 @@ const q = await quorate({
   schemas,
   publishes: ['order.placed'],
   events: { 'order.placed': ({ payload }) => console.log(`mail: we have received ${payload.id}`) },
-  subscribes: {
-    'stock.refused': (tx, { payload: { id } }) =>
-      prismaOn(tx, prisma, (db) => db.order.update({ where: { id }, data: { status: 'sold out' } })),
-    'invoice.sent': (tx, { payload: { id } }) =>
-      prismaOn(tx, prisma, (db) => db.order.update({ where: { id }, data: { status: 'invoiced' } })),
-  },
+  subscribes: { 'invoice.sent': (tx, { payload }) => setStatus(tx, payload.id, 'invoiced') },
+  sagas: [checkout],
 });
 
 const app = express().use(express.json());
@@ -37,6 +47,7 @@ app.post('/orders', async (request, response) => {
   await prisma.$transaction(async (tx) => {
     await tx.order.create({ data: order });
     await q.outbox.publish(prismaTransaction(tx), { topic: 'order.placed', key: order.item, payload: order });
+    await q.coordinator.begin(checkout, { tx: prismaTransaction(tx), id: order.id, input: order });
   });
   response.sendStatus(202);
 });

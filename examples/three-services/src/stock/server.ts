@@ -1,17 +1,21 @@
-// Reserves an item for each order, as long as there is one. Hono with Drizzle.
+// Reserves an item for each order, as long as there is one, and counts the demand. Hono with Drizzle.
 import { serve } from '@hono/node-server';
 import { and, eq, gt, sql } from 'drizzle-orm';
 import { drizzle, type NodePgDatabase } from 'drizzle-orm/node-postgres';
 import { integer, pgTable, text } from 'drizzle-orm/pg-core';
 import { Hono } from 'hono';
 import type { Pool } from 'pg';
-import { quorate } from 'quorate';
+import { BranchRefused, quorate } from 'quorate';
 import { redisBroker } from 'quorate/brokers/redis';
 import { pgPoolOn } from 'quorate/sql/pg';
 import { disconnect, env, pool, redis } from '../connections.js';
-import { schemas } from '../schemas.js';
+import { reservations, schemas } from '../schemas.js';
 
-const stock = pgTable('stock', { item: text().primaryKey(), units: integer().notNull() });
+const stock = pgTable('stock', {
+  item: text().primaryKey(),
+  units: integer().notNull(),
+  demand: integer().notNull(),
+});
 
 async function reserve(db: NodePgDatabase, item: string): Promise<boolean> {
   const { rowCount } = await db
@@ -21,6 +25,13 @@ async function reserve(db: NodePgDatabase, item: string): Promise<boolean> {
   return rowCount === 1;
 }
 
+async function increase(db: NodePgDatabase, item: string, column: 'units' | 'demand'): Promise<void> {
+  await db
+    .update(stock)
+    .set({ [column]: sql`${stock[column]} + 1` })
+    .where(eq(stock.item, item));
+}
+
 const broker = redisBroker(redis);
 const q = await quorate({
   db: pool,
@@ -28,17 +39,20 @@ const q = await quorate({
   service: 'stock',
   broker,
   schemas,
-  publishes: ['stock.reserved', 'stock.refused'],
   subscribes: {
-    async 'order.placed'(tx, { payload: { id, item, cents } }) {
-      if (await reserve(drizzle(pgPoolOn<Pool>(tx)), item))
-        await q.outbox.publish(tx, { topic: 'stock.reserved', payload: { id, cents } });
-      else await q.outbox.publish(tx, { topic: 'stock.refused', payload: { id } });
-    },
+    'order.placed': (tx, { payload }) => increase(drizzle(pgPoolOn<Pool>(tx)), payload.item, 'demand'),
   },
+});
+const served = q.participant(reservations, {
+  secret: env.CALL_SECRET,
+  async run(tx, { input }) {
+    if (!(await reserve(drizzle(pgPoolOn<Pool>(tx)), input.item))) throw new BranchRefused('sold out');
+  },
+  compensate: (tx, { input }) => increase(drizzle(pgPoolOn<Pool>(tx)), input.item, 'units'),
 });
 
 const app = new Hono().get('/stock', async (c) => c.json(await drizzle(pool).select().from(stock)));
+app.post('/stock', (c) => served.fetch(c.req.raw));
 const server = serve({ fetch: app.fetch, port: env.PORT, hostname: '127.0.0.1' });
 
 async function shutDown(): Promise<void> {

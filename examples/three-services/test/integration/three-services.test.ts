@@ -13,6 +13,8 @@ it(
       signal,
     });
     expect(stdout).toContain('mail: we have received order-3');
-    expect(stdout).toContain('the first two orders have a lamp and an invoice, and the third is sold out');
+    expect(stdout).toContain(
+      'the first two orders have a lamp and an invoice, and the third gave its lamp back',
+    );
   },
 );
