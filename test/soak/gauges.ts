@@ -34,7 +34,9 @@ export function watchProcess(): () => Sample {
   // Node's own list of resources leaves out timers that do not keep the process alive.
   const timers = new Set<number>();
   createHook({
-    init: (id, type) => void (type === 'Timeout' && timers.add(id)),
+    init(id, type) {
+      if (type === 'Timeout') timers.add(id);
+    },
     destroy: (id) => void timers.delete(id),
   }).enable();
   const emitters = callersOf(EventEmitter.prototype, 'on');

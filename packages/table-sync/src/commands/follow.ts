@@ -39,9 +39,15 @@ export async function followLog(
   const to = sqlTables({ db: copy });
   async function judge(error: Error): Promise<void> {
     const code = errorCode(error.cause) ?? '';
-    if (!FATAL.test(code) && !REFUSALS.test(code)) return warn(describeError(error));
+    if (!FATAL.test(code) && !REFUSALS.test(code)) {
+      warn(describeError(error));
+      return;
+    }
     const isLoaded = (await to.position(name))?.includes(' copying ') === false;
-    if (isLoaded && !FATAL.test(code)) return warn(describeError(error));
+    if (isLoaded && !FATAL.test(code)) {
+      warn(describeError(error));
+      return;
+    }
     if (isLoaded)
       warn(`slot ${slot} keeps the source's log until you start this copy again, or end it with --end`);
     ended.reject(error.cause);

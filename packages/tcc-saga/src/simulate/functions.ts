@@ -60,15 +60,13 @@ function wrapContext(s: SagaContext, wrappers: Wrappers, beforePivot = true): Sa
     step: (name, options) => s.step(name, wrap(name, options, call)),
     transaction: (name, options) => s.transaction(name, wrap(name, options, transact)),
     child: (name, definition, options) => s.child(name, definition, wrap(name, options, call)),
-    race: ((
-      entrants: Record<string, PromiseLike<unknown> | ((own: SagaContext) => PromiseLike<unknown>)>,
-    ) => {
+    race: (entrants: Record<string, PromiseLike<unknown> | ((own: SagaContext) => PromiseLike<unknown>)>) => {
       const wrapped = Object.entries(entrants).map(([name, one]) => [
         name,
         typeof one === 'function' ? (own: SagaContext) => one(wrapContext(own, wrappers, reversible)) : one,
       ]);
       return s.race(Object.fromEntries(wrapped) as typeof entrants);
-    }) as SagaContext['race'],
+    },
     sleep: (name, delayMs) => s.sleep(name, Math.min(delayMs, longestWaitMs)),
     waitFor: ((name: string, options: Options = {}) => {
       seen({ name, pivot: false, compensable: false, wait: { for: 'signal' } }, reversible);
