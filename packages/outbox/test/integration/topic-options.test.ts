@@ -131,6 +131,20 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('options of topics on %s
     ]);
   });
 
+  it.each([1, 10])(
+    'deliver the latest message of an id whose rows have no token, in pages of %i',
+    async (batchSize) => {
+      const seen: unknown[] = [];
+      const id = crypto.randomUUID();
+      for (const payload of [1, 2, 3])
+        await fixture.publish({ topic: 'index', id, key: 'k', dedupeKey: 'doc', payload });
+      await fixture.database.db.query(`update outbox_dedupe set token = ''`);
+      const index = ({ payload }: Received) => void seen.push(payload);
+      await fixture.relay({ batchSize, publish: { index }, onError: () => undefined }).drain();
+      expect([seen.at(-1), await count('outbox_dedupe')]).toEqual([3, 0]);
+    },
+  );
+
   it('forget the dedupe key of a dead letter that is discarded', async () => {
     const ids = await fixture.publish({ topic: 'index', dedupeKey: 'doc', payload: 1 });
     const index = () => Promise.reject(new Error('no'));

@@ -53,7 +53,22 @@ export async function forgetDedupeKeys<T extends object>(
   gone: readonly Fetched<T>[],
 ): Promise<void> {
   const rows = gone.flatMap(({ dedupeRow }) => dedupeRow ?? []);
-  if (rows.length > 0) await store.forget?.(rows);
+  if (store.forget === undefined || rows.length === 0) return;
+  const tokenless = rows.filter(({ token }) => token === '');
+  await store.forget([
+    ...rows.filter(({ token }) => token !== ''),
+    ...(await earliestLike(store, tokenless)),
+  ]);
+}
+
+/** Without a token, the last row of an id stands for all messages with that id. So it must be the last to be deleted. */
+async function earliestLike(store: DedupeStore, tokenless: readonly DedupeRow[]): Promise<DedupeRow[]> {
+  if (tokenless.length === 0) return [];
+  // An empty token would match the rows of all dedupe keys.
+  const rows = await store.read(tokenless.map(({ hash, id }) => ({ hash, id, token: hash })));
+  const alike = new Map(tokenless.map(({ hash, id }) => [hash + id, [] as DedupeRow[]]));
+  for (const row of rows) if (row.token === '') alike.get(row.hash + row.id)?.push(row);
+  return tokenless.flatMap(({ hash, id }) => alike.get(hash + id)?.shift() ?? []);
 }
 
 /** Reads the rows of a page, and writes what `decide` makes of each line that has a message in the page. */
