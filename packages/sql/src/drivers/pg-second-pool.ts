@@ -2,6 +2,7 @@
 import type { EventEmitter } from 'node:events';
 import { systemRuntime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
+import { ListenUnavailableError } from './pg-listener.js';
 import { destroySocketSoon } from '@quorate/sql/internal';
 import { type PgPool, type PgPoolClient, watchPool } from './pg-client.js';
 
@@ -31,7 +32,7 @@ export function isCopyable(pool: PgPool): pool is CopyablePool {
 /**
  * A pool like `pool`, apart from `changes`. The caller ends it.
  *
- * It has the methods of a subclass, whose constructor is not called: that may take other arguments, and lead to another server.
+ * It has the methods of a subclass, whose constructor is called only for private members, because it may take other arguments.
  */
 export function copyPool(pool: CopyablePool, changes: Changes): CopyablePool {
   const settings = (): CopyablePool['options'] => {
@@ -40,12 +41,11 @@ export function copyPool(pool: CopyablePool, changes: Changes): CopyablePool {
     const current = names.map((name): [string, unknown] => [name, Reflect.get(pool.options, name)]);
     return { ...Object.fromEntries(current), ...{ min: 0, connectionTimeoutMillis: CONNECT_MS }, ...changes };
   };
-  const copy = Reflect.construct(
-    driverClassOf(pool),
-    [settings(), pool.Client],
-    pool.constructor,
-  ) as CopyablePool;
-  for (const [name, value] of Object.entries(pool)) if (!(name in copy)) Reflect.set(copy, name, value);
+  const copy =
+    withPrivateMembers(pool, settings) ??
+    (Reflect.construct(driverClassOf(pool), [settings(), pool.Client], pool.constructor) as CopyablePool);
+  for (const [name, value] of Object.entries(pool))
+    if (Reflect.get(copy, name) === undefined) Reflect.set(copy, name, value);
   const connect = copy.connect.bind(copy);
   copy.connect = (...rest) => {
     // The password may have been rotated.
@@ -58,6 +58,36 @@ export function copyPool(pool: CopyablePool, changes: Changes): CopyablePool {
   });
   watchPool(copy);
   return copy;
+}
+
+const ADDRESS = ['connectionString', 'host', 'port', 'database', 'user'];
+
+/** Only its constructor gives a subclass its `#private` members. Undefined if it has none, or does not take the settings. */
+function withPrivateMembers(pool: CopyablePool, settings: () => object): CopyablePool | undefined {
+  if (!usesPrivateMembers(pool.constructor, driverClassOf(pool))) return undefined;
+  class Copy extends (pool.constructor as new (settings: object) => object) {
+    // The driver sets this first, so a constructor that names another server ends before it can connect.
+    set options(given: object) {
+      if (ADDRESS.some((name) => Reflect.get(given, name) !== Reflect.get(pool.options, name)))
+        throw new ListenUnavailableError('the constructor of the pool names another server');
+      const value = { ...settings(), Client: pool.Client };
+      Object.defineProperty(this, 'options', { value, writable: true, enumerable: true, configurable: true });
+    }
+  }
+  try {
+    return new Copy(settings()) as unknown as CopyablePool;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Only the source shows them: as `.#name`, or as a compiler's helper such as `__classPrivateFieldGet`. */
+function usesPrivateMembers(subclass: unknown, driverClass: unknown): boolean {
+  if (typeof subclass !== 'function' || subclass === driverClass) return false;
+  return (
+    /\.#|_(?:class)?private/i.test(subclass.toString()) ||
+    usesPrivateMembers(Object.getPrototypeOf(subclass), driverClass)
+  );
 }
 
 /** The class of `pg-pool` itself. */

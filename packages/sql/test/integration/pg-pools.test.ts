@@ -47,6 +47,38 @@ test('a spare connection has the methods of a subclass, whatever its constructor
   expect(await urgently(pgDatabase(pool), `current_setting('app.mark')`)).toBe('mine');
 });
 
+test('a spare connection has the private members of a subclass', async () => {
+  class MarkingPool extends pg.Pool {
+    readonly #mark = 'hidden';
+    override async connect() {
+      const client = await super.connect();
+      await client.query(`set app.mark = '${this.#mark}'`);
+      return client;
+    }
+  }
+  const pool = ended(new MarkingPool({ connectionString: server.url, max: 1 }));
+  await useUp(pool);
+  expect(await urgently(pgDatabase(pool), `current_setting('app.mark')`)).toBe('hidden');
+});
+
+test('the constructor of a subclass is stopped when it names another address', async () => {
+  const built: unknown[] = [];
+  class NamedPool extends pg.Pool {
+    readonly #name: unknown;
+    constructor(name: unknown) {
+      const url = new URL(server.url);
+      url.searchParams.set('application_name', typeof name === 'string' ? name : 'other');
+      super({ connectionString: url.href, max: 1 });
+      this.#name = name;
+      built.push(this.#name);
+    }
+  }
+  const pool = ended(new NamedPool('mine'));
+  await useUp(pool);
+  expect(await urgently(pgDatabase(pool), `current_setting('application_name')`)).toBe('mine');
+  expect(built).toEqual(['mine']);
+});
+
 test('a new spare connection has the options that the pool has now', async () => {
   const pool = poolOf({ application_name: 'before' });
   const db = pgDatabase(pool);
