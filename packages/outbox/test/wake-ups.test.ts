@@ -84,6 +84,19 @@ describe('the wake-ups of a relay', () => {
     expect(wake).toHaveBeenCalledTimes(8);
   });
 
+  it('poll once a second for a commit that is late, and give up after half a minute', async () => {
+    const { runtime, link, wake } = await stage(60_000);
+    link.hear?.('soon');
+    await runtime.advance(20_000);
+    wake.mockClear();
+    await runtime.advance(10_000);
+    expect(wake).toHaveBeenCalledTimes(10);
+    await runtime.advance(2_000);
+    wake.mockClear();
+    await runtime.advance(60_000);
+    expect(wake).not.toHaveBeenCalled();
+  });
+
   it('let it sleep only among many schemas, and then look once a minute for a message that was missed', async () => {
     const alone = await stage();
     await alone.idleFor(11_000);

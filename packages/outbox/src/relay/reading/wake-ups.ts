@@ -32,8 +32,8 @@ const IDLE_PAUSE_MS = 40;
 const BUSY = { notifications: 100, changes: 40, withinMs: 500 };
 /** How long the relays poll after they found publishers busy, before one asks for notifications again. */
 const BUSY_MS = 2_000;
-/** The polls for a commit that is near. Each pause is half of the time so far. */
-const SOON = { firstMs: 1, untilMs: 1_000 };
+/** The polls for a commit that is near. Each pause is half of the time so far, up to `longestMs`. */
+const SOON = { firstMs: 1, longestMs: 1_000, untilMs: 30_000 };
 
 /** Returns a row unless the server allows two-phase commit, because `outbox_publish` notifies in its transaction. */
 const ASK = `with allowed as (select where current_setting('max_prepared_transactions') = '0'),
@@ -189,7 +189,7 @@ export class WakeUps {
     // A first poll is not put off by the hints that follow.
     if (this.#isClosed || this.#commitPoll?.waitedMs === 0) return;
     this.#commitPoll?.timer.cancel();
-    const pauseMs = Math.max(SOON.firstMs, waitedMs / 2);
+    const pauseMs = Math.max(SOON.firstMs, Math.min(SOON.longestMs, waitedMs / 2));
     const timer = this.#settings.runtime.setTimer(pauseMs, () => {
       this.#commitPoll = undefined;
       if (waitedMs < SOON.untilMs) this.#pollForCommit(waitedMs + pauseMs);
