@@ -6,6 +6,9 @@ import { Refusal } from './refusal.js';
 /** On a request of an adapter: the forms in which the framework holds the body. */
 export const PARSED_BODIES = Symbol.for('@quorate/http#parsedBodies');
 
+/** On a request whose body an adapter has written from a parser's result: the error for those who need the bytes that were sent. */
+export const REWRITTEN = Symbol.for('@quorate/http#rewritten');
+
 /** The default limit on the size of a body. */
 export const MEBIBYTE = 1_048_576;
 
@@ -22,6 +25,12 @@ export function acceptRequestsOf(bytes: number | undefined): number {
 /** See {@link PARSED_BODIES}. */
 export function parsedBodiesOf(request: Request): readonly unknown[] {
   return (request as { [PARSED_BODIES]?: readonly unknown[] })[PARSED_BODIES] ?? [];
+}
+
+/** Throws unless the body of the request is the one that the client sent. */
+export function requireSentBytes(request: Request): void {
+  const error = (request as { [REWRITTEN]?: Error })[REWRITTEN];
+  if (error !== undefined) throw error;
 }
 
 /** Checks a limit on the size of a body, which is 1 MiB by default. */

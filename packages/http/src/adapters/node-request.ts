@@ -1,7 +1,7 @@
 /** Turns the request of a Node framework into a `Request`, whatever has happened to its body. */
 import type { Readable } from 'node:stream';
 import { isBytes } from '@quorate/runtime/internal';
-import { largestRequest, PARSED_BODIES, rawBodyMissing, tooLarge } from '../body.js';
+import { largestRequest, PARSED_BODIES, rawBodyMissing, REWRITTEN, tooLarge } from '../body.js';
 import { decompress } from '../content-encoding.js';
 import { type NodeRequest, recordingOf } from './recording.js';
 
@@ -35,19 +35,26 @@ export async function toRequest(raw: NodeRequest, parsed: ParsedRequest, cure: s
 
   if (!raw.readableDidRead) return withBody([].values());
 
+  const left = leftByParser(raw, parsed);
+  const recording = recordingOf(raw);
+  if ((left ?? recording?.bytes ?? injected(raw)) === undefined && isRewritable(parsed.body, headers)) {
+    for (const name of ['content-encoding', 'content-length']) headers.delete(name);
+    const error = recording === undefined ? rawBodyMissing(cure) : tooLarge(largestRequest.bytes);
+    return Object.assign(withBody(rewritten(parsed.body)), { [REWRITTEN]: error });
+  }
+
   const parsedBodies = [parsed.rawBody ?? undefined, parsed.body].filter((body) => body !== undefined);
-  const request = withBody(await replayed(raw, parsed, headers, cure));
+  const request = withBody(await replayed(raw, left, headers, cure));
   return Object.assign(request, { [PARSED_BODIES]: parsedBodies });
 }
 
 /** The body that a parser has read. It is decompressed, as parsers do, and `headers` are changed to say so. */
 async function replayed(
   raw: NodeRequest,
-  parsed: ParsedRequest,
+  left: Buffer | undefined,
   headers: Headers,
   cure: string,
 ): Promise<AsyncIterator<Uint8Array>> {
-  const left = leftByParser(raw, parsed);
   const sent = async (): Promise<Buffer> => {
     const bytes = (await recorded(raw)) ?? injected(raw);
     if (bytes === undefined) throw rawBodyMissing(cure);
@@ -67,6 +74,18 @@ async function replayed(
   )
     for (const name of ['content-encoding', 'content-length']) headers.delete(name);
   return chunkOf(() => body);
+}
+
+/** Whether a parser's result can be written in the format that the client sent: text or JSON. */
+function isRewritable(body: unknown, headers: Headers): boolean {
+  return (
+    typeof body === 'string' ||
+    (body !== undefined && /^application\/[^;]*json/i.test(headers.get('content-type') ?? ''))
+  );
+}
+
+function* rewritten(body: unknown): Generator<Uint8Array> {
+  yield Buffer.from(typeof body === 'string' ? body : JSON.stringify(body));
 }
 
 /** The bytes that a parser has left on the request. */

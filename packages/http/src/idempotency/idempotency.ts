@@ -13,7 +13,7 @@ import {
 import { isBytes, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { schemaOption, type WorkLimits, workLimits } from '@quorate/sql/internal';
-import { acceptRequestsOf, readRequest, requestOption, sizeOption } from '../body.js';
+import { acceptRequestsOf, readRequest, requestOption, requireSentBytes, sizeOption } from '../body.js';
 import { answerRefusal, Refusal } from '../refusal.js';
 import { runnerOf, type TransactionSource } from '../transactions.js';
 import { digest, type Fingerprints, fingerprintsOf, fingerprintsOfBody } from './fingerprint.js';
@@ -159,6 +159,7 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
     const { scope, fingerprint } = checkRunOptions(runOptions);
     functionOption('work', work);
     const key = SAFE_METHODS.includes(method) ? undefined : keyOf(headers, isRequired);
+    if (key !== undefined && fingerprint === undefined) requireSentBytes(request);
     const body = fingerprint === undefined ? await readRequest(request, maxRequestBytes) : undefined;
     const copy = copierOf(request, body);
     const respond = async (tx: Tx): Promise<Response> => checkResponse(await work(tx, copy()));

@@ -12,7 +12,7 @@ import {
 } from '@quorate/runtime';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { workLimits } from '@quorate/sql/internal';
-import { acceptRequestsOf, readRequest, requestOption } from '../body.js';
+import { acceptRequestsOf, readRequest, requestOption, requireSentBytes } from '../body.js';
 import { answerRefusal, Refusal } from '../refusal.js';
 import { runnerOf, type TransactionSource } from '../transactions.js';
 import type { WebhookSecret } from './signature.js';
@@ -88,6 +88,7 @@ export function receiveWebhooks<Payload = unknown, Tx = SqlTransaction<Dialect>>
 
   async function admit(request: Request): Promise<ReceivedWebhook<Payload>> {
     const { headers } = requestOption(request);
+    requireSentBytes(request);
     const body = await readRequest(request, maxBytes);
     let verified: VerifiedWebhook<Payload>;
     try {

@@ -299,6 +299,22 @@ describe('a parsed request that passed no server of Node', () => {
     expect([await outcomeOf('{}', true), await outcomeOf(' '.repeat(2_000_000), true)]).toEqual([201, 413]);
   });
 
+  it.each([false, true])(
+    'gives the parsed body to routes that compare no bytes (recorded: %s)',
+    async (isRecorded) => {
+      const bodies: unknown[] = [];
+      const plain = async (request: Request): Promise<Response> => {
+        bodies.push(await request.json());
+        return new Response();
+      };
+      const own = (request: Request): Promise<Response> =>
+        idempotency.run(request, { scope: 'ann', fingerprint: 'f' }, (_, copy) => plain(copy));
+      for (const route of [plain, own])
+        expect(await outcomeOf('{}'.padEnd(2_000_000), isRecorded, route)).toBe(200);
+      expect(bodies).toEqual([{}, {}]);
+    },
+  );
+
   it('needs no set-up in the inject of Fastify', async () => {
     const app = fastify().post('/', fastifyHandler(orders));
     expect((await app.inject({ method: 'POST', url: '/', headers, payload: { n: 1 } })).json()).toEqual({
