@@ -37,7 +37,8 @@ const attempts = /* @__PURE__ */ processWide('tcc-saga#attempts', () => new Weak
 
 /**
  * Makes a call, unless this attempt has made a different one with its key. A call counts as a repetition if the earlier one has
- * failed, or if it has the same input and either a `seq` or the very same object.
+ * failed, or if it has the same input and either a `seq` or the very same object. The same input object is not enough:
+ * a list may hold one item twice.
  */
 export async function sendDistinct<T>(
   call: IdentifiedCall,
@@ -53,7 +54,10 @@ export async function sendDistinct<T>(
   if (earlier !== undefined) {
     const isAlike = earlier.input === input && earlier.participant === participant;
     if (isAlike && (earlier.call === call || call.seq !== undefined)) return send(earlier.position);
-    throw new CallConflictError(call, `this attempt has made another call with its key; ${NUMBER_THE_CALLS}`);
+    throw new CallConflictError(
+      call,
+      `this attempt has made another call with its key; ${NUMBER_THE_CALLS}; to repeat one call on purpose, pass seq: 0`,
+    );
   }
   const position = made.size;
   made.set(barrier, { call, input, participant, position });

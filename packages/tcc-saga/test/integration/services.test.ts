@@ -174,6 +174,22 @@ it.each([true, false])(
   },
 );
 
+it('takes an equal call for a repetition only with the seq that its error advises', async () => {
+  const stock = newStock();
+  let isNumbered = false;
+  const coordinator = await begun(
+    KINDS.function(async (call) => {
+      for (const input of ['lamp', 'lamp']) await stock({ ...call, input, ...(isNumbered && { seq: 0 }) });
+    }),
+    '',
+  );
+  await reaches(coordinator, { status: 'stuck', error: expect.stringContaining('seq: 0') as unknown });
+  isNumbered = true;
+  await coordinator.retry('1001');
+  await reaches(coordinator, { status: 'completed' });
+  expect(effects).toEqual(['run lamp']);
+});
+
 it('lets a TCC cancel none of the lines that a conflict kept from being tried', async () => {
   const stock = await remote();
   const coordinator = await begun(
