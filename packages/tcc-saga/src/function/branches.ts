@@ -2,7 +2,7 @@
  * `s.race` and `s.map`, and the branches that they start. The number of promise callbacks in each decides the order of steps in stored
  * sagas, and must not change.
  */
-import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { booleanOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { Asked } from './asked.js';
 import type { SagaContext } from './contract.js';
 import { Scope } from './scope.js';
@@ -30,6 +30,8 @@ export class Branches {
   readonly failedLosers: number[] = [];
   /** The items that have begun and not ended, of each map that has failed. */
   readonly #failedMaps = new Set<ReadonlySet<Scope>>();
+  /** The items of maps with `cancelSiblings`. Others get no error: a `catch` that does not expect it might pay again. */
+  readonly #cancellable = new WeakSet<Scope>();
   readonly #host: BranchHost;
 
   constructor(host: BranchHost) {
@@ -41,9 +43,9 @@ export class Branches {
     return [...this.#failedMaps].flatMap((items) => [...items]);
   }
 
-  /** An error has left the function. The siblings of failed items may still clean up. */
+  /** An error has left the function. The siblings of failed items may still clean up, if their map says so. */
   stopSiblings(): void {
-    const siblings = this.siblings();
+    const siblings = this.siblings().filter((item) => this.#cancellable.has(item));
     for (const item of siblings) item.cancel('stopped');
     this.item = siblings[0];
   }
@@ -65,9 +67,13 @@ export class Branches {
   map(
     items: Iterable<unknown>,
     work: (item: unknown, index: number) => unknown,
-    options: { readonly limit?: number } = {},
+    options: { readonly limit?: number; readonly cancelSiblings?: boolean } = {},
   ): Promise<unknown[]> {
-    const { limit } = optionNames('options', options, { limit: true });
+    const { limit, cancelSiblings = false } = optionNames('options', options, {
+      limit: true,
+      cancelSiblings: true,
+    });
+    booleanOption('cancelSiblings', cancelSiblings);
     const all = [...items];
     const width =
       limit === undefined ? all.length : Math.min(all.length, integerOption('limit', limit, { min: 1 }));
@@ -79,6 +85,7 @@ export class Branches {
       for (let at = next++; at < all.length; at = next++) {
         const item = (this.item = new Scope(outer));
         open.add(item);
+        if (cancelSiblings) this.#cancellable.add(item);
         try {
           results[at] = await work(all[at], at);
         } catch (error) {

@@ -153,7 +153,11 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
   map<Item, Result>(
     items: Iterable<Item>,
     work: (item: Item, index: number) => PromiseLike<Result>,
-    options?: { readonly limit?: number },
+    options?: {
+      readonly limit?: number;
+      /** If the error leaves the function, the other items get `BranchCancelled`, so that their `finally` blocks run. Default: false. */
+      readonly cancelSiblings?: boolean;
+    },
   ): Promise<Result[]>;
   /** The time at which the function began or last got an outcome, in milliseconds since 1970 by the database's clock. */
   now(): number;

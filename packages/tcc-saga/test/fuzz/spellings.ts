@@ -149,7 +149,9 @@ return [main, ...Object.values(children)];\n}`;
       'sibling',
     );
     return [
-      this.#call('map', `[() => ${sibling}, () => ${this.#wait('sibling')}.then(w.fail)], (item) => item()`),
+      this.#call('map', `[() => ${sibling}, () => ${this.#wait('sibling')}.then(w.fail)], (item) => item()`, {
+        cancelSiblings: 'true',
+      }),
     ];
   }
 

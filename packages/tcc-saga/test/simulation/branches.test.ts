@@ -65,6 +65,38 @@ describe('a function that loses a race', () => {
   });
 });
 
+describe('the sibling of a failed item', () => {
+  const fail = (s: SagaContext) => s.sleep('soon', 100).then(() => Promise.reject(new Error('no')));
+
+  it.each(['step', 'wait'])('does not pay again from a catch around its %s', async (during) => {
+    const { calls, begin } = stage();
+    const { after, runtime } = await begin(async (s): Promise<void> => {
+      await s.sleep('start', 1);
+      const run = async (): Promise<void> => {
+        calls.push('pay');
+        if (during === 'step') await sleep(runtime, 500);
+      };
+      const pay = () => s.step('pay', { run }).then(() => s.waitFor('receipt'));
+      await s.map([() => pay().catch(pay), fail], (item) => item(s));
+    });
+    expect([(await after(3_000)).status, calls]).toEqual(['compensated', ['pay']]);
+  });
+
+  it('cleans up before the saga compensates, with cancelSiblings', async () => {
+    const { calls, note, book, begin } = stage();
+    const work = async (s: SagaContext) => {
+      await book(s, 'room');
+      try {
+        await s.waitFor('paid');
+      } finally {
+        await note(s, 'unlock');
+      }
+    };
+    const { after } = await begin((s) => s.map([work, fail], (item) => item(s), { cancelSiblings: true }));
+    expect([(await after(3_000)).status, calls]).toEqual(['compensated', ['room', 'unlock', 'undo room']]);
+  });
+});
+
 describe('a helper', () => {
   it.each([
     ['race', 2, 'completed'],

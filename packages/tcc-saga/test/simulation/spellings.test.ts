@@ -29,7 +29,8 @@ const ALPHABET: Record<
   ...{ child: true, 'child.input': true, 'child.compensate': true },
   ...{ 'child.timeoutMs': true, 'child.retry': true },
   ...{ waitFor: true, 'waitFor.timeoutMs': true, 'waitFor.parse': true },
-  ...{ map: true, 'map.limit': true, continueAs: true, 'continueAs.version': true },
+  ...{ map: true, 'map.limit': true, 'map.cancelSiblings': true },
+  ...{ continueAs: true, 'continueAs.version': true },
 };
 
 it('draws every member and option of s', () => {
