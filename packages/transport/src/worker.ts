@@ -10,8 +10,8 @@ import {
   type SendOutcome,
   SendWindow,
 } from '@quorate/transport';
+import { isUint8Array } from 'node:util/types';
 import type { MessagePort } from 'node:worker_threads';
-import { isBytes, reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** Options of {@link createPortLink}. */
 export interface PortLinkOptions {
@@ -41,7 +41,6 @@ export interface PortLink extends Link {
 
 /** A link over `node:worker_threads`. Throws `InvalidOptionError` for an invalid option. */
 export function createPortLink(options: PortLinkOptions): PortLink {
-  reportUnknownOptions('createPortLink', options, ['self', 'maxPayload', 'queueBytes']);
   return new WorkerLink(options);
 }
 
@@ -181,7 +180,7 @@ interface Peer {
 function isPacket(packet: unknown, maxFrame: number): packet is Packet {
   if (!Array.isArray(packet)) return false;
   const [kind, value] = packet as readonly unknown[];
-  if (kind === 'frame') return isBytes(value) && value.length > 0 && value.length <= maxFrame;
+  if (kind === 'frame') return isUint8Array(value) && value.length > 0 && value.length <= maxFrame;
   if (kind === 'taken') return Number.isSafeInteger(value) && (value as number) > 0;
   return kind === 'hello' && packet.length === 1;
 }
