@@ -180,7 +180,14 @@ export interface MongooseQuorateOptions<
   Tx extends Session = Session,
 > extends Omit<SessionQuorateOptions<Events, SessionDatabase<Tx>>, 'db'> {
   /** A connection of Mongoose, after `connect()`. It stays open. */
-  readonly db: { readonly name: string; getClient(): unknown; startSession(): Promise<Tx> };
+  readonly db: {
+    /** The name of its database. */
+    readonly name: string;
+    /** Returns the driver's client. */
+    getClient(): unknown;
+    /** Starts a session. */
+    startSession(): Promise<Tx>;
+  };
 }
 
 /** A {@link Quorate} on MongoDB: it takes a session wherever the other takes a transaction. */
