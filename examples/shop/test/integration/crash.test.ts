@@ -90,11 +90,11 @@ const CONFIRMED: readonly (readonly Victim[])[] = [
     ['payment', barrier('try', 'before commit')],
   ],
   [
-    ['order', around('call outbox_publish', 'before commit')],
+    ['order', around('select outbox_insert', 'before commit')],
     ['payment', barrier('try', 'after commit')],
   ],
   [
-    ['order', around('call outbox_publish', 'after commit')],
+    ['order', around('select outbox_insert', 'after commit')],
     ['payment', barrier('confirm', 'before commit')],
   ],
   [
