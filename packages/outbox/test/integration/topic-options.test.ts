@@ -135,7 +135,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('options of topics on %s
     'deliver the latest message of an id whose rows have no token, in pages of %i',
     async (batchSize) => {
       const seen: unknown[] = [];
-      const id = crypto.randomUUID();
+      const id = '0f8fad5b-d9cb-469f-a165-70867728950e';
       for (const payload of [1, 2, 3])
         await fixture.publish({ topic: 'index', id, key: 'k', dedupeKey: 'doc', payload });
       await fixture.database.db.query(`update outbox_dedupe set token = ''`);
