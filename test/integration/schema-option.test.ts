@@ -58,6 +58,11 @@ class SiteOn extends Site {
     this.#db = db;
   }
 
+  /** Without an address, the client would connect to the default port, which may be somebody's own server. */
+  override redis(): Promise<never> {
+    return Promise.reject(new Error('a store that is named after a dialect must not need Redis'));
+  }
+
   override async database<D extends Dialect>(_: D, ...wanted: MigrationSet[]): Promise<SqlDatabase<D>> {
     for (const set of wanted) await migrate(this.#db, set);
     return this.#db as SqlDatabase<D>;

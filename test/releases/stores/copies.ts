@@ -147,7 +147,7 @@ async function proofOf(site: Site, compare: false | { everyMs: number }): Promis
 }
 
 const comparisons: Store<number> = {
-  name: 'copy-comparisons-postgres',
+  name: 'copy-comparisons',
   since: 5,
   write: (site) => proofOf(site, { everyMs: 60_000 }),
   async read(site, atMs) {

@@ -17,8 +17,9 @@ function dial(): Socket {
 async function attempt(site: Site, usesAttempt: boolean): Promise<void> {
   const kit = await import('@quorate/http');
   const db = await site.database('sqlite', (await import('@quorate/outbox-and-event-sync')).outboxSchema);
+  const prefix = db.quorateSchema === undefined ? '' : `${db.quorateSchema}_`;
   // The rest would be over by the time a later release reads it.
-  await db.query(`update quorate_limit set state = json_replace(state,
+  await db.query(`update ${prefix}quorate_limit set state = json_replace(state,
     '$.rest.since', unixepoch() * 1000, '$.rest.until', unixepoch() * 1000 + 600000, '$.starts[0].until', 1e15)`);
   const { handle } = kit.sendWebhooks({
     db,
