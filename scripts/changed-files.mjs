@@ -96,9 +96,9 @@ function usersOf(root, files) {
 
   for (const file of files) {
     if (!SCANNED.test(file) || !existsSync(join(root, file))) continue;
-    // SQL and Lua are embedded into a module beside their folder.
+    // SQL and Lua are embedded into a module beside their folder. Some subpaths of quorate have the same name.
     const embedded = /^(.*\/(?:sql|lua))\.gen\.ts$/.exec(file)?.[1];
-    if (embedded !== undefined) {
+    if (embedded !== undefined && !file.includes('/subpaths/')) {
       for (const one of files) if (one.startsWith(`${embedded}/`)) users.get(one).add(file);
       continue;
     }
