@@ -1,6 +1,7 @@
 // A server or a driver may keep each distinct statement that has parameters, so their number must not follow the load.
 import { setImmediate } from 'node:timers/promises';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import type { Dialect } from '@quorate/sql';
 import Sqlite from 'better-sqlite3';
 import mysql from 'mysql2';
@@ -11,6 +12,8 @@ import { emptyDatabase } from '../stored/databases.js';
 
 /** Rare statements, such as those of a retry, may first appear late. A leak adds thousands. */
 const LATECOMERS = 50;
+/** Orders wait for the relay, which keeps the load steady. */
+const MAX_BACKLOG = 200;
 /** Rows are inserted in batches of 1, 2, 4 … 64. */
 const BATCH_SIZES = 7;
 
@@ -62,7 +65,10 @@ it.each(['postgres', 'mysql', 'sqlite'] as const)(
     const textsAfter = async (operations: number) => {
       const customer = async () => {
         // Orders come from the event loop, as requests do: SQLite alone would never let a timer run.
-        while (shop.counts.operations < operations) await shop.order(await setImmediate(orders++));
+        while (shop.counts.operations < operations) {
+          await shop.order(await setImmediate(orders++));
+          while (shop.counts.published - shop.counts.handled > MAX_BACKLOG) await sleep(systemRuntime, 20);
+        }
       };
       await Promise.all(Array.from({ length: 32 }, customer));
       await q.drain();

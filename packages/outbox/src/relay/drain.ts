@@ -1,10 +1,14 @@
 /** Reads pages until nothing is due, for `drain()`. */
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import { RelayStateError } from '../errors.js';
 import type { NextPage } from './delivery/courier.js';
 import { HANDOVER_MS } from './leases/leases.js';
 import type { Pipeline } from './pipeline.js';
 import type { Poller } from './poller.js';
+
+/** SQLite answers without the event loop, so a drain pauses this often. Otherwise no timer could renew its leases. */
+const YIELD_EVERY_MS = 100;
 
 /** Reads pages until `stop`, or until one is empty that was read with nothing in flight and no partition missing. */
 export async function publishDue<T extends object>(
@@ -14,7 +18,14 @@ export async function publishDue<T extends object>(
 ): Promise<void> {
   const { pipeline } = poller;
   const { settings, courier, limited, pauses } = pipeline;
+  // A virtual clock does not move meanwhile, so its leases cannot end.
+  let yieldAt = settings.runtime === systemRuntime ? systemRuntime.monotonic() + YIELD_EVERY_MS : undefined;
   while (stop?.aborted !== true) {
+    if (yieldAt !== undefined && systemRuntime.monotonic() >= yieldAt) {
+      await sleep(systemRuntime, 1);
+      yieldAt = systemRuntime.monotonic() + YIELD_EVERY_MS;
+      continue;
+    }
     checkUsable(pipeline);
     const changed = pipeline.nextChange();
     const wasQuiet = isQuiet(pipeline);
