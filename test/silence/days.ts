@@ -14,6 +14,7 @@ const CLOSED_WITHIN_MS = DRAIN_MS + 1_000;
 /** Before any fault there is no bound to keep. */
 const UNBOUNDED_MS = 60_000;
 const TICK_MS = 50;
+const ENDED_CONNECTION = /connection (lost|was killed|is in closed state)|ECONNRESET|EPIPE/i;
 
 /** Milliseconds that each step took, by its name. */
 export type Timings = Record<string, number>;
@@ -137,11 +138,17 @@ async function refuse(
       if (await isDone()) isDone = await part.work();
       return false;
     };
-    await expect(`told of refused ${what}`, toldWithinMs, isSettled).catch(() => undefined);
-    // A success of another kind, such as a poll, gets its chance to hide the refusal.
-    let ticks = 0;
-    while (admits() && ticks++ * TICK_MS < LEASE_MS) await sleep(systemRuntime, TICK_MS);
-    if (ticks * TICK_MS <= LEASE_MS) {
+    const keepsAdmitting = async () => {
+      await expect(`told of refused ${what}`, toldWithinMs, isSettled).catch(() => undefined);
+      // A success of another kind, such as a poll, gets its chance to hide the refusal.
+      let ticks = 0;
+      while (admits() && ticks++ * TICK_MS < LEASE_MS) await sleep(systemRuntime, TICK_MS);
+      return ticks * TICK_MS > LEASE_MS;
+    };
+    // A change of rights can end the connections. A part may meet that, and rightly recover, before it is first refused.
+    const lostOnlyConnections = () =>
+      told.length > 0 && told.every((error) => ENDED_CONNECTION.test(describeError(error)));
+    if (!(await keepsAdmitting()) && !(lostOnlyConnections() && (await keepsAdmitting()))) {
       await expect(`done, though it calls itself healthy with refused ${what}`, backWithinMs, isDone);
       timings[`told of refused ${what}`] = NaN;
     } else {
