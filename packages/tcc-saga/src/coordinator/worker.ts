@@ -268,10 +268,12 @@ export class Worker {
     if (!restsWhenIdle || !this.#isIdle()) return false;
     const definitions = this.#options.definitions();
     if (definitions.some(isLimited)) return false;
-    return news.mayRest(definitions, leaseMs, {
-      wake: () => this.expect(),
-      onError: (error) => this.#options.failures.notNotified(error),
-    });
+    return news.mayRest(
+      definitions,
+      leaseMs,
+      () => this.expect(),
+      (error) => this.#options.failures.notNotified(error),
+    );
   }
 
   #room(name: string): number {

@@ -14,7 +14,7 @@
 import type { Runtime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import { channelOf, type SharedListener } from '@quorate/sql/internal';
-import { inBothFormats, type News, type Sleeper, type Versioned } from './store.js';
+import { inBothFormats, type News, type Versioned } from './store.js';
 
 const ALERT_MS = 10_000;
 /** The least time between two notifications of a process. */
@@ -72,10 +72,15 @@ export class PostgresNews implements News {
     wake?.();
   }
 
-  async mayRest(definitions: readonly Versioned[], leaseMs: number, sleeper: Sleeper): Promise<boolean> {
+  async mayRest(
+    definitions: readonly Versioned[],
+    leaseMs: number,
+    wake: () => void,
+    onError?: (error: unknown) => void,
+  ): Promise<boolean> {
     this.#wake = undefined;
     if (definitions.length === 0 || this.#isClosed || this.#runtime.monotonic() < this.#restAt) return false;
-    this.#unsubscribe ??= this.#subscribe(sleeper);
+    this.#unsubscribe ??= this.#subscribe(wake, (error) => onError?.(error));
     if (!this.#isListening) return false;
     const wanted = inBothFormats(definitions);
     const values = [
@@ -89,7 +94,7 @@ export class PostgresNews implements News {
       throw error;
     });
     if (rows.length > 0) this.stir();
-    if (this.#runtime.monotonic() >= this.#restAt) this.#wake = sleeper.wake;
+    if (this.#runtime.monotonic() >= this.#restAt) this.#wake = wake;
     return this.#wake !== undefined;
   }
 
@@ -98,7 +103,7 @@ export class PostgresNews implements News {
     await this.#unsubscribe?.();
   }
 
-  #subscribe({ wake, onError }: Sleeper): () => Promise<void> {
+  #subscribe(wake: () => void, onError: (error: unknown) => void): () => Promise<void> {
     return this.#listener.subscribe(channelOf(this.#db, 'quorate_saga'), {
       onError,
       onHint: () => this.stir(),

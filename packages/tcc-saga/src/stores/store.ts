@@ -226,18 +226,17 @@ export interface InstanceFilter {
   readonly limit: number;
 }
 
-/** A coordinator that wants to rest. */
-export interface Sleeper {
-  readonly wake: () => void;
-  readonly onError: (error: unknown) => void;
-}
-
 /** Notifications of work that other processes have made due; see `postgres-news.ts`. */
 export interface News {
   /** The pause between two polls of a coordinator that rests. */
   readonly restMs: number;
   /** Whether the coordinator may skip this claim, and pause for `restMs`. `wake` is called when that no longer holds. */
-  mayRest(definitions: readonly Versioned[], leaseMs: number, sleeper: Sleeper): Promise<boolean>;
+  mayRest(
+    definitions: readonly Versioned[],
+    leaseMs: number,
+    wake: () => void,
+    onError?: (error: unknown) => void,
+  ): Promise<boolean>;
   /** The coordinator has work, or expects some. */
   stir(): void;
   /** Resolves when this store has sent its last notification. Never rejects. */
