@@ -1,25 +1,17 @@
-import type { Entry, LoadedLog, PersistBatch, SnapshotMeta } from '@quorate/durable-log';
+import type { Entry, SnapshotMeta } from '@quorate/durable-log';
 import type { ConsensusCore, CoreStatus, Effects, Membership } from '@quorate/replicated-log';
 import type { CoreSetup } from '@quorate/replicated-log/conformance';
 import { seededRandom } from '@quorate/runtime';
 import { CALM, type Faults } from './cluster-faults.js';
+import { Disk } from './disk.js';
 import { PARTIAL_PARTITIONS, partialGroups } from './partial-partition.js';
+import { Violation } from './violation.js';
 
 /**
  * The bound within which a healed cluster must commit. It is generous because, with one entry per message and one
  * message under way, a long tail of an earlier term may have to be copied first.
  */
 const PROGRESS_TICKS = 6_000;
-
-/** The core broke one of its promises. */
-export class Violation extends Error {}
-
-interface Disk {
-  state: Uint8Array;
-  entries: Entry[];
-  base: { index: number; term: number };
-  snapshot: SnapshotMeta | undefined;
-}
 
 interface Write<M> {
   readonly effects: Effects<M>;
@@ -110,12 +102,7 @@ export class Cluster<M, S extends CoreStatus = CoreStatus> {
     this.#faults = options.faults;
     this.ids = Array.from({ length: options.size }, (_, at) => `n${String(at + 1)}`);
     for (const id of this.ids) {
-      const disk: Disk = {
-        state: new Uint8Array(),
-        entries: [],
-        base: { index: 0, term: 0 },
-        snapshot: undefined,
-      };
+      const disk = new Disk(options.forgetState === true);
       this.nodes.set(id, new Node(this.#boot(id, disk), disk));
     }
   }
@@ -153,18 +140,11 @@ export class Cluster<M, S extends CoreStatus = CoreStatus> {
   #boot(id: string, disk: Disk): ConsensusCore<M, S> {
     const founders = this.#founders();
     const membership: Membership = { voters: founders.includes(id) ? founders : [], learners: [] };
-    const last = disk.base.index + disk.entries.length;
-    const loaded: LoadedLog = {
-      state: disk.state,
-      first: disk.base.index + 1,
-      last,
-      ...(disk.snapshot !== undefined && { snapshot: disk.snapshot }),
-    };
     return this.options.create({
       id,
       membership,
       seed: this.options.seed * 1_000 + ++this.#lives,
-      recovered: { loaded, entries: disk.entries },
+      recovered: { loaded: disk.load(), entries: disk.entries },
     });
   }
 
@@ -283,7 +263,7 @@ export class Cluster<M, S extends CoreStatus = CoreStatus> {
     node.restartAt = this.tickCount + 1 + this.#below(this.#faults.maxDowntime);
     // Some of the writes under way reach the disk, in their order.
     let reached = this.#below(node.writes.length + 1);
-    for (const { effects } of node.writes) if (reached-- > 0) this.#toDisk(node, effects);
+    for (const { effects } of node.writes) if (reached-- > 0) node.disk.write(effects);
     node.writes = [];
     node.toApply = [];
     node.installs = [];
@@ -355,7 +335,7 @@ export class Cluster<M, S extends CoreStatus = CoreStatus> {
       const write = node.writes.shift();
       if (write === undefined) break;
       const { effects } = write;
-      this.#toDisk(node, effects);
+      node.disk.write(effects);
       node.core.persisted(effects.seq);
       if (effects.installSnapshot !== undefined) {
         this.counts.restored++;
@@ -378,31 +358,6 @@ export class Cluster<M, S extends CoreStatus = CoreStatus> {
       }
       node.core.applied(node.applied);
       this.#settle(id, node);
-    }
-  }
-
-  #toDisk(node: Node<M, S>, effects: Effects<M>): void {
-    const { disk } = node;
-    const meta = effects.installSnapshot;
-    if (meta !== undefined) {
-      disk.snapshot = meta;
-      disk.entries = [];
-      disk.base = { index: meta.index, term: meta.term };
-    }
-    if (effects.persist !== undefined) this.#persist(disk, effects.persist);
-  }
-
-  #persist(disk: Disk, batch: PersistBatch): void {
-    if (batch.state !== undefined && this.options.forgetState !== true) disk.state = batch.state;
-    if (batch.truncateFrom !== undefined)
-      disk.entries.length = Math.max(0, batch.truncateFrom - disk.base.index - 1);
-    for (const entry of batch.entries) {
-      if (entry.index !== disk.base.index + disk.entries.length + 1) {
-        throw new Violation(
-          `entry ${String(entry.index)} is written behind ${String(disk.base.index + disk.entries.length)}`,
-        );
-      }
-      disk.entries.push(entry);
     }
   }
 

@@ -1,4 +1,5 @@
-export { Cluster, type ClusterOptions, Violation } from './cluster.js';
+export { Cluster, type ClusterOptions } from './cluster.js';
+export { Violation } from './violation.js';
 export { checkCodec, parts, plain } from './codec-checks.js';
 export { CALM, type Faults, swarm } from './cluster-faults.js';
 export {

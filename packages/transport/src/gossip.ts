@@ -10,7 +10,7 @@ export {
   type GossipMember,
   type GossipOptions,
   type GossipRefusedEvent,
-  joinGossip,
-} from './gossip/gossip.js';
+} from './gossip/contract.js';
+export { joinGossip } from './gossip/gossip.js';
 export { type Datagrams, udp, type UdpOptions } from './gossip/udp.js';
 export type { SharedSecret } from './tcp/options.js';

@@ -8,12 +8,11 @@ import {
   numberOption,
   onAbort,
   type Runtime,
-  type SpanOptions,
   systemRuntime,
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import { Deadlines, detached, drainOption, isBytes, reportUnknownOptions } from '@quorate/runtime/internal';
+import { Deadlines, drainOption, isBytes, reportUnknownOptions } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   DownReason,
@@ -32,6 +31,7 @@ import * as envelope from './core/envelope.js';
 import { TransportError, type TransportErrorCode } from './errors.js';
 import { sendOrReport, tellPeerEvent, transportEvents } from './events.js';
 import { FrameEncoder } from './frame-encoder.js';
+import { addResponder, addSubscriber, callSpan } from './handlers.js';
 import { Loopback } from './loopback.js';
 import { Receiver } from './receiver.js';
 import { aborted, notOpen, notSent, refused, sessionEnded, timedOut } from './request-errors.js';
@@ -214,37 +214,11 @@ class LinkTransport implements Transport {
   }
 
   subscribe(channel: string, handle: (message: Message) => void): Unsubscribe {
-    functionOption('handle', handle);
-    const one = this.#channels.named(channel);
-    // A separate function, so that one handler can be subscribed twice and unsubscribed once.
-    const subscriber = (message: Message): unknown => detached(() => handle(message));
-    one.subscribers = [...one.subscribers, subscriber];
-    return () => {
-      one.subscribers = one.subscribers.filter((other) => other !== subscriber);
-    };
+    return addSubscriber(this.#channels, channel, handle);
   }
 
   respond(channel: string, handle: Responder): Unsubscribe {
-    functionOption('handle', handle);
-    const one = this.#channels.named(channel);
-    if (one.responder !== undefined) {
-      throw new TransportError(
-        'ALREADY_HANDLED',
-        `channel ${JSON.stringify(channel)} already has a handler; unsubscribe it first`,
-        { definite: true },
-      );
-    }
-    const responder: Responder = (request) =>
-      detached(() =>
-        withSpan(
-          () => callSpan('server', channel, this.self, request.from, request.traceparent),
-          () => handle(request),
-        ),
-      );
-    one.responder = responder;
-    return () => {
-      if (one.responder === responder) one.responder = undefined;
-    };
+    return addResponder(this.#channels, this.self, channel, handle);
   }
 
   peers(): readonly PeerStatus[] {
@@ -478,19 +452,3 @@ class LinkTransport implements Transport {
 }
 
 const decoder = new TextDecoder();
-
-/** The span of a request, on the side that asks or on the one that answers. */
-function callSpan(
-  kind: 'client' | 'server',
-  channel: string,
-  self: NodeId,
-  peer: NodeId,
-  traceparent?: string,
-): SpanOptions {
-  return {
-    name: `request ${channel}`,
-    kind,
-    attributes: { 'quorate.transport.channel': channel, 'quorate.node': self, 'quorate.peer': peer },
-    causes: traceparent === undefined ? [] : [{ traceparent }],
-  };
-}

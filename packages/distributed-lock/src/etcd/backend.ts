@@ -6,7 +6,6 @@ import type {
   ClaimWatch,
   LockBackend,
   LockCapabilities,
-  LockMode,
   LockStatus,
   ReleaseResult,
   RenewResult,
@@ -20,11 +19,12 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import type { Etcd3, IKeyValue, IRangeRequest, ITxnRequest, ITxnResponse } from 'etcd3';
+import type { Etcd3, IKeyValue, ITxnRequest, ITxnResponse } from 'etcd3';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { holdersOf, predecessorOf, type QueuedClaim } from '../core/etcd-queue.js';
 import type { EtcdBackendOptions } from './backend-options.js';
 import { KeepAlives } from './keep-alives.js';
+import { claimValue, KeyLayout } from './key-layout.js';
 import { Requests } from './requests.js';
 import { deletionWatches, type WatchDeletions } from './streams.js';
 
@@ -68,7 +68,6 @@ export function etcdBackend(options: EtcdBackendOptions): LockBackend {
   return new EtcdBackend(options);
 }
 
-const MODES: readonly LockMode[] = ['exclusive', 'shared', 'permits'];
 const NOT_FOUND = /lease not found/i;
 
 /** A lock that is released sooner is not worth a watch: a watch takes two messages, and the next renewal is far off. */
@@ -84,7 +83,7 @@ class EtcdBackend implements LockBackend {
   readonly capabilities = etcdCapabilities;
   readonly silenceAdvice = ADVICE;
   readonly #client: EtcdBackendOptions['client'];
-  readonly #prefix: string;
+  readonly #keys: KeyLayout;
   readonly #requests: Requests;
   readonly #keepAlives: KeepAlives;
   readonly #watchDeletions: WatchDeletions;
@@ -110,7 +109,7 @@ class EtcdBackend implements LockBackend {
     if (typeof (prefix as unknown) !== 'string' || prefix === '')
       throw new InvalidOptionError('prefix', prefix, 'a string that is not empty');
     this.#client = client;
-    this.#prefix = prefix;
+    this.#keys = new KeyLayout(prefix);
     this.#runtime = runtime;
     if (timeoutMs !== undefined) numberOption('timeoutMs', timeoutMs, { min: 1 });
     this.#requests = new Requests(runtime, timeoutMs);
@@ -130,11 +129,11 @@ class EtcdBackend implements LockBackend {
     this.#assertOpen();
     this.#assertRisen(request, own);
     if (at < holdersOf(claims)) {
-      this.#unwatch(this.#keyOf(request));
+      this.#unwatch(this.#keys.keyOf(request));
       this.#guard(request, watch, own.seen);
       return { state: 'granted', fence: found.revision, validMs: request.leaseMs };
     }
-    this.#watch(key, this.#keyOf(request), claims, at, watch, own.seen);
+    this.#watch(key, this.#keys.keyOf(request), claims, at, watch, own.seen);
     return { state: 'waiting' };
   }
 
@@ -142,7 +141,7 @@ class EtcdBackend implements LockBackend {
     this.#assertOpen();
     const { own } = await this.#look(claim);
     if (own === undefined || !(await this.#prolong(claim, own, leaseMs))) {
-      this.#unguard(this.#keyOf(claim));
+      this.#unguard(this.#keys.keyOf(claim));
       return { state: 'lost' };
     }
     return { state: 'held', validMs: leaseMs };
@@ -150,7 +149,7 @@ class EtcdBackend implements LockBackend {
 
   async release(claim: ClaimId): Promise<ReleaseResult> {
     this.#assertOpen();
-    const key = this.#keyOf(claim);
+    const key = this.#keys.keyOf(claim);
     this.#unwatch(key);
     this.#unguard(key);
     let lease = this.#leases.get(key)?.id;
@@ -179,8 +178,8 @@ class EtcdBackend implements LockBackend {
 
   async inspect(key: string): Promise<LockStatus> {
     this.#assertOpen();
-    const { responses } = await this.#txn({ success: [{ request_range: this.#queueOf(key) }] });
-    const claims = this.#claimsOf(key, responses[0]?.response_range.kvs);
+    const { responses } = await this.#txn({ success: [{ request_range: this.#keys.queueOf(key) }] });
+    const claims = this.#keys.claimsOf(key, responses[0]?.response_range.kvs);
     const held = holdersOf(claims);
     return {
       holders: claims
@@ -202,7 +201,7 @@ class EtcdBackend implements LockBackend {
   /** Takes a place in the queue, or keeps the one that is there. */
   async #ask(request: ClaimRequest): Promise<Look> {
     // A new claim is made at once; asking again looks first.
-    const again = this.#leases.has(this.#keyOf(request));
+    const again = this.#leases.has(this.#keys.keyOf(request));
     for (let look = again ? await this.#look(request) : await this.#insert(request, undefined); ;) {
       if (look.made === true) return look;
       if (look.own !== undefined && (await this.#prolong(request, look.own, request.leaseMs))) return look;
@@ -230,7 +229,7 @@ class EtcdBackend implements LockBackend {
 
   /** Ends the lease of a claim that has no key: if an earlier attempt still writes one, it goes with the lease. */
   async #leave(request: ClaimRequest, { signal }: BackendCall): Promise<void> {
-    const key = this.#keyOf(request);
+    const key = this.#keys.keyOf(request);
     const lease = this.#leases.get(key);
     // A call that was given up must not take the lease from the one that followed.
     if (lease === undefined || signal.aborted) return;
@@ -240,10 +239,10 @@ class EtcdBackend implements LockBackend {
 
   /** Makes a claim, unless the queue has grown since the revision `unlessAfter`. */
   async #insert(request: ClaimRequest, unlessAfter: number | undefined): Promise<Look> {
-    const { mode, permits, total, leaseMs } = request;
-    const own = this.#keyOf(request);
+    const { leaseMs } = request;
+    const own = this.#keys.keyOf(request);
     const key = Buffer.from(own);
-    const queue = this.#queueOf(request.key);
+    const queue = this.#keys.queueOf(request.key);
     const seconds = Math.ceil(leaseMs / 1_000);
     const before = this.#leases.get(own);
     let lease = before?.id;
@@ -272,7 +271,7 @@ class EtcdBackend implements LockBackend {
       ],
       success: [
         {
-          request_put: { key, lease, value: Buffer.from([MODES.indexOf(mode), permits, total].join(' ')) },
+          request_put: { key, lease, value: claimValue(request) },
         },
         { request_range: queue },
       ],
@@ -285,7 +284,7 @@ class EtcdBackend implements LockBackend {
   }
 
   async #look(claim: ClaimId): Promise<Look & { readonly revision: number }> {
-    const response = await this.#txn({ success: [{ request_range: this.#queueOf(claim.key) }] });
+    const response = await this.#txn({ success: [{ request_range: this.#keys.queueOf(claim.key) }] });
     return this.#lookAt(claim, response.responses[0]?.response_range.kvs, response);
   }
 
@@ -294,12 +293,12 @@ class EtcdBackend implements LockBackend {
     kvs: readonly IKeyValue[] | undefined,
     { header }: Pick<ITxnResponse, 'header'>,
   ): Look & { readonly revision: number } {
-    const key = this.#keyOf(claim);
+    const key = this.#keys.keyOf(claim);
     const revision = Number(header.revision);
     const found = kvs?.find((kv) => kv.key.toString() === key);
     return {
       revision,
-      claims: this.#claimsOf(claim.key, kvs),
+      claims: this.#keys.claimsOf(claim.key, kvs),
       own: found && { lease: found.lease, created: found.create_revision, seen: revision },
     };
   }
@@ -313,7 +312,7 @@ class EtcdBackend implements LockBackend {
       const { own } = await this.#look(claim);
       return own !== undefined && own.lease !== lease && this.#prolong(claim, own, leaseMs);
     }
-    const key = Buffer.from(this.#keyOf(claim));
+    const key = Buffer.from(this.#keys.keyOf(claim));
     const compare: ITxnRequest['compare'] = [
       { target: 'Create', result: 'Equal', key, create_revision: created },
     ];
@@ -327,7 +326,7 @@ class EtcdBackend implements LockBackend {
     const success = [{ request_put: { key, lease: longer, ignore_value: true } }];
     // If the answer is lost, either lease may be in use; the other one ends by itself.
     const moved = (await this.#txn({ compare, success })).succeeded;
-    const own = this.#keyOf(claim);
+    const own = this.#keys.keyOf(claim);
     if (moved && this.#leases.has(own)) this.#leases.set(own, { id: longer, revisionBefore: 0 });
     this.#later(this.#revoke(moved ? lease : longer));
     return moved;
@@ -343,10 +342,11 @@ class EtcdBackend implements LockBackend {
     seen: number,
   ): void {
     const before = predecessorOf(claims, at);
-    const on = before === undefined ? this.#queueName(key) : this.#keyOf({ key, owner: before.owner });
+    const on =
+      before === undefined ? this.#keys.queueName(key) : this.#keys.keyOf({ key, owner: before.owner });
     if (this.#watchers.get(own)?.on === on) return;
     this.#unwatch(own);
-    const range = before === undefined ? this.#queueOf(key) : { key: Buffer.from(on) };
+    const range = before === undefined ? this.#keys.queueOf(key) : { key: Buffer.from(on) };
     const stop = this.#watchDeletions(range, seen, {
       deleted: () => watch.changed(),
       ended: () => {
@@ -365,7 +365,7 @@ class EtcdBackend implements LockBackend {
 
   /** Notifies the holder when the key of its lock is gone. `seen` is the last revision at which the key was seen. */
   #guard(claim: ClaimId, watch: ClaimWatch, seen: number): void {
-    const own = this.#keyOf(claim);
+    const own = this.#keys.keyOf(claim);
     if (this.#guards.has(own)) return;
     const timer = this.#runtime.setTimer(WATCH_HELD_AFTER_MS, () => {
       const stop = this.#watchDeletions({ key: Buffer.from(own) }, seen, {
@@ -387,7 +387,7 @@ class EtcdBackend implements LockBackend {
   async #guardAgain(claim: ClaimId, watch: ClaimWatch): Promise<void> {
     const { own } = await this.#look(claim);
     if (own === undefined)
-      watch.lost(new QuorateError('LOCK_LOST', `${this.#keyOf(claim)} is gone from etcd`));
+      watch.lost(new QuorateError('LOCK_LOST', `${this.#keys.keyOf(claim)} is gone from etcd`));
     else if (!this.#closed) this.#guard(claim, watch, own.seen);
   }
 
@@ -398,7 +398,7 @@ class EtcdBackend implements LockBackend {
 
   /** Refuses a claim that was created at or below a revision which etcd had shown before. The core withdraws it. */
   #assertRisen(claim: ClaimId, { lease, created }: Own): void {
-    const known = this.#leases.get(this.#keyOf(claim));
+    const known = this.#leases.get(this.#keys.keyOf(claim));
     if (known?.id !== lease || Number(created) > known.revisionBefore) return;
     throw new LockBackendError(
       claim.key,
@@ -431,39 +431,6 @@ class EtcdBackend implements LockBackend {
     const response = await this.#requests.call((options) => this.#client.kv.txn(request, options), isFinal);
     this.#revision = Math.max(this.#revision, Number(response.header.revision));
     return response;
-  }
-
-  #claimsOf(key: string, kvs: readonly IKeyValue[] | undefined): readonly QueuedClaim[] {
-    const start = this.#queueName(key).length;
-    return (kvs ?? []).map((kv) => {
-      const [mode = 0, permits = 1, total = 1] = kv.value.toString().split(' ').map(Number);
-      return {
-        owner: kv.key.toString().slice(start),
-        mode: MODES[mode] ?? 'exclusive',
-        permits,
-        total,
-        revision: Number(kv.create_revision),
-      };
-    });
-  }
-
-  #queueName(key: string): string {
-    return `${this.#prefix}${encodeURIComponent(key)}/`;
-  }
-
-  #keyOf({ key, owner }: ClaimId): string {
-    return this.#queueName(key) + owner;
-  }
-
-  #queueOf(key: string): IRangeRequest & { readonly key: Buffer; readonly range_end: Buffer } {
-    const name = this.#queueName(key);
-    return {
-      key: Buffer.from(name),
-      // The byte after the slash.
-      range_end: Buffer.from(`${name.slice(0, -1)}0`),
-      sort_order: 'Ascend',
-      sort_target: 'Create',
-    };
   }
 
   #assertOpen(): void {

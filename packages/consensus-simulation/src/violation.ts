@@ -1,0 +1,2 @@
+/** The core broke one of its promises. */
+export class Violation extends Error {}
