@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { decode, encode, type SourceMapSegment } from '@jridgewell/sourcemap-codec';
 import { type Plugin, transformSync } from 'esbuild';
 import { defineConfig } from 'tsup';
-import { minifySync } from 'vite';
+import { minifySync, parseSync, Visitor } from 'vite';
 
 // One configuration for every package: tsup runs in the package's folder, and the entries are what its
 // `exports` publish, so that a subpath cannot be published without being built.
@@ -74,6 +74,43 @@ const compactCommonJs: Plugin = {
   },
 };
 
+/** Makes ESM smaller, line for line: it is indented with tabs, and leaves the doc comments to the declarations. */
+const compactEsm: Plugin = {
+  name: 'compact-esm',
+  setup(build) {
+    build.onEnd(({ outputFiles = [] }) => {
+      for (const map of outputFiles.filter(({ path }) => path.endsWith('.js.map'))) {
+        const file = outputFiles.find(({ path }) => `${path}.map` === map.path);
+        if (file === undefined) continue;
+        const [before, after] = [file.text.split('\n'), compactLines(file.path, file.text)];
+        const original = JSON.parse(map.text) as Mapped;
+        const mappings = decode(original.mappings).map((segments, at) => {
+          const shift = (before[at]?.length ?? 0) - (after[at]?.length ?? 0);
+          for (const segment of segments) segment[0] = Math.max(0, segment[0] - shift);
+          return after[at] === '' ? [] : segments;
+        });
+        file.contents = Buffer.from(after.join('\n'));
+        map.contents = Buffer.from(JSON.stringify({ ...original, mappings: encode(mappings) }));
+      }
+    });
+  },
+};
+
+function compactLines(path: string, code: string): string[] {
+  const { program, comments } = parseSync(path, code);
+  const docs = comments.filter(({ type, value }) => type === 'Block' && value.startsWith('*'));
+  const templates: { start: number; end: number }[] = [];
+  new Visitor({ TemplateLiteral: (node) => void templates.push(node) }).visit(program);
+  let next = 0;
+  return code.split('\n').map((line) => {
+    const [from, to, indent] = [next, next + line.length, line.length - line.trimStart().length];
+    next = to + 1;
+    if (templates.some(({ start, end }) => start < from && from < end)) return line;
+    if (docs.some(({ start, end }) => start <= from + indent && to <= end)) return '';
+    return '\t'.repeat(indent / 2) + line.slice(indent);
+  });
+}
+
 /**
  * Keeps one mapping for each stretch of output that comes from one source line, and none for each token in it. Stack traces and
  * breakpoints find their file and line as before, and the maps take a fifth of the space.
@@ -111,7 +148,7 @@ export default defineConfig({
     options.sourcesContent = false;
   },
   sourcemap: true,
-  esbuildPlugins: [compactCommonJs, lineMaps],
+  esbuildPlugins: [compactCommonJs, compactEsm, lineMaps],
   // The declarations in `dist` are those of scripts/declarations.mjs.
   clean: ['!**/*.d.{ts,cts}'],
   removeNodeProtocol: false,

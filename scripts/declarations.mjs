@@ -50,7 +50,11 @@ function declare(name) {
   const all = () => true;
   const write = (file, text) => {
     mkdirSync(dirname(join(dist, file)), { recursive: true });
-    writeFileSync(join(dist, file), text);
+    // Tabs take less room than the compiler's four spaces.
+    writeFileSync(
+      join(dist, file),
+      text.replace(/^(?: {4})+/gm, (spaces) => '\t'.repeat(spaces.length / 4)),
+    );
   };
 
   for (const module of reach(entries, all)) write(`${module}.d.cts`, modules.get(module).commonJs);
