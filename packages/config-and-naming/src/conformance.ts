@@ -1,6 +1,7 @@
 import { strict as assert } from 'node:assert';
 import type { Backend, WatchEvent } from '@quorate/config-and-naming';
 import type { Runtime } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface ConformanceRunner {
@@ -249,6 +250,13 @@ async function putMany(backend: Backend, prefix: string): Promise<void> {
  * word for word.
  */
 export function backendConformance(options: ConformanceOptions): void {
+  reportUnknownOptions('backendConformance', options, [
+    'name',
+    'setup',
+    'runner',
+    'beyondHistory',
+    'restorable',
+  ]);
   const { name, runner, setup, beyondHistory = 1_100 } = options;
   const all = {
     ...checks,

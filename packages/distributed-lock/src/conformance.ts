@@ -1,5 +1,6 @@
 import { type LockCapabilities } from '@quorate/distributed-lock';
 import { InvalidOptionError, numberOption, type Runtime } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { strict as assert } from 'node:assert';
 import { claimChecks } from './conformance/claims.js';
 import {
@@ -74,6 +75,18 @@ const checks: readonly Check[] = [...claimChecks, ...waitChecks, ...kindChecks, 
  * to the backend, and names the others. Import it in a test of your backend; it needs no particular test runner.
  */
 export function lockConformance(options: LockConformanceOptions): void {
+  reportUnknownOptions('lockConformance', options, [
+    'name',
+    'capabilities',
+    'runner',
+    'setup',
+    'impossible',
+    'backups',
+    'leaseMs',
+    'timeoutMs',
+    'limitMs',
+    'settleMs',
+  ]);
   const { name, runner, capabilities, impossible = {} } = options;
   const { min, max } = capabilities.leaseMs;
   const leaseMs = numberOption('leaseMs', options.leaseMs ?? Math.max(min, Math.min(max, 400)), { min, max });

@@ -61,8 +61,10 @@ export async function once<T>(
   locks: Locks,
   name: string,
   work: Work<Lease, T>,
-  { atLeastMs = DEFAULT_AT_LEAST_MS, ...options }: OnceOptions = {},
+  given: OnceOptions = {},
 ): Promise<T | undefined> {
+  reportUnknownOptions('once', given, ['atLeastMs', 'leaseMs']);
+  const { atLeastMs = DEFAULT_AT_LEAST_MS, ...options } = given;
   const { running, stopped } = jobsOf(locks);
   if (stopped !== undefined) return undefined;
   let isChosen = false as boolean;

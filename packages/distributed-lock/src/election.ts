@@ -1,4 +1,5 @@
 import { abortable, InvalidOptionError, linkSignals, numberOption, sleep } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Shared } from './backend-call.js';
 import type { LockStatus } from './contract.js';
 import { LockClosedError, LockUnsupportedError } from './errors.js';
@@ -72,9 +73,11 @@ export function createElection(
     return leading === undefined ? 'none' : leading.release();
   };
 
-  async function* observe({ signal }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<
-    Leader | undefined
-  > {
+  async function* observe(
+    options: { readonly signal?: AbortSignal } = {},
+  ): AsyncGenerator<Leader | undefined> {
+    reportUnknownOptions('Election.observe', options, ['signal']);
+    const { signal } = options;
     if (backend.inspect === undefined)
       throw new LockUnsupportedError(backend.name, 'inspect, so that nobody can observe');
     const linked = linkSignals(signal, closing.signal);

@@ -13,6 +13,7 @@ import {
   Deadlines,
   describeValue,
   drainOption,
+  reportIgnoredOption,
   reportUnknownOptions,
   settleWithin,
   worstHealth,
@@ -228,10 +229,12 @@ class LocksOverBackend implements Locks {
   }
 
   election(key: string, options: ElectionOptions = {}): Election {
+    reportUnknownOptions('Locks.election', options, ['observeEveryMs']);
     return createElection(this, this.#shared, key, options);
   }
 
   async inspect(key: string, options: { readonly signal?: AbortSignal } = {}): Promise<LockStatus> {
+    reportUnknownOptions('Locks.inspect', options, ['signal']);
     const { backend, settings, closing } = this.#shared;
     keyOption(backend, key);
     const unsupported = new LockUnsupportedError(backend.name, 'inspect');
@@ -253,6 +256,7 @@ class LocksOverBackend implements Locks {
   }
 
   close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
+    reportUnknownOptions('Locks.close', options, ['drainMs']);
     return (this.#closed ??= this.#close(drainOption(options?.drainMs)));
   }
 
@@ -362,7 +366,9 @@ class LocksOverBackend implements Locks {
 
   /** Resolves with `undefined` if the lock is not free at once. */
   #try(key: string, kind: Kind, options: AcquireOptions): Promise<LockLease | undefined> {
-    return this.#track(this.#claim(key, kind, { ...options, waitMs: 0 }, false));
+    const { waitMs = 0, ...rest } = { ...options };
+    if (waitMs !== 0) reportIgnoredOption({}, 'waitMs', 'tryAcquire never waits; use acquire');
+    return this.#track(this.#claim(key, kind, { ...rest, waitMs: 0 }, false));
   }
 
   async #claim(
@@ -376,7 +382,8 @@ class LocksOverBackend implements Locks {
     const { runtime } = settings;
     keyOption(backend, key);
     this.#supports(mode);
-    const wait = acquireOptions(backend, settings, options);
+    const own = mode === 'permits' ? { ...options, permits: undefined } : options;
+    const wait = acquireOptions(backend, settings, own);
     if (closing.isCancelled) throw new LockClosedError(key);
 
     const askedAtMs = runtime.monotonic();

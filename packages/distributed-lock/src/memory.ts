@@ -32,6 +32,7 @@ export interface MemoryLockSpace {
 
 /** A new space of locks, inside this process. */
 export function memoryLockSpace(options: { readonly runtime?: Runtime } = {}): MemoryLockSpace {
+  reportUnknownOptions('memoryLockSpace', options, ['runtime']);
   const { runtime = systemRuntime } = options;
   const table = new LockTable();
   const watches = new Map<string, ClaimWatch>();

@@ -14,7 +14,12 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffOptions, isAbortSignal, overdueOption } from '@quorate/runtime/internal';
+import {
+  backoffOptions,
+  isAbortSignal,
+  overdueOption,
+  reportUnknownOptions,
+} from '@quorate/runtime/internal';
 import type { LockBackend } from './contract.js';
 import { LockUnsupportedError } from './errors.js';
 
@@ -188,6 +193,14 @@ export function acquireOptions(
 } {
   if (typeof (options as unknown) !== 'object' || (options as unknown) === null)
     throw new InvalidOptionError('options', options, 'an object');
+  reportUnknownOptions('acquiring a lock', options, [
+    'waitMs',
+    'signal',
+    'fair',
+    'leaseMs',
+    'atLeastMs',
+    'overdueMs',
+  ]);
   const {
     waitMs = Number.POSITIVE_INFINITY,
     signal,

@@ -220,8 +220,10 @@ class FileLog implements LogStorage {
   async stageSnapshot(
     meta: SnapshotMeta,
     chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): Promise<StagedSnapshot> {
+    reportUnknownOptions('LogStorage.stageSnapshot', options, ['signal']);
+    const { signal } = options;
     this.#opened();
     checkMeta(meta);
     signal?.throwIfAborted();

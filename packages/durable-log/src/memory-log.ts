@@ -173,8 +173,10 @@ class MemoryLog implements LogStorage {
   async stageSnapshot(
     meta: SnapshotMeta,
     chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): Promise<StagedSnapshot> {
+    reportUnknownOptions('LogStorage.stageSnapshot', options, ['signal']);
+    const { signal } = options;
     this.#lifecycle.check();
     checkMeta(meta);
     signal?.throwIfAborted();

@@ -229,8 +229,10 @@ class SqlLog implements LogStorage {
   async stageSnapshot(
     meta: SnapshotMeta,
     chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): Promise<StagedSnapshot> {
+    reportUnknownOptions('LogStorage.stageSnapshot', options, ['signal']);
+    const { signal } = options;
     const { epoch } = this.#opened();
     checkMeta(meta);
     signal?.throwIfAborted();
@@ -378,7 +380,9 @@ class SqlLog implements LogStorage {
     return worstHealth(this.#health.health(), this.#open?.lock.health());
   }
 
-  close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {
+  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    reportUnknownOptions('LogStorage.close', options, ['drainMs']);
+    const { drainMs } = options;
     const limitMs = drainOption(drainMs) + CLOSE_GRACE_MS;
     return this.#lifecycle.close(async () => {
       const lock = this.#open?.lock;

@@ -1,4 +1,5 @@
 import { integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { forEachRange, requireRanges } from './plan.js';
 import { type Key, type Placement, type RangedPlacement, type ReplicaOptions, TOKENS } from './placement.js';
 
@@ -35,12 +36,14 @@ export interface BalanceOptions extends ReplicaOptions {
 
 /** The exact balance of a placement with ranges: the share of the tokens that each node has. */
 export function balance(placement: RangedPlacement, options: BalanceOptions = {}): Balance {
-  const replicas = integerOption('replicas', options.replicas ?? 1, { min: 1 });
+  reportUnknownOptions('balance', options, ['replicas', 'distinctZones', 'distinctRacks']);
+  const { replicas: given, ...spread } = options;
+  const replicas = integerOption('replicas', given ?? 1, { min: 1 });
   requireRanges('placement', placement);
   const loads = new Map<string, number>();
   const ends = placement.rangeEnds();
   forEachRange(ends, ends, (start, end) => {
-    for (const id of placement.pickToken(end, replicas, options)) {
+    for (const id of placement.pickToken(end, replicas, spread)) {
       loads.set(id, (loads.get(id) ?? 0) + (end - start + 1) / TOKENS);
     }
   });
@@ -49,10 +52,12 @@ export function balance(placement: RangedPlacement, options: BalanceOptions = {}
 
 /** The balance of a placement of any strategy over given keys. */
 export function balanceOf(placement: Placement, keys: Iterable<Key>, options: BalanceOptions = {}): Balance {
-  const replicas = integerOption('replicas', options.replicas ?? 1, { min: 1 });
+  reportUnknownOptions('balanceOf', options, ['replicas', 'distinctZones', 'distinctRacks']);
+  const { replicas: given, ...spread } = options;
+  const replicas = integerOption('replicas', given ?? 1, { min: 1 });
   const loads = new Map<string, number>();
   for (const key of keys) {
-    for (const id of placement.pick(key, replicas, options)) loads.set(id, (loads.get(id) ?? 0) + 1);
+    for (const id of placement.pick(key, replicas, spread)) loads.set(id, (loads.get(id) ?? 0) + 1);
   }
   return summarize(placement, loads);
 }

@@ -192,6 +192,7 @@ export class Membership<P extends Placement> implements Disposable {
     lists: AsyncIterable<Iterable<string | NodeSpec>>,
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<void> {
+    reportUnknownOptions('Membership.followLists', options, ['signal']);
     const iterator = lists[Symbol.asyncIterator]();
     const linked = linkSignals(options.signal, this.#closed.signal);
     try {

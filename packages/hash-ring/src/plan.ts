@@ -78,7 +78,8 @@ export function plan(
   options: PlanOptions = {},
 ): MovementPlan {
   reportUnknownOptions('plan', options, ['replicas', 'unavailable', 'distinctZones', 'distinctRacks']);
-  const replicas = integerOption('replicas', options.replicas ?? 1, { min: 1 });
+  const { replicas: given, unavailable: down, ...spread } = options;
+  const replicas = integerOption('replicas', given ?? 1, { min: 1 });
   requireRanges('before', before);
   requireRanges('after', after);
   if (before.tokenSpace !== after.tokenSpace) {
@@ -87,7 +88,7 @@ export function plan(
         'create both with the same hash and seed',
     );
   }
-  const unavailable = new Set(options.unavailable ?? []);
+  const unavailable = new Set(down ?? []);
   const growing = changedWeights(before, after);
   const shrinking = changedWeights(after, before);
   const moves = new Ranges<Move>((a, b) => a.to === b.to && a.replica === b.replica && same(a.from, b.from));
@@ -98,8 +99,8 @@ export function plan(
   let copies = 0;
   forEachRange(before.rangeEnds(), after.rangeEnds(), (start, end) => {
     const size = end - start + 1;
-    const old = before.pickToken(end, replicas, options);
-    const now = after.pickToken(end, replicas, options);
+    const old = before.pickToken(end, replicas, spread);
+    const now = after.pickToken(end, replicas, spread);
     copies += size * now.length;
     const holders = old.filter((id) => !unavailable.has(id));
     if (old.length > 0 && holders.length === 0) lost.push({ start, end });
@@ -143,12 +144,14 @@ export function ownedRanges(
   node: string,
   options: Omit<PlanOptions, 'unavailable'> = {},
 ): TokenRange[] {
-  const replicas = integerOption('replicas', options.replicas ?? 1, { min: 1 });
+  reportUnknownOptions('ownedRanges', options, ['replicas', 'distinctZones', 'distinctRacks']);
+  const { replicas: given, ...spread } = options;
+  const replicas = integerOption('replicas', given ?? 1, { min: 1 });
   requireRanges('placement', placement);
   const owned = new Ranges<TokenRange>(() => true);
   const ends = placement.rangeEnds();
   forEachRange(ends, ends, (start, end) => {
-    if (placement.pickToken(end, replicas, options).includes(node)) owned.push({ start, end });
+    if (placement.pickToken(end, replicas, spread).includes(node)) owned.push({ start, end });
   });
   return owned.list;
 }

@@ -153,7 +153,11 @@ describe('plan', () => {
     const after = ring.with({ add: [{ id: 'b3', zone: 'b' }] });
     const options: PlanOptions = { replicas: 2, distinctZones: true };
     for (let token = 0; token < 2 ** 32; token += 2 ** 24 + 7) {
-      const now = replay(plan(ring, after, options), token, ring.pickToken(token, 2, options));
+      const now = replay(
+        plan(ring, after, options),
+        token,
+        ring.pickToken(token, 2, { distinctZones: true }),
+      );
       expect(new Set([...now].map((id) => after.node(id)?.zone)).size).toBe(2);
       if (token > 2 ** 28) break;
     }

@@ -1,3 +1,4 @@
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { shown } from './page-json.js';
 import { type FilterValues, pageFromStart, type PageRequest, type Panel, type PanelPage } from './panel.js';
 
@@ -8,7 +9,26 @@ export interface ListPanelOptions extends Omit<Panel, 'read' | 'find'> {
 }
 
 /** Makes a panel from a list: adds pages, and a search in cells and details that ignores case. */
-export function listPanel({ list, ...panel }: ListPanelOptions): Panel {
+export function listPanel(options: ListPanelOptions): Panel {
+  reportUnknownOptions('listPanel', options, [
+    'list',
+    'name',
+    'columns',
+    'description',
+    'empty',
+    'bars',
+    'badge',
+    'charts',
+    'refreshMs',
+    'item',
+    'follow',
+    'report',
+    'measure',
+    'isUsed',
+    'actions',
+    'start',
+  ]);
+  const { list, ...panel } = options;
   async function find(text: string, request: PageRequest): Promise<PanelPage> {
     const { rows, ...rest } = await list(text, request.filters ?? {});
     const wanted = text.toLowerCase();

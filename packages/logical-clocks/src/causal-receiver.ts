@@ -56,10 +56,10 @@ class Receiver<T> implements CausalReceiver<T> {
   /** Wakes the calls that wait for room. */
   readonly #waiters = new Set<() => void>();
 
-  constructor(options: CausalReceiverOptions<T>) {
+  constructor({ deliver, ...options }: CausalReceiverOptions<T>) {
     this.#inbox = createCausalInbox<T>(options);
     this.#handled = this.#inbox.delivered;
-    this.#deliver = functionOption('deliver', options.deliver);
+    this.#deliver = functionOption('deliver', deliver);
   }
 
   get handled(): VersionVector {
@@ -75,6 +75,7 @@ class Receiver<T> implements CausalReceiver<T> {
   }
 
   async receive(event: CausalEvent<T>, options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    reportUnknownOptions('CausalReceiver.receive', options, ['signal']);
     for (;;) {
       options.signal?.throwIfAborted();
       if (this.#closed !== undefined) throw this.#closed;

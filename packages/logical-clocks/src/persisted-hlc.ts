@@ -169,6 +169,7 @@ class BoundedClock implements PersistedHlcClock {
   }
 
   async ready(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    reportUnknownOptions('PersistedHlcClock.ready', options, ['signal']);
     options.signal?.throwIfAborted();
     if (this.#closing !== undefined) throw new HlcClosedError();
     // A save in progress may have begun before the call, so another one may be needed.

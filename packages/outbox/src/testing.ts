@@ -44,7 +44,13 @@ export function outboxSpy<T extends object = Topics>(
       for (const check of checks) check();
       return outcomes;
     },
-    published<K extends keyof T & string>(topic: K, payload?: Partial<T[K]>, { timeoutMs = 5_000 } = {}) {
+    published<K extends keyof T & string>(
+      topic: K,
+      payload?: Partial<T[K]>,
+      options: { readonly timeoutMs?: number } = {},
+    ) {
+      reportUnknownOptions('OutboxSpy.published', options, ['timeoutMs']);
+      const { timeoutMs = 5_000 } = options;
       numberOption('timeoutMs', timeoutMs, { min: 0 });
       return new Promise<TopicMessage<K, T[K]>>((resolve, reject) => {
         const check = (): void => {

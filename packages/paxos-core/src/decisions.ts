@@ -106,6 +106,7 @@ export class Decisions implements AsyncDisposable {
    * majority answers in time, or with the reason of `signal`.
    */
   async decide(instance: string, value: Uint8Array, options: DecideOptions = {}): Promise<Uint8Array> {
+    reportUnknownOptions('Decisions.decide', options, ['timeoutMs', 'signal']);
     identifierOption('instance', instance);
     const { runtime, self } = this.#transport;
     const { timeoutMs = 5_000, signal } = options;
@@ -144,6 +145,7 @@ export class Decisions implements AsyncDisposable {
 
   /** The value chosen for `instance`, if a majority shows one. Proposes nothing. */
   async chosen(instance: string, options: DecideOptions = {}): Promise<Uint8Array | undefined> {
+    reportUnknownOptions('Decisions.chosen', options, ['timeoutMs', 'signal']);
     identifierOption('instance', instance);
     const { timeoutMs = 5_000, signal } = options;
     const limit = deadline(this.#transport.runtime, timeoutMs, { signal, what: 'the answer' });

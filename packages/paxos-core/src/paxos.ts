@@ -9,6 +9,7 @@ import type {
 } from '@quorate/replicated-log';
 import { appliedSnapshot, type LogStatus, toMembership } from '@quorate/replicated-log/core';
 import { InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { NodeId } from '@quorate/transport';
 import { type Ballot, isReachable } from './core/ballot.js';
 import {
@@ -74,6 +75,25 @@ export interface PaxosCore extends ConsensusCore<PaxosMessage, PaxosStatus> {
  * (EuroSys 2023): a leader is elected because it reaches a quorum, and prepares the whole log once.
  */
 export function createPaxos(options: PaxosOptions): PaxosCore {
+  reportUnknownOptions('createPaxos', options, [
+    'electionTicks',
+    'priority',
+    'quorums',
+    'id',
+    'membership',
+    'recovered',
+    'seed',
+    'heartbeatTicks',
+    'leaseDriftBound',
+    'forwardProposals',
+    'maxBytesPerMessage',
+    'maxInflightMessages',
+    'maxInflightBytes',
+    'maxUncommittedBytes',
+    'maxCommandBytes',
+    'maxApplyingBytes',
+    'maxPendingReads',
+  ]);
   return new Paxos(new PaxosState(checkOptions(options)));
 }
 

@@ -20,7 +20,7 @@ import { storesOf } from './own-stores.js';
 import { part } from './part-options.js';
 import { isSessionDatabase } from './session-database.js';
 
-/** What the events get from the other parts. */
+/** The database, settings and callbacks that `quorate()` passes to the outbox and the relay. */
 export interface EventContext {
   readonly db: SqlDatabase<Dialect>;
   readonly shared: ErrorReportOptions & { readonly runtime: Runtime };
@@ -42,7 +42,7 @@ export interface EventParts<Events extends object> {
   readonly relayOf: (events: TopicHandlers<Events> | undefined) => TableRelay | undefined;
 }
 
-/** Makes them. Nothing runs yet. */
+/** Makes the outbox and a factory for the relay. Nothing runs yet. */
 export function eventParts<Events extends object>(
   options: QuorateOptions<Events>,
   context: EventContext,

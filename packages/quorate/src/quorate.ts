@@ -24,6 +24,7 @@ import {
   CLOSE_GRACE_MS,
   isOutage,
   LONGEST_SLEEP_MS,
+  reportUnknownOptions,
   settleWithin,
   sleepAfterOption,
   withDeadline,
@@ -306,8 +307,11 @@ function join<Events extends object>(
       hints && settleWithin(runtime, CLOSE_GRACE_MS, hints.flush()),
     ]);
   }
-  const close: Quorate['close'] = async ({ drainMs = 5_000 } = {}) =>
-    (closed ??= closeInOrder(numberOption('drainMs', drainMs)));
+  const close: Quorate['close'] = async (options = {}) => {
+    reportUnknownOptions('Quorate.close', options, ['drainMs']);
+    const { drainMs = 5_000 } = options;
+    return (closed ??= closeInOrder(numberOption('drainMs', drainMs)));
+  };
 
   return {
     db,

@@ -9,6 +9,7 @@ import type {
 } from '@quorate/replicated-log';
 import { appliedSnapshot, type LogStatus, toMembership, voteOutcome } from '@quorate/replicated-log/core';
 import { InvalidOptionError, integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { NodeId } from '@quorate/transport';
 import { changeMembership, onApplied } from './core/configuration.js';
 import {
@@ -82,6 +83,25 @@ export interface RaftCore extends ConsensusCore<RaftMessage, RaftStatus> {
  * D. Ongaro's dissertation "Consensus: Bridging Theory and Practice" (2014).
  */
 export function createRaft(options: RaftOptions): RaftCore {
+  reportUnknownOptions('createRaft', options, [
+    'seed',
+    'electionTicks',
+    'preVote',
+    'checkQuorum',
+    'id',
+    'membership',
+    'recovered',
+    'heartbeatTicks',
+    'leaseDriftBound',
+    'forwardProposals',
+    'maxBytesPerMessage',
+    'maxInflightMessages',
+    'maxInflightBytes',
+    'maxUncommittedBytes',
+    'maxCommandBytes',
+    'maxApplyingBytes',
+    'maxPendingReads',
+  ]);
   return new Raft(new RaftState(checkOptions(options)));
 }
 

@@ -1,5 +1,6 @@
 import type { ConsensusCore, MessageCodec } from '@quorate/replicated-log';
 import { describeError, integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { checks } from './conformance/checks.js';
 import type { CoreSetup } from './conformance/cluster.js';
 
@@ -38,6 +39,14 @@ export interface ConformanceOptions<M> {
  * stale reads, or stalls when it should make progress.
  */
 export function conformance<M>(options: ConformanceOptions<M>): void {
+  reportUnknownOptions('conformance', options, [
+    'name',
+    'createCore',
+    'codec',
+    'runner',
+    'seeds',
+    'firstSeed',
+  ]);
   const { name, codec, runner } = options;
   const seeds = integerOption('seeds', options.seeds ?? 20, { min: 1 });
   const firstSeed = integerOption('firstSeed', options.firstSeed ?? 1);

@@ -1,4 +1,5 @@
 import { backoff, type Deadline, deadline, type Runtime, sleep, type Timer } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { CallOptions, Session } from './replicated-log.js';
 import { type Command } from './core/commands.js';
 import { ReplicatedLogError, type ReplicatedLogErrorCode } from './errors.js';
@@ -54,6 +55,7 @@ export class LogSession<R> implements Session<R> {
   }
 
   async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
+    reportUnknownOptions('Session.propose', options, ['timeoutMs', 'signal']);
     this.#host.check(data);
     const { timeoutMs = this.#host.timeoutMs, signal } = options;
     const limit = deadline(this.#host.runtime, timeoutMs, { signal, what: 'the proposal' });

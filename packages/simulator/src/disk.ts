@@ -24,6 +24,7 @@ import {
   QuorateError,
   seededRandom,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Owner } from './core/scheduler.js';
 import { Inode } from './core/inode.js';
 
@@ -366,6 +367,14 @@ export interface StandaloneDisk {
  * of storage that need no nodes, network or time.
  */
 export function createSimDisk(options: DiskOptions & { readonly seed: number }): StandaloneDisk {
+  reportUnknownOptions('createSimDisk', options, [
+    'minDelayMs',
+    'maxDelayMs',
+    'capacityBytes',
+    'sectorBytes',
+    'names',
+    'seed',
+  ]);
   const random = seededRandom(options.seed);
   let owner: Owner = { alive: false, paused: false, held: [] };
   const disk = new SimDisk(

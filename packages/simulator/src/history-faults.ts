@@ -4,6 +4,7 @@
  * knows its stores, and changes their content.
  */
 import { choiceOption, integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { NodeId } from '@quorate/transport';
 import type { Simulation } from './simulation.js';
 
@@ -61,6 +62,14 @@ const MOMENTS = ['down', 'running'] as const;
  * can leave them out. Returns a list to which each fault is added when it happens.
  */
 export function historyFaults(simulation: Simulation, options: HistoryFaultOptions): readonly HistoryFault[] {
+  reportUnknownOptions('historyFaults', options, [
+    'stores',
+    'durationMs',
+    'count',
+    'kinds',
+    'moments',
+    'maxDownMs',
+  ]);
   const durationMs = numberOption('durationMs', options.durationMs);
   const maxDownMs = numberOption('maxDownMs', options.maxDownMs ?? durationMs / 12);
   const kinds = (options.kinds ?? KINDS).map((kind) => choiceOption('kinds', kind, KINDS));

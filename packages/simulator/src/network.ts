@@ -25,6 +25,7 @@
  * may arrive. Bytes are never changed: a transport's checksums are not tested here.
  */
 import { choiceOption, identifierOption, integerOption, numberOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type Capabilities, FRAME_OVERHEAD_BYTES, type NodeId, type Unsubscribe } from '@quorate/transport';
 import type { Scheduler, Owner } from './core/scheduler.js';
 import { delayShare } from './core/delays.js';
@@ -182,6 +183,7 @@ export class Network implements SimNetwork, Medium {
   }
 
   disturb(faults: Partial<NetworkFaults>, scope: FrameScope = {}): Unsubscribe {
+    reportUnknownOptions('SimNetwork.disturb', scope, ['from', 'to', 'channel']);
     checkFaults({ ...this.#configured, ...withRange(this.#configured, faults) });
     if (scope.channel !== undefined) this.readsChannels = true;
     const one = { faults, scope };
@@ -193,20 +195,26 @@ export class Network implements SimNetwork, Medium {
     };
   }
 
-  block(from: NodeId, to: NodeId, { channel }: Pick<FrameScope, 'channel'> = {}): Unsubscribe {
+  block(from: NodeId, to: NodeId, options: Pick<FrameScope, 'channel'> = {}): Unsubscribe {
+    reportUnknownOptions('SimNetwork.block', options, ['channel']);
+    const { channel } = options;
     const undo = this.#close(this.#blocks, from, to, channel);
     if (this.stream && channel === undefined) this.#endIfBlockedFor(from, to);
     return undo;
   }
 
-  clog(from: NodeId, to: NodeId, { channel }: Pick<FrameScope, 'channel'> = {}): Unsubscribe {
+  clog(from: NodeId, to: NodeId, options: Pick<FrameScope, 'channel'> = {}): Unsubscribe {
+    reportUnknownOptions('SimNetwork.clog', options, ['channel']);
+    const { channel } = options;
     return this.#close(this.#clogs, from, to, channel);
   }
 
   partition(
     groups: readonly (readonly NodeId[])[],
-    { oneWay = false }: { readonly oneWay?: boolean } = {},
+    options: { readonly oneWay?: boolean } = {},
   ): Unsubscribe {
+    reportUnknownOptions('SimNetwork.partition', options, ['oneWay']);
+    const { oneWay = false } = options;
     const nodes = [...new Set(groups.flat())];
     const undo: Unsubscribe[] = [];
     for (const from of oneWay ? (groups[0] ?? []) : nodes) {

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { describeError, integerOption, QuorateError } from '@quorate/runtime';
-import { isError } from '@quorate/runtime/internal';
+import { isError, reportUnknownOptions } from '@quorate/runtime/internal';
 import type { CheckLimits } from './core/linearizability.js';
 import { ViolationError } from './errors.js';
 import type { FaultRecord } from './faults.js';
@@ -49,6 +49,7 @@ export async function runSeed(
   seed: number,
   options: RunOptions = {},
 ): Promise<RunReport> {
+  reportUnknownOptions('runSeed', options, ['onlyFaults', 'onFailure']);
   const { onlyFaults, onFailure } = options;
   const simulation = new Simulation({
     ...scenario.options,
@@ -145,8 +146,10 @@ export interface ShrinkOptions {
 export async function shrink(
   scenario: Scenario,
   failed: RunReport,
-  { maxRuns = 200, stop }: ShrinkOptions = {},
+  options: ShrinkOptions = {},
 ): Promise<Shrunk> {
+  reportUnknownOptions('shrink', options, ['maxRuns', 'stop']);
+  const { maxRuns = 200, stop } = options;
   integerOption('maxRuns', maxRuns);
   const kind = kindOf(failed.failure);
   let best = failed;

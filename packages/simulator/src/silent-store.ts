@@ -1,5 +1,5 @@
 import { numberOption } from '@quorate/runtime';
-import { isPromise } from '@quorate/runtime/internal';
+import { isPromise, reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Simulation } from './simulation.js';
 
 /** Options of {@link silentStore}. */
@@ -21,8 +21,10 @@ export interface SilentStoreOptions {
 export function silentStore<Store extends object>(
   simulation: Simulation,
   store: Store,
-  { name, durationMs, count = 3 }: SilentStoreOptions,
+  options: SilentStoreOptions,
 ): Store {
+  reportUnknownOptions('silentStore', options, ['name', 'durationMs', 'count']);
+  const { name, durationMs, count = 3 } = options;
   numberOption('durationMs', durationMs);
   const random = simulation.stream(`silence of ${name}`);
   let silences = 0;

@@ -1,4 +1,5 @@
 import { asError, describeError, integerOption, numberOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { Scheduler } from './core/scheduler.js';
 import type { DiskOptions } from './disk.js';
 import { SimulationStateError, ViolationError } from './errors.js';
@@ -49,9 +50,39 @@ export class Simulation {
   #violation: ViolationError | undefined;
 
   constructor(options: SimulationOptions) {
+    reportUnknownOptions('Simulation', options, [
+      'seed',
+      'network',
+      'disk',
+      'clock',
+      'promises',
+      'traceTail',
+      'maxSteps',
+      'onlyFaults',
+    ]);
     this.seed = integerOption('seed', options.seed, { min: Number.MIN_SAFE_INTEGER });
     this.#options = options;
     this.#scheduler = new Scheduler(this.seed, integerOption('traceTail', options.traceTail ?? 40));
+    reportUnknownOptions('clock', options.clock, ['maxSkewMs', 'maxDriftPpm']);
+    reportUnknownOptions('disk', options.disk, [
+      'minDelayMs',
+      'maxDelayMs',
+      'capacityBytes',
+      'sectorBytes',
+      'names',
+    ]);
+    reportUnknownOptions('network', options.network, [
+      'kind',
+      'sessionTimeoutMs',
+      'maxPayload',
+      'queueBytes',
+      'minDelayMs',
+      'maxDelayMs',
+      'delayShape',
+      'straggle',
+      'loss',
+      'duplicate',
+    ]);
     this.#net = new Network(this.#scheduler, options.network ?? {});
     this.network = this.#net;
     this.#maxSteps = integerOption('maxSteps', options.maxSteps ?? 100_000_000, { min: 1 });

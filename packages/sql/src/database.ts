@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
-import { Deadlines, processWide } from '@quorate/runtime/internal';
+import { Deadlines, processWide, reportUnknownOptions } from '@quorate/runtime/internal';
 import type {
   Dialect,
   ServerDialect,
@@ -225,6 +225,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   }
 
   query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
+    reportUnknownOptions('SqlDatabase.query', options, ['signal', 'timeoutMs', 'urgent']);
     if (options?.signal === undefined && options?.timeoutMs === undefined && options?.urgent !== true)
       return this.#connection.query<Row>(text, values);
     const source = options.urgent === true ? this.#urgent : this.driver;
@@ -235,6 +236,15 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
+    reportUnknownOptions('SqlDatabase.transaction', options, [
+      'isolation',
+      'readOnly',
+      'retry',
+      'signal',
+      'statementTimeoutMs',
+      'idleTimeoutMs',
+      'urgent',
+    ]);
     const source = RUNS_USER_CODE in options ? this.#forUserCode : this.driver;
     return runTransaction(
       options.urgent === true ? this.#urgent : source,
@@ -249,6 +259,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     work: (connection: SqlConnection<Dialect>) => Promise<T>,
     options: SessionOptions = {},
   ): Promise<T> {
+    reportUnknownOptions('SqlDatabase.session', options, ['signal', 'statementTimeoutMs', 'onLost']);
     return runSession(
       RUNS_USER_CODE in options ? this.#forUserCode : this.driver,
       this.watchdog,

@@ -1,4 +1,5 @@
 import { deadline, errorCode, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlDatabase } from './contract.js';
 import { SqlError } from './errors.js';
 
@@ -51,6 +52,7 @@ export async function checkOwnSession(
     readonly timeoutMs?: number;
   } = {},
 ): Promise<void> {
+  reportUnknownOptions('checkOwnSession', options, ['runtime', 'signal', 'timeoutMs']);
   const { runtime = systemRuntime, signal, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
   const { mark, read } = STATEMENTS[db.dialect];
   const token = randomId(runtime);

@@ -1,4 +1,5 @@
 import { integerOption, numberOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 
 /** Which old rows go, and how. */
 export interface PruneOptions {
@@ -26,6 +27,7 @@ export async function pruneInBatches(
   options: PruneOptions,
   deleteBatch: (olderThanMs: number, batchSize: number) => Promise<number>,
 ): Promise<number> {
+  reportUnknownOptions('pruning', options, ['olderThanMs', 'batchSize', 'signal', 'limit']);
   const olderThanMs = numberOption('olderThanMs', options.olderThanMs, { max: MAX_AGE_MS });
   const batchSize = integerOption('batchSize', options.batchSize ?? 1_000, { min: 1, max: 100_000 });
   // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it

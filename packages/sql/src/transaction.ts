@@ -10,7 +10,7 @@ import {
   type SpanOptions,
   withSpan,
 } from '@quorate/runtime';
-import { backoffOptions, withDeadline } from '@quorate/runtime/internal';
+import { backoffOptions, reportUnknownOptions, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
@@ -61,6 +61,7 @@ function checkOptions(work: unknown, options: TransactionOptions): typeof DEFAUL
   limitOption('statementTimeoutMs', options.statementTimeoutMs);
   limitOption('idleTimeoutMs', options.idleTimeoutMs);
   const { retry } = options;
+  if (typeof retry === 'object') reportUnknownOptions('retry', retry, ['retries', 'minMs', 'maxMs']);
   const chosen =
     typeof retry === 'object'
       ? { retries: DEFAULT_RETRY.retries, ...retry, ...backoffOptions(retry, DEFAULT_RETRY) }

@@ -1,4 +1,5 @@
 import { choiceOption, InvalidOptionError, numberOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { strict as assert } from 'node:assert';
 import { boundsChecks } from './conformance/bounds.js';
 import {
@@ -84,6 +85,16 @@ const checks: readonly Check[] = [
  * of your adapter; it needs no particular test runner.
  */
 export function conformance(options: ConformanceOptions): void {
+  reportUnknownOptions('conformance', options, [
+    'name',
+    'setup',
+    'runner',
+    'impossible',
+    'extras',
+    'timeoutMs',
+    'limitMs',
+    'settleMs',
+  ]);
   const { name, runner, impossible = {}, extras = [] } = options;
   const limits: WaitLimits = {
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it

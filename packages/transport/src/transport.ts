@@ -139,6 +139,7 @@ class LinkTransport implements Transport {
   }
 
   start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    reportUnknownOptions('Transport.start', options, ['signal']);
     return (this.#starting ??= this.#start(options.signal));
   }
 
@@ -167,6 +168,7 @@ class LinkTransport implements Transport {
   }
 
   request(to: NodeId, channel: string, body: Uint8Array, options: RequestOptions): Promise<Uint8Array> {
+    reportUnknownOptions('Transport.request', options, ['timeoutMs', 'signal']);
     return withSpan(
       () => callSpan('client', channel, this.self, to),
       () => this.#request(to, channel, body, options),
@@ -254,6 +256,7 @@ class LinkTransport implements Transport {
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    reportUnknownOptions('Transport.close', options, ['drainMs']);
     const drainMs = drainOption(options.drainMs);
     if (drainMs === 0) this.#inFlight.stopDraining();
     await (this.#closing ??= this.#close(drainMs));

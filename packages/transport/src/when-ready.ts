@@ -1,4 +1,5 @@
 import { abortable, deadline, DeadlineError, deferred } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { NodeId, RequestOptions, Transport } from './contract.js';
 
 /**
@@ -13,6 +14,7 @@ export async function whenReady(
   peers: Iterable<NodeId>,
   options: RequestOptions,
 ): Promise<void> {
+  reportUnknownOptions('whenReady', options, ['timeoutMs', 'signal']);
   const missing = new Set(peers);
   missing.delete(transport.self);
   const wanted = new Set(missing);

@@ -1,4 +1,5 @@
 import { identifierOption, integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Capabilities,
   type DownReason,
@@ -41,6 +42,7 @@ export interface PortLink extends Link {
 
 /** A link over `node:worker_threads`. Throws `InvalidOptionError` for an invalid option. */
 export function createPortLink(options: PortLinkOptions): PortLink {
+  reportUnknownOptions('createPortLink', options, ['self', 'maxPayload', 'queueBytes']);
   return new WorkerLink(options);
 }
 

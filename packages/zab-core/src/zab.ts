@@ -9,6 +9,7 @@ import type {
 } from '@quorate/replicated-log';
 import { appliedSnapshot, isConfiguration, type LogStatus, toMembership } from '@quorate/replicated-log/core';
 import { InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { NodeId } from '@quorate/transport';
 import { commit, onAck, onCommit, onProposal, propose, send } from './core/broadcast.js';
 import { changeMembership, reviewLeadership, transferLeadership } from './core/configuration.js';
@@ -61,6 +62,25 @@ export type ZabCore = ConsensusCore<ZabMessage, ZabStatus>;
  * 2011), with the election and the synchronisation of ZooKeeper.
  */
 export function createZab(options: ZabOptions): ZabCore {
+  reportUnknownOptions('createZab', options, [
+    'id',
+    'electionTicks',
+    'membership',
+    'recovered',
+    'seed',
+    'heartbeatTicks',
+    'leaseDriftBound',
+    'forwardProposals',
+    'maxBytesPerMessage',
+    'maxInflightMessages',
+    'maxInflightBytes',
+    'maxUncommittedBytes',
+    'maxCommandBytes',
+    'maxApplyingBytes',
+    'maxPendingReads',
+    'weights',
+    'groups',
+  ]);
   return new Zab(new ZabState(checkOptions(options)));
 }
 

@@ -16,7 +16,13 @@ import {
   systemRuntime,
   withSpan,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, drainOption, settleWithin, worstHealth } from '@quorate/runtime/internal';
+import {
+  CLOSE_GRACE_MS,
+  drainOption,
+  reportUnknownOptions,
+  settleWithin,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { type IsolationLevel, isRetryable, UnknownOutcomeError } from '@quorate/sql';
 import type { DecisionLog, Participant } from '../contract.js';
 import { Coordinator } from './coordinator.js';
@@ -237,6 +243,7 @@ class TwoPhaseManager implements TransactionManager {
   }
 
   async close(options?: { readonly drainMs?: number }): Promise<void> {
+    reportUnknownOptions('TransactionManager.close', options, ['drainMs']);
     this.#closing ??= this.#close(drainOption(options?.drainMs));
     await this.#closing;
   }

@@ -18,6 +18,7 @@ import {
   drainOption,
   type Loop,
   OVERDUE_MS,
+  reportUnknownOptions,
   startLoop,
   type Turn,
 } from '@quorate/runtime/internal';
@@ -143,7 +144,9 @@ class Follower implements LogFollower {
     this.#wakeOnChanges().catch(() => undefined);
   }
 
-  async reached(index: number, { signal }: { readonly signal?: AbortSignal } = {}): Promise<void> {
+  async reached(index: number, options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    reportUnknownOptions('LogFollower.reached', options, ['signal']);
+    const { signal } = options;
     if (this.#position >= index) return;
     const { promise, resolve } = deferred();
     const waiter = { index, resolve };
@@ -162,6 +165,7 @@ class Follower implements LogFollower {
   }
 
   async close(options?: { readonly drainMs?: number }): Promise<void> {
+    reportUnknownOptions('LogFollower.close', options, ['drainMs']);
     const drainMs = drainOption(options?.drainMs);
     this.#closed.abort(
       new AtomicCommitError('FOLLOWER_CLOSED', 'this follower is closed; wait at another one'),

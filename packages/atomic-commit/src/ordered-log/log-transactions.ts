@@ -10,7 +10,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, settleWithin } from '@quorate/runtime/internal';
+import { drainOption, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
 import { encodeIntention, MAX_KEY_BYTES } from '../core/log-format.js';
 import { markKey } from '../core/log-state.js';
 import type { LogAnswer, LogCommit, LogQuery } from './log-machine.js';
@@ -110,6 +110,7 @@ class LogClient implements LogTransactions {
   }
 
   async close(options?: { readonly drainMs?: number }): Promise<void> {
+    reportUnknownOptions('LogTransactions.close', options, ['drainMs']);
     const drainMs = drainOption(options?.drainMs);
     const closing = this.#session?.then((session) => session.close());
     this.#session = undefined;

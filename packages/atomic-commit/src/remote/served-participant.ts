@@ -27,6 +27,7 @@ import {
   describeValue,
   drainOption,
   HealthTracker,
+  reportUnknownOptions,
   settleWithin,
   withDeadline,
   worstHealth,
@@ -82,8 +83,10 @@ export function serveParticipant<Tx>(transport: Transport, options: ServeOptions
     timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 5000, { min: 1 }),
   });
   let closing: Promise<void> | undefined;
-  const close: ServedParticipant['close'] = async (given) =>
-    (closing ??= server.close(drainOption(given?.drainMs)));
+  const close: ServedParticipant['close'] = async (given) => {
+    reportUnknownOptions('ServedParticipant.close', given, ['drainMs']);
+    return (closing ??= server.close(drainOption(given?.drainMs)));
+  };
   return Object.assign(() => void close({ drainMs: 0 }), { close, health: () => server.health() });
 }
 

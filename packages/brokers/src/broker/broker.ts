@@ -15,7 +15,13 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, drainOption, withDeadline, worstHealth } from '@quorate/runtime/internal';
+import {
+  CLOSE_GRACE_MS,
+  drainOption,
+  reportUnknownOptions,
+  withDeadline,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { batched, type BatchHandler, type BatchOptions } from '../subscription/batches.js';
 import type { BrokerCapabilities, BrokerDriver, BrokerRecord, GroupTopics } from '../contract.js';
 import { BrokerError } from '../errors.js';
@@ -160,7 +166,9 @@ export function createBroker<T extends object = Topics>(
       return watchOutcomes(outcomes, () => [signal, ...records.map(({ headers }) => headers)]);
     },
     health: () => worstHealth(publishes.health(), ...[...subscriptions].map((one) => one.health())),
-    async declare(topics, group, { orderBy } = {}) {
+    async declare(topics, group, options = {}) {
+      reportUnknownOptions('Broker.declare', options, ['orderBy']);
+      const { orderBy } = options;
       checkOpen();
       const names = topicsOption(topics);
       await driver.declare(names, identifierOption('group', group), isOrdered(orderBy));
@@ -224,7 +232,11 @@ export function createBroker<T extends object = Topics>(
       checkOpen();
       return known.with((await driver.groups?.()) ?? []);
     },
-    close: ({ drainMs } = {}) => (closed ??= close(drainOption(drainMs))),
+    close: (options = {}) => {
+      reportUnknownOptions('Broker.close', options, ['drainMs']);
+      const { drainMs } = options;
+      return (closed ??= close(drainOption(drainMs)));
+    },
     [Symbol.asyncDispose]: () => broker.close(),
   };
   return broker;

@@ -5,6 +5,7 @@
  */
 import type { ReceivedMessage, Subscription } from '@quorate/brokers';
 import { abortable, deferred } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { strict as assert } from 'node:assert';
 import { type Check, type ConformancePlace, Context, Inbox, QUICK } from './context.js';
 import { groupChecks } from './groups.js';
@@ -364,6 +365,14 @@ const checks: readonly Check[] = [
 
 /** Defines one test for each check that every broker must pass. Import it in a test of your adapter. */
 export function conformance(options: ConformanceOptions): void {
+  reportUnknownOptions('conformance', options, [
+    'name',
+    'setup',
+    'runner',
+    'restarts',
+    'cluster',
+    'timeoutMs',
+  ]);
   const { name, runner, restarts = true, cluster = false, timeoutMs = 60_000 } = options;
   runner.describe(name, () => {
     for (const check of [...checks, ...groupChecks, ...memberChecks]) {

@@ -10,7 +10,7 @@ import {
   InvalidOptionError,
   optionNames,
 } from '@quorate/runtime';
-import { backoffOptions, overdueOption } from '@quorate/runtime/internal';
+import { backoffOptions, overdueOption, reportUnknownOptions } from '@quorate/runtime/internal';
 import type { BrokerRecord } from '../contract.js';
 
 /** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
@@ -143,6 +143,7 @@ export function subscribeSettings<T extends object>(
       true,
       "left out with orderBy: 'none', where all members work anyway",
     );
+  reportUnknownOptions('retry', options.retry, ['attempts', 'minMs', 'maxMs', 'factor', 'jitter']);
   const attempts = options.retry?.attempts ?? 10;
   const window = Math.min(MAX_IN_FLIGHT, (partitioned ? windowFactor : 1) * 16 * concurrency);
   return {

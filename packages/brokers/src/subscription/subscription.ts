@@ -34,6 +34,7 @@ import {
   FairShare,
   HealthTracker,
   Quarantine,
+  reportUnknownOptions,
   type Slot,
   worstHealth,
 } from '@quorate/runtime/internal';
@@ -199,6 +200,7 @@ export class GroupSubscription implements Subscription {
   }
 
   close(options: { readonly drainMs?: number | undefined } = {}): Promise<void> {
+    reportUnknownOptions('Subscription.close', options, ['drainMs']);
     const drainMs = drainOption(options.drainMs);
     this.#closed ??= this.#close(drainMs);
     return this.#closed;

@@ -10,7 +10,7 @@ import {
   randomId,
   systemRuntime,
 } from '@quorate/runtime';
-import { worstHealth } from '@quorate/runtime/internal';
+import { reportUnknownOptions, worstHealth } from '@quorate/runtime/internal';
 import { boundedBackend, timeoutOption } from '../mirror/bounded-backend.js';
 import {
   type Draft,
@@ -223,6 +223,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     const runtime = options.runtime ?? systemRuntime;
     const backend = boundedBackend(options.backend, runtime, timeoutOption(options.timeoutMs));
     const report = errorReporter(runtime, options);
+    reportUnknownOptions('instance', options.instance, ['id', 'labels']);
     const { id = randomId(runtime), labels = {} } = options.instance ?? {};
     this.namespace = namespace;
     this.#report = report;
@@ -273,6 +274,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   async *watch(
     options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<ConfigChange<S>, void, undefined> {
+    reportUnknownOptions('Config.watch', options, ['signal']);
     const stop = AbortSignal.any([this.#stop.signal, ...(options.signal ? [options.signal] : [])]);
     const follower = this.#follower;
     let { values } = follower;
@@ -290,8 +292,10 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
 
   async *releases(
     after: number,
-    { signal, at }: { readonly signal?: AbortSignal; readonly at?: number | undefined } = {},
+    options: { readonly signal?: AbortSignal; readonly at?: number | undefined } = {},
   ): AsyncGenerator<ReleaseEvent, void, undefined> {
+    reportUnknownOptions('Config.releases', options, ['signal', 'at']);
+    const { signal, at } = options;
     integerOption('after', after);
     let last: Partial<Release> | undefined = at === undefined ? undefined : { at };
     const stop = AbortSignal.any([this.#stop.signal, ...(signal ? [signal] : [])]);
@@ -393,6 +397,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   }
 
   async close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
+    reportUnknownOptions('Config.close', options, ['drainMs']);
     this.#stop.abort();
     await this.#mirror.close(options?.drainMs);
   }

@@ -10,7 +10,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, worstHealth } from '@quorate/runtime/internal';
+import { drainOption, reportUnknownOptions, worstHealth } from '@quorate/runtime/internal';
 import { boundedBackend, timeoutOption } from '../mirror/bounded-backend.js';
 import type { Backend, WatchEvent } from '../contract.js';
 import { checkTtl } from '../core/checked-writes.js';
@@ -183,6 +183,7 @@ class FollowedNaming implements Naming {
   }
 
   pick(service: string, options: PickOptions = {}): Instance | undefined {
+    reportUnknownOptions('Naming.pick', options, ['zone', 'key', 'strategy']);
     return this.#balancers.get(service)?.pick(this.lookup(service), options, this.#runtime.random());
   }
 
@@ -202,6 +203,7 @@ class FollowedNaming implements Naming {
     service: string,
     options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<readonly Instance[], void, undefined> {
+    reportUnknownOptions('Naming.watch', options, ['signal']);
     const stop = AbortSignal.any([this.#stop.signal, ...(options.signal ? [options.signal] : [])]);
     let last: readonly Instance[] | undefined;
     while (!stop.aborted) {
@@ -217,6 +219,7 @@ class FollowedNaming implements Naming {
   }
 
   async close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
+    reportUnknownOptions('Naming.close', options, ['drainMs']);
     const drainMs = drainOption(options?.drainMs);
     this.#stop.abort();
     const leaving = [...this.#registrations].map((registration) => registration.close({ drainMs }));

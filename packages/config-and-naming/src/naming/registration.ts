@@ -6,6 +6,7 @@ import {
   Lease,
   type Loop,
   renewalSchedule,
+  reportUnknownOptions,
   startLoop,
   withDeadline,
   worstHealth,
@@ -113,6 +114,7 @@ export class KeptRegistration implements Registration {
   }
 
   async close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
+    reportUnknownOptions('Registration.close', options, ['drainMs']);
     await (this.#closing ??= this.#close(drainOption(options?.drainMs)));
   }
 

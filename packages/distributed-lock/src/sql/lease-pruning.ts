@@ -21,7 +21,8 @@ export async function pruneLeases(
   const olderThanMs = integerOption(name, age, { min: 60_000 });
   // Each batch goes on after the last, so that rows that stay are read once.
   let after = '';
-  return pruneInBatches({ ...options, olderThanMs }, async (_, batchSize) => {
+  const pruning = { ...options, idleMs: undefined, olderThanMs };
+  return pruneInBatches(pruning, async (_, batchSize) => {
     const removed = await pruneBatch(db, olderThanMs, Buffer.from(after, 'hex'), batchSize);
     for (const { hex } of removed) if (hex > after) after = hex;
     return removed.length;

@@ -1,4 +1,5 @@
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import type { Key, PickOptions, Placement, PlacementChange, PlacementNode } from '../placement.js';
 import type { HashFunction } from './hash-function.js';
@@ -83,6 +84,7 @@ export abstract class TokenPlacement implements Placement {
   }
 
   pickToken(token: number, n: number, options?: PickOptions): string[] {
+    reportUnknownOptions('Placement.pick', options, ['exclude', 'distinctZones', 'distinctRacks']);
     if (token >>> 0 !== token) {
       throw new InvalidOptionError('token', token, 'an unsigned integer of 32 bits');
     }

@@ -12,7 +12,12 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffDelayMs, backoffOptions, withDeadline } from '@quorate/runtime/internal';
+import {
+  backoffDelayMs,
+  backoffOptions,
+  reportUnknownOptions,
+  withDeadline,
+} from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { databaseOption, DIALECTS, limitStoreOf, WITH_LIMIT_STORE } from '@quorate/sql/internal';
 import { addressGuard } from './address-guard.js';
@@ -120,6 +125,7 @@ export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
     if (given !== undefined) functionOption(name, given);
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 15_000, { min: 1, max: HOUR_MS });
   const limit = integerOption('concurrencyPerEndpoint', options.concurrencyPerEndpoint ?? 4, { min: 1 });
+  reportUnknownOptions('backoff', options.backoff, ['minMs', 'maxMs', 'factor', 'jitter']);
   const backoff = backoffOptions(options.backoff, { minMs: 5_000, maxMs: 12 * HOUR_MS });
   const { maxAttempts = 25, db } = options;
   const tls = { secureContext: createSecureContext(options.tls) };

@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { CausalityError } from '../errors.js';
 import { type CausalEvent, eventOption } from './causal-event.js';
 import { compareHlc } from './hlc.js';
@@ -40,6 +41,7 @@ export function causalChain<T>(
   events: Iterable<CausalEvent<T>>,
   options: { readonly of?: Dot } = {},
 ): CausalChain<T> {
+  reportUnknownOptions('causalChain', options, ['of']);
   const { of } = options;
   let lanes = lanesOf([events]);
   if (of !== undefined) {

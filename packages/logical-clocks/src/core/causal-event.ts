@@ -1,4 +1,5 @@
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { Dot } from './dot.js';
 import type { Hlc } from './hlc.js';
@@ -65,6 +66,7 @@ export function decodeEvent<T>(
     readonly maxPayloadBytes?: number;
   } = {},
 ): CausalEvent<T> {
+  reportUnknownOptions('decodeEvent', options, ['maxPayloadBytes']);
   const maxPayloadBytes = integerOption('maxPayloadBytes', options.maxPayloadBytes ?? 2 ** 24);
   const reader = new ByteReader(bytes);
   readHeader(reader, 'event');

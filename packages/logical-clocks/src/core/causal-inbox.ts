@@ -1,4 +1,5 @@
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { CausalBufferFullError, CausalityError } from '../errors.js';
 import type { CounterRange, Dot, MissingEvents } from './dot.js';
 import type { CausalEvent } from './causal-event.js';
@@ -48,6 +49,7 @@ export interface CausalInboxOptions {
 
 /** Creates an empty {@link CausalInbox}. */
 export function createCausalInbox<T>(options: CausalInboxOptions): CausalInbox<T> {
+  reportUnknownOptions('createCausalInbox', options, ['maxBuffered', 'delivered']);
   const maxBuffered = integerOption('maxBuffered', options.maxBuffered);
   return new Inbox<T>(maxBuffered, options.delivered ?? VersionVector.empty);
 }

@@ -1,4 +1,5 @@
 import { integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { CounterExhaustedError, LamportJumpError } from '../errors.js';
 import { compareNodes, type NodeId } from './node-id.js';
 
@@ -38,6 +39,7 @@ export interface LamportOptions {
  * Creates a Lamport clock that starts at `start`. Its state is one integer: store `now()` to continue after a restart.
  */
 export function createLamport(options: LamportOptions = {}): LamportClock {
+  reportUnknownOptions('createLamport', options, ['start', 'maxJump']);
   let time = integerOption('start', options.start ?? 0);
   const maxJump = integerOption('maxJump', options.maxJump ?? 2 ** 32, { min: 1 });
   const advanceFrom = (latest: number): number => {

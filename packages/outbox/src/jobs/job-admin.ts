@@ -1,4 +1,5 @@
 import { identifierOption, integerOption } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
@@ -79,7 +80,9 @@ export function adminOf(
         .flatMap(([name, state]) => (state === undefined ? [] : [statusOf(name, state, now)]))
         .sort((a, b) => (a.name < b.name ? -1 : 1));
     },
-    async runs(name, { limit = 20 } = {}) {
+    async runs(name, options = {}) {
+      reportUnknownOptions('JobAdmin.runs', options, ['limit']);
+      const { limit = 20 } = options;
       await hooks?.prepare();
       const most = integerOption('limit', limit, { min: 1, max: KEPT_RUNS });
       const runs = await store.runs(identifierOption('name', name), most);

@@ -27,6 +27,7 @@ import {
   type Loop,
   OVERDUE_MS,
   renewalSchedule,
+  reportUnknownOptions,
   settleWithin,
   startLoop,
   type Turn,
@@ -68,7 +69,11 @@ export function createScheduler(options: SchedulerOptions): Scheduler {
     drain: ((limits?: DrainOptions) => scheduler.drain(limits)) as Scheduler['drain'],
     nextDueMs: () => scheduler.nextDueMs(),
     health: () => scheduler.health(),
-    close: ({ drainMs } = {}) => scheduler.close(drainOption(drainMs)),
+    close: (options = {}) => {
+      reportUnknownOptions('Scheduler.close', options, ['drainMs']);
+      const { drainMs } = options;
+      return scheduler.close(drainOption(drainMs));
+    },
     [Symbol.asyncDispose]: () => scheduler.close(drainOption(undefined)),
   };
 }

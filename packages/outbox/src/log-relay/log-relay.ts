@@ -12,6 +12,7 @@ import {
   drainOption,
   HealthTracker,
   type Loop,
+  reportUnknownOptions,
   settleWithin,
   startLoop,
   type Turn,
@@ -122,7 +123,9 @@ class LogRelay<T extends object> implements Relay {
     this.#life.stopped();
   }
 
-  async start({ signal }: { readonly signal?: AbortSignal } = {}): Promise<void> {
+  async start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    reportUnknownOptions('Relay.start', options, ['signal']);
+    const { signal } = options;
     if (this.#state !== 'new') throw new RelayStateError(this.#state);
     signal?.throwIfAborted();
     this.#state = 'running';
@@ -178,8 +181,9 @@ class LogRelay<T extends object> implements Relay {
     );
   }
 
-  close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {
-    return (this.#closed ??= this.#close(drainOption(drainMs)));
+  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    reportUnknownOptions('Relay.close', options, ['drainMs']);
+    return (this.#closed ??= this.#close(drainOption(options.drainMs)));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -28,6 +28,7 @@ import {
   limitedDrain,
   type Loop,
   renewalSchedule,
+  reportUnknownOptions,
   SerialQueue,
   settleWithin,
   worstHealth,
@@ -120,6 +121,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   async start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    reportUnknownOptions('Relay.start', options, ['signal']);
     if (SHOWN_AS[this.#state] !== 'new') throw new RelayStateError(SHOWN_AS[this.#state]);
     options.signal?.throwIfAborted();
     this.#state = 'starting';
@@ -186,6 +188,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    reportUnknownOptions('Relay.close', options, ['drainMs']);
     const drainMs = drainOption(options.drainMs);
     this.#closed ??= this.#close(drainMs);
     return this.#closed;

@@ -1,5 +1,6 @@
 import type { CallOptions, ReadLevel, ReplicatedLog, Session } from '@quorate/replicated-log';
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   encodeKvCommand,
   encodeKvTransaction,
@@ -56,9 +57,10 @@ export function createKvClient(
   session?: Session<KvResult>,
 ): KvClient {
   const write = (command: KvCommand, options: CallOptions): Promise<KvResult> =>
-    (session ?? log).propose(encodeKvCommand(command), options);
+    (session ?? log).propose(encodeKvCommand(command), callOf(options));
   return {
     async put(key, value, options = {}) {
+      reportUnknownOptions('KvClient.put', options, ['ttlMs', 'timeoutMs', 'signal', 'ifVersion']);
       const bytes = typeof value === 'string' ? Buffer.from(value) : value;
       const ttl =
         options.ttlMs === undefined ? {} : { ttlMs: integerOption('ttlMs', options.ttlMs, { min: 1 }) };
@@ -68,17 +70,24 @@ export function createKvClient(
       );
     },
     async delete(key, options = {}) {
+      reportUnknownOptions('KvClient.delete', options, ['timeoutMs', 'signal', 'ifVersion']);
       return write({ type: 'delete', key: checkKey(key), ...conditionOf(options) }, options);
     },
     async get(key, options = {}) {
+      reportUnknownOptions('KvClient.get', options, ['level', 'timeoutMs', 'signal']);
       const { level = 'linearizable' } = options;
-      const [found] = await log.read({ type: 'get', key: checkKey(key) }, level, options);
+      const [found] = await log.read({ type: 'get', key: checkKey(key) }, level, callOf(options));
       return found?.[1];
     },
     async list(prefix, options = {}) {
+      reportUnknownOptions('KvClient.list', options, ['after', 'limit', 'level', 'timeoutMs', 'signal']);
       const { level = 'linearizable', after } = options;
       const limit = integerOption('limit', options.limit ?? 1_000, { min: 1 });
-      return log.read({ type: 'list', prefix, limit, ...(after !== undefined && { after }) }, level, options);
+      return log.read(
+        { type: 'list', prefix, limit, ...(after !== undefined && { after }) },
+        level,
+        callOf(options),
+      );
     },
   };
 }
@@ -97,6 +106,10 @@ export function kvTransaction(steps: readonly KvStep[]): Uint8Array {
     if (step.type === 'put' && step.ttlMs !== undefined) integerOption('ttlMs', step.ttlMs, { min: 1 });
   }
   return encodeKvTransaction(steps);
+}
+
+function callOf({ timeoutMs, signal }: CallOptions): CallOptions {
+  return { ...(timeoutMs !== undefined && { timeoutMs }), ...(signal && { signal }) };
 }
 
 function conditionOf({ ifVersion }: KvCondition): KvCondition {

@@ -1,6 +1,6 @@
 import type { Index, LogStorage, StagedSnapshot } from '@quorate/durable-log';
 import { type Health, InvalidOptionError, numberOption, randomId } from '@quorate/runtime';
-import { describeValue, drainOption, settleWithin } from '@quorate/runtime/internal';
+import { describeValue, drainOption, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { ConsensusCore, CoreStatus, Effects, Membership, ReadLevel, Result } from '../contract.js';
 import { CLOCK_TOLERANCE_MS, ClusterClock } from './cluster-clock.js';
@@ -201,6 +201,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
+    reportUnknownOptions('ReplicatedLog.propose', options, ['timeoutMs', 'signal']);
     this.#machine.check(data);
     const outcome = await this.#proposeCommand({ kind: 'plain', data }, options);
     if (outcome.kind === 'result') return outcome.result;
@@ -208,6 +209,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async read(query: Q, level: ReadLevel, options: CallOptions = {}): Promise<A> {
+    reportUnknownOptions('ReplicatedLog.read', options, ['timeoutMs', 'signal']);
     if (level === 'stale') {
       this.#assertRunning();
     } else {
@@ -218,6 +220,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async openSession(options: SessionOptions = {}): Promise<Session<R>> {
+    reportUnknownOptions('ReplicatedLog.openSession', options, ['ttlMs', 'timeoutMs', 'signal']);
     if (!this.#hasSessions) {
       throw new InvalidOptionError('stateMachine.results', undefined, 'given, for sessions to be of use');
     }
@@ -240,6 +243,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async changeMembership(next: Membership, options: CallOptions = {}): Promise<Membership> {
+    reportUnknownOptions('ReplicatedLog.changeMembership', options, ['timeoutMs', 'signal']);
     if (this.#core.status().leader === this.id && this.#messenger.needsIntroduction(next))
       await this.#messenger.introduce(next, options);
     const { leader, membership } = this.#core.status();
@@ -260,6 +264,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async transferLeadership(to: NodeId, options: CallOptions = {}): Promise<void> {
+    reportUnknownOptions('ReplicatedLog.transferLeadership', options, ['timeoutMs', 'signal']);
     this.#assertRunning();
     return this.#handOver.to(to, options.timeoutMs ?? this.#options.timeoutMs, options.signal);
   }
@@ -282,8 +287,9 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     return this.#replica.snapshot();
   }
 
-  close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {
-    return (this.#closing ??= this.#close(drainOption(drainMs)));
+  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    reportUnknownOptions('ReplicatedLog.close', options, ['drainMs']);
+    return (this.#closing ??= this.#close(drainOption(options.drainMs)));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -36,7 +36,12 @@ export function reportUnknownOptions<Options extends object, Name extends keyof 
   known: readonly Name[] & Complete<Options, NoInfer<Name>>,
 ): void {
   if (typeof options !== 'object') return;
-  for (const [name, value] of Object.entries({ ...options }))
-    if (value !== undefined && !known.includes(name as Name))
+  // Frequent calls come here too, so nothing is copied.
+  for (const name in options)
+    if (
+      !known.includes(name as string as Name) &&
+      Object.hasOwn(options, name) &&
+      options[name] !== undefined
+    )
       reportIgnoredOption({}, name, `${place} has no such option, only ${known.join(', ')}`);
 }

@@ -1,3 +1,4 @@
+import { reportUnknownOptions } from '../errors/ignored-options.js';
 import { sleep } from './abort.js';
 import { choiceOption, functionOption, integerOption, numberOption } from '../values/options.js';
 import type { Runtime } from '../runtime.js';
@@ -44,6 +45,7 @@ export interface Backoff {
  * Backoff And Jitter" (AWS Architecture Blog, 2015).
  */
 export function backoff(runtime: Pick<Runtime, 'random'>, options: BackoffOptions = {}): Backoff {
+  reportUnknownOptions('backoff', options, ['minMs', 'maxMs', 'factor', 'jitter']);
   const growth = growthOf(options);
   let attempts = 0;
   return {
@@ -81,7 +83,8 @@ export function backoffOptions(
   return { ...given, minMs, maxMs: given?.maxMs ?? Math.max(defaults.maxMs, minMs) };
 }
 
-function growthOf(options: BackoffOptions): Required<BackoffOptions> {
+/** The options of a backoff alone, checked and with their defaults. */
+export function growthOf(options: BackoffOptions): Required<BackoffOptions> {
   const minMs = numberOption('minMs', options.minMs ?? 50);
   return {
     minMs,
@@ -134,10 +137,21 @@ export async function retry<T>(
   work: (attempt: number, signal: AbortSignal | undefined) => T | PromiseLike<T>,
   options: RetryOptions = {},
 ): Promise<T> {
+  reportUnknownOptions('retry', options, [
+    'attempts',
+    'retryable',
+    'onRetry',
+    'signal',
+    'keepAlive',
+    'minMs',
+    'maxMs',
+    'factor',
+    'jitter',
+  ]);
   const { attempts = 5, signal, keepAlive, onRetry } = options;
   if (attempts !== Number.POSITIVE_INFINITY) integerOption('attempts', attempts, { min: 1 });
   const retryable = functionOption('retryable', options.retryable ?? (() => true));
-  const delays = backoff(runtime, options);
+  const delays = backoff(runtime, growthOf(options));
   for (let attempt = 1; ; attempt++) {
     signal?.throwIfAborted();
     let delayMs: number;

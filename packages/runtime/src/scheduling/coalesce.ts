@@ -1,4 +1,5 @@
 import { platform } from '#platform';
+import { reportUnknownOptions } from '../errors/ignored-options.js';
 import { type Deferred, deferred } from './deferred.js';
 
 /** Options of {@link coalesce}. */
@@ -25,8 +26,10 @@ export interface CoalesceOptions {
  */
 export function coalesce<Item, Answer>(
   run: (items: readonly Item[]) => Promise<readonly Answer[]>,
-  { maxItems = Number.POSITIVE_INFINITY, oneToBlame = () => false }: CoalesceOptions = {},
+  options: CoalesceOptions = {},
 ): (item: Item) => Promise<Answer> {
+  reportUnknownOptions('coalesce', options, ['maxItems', 'oneToBlame']);
+  const { maxItems = Number.POSITIVE_INFINITY, oneToBlame = () => false } = options;
   interface Call {
     readonly item: Item;
     readonly answer: Deferred<Answer>;

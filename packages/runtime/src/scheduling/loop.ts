@@ -7,7 +7,7 @@
 import { detached } from '../context.js';
 import { abortable, sleep } from './abort.js';
 import { Alarm } from './alarm.js';
-import { type Backoff, backoff, type BackoffOptions } from './backoff.js';
+import { type Backoff, backoff, type BackoffOptions, growthOf } from './backoff.js';
 import { settleWithin } from './bounded-waits.js';
 import { DeadlineError, QuorateError } from '../errors/errors.js';
 import type { Health, HealthSource } from '../health/health.js';
@@ -96,7 +96,7 @@ class BackgroundLoop implements Loop {
     this.#options = options;
     this.#alarm = new Alarm(runtime, { keepAlive: options.keepAlive });
     this.#slice = new TimeSlice(runtime, { keepAlive: options.keepAlive });
-    this.#pauses = backoff(runtime, options.backoff ?? { minMs: 50, maxMs: 2_000 });
+    this.#pauses = backoff(runtime, growthOf(options.backoff ?? { minMs: 50, maxMs: 2_000 }));
     this.#health = new HealthTracker(runtime, {
       stalledAfterMs: options.stalledAfterMs,
       report: (error) => {

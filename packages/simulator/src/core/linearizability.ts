@@ -1,3 +1,4 @@
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { type Answer, explain, type Limits } from './linearization-search.js';
 import type { Model, Operation } from './sequential-model.js';
 
@@ -51,6 +52,7 @@ export function checkLinearizable<State, Input, Output>(
   history: readonly Operation<Input, Output>[],
   limits: CheckLimits = {},
 ): Verdict<Input, Output> {
+  reportUnknownOptions('checkLinearizable', limits, ['maxSteps', 'maxStates', 'maxReductionSteps', 'stop']);
   const bounds = (): Limits => ({
     steps: limits.maxSteps ?? 10_000_000,
     states: limits.maxStates ?? 1_000_000,

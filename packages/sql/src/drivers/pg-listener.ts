@@ -208,8 +208,10 @@ class Listener implements PgListener {
   async listen(
     channel: string,
     hear: (payload: string) => void,
-    { missed, signal }: ListenOptions = {},
+    options: ListenOptions = {},
   ): Promise<() => Promise<void>> {
+    reportUnknownOptions('PgListener.listen', options, ['missed', 'signal']);
+    const { missed, signal } = options;
     quoteIdentifier('postgres', channel);
     functionOption('hear', hear);
     signal?.throwIfAborted();

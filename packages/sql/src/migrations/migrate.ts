@@ -9,6 +9,7 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
+import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { boundedDatabase } from '../bounded-database.js';
 import { type ClusterLease, takeClusterLease } from '../cluster-lease.js';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult, SqlTransaction } from '../contract.js';
@@ -77,6 +78,17 @@ const GET_LOCK_SECONDS = 10;
  * the toolkit's tables that it finds may be another application's. UnsupportedEngineError. Errors of statements are the driver's own.
  */
 export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions): Promise<MigrateResult> {
+  reportUnknownOptions('migrate', options, [
+    'runtime',
+    'signal',
+    'timeoutMs',
+    'anyEngine',
+    'name',
+    'migrations',
+    'schema',
+    'onError',
+    'logger',
+  ]);
   databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
   const { runtime = systemRuntime, signal } = options;
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 1, max: 86_400_000 });

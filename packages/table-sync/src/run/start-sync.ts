@@ -15,6 +15,7 @@ import {
   isPromise,
   type Loop,
   OVERDUE_MS,
+  reportUnknownOptions,
   startLoop,
   type Turn,
   worstHealth,
@@ -102,7 +103,10 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
     },
   });
   let closed: Promise<void> | undefined;
-  const close: Sync['close'] = ({ drainMs } = {}) => (closed ??= loop.stop(drainOption(drainMs)));
+  const close: Sync['close'] = (options = {}) => {
+    reportUnknownOptions('Sync.close', options, ['drainMs']);
+    return (closed ??= loop.stop(drainOption(options.drainMs)));
+  };
   return {
     health() {
       const source: SyncHealth | undefined = run.connection?.health();

@@ -8,7 +8,7 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import { backoffDelayMs } from '@quorate/runtime/internal';
+import { backoffDelayMs, reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Caller } from '../core/call-identity.js';
 import type { CancelReason, TccOp } from '../core/tcc.js';
 import type { FunctionSagaOutcome } from '../function/contract.js';
@@ -204,6 +204,7 @@ export function defineTcc<
     if (hook in options) functionOption(hook, (options as Partial<Record<typeof hook, unknown>>)[hook]);
   }
   const retry = { minMs: 100, maxMs: 60_000, ...options.retry };
+  reportUnknownOptions('retry', retry, ['minMs', 'maxMs', 'factor', 'jitter']);
   backoffDelayMs({ random: () => 0 }, 1, retry);
   return Object.freeze({
     ...options,

@@ -256,6 +256,14 @@ class SocketLink implements TcpLink, SessionOwner {
   }
 
   setTls(tls: TcpTlsOptions): void {
+    reportUnknownOptions('TcpLink.setTls', tls, [
+      'ca',
+      'cert',
+      'key',
+      'passphrase',
+      'minVersion',
+      'verifyNodeId',
+    ]);
     if (this.#tls === undefined) {
       throw new InvalidOptionError('auth', 'no TLS', '{ tls } for a link whose certificate is replaced');
     }

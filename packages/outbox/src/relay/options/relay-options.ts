@@ -14,7 +14,12 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffDelayMs, backoffOptions, sleepAfterOption } from '@quorate/runtime/internal';
+import {
+  backoffDelayMs,
+  backoffOptions,
+  reportUnknownOptions,
+  sleepAfterOption,
+} from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { databaseOption, hintsOf, type SharedListener } from '@quorate/sql/internal';
 import type { CallShape, RetryPolicy } from '../../core/delivery.js';
@@ -230,6 +235,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   const name = `${owner}-${randomId(runtime).slice(0, 16)}`;
   const batchSize = integerOption('batchSize', options.batchSize ?? 500, { min: 1, max: MAX_BATCH });
   const sameKey = choiceOption('sameKey', options.sameKey ?? 'together', ['together', 'apart']);
+  reportUnknownOptions('backoff', options.backoff, ['minMs', 'maxMs', 'factor', 'jitter']);
   const growth = backoffOptions(options.backoff, { minMs: 100, maxMs: 300_000 });
   backoffDelayMs(runtime, 1, growth);
   const { maxAttempts = 25 } = options;
