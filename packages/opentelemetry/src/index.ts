@@ -1,2 +1,2 @@
 export { QuorateInstrumentation, type QuorateInstrumentationConfig } from './instrumentation.js';
-export type { OutboxReading } from './metrics.js';
+export type { ObservedBroker, OutboxReading } from './metrics.js';

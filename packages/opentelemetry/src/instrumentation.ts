@@ -8,7 +8,14 @@ import {
   setTracer,
 } from '@quorate/runtime';
 import { hasOptedIn, namingOf } from './conventions.js';
-import { observeHealth, observeOutbox, type OutboxReading, recordMetrics } from './metrics.js';
+import {
+  observeBroker,
+  type ObservedBroker,
+  observeHealth,
+  observeOutbox,
+  type OutboxReading,
+  recordMetrics,
+} from './metrics.js';
 import { sampleRatioOf } from './sampling.js';
 import { createTracer, type MessageRelation } from './tracer.js';
 
@@ -37,6 +44,11 @@ export interface QuorateInstrumentationConfig {
    * metrics are collected.
    */
   readonly outbox?: () => Promise<OutboxReading>;
+  /**
+   * The broker whose consumer groups get the metric `quorate.broker.lag`, such as `() => broker`. It is called each time metrics
+   * are collected, so the broker may be made later.
+   */
+  readonly broker?: () => ObservedBroker | undefined;
   /**
    * The parts whose `health()` becomes the metric `quorate.health`, by name, such as `() => ({ quorate: q })`. It is called each
    * time metrics are collected, so the parts may be made later. One that is `undefined` is left out.
@@ -69,7 +81,13 @@ export class QuorateInstrumentation {
   /** Begins to record; does nothing if it has begun. */
   enable(): void {
     if (this.#stop.length > 0) return;
-    const { messages = 'parent', sagaSampleRatio = sampleRatioOf(process.env), outbox, parts } = this.#config;
+    const {
+      messages = 'parent',
+      sagaSampleRatio = sampleRatioOf(process.env),
+      outbox,
+      broker,
+      parts,
+    } = this.#config;
     const naming = namingOf(process.env);
     const withDatabases = hasOptedIn(process.env, 'database');
     const tracer = (this.#tracers ?? trace.getTracerProvider()).getTracer(NAME);
@@ -78,6 +96,7 @@ export class QuorateInstrumentation {
       setTracer(createTracer(tracer, meter, { messages, sagaSampleRatio, naming, withDatabases })),
       recordMetrics(meter, naming),
       ...(outbox === undefined ? [] : [observeOutbox(meter, outbox)]),
+      ...(broker === undefined ? [] : [observeBroker(meter, naming, broker)]),
       ...(parts === undefined ? [] : [observeHealth(meter, parts)]),
     ];
   }
@@ -122,12 +141,14 @@ function checked(config: QuorateInstrumentationConfig): QuorateInstrumentationCo
     messages: true,
     sagaSampleRatio: true,
     outbox: true,
+    broker: true,
     parts: true,
   });
   if (config.messages !== undefined) choiceOption('messages', config.messages, ['parent', 'link']);
   if (config.sagaSampleRatio !== undefined)
     numberOption('sagaSampleRatio', config.sagaSampleRatio, { min: 0, max: 1 });
   if (config.outbox !== undefined) functionOption('outbox', config.outbox);
+  if (config.broker !== undefined) functionOption('broker', config.broker);
   if (config.parts !== undefined) functionOption('parts', config.parts);
   return config;
 }

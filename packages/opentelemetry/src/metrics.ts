@@ -1,4 +1,4 @@
-import type { Attributes, Counter, Histogram, Meter } from '@opentelemetry/api';
+import { type Attributes, type Counter, diag, type Histogram, type Meter } from '@opentelemetry/api';
 import type { atomicCommitEvents } from '@quorate/atomic-commit';
 import type { lockEvents } from '@quorate/distributed-lock';
 import type { GroupCommittedEvent, StorageFailedEvent } from '@quorate/durable-log';
@@ -25,6 +25,17 @@ export interface OutboxReading {
   readonly oldestMs: number;
   readonly blockedKeys: number;
   readonly dead: number;
+}
+
+/** The part of a broker that tells how far its consumer groups are behind. */
+export interface ObservedBroker {
+  /** Lists the groups with their topics. */
+  groups(): Promise<readonly { readonly name: string; readonly topics: readonly string[] }[]>;
+  /** The operations on one group. */
+  group(name: string): {
+    /** Counts the messages of the topics that the group has not acknowledged. */
+    lag(topics: readonly string[]): Promise<number>;
+  };
 }
 
 /** Bounds of histograms of seconds: from a memory access to a person's patience. */
@@ -243,6 +254,37 @@ export function observeOutbox(meter: Meter, read: () => Promise<OutboxReading>):
   meter.addBatchObservableCallback(observe, instruments);
   return () => {
     meter.removeBatchObservableCallback(observe, instruments);
+  };
+}
+
+/** Reads the lag of a broker's groups whenever metrics are collected, until the returned function is called. */
+export function observeBroker(
+  meter: Meter,
+  naming: Naming,
+  read: () => ObservedBroker | undefined,
+): () => void {
+  const gauge = meter.createObservableGauge('quorate.broker.lag', {
+    unit: '{message}',
+    description: 'Messages that wait on the broker for a consumer group',
+  });
+  const observe: Parameters<typeof gauge.addCallback>[0] = async (result) => {
+    const broker = read();
+    if (broker === undefined) return;
+    const readings = (await broker.groups()).map(async ({ name, topics }) => {
+      try {
+        result.observe(await broker.group(name).lag(topics), {
+          [naming('messaging.consumer.group.name')]: name,
+        });
+      } catch (error) {
+        // If the callback rejected, the SDK would drop the readings of the other groups too.
+        diag.warn(`the lag of the group ${JSON.stringify(name)} cannot be read`, error);
+      }
+    });
+    await Promise.all(readings);
+  };
+  gauge.addCallback(observe);
+  return () => {
+    gauge.removeCallback(observe);
   };
 }
 

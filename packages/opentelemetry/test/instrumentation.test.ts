@@ -316,6 +316,26 @@ describe('metrics', () => {
     expect(await recorder.metric('quorate.outbox.oldest.age')).toMatchObject([{ value: 1.5 }]);
   });
 
+  it('tell what was sent to a broker and what waits there, although one group cannot be read', async () => {
+    const db = sqliteDatabase(new Database(':memory:'));
+    await migrate(db, outboxSchema);
+    await using broker = memoryBroker();
+    await broker.declare(['placed'], 'stock');
+    const groups = async () => [{ name: 'removed', topics: ['placed'] }, ...(await broker.groups())];
+    instrumentation.setConfig({ broker: () => ({ ...broker, groups }) });
+    const link = createBrokerLink({ db, service: 'orders', broker, publishes: ['placed'] });
+    await using relay = link.createRelay();
+    await relay.drain();
+    await db.transaction((tx) => link.createOutbox().publish(tx, { topic: 'placed', payload: 1 }));
+    await relay.drain();
+    expect(await recorder.metric('quorate.messaging.process.duration')).toMatchObject([
+      { attributes: { 'quorate.messaging.destination.name': 'placed@broker' }, value: { count: 1 } },
+    ]);
+    expect(await recorder.metric('quorate.broker.lag')).toMatchObject([
+      { attributes: { 'quorate.messaging.consumer.group.name': 'stock' }, value: 1 },
+    ]);
+  });
+
   it('come from channels that exist', () => {
     const channels = [
       ...Object.values(lockEvents),
