@@ -13,7 +13,7 @@ import type { Dialect, SqlTransaction } from 'quorate/sql';
 
 const { rounds, backlog, samples } = process.argv.includes('--quick')
   ? { rounds: 1, backlog: 1_000, samples: 5 }
-  : { rounds: 5, backlog: 10_000, samples: 40 };
+  : { rounds: 5, backlog: 5_000, samples: 20 };
 const KEYS = 1_000;
 
 interface Pair {

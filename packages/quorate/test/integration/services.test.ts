@@ -1,0 +1,82 @@
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { freshDatabase } from '@quorate/testing';
+import Database from 'better-sqlite3';
+import pg from 'pg';
+import { type Quorate, quorate } from 'quorate';
+import { memoryBroker } from 'quorate/brokers';
+import { memoryBackend } from 'quorate/distributed-lock/memory';
+import { OnOutboxEvent, QUORATE, quorateModule } from 'quorate/nestjs';
+import { expect, it, onTestFinished, vi } from 'vitest';
+
+it('stores a backlog in batches, and adds three round trips to each call of a subscriber', async () => {
+  const db = new pg.Pool({ connectionString: (await freshDatabase('postgres')).url });
+  onTestFinished(() => db.end());
+  const shared = { db, broker: memoryBroker(), start: false, retention: false } as const;
+  await using orders = await quorate({
+    ...shared,
+    schema: 'orders',
+    service: 'orders',
+    publishes: ['placed'],
+  });
+  await using stock = await quorate({
+    ...shared,
+    service: 'stock',
+    subscribes: { placed: (tx) => tx.query('select 1 as reserved') },
+  });
+  const events = Array.from({ length: 100 }, (_, payload) => ({ topic: 'placed', payload }));
+  await orders.db.transaction((tx) => orders.outbox.publish(tx, events));
+  await orders.drain();
+
+  const query = vi.spyOn(pg.Client.prototype, 'query');
+  onTestFinished(() => query.mockRestore());
+  await stock.drain();
+  const open = new Map<unknown, string[]>();
+  const committed: string[][] = [];
+  for (const [at, [given]] of (query.mock.calls as unknown as [string | { text: string }][]).entries()) {
+    const [client, text] = [query.mock.contexts[at], typeof given === 'string' ? given : given.text];
+    const texts = text.startsWith('begin') ? [text] : [...(open.get(client) ?? []), text];
+    open.set(client, texts);
+    if (text === 'commit') committed.push(texts);
+  }
+  const having = (part: string) => committed.filter((texts) => texts.join().includes(part));
+  expect(having('as reserved').map((texts) => texts.length)).toEqual(events.map(() => 4));
+  expect(having('insert into outbox_message')).toHaveLength(1);
+});
+
+it('a NestJS service subscribes, and publishes a topic that one of its methods handles too', async () => {
+  const got: string[] = [];
+  class Mailer {
+    send(): void {
+      got.push('mail');
+    }
+  }
+  OnOutboxEvent('placed')(Mailer.prototype, 'send', {
+    ...Object.getOwnPropertyDescriptor(Mailer.prototype, 'send'),
+  });
+  const broker = memoryBroker();
+  const events = quorateModule({
+    db: new Database(':memory:'),
+    lockBackend: memoryBackend(),
+    service: 'orders',
+    broker,
+    publishes: ['placed'],
+    subscribes: { reserved: () => got.push('reserved') },
+  });
+  await using stock: Quorate = await quorate({
+    db: new Database(':memory:'),
+    lockBackend: memoryBackend(),
+    service: 'stock',
+    broker,
+    publishes: ['reserved'],
+    subscribes: { placed: (tx, { payload }) => stock.outbox.publish(tx, { topic: 'reserved', payload }) },
+  });
+  // eslint-disable-next-line @typescript-eslint/no-extraneous-class -- a module of Nest
+  class Orders {}
+  Module({ imports: [events], providers: [Mailer] })(Orders);
+  const app = await NestFactory.createApplicationContext(Orders, { logger: false, abortOnError: false });
+  onTestFinished(() => app.close());
+  const orders = app.get<Quorate>(QUORATE);
+  await orders.db.transaction((tx) => orders.outbox.publish(tx, { topic: 'placed', payload: 1 }));
+  await expect.poll(() => got.sort(), { timeout: 60_000 }).toEqual(['mail', 'reserved']);
+});
