@@ -14,7 +14,6 @@ import {
   countMessages,
   createOutbox,
   type DeadMessage,
-  discardDead,
   findMessages,
   findPublished,
   type FoundMessage,
@@ -25,6 +24,7 @@ import {
   type PublishedMessage,
   redrive,
 } from '@quorate/outbox';
+import { discardOne } from '@quorate/outbox/internal';
 import { choiceOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './causes.js';
@@ -133,7 +133,7 @@ export function outboxPanel(db: Database, options: { readonly runtime?: Runtime 
         right: 'outbox.skip',
         title: 'delete',
         warning: 'A deleted message is never delivered, and its key goes on without it.',
-        run: async (id) => refuseNone(id, await discardDead(db, [id])),
+        run: async (id) => refuseNone(id, await discardOne(db, id)),
       },
     },
   };

@@ -1,4 +1,5 @@
 // Shared with the brokers, and with the packages that bring stores of their own. Anything here may change in any release.
+export { discardOne } from './admin/discard-one.js';
 export { NOT_BEGUN_PAUSE_MS } from './core/delivery.js';
 export type { JobRow } from './core/job-state.js';
 export { hasTopic, type LiveRelay, overlap, type TopicSet } from './core/topics.js';

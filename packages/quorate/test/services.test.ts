@@ -1,3 +1,6 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import Database from 'better-sqlite3';
 import { NonRetryableError, type Quorate, RetryAfterError, withOlderShape } from 'quorate';
 import { type Broker, memoryBroker } from 'quorate/brokers';
@@ -5,6 +8,7 @@ import { createOutbox, listDead, type OutgoingMessage, redrive } from 'quorate/o
 import { testQuorate, type TestQuorateOptions } from 'quorate/testing';
 import { beforeEach, describe, expect, expectTypeOf, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
+import { main } from '../src/cli.js';
 
 let broker: Broker;
 let errors: string[];
@@ -279,5 +283,37 @@ describe('a subscribed topic', () => {
     await stock.drain();
     expect(got).toEqual([1, { cents: 200, at: new Date(0) }, { cents: 300, at: new Date(5) }]);
     expect(await listDead(stock.db)).toMatchObject([{ payload: 'free', attempts: 1 }]);
+  });
+});
+
+describe('quorate outbox', () => {
+  async function run(...args: string[]): Promise<string> {
+    const lines: string[] = [];
+    const out = (line: string): void => void lines.push(line);
+    await main(['outbox', ...args], { program: 'quorate', version: '0', output: { out, error: out } });
+    return lines.join('\n');
+  }
+
+  it('suggests retry to somebody who tries redrive', async () => {
+    expect(await run('redrive', '--id', '7')).toContain('quorate outbox retry --id');
+  });
+
+  it('lists all dead letters of one id, and deletes different ones only on request', async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'quorate-services-'));
+    onTestFinished(() => rm(folder, { recursive: true }));
+    const file = join(folder, 'stock.db');
+    const command = (line: string) => run(...line.split(' '), '--database', `sqlite:${file}`);
+    const refuse = () => Promise.reject(new NonRetryableError('no'));
+    const stock = await subscriber({ db: new Database(file), subscribes: { price: refuse, name: refuse } });
+    const orders = await publisher({ publishes: ['price', 'name'] });
+    for (const topic of ['price', 'name']) await send(orders, [1], { id: '7', topic });
+    await stock.drain();
+    expect(JSON.parse(await command('list --json'))).toMatchObject({
+      7: { state: 'dead', others: [{ state: 'dead' }] },
+    });
+    expect(await command('skip --id 7')).toContain('2 different ones have it');
+    expect(await listDead(stock.db)).toHaveLength(2);
+    await command('skip --id 7 --all');
+    expect(await listDead(stock.db)).toEqual([]);
   });
 });

@@ -6,7 +6,11 @@ import { BROKER_OPTIONS, openBroker } from './open-broker.js';
 
 type Values = Readonly<Record<string, string>>;
 
-const group: CliOption = { value: 'NAME', required: true, help: 'the name of the group' };
+const group: CliOption = {
+  value: 'NAME',
+  required: true,
+  help: 'the name of the group, or the `service` of quorate()',
+};
 const topics: CliOption = {
   value: 'A,B',
   help: 'its topics; on PostgreSQL and NATS all of them by default',
@@ -59,7 +63,8 @@ export const groupCommands: Readonly<Record<string, CliCommand>> = {
     }),
   ),
   dead: command(
-    'Lists the dead letters of a group of consumers, 100 by default. With --json, also their payloads.',
+    'Lists the dead letters of a group of consumers, 100 by default. With --json, also their payloads.\n' +
+      'Those of `events` and `subscribes` are in the database: use `quorate outbox list --state dead`.',
     { group, ...letters },
     async (broker, name, values) => {
       const found = await broker.group(name).listDead(filterOf(values));
@@ -71,7 +76,8 @@ export const groupCommands: Readonly<Record<string, CliCommand>> = {
     },
   ),
   redrive: command(
-    'Gives dead letters to their group of consumers again, all by default.',
+    'Gives the dead letters on a broker to their group of consumers again, all by default.\n' +
+      'Those of `events` and `subscribes` are in the database: use `quorate outbox retry --id ID`, or `replay` for all.',
     { group, ...letters },
     async (broker, name, values) => ({ redriven: await broker.group(name).redrive(filterOf(values)) }),
   ),

@@ -16,6 +16,7 @@ import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runt
 import { migrate } from '@quorate/sql';
 import { withDatabase } from '@quorate/sql/internal/open-database';
 import { ours } from '@quorate/sql/internal';
+import { discardOne } from '../admin/discard-one.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { type CommandDatabase, withOutbox } from './command-database.js';
 import { columns } from './columns.js';
@@ -66,18 +67,7 @@ const list: CliCommand = {
       const found = await find(db, values);
       if (values['json'] === undefined)
         return columns(found, ['id', 'state', 'topic', 'key', 'attempts', 'reason']);
-      return Object.fromEntries(
-        found.map(({ id, state: is, topic: of, key: by, attempts, reason }) => [
-          id,
-          {
-            state: is,
-            topic: of,
-            key: by,
-            ...(attempts ? { attempts } : {}),
-            ...(reason ? { reason } : {}),
-          },
-        ]),
-      );
+      return byId(found);
     }),
 };
 
@@ -101,13 +91,22 @@ const show: CliCommand = {
 const retry: CliCommand = {
   summary: 'Puts a dead message back to its place, so that it is tried again and its key goes on.',
   options: { ...database, id },
-  run: (values) => onDead(values, redrive, 'retried'),
+  run: (values) => onDead(values, (db, wanted) => redrive(db, [wanted]), 'retried'),
 };
 
 const skip: CliCommand = {
   summary: 'Deletes a dead message for good, so that its key goes on without it.',
-  options: { ...database, id },
-  run: (values) => onDead(values, discardDead, 'deleted'),
+  options: {
+    ...database,
+    id,
+    all: { help: 'deletes all dead messages with this id, even if they are different events' },
+  },
+  run: (values) =>
+    onDead(
+      values,
+      values['all'] === undefined ? discardOne : (db, wanted) => discardDead(db, [wanted]),
+      'deleted',
+    ),
 };
 
 const replay: CliCommand = {
@@ -191,6 +190,18 @@ async function find(db: CommandDatabase, values: Values): Promise<Listed[]> {
   return found.map((message) => ({ ...message, state: 'published' }));
 }
 
+/** The output of `list --json`. Further messages with the same id, such as the copy for a broker, are in `others`. */
+function byId(found: readonly Listed[]): Record<string, object> {
+  const entries = new Map<string, { readonly state: string; others?: object[] }>();
+  for (const { id, state, topic, key, attempts, reason } of found) {
+    const entry = { state, topic, key, ...(attempts ? { attempts } : {}), ...(reason ? { reason } : {}) };
+    const first = entries.get(id);
+    if (first === undefined) entries.set(id, entry);
+    else (first.others ??= []).push(entry);
+  }
+  return Object.fromEntries(entries);
+}
+
 function publishedFilter({ id, topic, key, content, since, until }: Values): PublishedFilter {
   return { id, topic, key, content, since: timeOf('--since', since), until: timeOf('--until', until) };
 }
@@ -220,19 +231,23 @@ async function endBackoff(db: CommandDatabase, topic: string | undefined): Promi
 }
 
 async function one(db: CommandDatabase, id = ''): Promise<Listed> {
-  const found = (await find(db, { id }))[0] ?? (await find(db, { id, published: 'true' }))[0];
+  const copies = await find(db, { id });
+  const found =
+    copies.find(({ state }) => state === 'dead') ??
+    copies[0] ??
+    (await find(db, { id, published: 'true' }))[0];
   if (found === undefined) throw new InvalidOptionError('--id', id, 'a message that list shows');
   return found;
 }
 
 function onDead(
   values: Values,
-  run: (db: CommandDatabase, ids: readonly string[]) => Promise<number>,
+  run: (db: CommandDatabase, id: string) => Promise<number>,
   done: string,
 ): Promise<Readonly<Record<string, string>>> {
   return withOutbox(values, async (db) => {
     const { id: wanted, state } = await one(db, values['id']);
-    if ((await run(db, [wanted])) === 0)
+    if ((await run(db, wanted)) === 0)
       throw new InvalidOptionError('--id', wanted, `a dead message, and this one is ${state}`);
     return { [wanted]: done };
   });

@@ -8,7 +8,11 @@ function action(method: 'pause' | 'resume', summary: string): CliCommand {
     summary,
     options: {
       ...DATABASE_OPTIONS,
-      topic: { value: 'TOPIC', required: true, help: `the topic to ${method}` },
+      topic: {
+        value: 'TOPIC',
+        required: true,
+        help: `the topic to ${method}; TOPIC@broker is the sending of a topic in \`publishes\``,
+      },
     },
     run: (values) =>
       withOutbox(values, async (db) => {
