@@ -29,6 +29,7 @@ describe('docs/internals/journeys.md', () => {
       'A proposal',
       'A member change',
       'An event',
+      'A partition that moves',
       'A topic with limits',
       "A job's tick",
       'A subscription',

@@ -55,3 +55,5 @@ export { ROUTE_ROW, type RoutingOptions } from './publish/outbox.js';
 export { checkedHandlers, handlerEntries } from './relay/options/checked-handlers.js';
 export { ON_PEERS } from './relay/options/peer-check.js';
 export { hasStores } from './store-contracts/event-stores.js';
+export { orderKey } from './core/delivery.js';
+export { KEY_LEASE_REASON, type KeyLeaseStore } from './store-contracts/key-leases.js';

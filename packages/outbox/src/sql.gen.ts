@@ -1,5 +1,13 @@
 // Written by `npm run generate:sql-modules` from src/sql/. Edit those files.
 export const sql = {
+  'ack-leased.postgres': `-- Parameters: one array per column. The transaction has checked the leases of the keys.
+with gone as (
+  delete from outbox_message as m
+  using unnest($1::integer[], $2::smallint[], $3::bigint[], $4::text[]) as v (partition, priority, seq, id)
+  where m.partition = v.partition and m.priority = v.priority and m.seq = v.seq and m.id = v.id
+  returning m.*
+){kept}
+select count(*)::integer as settled from gone`,
   'acquire': `-- Parameters: owner, lease in milliseconds, how many, partitions held already. The lowest free ones that nobody else
 -- is taking at the moment. \`first_seq\` is found anew, in case that a restored or replicated database numbers from the start.
 update outbox_partition as p
@@ -37,19 +45,19 @@ with discarded as (
 ),
 unblocked as (
   delete from outbox_key_block as b using discarded as d
-  where b.partition = d.partition and b.topic = d.topic and b.key = d.key
+  where b.partition = d.partition and b.topic = d.topic and b.key = d.key and b.reason not like 'a handler runs in %'
 )
 select topic, id, headers::text as headers from discarded`,
   'fail': `-- Parameters: the owner, one array per column, the history; \`delay_ms\` is null where the message dies. Attempts are written
 -- as a number, not counted up, so that the statement may run twice. Locking the partitions keeps them from changing hands until
--- the verdicts are in.
+-- the verdicts are in. The owner is null if the transaction has checked the leases of the keys.
 with failed as materialized (
   select v.*
   from unnest(
     $2::integer[], $3::bigint[], $4::bigint[], $5::smallint[], $6::text[], $7::float8[], $8::boolean[], $9::integer[],
     $10::text[]
   ) as v (partition, fence, seq, priority, reason, delay_ms, block, attempts, id)
-  join outbox_partition as p on p.partition = v.partition and p.fence = v.fence and p.owner = $1
+  join outbox_partition as p on p.partition = v.partition and ($1::text is null or p.fence = v.fence and p.owner = $1)
   where {history} = $11::text
   order by p.partition
   for share of p
@@ -1963,7 +1971,7 @@ with revived as (
 ),
 unblocked as (
   delete from outbox_key_block as b using revived as r
-  where b.partition = r.partition and b.topic = r.topic and b.key = r.key
+  where b.partition = r.partition and b.topic = r.topic and b.key = r.key and b.reason not like 'a handler runs in %'
 ),
 lowered as (
   update outbox_partition as p
@@ -2004,7 +2012,8 @@ returning (select outbox_notify($9::int = 1)) as wanted`,
   (select count(*) from outbox_message) as pending,
   (select coalesce({now} - min(created_at), 0) from outbox_message) as oldest_ms,
   (select count(*) from outbox_scheduled) as scheduled,
-  (select count(*) from outbox_key_block where until > {now} and reason <> 'waits for a limit') as blocked_keys,
+  (select count(*) from outbox_key_block where until > {now} and reason <> 'waits for a limit'
+    and reason not like 'a handler runs in %') as blocked_keys,
   (select count(*) from outbox_dead) as dead,
   (select partitions from outbox_settings) as partitions,
   (select count(*) from outbox_partition where lease_until > {now}) as leased_partitions`,
@@ -2014,7 +2023,8 @@ returning (select outbox_notify($9::int = 1)) as wanted`,
     select coalesce(extract(epoch from clock_timestamp() - min(created_at)) * 1000, 0) from outbox_message
   ),
   'scheduled', (select count(*) from outbox_scheduled),
-  'blockedKeys', (select count(*) from outbox_key_block where until > clock_timestamp() and reason <> 'waits for a limit'),
+  'blockedKeys', (select count(*) from outbox_key_block where until > clock_timestamp() and reason <> 'waits for a limit'
+    and reason not like 'a handler runs in %'),
   'dead', (select count(*) from outbox_dead),
   'partitions', (select partitions from outbox_settings),
   'leasedPartitions', (select count(*) from outbox_partition where lease_until > clock_timestamp()),

@@ -9,6 +9,7 @@ import type {
 import { type AdminStore, type DeadPlace, MAX_COUNTED, type PublishedChoice } from '@quorate/outbox/internal';
 import type { Document } from 'mongodb';
 import { AS_STORED, withKeptValues } from './kept-values.js';
+import { NOT_LEASED } from './key-leases.js';
 import { BLOCKS, BY, EXISTS, type MessageDocument, NEVER, NOW, OUTBOX, PARTITIONS } from './layout.js';
 import { LeaseDocument } from './lease-document.js';
 import type { Statements } from './statements.js';
@@ -106,7 +107,7 @@ export function adminStore(statements: Statements): AdminStore {
         async (o) => (await messages.deleteMany(deadOf(ids), { ...o, hint: BY.deadId })).deletedCount,
       ),
     endBackoff: (topic) => {
-      const filter = { ...BLOCKS, until: { $lt: NEVER }, ...given({ topic }) };
+      const filter = { ...BLOCKS, ...NOT_LEASED, until: { $lt: NEVER }, ...given({ topic }) };
       const update = [{ $unset: ['until', 'limitId'] }];
       return statements.run(
         'ending the pauses of keys',
@@ -152,7 +153,7 @@ async function status(statements: Statements, leases: LeaseDocument): Promise<Ou
     pending: topics.reduce((sum, { n }) => sum + n, 0),
     oldestMs: topics.reduce((most, { ageMs }) => Math.max(most, ageMs), 0),
     scheduled: await count(BY.due, { dueAt: EXISTS }),
-    blockedKeys: await count(BY.block, { ...BLOCKS, limitId: { $exists: false } }),
+    blockedKeys: await count(BY.block, { ...BLOCKS, ...NOT_LEASED, limitId: { $exists: false } }),
     dead: await count(BY.dead, DEAD),
     partitions: PARTITIONS,
     leasedPartitions,

@@ -60,7 +60,7 @@ export interface MessageDocument {
   deadSeq?: number;
   publishedAt?: number;
   until?: number;
-  /** The last error. */
+  /** The last error, or the relay that leases its key. */
   reason?: string;
   /** The limit that it is parked for. */
   limitId?: string;

@@ -93,6 +93,11 @@ export class LeaseTable {
     return partition?.owner === owner && String(partition.fence) === fence;
   }
 
+  /** Whether the partition has not changed hands since it got this fence. */
+  hasFence(number: number, fence: string | undefined): boolean {
+    return String(this.#state.partitions[number]?.fence) === fence;
+  }
+
   heartbeat(self: Omit<Relay, 'until'>, leases: Leases, leaseMs: number): Omit<Heartbeat, 'history'> {
     const { owner } = self;
     const until = this.#now + leaseMs;

@@ -23,6 +23,7 @@ import {
   OUTBOX_STATE,
   RANKS,
 } from './layout.js';
+import { keyLeases } from './key-leases.js';
 import { LeaseDocument } from './lease-document.js';
 import { Pages } from './pages.js';
 import { Statements } from './statements.js';
@@ -41,6 +42,7 @@ export function relayStores<T extends object>(handle: Handle, options: Options):
   return {
     messages: messageStore(statements, leases, options),
     claims: claimStore(leases, options),
+    keyLeases: keyLeases(statements, leases, options),
     parkedKeys: parkedKeys(statements),
     dedupe: dedupeNotes(statements),
     limits: limitStore(handle, options),

@@ -6,6 +6,7 @@ import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
 import { sql } from '../sql.gen.js';
 import type { EventDatabase } from '../database/event-database.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { KEY_LEASE_REASON } from '../store-contracts/key-leases.js';
 import type { DeadMessage } from '../store-contracts/admin-types.js';
 import { deleteDedupeKey } from '../publish/dedupe-keys.js';
 
@@ -152,11 +153,11 @@ async function takeDead(
         const place: Place = [Number(partition), Number(seq), id];
         await each(tx, place, dead);
         await runPlain(tx, 'delete from outbox_dead where `partition` = ? and seq = ? and id = ?', place);
-        await runPlain(tx, 'delete from outbox_key_block where `partition` = ? and topic = ? and `key` = ?', [
-          partition,
-          topic,
-          key,
-        ]);
+        await runPlain(
+          tx,
+          'delete from outbox_key_block where `partition` = ? and topic = ? and `key` = ? and reason not like ?',
+          [partition, topic, key, `${KEY_LEASE_REASON}%`],
+        );
         taken++;
       }
     });

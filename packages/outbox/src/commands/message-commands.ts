@@ -18,6 +18,7 @@ import { withDatabase } from '@quorate/sql/internal/open-database';
 import { ours } from '@quorate/sql/internal';
 import { discardOne } from '../admin/discard-one.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { KEY_LEASE_REASON } from '../store-contracts/key-leases.js';
 import { type CommandDatabase, withOutbox } from './command-database.js';
 import { columns } from './columns.js';
 import { NEVER, runPlain } from '../database/plain-sql.js';
@@ -223,7 +224,8 @@ function refuse(values: Values, names: readonly string[], expected: string): voi
 async function endBackoff(db: CommandDatabase, topic: string | undefined): Promise<number> {
   if (hasStores(db)) return storesOf(db).admin.endBackoff(topic);
   const [never, parameter] = db.dialect === 'postgres' ? [`'infinity'`, '$1'] : [NEVER, '?'];
-  const text = `delete from outbox_key_block where until > {now} and until < ${never} and topic = coalesce(${parameter}, topic)`;
+  const text = `delete from outbox_key_block where until > {now} and until < ${never} and topic = coalesce(${parameter}, topic)
+    and reason not like '${KEY_LEASE_REASON}%'`;
   const { rowCount } = await (db.dialect === 'postgres'
     ? ours(db).query(text.replace('{now}', 'now()'), [topic ?? null])
     : runPlain(ours(db), text, [topic ?? null]));

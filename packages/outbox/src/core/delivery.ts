@@ -1,3 +1,5 @@
+import { hasTopic, type TopicSet } from './topics.js';
+
 /** A publisher's answer for one message. */
 export type PublishOutcome =
   /** It has arrived safely at its destination. */
@@ -142,10 +144,11 @@ export class InFlight<M extends Deliverable> {
   readonly #maxPerCall: number;
   readonly #maxPerKey: number;
   readonly #longCallsUpTo: number;
-  readonly #perKey = new Map<number, number>();
+  /** For handlers, each topic has its own keys. A publisher of batches has them all under ''. */
+  readonly #perKey = new Map<string, Map<number, number>>();
   readonly #perPartition = new Map<number, number>();
   readonly #perTopic = new Map<string, number>();
-  #messages = 0;
+  readonly #all = new Set<M>();
 
   constructor(shape: CallShape) {
     this.#shape = shape.callOf;
@@ -156,7 +159,12 @@ export class InFlight<M extends Deliverable> {
 
   /** The number of messages in flight. */
   get messages(): number {
-    return this.#messages;
+    return this.#all.size;
+  }
+
+  /** The messages in flight, as a live view. */
+  get all(): ReadonlySet<M> {
+    return this.#all;
   }
 
   /** The number of messages in flight, by topic. */
@@ -169,14 +177,11 @@ export class InFlight<M extends Deliverable> {
     return this.#perPartition;
   }
 
-  /** Whether any message of the partition is in flight. */
-  holds(partition: number): boolean {
-    return this.#perPartition.has(partition);
-  }
-
-  /** Hashes of the keys in flight. A page has to be read without them. */
-  keyHashes(): number[] {
-    return [...this.#perKey.keys()];
+  /** Hashes of the keys in flight. A page has to be read without those of its `topics`. */
+  keyHashes(topics?: TopicSet): number[] {
+    return [...this.#perKey].flatMap(([topic, keys]) =>
+      topics === undefined || topic === '' || hasTopic(topics, topic) ? [...keys.keys()] : [],
+    );
   }
 
   /**
@@ -186,12 +191,12 @@ export class InFlight<M extends Deliverable> {
    */
   admit(page: readonly M[]): M[][] {
     const inOrder = page
-      .filter((message) => !this.#perKey.has(message.keyHash))
+      .filter((message) => !this.#keysOf(message).has(message.keyHash))
       .sort((a, b) => b.priority - a.priority || a.partition - b.partition || a.seq - b.seq);
     const together: M[] = [];
     const byKey = new Map<string, M[]>();
     const healthy = new Set<string>();
-    let spare = this.#longCallsUpTo - this.#messages;
+    let spare = this.#longCallsUpTo - this.messages;
     for (const message of inOrder) {
       const key = orderKey(message);
       const own = byKey.get(key);
@@ -221,9 +226,17 @@ export class InFlight<M extends Deliverable> {
     for (const message of messages) this.#count(message, -1);
   }
 
+  #keysOf({ topic }: M): Map<number, number> {
+    const name = this.#shape === 'key' ? topic : '';
+    let keys = this.#perKey.get(name);
+    if (keys === undefined) this.#perKey.set(name, (keys = new Map<number, number>()));
+    return keys;
+  }
+
   #count(message: M, by: 1 | -1): void {
-    this.#messages += by;
-    add(this.#perKey, message.keyHash, by);
+    if (by > 0) this.#all.add(message);
+    else this.#all.delete(message);
+    add(this.#keysOf(message), message.keyHash, by);
     add(this.#perPartition, message.partition, by);
     add(this.#perTopic, message.topic, by);
   }

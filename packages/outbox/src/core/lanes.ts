@@ -27,6 +27,11 @@ export class Lanes<M extends Deliverable> {
     return [...this.#lanes.keys()];
   }
 
+  /** The first message of the next call in each lane. */
+  firsts(): M[] {
+    return [...this.#lanes.values()].flatMap(({ fresh, retried }) => (fresh[0] ?? retried[0])?.call[0] ?? []);
+  }
+
   add(name: string, call: Call<M>, nowMs: number): void {
     const lane = this.#lanes.get(name) ?? { fresh: [], retried: [] };
     this.#lanes.set(name, lane);

@@ -46,6 +46,13 @@ export function listOf(numbers: readonly number[]): string {
   return numbers.length === 0 ? 'null' : numbers.map((number) => String(Math.trunc(number))).join(', ');
 }
 
+/** A time as the tables of partitions and blocked keys have it. */
+export function timeIn({ dialect }: SqlConnection<Dialect>, delayMs: number): string {
+  return dialect === 'postgres'
+    ? `clock_timestamp() + interval '${delayMs} milliseconds'`
+    : `{now} + ${delayMs}`;
+}
+
 /** Locks the partitions that `owner` still holds under these fences, and returns them. In another `history` it holds none. */
 export async function lockHeld(
   tx: SqlTransaction<Dialect>,

@@ -125,7 +125,7 @@ export class LogDispatcher<T extends object> {
   /** Aborts the calls under way, because another relay may have the slot by now. */
   abandon(): void {
     this.#closing.abort();
-    this.#courier.drop([0]);
+    this.#courier.drop(this.#inFlight.all);
   }
 
   /** Blocks the key of a failed message until its next attempt, or until the user has stored the dead letter. */

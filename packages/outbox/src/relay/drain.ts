@@ -69,7 +69,7 @@ async function isDone<T extends object>(
 }
 
 function isQuiet<T extends object>({ inFlight, leases }: Pipeline<T>): boolean {
-  return inFlight.messages === 0 && !leases.awaitsClaims;
+  return inFlight.messages === 0 && leases.keys.isEmpty && !leases.awaitsClaims;
 }
 
 function checkUsable<T extends object>({ courier, leases }: Pipeline<T>): void {

@@ -22,6 +22,9 @@ import type { RelaySettings } from './options/relay-options.js';
 import { PageReader } from './reading/page-reader.js';
 import { Pauses } from './reading/pauses.js';
 
+/** Topics whose time limit is above `overMs` are read apart this often while they have slow handlers. */
+const APART = { overMs: 30_000, everyMs: 1_000 };
+
 /** The news by which the poller times its next page. */
 export interface PipelineListener<T extends object> {
   /** Partitions were acquired, or a topic was resumed. */
@@ -48,6 +51,7 @@ export class Pipeline<T extends object> {
   readonly #reads = new SerialQueue();
   /** The partition that the last page ended with: the next page begins after it. */
   #lastPartition = -1;
+  #readApartAt = 0;
   #change = deferred();
 
   constructor(settings: RelaySettings<T>, stores: RelayStores<T>, listener: PipelineListener<T>) {
@@ -61,7 +65,9 @@ export class Pipeline<T extends object> {
     this.#crashes = new CrashWatch(settings, stores.crashNotes);
     const source = {
       settle: (judged: readonly Judged<T>[]) => this.#settle(judged),
-      isPaused: (topic: string) => this.pauses.topics.has(topic),
+      // The next message of a leased key belongs to the new holder of its partition.
+      mayBegin: (fetched: Fetched<T>) =>
+        !this.pauses.topics.has(fetched.topic) && !this.leases.keys.covers(fetched),
       checkLease: () => {
         this.leases.checkLease();
       },
@@ -76,14 +82,17 @@ export class Pipeline<T extends object> {
       });
     });
     this.leases = new LeaseKeeper(stores, settings, {
-      busy: (partition) => this.inFlight.holds(partition),
+      inFlight: this.inFlight.all,
+      recall: (messages) => {
+        this.courier.recall(messages);
+      },
       acquired: (partitions, isAfterCrash) => {
         this.#crashes.acquired(partitions, isAfterCrash);
         this.#change.resolve();
         listener.wake();
       },
-      lost: (partitions) => {
-        this.courier.drop(partitions);
+      lost: (messages) => {
+        this.courier.drop(messages);
       },
       beforeHeartbeat: () => this.pauses.beforeHeartbeat(),
     });
@@ -93,7 +102,7 @@ export class Pipeline<T extends object> {
       pages: this.#pages,
       inFlight: this.inFlight,
       courier: this.courier,
-      isPaused: (topic) => this.pauses.isRelayPaused || source.isPaused(topic),
+      isPaused: (topic) => this.pauses.isRelayPaused || this.pauses.topics.has(topic),
       handOver: async (messages, holds) => {
         await this.#crashes.prepare();
         this.#crashes.fetched(messages, []);
@@ -146,7 +155,10 @@ export class Pipeline<T extends object> {
     const withoutTopics = [...new Set([...request.withoutTopics, ...closed])];
     const holds = this.#pages.turnAfter(this.#lastPartition, await this.#worthReading(withoutTopics));
     await this.#crashes.prepare();
-    const read = await this.#pages.read({ limit: request.limit, withoutTopics }, holds);
+    const read = await this.#pages.read(
+      { limit: request.limit, withoutTopics, apart: this.#takeTopicsApart() },
+      holds,
+    );
     const page = await markReplaced(this.stores.dedupe, read);
     // Its turn was given up, so the page may be old.
     signal.throwIfAborted();
@@ -154,6 +166,17 @@ export class Pipeline<T extends object> {
     const isAll = page.length < request.limit && withoutTopics.length === 0;
     this.#crashes.fetched(page, isAll ? holds : []);
     return { page, holds };
+  }
+
+  /** The topics that the next page reads apart, so that a long handler does not hold its key in other topics too. */
+  #takeTopicsApart(): string[] {
+    const { runtime, handlers, publishTimeoutMs } = this.settings;
+    if (runtime.monotonic() < this.#readApartAt) return [];
+    this.#readApartAt = runtime.monotonic() + APART.everyMs;
+    return [...this.inFlight.perTopic.keys()].filter(
+      (topic) =>
+        this.courier.isSlow(topic) && (handlers?.get(topic)?.timeoutMs ?? publishTimeoutMs) > APART.overMs,
+    );
   }
 
   /** The usable partitions. While messages of closed topics may clog them, only those that have other messages. */

@@ -38,6 +38,7 @@ import { RelayStateError } from '../errors.js';
 import type { Topics } from '../messages/message.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { finishVisit, publishDue } from './drain.js';
+import { HANDOVER_MS } from './leases/leases.js';
 import {
   type RelayOptions,
   type RelaySettings,
@@ -257,7 +258,7 @@ class OutboxRelay<T extends object> implements TableRelay {
     try {
       await this.#join(signal, { takesAll: true });
       await publishDue(this.#poller, signal, limit?.stop);
-      await finishVisit(this.#pipeline, limit?.stop);
+      await this.#windDown(finishVisit(this.#pipeline, limit?.stop));
     } finally {
       if (!this.#isEnding()) await this.#leave();
       this.#move('visiting', 'new');
@@ -274,13 +275,14 @@ class OutboxRelay<T extends object> implements TableRelay {
     };
     const stopped = Promise.all([this.#pipeline.close(drainMs), this.#poller.stop()]);
     const ended = Promise.all([
-      stopped.then(() => this.#leave(), report),
+      this.#windDown(stopped).then(() => this.#leave(), report),
       this.#poller.wakeUps.close().catch(report),
       this.#pruning?.stop(Infinity),
     ]);
     const limitMs = drainMs + CLOSE_GRACE_MS;
     await settleWithin(runtime, limitMs, ended);
     this.#abandon.abort(new DeadlineError(limitMs, 'closing the relay'));
+    this.#pipeline.leases.keys.loseAll();
     this.#state = 'closed';
   }
 
@@ -293,11 +295,26 @@ class OutboxRelay<T extends object> implements TableRelay {
     await leases.start(signal, takesAll);
   }
 
-  /** Never rejects: if the database cannot be reached, the partitions become free when the leases end. */
+  /** Waits for the last calls. If they take long, the other relays get the partitions meanwhile. */
+  async #windDown(ended: Promise<unknown>): Promise<void> {
+    const { settings, leases, inFlight } = this.#pipeline;
+    await settleWithin(settings.runtime, HANDOVER_MS, ended);
+    if (inFlight.messages > 0) {
+      await Promise.race([ended, leases.vacate()]);
+      await this.#leavePartitions();
+    }
+    await ended;
+  }
+
   async #leave(): Promise<void> {
+    await this.#leavePartitions();
+    await this.#pipeline.leases.keys.stop();
+  }
+
+  /** Never rejects: if the database cannot be reached, the partitions become free when the leases end. */
+  async #leavePartitions(): Promise<void> {
     if (!this.#mayHaveRows) return;
-    const { settings, courier, leases } = this.#pipeline;
-    courier.drop([...leases.held.keys()]);
+    const { settings, leases } = this.#pipeline;
     await leases.stop().catch((error: unknown) => {
       settings.failures.error('close', error);
     });

@@ -4,6 +4,6 @@ with discarded as (
 ),
 unblocked as (
   delete from outbox_key_block as b using discarded as d
-  where b.partition = d.partition and b.topic = d.topic and b.key = d.key
+  where b.partition = d.partition and b.topic = d.topic and b.key = d.key and b.reason not like 'a handler runs in %'
 )
 select topic, id, headers::text as headers from discarded

@@ -1,13 +1,13 @@
 -- Parameters: the owner, one array per column, the history; `delay_ms` is null where the message dies. Attempts are written
 -- as a number, not counted up, so that the statement may run twice. Locking the partitions keeps them from changing hands until
--- the verdicts are in.
+-- the verdicts are in. The owner is null if the transaction has checked the leases of the keys.
 with failed as materialized (
   select v.*
   from unnest(
     $2::integer[], $3::bigint[], $4::bigint[], $5::smallint[], $6::text[], $7::float8[], $8::boolean[], $9::integer[],
     $10::text[]
   ) as v (partition, fence, seq, priority, reason, delay_ms, block, attempts, id)
-  join outbox_partition as p on p.partition = v.partition and p.fence = v.fence and p.owner = $1
+  join outbox_partition as p on p.partition = v.partition and ($1::text is null or p.fence = v.fence and p.owner = $1)
   where {history} = $11::text
   order by p.partition
   for share of p

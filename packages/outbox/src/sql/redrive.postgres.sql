@@ -5,7 +5,7 @@ with revived as (
 ),
 unblocked as (
   delete from outbox_key_block as b using revived as r
-  where b.partition = r.partition and b.topic = r.topic and b.key = r.key
+  where b.partition = r.partition and b.topic = r.topic and b.key = r.key and b.reason not like 'a handler runs in %'
 ),
 lowered as (
   update outbox_partition as p

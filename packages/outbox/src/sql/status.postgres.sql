@@ -4,7 +4,8 @@ select json_build_object(
     select coalesce(extract(epoch from clock_timestamp() - min(created_at)) * 1000, 0) from outbox_message
   ),
   'scheduled', (select count(*) from outbox_scheduled),
-  'blockedKeys', (select count(*) from outbox_key_block where until > clock_timestamp() and reason <> 'waits for a limit'),
+  'blockedKeys', (select count(*) from outbox_key_block where until > clock_timestamp() and reason <> 'waits for a limit'
+    and reason not like 'a handler runs in %'),
   'dead', (select count(*) from outbox_dead),
   'partitions', (select partitions from outbox_settings),
   'leasedPartitions', (select count(*) from outbox_partition where lease_until > clock_timestamp()),

@@ -75,6 +75,8 @@ export interface PageRequest {
   readonly topics: TopicSet;
   /** Readers with different names each keep their own place in a clogged queue. */
   readonly reader?: string;
+  /** Set if the messages are only looked at. The read then keeps no place, and may cover the partitions of other relays. */
+  readonly isPeek?: boolean;
 }
 
 /**

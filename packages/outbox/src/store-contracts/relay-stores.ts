@@ -2,6 +2,7 @@
 import type { LimitStore } from '@quorate/sql/internal';
 import type { PausedTopicStore } from './admin-store.js';
 import type { SharedText } from '../crashes/crash-notes.js';
+import type { KeyLeaseStore } from './key-leases.js';
 import type { Claims } from './claims.js';
 import type { Fetched, Leases, RelayStore } from './relay-store.js';
 import type { DedupeStore } from './dedupe-store.js';
@@ -48,6 +49,8 @@ export interface ChangeFeed {
 export interface RelayStores<T extends object> {
   readonly messages: RelayStore<T>;
   readonly claims: Claims;
+  /** A store of an earlier release has none. A partition then moves when its calls have ended. */
+  readonly keyLeases?: KeyLeaseStore<T>;
   readonly parkedKeys: ParkedKeyStore<T>;
   readonly dedupe: DedupeStore;
   readonly limits: LimitStore;

@@ -1,6 +1,7 @@
 // The rules that the stores of every database must keep, one group for each seam. They go through the public functions.
 import { describe } from 'vitest';
 import { adminKit, inboxKit, jobKit } from './kit-of-consumers.js';
+import { keyLeaseKit } from './kit-of-key-leases.js';
 import { claimKit, limitKit, publishKit, relayKit } from './kit-of-relays.js';
 import { Stage, type Subject } from './stage.js';
 
@@ -10,6 +11,7 @@ export function describeStores(name: string, empty: () => Promise<Subject>): voi
     publishing: publishKit,
     'the relay': relayKit,
     claims: claimKit,
+    'leased keys': keyLeaseKit,
     limits: limitKit,
     'the admin functions': adminKit,
     'the inbox': inboxKit,

@@ -48,7 +48,8 @@ export interface MessageSource<T extends object> {
   settle(judged: readonly Judged<T>[]): Promise<Settlement<T>>;
   /** Drops the calls whose lease has run out by the clock. */
   checkLease?(): void;
-  isPaused?(topic: string): boolean;
+  /** Whether a call that has this message may begin another handler. */
+  mayBegin?(fetched: Fetched<T>): boolean;
   readonly crashes?: CrashWatch<T> | undefined;
 }
 
@@ -152,6 +153,16 @@ export class Courier<T extends object> {
     return this.#waiting.fresh(topic) + this.#waiting.retries(topic);
   }
 
+  /** For each topic, the message that gets its next slot. */
+  firstWaiting(): Fetched<T>[] {
+    return this.#waiting.firsts();
+  }
+
+  /** Whether a call of the topic has been running for more than a second. */
+  isSlow(topic: string): boolean {
+    return this.#slots.congested(topic);
+  }
+
   health(): Health {
     return worstHealth(this.#writes.health(), this.#publishes.health());
   }
@@ -174,10 +185,16 @@ export class Courier<T extends object> {
     this.#pump();
   }
 
-  /** Ends the work on partitions that are lost. */
-  drop(partitions: readonly number[]): void {
-    const lost = new Set(partitions);
-    const isLost = ({ partition }: Fetched<T>): boolean => lost.has(partition);
+  /** Takes back those of the messages whose calls have not begun. */
+  recall(messages: Iterable<Fetched<T>>): void {
+    const recalled = new Set(messages);
+    this.#removeWaiting((fetched) => recalled.has(fetched));
+  }
+
+  /** Ends the work on messages whose lease is lost. */
+  drop(messages: Iterable<Fetched<T>>): void {
+    const lost = new Set(messages);
+    const isLost = (fetched: Fetched<T>): boolean => lost.has(fetched);
     this.#removeWaiting(isLost);
     for (const call of this.#active) {
       const gone = new Set(call.messages.filter(isLost).map(({ partition }) => partition));
@@ -335,6 +352,7 @@ export class Courier<T extends object> {
       this.#verdicts.push({ fetched, verdict });
       void this.#write();
     };
+    const last = messages.at(-1);
     let rest: PublishOutcome = 'skipped';
     const checkLease = (): void => this.#store.checkLease?.();
     try {
@@ -352,7 +370,9 @@ export class Courier<T extends object> {
             return limit.signal.aborted ? undefined : notes?.begin(index).then(checkLease);
           },
           mayBegin: () =>
-            !this.#isWindingDown && this.#store.isPaused?.(topic) !== true && admission?.isValid() !== false,
+            !this.#isWindingDown &&
+            (last && this.#store.mayBegin?.(last)) !== false &&
+            admission?.isValid() !== false,
           admission,
         },
       );

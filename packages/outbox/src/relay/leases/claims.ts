@@ -7,7 +7,8 @@
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { unprepared } from '@quorate/sql/internal';
 import { overlap, type TopicSet } from '../../core/topics.js';
-import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
+import { urgently } from '../../database/history.js';
+import { listOf, runPlain, textOf, timeIn } from '../../database/plain-sql.js';
 import { type TopicClaim, type Claims, SHARED } from '../../store-contracts/claims.js';
 
 /** A partition that is locked. */
@@ -85,7 +86,7 @@ export class ClaimStore implements Claims {
 
   async fences(claims: readonly TopicClaim[]): Promise<Map<TopicClaim, string>> {
     const { rows } = await runPlain<{ number: unknown; serial_number: unknown; fence: number | string }>(
-      this.#db,
+      urgently(this.#db),
       `select c.partition_number as number, c.serial_number, p.fence
        from outbox_claim as c join outbox_partition as p on p.partition = c.partition_number where c.owner = ?`,
       [this.#owner],
@@ -181,13 +182,6 @@ async function lock(tx: Tx, partitions: readonly number[]): Promise<Locked[]> {
         topics: JSON.parse(row.topics) as TopicSet,
       })),
   }));
-}
-
-/** A time as the tables of partitions and blocked keys have it. */
-function timeIn(tx: Tx, delayMs: number): string {
-  return tx.dialect === 'postgres'
-    ? `clock_timestamp() + interval '${delayMs} milliseconds'`
-    : `{now} + ${delayMs}`;
 }
 
 function partitionsOf(items: readonly { readonly partition: number }[]): number[] {

@@ -1,7 +1,7 @@
-import { type Health, onAbort, type Runtime } from '@quorate/runtime';
+import { type Deferred, deferred, type Health, onAbort, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
 import { type TopicClaim, type Claims, SHARED } from '../../store-contracts/claims.js';
-import { planLeases } from '../../core/assignment.js';
+import { fairShare, planLeases } from '../../core/assignment.js';
 import { planClaims, type TopicSet } from '../../core/topics.js';
 import { LeaseLostError } from '../../errors.js';
 import { outboxEvents } from '../../events.js';
@@ -17,15 +17,14 @@ import type {
   Settlement,
 } from '../../store-contracts/relay-store.js';
 import type { RelayStores } from '../../store-contracts/relay-stores.js';
+import { type KeyLeaseHooks, KeyLeases } from './key-leases.js';
 
 /** The rest of the relay, as the keeper of the leases sees it. */
-export interface LeaseKeeperHooks {
-  /** Whether messages of the partition are in flight, so that it must not be given up yet. */
-  busy(partition: number): boolean;
+export interface LeaseKeeperHooks<T extends object> extends KeyLeaseHooks<T> {
+  /** Takes those of the messages out of flight whose calls have not begun. */
+  recall(messages: readonly Fetched<T>[]): void;
   /** There is something new to fetch from. `isAfterCrash` says that some relay has lately ended without leaving. */
   acquired(partitions: readonly number[], isAfterCrash: boolean): void;
-  /** These partitions are lost, or will be in a moment. */
-  lost(partitions: readonly number[]): void;
   /** Called before a heartbeat. The result gets the paused topics that the heartbeat finds. */
   beforeHeartbeat(): (paused: readonly string[]) => void;
 }
@@ -33,7 +32,7 @@ export interface LeaseKeeperHooks {
 /** The right to publish from a partition: to all of it, or by a claim to some of its topics. */
 export type Hold = TopicClaim | { readonly partition: number; readonly fence: string };
 
-/** The longest pause between two heartbeats while topics change hands. */
+/** The longest pause between two heartbeats while topics change hands, and the time for which a partition waits for its calls. */
 export const HANDOVER_MS = 250;
 
 const isClaim = (hold: Hold): hold is TopicClaim => 'serial' in hold;
@@ -43,8 +42,12 @@ const isClaim = (hold: Hold): hold is TopicClaim => 'serial' in hold;
  *
  * This relay lets go of a lease before the database can give it to others, even if the renewals fail. One heartbeat
  * renews all partitions, so one `Lease` stands for them all. They also end with the server's {@link ServerHistory}.
+ *
+ * A partition that has to go is draining: nothing more is read from it. It is released when its calls have ended, or after
+ * `HANDOVER_MS` without the keys that still run; see {@link KeyLeases}.
  */
 export class LeaseKeeper<T extends object> {
+  readonly keys: KeyLeases<T>;
   readonly #store: RelayStore<T>;
   readonly #claims: Claims;
   readonly #readHistory: () => Promise<string>;
@@ -54,7 +57,7 @@ export class LeaseKeeper<T extends object> {
   readonly #failures: Failures;
   readonly #owner: string;
   readonly #leaseMs: number;
-  readonly #hooks: LeaseKeeperHooks;
+  readonly #hooks: LeaseKeeperHooks<T>;
   readonly #held = new Map<number, Hold>();
   /** The claim under which each message was fetched, if any. */
   readonly #claimOf = new WeakMap<Fetched<T>, TopicClaim>();
@@ -66,11 +69,18 @@ export class LeaseKeeper<T extends object> {
   /** Whether the last heartbeat got fewer partitions than it asked for, as when another statement had locked their rows. */
   #hasSkipped = false;
   #loop: Loop | undefined;
+  #handovers: Loop | undefined;
+  /** Set while all partitions are given up. */
+  #vacated: Deferred<void> | undefined;
+  /** The verdicts that are being written under the fences of their partitions. */
+  #writing: readonly Judged<T>[] = [];
   /** Settles when the releases under way have ended. */
   #releases: Promise<void> = Promise.resolve();
   #isStopped = false;
   #takesAll = false;
   #awaitsClaims = false;
+  /** At the last heartbeat: the partitions that could complete this relay's share. */
+  #wanted: readonly number[] = [];
 
   constructor(
     stores: RelayStores<T>,
@@ -82,7 +92,7 @@ export class LeaseKeeper<T extends object> {
       readonly owner: string;
       readonly leaseMs: number;
     },
-    hooks: LeaseKeeperHooks,
+    hooks: LeaseKeeperHooks<T>,
   ) {
     this.#store = stores.messages;
     this.#claims = stores.claims;
@@ -94,6 +104,7 @@ export class LeaseKeeper<T extends object> {
     this.#owner = options.owner;
     this.#leaseMs = options.leaseMs;
     this.#hooks = hooks;
+    this.keys = new KeyLeases(stores.keyLeases, options, hooks);
   }
 
   /** The partitions held. */
@@ -112,6 +123,11 @@ export class LeaseKeeper<T extends object> {
     return [...this.#held.values()].filter(({ partition }) => !this.#draining.has(partition));
   }
 
+  /** The partitions that should change hands: those that are draining, and those that this relay waits for. */
+  inTransit(): number[] {
+    return [...this.#draining, ...this.#wanted.filter((partition) => !this.#held.has(partition))];
+  }
+
   /** The topics to fetch under a hold. */
   topicsOf(hold: Hold): TopicSet {
     return isClaim(hold) ? hold.topics : { only: this.#topics(), without: [] };
@@ -120,6 +136,7 @@ export class LeaseKeeper<T extends object> {
   /** Reads the lease's clock, and loses the partitions if it has run out. After a pause of the process, its timer is late. */
   checkLease(): void {
     this.#lease?.isHeld();
+    this.keys.check();
   }
 
   /** Throws if the renewals have failed for too long. */
@@ -132,7 +149,7 @@ export class LeaseKeeper<T extends object> {
     const kept = new Set(holds);
     return page.filter((fetched) => {
       const hold = this.#held.get(fetched.partition);
-      if (hold === undefined || !kept.has(hold)) return false;
+      if (hold === undefined || !kept.has(hold) || this.#draining.has(hold.partition)) return false;
       if (isClaim(hold)) this.#claimOf.set(fetched, hold);
       setHistory(fetched.message, this.#history);
       return true;
@@ -144,8 +161,14 @@ export class LeaseKeeper<T extends object> {
     const history = this.#history;
     if (history?.signal.aborted !== false) return { fenced: judged.length, refused: [] };
     const current = judged.filter(({ fetched }) => historyOf(fetched.message) === history);
-    const { fenced, refused } = await this.#settle(current, history);
-    return { fenced: fenced + judged.length - current.length, refused };
+    const leased = current.filter(({ fetched }) => this.keys.covers(fetched));
+    this.#writing = current.filter(({ fetched }) => !this.keys.covers(fetched));
+    const parts = [await this.#settle(this.#writing, history).finally(() => (this.#writing = []))];
+    if (leased.length > 0) parts.push(await this.keys.settle(leased, history));
+    return {
+      fenced: parts.reduce((sum, { fenced }) => sum + fenced, judged.length - current.length),
+      refused: parts.flatMap(({ refused }) => refused),
+    };
   }
 
   /** Verdicts under a claim are written with the present fence of its partition. */
@@ -176,6 +199,7 @@ export class LeaseKeeper<T extends object> {
   /** Takes the first leases, then keeps them in the background. With `takesAll`, no free partition is left to others. */
   async start(signal: AbortSignal, takesAll = false): Promise<void> {
     this.#isStopped = false;
+    this.#vacated = undefined;
     this.#takesAll = takesAll;
     await this.#beat({ signal, progress: () => undefined });
     this.#keep();
@@ -184,15 +208,24 @@ export class LeaseKeeper<T extends object> {
   #keep(): void {
     if (this.#isStopped) return;
     const pauseMs = (): number => Math.min(this.#leaseMs / 3, this.awaitsClaims ? HANDOVER_MS : Infinity);
-    this.#loop = startLoop({
+    const shared = {
       ...renewalSchedule(this.#leaseMs),
-      firstDelayMs: pauseMs(),
       runtime: this.#runtime,
-      what: 'a heartbeat of the relay',
-      turn: (turn) => this.#beat(turn).then(pauseMs),
-      report: (error) => {
+      report: (error: unknown): void => {
         this.#failures.error('heartbeat', error);
       },
+    };
+    this.#loop = startLoop({
+      ...shared,
+      firstDelayMs: pauseMs(),
+      what: 'a heartbeat of the relay',
+      turn: (turn) => this.#beat(turn).then(pauseMs),
+    });
+    this.#handovers = startLoop({
+      ...shared,
+      firstDelayMs: Infinity,
+      what: 'handing partitions over',
+      turn: ({ signal }) => this.#handOver(signal).then(() => Infinity),
     });
   }
 
@@ -200,9 +233,16 @@ export class LeaseKeeper<T extends object> {
     return this.#loop?.health();
   }
 
-  /** Gives up partitions that were draining and are not busy any more. */
+  /** Gives up the leased keys and the draining partitions on which nothing in flight depends any more. */
   async releaseDrained(): Promise<void> {
-    const ready = [...this.#draining].filter((partition) => !this.#hooks.busy(partition));
+    this.keys.releaseSettled();
+    if (this.#draining.size === 0) return;
+    const dependents = [
+      ...this.#dependentsOf(this.#draining),
+      ...this.#writing.map(({ fetched }) => fetched),
+    ];
+    const busy = new Set(dependents.map(({ partition }) => partition));
+    const ready = [...this.#draining].filter((partition) => !busy.has(partition));
     if (ready.length === 0) return;
     const holds = this.#forget(ready);
     // Forgotten first: a page that is being read must not be admitted any more. If this fails the lease runs out.
@@ -212,14 +252,25 @@ export class LeaseKeeper<T extends object> {
     this.#announce('released', ready);
   }
 
-  /** Ends the renewals and gives everything up. The caller has seen to it that nothing is in flight. It may be started again. */
+  /** Hands all partitions over, and resolves when nothing in flight depends on them. Call {@link stop} next. */
+  vacate(): Promise<void> {
+    this.#isStopped = true;
+    this.#vacated ??= deferred();
+    for (const partition of this.#held.keys()) this.#draining.add(partition);
+    this.#handovers?.wake();
+    return this.#draining.size === 0 ? Promise.resolve() : this.#vacated.promise;
+  }
+
+  /** Ends the heartbeats, and gives up the partitions with the calls that depend on them. Leased keys stay. It may be started again. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#loop?.stop(Infinity);
+    this.#hooks.lost(this.#dependentsOf(this.#held.keys()));
+    await Promise.all([this.#loop?.stop(Infinity), this.#handovers?.stop(Infinity)]);
     const partitions = [...this.#held.keys()];
     const holds = this.#forget(partitions);
     this.#lease?.release();
     this.#lease = undefined;
+    this.#wanted = [];
     await Promise.all([this.#releases, this.#release(holds.filter(isClaim))]);
     await this.#store.leave();
     if (partitions.length > 0) this.#announce('released', partitions);
@@ -252,6 +303,7 @@ export class LeaseKeeper<T extends object> {
     const acquired = await (wanted === undefined
       ? this.#takeShare(beat, signal)
       : this.#takeClaims(wanted, signal));
+    this.#wanted = [...(wanted?.keys() ?? this.#candidates(beat, acquired.length))];
     this.#isResuming = history.signal.aborted || (this.#isResuming && this.#hasSkipped);
     // Partitions that come after the lease has ended are taken again with the next heartbeat.
     if (acquired.length === 0 || signal.aborted || this.#lease?.isHeld() !== true) return;
@@ -269,10 +321,11 @@ export class LeaseKeeper<T extends object> {
     const history = new ServerHistory(name, this.#readHistory);
     onAbort(history.signal, () => {
       const partitions = [...this.#held.keys()];
-      if (partitions.some((partition) => this.#hooks.busy(partition)))
+      if (this.#dependentsOf(partitions).length > 0 || !this.keys.isEmpty)
         this.#failures.replaced(history.signal.reason);
       this.#isResuming = true;
       this.#lose(partitions);
+      this.keys.loseAll();
       this.#loop?.wake();
     });
     return (this.#history = history);
@@ -300,6 +353,13 @@ export class LeaseKeeper<T extends object> {
     return [...acquired].map(([partition, fence]) => ({ partition, fence }));
   }
 
+  /** All partitions while this relay has less than its share, and otherwise none. */
+  #candidates({ relays, partitions }: Heartbeat, acquired: number): number[] {
+    const others = relays.map(({ owner }) => owner);
+    const isShort = this.#held.size + acquired < fairShare(this.#owner, others, partitions);
+    return Array.from({ length: isShort ? partitions : 0 }, (_, partition) => partition);
+  }
+
   /** Moves towards the wanted claims, and returns the new ones. A claim that changes is given up first. */
   async #takeClaims(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<Hold[]> {
     const isWanted = (hold: Hold): boolean =>
@@ -315,9 +375,33 @@ export class LeaseKeeper<T extends object> {
   }
 
   async #giveUp(partitions: readonly number[]): Promise<void> {
-    this.#draining.clear();
+    if (this.#vacated === undefined) this.#draining.clear();
     for (const partition of partitions) this.#draining.add(partition);
+    if (this.#draining.size > 0) this.#handovers?.wake(HANDOVER_MS);
     await this.releaseDrained();
+  }
+
+  /** Lets the draining partitions go. Calls that have not begun go with them, and those that run get leases on their keys. */
+  async #handOver(signal: AbortSignal): Promise<void> {
+    const holds = [...this.#draining].flatMap((partition) => this.#held.get(partition) ?? []);
+    const claims = holds.filter(isClaim);
+    const fences = new Map(leasesOf(holds));
+    if (claims.length > 0)
+      for (const [{ partition }, fence] of await this.#claims.fences(claims)) fences.set(partition, fence);
+    this.#hooks.recall(this.#dependentsOf(fences.keys()));
+    // A message from an earlier hold of its partition must stay fenced out.
+    const running = this.#dependentsOf(fences.keys()).filter((fetched) => {
+      const claim = this.#claimOf.get(fetched);
+      return claim === undefined ? fetched.fence === fences.get(fetched.partition) : claims.includes(claim);
+    });
+    await this.keys.take(running, fences, signal);
+    await this.releaseDrained();
+  }
+
+  /** The messages in flight that depend on the leases of these partitions. */
+  #dependentsOf(partitions: Iterable<number>): Fetched<T>[] {
+    const wanted = new Set(partitions);
+    return [...this.#hooks.inFlight].filter((one) => wanted.has(one.partition) && !this.keys.covers(one));
   }
 
   /** Everything is lost unless another renewal moves this on. */
@@ -337,7 +421,7 @@ export class LeaseKeeper<T extends object> {
     if (partitions.length === 0) return;
     this.#forget(partitions);
     this.#announce('lost', partitions);
-    this.#hooks.lost(partitions);
+    this.#hooks.lost(this.#dependentsOf(partitions));
   }
 
   #forget(partitions: readonly number[]): Hold[] {
@@ -346,6 +430,7 @@ export class LeaseKeeper<T extends object> {
       this.#held.delete(partition);
       this.#draining.delete(partition);
     }
+    if (this.#draining.size === 0) this.#vacated?.resolve();
     return holds;
   }
 

@@ -230,7 +230,7 @@ export class LimitedTopics<T extends object> {
     const room = this.#settings.maxInFlight - inFlight.messages;
     const most = Math.max(1, Math.min(MOST.permits, room, ...totals));
     // A key that is in flight during the read may show a message that is already done.
-    const busyKeys = new Set(inFlight.keyHashes());
+    const busyKeys = new Set(inFlight.keyHashes({ only: [lane.topic], without: [] }));
     const parked = await this.#readParked(lane, topic, holds, most, busyKeys);
     const fresh = await this.#readFresh(lane, topic, holds, most);
     lane.parkedFirst = !lane.parkedFirst;

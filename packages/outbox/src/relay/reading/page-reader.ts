@@ -11,6 +11,8 @@ export interface PageWish {
   /** The one topic to read, if not all. */
   readonly topic?: string;
   readonly withoutTopics: readonly string[];
+  /** Topics to read each by itself. A read leaves out the keys in flight by their hashes, which are the same in all topics. */
+  readonly apart?: readonly string[];
 }
 
 /** The pages of one relay. */
@@ -33,11 +35,10 @@ export class PageReader<T extends object> {
   }
 
   /** Partitions in which the relay takes the same topics, as it mostly does in all, are read together. */
-  async read({ limit, topic, withoutTopics }: PageWish, holds: readonly Hold[]): Promise<Fetched<T>[]> {
-    const flight = {
-      keysInFlight: this.#inFlight.keyHashes(),
-      inFlight: new Map(this.#inFlight.perPartition),
-    };
+  async read(
+    { limit, topic, withoutTopics, apart = [] }: PageWish,
+    holds: readonly Hold[],
+  ): Promise<Fetched<T>[]> {
     const groups = new Map<string, { readonly topics: TopicSet; readonly partitions: number[] }>();
     for (const hold of holds) {
       const topics = topic === undefined ? this.#leases.topicsOf(hold) : { only: [topic], without: [] };
@@ -48,9 +49,19 @@ export class PageReader<T extends object> {
     }
     const page: Fetched<T>[] = [];
     for (const group of groups.values()) {
-      const topics = { only: group.topics.only, without: [...group.topics.without, ...withoutTopics] };
-      const request = { ...group, ...flight, limit, topics, reader: topic ?? '' };
-      page.push(...(await this.#stores.messages.fetch(request, leasesOf(holds))));
+      const open = { only: group.topics.only, without: [...group.topics.without, ...withoutTopics] };
+      const readers = new Map<string, TopicSet>([
+        [topic ?? '', { ...open, without: [...open.without, ...apart] }],
+      ]);
+      for (const one of apart) if (hasTopic(open, one)) readers.set(one, { only: [one], without: [] });
+      for (const [reader, topics] of readers) {
+        const flight = {
+          keysInFlight: this.#inFlight.keyHashes(topics),
+          inFlight: new Map(this.#inFlight.perPartition),
+        };
+        const request = { ...group, ...flight, limit, topics, reader };
+        page.push(...(await this.#stores.messages.fetch(request, leasesOf(holds))));
+      }
     }
     return page.sort((a, b) => b.priority - a.priority).slice(0, limit);
   }

@@ -6,6 +6,7 @@ import { type ServerHistory, HISTORY_SQL } from '../../database/history.js';
 import type { Topics } from '../../messages/message.js';
 import { plainPages } from './plain-pages.js';
 import { lacksMigration, listOf, lockHeld, NEVER, runPlain, textOf } from '../../database/plain-sql.js';
+import type { VerdictWriter } from './leased-keys.js';
 import { hasEnded, processIdentity } from '../leases/process-identity.js';
 import {
   type Failure,
@@ -30,7 +31,7 @@ import { sql } from '../../sql.gen.js';
 type Text = string | Uint8Array;
 
 /** The statements of a relay on MySQL, MariaDB and SQLite: short transactions that lock the partitions they write to. */
-export class PlainRelayStore<T extends object = Topics> implements RelayStore<T> {
+export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>, VerdictWriter<T> {
   readonly #options: RelayStoreOptions<SqlDatabase<Dialect>>;
   readonly #owner: string;
   readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
@@ -186,9 +187,15 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   ): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
     const deleted =
-      acked.length === 0 ? 0 : await this.#transaction((tx) => this.#ack(tx, acked, history, holder));
+      acked.length === 0
+        ? 0
+        : await this.#transaction(async (tx) =>
+            this.ackIn(tx, await this.#stillOurs(tx, history, holder, acked, (fetched) => fetched)),
+          );
     const { fenced, refused } = await writeFailures(failed, (some) =>
-      this.#transaction((tx) => this.#fail(tx, some, history, holder)),
+      this.#transaction(async (tx) =>
+        this.failIn(tx, await this.#stillOurs(tx, history, holder, some, ({ fetched }) => fetched)),
+      ),
     );
     return { fenced: acked.length - deleted + fenced, refused };
   }
@@ -226,13 +233,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     return 0;
   }
 
-  async #ack(
-    tx: SqlTransaction<Dialect>,
-    acked: readonly Fetched<T>[],
-    history: ServerHistory,
-    holder: string,
-  ): Promise<number> {
-    const ours = await this.#stillOurs(tx, history, holder, acked, (fetched) => fetched);
+  async ackIn(tx: SqlTransaction<Dialect>, ours: readonly Fetched<T>[]): Promise<number> {
     if (ours.length === 0) return 0;
     const numbers = ours.map(({ seq }) => seq);
     const ids = ours.map(({ message }) => message.id);
@@ -252,13 +253,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   }
 
   /** Attempts are written as a number, not counted up, so that this may run twice. */
-  async #fail(
-    tx: SqlTransaction<Dialect>,
-    failures: readonly Failure<T>[],
-    history: ServerHistory,
-    holder: string,
-  ): Promise<number> {
-    const ours = await this.#stillOurs(tx, history, holder, failures, ({ fetched }) => fetched);
+  async failIn(tx: SqlTransaction<Dialect>, ours: readonly Failure<T>[]): Promise<number> {
     let settled = 0;
     for (const { fetched, attempts, delayMs, error, block } of ours) {
       const { partition, topic, key, seq } = fetched;

@@ -1,10 +1,11 @@
 import { describeError } from '@quorate/runtime';
-import type { SqlDatabase, SqlResult } from '@quorate/sql';
+import type { Dialect, SqlDatabase, SqlResult, SqlTransaction } from '@quorate/sql';
 import { type NumberedTable, SequenceCheck } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../../errors.js';
 import { type ServerHistory, HISTORY_SQL } from '../../database/history.js';
 import type { Topics } from '../../messages/message.js';
 import { arrayOf, postgresPages } from './postgres-pages.js';
+import type { VerdictWriter } from './leased-keys.js';
 import { hasEnded, processIdentity } from '../leases/process-identity.js';
 import {
   type Failure,
@@ -33,6 +34,13 @@ const ACK = `select history, case when history = $9::text then outbox_ack(
     $1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text::json, $8::boolean
   ) end as settled from (select ${HISTORY_SQL.postgres} as history) as server`;
 
+const KEPT = `, kept as (
+    insert into outbox_published (priority, id, topic, key, payload, headers, created_at, published_at)
+    select priority, id, topic, key, payload, headers, date_part('epoch', created_at) * 1000,
+      date_part('epoch', statement_timestamp()) * 1000
+    from gone order by seq
+  )`;
+
 const NUMBERED: readonly NumberedTable[] = [
   {
     table: 'outbox_message',
@@ -49,7 +57,7 @@ const NUMBERED: readonly NumberedTable[] = [
 ];
 
 /** The statements of a relay on PostgreSQL: one for each step, whatever the number of messages. */
-export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T> {
+export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T>, VerdictWriter<T> {
   readonly #options: RelayStoreOptions<SqlDatabase<'postgres'>>;
   readonly #owner: string;
   readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
@@ -128,7 +136,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
     const rows = await this.#readPage(page);
-    this.#start.looked(page.partitions);
+    if (page.isPeek !== true) this.#start.looked(page.partitions);
     if (rows.length === 0) await this.#start.moveIfDue('idle');
     return rows.map((row) => fetchedMessage<T>(row, leases));
   }
@@ -140,7 +148,9 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   ): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
     const deleted = acked.length === 0 ? 0 : await this.#ack(acked, history, holder);
-    const { fenced, refused } = await writeFailures(failed, (some) => this.#fail(some, history, holder));
+    const { fenced, refused } = await writeFailures(failed, (some) =>
+      this.#write(FAIL, history, [holder, ...this.#failures(some)]),
+    );
     this.#start.deleted(deleted);
     await this.#start.moveIfDue('busy');
     return { fenced: acked.length - deleted + fenced, refused };
@@ -153,6 +163,22 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     );
     const nextMs = rows[0]?.next_ms ?? undefined;
     return nextMs === undefined ? undefined : Number(nextMs);
+  }
+
+  async ackIn(tx: SqlTransaction<Dialect>, acked: readonly Fetched<T>[]): Promise<number> {
+    const text = sql['ack-leased.postgres'].replace('{kept}', this.#options.keepPublishedMs > 0 ? KEPT : '');
+    const places = (['partition', 'priority', 'seq'] as const).map((name) => acked.map((one) => one[name]));
+    const { rows } = await tx.query(text, [...places, acked.map(({ message }) => message.id)]);
+    return Number(rows[0]?.['settled']);
+  }
+
+  async failIn(
+    tx: SqlTransaction<Dialect>,
+    failed: readonly Failure<T>[],
+    history: ServerHistory,
+  ): Promise<number> {
+    const { rows } = await tx.query(FAIL, [null, ...this.#failures(failed), history.name]);
+    return Number(rows[0]?.['settled']);
   }
 
   #ack(acked: readonly Fetched<T>[], history: ServerHistory, holder: string): Promise<number> {
@@ -177,16 +203,15 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     ]);
   }
 
-  #fail(failed: readonly Failure<T>[], history: ServerHistory, holder: string): Promise<number> {
-    return this.#write(FAIL, history, [
-      holder,
+  #failures(failed: readonly Failure<T>[]): unknown[] {
+    return [
       ...this.#places(failed.map(({ fetched }) => fetched)),
       failed.map(({ error }) => describeError(error, MAX_REASON_CHARACTERS)),
       failed.map(({ delayMs }) => delayMs),
       failed.map(({ block }) => block),
       failed.map(({ attempts }) => attempts),
       failed.map(({ fetched }) => fetched.message.id),
-    ]);
+    ];
   }
 
   /** Runs a statement whose last parameter is the history, and returns the number of verdicts that took effect. */

@@ -8,6 +8,7 @@ import { readHistory, urgently } from '../../database/history.js';
 import { ClaimStore } from '../leases/claims.js';
 import { sqlDedupe } from './dedupe-rows.js';
 import { findTopics } from './find-topics.js';
+import { LeasedKeys } from './leased-keys.js';
 import { nextDueMs } from './next-due.js';
 import { ParkedKeys } from './parked-keys.js';
 import { PlainRelayStore } from './plain-relay-store.js';
@@ -20,10 +21,12 @@ export function sqlRelayStores<T extends object>(
   options: RelayStoreOptions<SqlDatabase<Dialect>>,
 ): RelayStores<T> {
   const { db } = options;
+  const messages = isPostgres(db)
+    ? new PostgresRelayStore<T>({ ...options, db })
+    : new PlainRelayStore<T>(options);
   return {
-    messages: isPostgres(db)
-      ? new PostgresRelayStore<T>({ ...options, db })
-      : new PlainRelayStore<T>(options),
+    messages,
+    keyLeases: new LeasedKeys(options, messages),
     claims: new ClaimStore(options),
     parkedKeys: new ParkedKeys(db),
     dedupe: sqlDedupe(db),

@@ -1,0 +1,123 @@
+import { createOutbox, createRelay, type OutgoingMessage, type RelayOptions } from '@quorate/outbox';
+import { deferred } from '@quorate/runtime';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { virtualDatabase } from './fuzz/virtual-database.js';
+
+const many = (count: number, topic: string): OutgoingMessage[] =>
+  Array.from({ length: count }, (_, n) => ({ topic, key: `user-${n}`, payload: n }));
+
+async function stage() {
+  const world = await virtualDatabase(Date.UTC(2027, 0, 1));
+  onTestFinished(() => world[Symbol.dispose]());
+  const { runtime, db } = world;
+  const outbox = createOutbox({ runtime });
+  const [exports, mails, errors] = [[] as AbortSignal[], [] as unknown[], [] as Error[]];
+  const end = deferred();
+  return {
+    ...{ ...world, exports, mails, errors, end },
+    pending: async () => (await outbox.status(db)).pending,
+    publish: async (messages: OutgoingMessage[], waitMs: number) => {
+      await db.transaction((tx) => outbox.publish(tx, messages));
+      await runtime.advance(waitMs);
+    },
+    start: async (options: Partial<RelayOptions> = {}, moreHandlers = {}) => {
+      const line = { isCut: false, losesAnswer: false };
+      const relay = createRelay({
+        db: world.client(line),
+        runtime,
+        pollMs: 1_000,
+        publish: {
+          export: { handle: (_, signal) => (exports.push(signal), end.promise), timeoutMs: 3_600_000 },
+          mail: ({ payload }) => mails.push(payload),
+          ...moreHandlers,
+        },
+        onError: (error) => errors.push(error),
+        ...options,
+      });
+      await relay.start();
+      return Object.assign(relay, { line });
+    },
+  };
+}
+
+describe('a running handler', () => {
+  it.each([
+    ['alone', 'none', false],
+    ['when a relay joins', {}, false],
+    ['when a relay with other topics joins', { other: () => undefined }, false],
+    ['while its relay closes', {}, true],
+    ['while its relay closes beside other topics', { other: () => undefined }, true],
+  ])('holds its key in its topic and nothing else: %s', async (_, second, closes) => {
+    const { runtime, start, publish, pending, exports, mails, errors, end } = await stage();
+    const first = await start();
+    await publish([...many(12, 'export'), ...many(12, 'export')], 2_000);
+    if (second !== 'none') await start({}, second);
+    const closed = closes && first.close({ drainMs: 3_600_000 });
+    await runtime.advance(8_000);
+    await publish(many(40, 'mail'), 2_000);
+    expect(mails).toHaveLength(40);
+
+    await runtime.advance(30_000);
+    expect(exports.map(({ aborted }) => aborted)).toEqual(Array(12).fill(false));
+    end.resolve();
+    await Promise.all([closed, runtime.advance(2_000)]);
+    expect([exports.length, await pending(), errors]).toEqual([24, 0, []]);
+  });
+
+  it('is aborted before another relay gets its key', async () => {
+    const { runtime, start, publish, exports } = await stage();
+    const first = await start();
+    await publish(many(1, 'export'), 2_000);
+    void first.close({ drainMs: 3_600_000 });
+    await start();
+    await runtime.advance(20_000);
+    first.line.isCut = true;
+    await runtime.runUntil(() => exports[0]?.aborted === true);
+    expect(exports).toMatchObject([{ reason: { code: 'LEASE_LOST' } }]);
+    await runtime.advance(3_000);
+    expect(exports).toHaveLength(2);
+  });
+
+  it("changes nothing once its key's lease has run out by the database's clock", async () => {
+    const { runtime, sqlite, start, publish, pending, end } = await stage();
+    const relay = await start();
+    await publish(many(1, 'export'), 2_000);
+    const closed = relay.close({ drainMs: 3_600_000 });
+    await runtime.advance(1_000);
+    sqlite.exec('update outbox_key_block set until = 0');
+    end.resolve();
+    await closed;
+    expect(await pending()).toBe(1);
+  });
+});
+
+describe('a due message that nobody starts', () => {
+  const degraded = { status: 'degraded', lastError: { code: 'MESSAGE_NOT_STARTED' } };
+
+  it.each([
+    [17, { concurrency: 1 }],
+    [4, { batchSize: 2, maxInFlight: 4 }],
+  ])('is reported when %i handlers take all the room of %o', async (room, options) => {
+    const { runtime, start, publish, errors, end } = await stage();
+    const relay = await start(options);
+    await publish(many(room, 'export'), 90_000);
+    expect(relay.health().status).toBe('working');
+    await publish([{ topic: 'export', payload: null }], 90_000);
+    expect(relay.health()).toMatchObject(degraded);
+    end.resolve();
+    await runtime.advance(15_000);
+    expect([relay.health().status, errors.length]).toEqual(['working', 1]);
+  });
+
+  it('is reported when another relay does not hand its partition over', async () => {
+    const { runtime, sqlite, start, publish } = await stage();
+    sqlite.exec(`update outbox_partition set owner = 'earlier', lease_until = ${runtime.now() + 180_000}`);
+    const relay = await start();
+    await runtime.advance(80_000);
+    expect(relay.health().status).toBe('working');
+    await publish(many(1, 'mail'), 80_000);
+    expect(relay.health()).toMatchObject(degraded);
+    await runtime.advance(40_000);
+    expect(relay.health().status).toBe('working');
+  });
+});
