@@ -51,6 +51,7 @@ export type { DedupeRow, DedupeStore } from './store-contracts/dedupe-store.js';
 export { throwUnreadFailure, watchOutcomes } from './messages/unread-failures.js';
 export { hashKey } from './messages/message.js';
 export { type MessageTable, messageTable } from './publish/message-table.js';
+export { ROUTE_HEADER } from './messages/route.js';
 export { ROUTE_ROW, type RoutingOptions } from './publish/outbox.js';
 export { checkedHandlers, handlerEntries } from './relay/options/checked-handlers.js';
 export { ON_PEERS } from './relay/options/peer-check.js';

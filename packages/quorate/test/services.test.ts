@@ -197,6 +197,18 @@ describe('a subscribed topic', () => {
     expect(Buffer.from(first?.value as Uint8Array).toString()).toContain('1 dead letter');
   });
 
+  it('drops a duplicate without a report', async () => {
+    const stock = await subscriber();
+    const orders = await publisher({ onError: () => undefined });
+    await stock.topics.pause('price');
+    await send(orders, [1, 1], { id: 'twice' });
+    await stock.drain();
+    expect((await stock.outbox.status(stock.db)).pending).toBe(2);
+    await stock.topics.resume('price');
+    await stock.drain();
+    expect([got, errors]).toEqual([[1], []]);
+  });
+
   it('keeps its rate limit', async () => {
     const stock = await subscriber({
       subscribes: { price: { handle: collect, rateLimit: { limit: 2, perMs: 60_000 } } },

@@ -9,14 +9,20 @@
  */
 import { createHash } from 'node:crypto';
 import type { TopicMessage } from '@quorate/outbox';
-import { hashKey, historyOf, setHistory, type StoredRow, stringifyPayload } from '@quorate/outbox/internal';
+import {
+  hashKey,
+  historyOf,
+  ROUTE_HEADER,
+  setHistory,
+  type StoredRow,
+  stringifyPayload,
+} from '@quorate/outbox/internal';
 import { isIdentifier } from '@quorate/runtime/internal';
 import type { ReceivedMessage } from '../subscription/subscribe-options.js';
 
 /** A message of any topic. */
 export type AnyMessage = TopicMessage<string, unknown>;
 
-const ROUTE_HEADER = 'quorate-route';
 /** Names the service that has published an event. */
 export const SOURCE_HEADER = 'quorate-source';
 

@@ -210,9 +210,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
 
   async read(query: Q, level: ReadLevel, options: CallOptions = {}): Promise<A> {
     reportUnknownOptions('ReplicatedLog.read', options, ['timeoutMs', 'signal']);
-    if (level === 'stale') {
-      this.#assertRunning();
-    } else {
+    if (level === 'stale') this.#assertRunning();
+    else {
       const id = this.#nextId();
       await this.#call(this.#barriers, id, () => this.#askBarrier(id, level), options);
     }
