@@ -214,7 +214,8 @@ class RabbitmqDriver implements BrokerDriver {
     };
     const options = {
       ...propertiesOf(record),
-      mandatory: queue !== undefined || withoutSubscriber === 'fail',
+      // A dead letter is the last copy of its message.
+      mandatory: queue !== undefined || withoutSubscriber === 'fail' || 'dead-letter-group' in record.headers,
     };
     try {
       channel.publish(exchange, routingKey, Buffer.from(record.payload), options, (error) => {

@@ -1,12 +1,41 @@
 // A dead letter is larger than its message, so a broker that delivered the message may refuse the letter. It then goes in
 // parts: the key goes on, and nothing is lost.
 import { createHash } from 'node:crypto';
+import type { ErrorReporter } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
 import type { BrokerDriver, BrokerRecord, Delivery } from '../contract.js';
+import { BrokerError } from '../errors.js';
 
 /** Every server is taken to accept a letter of this size, unless its driver says otherwise. */
 const SMALL_BYTES = 32_768;
 /** A server's limit may be below its driver's, and some only hang up. So a larger letter that fails this often is split. */
 const WHOLE_ATTEMPTS = 3;
+
+/**
+ * Returns a function that makes sure that the group of the dead letters exists. Call it before each letter: SNS confirms a
+ * message for a deleted queue, and other brokers confirm one that only a bystander gets. Concurrent calls share their requests.
+ */
+export function deadLetterGroupCheck(
+  driver: BrokerDriver,
+  topic: string,
+  report: ErrorReporter,
+): () => Promise<void> {
+  const check = coalesce<undefined, undefined>(async () => {
+    const missing = await driver.missing?.([topic], topic);
+    if (missing?.length === 0) return [];
+    await driver.declare([topic], topic, true);
+    if (missing !== undefined)
+      report(
+        new BrokerError(
+          'GROUP_REMOVED',
+          `group ${JSON.stringify(topic)} was removed, and is declared again; its earlier dead letters may be gone`,
+        ),
+        `${driver.name} had no place for dead letters`,
+      );
+    return [];
+  });
+  return () => check(undefined);
+}
 
 /** Returns a function that publishes the dead letter of a delivery. Call it until it resolves; it repeats no stored part. */
 export function deadLetterPublisher(
@@ -24,7 +53,7 @@ export function deadLetterPublisher(
   const publish = async (one: BrokerRecord): Promise<void> => {
     const [outcome] = await driver.publish([one], signal);
     if (outcome === 'published') return;
-    // The server may have lost the group that keeps the letters.
+    // The group may exist and have lost its topic, which not every server tells.
     await driver.declare([topic], topic, true).catch(() => undefined);
     throw typeof outcome === 'object' ? outcome.failed : outcome;
   };

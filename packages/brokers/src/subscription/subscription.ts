@@ -40,7 +40,7 @@ import {
 } from '@quorate/runtime/internal';
 import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from '../contract.js';
 import { AttemptCounts } from './attempt-counts.js';
-import { deadLetterPublisher } from './dead-letter.js';
+import { deadLetterGroupCheck, deadLetterPublisher } from './dead-letter.js';
 import { DispatchingMember } from '../dispatch/member.js';
 import { BrokerError, UnusableMessageError } from '../errors.js';
 import { FinishedMessages } from './finished-messages.js';
@@ -80,6 +80,7 @@ export class GroupSubscription implements Subscription {
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
   readonly #onClose: () => void;
+  readonly #checkDeadLetterGroup: () => Promise<void>;
   readonly #slots: FairShare;
   /** The attempts that wait for a slot, by topic. No list is empty. */
   readonly #waiting = new Map<string, (() => void)[]>();
@@ -117,6 +118,7 @@ export class GroupSubscription implements Subscription {
     this.#report =
       onError === undefined && logger === undefined ? report : errorReporter(runtime, settings.reporting);
     this.#onClose = onClose;
+    this.#checkDeadLetterGroup = deadLetterGroupCheck(driver, settings.deadLetter, this.#report);
     this.#held = new HeldMessages(settings.maxInFlight, settings.maxBlockedBytes);
     this.#finished = new FinishedMessages(runtime, () => {
       let count = 0;
@@ -465,7 +467,7 @@ export class GroupSubscription implements Subscription {
     };
     const id = record.id === '' ? randomId(this.#runtime) : record.id;
     const publish = deadLetterPublisher(this.#driver, delivery, { id, topic: deadLetter, headers }, signal);
-    await retry(this.#runtime, publish, {
+    await retry(this.#runtime, () => abortable(this.#checkDeadLetterGroup(), signal).then(publish), {
       attempts: Number.POSITIVE_INFINITY,
       signal,
       onRetry: (failed) => {
