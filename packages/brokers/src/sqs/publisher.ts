@@ -3,7 +3,15 @@ import { InvalidMessageError, type PublishOutcome } from '@quorate/outbox';
 import { PublishBatchCommand } from '@aws-sdk/client-sns';
 import { errorCode } from '@quorate/runtime';
 import { MAX_BODY_BYTES, type Outgoing, toOutgoing } from './messages.js';
-import { batchesOf, causeName, entryFailure, type Gathered, gathering, ifFound } from './requests.js';
+import {
+  batchesOf,
+  causeName,
+  entryFailure,
+  type Gathered,
+  gathering,
+  ifFound,
+  isThrottled,
+} from './requests.js';
 import type { Topology } from './topology.js';
 
 /** A topic's subscribers are trusted for this long. AWS allows an account 30 such questions a second. */
@@ -55,7 +63,7 @@ export class SnsPublisher {
     const arn = await this.topology.findTopic(topic).then(
       (found) => (found?.endpoints.length === 0 ? undefined : found?.arn),
       (error: unknown) => {
-        if (known !== undefined && causeName(error).includes('Throttl')) return known.arn;
+        if (known !== undefined && isThrottled(error)) return known.arn;
         throw error;
       },
     );

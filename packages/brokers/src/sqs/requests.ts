@@ -1,6 +1,6 @@
 // Requests to SQS and SNS: each with a deadline, which the SDK does not have by default, and in batches.
 import { BrokerError } from '@quorate/brokers';
-import { type Deferred, deferred, describeError, linkSignals, type Runtime } from '@quorate/runtime';
+import { type Deferred, deferred, describeError, linkSignals, retry, type Runtime } from '@quorate/runtime';
 import { isError, withDeadline } from '@quorate/runtime/internal';
 import { unavailable } from '../driver/unavailable.js';
 
@@ -38,6 +38,18 @@ export class Requests {
     }
   }
 
+  /** Repeats requests for about a minute while AWS throttles them. All processes of an account share its quotas. */
+  withinQuota<T>(requests: () => Promise<T>): Promise<T> {
+    const { signal } = this.#closed;
+    return retry(this.runtime, requests, {
+      attempts: 30,
+      minMs: 200,
+      maxMs: 5_000,
+      retryable: isThrottled,
+      signal,
+    });
+  }
+
   /** Aborts all requests, now and later. */
   close(): void {
     this.#closed.abort(new BrokerError('BROKER_CLOSED', 'the connection to SQS was closed'));
@@ -47,6 +59,11 @@ export class Requests {
 /** The name of the SDK's error behind a failure of {@link Requests.send}. */
 export function causeName(error: unknown): string {
   return isError(error) && isError(error.cause) ? error.cause.name : '';
+}
+
+/** Whether a failure of {@link Requests.send} is due to a quota of requests. */
+export function isThrottled(error: unknown): boolean {
+  return /Throttl|RequestLimit/.test(causeName(error));
 }
 
 /** Turns the failure of a request for a queue or topic that does not exist into `undefined`. */

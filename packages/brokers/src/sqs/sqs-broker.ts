@@ -132,9 +132,9 @@ function sqsDriver(topology: Topology, times: SqsTimes, warn: (error: Error) => 
     },
     publish: (records, signal) => publisher.publish(records, signal),
     async declare(topics, group) {
-      const queue = await topology.declare(topics, group);
+      const { queue, topicArns } = await topology.declare(topics, group);
       queues.set(group, queue);
-      for (const error of unsafeSettings(queue)) warn(error);
+      for (const error of unsafeSettings(queue, topicArns)) warn(error);
     },
     consume: async (request) =>
       new SqsConsumer(topology, await queueOf(request.group), request, times).start(),

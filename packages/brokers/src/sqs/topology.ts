@@ -89,51 +89,61 @@ export class Topology {
     const queueArn = (await this.findQueue(group))?.attributes.QueueArn;
     if (queueArn === undefined) return [...topics];
     const missing: string[] = [];
-    for (const topic of topics)
-      if ((await this.findTopic(topic))?.endpoints.includes(queueArn) !== true) missing.push(topic);
+    for (const topic of topics) {
+      const found = await this.requests.withinQuota(() => this.findTopic(topic));
+      if (found?.endpoints.includes(queueArn) !== true) missing.push(topic);
+    }
     return missing;
   }
 
-  /** Makes the topics deliver to the group's queue, and returns the queue. */
-  async declare(topics: readonly string[], group: string): Promise<Queue> {
+  /** Makes the topics deliver to the group's queue. */
+  async declare(topics: readonly string[], group: string): Promise<{ queue: Queue; topicArns: string[] }> {
+    const { requests } = this;
     const found: Topic[] = [];
-    for (const topic of topics) found.push((await this.findTopic(topic)) ?? (await this.#createTopic(topic)));
-    const queue = (await this.findQueue(group)) ?? (await this.createQueue(group, found[0]?.arn));
+    for (const topic of topics)
+      found.push(
+        await requests.withinQuota(async () => (await this.findTopic(topic)) ?? this.#createTopic(topic)),
+      );
+    const topicArns = found.map(({ arn }) => arn);
+    const queue = await requests.withinQuota(
+      async () => (await this.findQueue(group)) ?? this.createQueue(group, topicArns),
+    );
     const { QueueArn = '' } = queue.attributes;
     for (const { arn } of found.filter(({ endpoints }) => !endpoints.includes(QueueArn))) {
       const subscription = { TopicArn: arn, Protocol: 'sqs', Endpoint: QueueArn };
       const command = new SubscribeCommand({ ...subscription, Attributes: { RawMessageDelivery: 'true' } });
-      await this.requests.send(`creating the missing subscription of ${queue.name} to ${arn}`, (options) =>
-        this.sns.send(command, options),
-      );
+      const what = `creating the missing subscription of ${queue.name} to ${arn}`;
+      await requests.withinQuota(() => requests.send(what, (options) => this.sns.send(command, options)));
     }
-    return queue;
+    return { queue, topicArns };
   }
 
   /**
-   * With the ARN of one topic, all topics of this broker may deliver to the queue. The policy is there from the start and
+   * All topics of this broker in the accounts of `topicArns` may deliver to the queue. The policy is there from the start and
    * never changes, because SNS drops the messages that a queue refuses while a change spreads.
    */
-  async createQueue(group: string, topicArn?: string): Promise<Queue> {
+  async createQueue(group: string, topicArns: readonly string[] = []): Promise<Queue> {
     const name = this.names.queue(group);
-    const attributes: Attributes = { FifoQueue: 'true', MessageRetentionPeriod: String(RETENTION_SECONDS) };
-    if (topicArn !== undefined) {
-      const start = startOf(topicArn);
-      attributes.QueueArn = start.replace(':sns:', ':sqs:') + name;
-      const statement = {
-        Effect: 'Allow',
-        Principal: { Service: 'sns.amazonaws.com' },
-        Action: 'sqs:SendMessage',
-        Resource: attributes.QueueArn,
-        Condition: { ArnLike: { 'aws:SourceArn': start + this.names.anyTopic } },
+    const settings: Attributes = { FifoQueue: 'true', MessageRetentionPeriod: String(RETENTION_SECONDS) };
+    const Statement = [...new Set(topicArns.map(startOf))].map((start) => ({
+      Effect: 'Allow',
+      Principal: { Service: 'sns.amazonaws.com' },
+      Action: 'sqs:SendMessage',
+      // A queue's policy holds for that queue alone, whose account is not known yet.
+      Resource: '*',
+      Condition: { ArnLike: { 'aws:SourceArn': start + this.names.anyTopic } },
+    }));
+    if (Statement.length > 0) settings.Policy = JSON.stringify({ Version: '2012-10-17', Statement });
+    return await this.requests.send(`creating the missing queue ${name}`, async (options) => {
+      const create = new CreateQueueCommand({ QueueName: name, Attributes: settings });
+      const { QueueUrl = '' } = await this.sqs.send(create, options);
+      const read = new GetQueueAttributesCommand({ QueueUrl, AttributeNames: ['QueueArn'] });
+      return {
+        name,
+        url: QueueUrl,
+        attributes: { ...settings, ...(await this.sqs.send(read, options)).Attributes },
       };
-      attributes.Policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
-    }
-    const settings = Object.fromEntries(Object.entries(attributes).filter(([key]) => key !== 'QueueArn'));
-    const { QueueUrl = '' } = await this.requests.send(`creating the missing queue ${name}`, (options) =>
-      this.sqs.send(new CreateQueueCommand({ QueueName: name, Attributes: settings }), options),
-    );
-    return { name, url: QueueUrl, attributes };
+    });
   }
 
   /** Sends a message straight to a queue. */
@@ -143,10 +153,16 @@ export class Topology {
   }
 
   async #createTopic(topic: string): Promise<Topic> {
-    const Name = this.names.topic(topic).replace(/^.*:/, '');
+    const wanted = this.names.topic(topic);
+    const Name = wanted.replace(/^.*:/, '');
     const { TopicArn = '' } = await this.requests.send(`creating the missing topic ${Name}`, (options) =>
       this.sns.send(new CreateTopicCommand({ Name, Attributes: { FifoTopic: 'true' } }), options),
     );
+    if (wanted.startsWith('arn:') && TopicArn !== wanted)
+      throw new BrokerError(
+        'BROKER_REFUSED',
+        `topic ${wanted} does not exist, and creating it made ${TopicArn}; delete that, and create the topic in its own account`,
+      );
     return { arn: TopicArn, endpoints: [] };
   }
 
@@ -166,12 +182,21 @@ function startOf(arn: string): string {
   return arn.slice(0, arn.lastIndexOf(':') + 1);
 }
 
+function namesOtherAccounts(policy: string, topicArn: string): boolean {
+  return /:sns:[\w-]+:\d{12}:/.test(policy) && !policy.includes(topicArn.split(':')[4] ?? '');
+}
+
 /** The settings of a queue by which a confirmed message never reaches its group. */
-export function unsafeSettings({ name, attributes }: Queue): BrokerError[] {
+export function unsafeSettings({ name, attributes }: Queue, topicArns: readonly string[]): BrokerError[] {
   const { Policy, KmsMasterKeyId, MaximumMessageSize, RedrivePolicy } = attributes;
   return [
     Policy === undefined &&
       'has no policy, so SNS drops its messages; allow sns.amazonaws.com sqs:SendMessage',
+    ...topicArns.map(
+      (arn) =>
+        namesOtherAccounts(Policy ?? '', arn) &&
+        `has a policy that names only topics of other accounts, so SNS drops the messages of ${arn}; allow that topic`,
+    ),
     KmsMasterKeyId === 'alias/aws/sqs' &&
       'is encrypted with alias/aws/sqs, which SNS cannot use, so SNS drops its messages; use SSE-SQS or a key of your own',
     Number(MaximumMessageSize) < MAX_BODY_BYTES &&

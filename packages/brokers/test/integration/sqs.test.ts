@@ -16,6 +16,7 @@ import {
   type ChangeMessageVisibilityBatchCommandInput,
   CreateQueueCommand,
   DeleteQueueCommand,
+  GetQueueAttributesCommand,
   GetQueueUrlCommand,
   ReceiveMessageCommand,
   SendMessageCommand,
@@ -445,6 +446,73 @@ it.concurrent.for(['ReceiveMessage', 'DeleteMessageBatch', 'PublishBatch'])(
     await context.expect.poll(() => broker.health().status).toBe('working');
   },
 );
+
+it.concurrent('keeps the dead letters that come after their queue was deleted', async (context) => {
+  const { topic, group, open, message, publish, admin, errors } = await scene(context);
+  const find = () => admin.sqs.send(new GetQueueUrlCommand({ QueueName: `${PREFIX}-${group}_dead.fifo` }));
+  // SNS confirms a message for a deleted queue.
+  const broker = open({}, async (action, input, send) => {
+    const { TopicArn = '', PublishBatchRequestEntries: Successful } = input as PublishBatchCommandInput;
+    if (action !== 'PublishBatch' || !TopicArn.includes('_dead')) return await send();
+    return await find().then(
+      () => send(),
+      () => ({ Successful }),
+    );
+  });
+  await broker.subscribe([topic], group, () => Promise.reject(new Error('broken')), {
+    retry: { attempts: 1 },
+  });
+  await admin.sqs.send(new DeleteQueueCommand({ QueueUrl: (await find()).QueueUrl }));
+  await publish(broker, ...range(3).map((n) => message('a', n)));
+  await context.expect
+    .poll(async () => (await broker.group(group).listDead()).map(({ payload }) => payload), {
+      timeout: 120_000,
+    })
+    .toEqual(range(3));
+  context.expect(errors.join()).toContain('GROUP_REMOVED');
+});
+
+it.concurrent('starts although AWS throttles each kind of request that declares a group', async (context) => {
+  const { topic, group, open, message, publish, take, payloads } = await scene(context);
+  await open().declare([`${topic}-other`], `${group}-other`);
+  const throttled = new Set([
+    'ListTopics',
+    'ListSubscriptionsByTopic',
+    'CreateTopic',
+    'GetQueueUrl',
+    'CreateQueue',
+    'Subscribe',
+  ]);
+  const broker = open({}, (action, _, send) =>
+    throttled.delete(action) ? Promise.reject(refusal('Throttling', 'Rate exceeded')) : send(),
+  );
+  await broker.subscribe([topic], group, take);
+  context.expect([...throttled]).toEqual([]);
+  await publish(broker, message('a', 1));
+  await context.expect.poll(payloads).toEqual([1]);
+});
+
+it.concurrent('subscribes its own queue to the topics of other accounts', async (context) => {
+  const { run, group, open, admin, errors, queueUrl } = await scene(context);
+  const { expect } = context;
+  const arnOf = (digit: string): string => `arn:aws:sns:us-east-1:${digit.repeat(12)}:${PREFIX}-${run}.fifo`;
+  const endpoints: unknown[] = [];
+  const broker = open({ names: { topic: arnOf } }, async (action, input, send) => {
+    const { TopicArn, Endpoint } = input as { TopicArn?: string; Endpoint?: string };
+    if (TopicArn === arnOf('0')) throw refusal('NotFoundException', 'no such topic', 404);
+    if (action === 'Subscribe') endpoints.push(Endpoint);
+    return TopicArn === undefined ? await send() : {};
+  });
+  await broker.declare(['7', '8'], group);
+  const read = new GetQueueAttributesCommand({ QueueUrl: await queueUrl(), AttributeNames: ['All'] });
+  const { QueueArn, Policy } = (await admin.sqs.send(read)).Attributes ?? {};
+  expect(endpoints).toEqual([QueueArn, QueueArn]);
+  expect(Policy).toMatch(/:7{12}:.*:8{12}:/);
+  expect(errors).toEqual([]);
+  await broker.declare(['9'], group);
+  expect(errors).toEqual([expect.stringContaining(`drops the messages of ${arnOf('9')}`)]);
+  await expect(broker.declare(['0'], group)).rejects.toThrow('create the topic in its own account');
+});
 
 it.concurrent('names the option that is wrong', async (context) => {
   const { open, admin, topic, group } = await scene(context);
