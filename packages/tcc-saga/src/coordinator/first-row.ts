@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { identifierOption, randomId, type Runtime } from '@quorate/runtime';
 import { detached } from '@quorate/runtime/internal';
 import { initialSaga, type SagaRecord, type StepRecord } from '../core/saga.js';
-import { isWait } from '../core/step-table.js';
+import { isFinalPivot, isWait } from '../core/step-table.js';
 import { initialRecord } from '../core/tcc.js';
 import type { AnyDefinition } from '../definition/definition.js';
 import { writeKinds } from '../definition/step-kinds.js';
@@ -93,5 +93,7 @@ async function firstOfFunction(
   const intents = [...replay.asked.values()]
     .filter(({ request }) => !isWait(request.traits))
     .map(({ name, traits }): [string, StepRecord] => [name, { state: 'running', begunMs: 0, ...traits }]);
+  // With its intent stored, a crash would leave the pivot in doubt even if the saga was cancelled before it started.
+  if (intents.some(([, step]) => isFinalPivot(step))) return record;
   return { ...record, steps: Object.fromEntries(intents) };
 }

@@ -109,7 +109,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const host: MachineHost = {
       mail: this.mail,
       accept: this.payloadOf.bind(this),
-      readMail: () => this.#readMail().catch(this.report.bind(this, 'load')),
+      readMail: () => this.refreshMail(),
       nowMs: this.nowMs.bind(this),
       isStopped: this.isStopped.bind(this),
       sawEnd: this.dependOnEnd.bind(this),
@@ -247,7 +247,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const unwanted = core.unwantedChildren(saga);
     if (unwanted.size > 0 && saga.hasChanges) await this.#write('decision');
     try {
-      if (saga.waits.wantsSignal()) await this.#readMail();
+      if (saga.waits.wantsSignal()) await this.readMail();
       const cancels = (name: string): boolean => unwanted.has(name) && !this.isStopped();
       const { ends, missing } = await lookAtChildren(this.host, this.id, core.openChildren(saga), cancels);
       [saga.arrivals.childEnds, saga.arrivals.knownMs] = [ends, sinceMs];
@@ -257,11 +257,6 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       this.report('load', error);
       saga.arrivals.pollFailed(this.nowMs());
     }
-  }
-
-  async #readMail(tx?: SqlTransaction): Promise<void> {
-    const [own] = await this.host.store.find({ ids: [this.id], limit: 1 }, tx);
-    if (own !== undefined) this.receive(own.mail);
   }
 
   /** Children begin in the fenced write that records them, so a coordinator that was replaced begins none. */
@@ -388,7 +383,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const readsMail = record.status === 'completed' && this.#saga.waits.hasEmptyMailbox;
     if (!readsMail && record.parent === undefined) return own;
     return async (tx) => {
-      if (readsMail) await this.#readMail(tx);
+      if (readsMail) await this.readMail(tx);
       if (this.mail.length > mailCount) throw NEW_MAIL;
       if (record.parent !== undefined) await store.nudge(tx, record.parent);
       // Last, because the user's hook may change the role or the search path.

@@ -80,6 +80,11 @@ export class SagaRun extends StepRun<AnySaga> {
       case 'interrupt':
         this.interrupt('turns back whatever this step does');
         return;
+      case 'read-mail':
+        void this.refreshMail().then(() => {
+          this.#tell({ type: 'mail-read' });
+        });
+        return;
       case 'wait':
         this.#dueTimer?.cancel();
         this.#dueTimer = this.host.runtime.setTimer(command.untilMs - this.nowMs(), () => {

@@ -1,5 +1,6 @@
 import { deferred, type Deferred, describeError, retry } from '@quorate/runtime';
 import { stackTraceOf, UnstorableValueError } from '@quorate/runtime/internal';
+import type { SqlTransaction } from '@quorate/sql';
 import { afterLostLeases, hasNoteOf, type Verdict, withNoteOf, withoutNoteOf } from '../core/lost-leases.js';
 import {
   isSagaOver,
@@ -228,9 +229,26 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     return hook === undefined ? undefined : (tx) => hook(tx, sagaOutcomeOf(this.instance, record));
   }
 
+  /** Reads the messages that have come in. */
+  protected async readMail(tx?: SqlTransaction): Promise<void> {
+    const [own] = await this.host.store.find({ ids: [this.id], limit: 1 }, tx);
+    if (own !== undefined) this.receive(own.mail);
+  }
+
+  /** Like `readMail`, but it tries until it succeeds or the run stops. Never rejects. */
+  protected async refreshMail(): Promise<void> {
+    await this.#retryRead(() => this.readMail());
+  }
+
   async #load(): Promise<void> {
-    const { runtime, store } = this.host;
-    const loaded = await retry(runtime, () => withSteps(store, this.instance, rememberingReader(store)), {
+    const { store } = this.host;
+    const loaded = await this.#retryRead(() => withSteps(store, this.instance, rememberingReader(store)));
+    if (loaded !== undefined && !this.isStopped()) this.#start(loaded.record as SagaRecord);
+  }
+
+  /** Resolves with undefined if the run stops first. */
+  #retryRead<T>(read: () => Promise<T>): Promise<T | undefined> {
+    return retry(this.host.runtime, read, {
       minMs: 50,
       maxMs: 60_000,
       attempts: Infinity,
@@ -239,7 +257,6 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
         this.report('load', error);
       },
     }).catch(() => undefined);
-    if (loaded !== undefined && !this.isStopped()) this.#start(loaded.record as SagaRecord);
   }
 
   #start(whole: SagaRecord): void {

@@ -47,6 +47,8 @@ export type SagaEvent =
   | { readonly type: 'deadline' }
   /** Messages came in, `read` in all: steps that wait are asked again, and the orders are followed. */
   | { readonly type: 'mail'; readonly orders: readonly SagaOrder[]; readonly read: number }
+  /** The command `read-mail` is done. */
+  | { readonly type: 'mail-read' }
   /** The state of the last `store` command is durable. */
   | { readonly type: 'stored' }
   /** The transaction of the last write was rolled back, because its hook failed. */
@@ -56,6 +58,8 @@ export type SagaCommand =
   | { readonly type: 'invoke'; readonly op: SagaOp; readonly steps: readonly string[] }
   /** The saga turns back: ask the steps in flight to stop, and wait for them all the same. */
   | { readonly type: 'interrupt' }
+  /** Send the event `mail` if the store has new messages, and then `mail-read`. */
+  | { readonly type: 'read-mail' }
   /** Send the event `due` at this time. */
   | { readonly type: 'wait'; readonly untilMs: number }
   /**

@@ -19,7 +19,8 @@
  * - a step of unknown outcome (a lost answer, a timeout, a process that died) is compensated like one that succeeded,
  *   and one that certainly had no effect is not;
  * - a pivot without a compensation is asked until it gives a definite answer; once it is done or skipped, the saga only goes
- *   forward, because later steps need no compensation.
+ *   forward, because later steps need no compensation;
+ * - the mail is read before the intent of such a pivot is stored, because a crash after that write leaves the pivot in doubt.
  *
  * After H. Garcia-Molina and K. Salem, "Sagas" (SIGMOD 1987); the pivot is from S. Mehrotra et al., "A transaction model for
  * multidatabase systems" (ICDCS 1992).
@@ -51,6 +52,8 @@ export interface SagaMachine {
   readonly inFlight: ReadonlySet<string>;
   /** The write that is under way. */
   readonly storing: 'decision' | 'retry' | 'end' | undefined;
+  /** `fresh` if the mail was read for a pivot since the last write. Nothing is decided while it is `reading`. */
+  readonly mail: 'stale' | 'reading' | 'fresh';
   readonly interrupted: boolean;
   /** Whether a compensation has succeeded since the last write. */
   readonly undone: boolean;
@@ -64,9 +67,11 @@ export interface SagaTransition {
 /** A saga waits no longer than this for people, who will have ended it by then. */
 export const NEVER_MS = Date.UTC(9000, 0);
 
-/** The state with which a saga begins: the intents of its first steps are part of it. */
+/** The state with which a saga begins: the intents of its first steps are part of it, except that of a final pivot. */
 export function initialSaga(plan: readonly StepPlan[]): SagaRecord {
-  return withIntents(plan, { status: 'running', steps: {} }, 0);
+  const empty: SagaRecord = { status: 'running', steps: {} };
+  const first = withIntents(plan, empty, 0);
+  return hasOpenFinalPivot(plan, first) ? empty : first;
 }
 
 /** Whether nothing will ever change again. */
@@ -94,6 +99,7 @@ export function resumeSaga(plan: readonly StepPlan[], stored: SagaRecord, claim:
     record: { ...record, read },
     inFlight: new Set(),
     storing: undefined,
+    mail: 'stale',
     interrupted: false,
     undone: false,
   };
@@ -132,6 +138,8 @@ export function advanceSaga(machine: SagaMachine, event: SagaEvent, nowMs: numbe
       const asked = { ...mapSteps(machine.record, askAgain), read };
       return settle(orders.reduce(follow, { ...machine, record: asked }), nowMs);
     }
+    case 'mail-read':
+      return settle({ ...machine, mail: 'fresh' }, nowMs);
     case 'stored':
       // Given up or over: the next coordinator to claim it goes on.
       if (machine.storing !== 'decision')
@@ -293,7 +301,7 @@ function follow(machine: SagaMachine, order: SagaOrder): SagaMachine {
 
 /** The next commands of a saga that is not being written. */
 function settle(machine: SagaMachine, nowMs: number): SagaTransition {
-  if (machine.storing !== undefined) return { machine, commands: [] };
+  if (machine.storing !== undefined || machine.mail === 'reading') return { machine, commands: [] };
   switch (machine.record.status) {
     case 'running':
       return forward(machine, nowMs);
@@ -319,6 +327,8 @@ function forward(machine: SagaMachine, nowMs: number): SagaTransition {
     };
   }
   const next = withIntents(plan, record, nowMs);
+  if (next !== record && machine.mail === 'stale' && hasOpenFinalPivot(plan, next) && !isPastPivot(machine))
+    return { machine: { ...machine, mail: 'reading' }, commands: [{ type: 'read-mail' }] };
   if (next !== record) return store(machine, 'decision', next);
   if (plan.every(({ name }) => isPast(record.steps[name])))
     return store(machine, 'end', { ...record, status: 'completed' });
@@ -368,7 +378,7 @@ function store(
   untilMs?: number,
 ): SagaTransition {
   return {
-    machine: { ...machine, record, storing: why, undone: false },
+    machine: { ...machine, record, storing: why, mail: 'stale', undone: false },
     commands: [{ type: 'store', why, record, ...(untilMs !== undefined && { untilMs }) }],
   };
 }
@@ -399,6 +409,13 @@ export function isPast(step: StepRecord | undefined): boolean {
 
 function isPastPivot({ plan, record }: SagaMachine): boolean {
   return plan.some(({ name, pivot }) => pivot && isPast(record.steps[name]));
+}
+
+/** Whether the record has the intent of a final pivot: one that cannot be undone. */
+function hasOpenFinalPivot(plan: readonly StepPlan[], { steps }: SagaRecord): boolean {
+  return plan.some(
+    ({ name, pivot, compensable }) => pivot && !compensable && steps[name]?.state === 'running',
+  );
 }
 
 /** Whether a pivot that cannot be undone may have run, or any pivot has answered with a result that was not stored. */

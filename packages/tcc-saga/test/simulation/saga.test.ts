@@ -109,6 +109,13 @@ class World {
       switch (command.type) {
         case 'interrupt':
           return;
+        case 'read-mail':
+          this.#later(() => {
+            const orders = this.#orders.slice(coordinator.machine?.record.read);
+            tell({ type: 'mail', orders, read: this.#orders.length });
+            tell({ type: 'mail-read' });
+          });
+          return;
         case 'wait':
           this.#later(() => {
             this.#now = Math.max(this.#now, command.untilMs);
