@@ -23,6 +23,8 @@ const WAKE = {
 /** The store of one coordinator. Its transactions are sessions. */
 export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
   return {
+    // A document has at most 16 MB.
+    maxPageCharacters: 1_000_000,
     begin: (row) => begin(access, undefined, row),
     beginIn: (session, row) => begin(access, session, row),
     findBegun: (session, row) => findBegun(access, session, row),

@@ -122,7 +122,7 @@ async function write(
   session: ClientSession | undefined,
   row: CheckedRow,
 ): Promise<Stored | undefined> {
-  const { id, fence, page, basis, mailCount } = row;
+  const { id, fence, page, morePages = [], basis, mailCount } = row;
   if (basis.ended.length > 0) {
     const reopened = { ...several(basis.ended), open: true } as const;
     const options = { hint: '_id_', projection: { _id: 1 } };
@@ -142,12 +142,13 @@ async function write(
     );
     return news === null ? undefined : { mail: news.mail, locked: true };
   }
-  if (page !== undefined) {
-    const place = { _id: { saga: id, page: page.at }, saga: id };
-    await access.run(session, (o) =>
-      access.pages.updateOne(place, { $set: { steps: page.text } }, { ...o, upsert: true }),
-    );
-  }
+  if (page !== undefined)
+    for (const [at, steps] of [page.text, ...morePages].entries()) {
+      const place = { _id: { saga: id, page: page.at + at }, saga: id };
+      await access.run(session, (o) =>
+        access.pages.updateOne(place, { $set: { steps } }, { ...o, upsert: true }),
+      );
+    }
   return { mail: found.mail };
 }
 

@@ -21,6 +21,7 @@ import { Binary, type ClientSession, type Collection, Decimal128, Long, ObjectId
 import mongoose from 'mongoose';
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { testDistinctCalls, throughParticipant } from '../../../tcc-saga/test/integration/distinct-calls.js';
+import { expectLargeResultsToLast } from '../../../tcc-saga/test/integration/large-results.js';
 import { mongoBarrier, mongoDatabase } from '../../src/index.js';
 import { type TestDatabase, testDatabase } from './server.js';
 
@@ -61,6 +62,9 @@ async function add(session: ClientSession, _id: string, balance: number): Promis
 async function balances(): Promise<Record<string, number>> {
   return Object.fromEntries((await accounts.find().toArray()).map(({ _id, balance }) => [_id, balance]));
 }
+
+test('the results of a saga may exceed the size of a document', () =>
+  expectLargeResultsToLast(coordinate([])));
 
 test('transfers that compete for two accounts each commit once, and refused ones are undone', async () => {
   const transfer = defineSaga(

@@ -189,7 +189,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
       error: this.instanceError ?? unstorableIn(record),
       mailCount: this.mail.length,
     };
-    const pack = (whole: SagaRecord): Pick<StoreRow, 'record' | 'page'> =>
+    const pack = (whole: SagaRecord): Pick<StoreRow, 'record' | 'page' | 'morePages'> =>
       this.#pager?.pack(whole) ?? { record: whole };
     if (why !== 'retry') {
       const row = { ...common, ...pack(record), attempts: 1, delayMs: why === 'end' ? 0 : this.host.leaseMs };
@@ -215,7 +215,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   /** Leaves the steps that the saga was begun with out of all further writes. Only for one that has never written. */
   protected forgetSteps(): void {
     const empty: SagaRecord = { status: 'running', steps: {} };
-    this.#pager = new Pager(pagedRecord(empty), empty);
+    this.#pager = new Pager(pagedRecord(empty), empty, this.host.store.maxPageCharacters);
   }
 
   /** The next attempt at what concerns the saga as a whole. */
@@ -261,7 +261,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
 
   #start(whole: SagaRecord): void {
     const { record: stored, attempts } = this.instance;
-    if (isPaged(stored)) this.#pager = new Pager(stored, whole);
+    if (isPaged(stored)) this.#pager = new Pager(stored, whole, this.host.store.maxPageCharacters);
     const { name, version, shape } = this.definition;
     const { record: found, sparedDeaths } = afterReopening(whole);
     const { claims = 0, ...record } = found;

@@ -99,12 +99,14 @@ export async function withSteps<Found extends { readonly id: string; readonly re
 /** Packs the writes of one run. */
 export class Pager {
   #pages: number;
+  readonly #maxCharacters: number;
   readonly #recent: Map<string, StepRecord>;
   /** The last record of each step. Records are immutable, so another object is a change. */
   readonly #known: Map<string, StepRecord>;
 
   /** `stored` is the record as it was claimed, and `whole` the same with its pages. */
-  constructor(stored: InstanceRecord, whole: SagaRecord) {
+  constructor(stored: InstanceRecord, whole: SagaRecord, maxCharacters: number = Number.POSITIVE_INFINITY) {
+    this.#maxCharacters = maxCharacters;
     const { pages, recent } = stored as PagedRecord;
     this.#pages = pages;
     this.#recent = new Map(recent);
@@ -112,7 +114,7 @@ export class Pager {
   }
 
   /** `steps` needs to hold only those that changed. The result holds all that no confirmed write has paged. */
-  pack({ steps, ...rest }: SagaRecord): Pick<StoreRow, 'record' | 'page'> {
+  pack({ steps, ...rest }: SagaRecord): Pick<StoreRow, 'record' | 'page' | 'morePages'> {
     // An end leaves no trace here: if it is rolled back, the saga may go another way.
     const isEnd = isSagaOver(rest.status);
     const unpaged = isEnd ? new Map(this.#recent) : this.#recent;
@@ -122,18 +124,33 @@ export class Pager {
       unpaged.set(name, step);
     }
     const recent = [...unpaged];
-    const text = JSON.stringify(recent);
-    const isFull = text.length > PAGE_CHARACTERS;
+    const [text = '', ...morePages] = pageTexts(recent, this.#maxCharacters);
+    const isFull = text.length > PAGE_CHARACTERS || morePages.length > 0;
     const record: PagedRecord = isFull
-      ? { ...rest, pages: this.#pages + 1, recent: [] }
+      ? { ...rest, pages: this.#pages + 1 + morePages.length, recent: [] }
       : { ...rest, pages: this.#pages, recent };
-    return { record, page: isFull ? { at: this.#pages, text } : undefined };
+    return { record, page: isFull ? { at: this.#pages, text } : undefined, morePages };
   }
 
   /** The row that was packed last is durable. */
-  stored({ page }: StoreRow): void {
+  stored({ page, record }: StoreRow): void {
     if (page === undefined) return;
-    this.#pages = page.at + 1;
+    this.#pages = (record as PagedRecord).pages;
     this.#recent.clear();
   }
+}
+
+/** The entries as JSON, in as many arrays as it takes to keep each within the limit. */
+function pageTexts(entries: Entries, maxCharacters: number): string[] {
+  const pages: string[] = [];
+  let page = '';
+  for (const entry of entries) {
+    const text = JSON.stringify(entry);
+    if (page !== '' && page.length + text.length + '[,]'.length > maxCharacters) {
+      pages.push(`[${page}]`);
+      page = '';
+    }
+    page += page === '' ? text : `,${text}`;
+  }
+  return [...pages, `[${page}]`];
 }

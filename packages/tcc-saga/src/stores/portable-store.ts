@@ -92,6 +92,7 @@ export class PortableStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
+  readonly maxPageCharacters: number = LARGE_CHARACTERS;
   server: string | undefined;
   readonly #db: SqlDatabase<Dialect>;
   readonly #options: StoreOptions;
@@ -116,7 +117,7 @@ export class PortableStore implements Store {
     };
     const batched = coalesce(storeAll, BATCHES);
     this.store = async (row) =>
-      row.state.length + (row.page?.text.length ?? 0) > LARGE_CHARACTERS
+      row.state.length + (row.page?.text.length ?? 0) > LARGE_CHARACTERS || row.morePages?.[0] !== undefined
         ? (await storeAll([row]))[0]
         : batched(row);
     this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
@@ -434,7 +435,7 @@ export class PortableStore implements Store {
   }
 
   async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
-    const { page } = row;
+    const { page, morePages = [] } = row;
     const update = async (mail: 'known' | 'new'): Promise<boolean> => {
       const { text, values } = updateOf(connection.dialect, row, mail);
       return (
@@ -451,10 +452,11 @@ export class PortableStore implements Store {
     }
     // A write that got no answer may have left a page of this number.
     if (page !== undefined)
-      await connection.query(
-        `insert into saga_instance_page (id, page, steps) values (?, ?, ?) ${this.#sql.replacePage}`,
-        [row.id, page.at, page.text],
-      );
+      for (const [at, text] of [page.text, ...morePages].entries())
+        await connection.query(
+          `insert into saga_instance_page (id, page, steps) values (?, ?, ?) ${this.#sql.replacePage}`,
+          [row.id, page.at + at, text],
+        );
     return { mail };
   }
 

@@ -82,6 +82,8 @@ export interface StoreRow {
   readonly mailCount: number;
   /** Step records to append in the same write. */
   readonly page?: { readonly at: number; readonly text: string } | undefined;
+  /** The texts of the pages that follow `page`. Only a store with `maxPageCharacters` gets any. */
+  readonly morePages?: readonly string[];
   /** Makes it join the queue of its definition under this key, which is never empty. */
   readonly queueKey?: string;
 }
@@ -251,6 +253,8 @@ export interface News {
 export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction> {
   /** The server that answered the last insert. */
   readonly server?: string | undefined;
+  /** Set if the server limits a statement or a document. A page is longer than this only if it holds a single step. */
+  readonly maxPageCharacters?: number;
   /** Without it, an idle coordinator keeps polling at its usual interval. */
   readonly news?: News | undefined;
   /** Inserts an instance, and returns the time; undefined when its id or dedupe key is taken. */

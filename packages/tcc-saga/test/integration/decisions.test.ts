@@ -1,4 +1,4 @@
-// Function sagas whose writes meet other sessions of a real database.
+// Sagas whose writes meet other sessions of a real database.
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import {
   type Coordinator,
@@ -8,6 +8,7 @@ import {
   tccSagaEvents,
 } from '@quorate/tcc-saga';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { expectLargeResultsToLast } from './large-results.js';
 import { type OpenStore, stores } from './open-stores.js';
 import { deferred, nextEvent } from './support.js';
 
@@ -124,6 +125,8 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (kind) => {
     });
     expect([status, calls]).toEqual(['completed', 21]);
   });
+
+  it('so may those of a declared saga', () => expectLargeResultsToLast(worker));
 
   it('a repeated begin holds up no other', async () => {
     const order = client.register(defineSaga('keyed', (s) => s.sleep('rest', 1)));
