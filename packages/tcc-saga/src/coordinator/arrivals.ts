@@ -7,7 +7,7 @@
  */
 import type { StepResult } from '../core/saga.js';
 import type { ChildEnd } from './child-steps.js';
-import type { StepAttempt } from './step-run.js';
+import type { StepAttempt } from './step-attempts.js';
 
 /** How often a saga that is in memory anyway polls its children. One that is paused is woken by their ends. */
 const POLL_MS = 1_000;

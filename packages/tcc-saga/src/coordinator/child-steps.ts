@@ -6,7 +6,7 @@ import { isFunctionSaga } from '../function/define.js';
 import type { BeginRow, StoredInstance } from '../stores/store.js';
 import { cancelChild, latestRuns } from './children.js';
 import { type Beginning, firstRow } from './first-row.js';
-import type { RunHost } from './run.js';
+import type { RunHost } from './run-host.js';
 
 /** A child that has ended, and the step that stands for it. */
 export interface ChildEnd {

@@ -1,6 +1,5 @@
 /** The coordinator: it checks the calls of users, and joins the store, the worker and the waiters. */
 import {
-  choiceOption,
   type DrainOptions,
   type DrainResult,
   errorReporter,
@@ -15,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { describeValue, drainOption, limitedDrain, sleepAfterOption } from '@quorate/runtime/internal';
+import { drainOption, limitedDrain, reportUnknownOptions, sleepAfterOption } from '@quorate/runtime/internal';
 import type { Dialect, PruneOptions, SqlTransaction } from '@quorate/sql';
 import { pruneInBatches } from '@quorate/sql/internal';
 import type {
@@ -32,19 +31,21 @@ import type {
   WaitOptions,
 } from './contract.js';
 import { headersOfBegin } from './headers.js';
+import { beginOnce, insert, type InsertHost } from './inserts.js';
+import { listInstances } from './listing.js';
+import { rerunRow } from './rerun-row.js';
 import { forceEnd, postMessage } from './messages.js';
 import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './option-names.js';
 import { pruner } from './pruning.js';
-import { graphOf, rerunOfFunction, rerunRecord } from '../core/rerun.js';
-import { isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
+import type { SagaOrder } from '../core/saga.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
-import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from '../errors.js';
+import { CoordinatorClosedError, SagaConflictError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
 import { PoolQueue } from './pool-queue.js';
 import { Failures } from './failures.js';
 import { derivedId, firstRow } from './first-row.js';
 import { heldCopy, keyOf } from './held-definitions.js';
-import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
+import { isFunctionSaga } from '../function/define.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { scopeOption } from '../participant/caller.js';
 import { offerSurvey } from '../operations/survey-sagas.js';
@@ -52,11 +53,9 @@ import { type StoredMessage, storedSignal } from '../stores/mail.js';
 import { checkSignal, checkSkip } from './message-checks.js';
 import type { Session } from '../saga-database.js';
 import { type Backend, backendOf, defaultTimeoutMs } from './backend.js';
-import { pagedRecord, withSteps } from '../stores/pages.js';
+import { withSteps } from '../stores/pages.js';
 import {
   type BeginRow,
-  type ClaimedInstance,
-  isPaged,
   MAX_MS,
   type Store,
   type StoredInstance,
@@ -90,6 +89,7 @@ class TccCoordinator implements Coordinator {
   readonly #scope: ReturnType<typeof scopeOption>;
   readonly #waiters: Waiters;
   readonly #worker: Worker;
+  readonly #inserts: InsertHost;
   readonly #rateLimits: RateLimits;
   /** Drops the connections of the worker and the waiters when `close` runs out of time. */
   readonly #abandon = new AbortController();
@@ -138,28 +138,30 @@ class TccCoordinator implements Coordinator {
       runsHere: (found) => this.#worker.isWorking() && this.#definitionOf(found) !== undefined,
     });
     const wake = this.wake.bind(this);
+    const host = {
+      owner: this.owner,
+      leaseMs: this.#leaseMs,
+      definitionOf: (name: string, version: number) => this.#definitions.get(keyOf({ name, version })),
+      begun: this.#begun.bind(this),
+    };
     this.#worker = new Worker({
+      ...host,
       ...background,
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
       restsWhenIdle: (options.pollMs ?? options.sleepAfterMs) === undefined,
       rateLimits: this.#rateLimits,
       oldSnapshots: backend.oldSnapshots?.(this.#abandon.signal, report),
       poolQueue: new PoolQueue(this.#runtime, backend.joinQueue, wake),
-      owner: this.owner,
-      leaseMs: this.#leaseMs,
       concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
       stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
       restoreContext: options.restoreContext && functionOption('restoreContext', options.restoreContext),
       definitions: () => [...this.#definitions.values()],
-      definitionOf: (name, version) => this.#definitions.get(keyOf({ name, version })),
-      begun: (row) => {
-        this.#begun(row);
-      },
       wake,
       onEnded: (id, outcome) => {
         this.#waiters.notify(id, outcome);
       },
     });
+    this.#inserts = { ...host, store: this.#store, runtime: this.#runtime, worker: this.#worker };
   }
 
   start(): PromiseLike<void> {
@@ -212,16 +214,7 @@ class TccCoordinator implements Coordinator {
       delayMs,
       deferred: tx !== undefined || delayMs > 0,
     };
-    for (;;) {
-      const created = tx === undefined ? await this.#insert(row, isNamed) : await this.#enlist(row, tx);
-      if (created) return { id: row.id, created };
-      const existing = await this.#store.findBegun(tx, row);
-      // Undefined when the one that stood in the way was pruned between the two statements.
-      if (existing === undefined) continue;
-      await this.#store.confirm?.(tx);
-      if (existing.definition === row.definition) return { id: existing.id, created };
-      throw new SagaConflictError(row.id, row.definition, existing.definition);
-    }
+    return beginOnce(this.#inserts, row, isNamed, tx);
   }
 
   async status(id: string): Promise<Instance | undefined> {
@@ -229,29 +222,8 @@ class TccCoordinator implements Coordinator {
     return found === undefined ? undefined : instanceOf(await withSteps(this.#store, found));
   }
 
-  async list(filter: ListFilter = {}): Promise<Instance[]> {
-    optionNames('filter', filter, {
-      definition: true,
-      statuses: true,
-      dedupeKey: true,
-      olderThanMs: true,
-      unfinished: true,
-      text: true,
-      limit: true,
-    });
-    const limit = integerOption('limit', filter.limit ?? 100, { min: 1, max: 100_000 });
-    if (filter.olderThanMs !== undefined) numberOption('olderThanMs', filter.olderThanMs);
-    // The index of unfinished instances then spares reading those that have ended.
-    const isOpen = filter.statuses?.every((status) => !ENDED.includes(status)) === true;
-    const instances: Instance[] = [];
-    for (const found of await this.#store.find({ ...filter, ...(isOpen && { unfinished: true }), limit })) {
-      const whole = await withSteps(this.#store, found).catch(async (error: unknown) => {
-        // It may have been pruned between the two queries.
-        if ((await this.#store.find({ ids: [found.id], limit: 1 })).length > 0) throw error;
-      });
-      if (whole !== undefined) instances.push(instanceOf(whole));
-    }
-    return instances;
+  list(filter: ListFilter = {}): Promise<Instance[]> {
+    return listInstances(this.#store, filter);
   }
 
   async wait<Definition extends AnyDefinition = AnyDefinition>(
@@ -259,6 +231,7 @@ class TccCoordinator implements Coordinator {
     options: WaitOptions = {},
   ): Promise<OutcomeOf<Definition>> {
     identifierOption('id', id);
+    reportUnknownOptions('coordinator.wait', options, ['timeoutMs', 'signal']);
     if (options.timeoutMs !== undefined) numberOption('timeoutMs', options.timeoutMs);
     this.#refuseWhenClosed('wait');
     options.signal?.throwIfAborted();
@@ -338,38 +311,8 @@ class TccCoordinator implements Coordinator {
 
   async rerun(id: string, step: string, options: Pick<MessageOptions, 'by'> = {}): Promise<BeginResult> {
     this.#refuseWhenClosed('rerun');
-    const { by } = optionNames('options', options, { by: true });
-    const [ended] = await this.#store.find({ ids: [identifierOption('id', id)], limit: 1 });
-    if (ended === undefined) throw new SagaNotFoundError(id);
-    const record = (await withSteps(this.#store, ended)).record as SagaRecord;
-    const { definition, version, shape, createdMs, deadlineMs = Infinity } = ended;
-    if (!isSagaOver(record.status))
-      throw new TccSagaError(
-        'SAGA_NOT_ENDED',
-        `${describeValue(id)} is ${record.status}, and only a completed or compensated saga can be rerun; use retry, skip or cancel while it is under way`,
-      );
-    const isFunction = shape === FUNCTION_SHAPE;
-    const rerun = {
-      of: id,
-      from: choiceOption('step', step, isFunction ? Object.keys(record.steps) : [...graphOf(shape).keys()]),
-      ...(by !== undefined && { by: identifierOption('by', by) }),
-    };
-    const first = isFunction
-      ? rerunOfFunction(record, rerun, randomId(this.#runtime))
-      : rerunRecord(shape, record, rerun);
-    const row = {
-      id: derivedId(`rerun ${id}`),
-      definition,
-      version,
-      shape,
-      input: JSON.stringify(ended.input),
-      record: { ...(isPaged(ended.record) ? pagedRecord(first) : first), ...this.#scope },
-      dedupeKey: undefined,
-      deadlineMs: Math.min(deadlineMs - createdMs, MAX_MS),
-      delayMs: 0,
-      deferred: false,
-    };
-    const created = await this.#insert(row, true);
+    const row = await rerunRow(this.#store, this.#runtime, id, step, options);
+    const created = await insert(this.#inserts, { ...row, record: { ...row.record, ...this.#scope } }, true);
     if (!created) await this.#store.confirm?.(undefined);
     return { id: row.id, created };
   }
@@ -383,6 +326,7 @@ class TccCoordinator implements Coordinator {
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    reportUnknownOptions('coordinator.close', options, ['drainMs']);
     const drainMs = drainOption(options.drainMs);
     this.#closing ??= this.#close(drainMs);
     await this.#closing;
@@ -442,51 +386,8 @@ class TccCoordinator implements Coordinator {
     if (this.#closing !== undefined) throw new CoordinatorClosedError(what);
   }
 
-  async #insert(row: Omit<BeginRow, 'lease'>, isNamed: boolean): Promise<boolean> {
-    const sentAt = this.#runtime.monotonic();
-    const startsHere = row.delayMs === 0 && this.#definitionOf(row) !== undefined;
-    const lease =
-      startsHere && this.#worker.reserve(row.definition)
-        ? { owner: this.owner, leaseMs: this.#leaseMs }
-        : undefined;
-    let nowMs: number | undefined;
-    try {
-      const leased = { ...row, lease };
-      nowMs = await (isNamed
-        ? (this.#store.beginNamed?.(leased) ?? this.#store.beginIn(undefined, leased))
-        : this.#store.begin(leased));
-      if (nowMs !== undefined) this.#begun(row);
-      return nowMs !== undefined;
-    } finally {
-      const claimed =
-        nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server: this.#store.server };
-      if (lease !== undefined) await this.#worker.unreserve(claimed, sentAt);
-      else if (claimed !== undefined && startsHere) this.wake();
-      this.#worker.stayAwake();
-    }
-  }
-
-  async #enlist(row: Omit<BeginRow, 'lease'>, tx: SqlTransaction<Dialect>): Promise<boolean> {
-    const created = (await this.#store.beginIn(tx, { ...row, lease: undefined })) !== undefined;
-    if (created) {
-      this.#begun(row);
-      this.#worker.expect();
-    }
-    return created;
-  }
-
   #begun(row: Omit<BeginRow, 'lease'>): void {
     if (!tccSagaEvents.step.active) return;
     tccSagaEvents.step.publish({ point: 'begun', id: row.id, definition: row.definition, owner: this.owner });
   }
-}
-
-const ENDED: readonly Instance['status'][] = ['completed', 'compensated', 'confirmed', 'cancelled'];
-
-/** An instance that was inserted with its first claim made. */
-function claimedBy(row: Omit<BeginRow, 'lease'>, nowMs: number): ClaimedInstance {
-  const { id, definition, version, shape, record } = row;
-  const input = JSON.parse(row.input) as unknown;
-  const claim = { fence: 1, attempts: 1, nowMs, remainingMs: row.deadlineMs, mail: '', mailCount: 0 };
-  return { id, definition, version, shape, record, input, ...claim };
 }

@@ -1,37 +1,35 @@
 /**
  * A function saga in memory: its function, its steps and its mail. It hands the function its outcomes, and makes the moves that need
- * no input or output. `core/function.ts` names its states, and `function-run.ts` stores it and calls its steps.
+ * no input or output. `core/function.ts` names its states, and `function-run.ts` drives it.
  */
 import * as core from '../core/function.js';
-import { type SagaOrder, type SagaRecord, type SagaStatus, type StepRecord, without } from '../core/saga.js';
-import { isFinalPivot, isWait, type StepTable } from '../core/step-table.js';
+import {
+  type SagaClaim,
+  type SagaOrder,
+  type SagaRecord,
+  type SagaStatus,
+  type StepRecord,
+  without,
+} from '../core/saga.js';
+import { isFinalPivot, isWait, StepTable } from '../core/step-table.js';
 import { BranchRefused } from '../errors.js';
 import type { Asked } from '../function/asked.js';
+import type { FunctionSaga } from '../function/contract.js';
 import * as mistakes from '../function/mistakes.js';
-import { callbacksDone, type Replay } from '../function/replay.js';
-import type { StoredMessage } from '../stores/mail.js';
+import { callbacksDone, Replay } from '../function/replay.js';
+import { inputOf } from '../values.js';
 import { type Answer, Arrivals } from './arrivals.js';
 import type { ChildEnd } from './child-steps.js';
 import { resultOfChild } from './children.js';
 import { thrownOf } from './failures.js';
-import type { StepAttempt } from './step-run.js';
-import { type Accept, Waits } from './waits.js';
+import { unpark } from './parked-replays.js';
+import type { Journal } from './journal.js';
+import type { Run } from './run.js';
+import type { StepAttempt } from './step-attempts.js';
+import { Waits } from './waits.js';
 
 /** A write takes no further result once it has this many characters, so it stays far below the 16 MB of MariaDB and MongoDB. */
 const FULL_CHARACTERS = 1_000_000;
-
-/** The run, as its machine needs it. */
-export interface MachineHost {
-  readonly mail: readonly StoredMessage[];
-  readonly accept: Accept;
-  /** Never rejects. */
-  readonly readMail: () => Promise<void>;
-  readonly nowMs: () => number;
-  readonly isStopped: () => boolean;
-  /** The next write depends on the end of this child. */
-  readonly sawEnd: (child: string) => void;
-  readonly threw: (error: unknown) => void;
-}
 
 /** See the top of this file. */
 export class FunctionMachine implements core.FunctionState {
@@ -44,17 +42,24 @@ export class FunctionMachine implements core.FunctionState {
   readonly inFlight: Map<string, StepAttempt> = new Map<string, StepAttempt>();
   /** A mistake that keeps the saga from going forward, besides those that the replay finds. */
   problem: Error | undefined;
-  readonly #host: MachineHost;
+  readonly #run: Run;
+  readonly #journal: Journal;
   /** The size of the results that the next write carries. */
   #unwritten = 0;
 
-  constructor(host: MachineHost, record: SagaRecord, table: StepTable, replay: Replay, knownMs: number) {
-    this.#host = host;
-    this.record = { ...without(record, 'reason'), steps: {} };
-    this.table = table;
-    this.replay = replay;
-    this.waits = new Waits(table, replay.asked, host.mail, host.accept);
-    this.arrivals = new Arrivals(knownMs);
+  constructor(journal: Journal, stored: SagaRecord, claim: SagaClaim) {
+    const { run, mail } = journal;
+    const { seed = '', reseeds, startedMs = claim.nowMs } = stored;
+    const start = { id: run.id, input: inputOf(run.instance), seed, reseeds, startedMs };
+    this.#run = run;
+    this.#journal = journal;
+    this.record = { ...without(stored, 'reason'), startedMs, steps: {} };
+    this.table = new StepTable(stored);
+    this.replay = unpark(run.host, start, this.table) ?? new Replay(start);
+    this.waits = new Waits(this.table, this.replay.asked, mail, journal.payloadOf.bind(journal));
+    this.arrivals = new Arrivals(run.instance.nowMs);
+    if (claim.late) this.table.wantTurn('deadline');
+    this.follow(mail.slice(stored.read ?? 0).flatMap(({ order }) => order ?? []));
   }
 
   get mistake(): core.FunctionState['mistake'] {
@@ -105,15 +110,25 @@ export class FunctionMachine implements core.FunctionState {
     this.arrivals.childrenMs = 0;
   }
 
+  /** Replays the function through its history. Returns how it departs from it, if it does. */
+  async catchUp(definition: FunctionSaga): Promise<string | undefined> {
+    const difference = await this.replay.catchUp(definition, new Map(this.table.steps));
+    if (difference !== undefined) return difference;
+    for (const [name] of this.table.openSteps())
+      this.table.giveUpIfExhausted(name, this.asked(name).request, this.#run.nowMs());
+    return undefined;
+  }
+
   /** Hands the function all outcomes that there are, one at a time, and notes the steps that it asks for. */
   async tellFunction(): Promise<void> {
     const { table, replay } = this;
-    while (!this.#host.isStopped()) {
+    while (!this.#run.isStopped()) {
       const [next] = table.entries(table.settled.slice(replay.delivered, replay.delivered + 1));
       if (next === undefined) {
         this.#noteError();
         // After a kill, a stored pivot counts as begun. So the mail that the write of its intent returns would come too late.
-        if (this.#asksForPivot()) await this.#host.readMail();
+        if (this.#asksForPivot()) await this.#journal.refreshMail();
+        if (this.#run.isStopped()) return;
         this.#noteNews();
         const hasOutcome = table.settled.length > replay.delivered;
         if (!hasOutcome && (this.isFull || !(this.#unwind() || this.#takeEvent()))) return;
@@ -162,7 +177,7 @@ export class FunctionMachine implements core.FunctionState {
 
   recordWith(fields: Partial<SagaRecord>): SagaRecord {
     const { reason, turned } = this.table;
-    const record = { ...this.record, ...fields, read: this.#host.mail.length };
+    const record = { ...this.record, ...fields, read: this.#journal.mail.length };
     return { ...record, ...(reason !== undefined && { reason }), ...(turned && { turned }) };
   }
 
@@ -177,7 +192,7 @@ export class FunctionMachine implements core.FunctionState {
     this.table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
     this.record = { ...this.record, ...thrownOf(end.error) };
     this.arrivals.childrenMs = 0;
-    this.#host.threw(end.error);
+    this.#run.host.failures.thrown(this.#run.instance.definition, end.error);
   }
 
   #asksForPivot(): boolean {
@@ -190,7 +205,7 @@ export class FunctionMachine implements core.FunctionState {
   #noteNews(): void {
     const isGoing = core.isGoing(this);
     if (!isGoing && !core.cleansUp(this)) return;
-    const nowMs = this.#host.nowMs();
+    const nowMs = this.#run.nowMs();
     for (const asked of this.replay.news.splice(0)) {
       if (!isGoing && asked.fate === 'wanted') continue;
       const { traits } = asked;
@@ -203,7 +218,7 @@ export class FunctionMachine implements core.FunctionState {
 
   /** Gives up the steps that nobody needs, and moves on with undoing the branches that lost. Returns whether anything changed. */
   #unwind(): boolean {
-    const nowMs = this.#host.nowMs();
+    const nowMs = this.#run.nowMs();
     const unneeded = core.unneededSteps(this);
     for (const name of unneeded) this.table.giveUp(name, nowMs);
     if (unneeded.length > 0) return true;
@@ -215,7 +230,7 @@ export class FunctionMachine implements core.FunctionState {
 
   /** Takes the earliest signal, time limit, answer or end of a child. Returns whether there was one. */
   #takeEvent(): boolean {
-    const nowMs = this.#host.nowMs();
+    const nowMs = this.#run.nowMs();
     const { firstMs } = this.arrivals;
     const knownMs = this.#listens() ? this.arrivals.knownMs : nowMs;
     if (core.waitsGoOn(this) && this.waits.endOne(nowMs, firstMs, Math.min(firstMs, knownMs))) return true;
@@ -239,8 +254,8 @@ export class FunctionMachine implements core.FunctionState {
   #takeEnd({ name, child }: ChildEnd): void {
     if (this.table.steps.get(name)?.state !== 'running') return;
     const { isAbandoned, request } = this.asked(name);
-    const [result, nowMs] = [resultOfChild(child), this.#host.nowMs()];
-    this.#host.sawEnd(child.id);
+    const [result, nowMs] = [resultOfChild(child), this.#run.nowMs()];
+    this.#run.writer.dependOnEnd(child.id);
     if (isAbandoned && result.outcome === 'succeeded' && request.compensate !== undefined)
       this.table.completedTooLate(name, result, nowMs);
     else this.table.returned(name, 'run', result, request, nowMs);

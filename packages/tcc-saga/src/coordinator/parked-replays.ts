@@ -5,7 +5,7 @@
  */
 import type { StepTable } from '../core/step-table.js';
 import type { Replay, ReplayStart } from '../function/replay.js';
-import type { RunHost } from './run.js';
+import type { RunHost } from './run-host.js';
 
 /** A shorter history is replayed in a millisecond or two. */
 const MIN_OUTCOMES = 32;

@@ -19,45 +19,58 @@ import { failureCount } from '../core/failed-attempts.js';
 import { callerOfStep } from '../participant/caller.js';
 import { stepValues } from '../definition/outcome.js';
 import type { StepContext } from '../definition/step.js';
-import type { RunEnd } from './run.js';
 import { type AnySaga, isNeeded, type SagaStep, type Scope, scopeOutputs } from '../definition/saga.js';
-import { StepRun } from './step-run.js';
+import type { Journal, SagaDriver } from './journal.js';
+import type { Run } from './run.js';
+import { resultOfError, withinRateLimits } from './step-attempts.js';
 import { MAX_MS, type StoreRow } from '../stores/store.js';
 import { inputOf, outputOf, storedOutput } from '../values.js';
 
 /** A declared saga in the hands of one coordinator. It executes what the core commands. */
-export class SagaRun extends StepRun<AnySaga> {
-  readonly #steps = new Map(this.definition.steps.map((step) => [step.name, step]));
-  #machine: SagaMachine | undefined;
+export class SagaRun implements SagaDriver {
+  readonly #run: Run;
+  readonly #journal: Journal;
+  readonly #definition: AnySaga;
+  readonly #steps: ReadonlyMap<string, SagaStep>;
+  readonly #first: SagaTransition;
+  #machine: SagaMachine;
   #dueTimer: Timer | undefined;
 
-  protected override resume(record: SagaRecord, claim: SagaClaim): void {
-    this.#apply(resumeSaga(this.definition.steps, record, claim));
+  constructor(definition: AnySaga, journal: Journal, record: SagaRecord, claim: SagaClaim) {
+    this.#run = journal.run;
+    this.#journal = journal;
+    this.#definition = definition;
+    this.#steps = new Map(definition.steps.map((step) => [step.name, step]));
+    this.#first = resumeSaga(definition.steps, record, claim);
+    this.#machine = this.#first.machine;
   }
 
-  protected override onMail(orders: readonly SagaOrder[]): void {
-    this.#tell({ type: 'mail', orders, read: this.mail.length });
+  start(): void {
+    this.#apply(this.#first);
   }
 
-  protected override onLate(): void {
+  onMail(orders: readonly SagaOrder[]): void {
+    this.#tell({ type: 'mail', orders, read: this.#journal.mail.length });
+  }
+
+  onLate(): void {
     this.#tell({ type: 'deadline' });
   }
 
-  protected override end(end: RunEnd): void {
+  onEnd(): void {
     this.#dueTimer?.cancel();
-    super.end(end);
   }
 
-  protected override handOverSteps(): StoreRow | undefined {
-    return this.#machine === undefined ? undefined : this.row('retry', handOverSaga(this.#machine), 0);
+  handOverRow(): StoreRow {
+    return this.#journal.row('retry', handOverSaga(this.#machine), 0);
   }
 
   #tell(event: SagaEvent): void {
-    if (this.#machine !== undefined) this.#apply(advanceSaga(this.#machine, event, this.nowMs()));
+    this.#apply(advanceSaga(this.#machine, event, this.#run.nowMs()));
   }
 
   #apply(transition: SagaTransition): void {
-    if (this.isStopped()) return;
+    if (this.#run.isStopped()) return;
     this.#machine = transition.machine;
     for (const command of transition.commands) this.#execute(command);
   }
@@ -68,44 +81,44 @@ export class SagaRun extends StepRun<AnySaga> {
         for (const name of command.steps) {
           const step = this.#steps.get(name);
           if (step === undefined) continue;
-          const known = this.mail.length;
+          const known = this.#journal.mail.length;
           void this.#invoke(command.op, step).then((result) => {
             // A step that waits has not seen the mail that came since it looked.
-            if (result.outcome === 'later' && !this.isStopped() && this.mail.length > known)
+            if (result.outcome === 'later' && !this.#run.isStopped() && this.#journal.mail.length > known)
               this.#execute({ ...command, steps: [name] });
             else this.#tell({ type: 'returned', op: command.op, step: name, result });
           });
         }
         return;
       case 'interrupt':
-        this.interrupt('turns back whatever this step does');
+        this.#run.interrupt('turns back whatever this step does');
         return;
       case 'read-mail':
-        void this.refreshMail().then(() => {
+        void this.#journal.refreshMail().then(() => {
           this.#tell({ type: 'mail-read' });
         });
         return;
       case 'wait':
         this.#dueTimer?.cancel();
-        this.#dueTimer = this.host.runtime.setTimer(command.untilMs - this.nowMs(), () => {
+        this.#dueTimer = this.#run.host.runtime.setTimer(command.untilMs - this.#run.nowMs(), () => {
           this.#tell({ type: 'due' });
         });
         return;
       case 'store':
-        this.writing = this.#write(command);
+        this.#run.writer.last = this.#write(command);
     }
   }
 
   async #invoke(op: SagaOp, step: SagaStep): Promise<StepResult> {
-    const known = this.#machine?.record.steps[step.name];
+    const known = this.#machine.record.steps[step.name];
     const attempt = failureCount(known, op) + (known?.handOvers ?? 0) + 1;
     try {
-      return await this.attempt(op, step.name, step, (signal, progress) =>
+      return await this.#run.attempt(op, step.name, step, (signal, progress) =>
         this.#call(op, step, { attempt, signal, progress }),
       );
     } catch (error) {
-      const repeated = this.#machine === undefined || isRepeated(this.#machine, op, step.name);
-      return this.failed({ op, name: step.name, attempt, limits: step, known }, error, repeated);
+      const repeated = isRepeated(this.#machine, op, step.name);
+      return resultOfError(this.#run, { op, name: step.name, attempt, limits: step, known }, error, repeated);
     }
   }
 
@@ -115,27 +128,27 @@ export class SagaRun extends StepRun<AnySaga> {
     step: SagaStep,
     attempt: Pick<StepContext<unknown, unknown>, 'attempt' | 'signal' | 'progress'>,
   ): Promise<StepResult> {
-    const record = this.#machine?.record ?? (this.instance.record as SagaRecord);
+    const { record } = this.#machine;
     const whole = (): Scope => this.#scope(record);
     if (op === 'run' && step.when !== undefined && !isNeeded(step.name, step.when(whole())))
       return { outcome: 'skipped' };
     const known = record.steps[step.name];
-    const caller = callerOfStep(this.instance, op, step.name, known);
-    const context = { gid: this.id, branch: step.name, caller, ...attempt };
+    const caller = callerOfStep(this.#run.instance, op, step.name, known);
+    const context = { gid: this.#run.id, branch: step.name, caller, ...attempt };
     if (op === 'compensate') {
       if (typeof step.compensate !== 'function' || (known?.state !== 'done' && isNotNeeded(step, whole)))
         return { outcome: 'succeeded' };
       // Results of other steps could make the request larger than the participant takes, when it has taken the run.
-      const scope = step.scopeOf(this.#scope(record, lineOf(step, this.definition.steps)));
+      const scope = step.scopeOf(this.#scope(record, lineOf(step, this.#definition.steps)));
       const { compensate } = step;
-      return this.limited(step, known, [attempt.signal, attempt.progress], async () => {
+      return withinRateLimits(this.#run, step, known, [attempt.signal, attempt.progress], async () => {
         await compensate.call(step, { ...context, ...scope, op, output: outputOf(known) });
         return { outcome: 'succeeded' };
       });
     }
     const scope = step.scopeOf(whole());
     if (step.wait !== undefined) return this.#look(step.name, step.wait, scope);
-    return this.limited(step, known, [attempt.signal, attempt.progress], async () => {
+    return withinRateLimits(this.#run, step, known, [attempt.signal, attempt.progress], async () => {
       const answer = await step.run({ ...context, ...scope, op });
       return { outcome: 'succeeded', ...storedOutput(`the result of step ${step.name}`, answer) };
     });
@@ -146,20 +159,20 @@ export class SagaRun extends StepRun<AnySaga> {
     const outputs = stepValues(record, (known, name) =>
       only?.has(name) === false ? undefined : outputOf(known),
     );
-    return { input: inputOf(this.instance), outputs: scopeOutputs(outputs) };
+    return { input: inputOf(this.#run.instance), outputs: scopeOutputs(outputs) };
   }
 
   /** Whether a wait is over. */
   #look(name: string, wait: NonNullable<SagaStep['wait']>, scope: Scope): StepResult {
-    const nowMs = this.nowMs();
-    const { untilMs } = this.#machine?.record.steps[name] ?? {};
+    const nowMs = this.#run.nowMs();
+    const { untilMs } = this.#machine.record.steps[name] ?? {};
     if (wait.for === 'delay') {
       const end = untilMs ?? nowMs + numberOption(`${name}.delayMs`, wait.delayMs(scope), { max: MAX_MS });
       return end <= nowMs ? { outcome: 'succeeded' } : { outcome: 'later', untilMs: end };
     }
-    for (const message of this.mail) {
+    for (const message of this.#journal.mail) {
       if (message.signal?.name !== name) continue;
-      const payload = this.payloadOf(message, name, wait.parse);
+      const payload = this.#journal.payloadOf(message, name, wait.parse);
       if (payload !== undefined) return { outcome: 'succeeded', ...payload };
     }
     const end = untilMs ?? (wait.timeoutMs === undefined ? NEVER_MS : nowMs + wait.timeoutMs);
@@ -172,9 +185,9 @@ export class SagaRun extends StepRun<AnySaga> {
   }
 
   async #write({ why, record, untilMs = 0 }: Extract<SagaCommand, { type: 'store' }>): Promise<void> {
-    const hook = why === 'end' ? this.hookOf(record) : undefined;
-    const result = await this.write(this.row(why, record, untilMs), record, hook);
-    if (result === 'hook-failed') this.#tell({ type: 'end-failed', untilMs: this.retryAtMs() });
+    const hook = why === 'end' ? this.#journal.hookOf(record) : undefined;
+    const result = await this.#journal.write(this.#journal.row(why, record, untilMs), record, hook);
+    if (result === 'hook-failed') this.#tell({ type: 'end-failed', untilMs: this.#journal.retryAtMs() });
     else if (result !== 'stopped' && why === 'decision') this.#tell({ type: 'stored' });
   }
 }

@@ -20,12 +20,15 @@ import { byBranch, outcomeOf, outputsOf } from '../definition/outcome.js';
 import { callerOf } from '../participant/caller.js';
 import { conflictIn, isConflictText } from '../participant/error-kinds.js';
 import { requestedPauseMs } from './retry-policy.js';
-import { Run, type RunHost } from './run.js';
-import type { ClaimedInstance, EndHook, StoreRow } from '../stores/store.js';
+import type { Run } from './run.js';
+import type { RunDriver } from './run-host.js';
+import type { EndHook, StoreRow } from '../stores/store.js';
 import { inputOf, storedOutput } from '../values.js';
 
 /** A TCC in the hands of one coordinator. It executes what the core commands: the only place where operations are invoked. */
-export class TccRun extends Run {
+export class TccRun implements RunDriver {
+  readonly mailCount: number;
+  readonly #run: Run;
   readonly #definition: TccDefinition;
   readonly #stored: TccRecord;
   #machine: TccMachine | undefined;
@@ -33,37 +36,39 @@ export class TccRun extends Run {
   /** The longest pause that a participant has asked for in this round. */
   #requestedMs = 0;
 
-  constructor(host: RunHost, instance: ClaimedInstance, definition: TccDefinition, claimedAt: number) {
-    super(host, instance, claimedAt);
+  constructor(run: Run, definition: TccDefinition) {
+    const { instance } = run;
+    this.mailCount = instance.mailCount;
+    this.#run = run;
     this.#definition = definition;
     this.#stored = instance.record as TccRecord;
     this.#attempt = instance.attempts;
   }
 
-  override start(): void {
-    this.point('claimed');
+  start(): void {
+    this.#run.point('claimed');
     const stored = Object.keys(this.#stored.branches);
     const { branchNames, name, version } = this.#definition;
     if (stored.length !== branchNames.length || stored.some((branch) => !branchNames.includes(branch))) {
-      this.#giveUp('load', new DefinitionMismatchError(this.id, name, version, stored.join(', ')));
+      this.#giveUp('load', new DefinitionMismatchError(this.#run.id, name, version, stored.join(', ')));
       return;
     }
-    const { remainingMs } = this.instance;
+    const { remainingMs } = this.#run.instance;
     if (this.#stored.status === 'trying' && remainingMs > 0) {
-      this.onDeadline(() => {
+      this.#run.onDeadline(() => {
         if (this.#machine !== undefined) this.#apply(advance(this.#machine, { type: 'deadline' }));
       });
     }
-    this.#apply(resume(this.#stored, remainingMs <= 0 || asksToCancel(this.instance.mail)));
+    this.#apply(resume(this.#stored, remainingMs <= 0 || asksToCancel(this.#run.instance.mail)));
   }
 
   /** An order to cancel brings the deadline forward. Other messages only end a pause. */
-  override receive(mail: string): void {
+  receive(mail: string): void {
     if (this.#machine !== undefined && asksToCancel(mail))
       this.#apply(advance(this.#machine, { type: 'deadline' }));
   }
 
-  protected override handOverRow(): StoreRow | undefined {
+  handOverRow(): StoreRow | undefined {
     if (this.#machine === undefined) return undefined;
     // A TCC has no limit of attempts, so a round that was cut short may count.
     const attempts = this.#machine.storing === 'decision' ? 0 : this.#attempt;
@@ -71,7 +76,7 @@ export class TccRun extends Run {
   }
 
   #apply(step: TccStep): void {
-    if (this.isStopped()) return;
+    if (this.#run.isStopped()) return;
     this.#machine = step.machine;
     for (const command of step.commands) this.#execute(command);
   }
@@ -87,32 +92,39 @@ export class TccRun extends Run {
         }
         return;
       case 'interrupt':
-        this.interrupt('will be cancelled whatever this try does');
+        this.#run.interrupt('will be cancelled whatever this try does');
         return;
       case 'store':
-        this.writing = this.#write(command.why, command.record);
+        this.#run.writer.last = this.#write(command.why, command.record);
     }
   }
 
   async #invoke(op: TccOp, branch: string): Promise<InvocationResult> {
     const { timeoutMs, name: definition } = this.#definition;
     try {
-      const answer = await this.attempt(op, branch, { timeoutMs }, (signal) =>
+      const answer = await this.#run.attempt(op, branch, { timeoutMs }, (signal) =>
         this.#call(op, branch, signal),
       );
       if (op !== 'try') return { outcome: 'succeeded' };
       return { outcome: 'succeeded', ...storedOutput(`the output of branch ${branch}`, answer) };
     } catch (thrown) {
       const error = conflictIn(thrown) ?? thrown;
-      this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.host.runtime, error));
+      this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.#run.host.runtime, error));
       // Another try would do no better, and every branch is cancelled whatever its try did.
       if (op === 'try' && (error instanceof UnstorableValueError || error instanceof NonRetryableError)) {
-        this.host.failures.unstorable(this.id, definition, branch, error);
+        this.#run.host.failures.unstorable(this.#run.id, definition, branch, error);
         return { outcome: 'refused', error: describeError(error) };
       }
       const refused = op === 'try' && (error instanceof BranchRefused || error instanceof SuspendedError);
-      if (!refused && !this.isStopped())
-        this.host.failures.attempt({ id: this.id, definition, branch, op, attempt: this.#attempt, error });
+      if (!refused && !this.#run.isStopped())
+        this.#run.host.failures.attempt({
+          id: this.#run.id,
+          definition,
+          branch,
+          op,
+          attempt: this.#attempt,
+          error,
+        });
       return { outcome: refused ? 'refused' : 'failed', error: describeError(error) };
     }
   }
@@ -125,10 +137,10 @@ export class TccRun extends Run {
     const outputs = op === 'try' || record === undefined ? {} : outputsOf(record);
     const hadConflict = op === 'cancel' && isConflictText(record?.branches[branch]?.tryError);
     const context = {
-      gid: this.id,
+      gid: this.#run.id,
       branch,
-      caller: { ...callerOf(this.instance), ...(hadConflict && { hadConflict }) },
-      input: inputOf(this.instance),
+      caller: { ...callerOf(this.#run.instance), ...(hadConflict && { hadConflict }) },
+      input: inputOf(this.#run.instance),
       outputs,
       attempt: this.#attempt,
       signal,
@@ -145,47 +157,47 @@ export class TccRun extends Run {
 
   async #write(why: StoreRow['why'], record: TccRecord): Promise<void> {
     if (this.#machine === undefined) return;
-    this.endDeadline();
+    this.#run.endDeadline();
     const row = this.#row(why, record);
     const before = why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending';
-    this.point(before);
-    const result = await this.save(row, why === 'end' ? this.#hook(record) : undefined);
-    if (this.isStopped() || result === 'stopped') return;
+    this.#run.point(before);
+    const result = await this.#run.writer.save(row, why === 'end' ? this.#hook(record) : undefined);
+    if (this.#run.isStopped() || result === 'stopped') return;
     if (result === 'hook-failed') {
       this.#apply(advance(this.#machine, { type: 'end-failed' }));
       return;
     }
-    if (why !== 'retry') this.host.failures.runs.movedOn(this.instance.definition, this.id);
+    if (why !== 'retry') this.#run.host.failures.runs.movedOn(this.#run.instance.definition, this.#run.id);
     switch (why) {
       case 'decision':
         this.#attempt = 1;
         this.#requestedMs = 0;
-        this.instanceError = undefined;
-        this.point('decided');
+        this.#run.instanceError = undefined;
+        this.#run.point('decided');
         this.#apply(advance(this.#machine, { type: 'stored' }));
         return;
       case 'retry':
-        this.point('paused');
+        this.#run.point('paused');
         this.#reportStuck(record);
-        this.end({ how: 'paused', delayMs: row.delayMs });
+        this.#run.end({ how: 'paused', delayMs: row.delayMs });
         return;
       case 'end':
-        this.point('ended');
-        this.end({ how: 'ended', outcome: () => outcomeOf({ ...this.instance, record }) });
+        this.#run.point('ended');
+        this.#run.end({ how: 'ended', outcome: () => outcomeOf({ ...this.#run.instance, record }) });
     }
   }
 
   #row(why: StoreRow['why'], record: TccRecord): StoreRow {
-    const { leaseMs } = this.host;
-    const common = { id: this.id, fence: this.fence, why, record, mailCount: this.mailCount };
+    const { leaseMs } = this.#run.host;
+    const common = { id: this.#run.id, fence: this.#run.fence, why, record, mailCount: this.mailCount };
     if (why === 'decision') return { ...common, error: undefined, attempts: 1, delayMs: leaseMs };
     if (why === 'end') return { ...common, error: undefined, attempts: this.#attempt, delayMs: 0 };
-    const delayMs = Math.max(this.#requestedMs, this.retryMs(this.#attempt, this.#definition.retry));
+    const delayMs = Math.max(this.#requestedMs, this.#run.retryMs(this.#attempt, this.#definition.retry));
     const leftMs =
-      record.status === 'trying' ? Math.max(0, this.untilDeadlineMs()) : Number.POSITIVE_INFINITY;
+      record.status === 'trying' ? Math.max(0, this.#run.untilDeadlineMs()) : Number.POSITIVE_INFINITY;
     return {
       ...common,
-      error: this.instanceError,
+      error: this.#run.instanceError,
       attempts: this.#attempt,
       delayMs: Math.min(delayMs, leftMs),
     };
@@ -195,25 +207,25 @@ export class TccRun extends Run {
     const definition = this.#definition;
     const name = record.status === 'confirmed' ? 'onConfirmed' : 'onCancelled';
     if (!(name in definition)) return undefined;
-    return (tx) => definition[name]?.(tx, outcomeOf({ ...this.instance, record }));
+    return (tx) => definition[name]?.(tx, outcomeOf({ ...this.#run.instance, record }));
   }
 
   /** Gives an instance up that cannot even begin, until its next attempt. */
   #giveUp(during: CoordinatorErrorEvent['during'], error: unknown): void {
-    this.report(during, error);
-    this.instanceError = describeError(error);
+    this.#run.report(during, error);
+    this.#run.instanceError = describeError(error);
     const record = this.#stored;
     this.#machine = { record, inFlight: new Set(), deadlinePassed: false, storing: 'retry' };
-    this.writing = this.#write('retry', record);
+    this.#run.writer.last = this.#write('retry', record);
   }
 
   #reportStuck(record: TccRecord): void {
     const errors = byBranch(record, (known) => known.secondError ?? known.tryError);
-    const isStuck = this.#attempt >= this.host.stuckAfter || Object.values(errors).some(isConflictText);
+    const isStuck = this.#attempt >= this.#run.host.stuckAfter || Object.values(errors).some(isConflictText);
     if (!isStuck || isTerminal(record.status)) return;
-    if (this.instanceError !== undefined) errors[''] = this.instanceError;
-    this.host.failures.stuck({
-      id: this.id,
+    if (this.#run.instanceError !== undefined) errors[''] = this.#run.instanceError;
+    this.#run.host.failures.stuck({
+      id: this.#run.id,
       definition: this.#definition.name,
       status: record.status,
       attempts: this.#attempt,

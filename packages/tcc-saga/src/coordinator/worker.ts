@@ -22,7 +22,9 @@ import { CoordinatorClosedError } from '../errors.js';
 import type { FunctionSaga } from '../function/contract.js';
 import { isFunctionSaga } from '../function/define.js';
 import { FunctionRun } from './function-run.js';
-import type { Run, RunHost } from './run.js';
+import { Journal } from './journal.js';
+import { Run } from './run.js';
+import type { RunDriver, RunHost } from './run-host.js';
 import { SagaRun } from './saga-run.js';
 import type { ClaimedInstance, News } from '../stores/store.js';
 import { Survivors } from './survivors.js';
@@ -358,11 +360,7 @@ export class Worker {
     if (definition === undefined) return;
     // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
     this.#runs.get(instance.id)?.lose();
-    const run = isFunctionSaga(definition)
-      ? new FunctionRun(this.#options, instance, definition, sentAt)
-      : 'steps' in definition
-        ? new SagaRun(this.#options, instance, definition, sentAt)
-        : new TccRun(this.#options, instance, definition, sentAt);
+    const run = new Run(this.#options, instance, sentAt, (one) => driverOf(definition, one));
     this.#runs.set(instance.id, run);
     this.#claims.served(definition.name);
     if (this.#slots.congested(definition.name)) this.#options.poolQueue.take();
@@ -379,7 +377,7 @@ export class Worker {
     });
     // A claim that had to wait, as for a connection, has used up a part of its lease.
     if (this.#options.runtime.monotonic() - sentAt > this.#options.leaseMs / 3) this.#renewals?.wake();
-    run.start();
+    run.driver.start();
   }
 
   #startRenewals(): Loop {
@@ -415,9 +413,9 @@ export class Worker {
     for (const { id, renewed, lost, mail } of await store.renew(held, leaseMs)) {
       const run = runs.get(id);
       if (renewed) run?.renewed(sentAt);
-      if (mail !== undefined && run?.renewable === true) run.receive(mail);
+      if (mail !== undefined && run?.renewable === true) run.driver.receive(mail);
       // A run that ended meanwhile did not lose its lease.
-      else if (lost && run?.renewable === true) void run.refused();
+      else if (lost && run?.renewable === true) void run.writer.refused();
     }
   }
 }
@@ -431,4 +429,11 @@ function optionalWait(): Deferred<void> {
   const wait = deferred();
   wait.promise.catch(() => undefined);
   return wait;
+}
+
+function driverOf(definition: AnyDefinition, run: Run): RunDriver {
+  if (!('steps' in definition)) return new TccRun(run, definition);
+  return new Journal(run, definition, (...loaded) =>
+    isFunctionSaga(definition) ? new FunctionRun(definition, ...loaded) : new SagaRun(definition, ...loaded),
+  );
 }

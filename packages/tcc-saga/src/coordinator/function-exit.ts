@@ -1,0 +1,113 @@
+/** The last write of a run of a function saga: the saga joins a queue, pauses, is stuck, ends, or continues as a new run. */
+import { describeError } from '@quorate/runtime';
+import * as core from '../core/function.js';
+import { NEVER_MS, type SagaRecord, without } from '../core/saga.js';
+import * as mistakes from '../function/mistakes.js';
+import { type EndHook, NEW_MAIL } from '../stores/store.js';
+import { beginNextRun, noteRecentRun } from './children.js';
+import type { FunctionMachine } from './function-machine.js';
+import { park } from './parked-replays.js';
+import type { Journal } from './journal.js';
+import type { Run } from './run.js';
+import type { FunctionWriter } from './function-writer.js';
+import { announce, rowOfSuccessor } from './successors.js';
+
+/** A queued saga looks this often whether its definition still has a limit. */
+const QUEUED_MS = 3_600_000;
+
+/** See the top of this file. */
+export class FunctionExit {
+  readonly #run: Run;
+  readonly #journal: Journal;
+  readonly #saga: FunctionMachine;
+  readonly #writer: FunctionWriter;
+
+  constructor(journal: Journal, saga: FunctionMachine, writer: FunctionWriter) {
+    this.#run = journal.run;
+    this.#journal = journal;
+    this.#saga = saga;
+    this.#writer = writer;
+  }
+
+  /** Makes the last write of this run: the saga pauses, is stuck, or ends. New mail may keep it from ending. */
+  async rest(move: Extract<core.Move, { type: 'pause' | 'stick' | 'end' }>): Promise<'new mail' | undefined> {
+    const saga = this.#saga;
+    const { end } = saga.replay;
+    saga.record = { ...without(saga.record, 'halfDone'), ...('steps' in move && { halfDone: move.steps }) };
+    if (core.openChildren(saga).length > 0) park(this.#run.host, this.#run.id, saga.replay);
+    if (move.type === 'pause') await this.#writer.write('retry', move.untilMs);
+    else if (move.type === 'stick') await this.#stickFor(move);
+    else if (move.status === 'compensated' || end === undefined || 'error' in end)
+      await this.#finish({ status: 'compensated' });
+    else if ('next' in end) await this.#continueAs(end.next, end.version);
+    // The function has to be replayed, because it has seen the time-out.
+    else if (saga.waits.takeBackTimeOut(this.#run.nowMs())) await this.#writer.write('retry');
+    else return this.#finish({ status: 'completed', result: end.result });
+    return undefined;
+  }
+
+  async joinQueue(): Promise<void> {
+    const record = without(this.#saga.takeChanges(), 'startedMs');
+    const row = this.#journal.row('retry', record, this.#run.nowMs() + QUEUED_MS);
+    await (this.#run.writer.last = this.#journal.write({ ...row, queueKey: record.key ?? 'all' }, record));
+  }
+
+  /** A saga that is stuck is replayed now and then, unless it waits for a person. */
+  stick(
+    error: Error | string | undefined,
+    untilMs: number = this.#saga.record.halted === undefined ? this.#journal.retryAtMs() : NEVER_MS,
+  ): Promise<void> {
+    this.#run.instanceError = typeof error === 'object' ? describeError(error) : error;
+    return this.#writer.write('retry', untilMs, 'stuck');
+  }
+
+  #stickFor(move: Extract<core.Move, { type: 'stick' }>): Promise<void> {
+    if (move.why === 'compensation') return this.stick(undefined, NEVER_MS);
+    if (move.why === 'half done') return this.stick(mistakes.branchNotFinished(move.steps));
+    return this.stick(move.why === 'stalled' ? mistakes.functionStalled() : this.#saga.whyHalted());
+  }
+
+  async #continueAs(input: unknown, version: number | undefined): Promise<void> {
+    const { parent, firstRun = this.#run.id } = this.#saga.record;
+    const next = await rowOfSuccessor(
+      this.#run,
+      this.#saga,
+      'next run',
+      { name: this.#run.instance.definition, version },
+      { input, parent, firstRun },
+    );
+    if (next === undefined) return this.stick(this.#saga.whyHalted());
+    if (firstRun !== this.#run.id) await noteRecentRun(this.#run.host.store, firstRun, this.#run.id);
+    await this.#finish({ status: 'completed', continuedAs: next.id }, (tx) =>
+      beginNextRun(this.#run.host.store, tx, this.#run.id, next, this.#saga.waits.taken),
+    );
+    if (this.#run.instanceError === undefined) announce(this.#run, next);
+  }
+
+  async #finish(end: Partial<SagaRecord>, beginNext?: EndHook): Promise<'new mail' | undefined> {
+    if (this.#run.isStopped()) return undefined;
+    const record = this.#saga.recordWith({ ...end, steps: this.#saga.table.stepsAtEnd() });
+    const row = this.#journal.row('end', record, 0);
+    const written = this.#journal.write(row, record, beginNext ?? this.#lastHook(record, row.mailCount));
+    this.#run.writer.last = written;
+    const hasFailed = (await written) === 'hook-failed';
+    if (hasFailed && this.#journal.mail.length > row.mailCount) return 'new mail';
+    if (hasFailed) await this.#writer.write('retry', this.#journal.retryAtMs());
+    else if (record.parent !== undefined) this.#run.host.wake();
+    return undefined;
+  }
+
+  /** The work in the transaction that ends the saga. Its row is locked by then, so no signal can follow the last look at the mail. */
+  #lastHook(record: SagaRecord, mailCount: number): EndHook | undefined {
+    const [{ store }, own] = [this.#run.host, this.#journal.hookOf(record)];
+    const readsMail = record.status === 'completed' && this.#saga.waits.hasEmptyMailbox;
+    if (!readsMail && record.parent === undefined) return own;
+    return async (tx) => {
+      if (readsMail) await this.#journal.readMail(tx);
+      if (this.#journal.mail.length > mailCount) throw NEW_MAIL;
+      if (record.parent !== undefined) await store.nudge(tx, record.parent);
+      // Last, because the user's hook may change the role or the search path.
+      await own?.(tx);
+    };
+  }
+}
