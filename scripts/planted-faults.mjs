@@ -7,7 +7,7 @@
 // `scenario` the fault must show within 500 seeds of that simulation, which is in stack.scenario.ts beside the list, or
 // in the file that the fault or the list names as `scenarioFile`.
 // Without it, within a minute of processor time in
-// calls of `run(core, seed, fault)`, exported by the list: it runs one seed of a simulation with the exports of the copy,
+// calls of `run(core, seed, fault, folder)`, exported by the list: it runs one seed of a simulation with the exports or the folder of the copy,
 // and throws or rejects if it finds a fault.
 import { spawnSync } from 'node:child_process';
 import {
@@ -84,7 +84,7 @@ async function search(core, at, copy) {
   const planted = await import(pathToFileURL(join(copy, core, 'src', 'index.ts')).href);
   for (let seed = 1; process.cpuUsage().user < LIMIT_CPU_S * 1_000_000; seed++) {
     try {
-      await run(planted, seed, fault);
+      await run(planted, seed, fault, join(copy, core));
     } catch (error) {
       tell(seed, error);
       return;

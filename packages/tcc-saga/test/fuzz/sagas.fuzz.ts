@@ -2,11 +2,12 @@
 //
 // `--generator spellings` writes each program as source text in three spellings, which must all come to one known end.
 // `--generator timings` draws programs whose way depends on timing, and adds deployments and prunes. By default a seed runs both.
+// No seed begins after `--minutes`.
 //
 // `--database postgres|mysql|sqlite|mongodb` runs them in real time, `--lanes` of them side by side; a seed then fixes the program, but not
 // the timing. `--no-helpers` leaves out the helpers that are awaited late or never, for runtimes without promise hooks.
 import { parseArgs } from 'node:util';
-import { choiceOption, integerOption } from '@quorate/runtime';
+import { choiceOption, integerOption, numberOption, systemRuntime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type Conditions, failureOf } from './saga-trial.js';
 import { misspellingOf } from './spelling-trial.js';
@@ -18,6 +19,7 @@ const { values } = parseArgs({
     runs: { type: 'string', default: '1000' },
     database: { type: 'string', default: 'memory' },
     generator: { type: 'string', default: 'both' },
+    minutes: { type: 'string', default: '1440' },
     lanes: { type: 'string', default: '16' },
     'no-helpers': { type: 'boolean', default: false },
   },
@@ -34,10 +36,11 @@ const database = choiceOption('--database', values.database, [
   'mongodb',
 ]);
 const generator = choiceOption('--generator', values.generator, ['both', 'spellings', 'timings']);
+const untilMs = systemRuntime.monotonic() + 60_000 * numberOption('--minutes', Number(values.minutes));
 let [next, failures] = [first, 0];
 
 async function work(conditions: Conditions): Promise<void> {
-  while (next < first + runs && failures < 3) {
+  while (next < first + runs && failures < 3 && systemRuntime.monotonic() < untilMs) {
     const seed = next++;
     let failure = generator === 'timings' ? undefined : await misspellingOf(seed, conditions);
     if (generator !== 'spellings')
@@ -71,7 +74,5 @@ if (database === 'memory') {
   await Promise.all(lanes.map(work));
   await server.close();
 }
-console.log(
-  `${String(next - first)} programs from seed ${String(first)} on ${database}: ${String(failures)} failed`,
-);
+console.log(`${String(next - first)} seeds from ${String(first)} on ${database}: ${String(failures)} failed`);
 process.exit(failures === 0 ? 0 : 1);
