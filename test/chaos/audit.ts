@@ -132,7 +132,7 @@ const WRONG = {
   // A fail-over may take back the start of an attempt.
   'attempts at a tick that began twice': `
     select job, tick_ms, attempt from (
-      select job, tick_ms, attempt, min(from_us) as first_us from tick_run where tick_ms > 0
+      select job, tick_ms, attempt, min(from_us) as first_us from tick_run
       group by job, tick_ms, attempt having count(*) > 1) twice
     where not exists (select 1 from loss l, clock where first_us >= l.from_us and tick_ms <= ${onWall('l.to_us')})`,
   'ticks that ran early, or are not of the schedule': `

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { build } from 'esbuild';
 import type { Database } from './bank/protocol.js';
 
-export const LAST_RELEASE = 'd158571b';
+export const LAST_RELEASE = '7fedafb1';
 
 const root = join(import.meta.dirname, '../..');
 

@@ -30,7 +30,7 @@ async function begin(fault: Fault, { venue, fleet, program }: World): Promise<Re
       return () => fleet.send(replica, { kind: 'clock', offsetMs: 0 });
     case 'kill':
       await fleet.kill(replica);
-      return () => fleet.start(role, program, { isOld: false, retriesStart: true });
+      return () => fleet.start(role, program, { retriesStart: true });
     default:
       return venue.begin(fault, fleet.facts);
   }

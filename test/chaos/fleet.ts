@@ -41,7 +41,7 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** Starts a process, which takes over the role, and waits until it is ready. */
-  async start(role: Role, program: string, how: Pick<Settings, 'isOld' | 'retriesStart'>): Promise<void> {
+  async start(role: Role, program: string, how: Pick<Settings, 'retriesStart'>): Promise<void> {
     const { database, seed, orders, urlOf } = this.#options;
     const number = this.#all.length + 1;
     const name = `${role}-${number}`;

@@ -10,10 +10,12 @@ import { postgres, query } from './postgres.js';
 import type { Venue } from './venue.js';
 
 const AUDITED = ['account', 'orders', 'ledger', 'outcome', 'sent', 'received', 'fee'];
+const NO_DRAFT = { isDraft: { $exists: false } };
 const WRITES = ['update', 'findAndModify', 'delete', 'commitTransaction'];
 
 export async function mongoVenue(): Promise<Venue> {
-  const set = await startMongoReplicaSet({ electionTimeoutMs: 3_000 });
+  // The server's defaults.
+  const set = await startMongoReplicaSet({ electionTimeoutMs: 10_000, heartbeatMs: 2_000 });
   const url = set.url.replace(/\/[^/?]*\?/, '/bank?');
   const inBank = <T>(work: (bank: Db) => Promise<T>): Promise<T> =>
     withMongo(url, (client) => work(client.db()));
@@ -27,7 +29,9 @@ export async function mongoVenue(): Promise<Venue> {
     countOwed: () =>
       inBank(async (bank) => {
         const missing = async (owed: string, done: string, field: string): Promise<number> =>
-          bank.collection(owed).countDocuments({ id: { $nin: await bank.collection(done).distinct(field) } });
+          bank
+            .collection(owed)
+            .countDocuments({ ...NO_DRAFT, id: { $nin: await bank.collection(done).distinct(field) } });
         // A saga may send an event just before its end.
         return (await missing('orders', 'outcome', 'order_id')) + (await missing('sent', 'received', 'id'));
       }),
@@ -89,9 +93,9 @@ async function auditCopy(bank: Db, facts: readonly Fact[]): Promise<string[]> {
   for (const table of AUDITED)
     for (const row of await bank
       .collection(table)
-      .find()
+      .find(NO_DRAFT)
       .sort({ n: 1 })
-      .project({ _id: 0, n: 0, memo: 0 })
+      .project({ _id: 0, __v: 0, n: 0, memo: 0 })
       .toArray()) {
       const values = Object.values(row).map((value) => `'${String(value).replaceAll("'", "''")}'`);
       inserts.push(`insert into ${table} (${Object.keys(row).join()}) values (${values.join()})`);

@@ -19,7 +19,7 @@ const REPLICA_FAULTS = ['freeze', 'wrong-clock', 'kill'] as const;
 export const FAULTS = [...DATABASE_FAULTS, ...REPLICA_FAULTS, 'upgrade'] as const;
 export type FaultName = (typeof FAULTS | typeof MONGODB_FAULTS)[number];
 
-/** The faults that a database can have. No release before this one runs on MongoDB. */
+/** The faults that a database can have. MongoDB has no upgrade, because the last release loses saves of Mongoose. */
 export function faultsOn(database: Database): readonly FaultName[] {
   return database === 'mongodb' ? [...MONGODB_FAULTS, ...REPLICA_FAULTS] : FAULTS;
 }

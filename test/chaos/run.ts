@@ -63,8 +63,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     const pooled =
       database === 'mongodb' ? '' : `; behind the pooler in ${plan.poolMode} mode: ${plan.pooled.join(', ')}`;
     say(`start on ${isOld ? LAST_RELEASE : 'the working tree'}${pooled}`);
-    await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { isOld, retriesStart: false })));
-    await untilAllWorks(fleet, isOld);
+    await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { retriesStart: false })));
+    await untilAllWorks(fleet);
     await upgrade(plan, world, say);
     const lanes = await Promise.allSettled(plan.lanes.map((lane) => inflictAll(lane, world, say)));
     for (const lane of lanes) if (lane.status === 'rejected') throw lane.reason;
@@ -96,7 +96,7 @@ async function upgrade(plan: Plan, { fleet, program }: World, say: Say): Promise
   for (const role of plan.upgrade) {
     say(`upgrade ${role}`);
     const old = fleet.of(role);
-    await fleet.start(role, program, { isOld: false, retriesStart: false });
+    await fleet.start(role, program, { retriesStart: false });
     await fleet.close(old);
     await pause(MIXED_MS);
   }
@@ -115,7 +115,7 @@ async function inflictAll(lane: readonly Fault[], world: World, say: Say): Promi
 }
 
 /** Waits until each server has taken a new order, each lock was held anew, and the job `interest` and the partner's topic have run again. */
-async function untilAllWorks(fleet: Fleet, isOld = false): Promise<void> {
+async function untilAllWorks(fleet: Fleet): Promise<void> {
   const known = fleet.facts.length;
   const untilFact = (what: string, matches: (fact: Fleet['facts'][number]) => boolean): Promise<void> =>
     fleet.until(what, () => fleet.facts.slice(known).some(matches));
@@ -124,7 +124,7 @@ async function untilAllWorks(fleet: Fleet, isOld = false): Promise<void> {
   for (const lock of LOCKS)
     await untilFact(`${lock} is granted`, (fact) => fact.table === 'hold' && fact.row.name === lock);
   await untilFact('the job runs', (fact) => fact.table === 'tick_run' && fact.row.job === 'interest');
-  if (!isOld) await untilFact('the partner is called', ({ table }) => table === 'partner_call');
+  await untilFact('the partner is called', ({ table }) => table === 'partner_call');
 }
 
 /** The latest tick that the job `fee` has begun. */

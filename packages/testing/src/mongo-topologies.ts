@@ -34,8 +34,9 @@ export function startMongoStandalone(): Promise<Instance> {
 export function startMongoReplicaSet({
   members = 3,
   electionTimeoutMs = 3_000,
+  heartbeatMs = 500,
 } = {}): Promise<MongoReplicaSet> {
-  return startSet('set', members, {}, electionTimeoutMs);
+  return startSet('set', members, {}, electionTimeoutMs, heartbeatMs);
 }
 
 /** Starts two shards of one member each, and a router. */
@@ -92,6 +93,7 @@ async function startSet(
   size: number,
   role: Readonly<Record<string, string>>,
   electionTimeoutMillis = 10_000,
+  heartbeatIntervalMillis = 500,
 ): Promise<MongoReplicaSet> {
   const members: Instance[] = [];
   const primary = (among: readonly Instance[] = members): Promise<Instance> =>
@@ -103,7 +105,7 @@ async function startSet(
       _id: name,
       configsvr: 'configsvr' in role,
       members: members.map((member, _id) => ({ _id, host: hostsOf([member]) })),
-      settings: { electionTimeoutMillis, heartbeatIntervalMillis: 500 },
+      settings: { electionTimeoutMillis, heartbeatIntervalMillis },
     };
     for (const { url } of members.slice(0, 1)) {
       await withMongo(url, (client) => client.db('admin').command({ replSetInitiate }));

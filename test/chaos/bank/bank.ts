@@ -136,9 +136,9 @@ export async function openBank(books: Books, settings: Settings, random: () => n
     events: {
       'order.placed': receive,
       'order.confirmed': receive,
-      ...(!settings.isOld && { 'partner.told': partnerTopic(random) }),
+      'partner.told': partnerTopic(random),
     },
-    jobs: { interest, ...(!settings.isOld && { fee }) },
+    jobs: { interest, fee },
   };
   const q: Quorate = await quorate({
     db: books.db,
@@ -157,16 +157,12 @@ export async function openBank(books: Books, settings: Settings, random: () => n
         isRefused: random() < 0.2,
       };
       const kind = random() < 0.7 ? 'transfer' : 'payout';
+      const row = { id: input.id, kind, is_refused: Number(input.isRefused), memo: MEMO };
+      const save = await books.loadOrder?.(row);
       await q.db.transaction(async (tx) => {
-        await books.insert(tx, 'orders', {
-          id: input.id,
-          kind,
-          is_refused: Number(input.isRefused),
-          memo: MEMO,
-        });
+        await (save?.(tx) ?? books.insert(tx, 'orders', row));
         await publish(tx, 'order.placed', input.from);
-        if (!settings.isOld)
-          await q.outbox.publish(tx, { topic: 'partner.told', payload: { branch: below(3) } });
+        await q.outbox.publish(tx, { topic: 'partner.told', payload: { branch: below(3) } });
         if (kind === 'transfer') await q.coordinator.begin(transfer, { input, tx });
         else await q.coordinator.begin(payout, { input, tx });
       });
@@ -199,6 +195,6 @@ function attempt(order: Order, step: string, work: () => Promise<void>): Promise
   return work();
 }
 
-function witnessTick(job: string, tick: Parameters<Job['run']>[2] | undefined): void {
-  witness('tick_run', { job, tick_ms: tick?.at ?? 0, attempt: tick?.attempt ?? 0, from_us: trueTimeUs() });
+function witnessTick(job: string, tick: Parameters<Job['run']>[2]): void {
+  witness('tick_run', { job, tick_ms: tick.at, attempt: tick.attempt, from_us: trueTimeUs() });
 }

@@ -8,6 +8,8 @@ export type Transaction = SqlTransaction<'postgres' | 'mysql' | 'sqlite'>;
 export interface Books {
   readonly db: QuorateOptions['db'];
   insert(tx: Transaction, table: string, row: Readonly<Record<string, string | number>>): Promise<void>;
+  /** For an ORM: loads a draft and fills it in before the transaction. Returns the function that saves it. */
+  loadOrder?(row: Readonly<Record<string, string | number>>): Promise<(tx: Transaction) => Promise<unknown>>;
   /** Notes an event with its number within its key. */
   noteSent(tx: Transaction, id: string, topic: string, account: number): Promise<void>;
   addToBalance(tx: Transaction, account: number, amount: number): Promise<void>;

@@ -22,8 +22,6 @@ export interface Settings {
   readonly orders: number;
   /** Whether a start that fails is tried again, as an orchestrator would do during an outage. */
   readonly retriesStart: boolean;
-  /** Whether the program runs on the last release. */
-  readonly isOld: boolean;
 }
 
 /** Facts that no fail-over can take back, because the runner keeps them. They become tables for the audit. */
