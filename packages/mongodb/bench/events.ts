@@ -1,6 +1,6 @@
 /**
  * Events on MongoDB with default options, beside a plain insert and beside Agenda. benchmarks/mongodb.md describes the method.
- * `--quick` only shows that the benchmark works.
+ * `--quick` only shows that the benchmark works. `--ratio` only compares an event with a plain insert, in under a minute.
  */
 import { strict as assert } from 'node:assert';
 import { writeFileSync } from 'node:fs';
@@ -27,7 +27,11 @@ interface Agenda {
   ready: Promise<void>;
 }
 
-const { quick } = parseArgs({ options: { quick: { type: 'boolean' } } }).values;
+type NewAgenda = (backend: object, options: object) => Agenda;
+
+const { quick, ratio: onlyRatio = false } = parseArgs({
+  options: { quick: { type: 'boolean' }, ratio: { type: 'boolean' } },
+}).values;
 const { rounds, roundMs, backlog, drainMs } = quick
   ? { rounds: 1, roundMs: 500, backlog: 500, drainMs: 4_000 }
   : { rounds: 5, roundMs: 2_000, backlog: 10_000, drainMs: 10_000 };
@@ -42,22 +46,6 @@ const PACES = [
 ] as const;
 type Pace = (typeof PACES)[number];
 const NOTE = 'x'.repeat(160);
-
-const peers = installPeers(join(import.meta.dirname, '..'), {
-  agenda: '6.2.6',
-  '@agendajs/mongo-backend': '4.0.3',
-  mongodb: '7.9.1',
-});
-// Agenda has no CommonJS build, so a module beside it loads it.
-const loader = join(dirname(peers), 'agenda.mjs');
-writeFileSync(
-  loader,
-  `export { Agenda } from 'agenda'; export { MongoBackend } from '@agendajs/mongo-backend';`,
-);
-const { Agenda, MongoBackend } = (await import(pathToFileURL(loader).href)) as {
-  Agenda: new (options: object) => Agenda;
-  MongoBackend: new (options: object) => object;
-};
 
 const server = await isolated('mongodb');
 const client = await new MongoClient(server.url).connect();
@@ -98,15 +86,18 @@ for (const width of [1, 16])
   await compare(`Transactions on MongoDB, ${width} at a time`, {
     'a plain second insert': second(insert, width),
     'an event with a key': second(publish, width),
-    'an event without a key': second((session) => publish(session), width),
-    ...(width > 1 && { 'events that all have one key': second(publish, width, 1) }),
+    ...(!onlyRatio && { 'an event without a key': second((session) => publish(session), width) }),
+    ...(!onlyRatio && width > 1 && { 'events that all have one key': second(publish, width, 1) }),
   });
-const pace = await bestPace();
-await compare(`A backlog of ${backlog.toLocaleString('en')} events on MongoDB`, {
-  Agenda: () => drainAgenda(pace, drainMs),
-  Quorate: drainOurs,
-});
-reportNote(`Agenda locked up to ${pace.lockLimit} jobs, and polled every ${pace.processEvery} ms.`);
+if (!onlyRatio) {
+  const newAgenda = await loadAgenda();
+  const pace = await bestPace(newAgenda);
+  await compare(`A backlog of ${backlog.toLocaleString('en')} events on MongoDB`, {
+    Agenda: () => drainAgenda(newAgenda, pace, drainMs),
+    Quorate: drainOurs,
+  });
+  reportNote(`Agenda locked up to ${pace.lockLimit} jobs, and polled every ${pace.processEvery} ms.`);
+}
 await client.close();
 await server.stop();
 // Each job of Agenda leaves a timer of five minutes behind.
@@ -168,23 +159,42 @@ async function drainOurs(): Promise<number> {
   );
 }
 
-async function bestPace(): Promise<Pace> {
+async function loadAgenda(): Promise<NewAgenda> {
+  const peers = installPeers(join(import.meta.dirname, '..'), {
+    agenda: '6.2.6',
+    '@agendajs/mongo-backend': '4.0.3',
+    mongodb: '7.9.1',
+  });
+  // Agenda has no CommonJS build, so a module beside it loads it.
+  const loader = join(dirname(peers), 'agenda.mjs');
+  writeFileSync(
+    loader,
+    `export { Agenda } from 'agenda'; export { MongoBackend } from '@agendajs/mongo-backend';`,
+  );
+  const { Agenda, MongoBackend } = (await import(pathToFileURL(loader).href)) as {
+    Agenda: new (options: object) => Agenda;
+    MongoBackend: new (options: object) => object;
+  };
+  return (backend, options) => new Agenda({ ...options, backend: new MongoBackend(backend) });
+}
+
+async function bestPace(newAgenda: NewAgenda): Promise<Pace> {
   let best: { pace: Pace; rate: number } = { pace: PACES[0], rate: 0 };
   for (const tried of PACES) {
-    const rate = await drainAgenda(tried, drainMs / 2);
+    const rate = await drainAgenda(newAgenda, tried, drainMs / 2);
     if (rate > best.rate) best = { pace: tried, rate };
   }
   return best.pace;
 }
 
-async function drainAgenda({ lockLimit, processEvery }: Pace, limitMs: number): Promise<number> {
+async function drainAgenda(
+  newAgenda: NewAgenda,
+  { lockLimit, processEvery }: Pace,
+  limitMs: number,
+): Promise<number> {
   const jobs = client.db().collection(`agenda_${++made}`);
-  const backend = new MongoBackend({
-    mongo: client.db(),
-    collection: jobs.collectionName,
-    ensureIndex: true,
-  });
-  const agenda = new Agenda({ backend, processEvery, maxConcurrency: 500, removeOnComplete: true });
+  const backend = { mongo: client.db(), collection: jobs.collectionName, ensureIndex: true };
+  const agenda = newAgenda(backend, { processEvery, maxConcurrency: 500, removeOnComplete: true });
   const arrived: number[] = [];
   agenda.define('placed', ({ attrs }) => Promise.resolve(void arrived.push(attrs.data.n)), {
     concurrency: 500,

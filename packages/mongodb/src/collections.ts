@@ -44,9 +44,14 @@ export interface Site {
   run<T>(work: (options: { signal: AbortSignal }) => Promise<T>): Promise<T>;
 }
 
+/** Whether this answer to `hello` is from a `mongos`. */
+export function isRouter(hello: Document): boolean {
+  return hello['msg'] === 'isdbgrid';
+}
+
 /** Refuses a server without transactions, and `sharded` on one without shards. `hello` is its answer to that command. */
 export function checkTopology(hello: Document, sharded: boolean): void {
-  const router = hello['msg'] === 'isdbgrid';
+  const router = isRouter(hello);
   if (!router && hello['setName'] === undefined) {
     throw new QuorateError(
       'MONGODB_STANDALONE',

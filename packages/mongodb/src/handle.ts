@@ -23,6 +23,7 @@ import {
   type CollectionSet,
   createCollections,
   findMissing,
+  isRouter,
   type SetVersion,
   type Site,
   VERSIONS,
@@ -118,6 +119,7 @@ export class Handle {
   /** The sets that were last set up with `migrate: false`. */
   readonly #onlyChecked = new Set<string>();
   #hasWeakCommits: boolean;
+  #mayHaveShards = true;
 
   constructor(db: Db, options: MongoDatabaseOptions, scope?: AttemptScope) {
     optionNames('mongoDatabase', options, { timeoutMs: true, sharded: true, runtime: true });
@@ -135,6 +137,11 @@ export class Handle {
   /** Whether the user's transactions are known to commit before a majority has them. */
   get hasWeakCommits(): boolean {
     return this.#hasWeakCommits;
+  }
+
+  /** False once the server is known to be a replica set. Behind a router, another process may have sharded the collections. */
+  get mayHaveShards(): boolean {
+    return this.#mayHaveShards;
   }
 
   /** One of the toolkit's collections. Give each new document its `_id`: the client may have a `pkFactory`. */
@@ -273,6 +280,7 @@ export class Handle {
     else this.#onlyChecked.add(set.name);
     const hello = await this.#connect({ signal, timeoutMs });
     checkTopology(hello, sharded);
+    this.#mayHaveShards = isRouter(hello);
     // With an arbiter, the server's default is `w: 1`.
     this.#hasWeakCommits ||= hello['arbiters'] !== undefined;
     const missing = await findMissing(within(timeoutMs), set);

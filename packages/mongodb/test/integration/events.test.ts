@@ -120,6 +120,19 @@ describe("the user's own session", () => {
     await expect(published).rejects.toMatchObject({ code: 'NOT_IN_TRANSACTION' });
   });
 
+  it('publishes without the query planner, and writes five index keys', async () => {
+    await world.db.command({ profile: 2 });
+    await publish({ topic: 't', key: 'k', payload: 1 });
+    await world.db.command({ profile: 0 });
+    const profile = world.db.collection('system.profile');
+    const writes = await profile.find({ op: 'update', ns: /outbox$/ }).toArray();
+    await profile.drop();
+    const planSummary = expect.stringMatching(/IDHACK|EXPRESS/);
+    expect(writes).toMatchObject([1, 4].map((keysInserted) => ({ planSummary, keysInserted })));
+    // Release 4 and routers find a lock by its partition too.
+    expect(await world.db.collection('quorate_outbox').countDocuments({ partition: { $gte: 0 } })).toBe(2);
+  });
+
   it('takes one statement for a lock and any number of messages', async () => {
     commands = [];
     await publish(...numbers(50).map((n) => ({ topic: 't', key: `k${n}`, payload: n })));
