@@ -48,6 +48,9 @@ export interface Plan {
 const CLOCK_ERRORS_MS = [5_000, 90_000, 3_600_000, 40 * 86_400_000];
 /** Within every lease, beyond those of the bank's locks and of relays, and beyond that of sagas. */
 const FREEZES_MS = [2_000, 5_000, 12_000, 17_000];
+/** These faults end only after an election, which takes MongoDB this long with its default settings. */
+const ELECTING: readonly FaultName[] = ['step-down', 'primary-crash', 'primary-freeze', 'rollback'];
+const ELECTION_MS = 10_000;
 
 export function drawPlan(seed: number, minutes: number, allowed: readonly FaultName[] = FAULTS): Plan {
   const random = seededRandom(seed);
@@ -84,7 +87,7 @@ export function drawPlan(seed: number, minutes: number, allowed: readonly FaultN
       if (name === undefined) break;
       const fault = draw(name);
       faults.push(fault);
-      leftMs -= fault.afterMs + fault.lastsMs;
+      leftMs -= fault.afterMs + Math.max(fault.lastsMs, ELECTING.includes(name) ? ELECTION_MS : 0);
     }
     return faults;
   }
