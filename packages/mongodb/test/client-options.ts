@@ -37,6 +37,7 @@ import {
   mongoBarrier,
   type MongoDatabase,
   mongoFenceGuard,
+  mongoIdempotency,
   mongoLocks,
   pruneLocks,
   raiseLockFences,
@@ -106,7 +107,7 @@ export async function tour(options: MongoClientOptions): Promise<void> {
   };
   const errors: string[] = [];
   for (const [id, transact] of Object.entries(ways))
-    for (const part of [events, inbox, jobs, sagas, barrier, locks])
+    for (const part of [events, inbox, jobs, sagas, barrier, locks, idempotency])
       await part({ db, id, transact, onError: ({ message }) => errors.push(message) });
   expect(errors.filter((message) => !message.includes('on purpose'))).toEqual([]);
 }
@@ -118,7 +119,7 @@ async function events({ db, id, transact, onError }: Stage): Promise<void> {
     await outbox.publish(tx, [
       ...['replaced', 'latest'].map((payload) => ({ topic: 'paused', dedupeKey: 'd', payload })),
       ...[1, 2, 3].map((payload) => ({ topic: 'limited', payload })),
-      { topic: 'plain', deliverAt: 1, payload: 'due' },
+      { topic: 'plain', deliverAt: systemRuntime.now() - 1_000, payload: 'due' },
       { id: 'dead', topic: 'failing', payload: VALUE },
     ]);
   });
@@ -205,6 +206,17 @@ async function barrier({ db, id, transact }: Stage): Promise<void> {
     expect(await perform({ ...call, branch: 'c', input: VALUE, outputs: {} })).toEqual(VALUE);
   }
   expect(await pruneBarrier(db, { olderThanMs: 86_400_000 })).toBe(0);
+}
+
+async function idempotency({ db, id }: Stage): Promise<void> {
+  for (const expected of ['claimed', expect.objectContaining({ fingerprint: '$f', response: '$r' })])
+    await mongoIdempotency(db).transaction(
+      async (_, keys) => {
+        expect(await keys.claim({ id, fingerprint: '$f', keepMs: 3_600_000 })).toEqual(expected);
+        await keys.keep(id, '$r');
+      },
+      { timeoutMs: 120_000 },
+    );
 }
 
 async function locks({ db, id, transact, onError }: Stage): Promise<void> {

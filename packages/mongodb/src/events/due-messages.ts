@@ -1,10 +1,12 @@
 /** Scheduled messages, and the time until any message is due. */
 import type { Document } from 'mongodb';
-import { BY, byPartition, EXISTS, type MessageDocument, NOW, PARTITIONS, RANKS } from './layout.js';
+import { BY, byPartition, EXISTS, type MessageDocument, NEVER, NOW, PARTITIONS, RANKS } from './layout.js';
 import { Pages } from './pages.js';
 import type { Statements } from './statements.js';
 
 const AT_ONCE = 1_000;
+/** The server merges this many ranges of an index in order. With more, it reads and sorts all their entries. */
+const MAX_MERGED = 200;
 const WHAT = 'looking for messages that are due';
 
 type Due = Pick<MessageDocument, '_id' | 'partition' | 'priority'> & { readonly inMs: number };
@@ -50,12 +52,19 @@ export async function nextDueMs(
   topics: readonly string[] | null,
   paused: readonly string[],
 ): Promise<number> {
-  const topic = { $nin: paused, ...(topics !== null && { $in: topics }) };
-  const partition = { $in: Array.from({ length: PARTITIONS }, (_, number) => number) };
+  const partitions = Array.from({ length: PARTITIONS }, (_, number) => number);
+  const open = topics?.filter((topic) => !paused.includes(topic));
+  if (open?.length === 0) return Infinity;
+  // An index by topic passes over the messages of other services, and of paused topics.
+  const isByTopic = open !== undefined && open.length <= MAX_MERGED;
+  const ours = {
+    topic: open === undefined ? { $nin: paused } : { $in: open },
+    partition: { $in: partitions },
+  };
   const now = await statements.handle.serverTime(statements);
   const earliest = async (hint: string, field: string, filter: Document): Promise<number> => {
     const [found] = await statements.aggregate<{ inMs: number }>(WHAT, hint, [
-      { $match: filter },
+      { $match: { ...ours, ...filter } },
       { $sort: { [field]: 1 } },
       { $limit: 1 },
       { $project: { inMs: { $subtract: [`$${field}`, NOW] } } },
@@ -63,13 +72,11 @@ export async function nextDueMs(
     return found?.inMs ?? Infinity;
   };
   // Blocks are read first: one that ends meanwhile shows as a ready message.
-  const blockedMs = await earliest(BY.ready, 'until', {
-    partition,
+  const blockedMs = await earliest(isByTopic ? BY.topicBlock : BY.ready, 'until', {
     rank: { $in: RANKS },
-    topic,
-    until: { $gt: now },
+    until: { $gt: now, $lt: NEVER },
   });
-  const scheduledMs = await earliest(BY.due, 'dueAt', { partition, dueAt: EXISTS, topic });
-  const isReady = await new Pages(statements).hasAny(partition.$in, { only: topics, without: paused });
+  const scheduledMs = await earliest(isByTopic ? BY.topicDue : BY.due, 'dueAt', { dueAt: EXISTS });
+  const isReady = await new Pages(statements).hasAny(partitions, { only: topics, without: paused });
   return isReady ? 0 : Math.max(0, Math.min(blockedMs, scheduledMs));
 }

@@ -276,9 +276,14 @@ describe('a relay', () => {
         ...many({ key: 'stuck' }),
         ...many({ deliverAt: Date.UTC(2100, 0) }),
         ...many({ topic: 'dead' }),
-        ...['u', 'foreign'].flatMap((topic) => many({ topic })),
+      );
+      await publish(
+        ...many({ topic: 'foreign', deliverAt: Date.UTC(2099, 0) }),
+        ...['u', 'foreign', 'failing elsewhere'].flatMap((topic) => many({ topic })),
       );
       const outbox = world.db.collection('quorate_outbox');
+      const until = systemRuntime.now() + 1_800_000;
+      await outbox.updateMany({ topic: 'failing elsewhere' }, { $set: { until } });
       await outbox.updateMany({ topic: 'u' }, { $set: { until: Date.UTC(2100, 0) } });
       await outbox.updateMany(
         { topic: 'dead' },
@@ -305,7 +310,7 @@ describe('a relay', () => {
       costs.push(costOf(worst));
       dearest = JSON.stringify(worst);
       expect(await createOutbox({ db: world.database }).status(world.database)).toMatchObject({
-        pending: 3 * size,
+        pending: 4 * size,
         dead: size,
       });
     }
@@ -320,12 +325,14 @@ describe('a relay', () => {
     await outbox.updateMany({ topic }, { $set: { until: Date.UTC(2100, 0) } });
     await publish(...['first', 'second'].map((id) => ({ id, topic, key: 'k', payload: id })));
     await outbox.updateOne({ id: 'first' }, { $set: { until: 1 } });
-    const dueMs = (paused: string[]) => nextDueMs(new Statements(handleOf(world.database)), [topic], paused);
+    const dueMs = (paused: string[], topics: string[] | null = [topic]) =>
+      nextDueMs(new Statements(handleOf(world.database)), topics, paused);
     expect([await dueMs([]), await dueMs([topic])]).toEqual([0, Infinity]);
     const seen: unknown[] = [];
     await relayOf({ [topic]: ({ payload }) => void seen.push(payload) }, { batchSize: 5 }).drain();
     expect(seen).toEqual(['first', 'second']);
-    expect(await dueMs([])).toSatisfy((ms: number) => ms > 1e12 && ms < Infinity);
+    for (const topics of [[topic], null, [topic, ...numbers(200).map(String)]])
+      expect(await dueMs([], topics)).toSatisfy((ms: number) => ms > 1e12 && ms < Infinity);
   });
 
   it('keeps the last message of a dedupe key in one call, whatever its partition', async () => {
