@@ -27,7 +27,22 @@ export function hasLabel(error: unknown, label: string): boolean {
 export function isTransient(error: unknown): boolean {
   const code = (error as { code?: unknown } | null | undefined)?.code;
   return (
-    code === 'TRANSACTION_CONFLICT' || hasLabel(error, 'TransientTransactionError') || isBufferTimeout(error)
+    code === 'TRANSACTION_CONFLICT' ||
+    hasLabel(error, 'TransientTransactionError') ||
+    isLostConnection(error) ||
+    isBufferTimeout(error)
+  );
+}
+
+/**
+ * When a server dies, the driver labels only the error of the first connection. The statements on its other connections, and those
+ * that wait for one, get no label. A bulk write wraps that error. A commit's error must pass {@link leavesCommitOpen} first.
+ */
+function isLostConnection(error: unknown): boolean {
+  const { errorResponse = error } = Object(error) as { errorResponse?: unknown };
+  return (
+    /^(MongoNetworkError|MongoPoolClearedError|PoolClearedOnNetworkError):/.test(textOf(errorResponse)) &&
+    !hasLabel(error, 'UnknownTransactionCommitResult')
   );
 }
 

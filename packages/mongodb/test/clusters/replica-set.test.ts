@@ -7,7 +7,7 @@ import {
   startMongoReplicaSet,
   startMongoStandalone,
 } from '@quorate/testing';
-import { type Db, type Document, MongoClient } from 'mongodb';
+import { type ClientSession, type Db, type Document, MongoClient } from 'mongodb';
 import mongoose from 'mongoose';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { mongoDatabase, mongoLocks } from '../../src/index.js';
@@ -80,6 +80,29 @@ test('a commit whose answer is lost is repeated without the work, and a transact
   });
   await expect(late).rejects.toMatchObject({ code: 'UNKNOWN_OUTCOME' });
 });
+
+test.for(['insert', 'update', 'commitTransaction'])(
+  'transactions that lose their connections together at %s all commit once',
+  async (command) => {
+    const db = mongoDatabase(connect(command));
+    const rows = await db.db.createCollection('rows', { writeConcern: { w: 'majority' } });
+    const outbox = createOutbox({ db });
+    await outbox.status(db);
+    const loss = { failCommands: [command], appName: command, closeConnection: true };
+    await failPoint(
+      await set.primary(),
+      'failCommand',
+      { times: 6 },
+      { ...loss, blockConnection: true, blockTimeMS: 1_000 },
+    );
+    const place = async (session: ClientSession): Promise<void> => {
+      await rows.insertOne({}, { session });
+      await outbox.publish(session, { topic: 'placed', payload: 1 });
+    };
+    await Promise.all(Array.from({ length: 6 }, () => db.transaction(place)));
+    expect([await rows.countDocuments(), (await outbox.status(db)).pending]).toEqual([6, 6]);
+  },
+);
 
 test('transfers commit exactly once through lost answers, an election, and a primary whose last writes are rolled back', async () => {
   const db = connect('bank');
