@@ -16,8 +16,13 @@ interface Posting {
   amount: number;
 }
 
+const QUICK = { leaseMs: 4_000, timeoutMs: 4_000, pollMs: 200, onError: (): void => undefined };
+
 /** A transfer of an amount that five divides is refused after its debit. */
-export function openBank(database: MongoDatabase): {
+export function openBank(
+  database: MongoDatabase,
+  options: Partial<typeof QUICK> = QUICK,
+): {
   coordinator: Coordinator<ClientSession>;
   transfer: FunctionSaga<number>;
 } {
@@ -38,7 +43,6 @@ export function openBank(database: MongoDatabase): {
       await s.transaction('credit', { run: post(1), ...patient });
     },
   );
-  const options = { leaseMs: 4_000, timeoutMs: 4_000, pollMs: 200, onError: () => undefined };
   return { coordinator: createCoordinator({ db: database, definitions: [transfer], ...options }), transfer };
 }
 

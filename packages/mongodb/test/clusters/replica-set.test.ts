@@ -194,7 +194,7 @@ test("with default options, calls outlast an election that takes longer than Mon
   onTestFinished(() => connection.close());
   const Order = connection.model('Order', new mongoose.Schema({}));
   const db = mongoDatabase(connection);
-  const [outbox, { coordinator, transfer }] = [createOutbox({ db }), openBank(db)];
+  const [outbox, { coordinator, transfer }] = [createOutbox({ db }), openBank(db, {})];
   await using locks = createLocks(mongoLocks(db));
   await Promise.all([Order.init(), outbox.status(db), coordinator.list(), locks.using('key', () => 0)]);
   const killed = deferred();
