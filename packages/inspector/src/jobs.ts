@@ -47,6 +47,7 @@ export function jobPanel(jobs: JobAdmin): Panel {
           'next tick': timeOf(job.nextTickAt),
           'running since': timeOf(job.runningSince),
         },
+        attempts: job.thrown === undefined ? [] : [{ label: 'last failure', ...job.thrown }],
         timeline: runs.map(spanOf),
         actions: actionsOf(job).map((action) => ({ name: action })),
       };

@@ -56,8 +56,8 @@ async function stage(startMs = START) {
 }
 
 describe('scheduled jobs', () => {
-  it.each([1, 2, 3])(
-    'give every tick one record through crashes and fail-overs, seed %i',
+  it.each([1, 2, 3, 10, 19, 7_400_050])(
+    'give every tick one record through deployments, crashes and fail-overs, seed %i',
     async (seed) => {
       expect((await jobsTrial(seed))['succeeded']).toBeGreaterThan(0);
     },
@@ -163,8 +163,19 @@ describe('scheduled jobs', () => {
     const degraded = { status: 'degraded', lastError: { code: 'JOB_FAILED' } };
     expect(replicas.map((one) => one.health())).toMatchObject([degraded, degraded]);
     expect(await admin.runs('report')).toMatchObject([{ outcome: 'failed', durationMs: 10_000 }]);
-    await advance(MINUTE);
+    // Work that never ends keeps the job busy for an hour.
+    await advance(59 * MINUTE);
+    expect([ticks.length, (await admin.list())[0]?.state]).toEqual([1, 'running']);
+    await advance(2 * MINUTE);
     expect(replicas.map((one) => one.health().status)).toEqual(['working', 'working']);
+  });
+
+  it('skip ticks until a run that ignores its time limit has really ended', async () => {
+    const { replica, advance, minutes, runtime } = await stage();
+    const job = { timeoutMs: 10_000, run: () => sleep(runtime, 2.9 * MINUTE) };
+    for (const one of [replica(job), replica(job)]) await one.start();
+    await advance(8 * MINUTE);
+    expect(minutes()).toEqual([1, 4, 7]);
   });
 
   it('report a run that hangs, once', async () => {
@@ -332,6 +343,18 @@ describe('scheduled jobs', () => {
     await advance(18 * HOUR);
     await replica({ cron: '0 23 * * *' }).drain();
     expect(minutes()).toEqual([29 * 60]);
+  });
+
+  it.each([
+    ['all', [60, 120, 180, 190]],
+    ['latest', [180, 190]],
+  ] as const)('catch up by the schedule that held at the time, with missed: %s', async (missed, expected) => {
+    const { replica, advance, minutes } = await stage();
+    await replica({ cron: '0 * * * *', missed }).drain();
+    await advance(187 * MINUTE);
+    await replica({ everyMs: 5 * MINUTE, missed }).start();
+    await advance(4 * MINUTE);
+    expect(minutes()).toEqual(expected);
   });
 
   it('cost as many statements for a thousand idle jobs as for one', async () => {

@@ -67,7 +67,7 @@ export class JobLocks {
   async #run(job: Job, signal: AbortSignal, tick: Tick): Promise<void> {
     const lease = await this.#take(job, tick);
     using stop = linkSignals(signal, lease.signal);
-    // A job that ignores its signal must not keep the next tick out.
+    // A job that ignores its signal may never end. The scheduler decides how long the next run waits for it.
     const ignore = onAbort(signal, () => void lease[Symbol.asyncDispose]());
     const shares = new Set<Promise<unknown>>();
     this.#running.set(lease, shares);

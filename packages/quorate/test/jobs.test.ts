@@ -221,6 +221,7 @@ describe('the jobs of quorate', () => {
     expect((await panel.report?.())?.problems).toMatchObject([
       { id: 'billing', text: expect.stringMatching(/billing failed.*disk is full/) as string },
     ]);
+    expect((await panel.item?.('billing'))?.attempts?.[0]?.stack).toContain('jobs.test.ts');
     await panel.actions?.['run']?.run('billing');
     await q.drain();
     await q.advance(MINUTE);

@@ -41,6 +41,16 @@ export function calendarOf(at: string, { everyMs, cron, timeZone }: ScheduleOpti
   return intervalCalendar(integerOption(`${at}.everyMs`, everyMs, { min: 1_000 }));
 }
 
+/** The calendar that has this text; undefined if this release cannot read it. */
+export function calendarFromText(text: string): Calendar | undefined {
+  const [, everyMs, cron, timeZone] = /^every (\d+) ms$|^(.+) in (\S+)$/s.exec(text) ?? [];
+  try {
+    return calendarOf('', everyMs === undefined ? { cron, timeZone } : { everyMs: Number(everyMs) }, 0);
+  } catch {
+    return undefined;
+  }
+}
+
 /** Whether six fields have a `?` where only AWS's order, with the minutes first and the year last, has a day. */
 export function looksLikeAwsCron(expression: string): boolean {
   const fields = expression.trim().split(/\s+/);

@@ -69,6 +69,8 @@ export interface JobState {
   readonly version: 1;
   /** The calendar that gave `nextAt`. */
   schedule: string;
+  /** The schedules that follow it once its due ticks are dealt with; see `schedule-changes.ts`. */
+  changes?: { readonly schedule: string; readonly since: number }[];
   nextAt: number | null;
   /** The last tick that was dealt with, or the time at which the row was made. */
   doneUntil: number;
@@ -80,9 +82,11 @@ export interface JobState {
   /** The times before and between pauses whose ticks were still due when the next pause began, the earliest first. */
   owed?: { readonly after: number; readonly until: number }[];
   runs: OpenRun[];
+  /** An attempt that has failed by its time limit, and is still at work. It keeps the job busy. */
+  overrun?: { readonly owner: string; readonly busySince: number; readonly leaseUntil: number };
   last: JobRun | null;
   /** The last failure, until a run succeeds. */
-  failure: { readonly since: number; readonly error: string } | null;
+  failure: { readonly since: number; readonly error: string; readonly stack?: string | undefined } | null;
 }
 
 /** The options of a job that decide its changes. */
@@ -104,7 +108,12 @@ export type Outcome =
   | { readonly is: 'skipped' | 'crashed' | 'lost' | 'closed'; readonly reason: string }
   | { readonly is: 'postponed'; readonly reason: string; readonly delayMs: number }
   /** A delay of `Infinity` ends the run. */
-  | { readonly is: 'failed'; readonly reason: string; readonly delayMs?: number };
+  | {
+      readonly is: 'failed';
+      readonly reason: string;
+      readonly delayMs?: number;
+      readonly stack?: string | undefined;
+    };
 
 /** The locked row of a job. Changes go to `state` and `records`, which the store then writes. */
 export interface JobRow {
@@ -144,14 +153,16 @@ export function openRun({ state, now }: JobRow, id: string, tickAt: number, manu
   state.runs.push({ id, tickAt, manual, busySince: now, dueAt: now, ...counts, claim: null, waitsFor: null });
 }
 
-/**
- * Follows this process's calendar, if another one wrote the row. A tick that is due stays owed. The new calendar's ticks count
- * from `knownSince`, when this process first saw the job, so that a change invents no missed ticks.
- */
-export function adoptCalendar({ state, now }: JobRow, calendar: Calendar, knownSince: number): void {
-  if (state.schedule === calendar.text || (state.nextAt !== null && state.nextAt <= now)) return;
-  state.schedule = calendar.text;
-  state.nextAt = calendar.after(Math.max(state.doneUntil, knownSince));
+/** Ends an overrun whose lease is over or that is `owner`'s. Then notes that of `owner`, if its attempt from `since` still runs. */
+export function noteOverrun(
+  { state, now }: JobRow,
+  owner: string,
+  since: number | undefined,
+  leaseMs: number,
+): void {
+  if (state.overrun && (state.overrun.owner === owner || state.overrun.leaseUntil <= now))
+    delete state.overrun;
+  if (since !== undefined) state.overrun ??= { owner, busySince: since, leaseUntil: now + leaseMs };
 }
 
 /** Begins a pause. The ticks that are due already stay owed. */
@@ -171,7 +182,7 @@ function takeNext(row: JobRow, name: string, rules: JobRules): void {
   const { state, now } = row;
   const { calendar, missed } = rules;
   const pass = (last: number): void => {
-    Object.assign(state, { schedule: calendar.text, doneUntil: last, nextAt: calendar.after(last) });
+    Object.assign(state, { doneUntil: last, nextAt: calendar.after(last) });
   };
   const skip = (span: TickSpan, reason: string): void => {
     recordSkipped(row, span, reason);
@@ -183,12 +194,12 @@ function takeNext(row: JobRow, name: string, rules: JobRules): void {
   const { after: pausedUntil, until } = state.owed?.[0] ?? { after: state.pausedUntil, until: now };
   if (first <= pausedUntil) {
     skip(calendar.span(first, Math.min(now, pausedUntil)), 'paused');
-  } else if (rules.overlap === 'skip' && state.runs.length > 0) {
+  } else if (rules.overlap === 'skip' && (state.runs.length > 0 || state.overrun)) {
     skip(calendar.span(first, until), 'busy');
   } else if (missed !== 'all' && isDueAfterPause(row, calendar)) {
     skip(calendar.span(first, until), 'missed');
   } else if (missed !== 'all' && (calendar.after(first) ?? Infinity) <= until) {
-    skip(calendar.span(first, calendar.span(first, until).last - 1), 'missed');
+    skip(calendar.span(first, Math.max(first, calendar.span(first, until).last - 1)), 'missed');
   } else if (missed === 'none' && now - first > rules.graceMs) {
     skip({ first, last: first, count: 1 }, 'missed');
   } else {
@@ -204,15 +215,16 @@ function isDueAfterPause({ state, now }: JobRow, calendar: Calendar): boolean {
 }
 
 /** Whether the next tick can neither run nor be skipped until something else has happened. */
-function tickWaits({ paused, runs, nextAt }: JobState, { overlap }: JobRules): boolean {
+function tickWaits({ paused, runs, overrun, nextAt }: JobState, { overlap }: JobRules): boolean {
   if (paused) return true;
   if (overlap === 'allow') return runs.length >= MAX_OVERLAP;
-  return runs.length > 0 && (overlap === 'wait' || runs.every(({ busySince }) => (nextAt ?? 0) <= busySince));
+  const busy = [...runs, ...(overrun ? [overrun] : [])];
+  return busy.length > 0 && (overlap === 'wait' || busy.every(({ busySince }) => (nextAt ?? 0) <= busySince));
 }
 
 /** The runs that may start once they are due. */
-function startable({ paused, runs }: JobState, { overlap }: JobRules): OpenRun[] {
-  if (overlap !== 'allow' && runs.some(({ claim }) => claim !== null)) return [];
+function startable({ paused, runs, overrun }: JobState, { overlap }: JobRules): OpenRun[] {
+  if (overlap !== 'allow' && (overrun || runs.some(({ claim }) => claim !== null))) return [];
   return runs.filter(({ claim, manual }) => claim === null && (manual || !paused));
 }
 
@@ -248,8 +260,8 @@ export function endAttempt(row: JobRow, rules: JobRules, run: OpenRun, outcome: 
       reason,
     });
   };
-  const fail = (error: string): void => {
-    state.failure = { since: state.failure?.since ?? now, error };
+  const fail = (error: string, stack?: string): void => {
+    state.failure = { since: state.failure?.since ?? now, error, stack };
   };
   if (outcome.is === 'crashed' && run.claim !== null) (run.silent ??= []).push(run.claim.token);
   run.claim = null;
@@ -271,7 +283,7 @@ export function endAttempt(row: JobRow, rules: JobRules, run: OpenRun, outcome: 
       run.waitsFor = outcome.reason;
       return;
     case 'failed':
-      fail(outcome.reason);
+      fail(outcome.reason, outcome.stack);
       if (++run.failures >= rules.maxAttempts || outcome.delayMs === Infinity) end('failed', outcome.reason);
       else run.dueAt = now + Math.ceil(outcome.delayMs ?? Math.max(1, rules.delayMs(run.failures)));
       return;
@@ -307,6 +319,7 @@ export function planWake(state: JobState, rules: JobRules): void {
   const wakeAt = Math.min(
     tickWaits(state, rules) ? Infinity : (state.nextAt ?? Infinity),
     ...state.runs.map(({ claim }) => claim?.leaseUntil ?? Infinity),
+    state.overrun?.leaseUntil ?? Infinity,
     ...startable(state, rules).map(({ dueAt }) => dueAt),
   );
   state.wakeAt = wakeAt === Infinity ? null : wakeAt;
@@ -321,7 +334,7 @@ export interface Trouble {
 }
 
 /** The problem of a job, if it has one. A paused job owes no work. */
-export function troubleOf({ paused, runs, failure }: JobState, now: number): Trouble | undefined {
+export function troubleOf({ paused, runs, overrun, failure }: JobState, now: number): Trouble | undefined {
   for (const { claim, waitsFor, busySince } of runs) {
     if (claim !== null && claim.hangsAt <= now) {
       const text = `has been running since ${new Date(claim.startedAt).toISOString()}; give it a timeoutMs`;
@@ -332,7 +345,10 @@ export function troubleOf({ paused, runs, failure }: JobState, now: number): Tro
       return { code: 'JOB_HANGS', since, text: `cannot start: ${waitsFor}` };
   }
   if (failure === null || paused) return undefined;
-  return { code: 'JOB_FAILED', since: failure.since, text: `failed: ${failure.error}` };
+  const rest = overrun
+    ? '; it is still at work and holds up later runs, so let it end when its signal aborts'
+    : '';
+  return { code: 'JOB_FAILED', since: failure.since, text: `failed: ${failure.error}${rest}` };
 }
 
 /** Skipped ticks join the last record if it has the same reason, so that they do not push the runs out of the history. */

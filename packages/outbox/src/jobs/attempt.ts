@@ -9,7 +9,7 @@ import {
   type Runtime,
   withSpan,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, detached, holdLease, settleWithin } from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, detached, holdLease, settleWithin, stackTraceOf } from '@quorate/runtime/internal';
 import { OutboxError } from '../errors.js';
 import { NonRetryableError, RetryAfterError, SkipTickError } from '../retry-errors.js';
 import type { JobSettings, Tick } from './job-options.js';
@@ -36,8 +36,16 @@ export interface Claimed {
 
 const MAX_REASON_CHARACTERS = 1_000;
 
-/** Runs the job under its lease and its time limit, and reports what goes wrong. Never rejects. */
-export async function attempt(context: AttemptContext, job: JobSettings, claimed: Claimed): Promise<Outcome> {
+/**
+ * Runs the job under its lease and its time limit, and reports what goes wrong. Never rejects. At the time limit, `onTimeout` gets
+ * the work, which may go on.
+ */
+export async function attempt(
+  context: AttemptContext,
+  job: JobSettings,
+  claimed: Claimed,
+  onTimeout: (work: Promise<unknown>) => void,
+): Promise<Outcome> {
   const { runtime, store, report, leaseMs, cutOff } = context;
   const { tick, claim, sentAtMs } = claimed;
   const what = `the job ${JSON.stringify(job.name)}`;
@@ -91,6 +99,7 @@ export async function attempt(context: AttemptContext, job: JobSettings, claimed
     report(lease.signal.reason, `${what} was interrupted`);
     return { is: 'lost', reason: reasonOf(lease.signal.reason) };
   }
+  if (signal.aborted) onTimeout(work);
   const outcome = outcomeOf(thrown.error);
   if (outcome.is === 'failed') report(thrown.error, `${what} failed`);
   if (outcome.is === 'lost') report(thrown.error, `${what} was interrupted`);
@@ -101,9 +110,10 @@ function outcomeOf(error: unknown): Outcome {
   if (error instanceof SkipTickError) return { is: 'skipped', reason: reasonOf(error.reason) };
   const reason = reasonOf(error);
   if (errorCode(error) === 'JOB_INTERRUPTED') return { is: 'lost', reason };
-  if (error instanceof NonRetryableError) return { is: 'failed', reason, delayMs: Infinity };
-  if (!(error instanceof RetryAfterError)) return { is: 'failed', reason };
-  return { is: error.usesAttempt ? 'failed' : 'postponed', reason, delayMs: error.retryAfterMs };
+  const stack = stackTraceOf(error);
+  if (error instanceof NonRetryableError) return { is: 'failed', reason, stack, delayMs: Infinity };
+  if (!(error instanceof RetryAfterError)) return { is: 'failed', reason, stack };
+  return { is: error.usesAttempt ? 'failed' : 'postponed', reason, stack, delayMs: error.retryAfterMs };
 }
 
 /** An error as text that every database stores. */

@@ -26,6 +26,8 @@ export interface JobStatus {
   readonly lastRun: JobRun | null;
   /** Says that the job has failed, hangs, or is overdue because no process runs it. */
   readonly problem: string | null;
+  /** The last error that the job has thrown, with its stack trace, until a run succeeds. */
+  readonly thrown?: { readonly error: string; readonly stack: string };
 }
 
 /** Shows and steers the jobs of a database. A name without a job is refused with the code `UNKNOWN_JOB`. */
@@ -110,15 +112,18 @@ export function adminOf(
 
 function statusOf(name: string, state: JobState, now: number): JobStatus {
   const starts = state.runs.flatMap(({ claim }) => claim?.startedAt ?? []);
+  if (state.overrun && state.overrun.leaseUntil > now) starts.push(state.overrun.busySince);
+  const { error = '', stack } = state.failure ?? {};
   const activity = starts.length > 0 ? 'running' : state.runs.length > 0 ? 'waiting' : 'idle';
   const isOverdue = !state.paused && state.wakeAt !== null && state.wakeAt + OVERDUE_MS < now;
   return {
     name,
-    schedule: state.schedule,
+    schedule: (state.changes?.at(-1) ?? state).schedule,
     state: state.paused ? 'paused' : activity,
     nextTickAt: state.nextAt,
     runningSince: starts.length > 0 ? Math.min(...starts) : null,
     lastRun: state.last,
+    ...(stack !== undefined && { thrown: { error, stack } }),
     problem: isOverdue
       ? 'is overdue: start a process that has this job, or remove the job'
       : (troubleOf(state, now)?.text ?? null),

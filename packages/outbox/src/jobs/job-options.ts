@@ -67,7 +67,8 @@ export interface JobOptions {
    */
   readonly backoff?: BackoffOptions;
   /**
-   * How long an attempt may take before its signal aborts and it has failed, in milliseconds.
+   * How long an attempt may take before its signal aborts and it has failed, in milliseconds. If it goes on regardless,
+   * the job stays busy until it ends, for at most an hour.
    * @defaultValue no limit
    */
   readonly timeoutMs?: number;

@@ -41,7 +41,6 @@ import { attempt, type AttemptContext, type Claimed, reasonOf } from './attempt.
 import { adminOf, type JobAdmin } from './job-admin.js';
 import { type JobSettings, jobSettings } from './job-options.js';
 import {
-  adoptCalendar,
   cameBack,
   claimRun,
   isSuspect,
@@ -49,12 +48,14 @@ import {
   type JobRow,
   type JobState,
   newJob,
+  noteOverrun,
   type Outcome,
   planWake,
   takeTicks,
   type Trouble,
   troubleOf,
 } from '../core/job-state.js';
+import { followSchedule } from '../core/schedule-changes.js';
 import { SqlJobStore } from './sql-job-store.js';
 import type { Scheduler, SchedulerOptions } from './scheduler-contract.js';
 import { looksLikeAwsCron } from '../core/calendar.js';
@@ -85,6 +86,8 @@ interface Known {
   readonly owed: Map<string, Outcome>;
   wakeAt: number;
   trouble: Trouble | undefined;
+  /** The last attempt here that reached its time limit. It has `since` while it is still at work. */
+  overrun?: { readonly token: string; readonly until: number; since: number | undefined };
 }
 
 /** The pause before another visit to a job whose visit failed or whose run must wait, so that the other jobs come first. */
@@ -344,6 +347,9 @@ class JobScheduler {
     known.trouble =
       state === undefined ? { code: 'JOB_UNREADABLE', since: now, text } : troubleOf(state, now);
     known.wakeAt = known.owed.size > 0 ? 0 : (state?.wakeAt ?? Infinity);
+    if (state?.overrun === undefined || state.overrun.owner !== known.overrun?.token) return;
+    const renewAt = state.overrun.leaseUntil - (2 / 3) * this.#context.leaseMs;
+    known.wakeAt = Math.min(known.wakeAt, known.overrun.since === undefined ? 0 : Math.ceil(renewAt));
   }
 
   /** Brings a job's row up to date. If that claims a run, `ended` resolves when its attempt has ended. */
@@ -359,9 +365,15 @@ class JobScheduler {
     const visited = await store
       .change(job.name, (row) => {
         const interruptions = endAttempts(row, job, owed);
-        adoptCalendar(row, job.calendar, this.#surveys?.first ?? row.now);
+        const { overrun } = known;
+        // A scheduler that closes could not report the end.
+        if (overrun && (overrun.until <= row.now || this.#closed !== undefined)) overrun.since = undefined;
+        noteOverrun(row, overrun?.token ?? '', overrun?.since, leaseMs);
         const takesWork = this.#closed === undefined && stop?.aborted !== true;
-        if (takesWork) takeTicks(row, job.name, job);
+        if (takesWork)
+          followSchedule(row.state, job.calendar, this.#surveys?.first ?? row.now, (calendar) => {
+            takeTicks(row, job.name, { ...job, calendar });
+          });
         const other = this.#suspect?.known === known ? undefined : this.#suspect;
         const waits = row.now < (other?.aloneUntil ?? 0) && row.state.runs.some(isSuspect);
         const run = takesWork && !waits ? claimRun(row, job, token, leaseMs) : undefined;
@@ -396,17 +408,39 @@ class JobScheduler {
   async #attempt(known: Known, claimed: Claimed, cutOff: AbortSignal): Promise<void> {
     const outcome =
       this.#closed === undefined
-        ? await attempt({ ...this.#context, cutOff }, known.job, claimed)
+        ? await attempt(
+            { ...this.#context, cutOff },
+            known.job,
+            claimed,
+            (work) => void this.#overrun(known, claimed, work),
+          )
         : UNSTARTED;
     known.owed.set(claimed.claim.token, outcome);
     if (this.#suspect?.known === known) this.#suspect = undefined;
     if (this.#closed === undefined) this.#visitSoon(known);
     else await this.#writeOwed(known);
   }
+
+  /** Keeps a job busy while its work goes on after the time limit. Neither a drain nor a close waits for that. */
+  async #overrun(known: Known, { claim }: Claimed, work: Promise<unknown>): Promise<void> {
+    if (known.job.overlap === 'allow') return;
+    const overrun: Known['overrun'] = {
+      token: claim.token,
+      since: claim.startedAt,
+      until: this.#now() + OVERRUN_MS,
+    };
+    known.overrun = overrun;
+    await Promise.allSettled([work]);
+    overrun.since = undefined;
+    this.#visitSoon(known);
+  }
 }
 
 /** The longest time for which a suspect of a crash keeps other suspects waiting. */
 const ALONE_MS = 600_000;
+
+/** Work that has not ended this long after its time limit is taken never to end. */
+const OVERRUN_MS = 3_600_000;
 
 const UNSTARTED: Outcome = { is: 'unstarted' };
 
