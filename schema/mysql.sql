@@ -58,6 +58,11 @@ create table outbox_dedupe (
   due_at bigint,
   latest_at bigint,
   pinned tinyint not null default 0,
+  topic varbinary(255),
+  message_key varbinary(255),
+  key_hash bigint,
+  priority tinyint,
+  key outbox_dedupe_progress (state, pinned, topic),
   key outbox_dedupe_state (hash, state, seq),
   key outbox_dedupe_token (token, hash),
   primary key (seq)
@@ -131,6 +136,14 @@ create table outbox_message (
   key outbox_message_key (partition, priority, topic, key, seq),
   primary key (partition, priority, seq),
   unique key outbox_message_seq (seq)
+) engine = InnoDB;
+
+create table outbox_once (
+  hash varbinary(64) not null,
+  claim varbinary(64) not null,
+  until bigint not null,
+  key outbox_once_until (until),
+  primary key (hash)
 ) engine = InnoDB;
 
 create table outbox_partition (

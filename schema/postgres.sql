@@ -84,8 +84,14 @@ create table outbox_dedupe (
   due_at bigint,
   latest_at bigint,
   pinned smallint not null default 0,
+  topic text,
+  message_key text,
+  key_hash bigint,
+  priority smallint,
   constraint outbox_dedupe_pkey PRIMARY KEY (seq)
 );
+CREATE INDEX outbox_dedupe_fetched ON outbox_dedupe USING btree (seq) WHERE state = 1 AND message_key <> id;
+CREATE INDEX outbox_dedupe_pinned ON outbox_dedupe USING btree (topic, seq) WHERE state = 0 AND pinned = 1;
 CREATE INDEX outbox_dedupe_state ON outbox_dedupe USING btree (hash, state, seq);
 CREATE INDEX outbox_dedupe_token ON outbox_dedupe USING btree (token, hash);
 
@@ -152,6 +158,14 @@ create table outbox_message (
   constraint outbox_message_pkey PRIMARY KEY (partition, priority, seq)
 ) with (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=20000);
 CREATE INDEX outbox_message_key ON outbox_message USING btree ((partition * 3 + priority), (("left"(topic, 255) || chr(1)) || "left"(key, 255)) COLLATE "C", seq);
+
+create table outbox_once (
+  hash text not null,
+  claim text not null,
+  until bigint not null,
+  constraint outbox_once_pkey PRIMARY KEY (hash)
+);
+CREATE INDEX outbox_once_until ON outbox_once USING btree (until);
 
 create table outbox_partition (
   partition integer not null,
@@ -951,6 +965,37 @@ begin
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
   return id;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_scan(wanted text, partitions integer[], priorities integer[], afters bigint[], depth integer)
+ RETURNS TABLE(place integer, seq double precision, key_hash integer, key text, blocked_ms double precision, parked_for text)
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET plan_cache_mode TO 'force_custom_plan'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+begin
+  return query
+  select w.place::integer - 1, m.seq::float8, m.key_hash, case when m.topic = wanted then m.key end, b.blocked_ms, b.parked_for
+  from unnest(partitions, priorities, afters) with ordinality as w (partition, priority, after, place)
+  cross join lateral (
+    select * from outbox_message as m
+    where m.partition = w.partition and m.priority = w.priority and m.seq > w.after
+    order by m.seq
+    limit depth
+  ) as m
+  left join lateral (
+    select least(date_part('epoch', b.until) - date_part('epoch', statement_timestamp()), 1e9) * 1000 as blocked_ms,
+      case when b.reason = 'waits for a limit' then b.limit_id end as parked_for
+    from outbox_key_block as b
+    where m.topic = wanted and b.partition = m.partition and b.topic = m.topic and b.key = m.key
+    offset 0
+  ) as b on true;
 end
 $function$;
 

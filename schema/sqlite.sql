@@ -51,7 +51,9 @@ CREATE TABLE outbox_dedupe (
   hash text not null,
   id text not null,
   state integer not null
-, token text not null default '', due_at bigint, latest_at bigint, pinned smallint not null default 0);
+, token text not null default '', due_at bigint, latest_at bigint, pinned smallint not null default 0, topic text, message_key text, key_hash bigint, priority smallint);
+CREATE INDEX outbox_dedupe_fetched on outbox_dedupe (seq) where state = 1 and message_key <> id;
+CREATE INDEX outbox_dedupe_pinned on outbox_dedupe (topic, seq) where state = 0 and pinned = 1;
 CREATE INDEX outbox_dedupe_state on outbox_dedupe (hash, state, seq);
 CREATE INDEX outbox_dedupe_token on outbox_dedupe (token, hash);
 
@@ -109,6 +111,9 @@ CREATE TABLE outbox_message (
 );
 CREATE INDEX outbox_message_key on outbox_message (partition, priority, topic, key, seq);
 CREATE INDEX outbox_message_turn on outbox_message (partition, priority, seq);
+
+CREATE TABLE outbox_once (hash text primary key, claim text not null, until bigint not null);
+CREATE INDEX outbox_once_until on outbox_once (until);
 
 CREATE TABLE outbox_partition (
   partition integer primary key,

@@ -44,10 +44,11 @@ export {
   MAX_REASON_CHARACTERS,
   type PageRequest,
   type Settlement,
+  type Signs,
   sortVerdicts,
 } from './store-contracts/relay-store.js';
-export type { ChangeFeed, ParkedKeyStore, RelayStores } from './store-contracts/relay-stores.js';
-export type { DedupeRow, DedupeStore } from './store-contracts/dedupe-store.js';
+export type { ChangeFeed, KeyHead, ParkedKeyStore, RelayStores } from './store-contracts/relay-stores.js';
+export type { DedupeRow, DedupeStore, QueuedKey } from './store-contracts/dedupe-store.js';
 export { throwUnreadFailure, watchOutcomes } from './messages/unread-failures.js';
 export { hashKey } from './messages/message.js';
 export { type MessageTable, messageTable } from './publish/message-table.js';

@@ -180,6 +180,11 @@ renewed as (
 ),
 unblocked as (
   delete from outbox_key_block where partition = any ($3::integer[]) and until <= statement_timestamp()
+    -- A plan from when the table was small reads all of it, so the index is asked first.
+    and (select min(partition) from outbox_key_block) is not null
+    and statement_timestamp() >= (
+      select min((select min(b.until) from outbox_key_block as b where b.partition = held)) from unnest($3::integer[]) as held
+    )
 )
 select json_build_object(
   'history', {history},
@@ -189,6 +194,11 @@ select json_build_object(
   ) - (select count(*) from renewed),
   'crashed', (select count(*) from outbox_relay where owner <> $1 and lease_until <= clock_timestamp()),
   'paused', (select coalesce(json_agg(topic), '[]') from outbox_paused_topic),
+  'signs', json_build_object(
+    'blocks', (select min(partition) from outbox_key_block) is not null,
+    'dedupeKeys', (select max(seq) from outbox_dedupe) is not null,
+    'expiredIds', ((select min(until) from outbox_once) <= date_part('epoch', statement_timestamp()) * 1000) is true
+  ),
   'partitions', (select count(*) from outbox_partition),
   'relays', (
     select coalesce(json_agg(json_build_object('owner', owner, 'topics', topics)), '[]')
@@ -278,6 +288,28 @@ insert into outbox_published (priority, id, topic, \`key\`, payload, headers, cr
 select priority, id, topic, \`key\`, payload, headers, created_at, {now}
 from {rows}
 order by seq`,
+  'key-heads.plain': `-- Some messages, with the blocks of their keys.
+select m.\`partition\`, m.priority, m.seq, m.key_hash, m.id, m.topic, m.\`key\`, m.headers, m.attempts, m.created_at, m.payload,
+  b.until - {now} as blocked_ms, case when b.reason = 'waits for a limit' then b.limit_id end as parked_for
+from ({messages}) as m
+left join outbox_key_block as b on b.\`partition\` = m.\`partition\` and b.topic = m.topic and b.\`key\` = m.\`key\``,
+  'key-heads.postgres': `-- Parameters: the topic, the queues, a key for each, the most rows of a key. Reads their first messages, with their blocks.
+select m.partition, m.priority, m.seq::float8 as seq, m.key_hash, m.id, m.topic, m.key, m.payload::text as payload,
+  m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as created_at,
+  least(date_part('epoch', b.until) - date_part('epoch', statement_timestamp()), b.most) * 1000 as blocked_ms,
+  case when b.reason = 'waits for a limit' then b.limit_id end as parked_for
+from unnest($2::integer[], $3::text[]) as w (queue, key)
+cross join lateral (
+  select * from outbox_message as m
+  where m.partition * 3 + m.priority = w.queue
+    and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C" = left($1::text, 255) || chr(1) || left(w.key, 255)
+  order by m.seq
+  limit $4::integer
+) as m
+left join lateral (
+  -- Not every client reads an infinite number.
+  select *, 1e9::float8 as most from outbox_key_block as b where b.partition = m.partition and b.topic = m.topic and b.key = m.key offset 0
+) as b on true`,
   'list-dead.plain': `-- Parameters: topic twice, then those of the place after which to begin.
 select \`partition\`, seq, id, topic, \`key\`, payload, headers, attempts, reason, created_at, died_at
 from outbox_dead
@@ -1142,14 +1174,57 @@ begin
 end
 $$`,
   'outbox-15.mysql': `-- The statements for the other dialects explain the columns.
+create table if not exists outbox_once (
+  hash varbinary(64) primary key,
+  claim varbinary(64) not null,
+  until bigint not null,
+  key outbox_once_until (until)
+) engine = InnoDB;
+
 alter table outbox_dedupe
   add column token varbinary(64) not null default '',
   add column due_at bigint,
   add column latest_at bigint,
   add column pinned tinyint not null default 0,
+  add column topic varbinary(255),
+  add column message_key varbinary(255),
+  add column key_hash bigint,
+  add column priority tinyint,
+  add key outbox_dedupe_progress (state, pinned, topic),
   add key outbox_dedupe_state (hash, state, seq),
   add key outbox_dedupe_token (token, hash),
   drop key outbox_dedupe_hash`,
+  'outbox-15.postgres': `-- Reads up to \`depth\` rows of each queue behind a number, with the blocks of their keys. \`place\` counts the queues from 0, and
+-- \`key\` is null in the rows of other topics. See outbox_fetch for the settings.
+create function outbox_scan(wanted text, partitions integer[], priorities integer[], afters bigint[], depth integer)
+returns table (place integer, seq float8, key_hash integer, key text, blocked_ms float8, parked_for text)
+language plpgsql stable
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set plan_cache_mode = force_custom_plan
+set jit = off
+as $$
+#variable_conflict use_column
+begin
+  return query
+  select w.place::integer - 1, m.seq::float8, m.key_hash, case when m.topic = wanted then m.key end, b.blocked_ms, b.parked_for
+  from unnest(partitions, priorities, afters) with ordinality as w (partition, priority, after, place)
+  cross join lateral (
+    select * from outbox_message as m
+    where m.partition = w.partition and m.priority = w.priority and m.seq > w.after
+    order by m.seq
+    limit depth
+  ) as m
+  left join lateral (
+    select least(date_part('epoch', b.until) - date_part('epoch', statement_timestamp()), 1e9) * 1000 as blocked_ms,
+      case when b.reason = 'waits for a limit' then b.limit_id end as parked_for
+    from outbox_key_block as b
+    where m.topic = wanted and b.partition = m.partition and b.topic = m.topic and b.key = m.key
+    offset 0
+  ) as b on true;
+end
+$$`,
   'outbox-15': `-- Identifies the message, also among others with its id. Empty in the rows of earlier releases.
 alter table outbox_dedupe add column token text not null default '';
 -- When the message is due, and the end of its debounce: milliseconds since the Unix epoch.
@@ -1157,9 +1232,20 @@ alter table outbox_dedupe add column due_at bigint;
 alter table outbox_dedupe add column latest_at bigint;
 -- 1 if it stands in for a message whose turn has come.
 alter table outbox_dedupe add column pinned smallint not null default 0;
+-- Where the message waits. The hash of its key is unsigned.
+alter table outbox_dedupe add column topic text;
+alter table outbox_dedupe add column message_key text;
+alter table outbox_dedupe add column key_hash bigint;
+alter table outbox_dedupe add column priority smallint;
+create index outbox_dedupe_pinned on outbox_dedupe (topic, seq) where state = 0 and pinned = 1;
+create index outbox_dedupe_fetched on outbox_dedupe (seq) where state = 1 and message_key <> id;
 create index outbox_dedupe_state on outbox_dedupe (hash, state, seq);
 create index outbox_dedupe_token on outbox_dedupe (token, hash);
-drop index outbox_dedupe_hash`,
+drop index outbox_dedupe_hash;
+
+-- The ids of messages with \`onceForMs\`: a hash of topic and id, the call that has claimed it, and the end of that claim.
+create table outbox_once (hash text primary key, claim text not null, until bigint not null);
+create index outbox_once_until on outbox_once (until)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.
@@ -1996,6 +2082,29 @@ update outbox_partition as p
 set owner = null, lease_until = '-infinity'
 from unnest($2::integer[], $3::bigint[]) as held (partition, fence)
 where p.partition = held.partition and p.fence = held.fence and p.owner = $1`,
+  'replaced-blockers': `-- Finds failed messages that block their key while a replacement with that key waits. The reason tells whose block it is.
+select d.seq, d.id, d.token, b.\`partition\`, b.topic, b.\`key\`, b.reason, case when b.until = {never} then 1 else 0 end as dead
+from outbox_dedupe as d {by_progress}
+{join} outbox_key_block as b
+where d.state = 1 and d.message_key <> d.id
+  and b.\`partition\` = d.key_hash % (select partitions from outbox_settings) and b.topic = d.topic and b.\`key\` = d.message_key
+  and b.\`partition\` in ({partitions})
+  and (
+    select 1 from outbox_dedupe as n {by_state}
+    where n.hash = d.hash and n.state = 0 and n.seq > d.seq and n.message_key = d.message_key limit 1
+  ) is not null
+  and b.reason = case
+    when b.until = {never} then (
+      select x.reason from outbox_dead as x where x.id = d.id and x.topic = b.topic and x.\`key\` = b.\`key\` order by x.seq desc limit 1
+    )
+    else (select case when m.id = d.id then m.last_error end from outbox_message as m {of_key} order by m.seq limit 1)
+  end
+limit 100`,
+  'scan.plain': `-- Parameter: the topic. See outbox_scan in outbox-15.postgres.sql.
+select m.place, m.seq, m.key_hash, case when m.topic = ? then m.\`key\` end as \`key\`,
+  b.until - {now} as blocked_ms, case when b.reason = 'waits for a limit' then b.limit_id end as parked_for
+from ({messages}) as m
+left join outbox_key_block as b on b.\`partition\` = m.\`partition\` and b.topic = m.topic and b.\`key\` = m.\`key\``,
   'schedule.postgres': `-- Parameters: one array per column; whether it notifies.
 -- These messages are in order with nothing else before they are due, so no lock is taken.
 insert into outbox_scheduled (partition, key_hash, id, topic, key, payload, headers, priority, deliver_at)

@@ -4,6 +4,7 @@ import {
   listDead,
   NonRetryableError,
   type OutgoingMessage,
+  redrive,
   type RelayOptions,
   RetryAfterError,
   topicAdmin,
@@ -101,6 +102,66 @@ describe('limits of a topic', () => {
     expect(await status()).toMatchObject({ pending: 992, blockedKeys: 0 });
     expect(relay.health().status).toBe('working');
   }, 120_000);
+
+  it('let tenants take turns while the total binds, high priorities first', async () => {
+    const { runtime, start, publish, calls, note } = await stage();
+    const handle = (message: Received) => (note(message), sleep(runtime, 100));
+    await start({ mail: { handle, concurrency: [4, { limit: 2, key: tenant }] } });
+    await publish(many(400, 'mail').map((message, n) => ({ ...message, payload: { tenant: n % 10 } })));
+    await runtime.advance(1_000);
+    const urgent = { topic: 'mail', payload: { tenant: 'urgent' }, priority: 'high' } as const;
+    await publish([...many(3, 'mail', { tenant: 'small' }), urgent]);
+    calls.length = 0;
+    await runtime.advance(1_200);
+    const places = (name: string) => calls.flatMap((call, at) => (tenant(call) === name ? at : []));
+    expect(places('urgent')[0]).toBeLessThan(8);
+    expect(places('small')[2]).toBeLessThan(3 * 11 + 8);
+  });
+
+  it('cost as much while 1,000 messages wait as while 100 do', async () => {
+    const costOf = async (count: number) => {
+      const { runtime, start, publish, note, statements } = await stage();
+      await publish(many(count, 'mail', { tenant: 'big' }));
+      await start({ mail: { handle: note, rateLimit: { limit: 1, perMs: 3_600_000, key: tenant } } });
+      await runtime.advance(40_000);
+      statements.length = 0;
+      await runtime.advance(40_000);
+      expect(statements.filter((text) => text.includes('insert into outbox_key_block'))).toEqual([]);
+      return statements.length;
+    };
+    expect(await costOf(1_000)).toBeLessThan((await costOf(100)) + 5);
+  });
+
+  it('find retries, late commits and redriven messages among a crowd of parked keys', async () => {
+    const { runtime, start, publish, calls, note, sqlite, db } = await stage();
+    const failures = new Map<string, Error>([
+      ['retried', new RetryAfterError(9_000)],
+      ['redriven', new NonRetryableError('no')],
+    ]);
+    const handle = (message: Received) => {
+      const failure = failures.get(tenant(message));
+      failures.delete(tenant(message));
+      if (failure) throw failure;
+      if (tenant(message) !== 'big') note(message);
+    };
+    await publish(many(100, 'mail', { tenant: 'big' }));
+    await start({ mail: { handle, rateLimit: { limit: 2, perMs: 3_600_000, key: tenant } } });
+    await runtime.advance(10_000);
+    await publish(
+      ['late', 'retried', 'redriven'].map((id) => ({ topic: 'mail', id, payload: { tenant: id } })),
+    );
+    sqlite.exec(
+      `create table late as select * from outbox_message where id = 'late'; delete from outbox_message where id = 'late'`,
+    );
+    await publish(many(30, 'mail', { tenant: 'big' }));
+    await runtime.advance(2_000);
+    sqlite.exec('insert into outbox_message select * from late');
+    await runtime.advance(8_000);
+    expect(calls.map(tenant)).toEqual(['late', 'retried']);
+    await redrive(db, ['redriven']);
+    await runtime.advance(30_000);
+    expect(calls.map(tenant)).toEqual(['late', 'retried', 'redriven']);
+  });
 
   it('let messages go that waited for a limit which the next deployment has removed', async () => {
     const { runtime, start, publish, calls, note } = await stage();

@@ -69,4 +69,28 @@ const replacedLetters = (kind: Database): Store<null> => ({
   },
 });
 
-export const topicStores: Store[] = [...DATABASES.map(topics), ...DATABASES.map(replacedLetters)];
+const once = (id: string, payload: string) => ({ topic: 'mail', id, payload, onceForMs: 100 * YEAR_MS });
+
+const onceIds = (kind: Database): Store<null> => ({
+  name: `once-ids-${kind}`,
+  since: 5,
+  serverTimes: true,
+  goldenOnly: kind !== 'sqlite',
+  async write(site) {
+    const { publish } = await openEvents(site, kind);
+    await publish([once('a', 'first')]);
+    return null;
+  },
+  async read(site) {
+    const { kit, db, publish } = await openEvents(site, kind);
+    const seen: unknown[] = [];
+    await publish([once('a', 'second'), once('b', 'other')]);
+    await using relay = kit.createRelay({ db, publish: { mail: ({ payload }) => seen.push(payload) } });
+    await relay.drain();
+    assert.deepEqual(seen.sort(), ['first', 'other']);
+  },
+});
+
+export const topicStores: Store[] = [topics, replacedLetters, onceIds].flatMap((store) =>
+  DATABASES.map(store),
+);

@@ -16,7 +16,7 @@ import type { CollectionSet } from '../collections.js';
 import type { KeptValue } from './kept-values.js';
 
 export const OUTBOX = 'quorate_outbox';
-/** The leases of the relays, their notes on crashes, and the names of retained inboxes. */
+/** The leases of the relays, their notes on crashes, the names of retained inboxes, and the ids of `onceForMs`. */
 export const OUTBOX_STATE = 'quorate_outbox_state';
 export const INBOX = 'quorate_inbox';
 export const JOBS = 'quorate_job';
@@ -88,11 +88,13 @@ export const BY = {
   dead: 'dead',
   deadId: 'dead_id',
   dedupe: 'dedupe',
+  dedupeState: 'dedupe_state',
+  dedupeToken: 'dedupe_token',
   published: 'published',
   publishedAt: 'published_at',
 } as const;
 
-const having = (field: keyof MessageDocument): { partialFilterExpression: object } => ({
+const having = (field: keyof MessageDocument | 'onceUntil'): { partialFilterExpression: object } => ({
   partialFilterExpression: { [field]: EXISTS },
 });
 
@@ -119,11 +121,16 @@ export const OUTBOX_SET: CollectionSet = {
         { name: BY.dead, key: { partition: 1, deadSeq: 1, id: 1 }, ...having('diedAt') },
         { name: BY.deadId, key: { id: 1 }, ...having('diedAt') },
         { name: BY.dedupe, key: { dedupe: 1 }, ...having('dedupe') },
+        { name: BY.dedupeState, key: { dedupe: 1, dedupeState: 1, dedupeSeq: 1 }, ...having('dedupe') },
+        { name: BY.dedupeToken, key: { dedupePinned: 1, dedupeToken: 1, dedupe: 1 }, ...having('dedupe') },
         { name: BY.published, key: { seq: 1, _id: 1 }, ...having('publishedAt') },
         { name: BY.publishedAt, key: { publishedAt: 1 }, ...having('publishedAt') },
       ],
     },
-    { name: OUTBOX_STATE },
+    {
+      name: OUTBOX_STATE,
+      indexes: [{ name: 'once', key: { onceUntil: 1 }, expireAfterSeconds: 0, ...having('onceUntil') }],
+    },
     { name: JOBS },
   ],
 };

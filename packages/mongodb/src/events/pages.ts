@@ -16,6 +16,7 @@ import {
   KeyWalk,
   type Leases,
   type PageRequest,
+  type Signs,
   type Stretch,
 } from '@quorate/outbox/internal';
 import type { ClientSession, Document, Sort } from 'mongodb';
@@ -47,11 +48,13 @@ const HEAD = { partition: 1, id: 1, topic: 1, key: 1, keyHash: 1 };
 /** With a list of ranks, the server would sort the whole backlog instead of merging the partitions. */
 const ANY_RANK = { rank: { $gte: 0 } };
 /** The collection's own read concern would take the place of the session's. */
-const SNAPSHOT = { readConcern: { level: 'snapshot' } } as const;
+export const SNAPSHOT = { readConcern: { level: 'snapshot' } } as const;
 const WHAT = 'reading messages';
 
 /** The pages of one relay. The server merges the partitions, so a queue is one priority of all of them. */
 export class Pages {
+  /** Set when a page meets a parked key, or a block by a message with a dedupe key. */
+  readonly signs: Signs = {};
   readonly #statements: Statements;
   readonly #walk = new KeyWalk<Head>(({ priority }, after, rows, request) => {
     const filter = { rank: 1 - priority, until: null, line: { $gt: placeOf(after) } };
@@ -141,13 +144,17 @@ export class Pages {
     const filter = { partition: inPartitionsOf(heads), line: { $in: lines }, ...blocking };
     const options = {
       ...SNAPSHOT,
-      projection: { _id: 0, line: 1 },
+      projection: { _id: 0, line: 1, limitId: 1, dedupe: 1 },
       hint: BY.block,
       batchSize: lines.length + 1,
     };
     const blocks = await this.#statements.run(WHAT, (o) =>
       this.#statements.messages.find(filter, { ...o, ...options, session }).toArray(),
     );
+    this.signs.dedupeKeys ||= blocks.some(
+      ({ limitId, dedupe }) => limitId === undefined && dedupe !== undefined,
+    );
+    this.signs.blocks ||= this.signs.dedupeKeys || blocks.some(({ limitId }) => limitId !== undefined);
     return new Set(blocks.map(({ line }) => line));
   }
 

@@ -12,7 +12,7 @@ import type { AnyBulkWriteOperation, Document } from 'mongodb';
 import type { Handle } from '../handle.js';
 import { OpenTransaction, type Transaction } from '../open-transaction.js';
 import { type KeptValue, keptValuesOf, withKeptValues } from './kept-values.js';
-import { BY, byPartition, lineOf, OUTBOX, OUTBOX_SET, partitionOf } from './layout.js';
+import { BY, byPartition, lineOf, OUTBOX, OUTBOX_SET, OUTBOX_STATE, partitionOf } from './layout.js';
 
 /** A message, a lock or a counter. */
 interface Entry {
@@ -25,6 +25,7 @@ interface Entry {
 const LOCKS = 2 ** 20;
 /** Leaves room for the kept values in a document of 16 MB. */
 const MAX_BYTES = 4 * 2 ** 20;
+const ONCE = 'once ';
 const TICK = { $type: 'timestamp' } as const;
 
 /** The store of publishers. */
@@ -52,7 +53,7 @@ export function publishStore(handle: Handle): PublishStore<Transaction> {
     },
     async debounceEnd(session, dedupe) {
       const query = {
-        hint: BY.dedupe,
+        hint: BY.dedupeState,
         sort: { dedupeSeq: -1 },
         projection: { latestAt: 1, dedupePinned: 1 },
       } as const;
@@ -65,6 +66,22 @@ export function publishStore(handle: Handle): PublishStore<Transaction> {
       return newest?.['latestAt'] === undefined || newest['dedupePinned'] === true
         ? undefined
         : Number(newest['latestAt']);
+    },
+    async claimIds(session, ids, claim) {
+      const what = 'claiming the ids of messages';
+      const isTaken = { $gt: ['$onceUntil', '$$NOW'] };
+      const claims = handle.collection<{ _id: string; claim: string }>(OUTBOX_STATE);
+      const writes = ids.map(({ hash, forMs }) => {
+        const $set = {
+          claim: { $cond: [isTaken, '$claim', { $literal: claim }] },
+          onceUntil: { $cond: [isTaken, '$onceUntil', { $add: ['$$NOW', forMs] }] },
+        };
+        return { updateOne: { filter: { _id: ONCE + hash }, update: [{ $set }], upsert: true } };
+      });
+      await handle.runIn(OUTBOX_SET, what, (o) => claims.bulkWrite(writes, o), { session });
+      const ours = { _id: { $in: ids.map(({ hash }) => ONCE + hash) }, claim };
+      const found = await handle.runIn(OUTBOX_SET, what, (o) => claims.find(ours, o).toArray(), { session });
+      return found.map(({ _id }) => _id.slice(ONCE.length));
     },
     async insert(session, rows, inCommitOrder) {
       const locked = inCommitOrder

@@ -39,12 +39,13 @@ const PRUNED_AT_ONCE = 1_000;
 export function relayStores<T extends object>(handle: Handle, options: Options): RelayStores<T> {
   const statements = new Statements(handle, options);
   const leases = new LeaseDocument(statements);
+  const pages = new Pages(statements);
   return {
-    messages: messageStore(statements, leases, options),
+    messages: messageStore(statements, leases, pages, options),
     claims: claimStore(leases, options),
     keyLeases: keyLeases(statements, leases, options),
     parkedKeys: parkedKeys(statements),
-    dedupe: dedupeNotes(statements),
+    dedupe: dedupeNotes(statements, pages.signs),
     limits: limitStore(handle, options),
     crashNotes: crashNotes(statements),
     pausedTopics: leases,
@@ -73,10 +74,11 @@ export function relayStores<T extends object>(handle: Handle, options: Options):
 function messageStore<T extends object>(
   statements: Statements,
   leases: LeaseDocument,
+  pages: Pages,
   { owner, leaseMs, topics, keepPublishedMs, timeoutMs, signal: abandon }: Options,
 ): RelayStores<T>['messages'] {
-  const pages = new Pages(statements);
   return {
+    signs: pages.signs,
     async check() {
       const { handle } = statements;
       for (const set of [OUTBOX_SET, LIMIT_SET])

@@ -344,6 +344,23 @@ describe('a relay', () => {
     expect(seen).toEqual(new Set([36, 37, 38, 39]));
   });
 
+  it('passes over the pending messages of a dedupe key once, not for each page', async () => {
+    await publish(...numbers(300).map((payload) => ({ topic: 't', key: 'k', dedupeKey: 'busy', payload })));
+    const seen: unknown[] = [];
+    await world.db.createCollection('system.profile', { capped: true, size: 2 ** 26 });
+    await world.db.command({ profile: 2 });
+    await relayOf({ t: ({ payload }) => void seen.push(payload) }, { batchSize: 10 }).drain();
+    await world.db.command({ profile: 0 });
+    const profile = world.db.collection<{ keysExamined: number }>('system.profile');
+    const examined = (await profile.find({ planSummary: /dedupe/ }).toArray()).reduce(
+      (sum, one) => sum + one.keysExamined,
+      0,
+    );
+    await profile.drop();
+    expect(seen).toEqual([299]);
+    expect(examined).toSatisfy((keys: number) => keys >= 300 && keys < 5 * 300);
+  });
+
   it('loses, repeats and reorders nothing in a random history', async () => {
     expect((await eventsTrial(1, { db: world.db, steps: 9 }))['committed']).toBeGreaterThan(0);
   }, 180_000);

@@ -41,6 +41,11 @@ function narrowIntegers(row: Record<string, unknown>): void {
   for (const column in row) if (typeof row[column] === 'bigint') row[column] = toSafeInteger(row[column]);
 }
 
+/** A statement with MySQL's quotes around reserved names, which PostgreSQL neither takes nor needs. */
+export function quotedFor({ dialect }: { readonly dialect: Dialect }, text: string): string {
+  return dialect === 'postgres' ? text.replaceAll('`', '') : text;
+}
+
 /** Whole numbers as the text of an `in (...)`: a parameter holds one value. Run such a statement `unprepared`. */
 export function listOf(numbers: readonly number[]): string {
   return numbers.length === 0 ? 'null' : numbers.map((number) => String(Math.trunc(number))).join(', ');

@@ -149,8 +149,12 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
       },
       {
         id: 15,
-        name: 'busy dedupe keys',
-        sql: { postgres: sql['outbox-15'], mysql: sql['outbox-15.mysql'], sqlite: sql['outbox-15'] },
+        name: 'busy dedupe keys, outbox_once, outbox_scan',
+        sql: {
+          postgres: `${sql['outbox-15']};\n${sql['outbox-15.postgres']}`,
+          mysql: sql['outbox-15.mysql'],
+          sqlite: sql['outbox-15'],
+        },
       },
     ],
   };

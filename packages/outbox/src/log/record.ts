@@ -31,11 +31,17 @@ export async function emitMessages(
 }
 
 /** Refuses a message that asks for another order than that of the commits. */
-export function checkLoggable({ priority, deliverAt, dedupeKey }: MessageRow, at: string): void {
+export function checkLoggable({ priority, deliverAt, dedupeKey, onceForMs }: MessageRow, at: string): void {
   const expected = 'left out with `slot`; only an outbox with tables can reorder messages';
   if (priority !== 0) throw new InvalidOptionError(`${at}.priority`, priority > 0 ? 'high' : 'low', expected);
   if (deliverAt !== undefined) throw new InvalidOptionError(`${at}.deliverAt`, deliverAt, expected);
   if (dedupeKey !== undefined) throw new InvalidOptionError(`${at}.dedupeKey`, dedupeKey, expected);
+  if (onceForMs !== undefined)
+    throw new InvalidOptionError(
+      `${at}.onceForMs`,
+      onceForMs,
+      'left out with `slot`, because it needs a table',
+    );
 }
 
 function encodeRecord({ id, topic, key, headers, payload }: MessageRow): string {

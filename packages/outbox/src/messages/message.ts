@@ -56,7 +56,7 @@ export type OutgoingMessage<T extends object = Topics> = {
     readonly dedupeKey?: string | undefined;
     /**
      * The longest wait of a debounce, in milliseconds. However often the message is replaced, its replacement is due this long
-     * after the first one was published. It needs `dedupeKey` and `deliverAt`.
+     * after the first one was published. It needs `dedupeKey`, and `deliverAt` or `delayMs`.
      * @defaultValue no limit
      */
     readonly maxDelayMs?: number | undefined;
@@ -65,6 +65,12 @@ export type OutgoingMessage<T extends object = Topics> = {
      * @defaultValue a UUID of version 7
      */
     readonly id?: string | undefined;
+    /**
+     * Adds the message only once. For this many milliseconds, `publish` skips further messages with this topic, this `id` and
+     * this option, even after the first one was handled. It needs `id`.
+     * @defaultValue every message is added
+     */
+    readonly onceForMs?: number | undefined;
   };
 }[keyof T & string];
 
@@ -118,6 +124,7 @@ export interface MessageRow {
   readonly dedupeKey?: string | undefined;
   /** The end of its debounce, in milliseconds since the Unix epoch. */
   readonly latestAt?: number | undefined;
+  readonly onceForMs?: number | undefined;
 }
 
 /** The header that carries a message's dedupe key. */
@@ -169,17 +176,28 @@ export function toRow(
     deliverAt: dueTimeOf(message, at, runtime),
     dedupeKey,
     latestAt: endOfDebounce(message, at, runtime),
+    onceForMs: onceOption(message, at),
   };
 }
 
+function onceOption({ onceForMs, id }: OutgoingMessage, at: string): number | undefined {
+  if (onceForMs === undefined) return undefined;
+  if (id === undefined) throw new InvalidOptionError(`${at}.onceForMs`, onceForMs, 'used with an id');
+  return integerOption(`${at}.onceForMs`, onceForMs, { min: 1, max: LAST_TIME });
+}
+
 function endOfDebounce(
-  { maxDelayMs, dedupeKey, deliverAt }: OutgoingMessage,
+  { maxDelayMs, dedupeKey, deliverAt, delayMs }: OutgoingMessage,
   at: string,
   runtime: Pick<Runtime, 'now'>,
 ): number | undefined {
   if (maxDelayMs === undefined) return undefined;
-  if (dedupeKey === undefined || deliverAt === undefined)
-    throw new InvalidOptionError(`${at}.maxDelayMs`, maxDelayMs, 'used with dedupeKey and deliverAt');
+  if (dedupeKey === undefined || (deliverAt ?? delayMs) === undefined)
+    throw new InvalidOptionError(
+      `${at}.maxDelayMs`,
+      maxDelayMs,
+      'used with dedupeKey, and with deliverAt or delayMs',
+    );
   return Math.min(
     LAST_TIME,
     Math.ceil(runtime.now()) + integerOption(`${at}.maxDelayMs`, maxDelayMs, { min: 1 }),

@@ -10,17 +10,17 @@ import { OutboxNotMigratedError } from '../errors.js';
 /** The values of `outbox_dedupe.state`. */
 export const DedupeState = { waiting: 0, fetched: 1, replaced: 2 } as const;
 
-/** Identifies a dedupe key within its topic. */
-function dedupeHash(topic: string, dedupeKey: string): string {
-  return createHash('sha256').update(`${topic}\u0000${dedupeKey}`).digest('hex').slice(0, 32);
+/** Identifies a dedupe key or an id within its topic. */
+export function hashInTopic(topic: string, name: string): string {
+  return createHash('sha256').update(`${topic}\u0000${name}`).digest('hex').slice(0, 32);
 }
 
 /** The name of a message's row, if it has a dedupe key. A message that was written by SQL may have anything for its headers. */
 export function dedupeNameOf(topic: string, id: string, headers: unknown): DedupeName | undefined {
   const { [DEDUPE_HEADER]: key, [DEDUPE_NONCE_HEADER]: nonce } = (headers ?? {}) as Record<string, unknown>;
   if (typeof key !== 'string') return undefined;
-  const hash = dedupeHash(topic, key);
-  return { hash, id, token: dedupeHash(hash, JSON.stringify([id, nonce])) };
+  const hash = hashInTopic(topic, key);
+  return { hash, id, token: hashInTopic(hash, JSON.stringify([id, nonce])) };
 }
 
 /** The same for a message that is being published. A header that was only copied from another message replaces nothing. */
@@ -38,7 +38,7 @@ export async function limitDebounces<Row extends MessageRow>(
     const { topic, dedupeKey = '', deliverAt = 0 } = row;
     if (row.latestAt === undefined) limited.push(row);
     else {
-      const latestAt = Math.min(row.latestAt, (await readEnd(dedupeHash(topic, dedupeKey))) ?? Infinity);
+      const latestAt = Math.min(row.latestAt, (await readEnd(hashInTopic(topic, dedupeKey))) ?? Infinity);
       limited.push({ ...row, latestAt, deliverAt: Math.min(deliverAt, latestAt) });
     }
   }
@@ -70,15 +70,16 @@ export async function insertDedupeKeys(
 ): Promise<void> {
   const noted = rows.flatMap((row) => {
     const name = dedupeNameOfRow(row);
+    const place = [row.topic, row.key, row.keyHash >>> 0, row.priority];
     return name === undefined
       ? []
-      : [[name.hash, name.id, name.token, row.deliverAt ?? 0, row.latestAt ?? null]];
+      : [[name.hash, name.id, name.token, row.deliverAt ?? 0, row.latestAt ?? null, ...place]];
   });
   for (const some of inPowersOfTwo(noted)) {
-    const places = some.map(() => `(?, ?, ?, ?, ?, ${DedupeState.waiting})`).join();
+    const places = some.map(() => `(?, ?, ?, ?, ?, ?, ?, ?, ?, ${DedupeState.waiting})`).join();
     await runPlain(
       tx,
-      `insert into outbox_dedupe (hash, id, token, due_at, latest_at, state) values ${places}`,
+      `insert into outbox_dedupe (hash, id, token, due_at, latest_at, topic, message_key, key_hash, priority, state) values ${places}`,
       some.flat(),
     );
   }

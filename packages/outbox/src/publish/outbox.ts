@@ -43,6 +43,7 @@ import { delayCheck, unknownFieldCheck } from './unknown-fields.js';
 import { sendSpan } from '../messages/spans.js';
 import type { OutboxStatus } from '../store-contracts/admin-types.js';
 import { readStatus } from './status.js';
+import { claimIdsInSql, withoutRepeats } from './once-ids.js';
 import { debounceEndInSql, limitDebounces } from './dedupe-keys.js';
 
 /** Options of {@link createOutbox}. `onError` or `logger` is told once of each field of a message that `publish` does not know. */
@@ -87,7 +88,7 @@ export interface OutboxOptions<T extends object = Topics> extends ErrorReportOpt
   /**
    * Writes messages to PostgreSQL's log instead of a table, for {@link createLogRelay}. Names the slot that
    * {@link createOutboxSlot} made in the same database; without it `publish` fails with `SLOT_MISSING`. No lock is taken.
-   * `priority`, `deliverAt` and `dedupeKey` are refused, and {@link outboxSlotStatus} replaces `status`.
+   * `priority`, `deliverAt`, `dedupeKey` and `onceForMs` are refused, and {@link outboxSlotStatus} replaces `status`.
    */
   readonly slot?: string;
   /**
@@ -129,7 +130,7 @@ export interface Outbox<
    *
    * On MongoDB it is one statement. A transaction that publishes for a key in use does not wait, but runs again.
    *
-   * Returns the ids. Throws `InvalidOptionError` or {@link InvalidMessageError} before anything is written, and
+   * Returns the ids, also of messages that `onceForMs` skips. Throws `InvalidOptionError` or {@link InvalidMessageError} before anything is written, and
    * {@link OutboxNotMigratedError} when the tables are missing.
    */
   publish(tx: Tx, messages: OutgoingMessage<T> | readonly OutgoingMessage<T>[]): Promise<string[]>;
@@ -236,12 +237,15 @@ export function createOutbox(
             rows.push(row);
             if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));
           }
+          const givenIds = rows.map(({ id }) => id);
+          if (rows.some(({ onceForMs }) => onceForMs !== undefined))
+            rows = await withoutRepeats(store, tx, rows, runtime);
           if (rows.some(({ latestAt }) => latestAt !== undefined))
-            rows = await limitDebounces((hash) => store.debounceEnd(tx, hash), rows);
+            rows = await limitDebounces(async (hash) => store.debounceEnd?.(tx, hash), rows);
           if (numbered) rows = await numberMessages((...args) => store.count(tx, ...args), rows, runtime);
           await store.insert(tx, route === undefined ? rows : rows.flatMap(route), order === 'commit');
           onPublish?.();
-          return rows.map(({ id }) => id);
+          return givenIds;
         },
       );
     },
@@ -272,6 +276,7 @@ function sqlStore(
     keep: () => undefined,
     arrived: ({ payload }) => JSON.parse(payload) as unknown,
     count: countInSql,
+    claimIds: claimIdsInSql,
     debounceEnd: debounceEndInSql,
     insert: (tx, rows, inCommitOrder) =>
       slot === undefined ? insertMessages(tx, rows, inCommitOrder, hints) : emitMessages(tx, slot, rows),

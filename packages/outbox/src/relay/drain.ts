@@ -20,6 +20,7 @@ export async function publishDue<T extends object>(
   const { settings, courier, limited, pauses } = pipeline;
   // A virtual clock does not move meanwhile, so its leases cannot end.
   let yieldAt = settings.runtime === systemRuntime ? systemRuntime.monotonic() + YIELD_EVERY_MS : undefined;
+  limited.rewind();
   while (stop?.aborted !== true) {
     if (yieldAt !== undefined && systemRuntime.monotonic() >= yieldAt) {
       await sleep(systemRuntime, 1);
@@ -62,6 +63,7 @@ async function isDone<T extends object>(
 ): Promise<boolean> {
   const { pipeline } = poller;
   if ((await poller.deliverDue()) === 0) return false;
+  pipeline.leftovers.hurry();
   const fetched = await pipeline.deliverPage(page, signal);
   if (await pipeline.limited.fetch(signal, { isDrain: true })) return false;
   checkUsable(pipeline);

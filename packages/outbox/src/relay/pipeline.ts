@@ -19,6 +19,7 @@ import { reportRepeatedId } from './delivery/repeated-ids.js';
 import { type Hold, LeaseKeeper } from './leases/leases.js';
 import { LimitedTopics } from './limits/limited-topics.js';
 import type { RelaySettings } from './options/relay-options.js';
+import { Leftovers } from './reading/leftovers.js';
 import { PageReader } from './reading/page-reader.js';
 import { Pauses } from './reading/pauses.js';
 
@@ -41,6 +42,7 @@ export class Pipeline<T extends object> {
   readonly stores: RelayStores<T>;
   readonly leases: LeaseKeeper<T>;
   readonly pauses: Pauses;
+  readonly leftovers: Leftovers<T>;
   readonly limited: LimitedTopics<T>;
   readonly inFlight: InFlight<Fetched<T>>;
   readonly courier: Courier<T>;
@@ -61,6 +63,7 @@ export class Pipeline<T extends object> {
     this.pauses = new Pauses(() => {
       listener.wake();
     });
+    this.leftovers = new Leftovers(settings, stores);
     this.inFlight = new InFlight(settings.shape);
     this.#crashes = new CrashWatch(settings, stores.crashNotes);
     const source = {
@@ -151,6 +154,7 @@ export class Pipeline<T extends object> {
 
   /** Reads from the held partitions in turn. Topics with limits are read by `LimitedTopics`. */
   async #read(request: NextPage, signal: AbortSignal): Promise<{ page: Fetched<T>[]; holds: Hold[] }> {
+    await this.leftovers.clear(this.leases.usable());
     const closed = [...this.limited.topics, ...this.pauses.topics];
     const withoutTopics = [...new Set([...request.withoutTopics, ...closed])];
     const holds = this.#pages.turnAfter(this.#lastPartition, await this.#worthReading(withoutTopics));
@@ -200,6 +204,7 @@ export class Pipeline<T extends object> {
   /** Writes verdicts down: a message is deleted, waits for another attempt, or becomes a dead letter. */
   async #settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
     this.#listener.onJudged(judged);
+    this.leftovers.onJudged(judged);
     const settlement = await this.leases.settle(judged);
     // A message without its row is delivered, so the row stays unless the message has certainly left.
     if (settlement.fenced + settlement.refused.length > 0) return settlement;

@@ -48,7 +48,7 @@ export class Poller<T extends object> implements PipelineListener<T> {
         failures.error('fetch', error);
       },
     });
-    this.pipeline.limited.start();
+    this.pipeline.limited.start(() => this.wakeUps.wantsNotifications);
     this.#starts = watchStarts(this.pipeline);
   }
 

@@ -37,6 +37,11 @@ renewed as (
 ),
 unblocked as (
   delete from outbox_key_block where partition = any ($3::integer[]) and until <= statement_timestamp()
+    -- A plan from when the table was small reads all of it, so the index is asked first.
+    and (select min(partition) from outbox_key_block) is not null
+    and statement_timestamp() >= (
+      select min((select min(b.until) from outbox_key_block as b where b.partition = held)) from unnest($3::integer[]) as held
+    )
 )
 select json_build_object(
   'history', {history},
@@ -46,6 +51,11 @@ select json_build_object(
   ) - (select count(*) from renewed),
   'crashed', (select count(*) from outbox_relay where owner <> $1 and lease_until <= clock_timestamp()),
   'paused', (select coalesce(json_agg(topic), '[]') from outbox_paused_topic),
+  'signs', json_build_object(
+    'blocks', (select min(partition) from outbox_key_block) is not null,
+    'dedupeKeys', (select max(seq) from outbox_dedupe) is not null,
+    'expiredIds', ((select min(until) from outbox_once) <= date_part('epoch', statement_timestamp()) * 1000) is true
+  ),
   'partitions', (select count(*) from outbox_partition),
   'relays', (
     select coalesce(json_agg(json_build_object('owner', owner, 'topics', topics)), '[]')

@@ -6,7 +6,7 @@ import type { ServerHistory } from '../database/history.js';
 import type { Message, Topics } from '../messages/message.js';
 import { parsePayload } from '../messages/payload-json.js';
 import { runPlain, textOf } from '../database/plain-sql.js';
-import type { DedupeRow } from './dedupe-store.js';
+import type { DedupeName, DedupeRow } from './dedupe-store.js';
 
 /** A message in the hands of a relay. */
 export interface Fetched<T extends object = Topics> extends Deliverable {
@@ -15,7 +15,7 @@ export interface Fetched<T extends object = Topics> extends Deliverable {
   readonly fence: string;
   /** Set if a later message with its dedupe key replaces it. It is acknowledged without being handed over. */
   readonly isReplaced?: true;
-  readonly dedupeRow?: DedupeRow;
+  readonly dedupeRow?: DedupeRow & DedupeName;
   /** Set if its topic has limits. */
   readonly admission?: Admission;
 }
@@ -62,6 +62,13 @@ export interface Heartbeat {
   readonly history: string;
 }
 
+/** What a store has lately come across in statements that it sends anyway; see `leftovers.ts`. */
+export interface Signs {
+  blocks?: boolean;
+  dedupeKeys?: boolean;
+  expiredIds?: boolean;
+}
+
 /** A page to read. */
 export interface PageRequest {
   /** In the order of their turn. */
@@ -87,6 +94,7 @@ export interface PageRequest {
  * messages by number and id, because a database that was restored or has failed over gives numbers out again.
  */
 export interface RelayStore<T extends object = Topics> {
+  readonly signs?: Signs;
   /** Throws `OutboxNotMigratedError` unless the tables are those of this version. */
   check(): Promise<void>;
   /** Frees the partitions of relays on this machine whose processes have ended, so that nobody waits for their leases. */

@@ -5,7 +5,7 @@ import type { SharedText } from '../crashes/crash-notes.js';
 import type { KeyLeaseStore } from './key-leases.js';
 import type { Claims } from './claims.js';
 import type { Fetched, Leases, RelayStore } from './relay-store.js';
-import type { DedupeStore } from './dedupe-store.js';
+import type { DedupeStore, QueuedKey } from './dedupe-store.js';
 
 /** A partition that has messages of a topic. */
 export interface TopicPlace {
@@ -19,6 +19,34 @@ export interface Parking<T extends object> {
   readonly bucketId: string;
   /** The time after which its block ends by itself. */
   readonly forMs: number;
+}
+
+/** The block of a key. */
+export interface KeyBlock {
+  /** The time until it ends; 0 without one. */
+  readonly blockedMs: number;
+  /** The limit that the key waits for, if that is the reason. */
+  readonly parkedFor: string | undefined;
+}
+
+/** One of the first messages of a key. */
+export interface KeyHead<T extends object> extends KeyBlock {
+  readonly fetched: Fetched<T>;
+}
+
+/** The place behind a number, in the queue of one priority. */
+export interface QueueCursor {
+  readonly partition: number;
+  readonly priority: number;
+  readonly after: number;
+}
+
+/** A message without its content. */
+export interface ScannedRow extends KeyBlock {
+  readonly seq: number;
+  readonly keyHash: number;
+  /** Undefined for a message of another topic. */
+  readonly key: string | undefined;
 }
 
 /** The blocks of keys that wait for limits; see `parked-keys.ts`. They only delay messages, and never replace another block. */
@@ -35,6 +63,14 @@ export interface ParkedKeyStore<T extends object> {
   ): Promise<Fetched<T>[]>;
   /** Blocks the keys of `parked`, after it has ended the blocks of `freed`. */
   change(freed: readonly Fetched<T>[], parked: readonly Parking<T>[]): Promise<void>;
+  /** Counts the parked keys of a topic, up to `most`. */
+  count?(topic: string, most: number): Promise<number>;
+  /** Ends the blocks of all parked keys of `topics`; null stands for all topics. */
+  free?(topics: readonly string[] | null, partitions: readonly number[]): Promise<void>;
+  /** The first `depth` messages of each key in their order, and the keys' blocks at the same moment. */
+  heads?(topic: string, keys: readonly QueuedKey[], depth: number, leases: Leases): Promise<KeyHead<T>[]>;
+  /** The next `depth` rows behind each cursor. Absent where an index keeps parked messages out of the pages. */
+  scan?(topic: string, cursors: readonly QueueCursor[], depth: number): Promise<ScannedRow[][]>;
 }
 
 /** A feed of hints that messages were committed. A relay that misses one finds the message with its next poll. */
@@ -63,6 +99,8 @@ export interface RelayStores<T extends object> {
   nextDueMs(topics: readonly string[] | null): Promise<number>;
   /** Deletes one batch of old published messages, and returns whether there may be more. */
   prunePublished(): Promise<boolean>;
+  /** The same for ids of `onceForMs` whose time is over. Absent where the database does that by itself. */
+  pruneOnceIds?(): Promise<boolean>;
   /** The name of the server's history, as a heartbeat would find it. */
   readHistory(): Promise<string>;
 }

@@ -73,6 +73,15 @@ describe.each(['postgres', 'mysql'] as const)('rows read at ten times the size, 
     expect(tenfold / 10).toBeLessThanOrEqual(1.5 * usual);
   });
 
+  it('the backlog of one tenant', async () => {
+    const backlog = (count: number) => times(count, (payload) => ({ topic: 't', payload }));
+    const [usual = 0, tenfold = 0] = await rowsFor([backlog(100), backlog(1_000)], {
+      publish: { t: { handle: () => {}, concurrency: { limit: 10, key: () => 'tenant' } } },
+    });
+    expect(await outbox.status(fixture.database.db)).toMatchObject({ pending: 0 });
+    expect(tenfold / 10).toBeLessThanOrEqual(2 * usual);
+  });
+
   it.each([
     ['a dead letter', () => ({ topic: 't', key: 'bad', payload: 0 }), 1],
     ['a topic without a handler', (n: number) => ({ topic: 'other', key: `k${n}`, payload: 0 }), 0],

@@ -145,6 +145,15 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('options of topics on %s
     },
   );
 
+  it('delete the ids of onceForMs whose time is over', async () => {
+    await fixture.publish(
+      ...[1, HOUR].map((onceForMs) => ({ topic: 'mail', id: `${onceForMs}`, onceForMs, payload: 1 })),
+    );
+    await fixture.database.db.query('update outbox_once set until = until - 1000');
+    await fixture.relay({ publish: { mail: () => undefined } }).drain();
+    expect(await count('outbox_once')).toBe(1);
+  });
+
   it('forget the dedupe key of a dead letter that is discarded', async () => {
     const ids = await fixture.publish({ topic: 'index', dedupeKey: 'doc', payload: 1 });
     const index = () => Promise.reject(new Error('no'));

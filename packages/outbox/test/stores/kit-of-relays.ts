@@ -7,6 +7,7 @@ import {
   RetryAfterError,
   topicAdmin,
 } from '@quorate/outbox';
+import { hashKey } from '@quorate/outbox/internal';
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { numbers, PATIENT, type Stage } from './stage.js';
@@ -231,6 +232,93 @@ export function claimKit(open: Open): void {
 }
 
 export function limitKit(open: Open): void {
+  it('adds an id once for its time, also among rivals, unless its transaction rolls back', async () => {
+    const stage = await open();
+    const once = (payload: string, more = {}) => ({
+      topic: 't',
+      id: '$a',
+      onceForMs: 1_000 * HOUR_MS,
+      payload,
+      ...more,
+    });
+    const refused = stage.db.transaction(async (tx) => {
+      await stage.outbox().publish(tx, once('rolled back'));
+      throw new Error('no');
+    });
+    await expect(refused).rejects.toThrow('no');
+    await Promise.all(numbers(3).map(() => stage.publish(once('first'), once('second'))));
+    expect(await stage.drain()).toEqual(['first']);
+    expect(await stage.publish(once('late'))).toEqual(['$a']);
+    for (const payload of ['brief', 'again']) {
+      await stage.publish(once(payload, { topic: 'u', onceForMs: 1 }));
+      await sleep(systemRuntime, 5);
+    }
+    const errors: unknown[] = [];
+    expect([await stage.drain({ onError: (error) => errors.push(error) }), errors]).toEqual([
+      ['brief', 'again'],
+      [],
+    ]);
+    await expect(stage.publish(once('', { id: undefined }))).rejects.toThrow('used with an id');
+  });
+
+  it.each([new RetryAfterError(HOUR_MS), new NonRetryableError('no')])(
+    'ends the block of a replaced message after a $name, and no other block',
+    async (error) => {
+      const stage = await open();
+      const message = (key: string, payload: string, dedupeKey = key) => ({
+        topic: 't',
+        key,
+        dedupeKey,
+        payload,
+      });
+      await stage.publish(message('a', 'old'), message('b', 'other', 'x'), message('b', 'old'));
+      await stage.relay({ t: () => Promise.reject(error) }).drain();
+      await stage.publish(message('a', 'between', 'y'), message('a', 'new'), message('b', 'waits'));
+      expect(await stage.drain()).toEqual(['between', 'new']);
+      expect(await stage.status()).toMatchObject({
+        blockedKeys: 1,
+        dead: Number(error instanceof NonRetryableError),
+      });
+    },
+  );
+
+  it('gives a replacement the turn of the message that it replaces', async () => {
+    const stage = await open();
+    const version = (payload: string) => ({ topic: 't', dedupeKey: 'doc', payload });
+    // Ids are keys. With one partition for all, the order of the queue is that of publishing.
+    const ids = numbers(1_000)
+      .map(String)
+      .filter((id) => hashKey(id) % 16 === 0);
+    const all = [version('old'), ...numbers(20).map((payload) => ({ topic: 't', payload })), version('new')];
+    await stage.publish(...all.map((message, at) => ({ ...message, id: ids[at] })));
+    const seen: unknown[] = [];
+    await stage
+      .relay({ t: { handle: ({ payload }) => seen.push(payload), rateLimit: { limit: 1, perMs: HOUR_MS } } })
+      .drain();
+    expect(seen).toEqual(['new']);
+  });
+
+  it('serves others beside a crowd of parked keys, and frees the crowd when its limit is gone', async () => {
+    const stage = await open();
+    const seen: unknown[] = [];
+    const limited = () =>
+      stage.relay({
+        t: {
+          handle: ({ payload }) =>
+            payload === 'dies' ? Promise.reject(new NonRetryableError('no')) : seen.push(payload),
+          rateLimit: { limit: 2, perMs: HOUR_MS, key: ({ payload }) => String(payload) },
+        },
+      });
+    await stage.publish(...numbers(100).map(() => ({ topic: 't', payload: 'big' })));
+    await limited().drain();
+    await stage.publish(
+      ...['a', 'b', 'dies', 'waits'].map((payload) => ({ topic: 't', key: `k'?`, payload })),
+    );
+    await limited().drain();
+    expect(seen).toEqual(['big', 'big', 'a', 'b']);
+    expect(await stage.drain()).toHaveLength(98);
+  });
+
   it('parks the keys of a full tenant, serves the others, and comes back to them', async () => {
     const stage = await open();
     const tenants = ['$big', '$big', '$big', '$big', 'small'];

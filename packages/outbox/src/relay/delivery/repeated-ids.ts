@@ -11,7 +11,7 @@ export function reportRepeatedId<T extends object>(call: readonly Fetched<T>[], 
     if (isReplaced) continue;
     if (seen.has(message.id) && !isReceived(message)) {
       report(
-        `the handler gets ${describeValue(message.id)} each time; to handle it once, give the id as dedupeKey too, or use an inbox`,
+        `the handler gets ${describeValue(message.id)} each time; to handle it once, publish it with onceForMs`,
         `an id of ${describeValue(topic)} was published more than once`,
       );
       return;

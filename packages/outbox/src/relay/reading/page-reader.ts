@@ -34,6 +34,11 @@ export class PageReader<T extends object> {
     return first > 0 ? [...sorted.slice(first), ...sorted.slice(0, first)] : sorted;
   }
 
+  /** The usable partitions in which the relay takes a topic. */
+  holdsOf(topic: string): Hold[] {
+    return this.#leases.usable().filter((hold) => hasTopic(this.#leases.topicsOf(hold), topic));
+  }
+
   /** Partitions in which the relay takes the same topics, as it mostly does in all, are read together. */
   async read(
     { limit, topic, withoutTopics, apart = [] }: PageWish,

@@ -1,8 +1,10 @@
 /** The table of dedupe keys; see `delivery/dedupe.ts`. */
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { runPlain, textOf } from '../../database/plain-sql.js';
+import { unprepared } from '@quorate/sql/internal';
+import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
 import { DedupeState } from '../../publish/dedupe-keys.js';
-import type { DedupeName, DedupeRow, DedupeStore } from '../../store-contracts/dedupe-store.js';
+import type { DedupeName, DedupeRow, DedupeStore, QueuedKey } from '../../store-contracts/dedupe-store.js';
+import { unblockReplaced } from './replaced-blockers.js';
 
 type Columns = Record<keyof DedupeName, string | Uint8Array> &
   Record<'seq' | 'state' | 'due' | 'pinned', unknown>;
@@ -12,19 +14,25 @@ const COLUMNS = 'seq, hash, id, token, state, pinned, case when due_at <= {now} 
 /** The rows of a database. */
 export function sqlDedupe(db: SqlDatabase<Dialect>): DedupeStore {
   return {
-    read: (messages) => read(db, messages),
-    mark: ({ fetched, replaced, pinned }) =>
+    lines: (hashes, tokens = []) => readLines(db, asList(db.dialect, hashes), asList(db.dialect, tokens)),
+    mark: (fetched, replaced, pinned = []) =>
       db.transaction(async (tx) => {
         await change(tx, replaced, `state = ${DedupeState.replaced}`);
         await change(tx, fetched, `state = ${DedupeState.fetched}`);
         await change(tx, pinned, 'pinned = 1');
       }),
     forget: (rows) => db.transaction((tx) => change(tx, rows, 'deleted')),
+    standIns: (...args) => readStandIns(db, ...args),
+    unblockReplaced: (partitions) => unblockReplaced(db, partitions),
   };
 }
 
 /** One statement, so that all rows are of one moment. It passes over no replaced rows but those of earlier releases. */
-async function read(db: SqlDatabase<Dialect>, messages: readonly DedupeName[]): Promise<DedupeRow[]> {
+async function readLines(
+  db: SqlDatabase<Dialect>,
+  hashes: unknown,
+  tokens: unknown,
+): Promise<Map<string, DedupeRow[]>> {
   const { dialect } = db;
   const among = (column: string, index: string, condition: string): string =>
     ({
@@ -43,28 +51,43 @@ async function read(db: SqlDatabase<Dialect>, messages: readonly DedupeName[]): 
     among('hash', 'outbox_dedupe_token', `token = '' and ${isReplaced}`),
     among('token', 'outbox_dedupe_token', isReplaced),
   ];
-  const hashes = asList(
-    dialect,
-    messages.map(({ hash }) => hash),
-  );
-  const tokens = asList(
-    dialect,
-    messages.map(({ token }) => token),
-  );
   const { rows } = await runPlain<Columns>(db, `${parts.join(' union all ')} order by seq`, [
     hashes,
     hashes,
     hashes,
     tokens,
   ]);
+  const lines = new Map(rows.map(({ hash }) => [textOf(hash), [] as DedupeRow[]]));
+  for (const row of rows)
+    lines.get(textOf(row.hash))?.push({
+      id: textOf(row.id),
+      token: textOf(row.token),
+      seq: Number(row.seq),
+      state: Number(row.state),
+      isDue: Number(row.due) === 1,
+      isPinned: Number(row.pinned) === 1,
+    });
+  return lines;
+}
+
+async function readStandIns(
+  db: SqlDatabase<Dialect>,
+  topic: string,
+  partitions: readonly number[],
+  most: number,
+): Promise<QueuedKey[]> {
+  const partition = 'key_hash % (select partitions from outbox_settings)';
+  const { rows } = await runPlain<{ place: unknown; priority: unknown; message_key: string | Uint8Array }>(
+    unprepared(db),
+    `select ${partition} as place, priority, message_key from outbox_dedupe
+     where state = ${DedupeState.waiting} and pinned = 1 and topic = ? and ${partition} in (${listOf(partitions)})
+     order by seq desc limit ${most}`,
+    [topic],
+  );
   return rows.map((row) => ({
-    hash: textOf(row.hash),
-    id: textOf(row.id),
-    token: textOf(row.token),
-    seq: Number(row.seq),
-    state: Number(row.state),
-    isDue: Number(row.due) === 1,
-    isPinned: Number(row.pinned) === 1,
+    partition: Number(row.place),
+    priority: Number(row.priority),
+    key: textOf(row.message_key),
   }));
 }
 

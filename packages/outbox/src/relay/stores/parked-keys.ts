@@ -7,7 +7,7 @@
  */
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { inPowersOfTwo, unprepared } from '@quorate/sql/internal';
-import { listOf, runPlain, textOf } from '../../database/plain-sql.js';
+import { listOf, quotedFor, runPlain, textOf } from '../../database/plain-sql.js';
 import { sql } from '../../sql.gen.js';
 import { type PlainColumns, plainMessage } from './plain-pages.js';
 import {
@@ -16,9 +16,17 @@ import {
   type Leases,
   type MessageColumns,
 } from '../../store-contracts/relay-store.js';
-import type { ParkedKeyStore, Parking } from '../../store-contracts/relay-stores.js';
+import type { QueuedKey } from '../../store-contracts/dedupe-store.js';
+import { readHeads, scanQueues } from './key-heads.js';
+import type {
+  KeyHead,
+  ParkedKeyStore,
+  Parking,
+  QueueCursor,
+  ScannedRow,
+} from '../../store-contracts/relay-stores.js';
 
-/** The reason of such blocks. The statements of `status` have it too. */
+/** The reason of such blocks. Several statements have it in their text. */
 const REASON = 'waits for a limit';
 
 /** The blocks of keys that wait for limits. They only delay messages and never replace another block, so they need no fence. */
@@ -70,14 +78,45 @@ export class ParkedKeys<T extends object> implements ParkedKeyStore<T> {
     return (await runPlain<PlainColumns>(unprepared(db), text, values)).rows.flatMap(plainMessage);
   }
 
+  heads(topic: string, keys: readonly QueuedKey[], depth: number, leases: Leases): Promise<KeyHead<T>[]> {
+    return readHeads(this.#db, topic, keys, depth, leases);
+  }
+
+  scan(topic: string, cursors: readonly QueueCursor[], depth: number): Promise<ScannedRow[][]> {
+    return scanQueues(this.#db, topic, cursors, depth);
+  }
+
+  async count(topic: string, most: number): Promise<number> {
+    const text = `select 1 as found from outbox_key_block where topic = ? and limit_id is not null limit ${most}`;
+    return (await runPlain(unprepared(this.#db), text, [topic])).rows.length;
+  }
+
+  async free(topics: readonly string[] | null, partitions: readonly number[]): Promise<void> {
+    const ofTopics = topics === null ? '' : `and topic in (${topics.map(() => '?').join()})`;
+    const db = this.#db;
+    const where = quotedFor(
+      db,
+      `where limit_id > '' and reason = ? ${ofTopics} and \`partition\` in (${listOf(partitions)})`,
+    );
+    const index = {
+      postgres: '',
+      mysql: 'force index (outbox_key_block_limit)',
+      sqlite: 'indexed by outbox_key_block_limit',
+    }[db.dialect];
+    const values = [REASON, ...(topics ?? [])];
+    // Mostly there is none, and a read takes no locks.
+    const search = `select 1 as found from outbox_key_block ${index} ${where} order by topic, limit_id limit 1`;
+    if ((await runPlain(unprepared(db), search, values)).rows.length > 0)
+      await db.transaction((tx) => runPlain(unprepared(tx), `delete from outbox_key_block ${where}`, values));
+  }
+
   async change(freed: readonly Fetched<T>[], parked: readonly Parking<T>[]): Promise<void> {
     if (freed.length + parked.length === 0) return;
     const { dialect } = this.#db;
-    const quoted = (text: string): string => (dialect === 'postgres' ? text.replaceAll('`', '') : text);
     await this.#db.transaction(async (tx) => {
       for (const some of inPowersOfTwo(freed)) {
         const keys = some.map(() => '`partition` = ? and topic = ? and `key` = ?').join(' or ');
-        await runPlain(tx, quoted(`delete from outbox_key_block where reason = ? and (${keys})`), [
+        await runPlain(tx, quotedFor(tx, `delete from outbox_key_block where reason = ? and (${keys})`), [
           REASON,
           ...some.flatMap(({ partition, topic, key }) => [partition, topic, key]),
         ]);
@@ -89,7 +128,7 @@ export class ParkedKeys<T extends object> implements ParkedKeyStore<T> {
             Math.ceil(forMs),
           ],
         );
-        await runPlain(tx, quoted(parkStatement(dialect, some.length)), values);
+        await runPlain(tx, quotedFor(tx, parkStatement(dialect, some.length)), values);
       }
     });
   }

@@ -23,6 +23,7 @@ import {
   type RelayStore,
   type RelayStoreOptions,
   type Settlement,
+  type Signs,
   sortVerdicts,
   writeFailures,
 } from '../../store-contracts/relay-store.js';
@@ -32,6 +33,7 @@ type Text = string | Uint8Array;
 
 /** The statements of a relay on MySQL, MariaDB and SQLite: short transactions that lock the partitions they write to. */
 export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>, VerdictWriter<T> {
+  signs: Signs = {};
   readonly #options: RelayStoreOptions<SqlDatabase<Dialect>>;
   readonly #owner: string;
   readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
@@ -85,12 +87,19 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         JSON.stringify(this.#options.topics()),
       ]);
       // The paused topics come along, so that they cost no statement.
-      const listed = await runPlain<{ owner: Text; topics: string | null; left_ms: number | string | null }>(
+      const listed = await runPlain<{
+        owner: Text;
+        topics: string | null;
+        left_ms: number | string | null;
+        signs: unknown;
+      }>(
         tx,
-        `select owner, topics, lease_until - {now} as left_ms from outbox_relay left join outbox_relay_topics using (owner)
-         union all select topic, null, null from outbox_paused_topic`,
+        `select owner, topics, lease_until - {now} as left_ms, ${SIGNS} as signs from outbox_relay left join outbox_relay_topics using (owner)
+         union all select topic, null, null, null from outbox_paused_topic`,
       );
       const relays = listed.rows.filter(({ left_ms }) => left_ms !== null);
+      const has = (bit: number): boolean => (Number(relays[0]?.signs) & bit) !== 0;
+      this.signs = { blocks: has(1), dedupeKeys: has(2), expiredIds: has(4) };
       const partitions = await runPlain<{
         partition: number;
         owner: Text | null;
@@ -315,6 +324,10 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     return this.#options.db.transaction(work, signal && { signal, urgent: true });
   }
 }
+
+/** The {@link Signs} as the bits of a number. */
+const SIGNS = `coalesce((select 1 from outbox_key_block limit 1), 0) + coalesce((select 2 from outbox_dedupe limit 1), 0)
+  + case when (select min(until) from outbox_once) <= {now} then 4 else 0 end`;
 
 /** The time after which a relay that is silent is not listed any more. */
 const FORGOTTEN_MS = 3_600_000;

@@ -22,6 +22,7 @@ import {
   type RelayStore,
   type RelayStoreOptions,
   type Settlement,
+  type Signs,
   sortVerdicts,
   writeFailures,
 } from '../../store-contracts/relay-store.js';
@@ -58,6 +59,7 @@ const NUMBERED: readonly NumberedTable[] = [
 
 /** The statements of a relay on PostgreSQL: one for each step, whatever the number of messages. */
 export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T>, VerdictWriter<T> {
+  signs: Signs = {};
   readonly #options: RelayStoreOptions<SqlDatabase<'postgres'>>;
   readonly #owner: string;
   readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
@@ -106,7 +108,9 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     void this.#start.checkIfDue();
     const view = JSON.parse(rows[0]?.view ?? '') as Omit<Heartbeat, 'relays'> & {
       readonly relays: readonly Parameters<typeof liveRelay>[0][];
+      readonly signs: Signs;
     };
+    this.signs = view.signs;
     await this.#sequences.on(view.history);
     return { ...view, relays: view.relays.map(liveRelay) };
   }

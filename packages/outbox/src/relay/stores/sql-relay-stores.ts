@@ -6,6 +6,7 @@ import { prunePublished } from './pruning.js';
 import { sqlCrashNotes } from '../../crashes/sql-crash-notes.js';
 import { readHistory, urgently } from '../../database/history.js';
 import { ClaimStore } from '../leases/claims.js';
+import { pruneOnceIds } from '../../publish/once-ids.js';
 import { sqlDedupe } from './dedupe-rows.js';
 import { findTopics } from './find-topics.js';
 import { LeasedKeys } from './leased-keys.js';
@@ -36,6 +37,7 @@ export function sqlRelayStores<T extends object>(
     findTopics: (topics, partitions) => findTopics(db, topics, partitions),
     nextDueMs: (topics) => nextDueMs(db, topics),
     prunePublished: () => prunePublished(db, options.keepPublishedMs),
+    pruneOnceIds: () => pruneOnceIds(db),
     readHistory: () => readHistory(urgently(db)),
   };
 }
