@@ -28,6 +28,14 @@ export class Programs implements Disposable {
     return (this.#lastRelease ??= bundleLastRelease(this.#folder));
   }
 
+  /** The participant `payments` of the three services, with the packages of the last release. */
+  async paymentsOfLastRelease(): Promise<string> {
+    await this.lastRelease();
+    const folder = join(this.#folder, 'release/checkout');
+    cpSync(join(import.meta.dirname, 'services/checkout'), folder, { recursive: true });
+    return bundle(join(folder, 'payments.ts'), join(this.#folder, 'payments.mjs'));
+  }
+
   [Symbol.dispose](): void {
     rmSync(this.#folder, { recursive: true, force: true });
   }

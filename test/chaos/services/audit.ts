@@ -1,5 +1,6 @@
 // Compares the services' own tables in plain SQL. It shares no code with the toolkit.
 import pg from 'pg';
+import { auditCheckouts } from './checkout/audit.js';
 import { type ServiceName, SERVICES, TOPOLOGY } from './topology.js';
 
 /** Runs a statement on a connection of its own, because servers are killed. */
@@ -52,5 +53,9 @@ export async function audit(
   const totals = new Set(Object.values(counts));
   if (totals.size > 1 || totals.has(0))
     findings.push(`each order must cause one event of each topic: ${JSON.stringify(counts)}`);
-  return { findings, counts };
+  const checkouts = await auditCheckouts((service, text, values) => query(urlOf(service), text, values));
+  return {
+    findings: [...findings, ...checkouts.findings],
+    counts: { ...counts, checkouts: checkouts.count },
+  };
 }

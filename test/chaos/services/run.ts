@@ -2,13 +2,17 @@
 import { join } from 'node:path';
 import { seededRandom, systemRuntime } from '@quorate/runtime';
 import { compiled, type Instance, isolated } from '@quorate/testing';
+import type { Programs } from '../bundle.js';
 import { pause, until } from '../waiting.js';
 import { audit, query } from './audit.js';
 import { type BrokerName, BROKERS } from './brokers.js';
+import { Gateway, TROUBLES } from './checkout/gateway.js';
+import { CHECKOUT_TABLES } from './checkout/plan.js';
 import { Replica, type Reports } from './replica.js';
 import { type ServiceName, SERVICES, TABLES } from './topology.js';
 
 export interface ServicesOptions {
+  readonly programs: Programs;
   readonly broker: BrokerName;
   readonly seed: number;
   readonly minutes: number;
@@ -84,6 +88,23 @@ function serviceFaults(target: string, replicas: readonly Replica[]): Fault[] {
   ]);
 }
 
+/** Outages of a participant, of up to a minute. They go on beside the other faults. Returns their number. */
+async function disturbCalls(gateway: Gateway, { seed, minutes, log }: ServicesOptions): Promise<number> {
+  const random = seededRandom(seed + 1);
+  const endsAt = systemRuntime.monotonic() + 60_000 * minutes;
+  for (let count = 0; ; count++) {
+    await pause(2_000 + 15_000 * random());
+    const lastsMs = Math.min(60_000 * random() ** 2, endsAt - systemRuntime.monotonic());
+    const trouble = TROUBLES[(seed + count) % TROUBLES.length];
+    if (lastsMs <= 0 || trouble === undefined) return count;
+    const participant = random() < 2 / 3 ? 'stock' : 'payments';
+    log(`for ${(lastsMs / 1_000).toFixed(1)} s: ${trouble} ${participant}`);
+    gateway.troubles.set(participant, trouble);
+    await pause(lastsMs);
+    gateway.troubles.clear();
+  }
+}
+
 /** Takes the kinds of faults in turns until the time is over. A third of the faults have another one inside. Returns their number. */
 async function disturb(
   kinds: readonly (readonly Fault[])[],
@@ -123,17 +144,32 @@ export async function runServices(
   await using ofBilling = await isolated('postgres');
   const databases = { orders: ofOrders, stock: ofStock, billing: ofBilling };
   const urlOf = (service: ServiceName): string => databases[service].url;
-  for (const service of SERVICES) await query(urlOf(service), TABLES);
+  for (const service of SERVICES) await query(urlOf(service), `${TABLES}; ${CHECKOUT_TABLES}`);
+  using gateway = new Gateway(seededRandom(seed));
+  await gateway.start();
 
   const reports: Reports = { warnings: new Map(), deaths: [] };
-  const replicas = [...SERVICES, ...SERVICES].map(
-    (service, at) =>
-      new Replica(
-        program,
-        { service, databaseUrl: urlOf(service), broker, brokerUrl: server.url, seed: seed + at },
-        reports,
-      ),
-  );
+  const replicaOf = (file: string, service: ServiceName, at: number, path: string = service): Replica =>
+    new Replica(
+      file,
+      {
+        service,
+        databaseUrl: urlOf(service),
+        broker,
+        brokerUrl: server.url,
+        seed: seed + at,
+        ...gateway.add(path),
+      },
+      reports,
+    );
+  const payments = [
+    await compiled(join(import.meta.dirname, 'checkout/payments.ts')),
+    await options.programs.paymentsOfLastRelease(),
+  ];
+  const replicas = [
+    ...[...SERVICES, ...SERVICES].map((service, at) => replicaOf(program, service, at)),
+    ...payments.map((file, at) => replicaOf(file, 'billing', at, 'payments')),
+  ];
   const unhealthy = (): string[] =>
     replicas.flatMap((one) => (one.health === 'working' ? [] : [`${one.settings.service} is ${one.health}`]));
   /** What has not happened in time is a finding of the audit. */
@@ -155,10 +191,13 @@ export async function runServices(
     const ofDatabases = SERVICES.flatMap((name) =>
       serverFaults(`the database of ${name}`, databases[name], true),
     );
-    const faults = await disturb(
-      [ofServices, ofDatabases, ofServices, serverFaults('the broker', server, !isEmulated)],
-      options,
-    );
+    const [faults, outages] = await Promise.all([
+      disturb(
+        [ofServices, ofDatabases, ofServices, serverFaults('the broker', server, !isEmulated)],
+        options,
+      ),
+      disturbCalls(gateway, options),
+    ]);
 
     for (const replica of replicas) replica.send({ orders: 0 });
     await waitFor(async () => {
@@ -170,7 +209,7 @@ export async function runServices(
     const { findings, counts } = await audit(urlOf);
     return {
       findings: [...reports.deaths, ...unhealthy(), ...findings],
-      counts: { ...counts, faults },
+      counts: { ...counts, faults, outages },
       warnings: [...reports.warnings].map(([kind, times]) => `${times} × ${kind}`),
     };
   } finally {

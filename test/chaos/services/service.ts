@@ -4,11 +4,13 @@ import { type Quorate, quorate, type TopicMessage } from 'quorate';
 import { describeError, retry, seededRandom, sleep, systemRuntime } from 'quorate/runtime';
 import type { Dialect, SqlTransaction } from 'quorate/sql';
 import { BROKERS } from './brokers.js';
+import { beginCheckout, checkoutOf, serveStock } from './checkout/sagas.js';
 import { type Command, type Note, type Settings, TOPOLOGY } from './topology.js';
 
 type Events = Record<string, { n: number }>;
 
 const KEYS = 40;
+const CHECKOUT_SHARE = 0.25;
 const FAILING_SHARE = 0.03;
 
 const settings = JSON.parse(process.argv[2] ?? '') as Settings;
@@ -17,8 +19,9 @@ const { publishes, subscribes, answers } = TOPOLOGY[service];
 const random = seededRandom(settings.seed);
 const tell = (note: Note): void => void process.send?.(note);
 const onError = (error: unknown): void => tell({ kind: 'warning', message: describeError(error) });
+const checkout = checkoutOf(service, settings);
 const load = { orders: 0, inFlight: 0 };
-process.on('message', ({ orders }: Command) => (load.orders = service === 'orders' ? orders : 0));
+process.on('message', ({ orders }: Command) => (load.orders = service === 'stock' ? 0 : orders));
 process.on('disconnect', () => process.exit(1));
 
 function failSometimes(): void {
@@ -52,7 +55,9 @@ async function placeOrder(): Promise<void> {
   // Low keys are busy.
   const key = `key-${Math.floor(KEYS * random() ** 2)}`;
   load.inFlight++;
-  await q.db.transaction((tx) => publish(tx, key).then(failSometimes)).catch(onError);
+  if (service === 'orders')
+    await q.db.transaction((tx) => publish(tx, key).then(failSometimes)).catch(onError);
+  if (random() < CHECKOUT_SHARE) await beginCheckout(q, checkout, random).catch(onError);
   load.inFlight--;
 }
 
@@ -70,9 +75,11 @@ const q: Quorate<Events> = await quorate<Events>({
   publishes: [publishes],
   subscribes: Object.fromEntries(subscribes.map((topic) => [topic, apply])),
   events: service === 'orders' ? { [publishes]: mail } : {},
+  sagas: [checkout],
   waitForDatabase: true,
   onError,
 });
+if (service === 'stock') serveStock(q, settings);
 process.once('SIGTERM', () => {
   load.orders = 0;
   void q

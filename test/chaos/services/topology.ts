@@ -1,5 +1,6 @@
 // The three services, their tables, and what the harness and their processes tell each other.
 import type { BrokerName } from './brokers.js';
+import type { Wiring } from './checkout/plan.js';
 
 export const SERVICES = ['orders', 'stock', 'billing'] as const;
 export type ServiceName = (typeof SERVICES)[number];
@@ -26,7 +27,7 @@ export const TABLES = `
   create table effect (seq serial, topic text not null, key text not null, n int not null);
   create table mail (key text not null, n int not null)`;
 
-export interface Settings {
+export interface Settings extends Wiring {
   readonly service: ServiceName;
   readonly databaseUrl: string;
   readonly broker: BrokerName;
