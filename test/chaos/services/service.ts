@@ -1,6 +1,7 @@
 // One process of one service, with the default options of `quorate()`.
+import { isOutage } from '@quorate/runtime/internal';
 import pg from 'pg';
-import { type Quorate, quorate, type TopicMessage } from 'quorate';
+import { type Quorate, quorate, type QuorateOptions, type TopicMessage } from 'quorate';
 import { describeError, retry, seededRandom, sleep, systemRuntime } from 'quorate/runtime';
 import type { Dialect, SqlTransaction } from 'quorate/sql';
 import { BROKERS } from './brokers.js';
@@ -68,7 +69,7 @@ const { broker } = await retry(
   () => BROKERS[settings.broker].open(settings.brokerUrl, { onError }),
   { attempts: Infinity, maxMs: 1_000, onRetry: onError },
 );
-const q: Quorate<Events> = await quorate<Events>({
+const options: QuorateOptions<Events> = {
   db: pool,
   service,
   broker,
@@ -78,6 +79,11 @@ const q: Quorate<Events> = await quorate<Events>({
   sagas: [checkout],
   waitForDatabase: true,
   onError,
+};
+// The database may be killed between the migrations and the start.
+const q: Quorate<Events> = await retry(systemRuntime, () => quorate<Events>(options), {
+  retryable: isOutage,
+  onRetry: onError,
 });
 if (service === 'stock') serveStock(q, settings);
 process.once('SIGTERM', () => {
