@@ -79,7 +79,7 @@ export interface QuorateOptions<Events extends object = Topics>
    */
   readonly start?: boolean;
   /**
-   * Whether the call waits for a database that cannot be reached or is still a standby, however long, instead of rejecting.
+   * Whether this call and `start` wait for a database that cannot be reached or is still a standby, however long, instead of rejecting.
    * Other errors, such as a wrong password, still reject.
    * @defaultValue false
    */

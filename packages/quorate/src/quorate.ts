@@ -7,7 +7,6 @@ import { createScheduler, type Session, type TableRelay, topicAdmin, type Topics
 import {
   booleanOption,
   type DrainOptions,
-  errorCode,
   type ErrorReporter,
   errorReporter,
   type Health,
@@ -16,13 +15,11 @@ import {
   numberOption,
   optionNames,
   QuorateError,
-  retry,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
-  isOutage,
   LONGEST_SLEEP_MS,
   reportUnknownOptions,
   settleWithin,
@@ -50,6 +47,7 @@ import type {
   SessionQuorateOptions,
 } from './contract.js';
 import { databaseOf } from './database.js';
+import { waitingForDatabase } from './database-wait.js';
 import { drainAll } from './drain.js';
 import { eventParts } from './events.js';
 import { reportIgnoredOptions } from './ignored-options.js';
@@ -161,14 +159,7 @@ export async function quorate(
     });
   };
   try {
-    await retry(runtime, prepare, {
-      attempts: booleanOption('waitForDatabase', waitForDatabase) ? Infinity : 1,
-      maxMs: 5_000,
-      retryable: (error) => isOutage(error) || errorCode(error) === 'SERVER_READ_ONLY',
-      onRetry: (error) => {
-        report(error, 'the start waits for the database');
-      },
-    });
+    await waitingForDatabase(options, prepare);
     if (start) await q.start();
     else if (migrates) await declareGroup(options, report);
     return q;
@@ -286,12 +277,13 @@ function join<Events extends object>(
   /** A replica that only serves requests never starts its workers, and is ready without them. */
   const workerHealth = (worker: { health(): Health } | undefined): Health | undefined =>
     hasStarted || closed !== undefined ? worker?.health() : undefined;
+  const closing = new AbortController();
   const refuseWhenClosed = (): void => {
-    if (closed)
-      throw new QuorateError('QUORATE_CLOSED', 'this was closed; call quorate() again for a new one');
+    if (closed) throw closedError();
   };
 
   async function closeInOrder(drainMs: number): Promise<void> {
+    closing.abort(closedError());
     reminder?.cancel();
     await Promise.all(inspectors.map((one) => one.close()));
     // Jobs and handlers may begin sagas, and all three may take locks.
@@ -373,9 +365,15 @@ function join<Events extends object>(
       hasStarted = true;
       reminder?.cancel();
       // Nothing waits for the database after the relay has started, so no handler runs before the caller has the result.
-      await jobs.prepare();
-      refuseWhenClosed();
-      await relay?.start();
+      await waitingForDatabase(options, () => jobs.prepare(), closing.signal);
+      let attempts = 0;
+      const startRelay = async (): Promise<void> => {
+        refuseWhenClosed();
+        // A relay whose start has failed is closed.
+        if (attempts++ > 0) relay = relayOf(events ?? options.events);
+        await relay?.start();
+      };
+      await waitingForDatabase(options, startRelay, closing.signal);
       refuseWhenClosed();
       await jobs.start();
       refuseWhenClosed();
@@ -395,6 +393,10 @@ function join<Events extends object>(
     close,
     [Symbol.asyncDispose]: () => close(),
   };
+}
+
+function closedError(): QuorateError {
+  return new QuorateError('QUORATE_CLOSED', 'this was closed; call quorate() again for a new one');
 }
 
 function leaseRows(db: AnyDatabase, runtime: Runtime): LockBackend {

@@ -1,5 +1,4 @@
 // One process of one service, with the default options of `quorate()`.
-import { isOutage } from '@quorate/runtime/internal';
 import pg from 'pg';
 import { type Quorate, quorate, type QuorateOptions, type TopicMessage } from 'quorate';
 import { describeError, retry, seededRandom, sleep, systemRuntime } from 'quorate/runtime';
@@ -80,11 +79,7 @@ const options: QuorateOptions<Events> = {
   waitForDatabase: true,
   onError,
 };
-// The database may be killed between the migrations and the start.
-const q: Quorate<Events> = await retry(systemRuntime, () => quorate<Events>(options), {
-  retryable: isOutage,
-  onRetry: onError,
-});
+const q: Quorate<Events> = await quorate<Events>(options);
 if (service === 'stock') serveStock(q, settings);
 process.once('SIGTERM', () => {
   load.orders = 0;
