@@ -98,7 +98,7 @@ select $1, $2, o.op, $4::integer, $5::text, $6::text
 from unnest($3::text[]) with ordinality as o (op, position)
 order by o.position
 on conflict do nothing
-returning op`,
+returning current_setting('role') as role, current_setting('search_path') as path`,
   'barrier-enter.sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason, stamp) values (?, ?, ?, ?, ?, ?)`,
   'barrier-keep.mysql': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
   'barrier-keep.postgres': `update tx_barrier set result = $1::text::json where gid = $2 and branch = $3 and op = $4 and seq = $5`,

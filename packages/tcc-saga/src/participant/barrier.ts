@@ -5,8 +5,10 @@ import {
   DIALECTS,
   ours,
   pruneInBatches,
+  type Rights,
   rowsWith,
   transactionOption,
+  withRights,
   withSchema,
 } from '@quorate/sql/internal';
 import type { BarrierCall, IdentifiedCall } from './barrier-call.js';
@@ -33,7 +35,7 @@ import { storesOf } from '../stores/saga-stores.js';
  *
  * For a step of a saga, read its run for the try and its compensation for the cancel.
  *
- * A try costs one statement, a confirm or cancel two, and keeping a result one more. A call whose twin is still under way waits
+ * A try costs one statement, a confirm or cancel two, and keeping a result one more (two on PostgreSQL). A call whose twin is still under way waits
  * for the twin's commit or rollback. All holds as soon as `tx` commits, and nothing of it if `tx` rolls back: let
  * errors of this function end the transaction. Under REPEATABLE READ and SERIALIZABLE a race may fail with 40001,
  * in MySQL with a deadlock: run the transaction again, as `SqlDatabase.transaction` does by itself.
@@ -83,24 +85,35 @@ export async function pruneBarrier(
 
 type Key = Required<BarrierCall>;
 
+/** The rights with which each call has entered its rows. Its work may take a role that cannot write to them. */
+const rightsOf = new WeakMap<Key, Rights | undefined>();
+
 /** The barrier's rows in the table `tx_barrier`. */
 export const SQL_BARRIER: BarrierRows<SqlConnection<Dialect>> = {
   enter,
   readFirst,
-  keep: (tx, { gid, branch, op, seq }, text) =>
-    ours(tx).query(sql[`barrier-keep.${tx.dialect}`], [text, gid, branch, op, seq]),
+  keep: (tx, key, text) => changeRow(tx, key, sql[`barrier-keep.${tx.dialect}`], [text]),
   restamp: (tx, { gid, branch, op, seq }, stamp) =>
     ours(tx).query(sql[`barrier-restamp.${tx.dialect}`], [op, stamp, gid, branch, seq]),
-  leave: (tx, { gid, branch, op, seq }) =>
-    ours(tx).query(sql[`barrier-leave.${tx.dialect}`], [gid, branch, op, seq]),
+  leave: (tx, key) => changeRow(tx, key, sql[`barrier-leave.${tx.dialect}`], []),
 };
 
-/** Inserts those rows of the call that are missing, and returns how many. */
-async function enter(
+/** Runs a statement on the call's own row, after its work. */
+function changeRow(
   tx: SqlConnection<Dialect>,
-  { gid, branch, op, seq }: Key,
-  stamp: string | null,
-): Promise<number> {
+  key: Key,
+  text: string,
+  values: readonly string[],
+): Promise<unknown> {
+  const { gid, branch, op, seq } = key;
+  return withRights(ours(tx), rightsOf.get(key), () =>
+    ours(tx).query(text, [...values, gid, branch, op, seq]),
+  );
+}
+
+/** Inserts those rows of the call that are missing, and returns how many. */
+async function enter(tx: SqlConnection<Dialect>, key: Key, stamp: string | null): Promise<number> {
+  const { gid, branch, op, seq } = key;
   const rows = barrierRows(op);
   const values =
     tx.dialect === 'postgres'
@@ -110,7 +123,12 @@ async function enter(
     tx.dialect === 'postgres'
       ? sql['barrier-enter.postgres']
       : sql[`barrier-enter${rows.length === 1 ? '' : '-two'}.${tx.dialect}`];
-  const entered = await withSchema('barrierSchema', () => ours(tx).query(text, values), whereToLook(tx));
+  const entered = await withSchema(
+    'barrierSchema',
+    () => ours(tx).query<Rights>(text, values),
+    whereToLook(tx),
+  );
+  if (tx.dialect === 'postgres') rightsOf.set(key, rowsWith(entered, 'role', 'path')[0]);
   const count = tx.dialect === 'postgres' ? entered.rows.length : entered.rowCount;
   // A duplicate writes nothing, but its answer must be as durable as the first one.
   if (count === 0) await awaitStandbys(tx);

@@ -5,4 +5,4 @@ select $1, $2, o.op, $4::integer, $5::text, $6::text
 from unnest($3::text[]) with ordinality as o (op, position)
 order by o.position
 on conflict do nothing
-returning op
+returning current_setting('role') as role, current_setting('search_path') as path

@@ -65,6 +65,21 @@ describe.each([
 
   const at = (n: number): string => (db.dialect === 'postgres' ? `$${String(n)}` : '?');
 
+  if (connect === postgres)
+    it('keeps the result, and forgets the failure, of work that takes a role without rights on its table', async () => {
+      const key = { gid: uniqueId(), branch: 'b', op: 'run' } as const;
+      const asTenant = (work: () => unknown): Promise<unknown[]> =>
+        db.transaction(async (tx) => [
+          await barrier(tx, key, () =>
+            tx.query(`set local role pg_monitor; set local search_path = ''`).then(work),
+          ).catch(String),
+          (await tx.query(`select current_setting('role') as role`)).rows[0]?.['role'],
+        ]);
+      expect(await asTenant(() => Promise.reject(new Error('no')))).toEqual(['Error: no', 'pg_monitor']);
+      expect(await asTenant(() => 7)).toEqual([{ outcome: 'executed', result: 7 }, 'pg_monitor']);
+      expect(await asTenant(() => 8)).toEqual([{ outcome: 'duplicate', result: 7 }, 'none']);
+    });
+
   /** A guarded call whose work writes an effect, in a transaction of its own. */
   function call(
     gid: string,
