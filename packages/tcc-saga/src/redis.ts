@@ -97,30 +97,23 @@ export async function redisBarrier(
   const hash = `${work.prefix ?? 'quorate:barrier:'}${JSON.stringify([gid, branch, seq])}`;
   const keys = [...(work.keys ?? []), hash];
   const args = (work.args ?? []).map(String);
-  const stamp = stampOf(call);
-  const terms = {
-    op,
-    undoes: barrierRows(op).at(-2) ?? '',
-    opener: openerOf(op),
-    stamp: storedStamp(op, stamp) ?? '',
-    keepMs: String(keepMs),
-  };
+  const terms = { op, undoes: barrierRows(op).at(-2) ?? '', opener: openerOf(op), keepMs: String(keepMs) };
 
   /** Runs the script on the fields with this prefix, once their stamp is known to be the call's own. */
-  const run = async (prefix: string, accepted = JSON.stringify(stamp)): Promise<unknown[]> => {
+  const run = async (stamp: Stamp, prefix: string, accepted = JSON.stringify(stamp)): Promise<unknown[]> => {
     const reply = (await redis.run(script, keys, [
       ...args,
-      JSON.stringify({ ...terms, prefix, accepted }),
+      JSON.stringify({ ...terms, stamp: storedStamp(op, stamp) ?? '', prefix, accepted }),
     ])) as unknown[];
     if (String(reply[0]) !== 'stamped') return reply;
     const first = JSON.parse(String(reply[1])) as Stamp;
     const match = matchCall(op, stamp, first);
-    if (match === 'same call') return run(prefix, String(reply[1]));
+    if (match === 'same call') return run(stamp, prefix, String(reply[1]));
     const contested = JSON.stringify({ ...first, contested: true });
     await redis.run(redisScript(RESTAMP), [hash], [`${prefix}${terms.opener}:stamp`, contested]);
     if (match === 'nothing to undo') return ['empty'];
     if (match !== 'other caller') throw new CallConflictError(call, match.conflict);
-    return run(`${branchApart(prefix, stamp)}:`);
+    return run(stamp, `${branchApart(prefix, stamp)}:`);
   };
 
   // A step may run the same call on several servers, or with several prefixes.
@@ -129,8 +122,8 @@ export async function redisBarrier(
     namespace: hash,
     participant: JSON.stringify([work.script, keys, args]),
   };
-  const answer = sendDistinct(call, destination, async () => {
-    const [verdict, result] = await run('');
+  const answer = sendDistinct(call, destination, async (caller) => {
+    const [verdict, result] = await run(stampOf({ ...call, caller }), '');
     const outcome = String(verdict) as CancelBarrierResult<unknown>['outcome'] | 'refused' | 'suspended';
     if (outcome === 'refused') throw new BranchRefused(String(result));
     if (outcome === 'suspended') throw new SuspendedError(gid, branch);

@@ -115,7 +115,7 @@ class TccCoordinator implements Coordinator {
       idleTimeoutMs: Math.max(this.#leaseMs, 1_000),
     };
     const backend = (this.#backend = backendOf(options.db, limits));
-    this.#scope = scopeOption(options);
+    this.#scope = scopeOption(options, this.owner, this.#runtime);
     // The calls of users go on working after `close`.
     this.#store = backend.store();
     offerSurvey(this, this.#runtime, backend.survey);

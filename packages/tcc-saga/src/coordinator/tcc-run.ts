@@ -139,7 +139,7 @@ export class TccRun implements RunDriver {
     const context = {
       gid: this.#run.id,
       branch,
-      caller: { ...callerOf(this.#run.instance), ...(hadConflict && { hadConflict }) },
+      caller: callerOf(this.#run.instance, hadConflict),
       input: inputOf(this.#run.instance),
       outputs,
       attempt: this.#attempt,

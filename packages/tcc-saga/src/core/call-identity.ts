@@ -7,7 +7,9 @@
  * ```text
  * another service, schema or definition ─────────────▶ other caller: it gets rows of its own
  * the same names, but the saga has another input ────▶ conflict; its undo has nothing to undo
- * a try or run with another input or participant ────▶ conflict
+ * no service, and another coordinator began it ──────▶ conflict if the comparison is strict
+ * a later attempt, whose input has changed ──────────▶ conflict if the comparison is strict
+ * any other try or run with another input or route ──▶ conflict
  * otherwise ─────────────────────────────────────────▶ same call
  * ```
  *
@@ -20,6 +22,8 @@ import { type BarrierOp, isUndo, undoOf } from './barrier.js';
 export interface CallerScope {
   readonly service?: string;
   readonly schema?: string;
+  /** Without a service: a digest that stands for the coordinator that began the saga. */
+  readonly begunBy?: string;
 }
 
 /** The saga that makes a call. The coordinator fills it in: pass it on unchanged. */
@@ -34,6 +38,8 @@ export interface Caller extends CallerScope {
   readonly position?: number;
   /** A digest of the path or channel that was called. */
   readonly route?: string;
+  /** A digest of the input with which this attempt has first used the gid, branch and seq at this participant. */
+  readonly firstInput?: string;
   /** Set in a cancel whose try ended in a conflict. */
   readonly hadConflict?: boolean;
 }
@@ -50,12 +56,23 @@ export interface Stamp {
 /** A call, compared with the first one of its key. */
 export type Match = 'same call' | 'other caller' | 'nothing to undo' | { readonly conflict: string };
 
+/**
+ * A participant with a contract compares strictly. The others also accept two repetitions that their callers have always relied on:
+ * an attempt with a new timestamp in its input, and a saga without a service that is begun again after a restore.
+ */
+export type Comparison = 'strict' | 'lenient';
+
 /** The cure for several calls in one step. */
 export const NUMBER_THE_CALLS = 'give each call of a step its own seq, and the same input at every attempt';
 const NAME_THE_SERVICES = 'give each service its own name in the option service, and each saga its own id';
 
 /** Compares a call with the stamp of the row that it has found. */
-export function matchCall(op: BarrierOp, call: Stamp, first: Stamp): Match {
+export function matchCall(
+  op: BarrierOp,
+  call: Stamp,
+  first: Stamp,
+  comparison: Comparison = 'lenient',
+): Match {
   const differs = (fact: keyof Omit<Caller, 'id'>): boolean =>
     areDifferent(call.caller?.[fact], first.caller?.[fact]);
   if (differs('service') || differs('schema') || differs('saga')) return 'other caller';
@@ -63,6 +80,8 @@ export function matchCall(op: BarrierOp, call: Stamp, first: Stamp): Match {
     return isUndo(op)
       ? 'nothing to undo'
       : { conflict: `a saga with the same name and id, but another input, came first; ${NAME_THE_SERVICES}` };
+  if (comparison === 'strict' && areBegunApart(call, first))
+    return { conflict: `an equal saga that another coordinator began came first; ${NAME_THE_SERVICES}` };
   if (first.contested === true && first.caller !== undefined && call.caller === undefined)
     return {
       conflict:
@@ -73,12 +92,29 @@ export function matchCall(op: BarrierOp, call: Stamp, first: Stamp): Match {
   const isInDoubt =
     call.caller?.hadConflict === true || (first.contested === true && first.caller === undefined);
   if (undoOf(op) === undefined && !isInDoubt) return 'same call';
+  if (comparison === 'lenient' && !isInDoubt && isLaterAttempt(call, first)) return 'same call';
   if (areDifferent(call.input, first.input))
     return { conflict: `a call with another input came first; ${NUMBER_THE_CALLS}` };
   // Either alone can change between attempts: the route by a deployment, the position by a race.
   if (differs('position') && differs('route'))
     return { conflict: `a call to another participant on this database came first; ${NUMBER_THE_CALLS}` };
   return 'same call';
+}
+
+/** Whether these are two sagas, of which at least one names no service. */
+function areBegunApart({ caller: one }: Stamp, { caller: other }: Stamp): boolean {
+  return areDifferent(one?.service ?? one?.begunBy, other?.service ?? other?.begunBy);
+}
+
+/** Whether both calls hold the same place in attempts of one saga: each was the first with its key to the same participant. */
+function isLaterAttempt(call: Stamp, first: Stamp): boolean {
+  return (
+    first.contested !== true &&
+    !areBegunApart(call, first) &&
+    [call, first].every(({ caller, input }) => input !== undefined && caller?.firstInput === input) &&
+    call.caller?.position === first.caller?.position &&
+    call.caller?.route === first.caller?.route
+  );
 }
 
 function areDifferent(one: unknown, other: unknown): boolean {

@@ -4,7 +4,7 @@
  */
 import { processWide } from '@quorate/runtime/internal';
 import { CallConflictError } from '../errors.js';
-import { NUMBER_THE_CALLS } from '../core/call-identity.js';
+import { type Caller, NUMBER_THE_CALLS } from '../core/call-identity.js';
 import { callerOption, type IdentifiedCall } from './barrier-call.js';
 import { digestOf } from './digest.js';
 import { isObject } from '../values.js';
@@ -21,6 +21,7 @@ export interface Destination {
 
 interface Made {
   readonly call: IdentifiedCall;
+  readonly caller: Caller;
   readonly input: string | undefined;
   readonly participant: unknown;
   readonly position: number;
@@ -30,42 +31,61 @@ interface Made {
 interface Attempt {
   readonly byKey: Map<string, Map<unknown, Made>>;
   count: number;
+  hasFailedCall: boolean;
 }
 
 /** Attempts by their `caller`, of which each has its own object, and by the errors of their calls. */
 const attempts = /* @__PURE__ */ processWide('tcc-saga#attempts', () => new WeakMap<object, Attempt>());
 
+/** The callers that a coordinator of this process has made. One that came in a request shows only a part of its attempt. */
+const localCallers = /* @__PURE__ */ processWide('tcc-saga#localCallers', () => new WeakSet<Caller>());
+
+/** Notes that the attempt of this caller runs in this process. */
+export function localCaller(caller: Caller): Caller {
+  localCallers.add(caller);
+  return caller;
+}
+
 /**
  * Makes a call, unless this attempt has made a different one with its key. A call counts as a repetition if the earlier one has
- * failed, or if it has the same input and either a `seq` or the very same object. The same input object is not enough:
- * a list may hold one item twice.
+ * failed. So does a call with an equal input, if that is the saga's own input, or the call has a `seq` or is the very same object.
+ * An equal input alone is not enough: a list may hold one item twice.
+ *
+ * `send` gets the caller to pass on, which has `firstInput` if no other call of the attempt can have taken the key.
  */
 export async function sendDistinct<T>(
   call: IdentifiedCall,
   { barrier, namespace, participant }: Destination,
-  send: (position: number) => Promise<T>,
+  send: (caller: Caller | undefined, position: number) => Promise<T>,
 ): Promise<T> {
-  if (call.caller === undefined || callerOption(call) === undefined) return send(0);
-  const attempt = attempts.get(call.caller) ?? { byKey: new Map(), count: 0 };
+  if (call.caller === undefined || callerOption(call) === undefined) return send(call.caller, 0);
+  const attempt = attempts.get(call.caller) ?? { byKey: new Map(), count: 0, hasFailedCall: false };
   attempts.set(call.caller, attempt);
   const made = callsWithKey(attempt, JSON.stringify([namespace, call.branch, call.op, call.seq ?? 0]));
   const input = digestOf(call.input);
   const earlier = made.get(barrier);
   if (earlier !== undefined) {
     const isAlike = earlier.input === input && earlier.participant === participant;
-    if (isAlike && (earlier.call === call || call.seq !== undefined)) return send(earlier.position);
+    const isRepeated =
+      earlier.call === call ||
+      call.seq !== undefined ||
+      (input !== undefined && input === call.caller.digest);
+    if (isAlike && isRepeated) return send(earlier.caller, earlier.position);
     throw new CallConflictError(
       call,
       `this attempt has made another call with its key; ${NUMBER_THE_CALLS}; to repeat one call on purpose, pass seq: 0`,
     );
   }
   const position = made.size;
-  made.set(barrier, { call, input, participant, position });
+  const isFirst = localCallers.has(call.caller) && !attempt.hasFailedCall && input !== undefined;
+  const caller = isFirst ? { ...call.caller, position, firstInput: input } : call.caller;
+  made.set(barrier, { call, caller, input, participant, position });
   attempt.count++;
   try {
-    return await send(position);
+    return await send(caller, position);
   } catch (error) {
     made.delete(barrier);
+    attempt.hasFailedCall = true;
     if (isObject(error)) attempts.set(error, attempt);
     throw error;
   }

@@ -38,7 +38,7 @@ export function callOption(call: BarrierCall): Required<BarrierCall> {
 /** The checked `caller` of a call. A field of that name that is not about this `gid` is the user's own, or another saga's. */
 export function callerOption({ gid, caller }: IdentifiedCall): Caller | undefined {
   if (!isObject(caller) || caller.id !== gid) return undefined;
-  const texts = (['service', 'schema', 'digest', 'route'] as const)
+  const texts = (['service', 'schema', 'begunBy', 'digest', 'route', 'firstInput'] as const)
     .filter((name) => caller[name] !== undefined)
     .map((name) => [name, identifierOption(`caller.${name}`, caller[name])] as const);
   return {

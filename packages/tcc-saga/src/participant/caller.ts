@@ -1,9 +1,10 @@
 /** The field `caller` of the contexts of steps and branches. */
-import { identifierOption } from '@quorate/runtime';
+import { identifierOption, type Runtime } from '@quorate/runtime';
 import type { Caller } from '../core/call-identity.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
 import { CallConflictError } from '../errors.js';
 import type { ClaimedInstance, InstanceRecord } from '../stores/store.js';
+import { localCaller } from './attempt-calls.js';
 import { digestOfJson } from './digest.js';
 import { isConflictText } from './error-kinds.js';
 
@@ -11,10 +12,11 @@ import { isConflictText } from './error-kinds.js';
 const digests = new WeakMap<ClaimedInstance, string>();
 
 /** A new object for one attempt. It follows from what is stored, so every coordinator makes the same. */
-export function callerOf(instance: ClaimedInstance): Caller {
+export function callerOf(instance: ClaimedInstance, hadConflict = false): Caller {
   const digest = digests.get(instance) ?? digestOfJson(instance.input);
   digests.set(instance, digest);
-  return { ...instance.record.scope, id: instance.id, saga: instance.definition, digest };
+  const { id, definition: saga, record } = instance;
+  return localCaller({ ...record.scope, id, saga, digest, ...(hadConflict && { hadConflict }) });
 }
 
 /**
@@ -35,18 +37,24 @@ export function callerOfStep(
   return callerOf(instance);
 }
 
-/** The field of a new instance's record that says who began it; empty if the coordinator has neither a service nor a schema. */
-export function scopeOption({
-  db,
-  service,
-}: {
-  readonly db: object;
-  readonly service?: string | undefined;
-}): Pick<InstanceRecord, 'scope'> {
+/** The field of a new instance's record that says who began it. */
+export function scopeOption(
+  {
+    db,
+    service,
+  }: {
+    readonly db: object;
+    readonly service?: string | undefined;
+  },
+  owner: string,
+  runtime: Runtime,
+): Pick<InstanceRecord, 'scope'> {
   const { quorateSchema: schema } = db as { readonly quorateSchema?: string };
   const scope = {
-    ...(service !== undefined && { service: identifierOption('service', service) }),
+    ...(service === undefined
+      ? { begunBy: digestOfJson([owner, runtime.now()]) }
+      : { service: identifierOption('service', service) }),
     ...(schema !== undefined && { schema }),
   };
-  return Object.keys(scope).length === 0 ? {} : { scope };
+  return { scope };
 }

@@ -1,7 +1,7 @@
 /** The steps of the barrier, in any database. */
 import { CallConflictError, SuspendedError } from '../errors.js';
 import { type BarrierVerdict, barrierVerdict, isSuspended, openerOf } from '../core/barrier.js';
-import { matchCall, type Stamp } from '../core/call-identity.js';
+import { type Comparison, matchCall, type Stamp } from '../core/call-identity.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
 import {
   type BarrierCall,
@@ -41,8 +41,11 @@ export interface BarrierRows<Tx> {
   enter(tx: Tx, call: Required<BarrierCall>, stamp: string | null): Promise<number>;
   readFirst(tx: Tx, call: Required<BarrierCall>): Promise<FirstCall | undefined>;
   keep(tx: Tx, call: Required<BarrierCall>, result: string): Promise<unknown>;
-  /** Replaces the stamp of the call's row, and restarts the age of its branch: other callers find their rows through it. */
-  restamp(tx: Tx, call: Required<BarrierCall>, stamp: string): Promise<unknown>;
+  /**
+   * Replaces the stamp of the call's row, and restarts the age of its branch: other callers find their rows through it.
+   * The stores of earlier releases keep no stamps.
+   */
+  restamp?(tx: Tx, call: Required<BarrierCall>, stamp: string): Promise<unknown>;
   /** Removes the call's own row. */
   leave(tx: Tx, call: Required<BarrierCall>): Promise<unknown>;
 }
@@ -53,9 +56,10 @@ export async function guard<Tx, T>(
   tx: Tx,
   call: IdentifiedCall,
   work: (openerResult: () => unknown) => T | PromiseLike<T>,
+  comparison?: Comparison,
 ): Promise<CancelBarrierResult<T>> {
   const { gid, branch, op } = call;
-  const { key, verdict, opener } = await enterOwnRows(rows, tx, callOption(call), stampOf(call));
+  const { key, verdict, opener } = await enterOwnRows(rows, tx, callOption(call), stampOf(call), comparison);
   if (verdict === 'empty') return { outcome: 'empty', result: undefined };
   if (verdict === 'occupied') {
     const first = op === openerOf(op) ? opener : await rows.readFirst(tx, key);
@@ -92,6 +96,7 @@ async function enterOwnRows<Tx>(
   tx: Tx,
   key: Required<BarrierCall>,
   stamp: Stamp,
+  comparison: Comparison | undefined,
 ): Promise<Entry> {
   const { op } = key;
   const stored = storedStamp(op, stamp);
@@ -103,14 +108,14 @@ async function enterOwnRows<Tx>(
   const openerKey = { ...key, op: openerOf(op) };
   const opener = await rows.readFirst(tx, openerKey);
   const first = JSON.parse(opener?.stamp ?? '{}') as Stamp;
-  const match = matchCall(op, stamp, first);
+  const match = matchCall(op, stamp, first, comparison);
   if (match === 'same call') return { key, verdict, opener };
 
   if (verdict === 'execute') await rows.leave(tx, key);
-  await rows.restamp(tx, openerKey, JSON.stringify({ ...first, contested: true }));
+  await rows.restamp?.(tx, openerKey, JSON.stringify({ ...first, contested: true }));
   if (match === 'nothing to undo') return { key, verdict: 'empty' };
   if (match !== 'other caller') throw new CallConflictError(key, match.conflict);
-  return enterOwnRows(rows, tx, { ...key, branch: branchApart(key.branch, stamp) }, stamp);
+  return enterOwnRows(rows, tx, { ...key, branch: branchApart(key.branch, stamp) }, stamp, comparison);
 }
 
 function resultIn(row: FirstCall | undefined): unknown {

@@ -57,10 +57,10 @@ export function httpClient<Input, Output>(
       'free of user and password; send them in the header authorization',
     );
   return (call) =>
-    sendDistinct(call, { barrier: url }, async (position) => {
+    sendDistinct(call, { barrier: url }, async (caller, position) => {
       const address = url.replaceAll('{op}', call.op);
       const peer = withoutSecrets(address);
-      const body = encodeCall(call, pathname + search, position);
+      const body = encodeCall({ ...call, caller }, pathname + search, position);
       const answer = await post(address, body, headersOf(body), call.signal).catch((cause: unknown) => {
         if (!isUnreachable(cause)) throw cause;
         throw new UnreachableError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });

@@ -17,7 +17,7 @@ import { SQL_BARRIER } from './barrier.js';
 import { type BarrierRows, guard } from './guard.js';
 import { type BarrierOp, undoOf } from '../core/barrier.js';
 import type { TccBranch } from '../definition/definition.js';
-import type { Caller } from '../core/call-identity.js';
+import type { Caller, Comparison } from '../core/call-identity.js';
 import { BranchRefused, CallConflictError } from '../errors.js';
 import { isSagaDatabase, type SagaDatabase, type Session } from '../saga-database.js';
 import { storesOf } from '../stores/saga-stores.js';
@@ -135,7 +135,7 @@ export function participant<Input, Output, Tx>(
     return sendDistinct(
       call,
       { barrier: db, participant: options },
-      async () => resultOfVerdict(await decideOnce(site, call, work)) as Output,
+      async (caller) => resultOfVerdict(await decideOnce(site, { ...call, caller }, work)) as Output,
     );
   };
 }
@@ -164,6 +164,7 @@ export function resultOfVerdict({ result, refused }: Verdict): unknown {
 interface Site<Tx> {
   transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
   readonly rows: BarrierRows<Tx>;
+  readonly comparison?: Comparison;
 }
 
 /** The site of an SQL database. */
@@ -198,10 +199,11 @@ export async function decideOnce<Tx>(
   ): Promise<Verdict> => {
     const answer = await site.transaction((tx) => {
       let hasBegun = false;
-      return guard(site.rows, tx, call, (opener) => {
+      const begin = (opener: () => unknown): Promise<Verdict | undefined> => {
         hasBegun = true;
         return decide(tx, () => (opener() as Verdict | undefined)?.result);
-      }).catch((error: unknown) => {
+      };
+      return guard(site.rows, tx, call, begin, site.comparison).catch((error: unknown) => {
         // The barrier's note that the row is contested must be committed.
         if (error instanceof CallConflictError && !hasBegun) return error;
         throw error;

@@ -172,7 +172,7 @@ function guardedWork<Sent, Input, Result, Output, Tx>(
   contract: ParticipantContract<Sent, Input, Result, Output>,
   options: ServeOptions<Input, Result, Output, Tx>,
 ): Participant<Sent, Output> {
-  const site = siteOf<Tx>(db, options.timeoutMs);
+  const site = { ...siteOf<Tx>(db, options.timeoutMs), comparison: 'strict' } as const;
   const ops = operationsOption(options);
   return (call) => {
     const operation = options[choiceOption('op', call.op, ops)];

@@ -33,8 +33,9 @@ export function transportParticipant<Input = unknown, Output = unknown>(
   const channel = identifierOption('channel', options.channel);
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
   return (call) =>
-    sendDistinct(call, { barrier: JSON.stringify([to, channel]) }, async (position) => {
-      const answer = await transport.request(to, channel, Buffer.from(encodeCall(call, channel, position)), {
+    sendDistinct(call, { barrier: JSON.stringify([to, channel]) }, async (caller, position) => {
+      const request = Buffer.from(encodeCall({ ...call, caller }, channel, position));
+      const answer = await transport.request(to, channel, request, {
         timeoutMs,
         ...(call.signal !== undefined && { signal: call.signal }),
       });

@@ -1,6 +1,13 @@
 // The tests that every store of the barrier must pass for calls that have the same key.
 import { errorCode, randomId, systemRuntime } from '@quorate/runtime';
-import type { BarrierOp, BranchRequest, Caller } from '@quorate/tcc-saga';
+import {
+  type BarrierOp,
+  type BranchRequest,
+  type Caller,
+  createCoordinator,
+  defineSaga,
+  memoryStore,
+} from '@quorate/tcc-saga';
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 
@@ -75,6 +82,31 @@ export function testDistinctCalls(guarded: Guarded): void {
     expect(await call('run', SHOP, { at: new Date(5), sku: 'lamp' })).toBe('call 0');
     expect(await call('compensate', { ...SHOP, hadConflict: true }, 'desk')).toBe('CALL_CONFLICT');
     expect(await call('compensate', SHOP, 'the receipt')).toBe('ran');
+  });
+
+  it('takes another input for the same call in a later attempt of its saga', async () => {
+    const answers: unknown[] = [];
+    const order = defineSaga('order', (s) =>
+      s.step('charge', {
+        retry: { minMs: 1, maxMs: 1 },
+        async run(call) {
+          answers.push(
+            (await guarded({ ...call, input: { at: call.attempt } }, `attempt ${String(call.attempt)}`))
+              .result,
+          );
+          if (answers.length < 2) throw new Error('the answer was lost');
+        },
+        pivot: true,
+      }),
+    );
+    await using coordinator = createCoordinator({
+      db: memoryStore(),
+      definitions: [order],
+      onError: () => undefined,
+    });
+    await coordinator.start();
+    await coordinator.begin(order, { input: undefined });
+    await expect.poll(() => answers, { timeout: 30_000 }).toEqual(['attempt 1', 'attempt 1']);
   });
 
   it('lets a namesake with another input neither get the result nor undo the work', async () => {

@@ -13,6 +13,7 @@ import {
   choreography,
   type Coordinator,
   createCoordinator,
+  defineParticipant,
   defineSaga,
   defineTcc,
   httpParticipant,
@@ -23,6 +24,7 @@ import {
   pruneBarrier,
   routeHandler,
   saga,
+  serveParticipant,
   transportHandler,
   transportParticipant,
 } from '@quorate/tcc-saga';
@@ -188,6 +190,97 @@ it('takes an equal call for a repetition only with the seq that its error advise
   await coordinator.retry('1001');
   await reaches(coordinator, { status: 'completed' });
   expect(effects).toEqual(['run lamp']);
+});
+
+/** Work whose input changes with each attempt, and whose first answer is lost. */
+function changing(stock: Work): Work {
+  let attempts = 0;
+  return async (call) => {
+    const receipt = await stock({ ...call, input: `at ${String(++attempts)}` });
+    if (attempts === 1) throw new Error('the answer was lost');
+    return receipt;
+  };
+}
+
+describe('a participant without a contract', () => {
+  it.each(Object.entries(KINDS))(
+    'answers a later attempt of a %s whose input has changed',
+    async (_, define) => {
+      const coordinator = await begun(define(changing(await remote())), 'lamp');
+      expect(await coordinator.wait('1001')).toMatchObject({ outputs: { stock: 'receipt 1' } });
+    },
+  );
+
+  it("takes a copy of the step's context for a repetition", async () => {
+    const stock = await remote();
+    const twice = KINDS.function(async (call) => [await stock({ ...call }), await stock({ ...call })]);
+    await reaches(await begun(twice, 'lamp'), { result: ['receipt 1', 'receipt 1'] });
+  });
+
+  it('absorbs a saga without a service that is begun again, unless its call differs', async () => {
+    const stock = await remote();
+    const order = (input: string) =>
+      begun(
+        KINDS.function((call) => stock({ ...call, input })),
+        'order 1001',
+      );
+    await reaches(await order('lamp'), { status: 'completed' });
+    await reaches(await order('lamp'), { result: 'receipt 1' });
+    await reaches(await order('desk'), CONFLICT);
+  });
+
+  it("refuses a second line that comes through the step's own client", async () => {
+    const stock = newStock();
+    const order = KINDS.function(async (call) => {
+      for (const input of ['lamp', 'desk'])
+        await stock({ ...call, caller: structuredClone(call.caller), input });
+    });
+    await reaches(await begun(order, ''), CONFLICT);
+  });
+
+  it('refuses a second line after the answer to the first was lost', async () => {
+    const inner = newStock();
+    const stock = await remote((call) => inner(call).then(() => Promise.reject(new Error('lost'))));
+    const order = KINDS.function((call) =>
+      stock({ ...call, input: 'lamp' }).catch(() => stock({ ...call, input: 'desk' })),
+    );
+    await reaches(await begun(order, ''), CONFLICT);
+  });
+});
+
+describe('a participant with a contract', () => {
+  function served(): Work {
+    const act = (_: unknown, { op }: BranchRequest): number => effects.push(op);
+    const validate = (value: unknown) => ({ value });
+    const contract = defineParticipant('stock', {
+      input: { '~standard': { version: 1, vendor: 'test', validate } },
+    });
+    const operations = { run: act, compensate: act, try: act, confirm: act, cancel: act };
+    return serveParticipant(db, contract, { ...operations, secret: false, onError: () => undefined }).perform;
+  }
+
+  it('refuses an input that has changed', async () => {
+    await reaches(await begun(KINDS.function(changing(served())), 'lamp'), CONFLICT);
+  });
+
+  it.each([undefined, 'shop'])(
+    'refuses an equal saga without a service after that of %s',
+    async (service) => {
+      const order = KINDS.function(served());
+      await (await begun(order, 'lamp', service)).wait('1001');
+      await reaches(await begun(order, 'lamp'), CONFLICT);
+    },
+  );
+
+  it('lets an equal TCC without a service cancel nothing', async () => {
+    const order = KINDS.tcc(served());
+    await (await begun(order, 'lamp')).wait('1001');
+    const second = await begun(order, 'lamp');
+    await reaches(second, { branches: { stock: { tryError: CONFLICT.error } } });
+    await second.cancel('1001');
+    await reaches(second, { branches: { stock: { secondError: CONFLICT.error } } });
+    expect(effects).toEqual(['try', 'confirm']);
+  });
 });
 
 it('lets a TCC cancel none of the lines that a conflict kept from being tried', async () => {
