@@ -1,4 +1,5 @@
 /** Checks the settings without which a client keeps a silent connection. They are in the service's code, not on a server. */
+import type { Dialect } from '@quorate/sql';
 import { type Finding, finding } from './checks.js';
 import { type ExportedClient, read } from './exported-clients.js';
 
@@ -33,11 +34,12 @@ const KINDS: readonly ClientKind[] = [
 ];
 
 /** The finding without `--clients`. */
-export function uncheckedClients(isMongo: boolean): Finding {
+export function uncheckedClients(kind: Dialect | 'mongodb'): Finding {
+  const ofDatabase = { postgres: [PG], mysql: [MYSQL], mongodb: [MONGODB], sqlite: [] }[kind];
   return finding(
     'not checked: they are set in your code',
     'note',
-    `${isMongo ? MONGODB : PG}, and ${REDIS}; --clients FILE checks them`,
+    `${[...ofDatabase, REDIS].join(', and ')}; --clients FILE checks them`,
   );
 }
 

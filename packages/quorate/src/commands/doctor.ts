@@ -1,6 +1,7 @@
 import { describeError, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import { settleWithin, withDeadline } from '@quorate/runtime/internal';
 import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
+import type { Dialect } from '@quorate/sql';
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
 import { type Check, databaseChecks, type Finding } from './checks.js';
 import { clientSettings } from './client-settings.js';
@@ -35,7 +36,7 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
       let exported: readonly ExportedClient[] = [];
       checks['client time-outs'] = async () =>
         clients === undefined
-          ? uncheckedClients(isMongoUrl(database))
+          ? uncheckedClients(opened.kind)
           : clientTimeouts((exported = await exportedClients(clients)));
       if (clients !== undefined) checks['client settings'] = () => clientSettings(exported);
       for (const [name, check] of Object.entries(checks)) findings[name] = await attempt(name, check);
@@ -49,6 +50,7 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
 
 /** The checks of a database that stays open until this is disposed of. */
 interface OpenChecks extends AsyncDisposable {
+  readonly kind: Dialect | 'mongodb';
   readonly checks: Record<string, Check>;
 }
 
@@ -60,7 +62,7 @@ async function checksOfSql(url: string, schema?: string, part?: string): Promise
     await withDeadline(systemRuntime, { timeoutMs: CHECK_TIMEOUT_MS, what: 'the database' }, (signal) =>
       db.query('select 1', undefined, { signal }),
     );
-    return { checks, [Symbol.asyncDispose]: close };
+    return { kind: db.dialect, checks, [Symbol.asyncDispose]: close };
   } catch (error) {
     await close();
     throw error;
@@ -70,7 +72,7 @@ async function checksOfSql(url: string, schema?: string, part?: string): Promise
 async function checksOfMongo(url: string, schema?: string, part?: string): Promise<OpenChecks> {
   if (part !== undefined) throw new InvalidOptionError('--part', part, 'left out on MongoDB');
   const opened = await (await import('./open-mongo.js')).openMongo(url, { schema });
-  return { ...opened, checks: mongoChecks(opened.database) };
+  return { ...opened, kind: 'mongodb', checks: mongoChecks(opened.database) };
 }
 
 async function attempt(name: string, check: Check): Promise<Finding> {

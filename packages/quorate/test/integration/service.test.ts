@@ -205,6 +205,7 @@ it('fails a replica of Redis, and names a wrong password', async () => {
 
 it('checks the time-outs and settings of the clients that a module exports', async () => {
   vi.stubEnv('MYSQL_URL', (await database('mysql')).url);
+  expect((await cli('doctor')).text).toContain('→ give a pool of mysql2 connectTimeout');
   await database('postgres');
   const check = async (...args: string[]) => (await json('doctor', ...args)) as Record<string, unknown>;
   expect((await check())['client time-outs']).toMatchObject({
