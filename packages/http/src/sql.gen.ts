@@ -10,7 +10,8 @@ values
 insert into quorate_idempotency_key (id, fingerprint, expires_at)
 select $1::text, $2::text, {now} + $3::text::bigint
 where pg_try_advisory_xact_lock($4::text::bigint)
-on conflict do nothing`,
+on conflict do nothing
+returning {rights}`,
   'claim.sqlite': `insert into quorate_idempotency_key (id, fingerprint, expires_at)
 values (?, ?, {now} + ?)
 on conflict do nothing`,

@@ -23,9 +23,12 @@ import {
   NOW_MS,
   ours,
   pruneInBatches,
+  type Rights,
+  RIGHTS_SQL,
   rowsWith,
   textOf,
   withPlaceholders,
+  withRights,
   withSchema,
 } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
@@ -68,6 +71,11 @@ const SLOW_CLAIM = { microseconds: 2_000, errorNumber: 1690, restarts: 2 };
 /** The reasons why claims have ended the transactions of one request. They are not in the errors, which an ORM may wrap. */
 type Restarts = ('slow' | 'standbys')[];
 
+interface ClaimedKey {
+  /** On PostgreSQL, those from before the handler, which may take a role that cannot store the response. */
+  readonly rights: Rights | undefined;
+}
+
 /** The keys in a SQL database. `isForeign` says that the transactions are an ORM's. */
 export function sqlKeyStore<Tx>(
   run: TransactionRunner<Tx>,
@@ -81,10 +89,16 @@ export function sqlKeyStore<Tx>(
         try {
           return await run((wrapped, tx) => {
             const own = ours(wrapped, { quorateSchema: schema ?? wrapped.quorateSchema });
+            let rights: Rights | undefined;
             const respond = (): ReturnType<typeof work> =>
               work(tx, {
-                claim: (key) => claimKey(own, key, restarts, runtime),
-                keep: (id, response) => keepResponse(own, id, response),
+                async claim(key) {
+                  const claim = await claimKey(own, key, restarts, runtime);
+                  if (claim === 'running' || 'response' in claim) return claim;
+                  ({ rights } = claim);
+                  return 'claimed';
+                },
+                keep: (id, response) => withRights(own, rights, () => keepResponse(own, id, response)),
               });
             return isForeign && !hasKey ? unlessRolledBack(own, respond) : respond();
           });
@@ -120,13 +134,13 @@ async function claimKey(
   key: NewIdempotencyKey,
   restarts: Restarts,
   runtime: Runtime,
-): Promise<'claimed' | EarlierRequest> {
+): Promise<ClaimedKey | EarlierRequest> {
   const mayRestart = tx.dialect === 'mysql' && restarts.length < SLOW_CLAIM.restarts;
-  const insert = (): Promise<boolean> =>
+  const insert = (): Promise<ClaimedKey | undefined> =>
     withSchema('idempotencySchema', () => insertKey(tx, key, mayRestart));
   try {
-    if (await (tx.dialect === 'mysql' ? withDeadline(runtime, MYSQL_CLAIM, insert) : insert()))
-      return 'claimed';
+    const claimed = await (tx.dialect === 'mysql' ? withDeadline(runtime, MYSQL_CLAIM, insert) : insert());
+    if (claimed !== undefined) return claimed;
   } catch (error) {
     const hasWaited = error instanceof DeadlineError || isLockTimeout(error) || isDeadlock(error);
     if (tx.dialect === 'mysql' && hasWaited) return 'running';
@@ -140,14 +154,15 @@ async function insertKey(
   tx: SqlConnection<Dialect>,
   { id, fingerprint, keepMs }: NewIdempotencyKey,
   mayRestart: boolean,
-): Promise<boolean> {
+): Promise<ClaimedKey | undefined> {
   const { dialect } = tx;
-  const text = sql[`claim.${dialect}`].replace('{now}', NOW_MS[dialect]);
+  const text = sql[`claim.${dialect}`].replace('{now}', NOW_MS[dialect]).replace('{rights}', RIGHTS_SQL);
   const values = [id, fingerprint, dialect === 'postgres' ? String(keepMs) : keepMs];
   if (dialect === 'mysql') values.push(id, mayRestart ? SLOW_CLAIM.microseconds : Number.MAX_SAFE_INTEGER);
   if (dialect === 'postgres')
     values.push(String(createHash('sha256').update(lockKeyOf(tx, id)).digest().readBigInt64BE()));
-  return (await tx.query(text, values)).rowCount > 0;
+  const { rows, rowCount } = await tx.query<Rights>(text, values);
+  return rowCount > 0 ? { rights: rows[0] } : undefined;
 }
 
 async function readKey(tx: SqlConnection<Dialect>, id: string, restarts: Restarts): Promise<EarlierRequest> {

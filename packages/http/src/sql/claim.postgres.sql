@@ -3,3 +3,4 @@ insert into quorate_idempotency_key (id, fingerprint, expires_at)
 select $1::text, $2::text, {now} + $3::text::bigint
 where pg_try_advisory_xact_lock($4::text::bigint)
 on conflict do nothing
+returning {rights}

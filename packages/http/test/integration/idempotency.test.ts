@@ -138,7 +138,7 @@ describe.each(DIALECTS)('idempotency keys on %s', (dialect) => {
       expect([(await repeat)?.status, await effects(db)]).toEqual([201, ['bob']]);
     });
 
-  it('add two round trips to a transaction', async () => {
+  it('add two round trips to a transaction, and on PostgreSQL one for the role', async () => {
     await using relay = await countingRelay(opened.url);
     await using counted = connect(dialect, relay.url);
     let keys = 0;
@@ -156,12 +156,13 @@ describe.each(DIALECTS)('idempotency keys on %s', (dialect) => {
     };
     const inOwn = createIdempotency({ transaction: (work) => counted.db.transaction((tx) => work(tx, tx)) });
     const inOurs = createIdempotency({ db: counted.db });
+    const added = dialect === 'postgres' ? 3 : 2;
     const plain = await trips(() => counted.db.transaction(order('x')));
-    expect(await trips(() => inOwn.run(post(String(keys++)), ann, order('x')))).toBe(plain + 2);
+    expect(await trips(() => inOwn.run(post(String(keys++)), ann, order('x')))).toBe(plain + added);
     // MySQL takes the limits of a transaction in statements of their own.
     const limits = dialect === 'mysql' ? { idleTimeoutMs: 30_000 } : {};
     const limited = await trips(() => counted.db.transaction(order('x'), limits));
-    expect(await trips(() => inOurs.run(post(String(keys++)), ann, order('x')))).toBe(limited + 2);
+    expect(await trips(() => inOurs.run(post(String(keys++)), ann, order('x')))).toBe(limited + added);
     expect(await trips(() => inOurs.run(post('0'), ann, order('x')))).toBe(limited + 1);
   });
 });
