@@ -791,8 +791,18 @@ exception when sqlstate 'QR001' then
 end
 $function$;
 
-CREATE OR REPLACE FUNCTION outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, notifies boolean)
- RETURNS integer
+CREATE OR REPLACE FUNCTION outbox_identity()
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+begin
+  return (select row(tableoid, current_database(), extract(epoch from pg_postmaster_start_time()))::text from outbox_settings);
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, reachable text)
+ RETURNS text
  LANGUAGE plpgsql
 AS $function$
 declare
@@ -803,7 +813,7 @@ begin
   end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % 16, hash, id, topic, key, payload::json, headers::json, priority);
-  return outbox_notify(notifies);
+  return outbox_notify(reachable);
 end
 $function$;
 
@@ -916,23 +926,31 @@ begin
 end
 $function$;
 
-CREATE OR REPLACE FUNCTION outbox_notify(in_transaction boolean)
- RETURNS integer
+CREATE OR REPLACE FUNCTION outbox_notify(reachable text)
+ RETURNS text
  LANGUAGE plpgsql
 AS $function$
 declare
   outbox text;
 begin
-  select tableoid::text into outbox from outbox_settings where notify_until > statement_timestamp();
+  perform from outbox_settings where notify_until > statement_timestamp();
   if not found then
-    return 0;
+    return null;
   end if;
-  if in_transaction and current_setting('quorate.notified', true) is distinct from outbox then
+  if reachable = 'all' then
+    return reachable;
+  end if;
+  outbox := outbox_identity();
+  if strpos(reachable, outbox) > 0 then
+    return outbox;
+  end if;
+  -- A full queue of notifications would fail the commit.
+  if current_setting('quorate.notified', true) is distinct from outbox and pg_notification_queue_usage() < 0.5 then
     if pg_try_advisory_xact_lock(1364148824, -2 - (date_part('second', clock_timestamp()) * 4)::integer) then
       perform set_config('quorate.notified', outbox, true), pg_notify('quorate_outbox', '');
     end if;
   end if;
-  return 1;
+  return null;
 end
 $function$;
 
@@ -961,7 +979,7 @@ begin
     perform outbox_lock_keys(array[hash]);
   end if;
   select * into strict settings from outbox_settings;
-  perform outbox_notify(true);
+  perform outbox_notify('');
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
   return id;
@@ -1329,7 +1347,7 @@ begin
   end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % 16, hash, id, topic, key, payload::json, headers::json, priority);
-  ignored := outbox_notify(true);
+  perform outbox_notify('');
 end
 $procedure$;
 

@@ -98,10 +98,11 @@ select m.\`partition\`, m.priority, m.seq, m.key_hash, m.id, m.topic, m.\`key\`,
   ), 0) <= {now} then m.payload end as payload
 from outbox_message as m {index}
 where m.\`partition\` = ? and m.priority = ? {rest}`,
-  'fetch': `-- Reads what one of the two functions of migration 8 returns.
+  'fetch': `-- Reads what one of the two functions of migration 8 returns. The first row names the server.
 select m.partition, m.priority, m.seq::float8 as seq, m.key_hash as "keyHash", m.id, m.topic, m.key, m.payload::text as payload,
-  m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt", m.is_last::integer as "isLast"
-from {rows} as m`,
+  m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt", m.is_last::integer as "isLast",
+  case when m.ordinality = 1 then {history} end as history
+from {rows} with ordinality as m`,
   'find.plain': `-- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any; the greatest age. The oldest messages first.
 select * from (
   select m.id, case when b.until is null then 'waiting' else 'blocked' end as state, m.topic, m.\`key\`, m.payload, m.headers,
@@ -326,8 +327,10 @@ where ($1::text is null or topic = $1) and (partition, seq, id) > ($2::integer, 
 order by partition, outbox_dead.seq, id
 limit $5`,
   'next-due.plain': `-- For each partition, the milliseconds until its next scheduled message is due; null without any.
+-- MySQL sorts the whole partition unless the order names both columns of the index.
 select p.\`partition\`, (
-  select s.deliver_at from outbox_scheduled as s where s.\`partition\` = p.\`partition\` order by s.deliver_at limit 1
+  select s.deliver_at from outbox_scheduled as s where s.\`partition\` = p.\`partition\`
+  order by s.\`partition\`, s.deliver_at limit 1
 ) - {now} as next_ms
 from outbox_partition as p
 where p.\`partition\` in ({partitions})`,
@@ -1083,35 +1086,55 @@ create table outbox_dedupe (
   state integer not null
 );
 create index outbox_dedupe_hash on outbox_dedupe (hash)`,
-  'outbox-14.postgres': `-- Returns 1 if a relay wants notifications. The publisher then sends one outside of its transaction.
+  'outbox-14.postgres': `-- Tells this outbox from those of other schemas, databases and servers.
+create function outbox_identity()
+returns text
+language plpgsql stable
+as $$
+begin
+  return (select row(tableoid, current_database(), extract(epoch from pg_postmaster_start_time()))::text from outbox_settings);
+end
+$$
+;
+
+-- \`reachable\` has the identities of the outboxes that the publisher can notify on another connection, or is 'all'. The result is the
+-- one of them that it must notify, or null.
 --
 -- A publisher that has nothing but its transaction notifies in it. Such transactions commit one after the other, so only the holder of
 -- a lock does, and the relay finds the others' messages with the polls that follow. The lock changes four times a second, so that
 -- a long transaction does not silence the rest.
-create function outbox_notify(in_transaction boolean)
-returns integer
+create function outbox_notify(reachable text)
+returns text
 language plpgsql
 as $$
 declare
   outbox text;
 begin
-  select tableoid::text into outbox from outbox_settings where notify_until > statement_timestamp();
+  perform from outbox_settings where notify_until > statement_timestamp();
   if not found then
-    return 0;
+    return null;
   end if;
-  if in_transaction and current_setting('quorate.notified', true) is distinct from outbox then
+  if reachable = 'all' then
+    return reachable;
+  end if;
+  outbox := outbox_identity();
+  if strpos(reachable, outbox) > 0 then
+    return outbox;
+  end if;
+  -- A full queue of notifications would fail the commit.
+  if current_setting('quorate.notified', true) is distinct from outbox and pg_notification_queue_usage() < 0.5 then
     if pg_try_advisory_xact_lock({lock_class}, -2 - (date_part('second', clock_timestamp()) * 4)::integer) then
       perform set_config('quorate.notified', outbox, true), pg_notify('quorate_outbox', '');
     end if;
   end if;
-  return 1;
+  return null;
 end
 $$
 ;
 
 -- Publishes one message, and returns the result of outbox_notify.
-create function outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, notifies boolean)
-returns integer
+create function outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, reachable text)
+returns text
 language plpgsql
 as $$
 declare
@@ -1122,7 +1145,7 @@ begin
   end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % {partitions}, hash, id, topic, key, payload::json, headers::json, priority);
-  return outbox_notify(notifies);
+  return outbox_notify(reachable);
 end
 $$
 ;
@@ -1139,7 +1162,7 @@ begin
   end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % {partitions}, hash, id, topic, key, payload::json, headers::json, priority);
-  ignored := outbox_notify(true);
+  perform outbox_notify('');
 end
 $$
 ;
@@ -1167,7 +1190,7 @@ begin
     perform outbox_lock_keys(array[hash]);
   end if;
   select * into strict settings from outbox_settings;
-  perform outbox_notify(true);
+  perform outbox_notify('');
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
   return id;
@@ -2031,7 +2054,7 @@ from outbox_partition as p
 cross join (select -1 as priority union all select 0 union all select 1) as l
 where p.\`partition\` in ({partitions})
   and (select 1 from outbox_message as m where m.\`partition\` = p.\`partition\` and m.priority = l.priority limit 1) is not null`,
-  'publish.postgres': `-- Parameters: the hashes of the keys to lock, by slot; one array per column; whether it notifies. It takes every lock before it
+  'publish.postgres': `-- Parameters: the hashes of the keys to lock, by slot; one array per column; that of outbox_notify. It takes every lock before it
 -- draws the first number of the sequence, so that numbers of one key rise in the order in which transactions commit.
 insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
 select (m.key_hash::bigint & 4294967295) % s.partitions, m.key_hash, m.id, m.topic, m.key, m.payload::json,
@@ -2041,7 +2064,7 @@ cross join unnest($2::integer[], $3::text[], $4::text[], $5::text[], $6::text[],
   with ordinality as m (key_hash, id, topic, key, payload, headers, priority, position)
 where (select outbox_lock_keys($1::integer[])) >= 0
 order by m.position
-returning (select outbox_notify($9::int = 1)) as wanted`,
+returning (select outbox_notify($9::text)) as wanted`,
   'redrive.plain': `-- Parameter: identifier. A place that was given away since, because the numbers began anew, is replaced by a new one.
 insert into outbox_message
   (seq, \`partition\`, priority, key_hash, id, topic, \`key\`, payload, headers, last_error, created_at)
@@ -2105,7 +2128,7 @@ select m.place, m.seq, m.key_hash, case when m.topic = ? then m.\`key\` end as \
   b.until - {now} as blocked_ms, case when b.reason = 'waits for a limit' then b.limit_id end as parked_for
 from ({messages}) as m
 left join outbox_key_block as b on b.\`partition\` = m.\`partition\` and b.topic = m.topic and b.\`key\` = m.\`key\``,
-  'schedule.postgres': `-- Parameters: one array per column; whether it notifies.
+  'schedule.postgres': `-- Parameters: one array per column; that of outbox_notify.
 -- These messages are in order with nothing else before they are due, so no lock is taken.
 insert into outbox_scheduled (partition, key_hash, id, topic, key, payload, headers, priority, deliver_at)
 select (m.key_hash::bigint & 4294967295) % s.partitions, m.key_hash, m.id, m.topic, m.key, m.payload::json,
@@ -2116,7 +2139,7 @@ cross join unnest(
 ) with ordinality as m (key_hash, id, topic, key, payload, headers, priority, deliver_at, position)
 order by m.position
 -- The relay has to learn when the next message is due.
-returning (select outbox_notify($9::int = 1)) as wanted`,
+returning (select outbox_notify($9::text)) as wanted`,
   'status.plain': `select
   (select count(*) from outbox_message) as pending,
   (select coalesce({now} - min(created_at), 0) from outbox_message) as oldest_ms,

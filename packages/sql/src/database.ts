@@ -14,7 +14,7 @@ import type {
 } from './contract.js';
 import { withOwnNames } from './core/column-names.js';
 import { driverCallOf } from './drivers/driver-call.js';
-import { Hints, HINTS, type HintSource, SHARED_LISTENER } from './hints.js';
+import { Hints, HINTS, type HintSource, REST_MS, SHARED_LISTENER } from './hints.js';
 import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
@@ -210,10 +210,16 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       });
     };
     this.watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence };
-    this.#forUserCode = leavingOneFree(driver);
+    this.#forUserCode = leavingOneFree(driver, runtime);
     this.#urgent = driver.openSpare === undefined ? driver : new UrgentSource(driver, this.watchdog);
     if (driver.dialect === 'postgres' && !driver.single)
-      this.#hints = new Hints((...call) => this.query(...call), (driver as HintSource)[SHARED_LISTENER]);
+      this.#hints = new Hints(
+        (statement, session) => {
+          const own = session && { dialect: driver.dialect, acquire: () => Promise.resolve(session) };
+          return runStatement(own ?? this.#urgent, this.watchdog, statement, { timeoutMs: REST_MS });
+        },
+        (driver as HintSource)[SHARED_LISTENER],
+      );
   }
 
   get dialect(): Dialect {
@@ -251,7 +257,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       this.watchdog,
       work,
       options,
-      this.#hints?.send,
+      this.#hints,
     );
   }
 

@@ -4,7 +4,7 @@
  * PostgreSQL commits transactions that notify one after the other. So a hint is a statement of its own, which nobody waits for.
  */
 import { detached } from '@quorate/runtime/internal';
-import type { StatementOptions } from './contract.js';
+import type { Session } from './session.js';
 
 /** The pause between two polls of a part that is idle and gets hints. */
 export const REST_MS = 5_000;
@@ -52,9 +52,15 @@ export function hintAfterCommitOf(tx: object): SendHint | undefined {
   return (tx as HintSource)[HINT_AFTER_COMMIT];
 }
 
-type Query = (text: string, values: readonly unknown[], options: StatementOptions) => Promise<unknown>;
+/** Runs a statement within {@link REST_MS}: on `session`, which it releases, or else on any connection. */
+type Query = (
+  statement: { readonly text: string; readonly values: readonly unknown[] },
+  session: Session | undefined,
+) => Promise<unknown>;
 
-const NOTIFY =
+/** Nearly all hints go alone, and the server plans this faster. */
+const NOTIFY_ONE = 'select pg_notify($1, $2)';
+const NOTIFY_ALL =
   'select count(pg_notify(channel, payload)) from unnest($1::text[], $2::text[]) as hint (channel, payload)';
 
 /** The hints of one database. One statement is in flight at a time, and the hints that come meanwhile share the next. */
@@ -72,24 +78,43 @@ export class Hints {
 
   readonly send: SendHint = (channel, hint) => {
     detached(() => {
-      const payload = this.listener?.deliver(channel, hint) ?? hint;
-      this.#unsent.set(`${channel} ${hint}`, { channel, payload });
+      this.#add(channel, hint);
       this.#sending ??= this.#sendAll();
     });
   };
+
+  /**
+   * Sends the hints of a transaction that has committed, by channel, and releases its session. In a pool of `pg` they go out on that
+   * session. So they wait in no queue, and are not lost when the caller ends the pool at once.
+   */
+  sendAfterCommit(hints: ReadonlyMap<string, string>, session: Session): void {
+    const isKept = this.#sending === undefined && this.listener !== undefined;
+    if (!isKept) session.release();
+    detached(() => {
+      for (const [channel, hint] of hints) this.#add(channel, hint);
+      this.#sending ??= this.#sendAll(isKept ? session : undefined);
+    });
+  }
 
   /** Resolves when no hint is left to send. Never rejects. */
   async flush(): Promise<void> {
     await this.#sending;
   }
 
-  async #sendAll(): Promise<void> {
-    while (this.#unsent.size > 0) {
+  #add(channel: string, hint: string): void {
+    const payload = this.listener?.deliver(channel, hint) ?? hint;
+    this.#unsent.set(`${channel} ${hint}`, { channel, payload });
+  }
+
+  async #sendAll(first?: Session): Promise<void> {
+    for (let session = first; this.#unsent.size > 0; session = undefined) {
       const hints = [...this.#unsent.values()];
       this.#unsent.clear();
       const values = [hints.map(({ channel }) => channel), hints.map(({ payload }) => payload)];
+      const statement =
+        hints.length === 1 ? { text: NOTIFY_ONE, values: values.flat() } : { text: NOTIFY_ALL, values };
       // By its deadline the receivers have polled anyway.
-      await this.#query(NOTIFY, values, { timeoutMs: REST_MS, urgent: true }).catch(() => undefined);
+      await this.#query(statement, session).catch(() => undefined);
     }
     this.#sending = undefined;
   }

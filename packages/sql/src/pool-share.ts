@@ -1,11 +1,14 @@
 /**
  * Transactions around the user's code leave one connection of their pool free. That code often reads through the pool, beside
  * its transaction. If such transactions held every connection, each would wait for the others until its deadline.
+ *
+ * The code may also wait for another such transaction, as when a step calls a participant. So while all places are taken and none has
+ * become free for a while, the waiters pass through one extra place. It is on a spare connection, where the driver has one.
  */
-import { abortable, deferred } from '@quorate/runtime';
+import { abortable, deferred, type Runtime, type Timer } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from './contract.js';
-import type { SessionSource } from './session.js';
+import type { Session, SessionSource } from './session.js';
 
 /** A member of the options of a transaction or session, so that it passes the wrappers of a database. */
 export const RUNS_USER_CODE = Symbol.for('@quorate/sql#runsUserCode');
@@ -13,54 +16,121 @@ export const RUNS_USER_CODE = Symbol.for('@quorate/sql#runsUserCode');
 /** A smaller pool is not shared out: one such transaction inside another would never begin. */
 const LEAST_SIZE = 3;
 
-interface Share {
-  taken: number;
+/** The wait until the extra place opens. Without a spare connection it is the pool's last one, which is lent only reluctantly. */
+const STALL_MS = { withSpare: 1_000, without: 5_000 };
+
+interface Turn {
+  readonly wake: () => void;
+  place?: 'usual' | 'extra';
+}
+
+/** The places of one pool. */
+class Share {
+  readonly #size: () => number | undefined;
+  readonly #runtime: Runtime;
+  readonly #stallMs: number;
   /** In the order of arrival. */
-  readonly waiters: Set<() => void>;
+  readonly #waiters = new Set<Turn>();
+  readonly #taken = { usual: 0, extra: 0 };
+  /** Set from the first wait until a usual place becomes free. */
+  #stall: { readonly timer: Timer; isLong: boolean } | undefined;
+
+  constructor(source: SessionSource, runtime: Runtime) {
+    this.#size = () => source.pool?.size();
+    this.#runtime = runtime;
+    this.#stallMs = source.openSpare === undefined ? STALL_MS.without : STALL_MS.withSpare;
+  }
+
+  join(turn: Turn): void {
+    this.#waiters.add(turn);
+    this.#admit();
+  }
+
+  leave(turn: Turn): void {
+    if (turn.place === undefined) this.#waiters.delete(turn);
+    else this.#taken[turn.place]--;
+    if (turn.place === 'usual') {
+      this.#stall?.timer.cancel();
+      this.#stall = undefined;
+    }
+    this.#admit();
+  }
+
+  #admit(): void {
+    const size = this.#size() ?? 0;
+    for (const turn of this.#waiters) {
+      if (size < LEAST_SIZE || this.#taken.usual < size - 1) turn.place = 'usual';
+      else if (this.#stall?.isLong === true && this.#taken.extra === 0) turn.place = 'extra';
+      else break;
+      this.#waiters.delete(turn);
+      this.#taken[turn.place]++;
+      turn.wake();
+    }
+    if (this.#waiters.size > 0 && this.#stall === undefined) this.#watchStall();
+  }
+
+  #watchStall(): void {
+    const timer = this.#runtime.setTimer(
+      this.#stallMs,
+      () => {
+        this.#stall = { timer, isLong: true };
+        this.#admit();
+      },
+      { keepAlive: false },
+    );
+    this.#stall = { timer, isLong: false };
+  }
 }
 
 const shares = /* @__PURE__ */ processWide('sql#poolShares', () => new WeakMap<object, Share>());
 
 /** The connections of `source` but one. All databases on one pool count together. */
-export function leavingOneFree(source: SessionSource): SessionSource {
+export function leavingOneFree(source: SessionSource, runtime: Runtime): SessionSource {
   const { dialect, pool } = source;
   if (pool === undefined) return source;
-  const share = shares.get(pool.client) ?? { taken: 0, waiters: new Set() };
+  const share = shares.get(pool.client) ?? new Share(source, runtime);
   shares.set(pool.client, share);
-
-  const admit = (): void => {
-    const size = pool.size() ?? 0;
-    for (const wake of share.waiters) {
-      if (size >= LEAST_SIZE && share.taken >= size - 1) return;
-      share.waiters.delete(wake);
-      share.taken++;
-      wake();
-    }
-  };
   return {
     dialect,
     async acquire(signal) {
-      const turn = deferred();
-      const leave = (): void => {
-        if (!share.waiters.delete(turn.resolve)) share.taken--;
-        admit();
-      };
-      share.waiters.add(turn.resolve);
-      admit();
+      const admitted = deferred();
+      const turn: Turn = { wake: admitted.resolve };
+      share.join(turn);
       try {
-        if (share.waiters.has(turn.resolve)) await abortable(turn.promise, signal);
-        const session = await source.acquire(signal);
-        const release = (broken?: Error): void => {
-          leave();
-          session.release(broken);
-        };
-        return { ...session, release };
+        if (turn.place === undefined) await abortable(admitted.promise, signal);
+        const spare = turn.place === 'extra' ? await spareSession(source, signal) : undefined;
+        return withCleanUp(spare ?? (await source.acquire(signal)), () => share.leave(turn));
       } catch (error) {
-        leave();
+        share.leave(turn);
         throw error;
       }
     },
   };
+}
+
+/** A connection beside the pool; undefined if the driver has none, or the server refuses it. */
+async function spareSession(
+  source: SessionSource,
+  signal = new AbortController().signal,
+): Promise<Session | undefined> {
+  const spare = source.openSpare?.(true);
+  if (spare === undefined) return undefined;
+  const close = (): void => void spare.close().catch(() => undefined);
+  try {
+    return withCleanUp(await spare.acquire(signal), close);
+  } catch {
+    close();
+    signal.throwIfAborted();
+    return undefined;
+  }
+}
+
+function withCleanUp(session: Session, cleanUp: () => void): Session {
+  const release = (broken?: Error): void => {
+    session.release(broken);
+    cleanUp();
+  };
+  return { ...session, release };
 }
 
 /** Waits for a connection as long as a transaction around the user's code would, and gives it back. */

@@ -41,8 +41,8 @@ export interface SessionSource {
    * and steps leave one connection free.
    */
   readonly pool?: { readonly client: object; size(): number | undefined };
-  /** Opens a small second pool with the same settings, for urgent calls. Undefined unless the first pool is open and full. */
-  openSpare?(): SparePool | undefined;
+  /** Opens a small second pool with the same settings, for urgent calls. Undefined unless the first pool is open, and full or `evenWithRoom`. */
+  openSpare?(evenWithRoom?: boolean): SparePool | undefined;
 }
 
 /** A few connections beside a pool that is used up. */

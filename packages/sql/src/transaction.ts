@@ -14,7 +14,7 @@ import { backoffOptions, reportUnknownOptions, withDeadline } from '@quorate/run
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
-import type { SendHint } from './hints.js';
+import type { Hints, SendHint } from './hints.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { Session, SessionSource } from './session.js';
 import { PING_TIMEOUT_MS } from './silent-connections.js';
@@ -29,13 +29,13 @@ export async function runTransaction<T>(
   watchdog: Watchdog,
   work: (tx: SqlTransaction<Dialect>) => Promise<T>,
   options: TransactionOptions,
-  sendHint?: SendHint,
+  hints?: Hints,
 ): Promise<T> {
   const { retries, minMs, maxMs } = checkOptions(work, options);
   const span = (): SpanOptions => transactionSpan(source.dialect);
   return retry(
     watchdog.runtime,
-    () => withSpan(span, () => attempt(source, watchdog, work, options, sendHint)),
+    () => withSpan(span, () => attempt(source, watchdog, work, options, hints)),
     {
       attempts: retries + 1,
       minMs,
@@ -80,21 +80,18 @@ async function attempt<T>(
   watchdog: Watchdog,
   work: (tx: SqlTransaction<Dialect>) => Promise<T>,
   options: TransactionOptions,
-  sendHint: SendHint | undefined,
+  hints: Hints | undefined,
 ): Promise<T> {
   using limit = new StatementLimit(watchdog, options.signal, options.statementTimeoutMs);
   const { signal } = limit;
   signal?.throwIfAborted();
   const session = await limit.time(source.acquire(signal), CONNECTING);
-  let hints: Map<string, string> | undefined;
-  const keepHint: SendHint = (channel, hint) => (hints ??= new Map()).set(channel, hint);
-  const transaction = new Transaction(source.dialect, session, limit, options, sendHint && keepHint);
+  const transaction = new Transaction(source.dialect, session, limit, options, hints);
   try {
     await transaction.own(() => session.begin(signal === undefined ? options : { ...options, signal }));
     const result = await abortable(work(new SavepointTransaction(transaction)), signal);
     signal?.throwIfAborted();
     await transaction.commit();
-    for (const [channel, hint] of hints ?? []) sendHint?.(channel, hint);
     return result;
   } catch (error) {
     await transaction.abandon(error, watchdog.runtime);
@@ -110,6 +107,9 @@ async function attempt<T>(
  * fail-over the pool must connect anew to find the new primary.
  */
 class Transaction implements TransactionBody {
+  readonly hintAfterCommit: SendHint | undefined;
+  /** The hints that follow the commit, by channel. */
+  #unsent: Map<string, string> | undefined;
   #inFlight = 0;
   #ended = false;
   /** The first error inside that no savepoint undid: PostgreSQL answers nothing but errors from then on. */
@@ -128,8 +128,9 @@ class Transaction implements TransactionBody {
     readonly session: Session,
     private readonly limit: StatementLimit,
     private readonly options: TransactionOptions,
-    readonly hintAfterCommit: SendHint | undefined,
+    private readonly hints: Hints | undefined,
   ) {
+    this.hintAfterCommit = hints && ((channel, hint) => (this.#unsent ??= new Map()).set(channel, hint));
     // A new transaction would lose the idle limit, or the snapshot that its caller has asked for.
     const { idleTimeoutMs, isolation = 'read committed' } = options;
     this.#mayRestart =
@@ -180,7 +181,9 @@ class Transaction implements TransactionBody {
       this.#drop(error);
       throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
     }
-    this.session.release(this.#unusable);
+    if (this.hints && this.#unsent && this.#unusable === undefined && command !== 'ROLLBACK')
+      this.hints.sendAfterCommit(this.#unsent, this.session);
+    else this.session.release(this.#unusable);
     // PostgreSQL answers the COMMIT of an aborted transaction with the tag ROLLBACK and no error.
     if (command === 'ROLLBACK') throw new TransactionAbortedError(this.#failure);
   }

@@ -26,12 +26,13 @@ import {
   urgently,
 } from '@quorate/outbox/internal';
 import { errorReporter, numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
-import { Alarm, coalesce } from '@quorate/runtime/internal';
+import { Alarm, CLOSE_GRACE_MS, coalesce, settleWithin } from '@quorate/runtime/internal';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
 import {
   boundedDatabase,
   channelOf,
   databaseOption,
+  hintsOf,
   type NumberedTable,
   SequenceCheck,
 } from '@quorate/sql/internal';
@@ -152,6 +153,15 @@ export function postgresBroker<T extends object = Topics>(
     for (const alarm of alarms) alarm.ring();
   };
 
+  const channel = channelOf(db, 'quorate_queue');
+  const hints = hintsOf(db);
+  /** A statement of its own, because PostgreSQL commits those that notify one after the other. Members that miss it poll. */
+  const notifyMembers = async (): Promise<void> => {
+    if (hints === undefined)
+      await db.query(`select pg_notify($1, '')::text`, [channel]).catch(() => undefined);
+    else hints.send(channel, '');
+  };
+
   const declare: BrokerDriver['declare'] = async (topics, group) => {
     await db.query(
       'insert into queue_group (topic, name) select topic, $2 from unnest($1::text[]) as topic on conflict do nothing',
@@ -186,13 +196,13 @@ export function postgresBroker<T extends object = Topics>(
         records.map(({ headers }) => JSON.stringify(headers)),
         records.map(({ createdAt }) => createdAt),
       ]);
+      if (rows.length > 0) await notifyMembers();
       const stored = new Set(rows.map(({ topic }) => topic));
       return records.map(({ topic }) => (stored.has(topic) ? 'published' : { failed: noSubscriber(topic) }));
     },
     declare,
     async consume(request) {
-      if (listener !== undefined)
-        await (listening ??= listener.listen(channelOf(db, 'quorate_queue'), wake, { missed: wake }));
+      if (listener !== undefined) await (listening ??= listener.listen(channel, wake, { missed: wake }));
       return new GroupMember(memberPort(request), request, leaseMs, runtime);
     },
     missing,
@@ -241,9 +251,10 @@ export function postgresBroker<T extends object = Topics>(
       ]);
     },
     async close() {
-      await (
-        await listening
-      )?.();
+      await Promise.all([
+        settleWithin(runtime, CLOSE_GRACE_MS, hints?.flush()),
+        listening?.then((stop) => stop()),
+      ]);
     },
   };
   return createBroker<T>(driver, common);

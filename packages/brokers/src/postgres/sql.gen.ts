@@ -274,8 +274,7 @@ values ($1, $3, clock_timestamp() + $4 * interval '1 ms')
 on conflict (name) do update set holder = excluded.holder, until = excluded.until
 where case when l.until > clock_timestamp() then l.holder else '' end = $2
 returning 1`,
-  'queue-publish': `-- Parameters: ids, topics, keys, payloads, headers, times. Wakes the members that listen, and returns the topics that a
--- group waits for.
+  'queue-publish': `-- Parameters: ids, topics, keys, payloads, headers, times. Returns the topics that a group waits for.
 with stored as (
   insert into queue_message (group_name, id, topic, key, payload, headers, created_at)
   select g.name, m.id, m.topic, m.key, m.payload, m.headers, m.created_at
@@ -285,7 +284,7 @@ with stored as (
   order by m.place
   returning topic
 )
-select topic, pg_notify('quorate_queue', '') from stored group by topic`,
+select topic from stored group by topic`,
   'queue-waiting': `-- Parameters: group, topic, the number to begin after, most rows.
 select {history} as history, m.seq::text, id, topic, key, payload, headers, created_at
 from queue_message as m

@@ -11,7 +11,13 @@ import type {
 } from '@quorate/config-and-naming';
 import { InvalidOptionError, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type SqlDatabase, type SqlTransaction, toSafeInteger } from '@quorate/sql';
-import { boundedDatabase, channelOf, databaseOption, withSchema } from '@quorate/sql/internal';
+import {
+  boundedDatabase,
+  channelOf,
+  databaseOption,
+  hintAfterCommitOf,
+  withSchema,
+} from '@quorate/sql/internal';
 import { timeoutOption } from '../mirror/bounded-backend.js';
 import { backendCapabilities } from '../capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from '../core/checked-writes.js';
@@ -189,7 +195,9 @@ async function advance(tx: SqlTransaction, revision: number, historyAfter: numbe
   const keptAfter = revision - historyAfter < 2 * HISTORY ? historyAfter : revision - HISTORY;
   if (keptAfter > historyAfter) await tx.query('delete from config_change where revision <= $1', [keptAfter]);
   await tx.query('update config_revision set revision = $1, history_after = $2', [revision, keptAfter]);
-  await tx.query(`select pg_notify('${CHANNEL}', '')`);
+  const afterCommit = hintAfterCommitOf(tx);
+  if (afterCommit === undefined) await tx.query(`select pg_notify('${CHANNEL}', '')`);
+  else afterCommit(channelOf(tx, CHANNEL), '');
 }
 
 async function entriesOf(db: SqlDatabase, prefix: string): Promise<Snapshot & { readonly history: string }> {

@@ -1,18 +1,16 @@
 import { type Dialect, type SqlResult, type SqlRow, sqlStateOf, type SqlTransaction } from '@quorate/sql';
-import { channelOf, hintAfterCommitOf, type Hints } from '@quorate/sql/internal';
+import type { Hints } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
-import { CHANNEL, Hint } from '../messages/hints.js';
 import type { MessageRow } from '../messages/message.js';
 import { lacksMigration, runPlain } from '../database/plain-sql.js';
 import { insertDedupeKeys } from './dedupe-keys.js';
 import { hashesToLock, lockKeysInMysql } from './key-locks.js';
+import { notifierOf } from './notifier.js';
 import { sql } from '../sql.gen.js';
 
 /**
  * Writes messages as part of `tx`. With `inCommitOrder`, their keys are locked before the first number is drawn and until the
  * transaction ends, so that the numbers of a key rise in the order of the commits.
- *
- * On PostgreSQL, relays are notified after the commit if `tx` is ours, else at once through `hints`, and else within `tx`.
  */
 export async function insertMessages(
   tx: SqlTransaction<Dialect>,
@@ -25,14 +23,12 @@ export async function insertMessages(
   const hashes = inCommitOrder ? hashesToLock(due) : [];
   try {
     if (tx.dialect === 'postgres') {
-      const afterCommit = hintAfterCommitOf(tx);
-      const send = afterCommit ?? hints?.send;
-      const notifies = Number(send === undefined);
-      const answers = [
-        due.length > 0 && (await insertPostgres(tx, due, hashes, notifies)),
-        scheduled.length > 0 && (await schedulePostgres(tx, scheduled, notifies)),
-      ];
-      if (answers.includes(true)) send?.(channelOf(tx, CHANNEL), afterCommit ? Hint.committed : Hint.soon);
+      const notifier = notifierOf(tx, hints);
+      const { reachable } = notifier;
+      const ofDue = due.length > 0 ? await insertPostgres(tx, due, hashes, reachable) : undefined;
+      const ofLater = scheduled.length > 0 ? await schedulePostgres(tx, scheduled, reachable) : undefined;
+      const wanted = ofDue ?? ofLater;
+      if (wanted !== undefined) notifier.notify(wanted);
     } else {
       if (due.length > 0) await insertPlain(tx, due, hashes);
       if (scheduled.length > 0) await schedulePlain(tx, scheduled);
@@ -49,36 +45,37 @@ export async function insertMessages(
 /** An undefined function, and an undefined schema. */
 const NOT_MIGRATED = new Set<string | undefined>(['42883', '3F000']);
 const PUBLISH_ONE =
-  'select outbox_insert($1, $2, $3, $4, $5, $6::int, $7::int, $8::int > 0, $9::int = 1) as wanted';
+  'select outbox_insert($1, $2, $3, $4, $5, $6::int, $7::int, $8::int > 0, $9::text) as wanted';
 
-/** Whether a relay wants to be notified of the messages. */
-const isWanted = ({ rows }: SqlResult<SqlRow>): boolean => Number(rows[0]?.['wanted']) === 1;
+/** The outbox whose relays want to be notified of the messages, if any. */
+const wantedIn = ({ rows }: SqlResult<SqlRow>): string | undefined =>
+  (rows[0]?.['wanted'] as string | null | undefined) ?? undefined;
 
 async function insertPostgres(
   tx: SqlTransaction<Dialect>,
   rows: readonly MessageRow[],
   hashes: readonly number[],
-  notifies: number,
-): Promise<boolean> {
+  reachable: string,
+): Promise<string | undefined> {
   const [only] = rows;
   if (only !== undefined && rows.length === 1) {
     const { id, topic, key, keyHash, payload, headers, priority } = only;
-    const values = [topic, key, payload, headers, id, priority, keyHash, hashes.length, notifies];
-    return isWanted(await tx.query(PUBLISH_ONE, values));
+    const values = [topic, key, payload, headers, id, priority, keyHash, hashes.length, reachable];
+    return wantedIn(await tx.query(PUBLISH_ONE, values));
   }
-  const written = await tx.query(sql['publish.postgres'], [hashes, ...columnsOf(rows), notifies]);
+  const written = await tx.query(sql['publish.postgres'], [hashes, ...columnsOf(rows), reachable]);
   // The partition comes from the row of outbox_settings, so that no publisher can disagree with the relays.
   if (written.rows.length !== rows.length) throw new OutboxNotMigratedError('outbox_settings has no row');
-  return isWanted(written);
+  return wantedIn(written);
 }
 
 async function schedulePostgres(
   tx: SqlTransaction<Dialect>,
   rows: readonly MessageRow[],
-  notifies: number,
-): Promise<boolean> {
+  reachable: string,
+): Promise<string | undefined> {
   const times = rows.map(({ deliverAt }) => deliverAt);
-  return isWanted(await tx.query(sql['schedule.postgres'], [...columnsOf(rows), times, notifies]));
+  return wantedIn(await tx.query(sql['schedule.postgres'], [...columnsOf(rows), times, reachable]));
 }
 
 function columnsOf(rows: readonly MessageRow[]): unknown[] {

@@ -98,7 +98,7 @@ export interface OutboxOptions<T extends object = Topics> extends ErrorReportOpt
   readonly schema?: string | undefined;
   /**
    * A database on a pool of PostgreSQL, through which relays are notified of what you publish in transactions of an ORM.
-   * @defaultValue one such transaction at a time notifies by itself
+   * @defaultValue that of a relay in this process; without one, one such transaction at a time notifies by itself
    */
   readonly notifyThrough?: SqlDatabase<Dialect>;
   /** Called after each `publish`, before its transaction commits. `() => relay.expect()` wakes the relay of this process. */

@@ -1,32 +1,52 @@
--- Returns 1 if a relay wants notifications. The publisher then sends one outside of its transaction.
+-- Tells this outbox from those of other schemas, databases and servers.
+create function outbox_identity()
+returns text
+language plpgsql stable
+as $$
+begin
+  return (select row(tableoid, current_database(), extract(epoch from pg_postmaster_start_time()))::text from outbox_settings);
+end
+$$
+;
+
+-- `reachable` has the identities of the outboxes that the publisher can notify on another connection, or is 'all'. The result is the
+-- one of them that it must notify, or null.
 --
 -- A publisher that has nothing but its transaction notifies in it. Such transactions commit one after the other, so only the holder of
 -- a lock does, and the relay finds the others' messages with the polls that follow. The lock changes four times a second, so that
 -- a long transaction does not silence the rest.
-create function outbox_notify(in_transaction boolean)
-returns integer
+create function outbox_notify(reachable text)
+returns text
 language plpgsql
 as $$
 declare
   outbox text;
 begin
-  select tableoid::text into outbox from outbox_settings where notify_until > statement_timestamp();
+  perform from outbox_settings where notify_until > statement_timestamp();
   if not found then
-    return 0;
+    return null;
   end if;
-  if in_transaction and current_setting('quorate.notified', true) is distinct from outbox then
+  if reachable = 'all' then
+    return reachable;
+  end if;
+  outbox := outbox_identity();
+  if strpos(reachable, outbox) > 0 then
+    return outbox;
+  end if;
+  -- A full queue of notifications would fail the commit.
+  if current_setting('quorate.notified', true) is distinct from outbox and pg_notification_queue_usage() < 0.5 then
     if pg_try_advisory_xact_lock({lock_class}, -2 - (date_part('second', clock_timestamp()) * 4)::integer) then
       perform set_config('quorate.notified', outbox, true), pg_notify('quorate_outbox', '');
     end if;
   end if;
-  return 1;
+  return null;
 end
 $$
 ;
 
 -- Publishes one message, and returns the result of outbox_notify.
-create function outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, notifies boolean)
-returns integer
+create function outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, reachable text)
+returns text
 language plpgsql
 as $$
 declare
@@ -37,7 +57,7 @@ begin
   end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % {partitions}, hash, id, topic, key, payload::json, headers::json, priority);
-  return outbox_notify(notifies);
+  return outbox_notify(reachable);
 end
 $$
 ;
@@ -54,7 +74,7 @@ begin
   end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % {partitions}, hash, id, topic, key, payload::json, headers::json, priority);
-  ignored := outbox_notify(true);
+  perform outbox_notify('');
 end
 $$
 ;
@@ -82,7 +102,7 @@ begin
     perform outbox_lock_keys(array[hash]);
   end if;
   select * into strict settings from outbox_settings;
-  perform outbox_notify(true);
+  perform outbox_notify('');
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
   return id;

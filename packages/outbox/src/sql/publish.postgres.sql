@@ -1,4 +1,4 @@
--- Parameters: the hashes of the keys to lock, by slot; one array per column; whether it notifies. It takes every lock before it
+-- Parameters: the hashes of the keys to lock, by slot; one array per column; that of outbox_notify. It takes every lock before it
 -- draws the first number of the sequence, so that numbers of one key rise in the order in which transactions commit.
 insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
 select (m.key_hash::bigint & 4294967295) % s.partitions, m.key_hash, m.id, m.topic, m.key, m.payload::json,
@@ -8,4 +8,4 @@ cross join unnest($2::integer[], $3::text[], $4::text[], $5::text[], $6::text[],
   with ordinality as m (key_hash, id, topic, key, payload, headers, priority, position)
 where (select outbox_lock_keys($1::integer[])) >= 0
 order by m.position
-returning (select outbox_notify($9::int = 1)) as wanted
+returning (select outbox_notify($9::text)) as wanted

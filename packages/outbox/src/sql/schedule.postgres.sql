@@ -1,4 +1,4 @@
--- Parameters: one array per column; whether it notifies.
+-- Parameters: one array per column; that of outbox_notify.
 -- These messages are in order with nothing else before they are due, so no lock is taken.
 insert into outbox_scheduled (partition, key_hash, id, topic, key, payload, headers, priority, deliver_at)
 select (m.key_hash::bigint & 4294967295) % s.partitions, m.key_hash, m.id, m.topic, m.key, m.payload::json,
@@ -9,4 +9,4 @@ cross join unnest(
 ) with ordinality as m (key_hash, id, topic, key, payload, headers, priority, deliver_at, position)
 order by m.position
 -- The relay has to learn when the next message is due.
-returning (select outbox_notify($9::int = 1)) as wanted
+returning (select outbox_notify($9::text)) as wanted

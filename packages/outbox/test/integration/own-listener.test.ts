@@ -96,17 +96,41 @@ it('is notified from outside of the transactions that publish, and else by one o
   await on.publish();
   await inOwnTransaction({ notifyThrough: pgDatabase(on.admin) });
   await inOwnTransaction();
+  const inSql = () => own.query(`select shop.outbox_publish('placed', 'key', '1')`);
+  await inSql();
 
   // A transaction has notified, and holds the locks of all moments.
-  await other.query(`begin; select shop.outbox_notify(true);
+  await other.query(`begin; select shop.outbox_notify('');
     select pg_advisory_xact_lock(classid::int, -n) from pg_locks, generate_series(2, 242) as n
     where locktype = 'advisory' and pid = pg_backend_pid()`);
-  await inOwnTransaction();
+  await inSql();
   await other.query('rollback');
-  await vi.waitUntil(() => on.arrived.items.length === 4 && hints.length >= 3, PATIENT);
+  await vi.waitUntil(() => on.arrived.items.length === 5 && hints.length >= 4, PATIENT);
   for (const client of [other, own]) client.release(true);
   // A notification within a transaction has no payload.
-  expect(hints.toSorted()).toEqual(['', 'committed', 'soon']);
+  expect(hints.toSorted()).toEqual(['', 'committed', 'soon', 'soon']);
+});
+
+it('is notified by a script that ends its pool right after the commit, and by one beside a relay of another database', async () => {
+  await using on = await stage();
+  await vi.waitUntil(on.notifies, PATIENT);
+  await on.admin.query('create database second');
+  const connectionString = Object.assign(new URL(server.url), { pathname: '/second' }).href;
+  const [pool, own] = [new pg.Pool({ connectionString }), new pg.Client({ connectionString })];
+  await own.connect();
+  onTestFinished(() => own.end());
+  const db = pgDatabase(pool, { schema: 'shop' });
+  await migrate(db, outboxSchema);
+  const hints: unknown[] = [];
+  own.on('notification', ({ payload = '' }) => hints.push(payload.split(' ')[0]));
+  await own.query(`listen "shop.quorate_outbox"; update shop.outbox_settings set notify_until = 'infinity'`);
+  const [outbox, message] = [createOutbox({ schema: 'shop' }), { topic: 'placed', payload: 1 }];
+  await db.transaction((tx) => outbox.publish(tx, message));
+  await pool.end();
+  await own.query('begin');
+  await outbox.publish(pgTransaction(own), message);
+  await own.query('commit');
+  await expect.poll(() => hints, PATIENT).toEqual(['committed', '']);
 });
 
 it('polls without a word behind a pooler that swallows notifications', async () => {

@@ -4,6 +4,7 @@ import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { defineSaga, quorate } from 'quorate';
 import { postgresBroker, queueSchema } from 'quorate/brokers/postgres';
+import { configSchema, postgresBackend } from '@quorate/config-and-naming/postgres';
 import { createBatchInbox, createInbox } from 'quorate/outbox';
 import { migrate } from 'quorate/sql';
 import { pgDatabase } from 'quorate/sql/pg';
@@ -60,6 +61,42 @@ it.each(Object.entries(WRITES))(
   },
 );
 
+it('slow commits of the broker and the configuration wait side by side, and notify afterwards', async () => {
+  const db = pgDatabase(waiting, { schema: 'slow' });
+  for (const set of [queueSchema, configSchema]) await migrate(pgDatabase(admin, { schema: 'slow' }), set);
+  const listener = await admin.connect();
+  onTestFinished(() => listener.release(true));
+  const channels = new Set<string>();
+  listener.on('notification', ({ channel }) => channels.add(channel));
+  await listener.query(`listen "slow.quorate_queue"; listen "slow.quorate_config";
+    insert into slow.queue_group (topic, name) values ('price', 'search')`);
+  await using broker = postgresBroker(db, { timeoutMs: PATIENT.timeout });
+  const message = {
+    id: 'a',
+    topic: 'price',
+    key: 'tea',
+    payload: 1,
+    headers: {},
+    attempts: 0,
+    partition: 0,
+    seq: 0,
+    createdAt: 0,
+  };
+  const writes = Promise.all([
+    broker.publish([message], new AbortController().signal),
+    postgresBackend(db, { timeoutMs: PATIENT.timeout }).publish([{ key: 'price', value: '1' }]),
+  ]);
+  const waiters = `from pg_stat_activity where wait_event = 'SyncRep'`;
+  await vi.waitUntil(async () => (await admin.query(`select ${waiters}`)).rowCount === 2, PATIENT);
+  const locks = await admin.query(
+    `select from pg_locks where classid = 'pg_database'::regclass and objid = 0`,
+  );
+  await admin.query(`select pg_cancel_backend(pid) ${waiters}`);
+  await writes;
+  expect(locks.rowCount).toBe(0);
+  await vi.waitUntil(() => channels.size === 2, PATIENT);
+});
+
 it('a key keeps its order in the outbox and in the broker when their sequences begin again', async () => {
   const db = pgDatabase(admin, { schema: 'copied' });
   const told: string[] = [];
@@ -93,6 +130,32 @@ it('a key keeps its order in the outbox and in the broker when their sequences b
   expect(told).toEqual(Array(2).fill(expect.stringMatching(/SEQUENCE_BEHIND.*repaired/)));
 });
 
+it('a running relay repairs the sequence of a new server before its next heartbeat', async () => {
+  await using server = await isolated('postgres', { settings: { max_prepared_transactions: '1' } });
+  const pool = new pg.Pool({ connectionString: server.url });
+  onTestFinished(() => pool.end());
+  const handled: unknown[] = [];
+  await using q = await quorate({
+    db: pool,
+    onError: () => undefined,
+    relay: { leaseMs: 600_000, pollMs: 20 },
+    events: { price: ({ payload }) => void handled.push(payload) },
+  });
+  await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'price', key: 'milk', payload: 1 }));
+  await vi.waitUntil(async () => (await q.outbox.status(q.db)).pending === 0, PATIENT);
+  // The relay cannot read the table until the rows appear, on a server that it takes for a new one.
+  await pool.query(`begin; lock table outbox_message;
+    select setval('outbox_message_seq_seq', 200); select outbox_publish('price', 'tea', '2');
+    update outbox_message set created_at = created_at - interval '1 minute';
+    select setval('outbox_message_seq_seq', 100); select outbox_publish('price', 'tea', '3');
+    prepare transaction 'copy'`);
+  await server.kill();
+  await server.restart();
+  await pool.query(`commit prepared 'copy'`);
+  await vi.waitUntil(() => handled.includes(3), PATIENT);
+  expect([...new Set(handled)]).toEqual([1, 2, 3]);
+});
+
 it('an inbox keeps the result of work that takes a role without rights on our tables', async () => {
   await admin.query('create role tenant');
   const inbox = createInbox({ consumer: 'tenants' });
@@ -107,6 +170,23 @@ it('an inbox keeps the result of work that takes a role without rights on our ta
     [7, 'tenant'],
     [7, 'postgres'],
   ]);
+});
+
+it('a request keeps the response of a handler that takes a role without rights on our tables', async () => {
+  await admin.query('create role customer');
+  const idempotency = createIdempotency({ db: first.db });
+  const post = async (answer: string) => {
+    const request = new Request('http://shop.test/', {
+      method: 'POST',
+      headers: { 'idempotency-key': 'role' },
+    });
+    const response = await idempotency.run(request, { scope: 'ann' }, async (tx) => {
+      await tx.query(`set local role customer; set local search_path = ''`);
+      return new Response(answer);
+    });
+    return response.text();
+  };
+  expect([await post('first'), await post('second')]).toEqual(['first', 'first']);
 });
 
 it('the start waits for a standby until it is promoted', async () => {

@@ -95,7 +95,10 @@ export function mysqlDatabase(
       run: runAlone(given),
       acquire: single ? () => Promise.resolve(session(given)) : (signal) => borrow(given, signal, runtime),
       idleCount: () => idleCountOf(given),
-      ...(!single && { pool: sharedPoolOf(given), openSpare: () => openSpare(given, runtime) }),
+      ...(!single && {
+        pool: sharedPoolOf(given),
+        openSpare: (evenWithRoom = false) => openSpare(given, runtime, evenWithRoom),
+      }),
     },
     options,
   );
@@ -270,10 +273,10 @@ async function borrow(pool: MysqlPool, signal: AbortSignal | undefined, runtime:
   });
 }
 
-function openSpare(pool: MysqlPool, runtime: Runtime): SparePool | undefined {
+function openSpare(pool: MysqlPool, runtime: Runtime, evenWithRoom: boolean): SparePool | undefined {
   // Each call of `promise()` makes another wrapper of the same pool.
   return sharedSpare((pool as { readonly pool?: object }).pool ?? pool, () => {
-    const spare = sparePoolOf(pool);
+    const spare = sparePoolOf(pool, evenWithRoom);
     return spare && { acquire: (signal) => borrow(spare, signal, runtime), close: () => spare.end() };
   });
 }

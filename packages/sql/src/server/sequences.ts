@@ -32,12 +32,18 @@ export class SequenceCheck {
   readonly #db: SqlDatabase<Dialect>;
   readonly #tables: readonly NumberedTable[];
   readonly #report: ErrorReporter;
+  #checked: string | undefined;
   #last: { readonly history: string; readonly done: Promise<void> } | undefined;
 
   constructor(db: SqlDatabase<Dialect>, tables: readonly NumberedTable[], report: ErrorReporter) {
     this.#db = db;
     this.#tables = tables;
     this.#report = report;
+  }
+
+  /** The server whose check ended last. */
+  get checked(): string | undefined {
+    return this.#checked;
   }
 
   /** Resolves when the rows on this server may be read in order. After a rejection, the next call tries again. */
@@ -47,6 +53,7 @@ export class SequenceCheck {
       this.#last = undefined;
       throw error;
     });
+    this.#checked = history;
   }
 
   async #checkAll(): Promise<void> {

@@ -1,5 +1,6 @@
 import { deferred } from '@quorate/runtime';
-import { inSchema, type SqlDatabase } from '@quorate/sql';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { type DatabaseOptions, inSchema, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, workLimits, workTransaction } from '@quorate/sql/internal';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -8,31 +9,44 @@ import { freshDatabase } from '@quorate/testing';
 import { createPool } from 'mysql2';
 import pg from 'pg';
 import postgres from 'postgres';
-import { expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 
 /** Each opens a pool of three, and returns a way to make databases on it and a way to end it. */
-const POOLS: Record<string, (url: string) => [() => SqlDatabase, () => Promise<void>]> = {
+const POOLS: Record<
+  string,
+  (url: string) => [(options: DatabaseOptions) => SqlDatabase, () => Promise<void>]
+> = {
   pg(url) {
     const pool = new pg.Pool({ connectionString: url, max: 3 });
-    return [() => pgDatabase(pool), () => pool.end()];
+    return [(options) => pgDatabase(pool, options), () => pool.end()];
   },
   postgres(url) {
     const sql = postgres(url, { max: 3 });
-    return [() => postgresDatabase(sql), () => sql.end()];
+    return [(options) => postgresDatabase(sql, options), () => sql.end()];
   },
   mysql2(uri) {
     const pool = createPool({ uri, connectionLimit: 3 });
-    return [() => mysqlDatabase(pool), () => pool.promise().end()];
+    return [(options) => mysqlDatabase(pool, options), () => pool.promise().end()];
   },
 };
 
-it.each(Object.entries(POOLS))(
-  'work can read through a pool of %s beside its transaction',
-  async (name, open) => {
+const PATIENT = { timeout: 40_000, interval: 10 };
+const limits = workLimits();
+
+describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
+  async function stage() {
     const fresh = await freshDatabase(name === 'mysql2' ? 'mysql' : 'postgres');
-    const [database, end] = open(fresh.url);
+    const [make, end] = open(fresh.url);
     onTestFinished(() => end().then(() => fresh.drop()));
-    const limits = workLimits();
+    const runtime = createVirtualRuntime();
+    return { runtime, database: () => make({ runtime }) };
+  }
+
+  it.each([
+    ['quick', 1, 2],
+    ['slow', 4_000, name === 'postgres' ? 2 : 3],
+  ])('%s work can read through the pool beside its transaction', async (_, lastsMs, atOnce) => {
+    const { runtime, database } = await stage();
     const mayRead = deferred();
     let [inside, most] = [0, 0];
     const work = async (): Promise<void> => {
@@ -44,13 +58,31 @@ it.each(Object.entries(POOLS))(
     const all = Array.from({ length: 12 }, () =>
       workTransaction(boundedDatabase(inSchema(database(), 'shop'), limits), limits, work),
     );
-    await expect.poll(() => inside).toBe(2);
+    await expect.poll(() => inside, PATIENT).toBe(2);
     // One that gives up must neither take a place nor free one.
-    await expect(workTransaction(database(), workLimits(1), work)).rejects.toMatchObject({
-      name: 'DeadlineError',
-    });
+    const impatient = workTransaction(database(), workLimits(1), work).catch((error: unknown) => error);
+    await runtime.advance(lastsMs);
+    expect(await impatient).toMatchObject({ name: 'DeadlineError' });
+    await expect.poll(() => inside, PATIENT).toBe(atOnce);
     mayRead.resolve();
     await Promise.all(all);
-    expect(most).toBe(2);
-  },
-);
+    expect(most).toBe(atOnce);
+  });
+
+  it('work on all connections but one can wait for further work', async () => {
+    const { runtime, database } = await stage();
+    const mayCall = deferred();
+    let inside = 0;
+    const call = () => workTransaction(database(), limits, () => Promise.resolve(1));
+    const outer = async (): Promise<number> => {
+      inside++;
+      await mayCall.promise;
+      return (await call()) + (await call());
+    };
+    const all = [1, 2].map(() => workTransaction(database(), limits, outer));
+    await expect.poll(() => inside, PATIENT).toBe(2);
+    mayCall.resolve();
+    await runtime.advance(5_000);
+    expect(await Promise.all(all)).toEqual([2, 2]);
+  });
+});

@@ -1,5 +1,4 @@
--- Parameters: ids, topics, keys, payloads, headers, times. Wakes the members that listen, and returns the topics that a
--- group waits for.
+-- Parameters: ids, topics, keys, payloads, headers, times. Returns the topics that a group waits for.
 with stored as (
   insert into queue_message (group_name, id, topic, key, payload, headers, created_at)
   select g.name, m.id, m.topic, m.key, m.payload, m.headers, m.created_at
@@ -9,4 +8,4 @@ with stored as (
   order by m.place
   returning topic
 )
-select topic, pg_notify('quorate_queue', '') from stored group by topic
+select topic from stored group by topic

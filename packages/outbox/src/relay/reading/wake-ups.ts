@@ -16,9 +16,10 @@
 import type { Runtime, Timer } from '@quorate/runtime';
 import { IdleClock } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { channelOf, REST_MS, type SharedListener } from '@quorate/sql/internal';
+import { channelOf, hintsOf, REST_MS, type SharedListener } from '@quorate/sql/internal';
 import type { EventDatabase } from '../../database/event-database.js';
 import { CHANNEL, Hint } from '../../messages/hints.js';
+import { localRelays } from '../../messages/local-relays.js';
 import { hasStores } from '../../store-contracts/event-stores.js';
 import type { Failures } from '../options/failures.js';
 import { CrowdClock } from './crowd-clock.js';
@@ -41,7 +42,7 @@ const ASK = `with allowed as (select where current_setting('max_prepared_transac
     update outbox_settings set notify_until = clock_timestamp() + 2 * $1::float8 * interval '1 millisecond'
     from allowed where notify_until < clock_timestamp() + $1::float8 * interval '1 millisecond'
   )
-  select 1 as allowed from allowed`;
+  select outbox_identity() as outbox from allowed`;
 const TURN_OFF = `update outbox_settings set notify_until = '-infinity' where notify_until > clock_timestamp()
   returning pg_notify('quorate_outbox', '${Hint.off}')::text as sent`;
 
@@ -152,6 +153,7 @@ export class WakeUps {
 
   async close(): Promise<void> {
     this.#isClosed = true;
+    localRelays.delete(this);
     this.#state = 'unconnected';
     this.#stopPollsForCommit();
     this.idle.stir();
@@ -217,7 +219,13 @@ export class WakeUps {
   /** Resolves with false if the database will never notify. */
   async #request(forMs: number): Promise<boolean> {
     const { db, changes } = this.#settings;
-    if (!hasStores(db)) return (await db.query(ASK, [forMs])).rows.length > 0;
+    if (!hasStores(db)) {
+      const [row] = (await db.query<{ outbox: string }>(ASK, [forMs])).rows;
+      const hints = hintsOf(db);
+      if (row !== undefined && hints !== undefined && !this.#isClosed)
+        localRelays.set(this, { outbox: row.outbox, channel: channelOf(db, CHANNEL), hints });
+      return row !== undefined;
+    }
     const opened = changes?.open(
       () => this.#onRequestedHint(Hint.committed),
       () => this.#onRequestedHint(Hint.off),

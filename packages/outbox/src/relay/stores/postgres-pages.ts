@@ -1,5 +1,6 @@
 /** The pages of a relay on PostgreSQL; see `pages.ts`. */
 import type { SqlConnection } from '@quorate/sql';
+import { HISTORY_SQL, type SequenceCheck } from '@quorate/sql/internal';
 import { KeyWalk } from '../reading/pages.js';
 import type { MessageColumns, PageRequest } from '../../store-contracts/relay-store.js';
 import { sql } from '../../sql.gen.js';
@@ -8,14 +9,16 @@ import { sql } from '../../sql.gen.js';
 type Columns = Omit<MessageColumns, 'payload'> & {
   readonly payload: string | null;
   readonly isLast: unknown;
+  readonly history: string | null;
 };
 
-const HEADS = sql.fetch.replace(
+const FETCH = sql.fetch.replace('{history}', HISTORY_SQL.postgres);
+const HEADS = FETCH.replace(
   '{rows}',
   () =>
     'outbox_fetch_heads($1::integer[], $2::text::integer[], $3::integer, $4::integer, $5::text[], $6::text[])',
 );
-const KEYS = sql.fetch.replace(
+const KEYS = FETCH.replace(
   '{rows}',
   () =>
     'outbox_fetch_keys($1::integer, $2::text, $3::text, $4::text::integer[], $5::integer, $6::text[], $7::text[])',
@@ -27,10 +30,24 @@ export const arrayOf = (integers: readonly number[]): string => `{${integers.joi
 const isReady = (row: Columns): row is Columns & MessageColumns => row.payload !== null;
 
 /** Makes the function that reads a page: with one statement, unless a queue is clogged. */
-export function postgresPages(db: SqlConnection): (request: PageRequest) => Promise<MessageColumns[]> {
+export function postgresPages(
+  db: SqlConnection,
+  sequences: SequenceCheck,
+): (request: PageRequest) => Promise<MessageColumns[]> {
+  /** Rows of a server whose sequences were not checked before may be out of order, and are read again. */
+  async function read(text: string, values: readonly unknown[]): Promise<readonly Columns[]> {
+    for (;;) {
+      const { checked } = sequences;
+      const { rows } = await db.query<Columns>(text, values);
+      const history = rows[0]?.history;
+      if (typeof history !== 'string' || history === checked) return rows;
+      await sequences.on(history);
+    }
+  }
+
   const walk = new KeyWalk<MessageColumns>(
     async ({ partition, priority }, after, depth, { keysInFlight, topics }) => {
-      const { rows } = await db.query<Columns>(KEYS, [
+      const rows = await read(KEYS, [
         partition * 3 + priority,
         after.topic,
         after.key,
@@ -51,7 +68,7 @@ export function postgresPages(db: SqlConnection): (request: PageRequest) => Prom
     for (;;) {
       const most = limit + clogged;
       const values = [partitions, arrayOf(keysInFlight), most, depth, topics.only, topics.without];
-      const { rows } = await db.query<Columns>(HEADS, values);
+      const rows = await read(HEADS, values);
       clogged = rows.filter((row) => !isReady(row)).length;
       if (rows.length < most || rows.length - clogged >= limit) return rows;
     }

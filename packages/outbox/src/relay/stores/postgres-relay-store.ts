@@ -69,8 +69,8 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   constructor(options: RelayStoreOptions<SqlDatabase<'postgres'>>) {
     this.#options = options;
     this.#owner = options.owner;
-    this.#readPage = postgresPages(options.db);
     this.#sequences = new SequenceCheck(options.db, NUMBERED, (error, what) => options.report?.(error, what));
+    this.#readPage = postgresPages(options.db, this.#sequences);
     this.#start = this.#newStart();
   }
 

@@ -1,0 +1,26 @@
+/** A publisher's way to notify relays on PostgreSQL from outside of its transaction. */
+import type { Dialect, SqlTransaction } from '@quorate/sql';
+import { channelOf, hintAfterCommitOf, type Hints } from '@quorate/sql/internal';
+import { CHANNEL, Hint } from '../messages/hints.js';
+import { localRelays } from '../messages/local-relays.js';
+
+interface Notifier {
+  /** The argument of `outbox_notify`. */
+  readonly reachable: string;
+  /** Takes the result of `outbox_notify`. */
+  notify(outbox: string): void;
+}
+
+/** Notifies after the commit if `tx` is ours, else at once through `hints`, and else through a relay of this process. */
+export function notifierOf(tx: SqlTransaction<Dialect>, hints: Hints | undefined): Notifier {
+  const channel = channelOf(tx, CHANNEL);
+  const afterCommit = hintAfterCommitOf(tx);
+  if (afterCommit !== undefined)
+    return { reachable: 'all', notify: () => afterCommit(channel, Hint.committed) };
+  if (hints !== undefined) return { reachable: 'all', notify: () => hints.send(channel, Hint.soon) };
+  const relays = [...localRelays.values()].filter((relay) => relay.channel === channel);
+  return {
+    reachable: relays.map(({ outbox }) => outbox).join(),
+    notify: (outbox) => relays.find((relay) => relay.outbox === outbox)?.hints.send(channel, Hint.soon),
+  };
+}
