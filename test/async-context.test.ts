@@ -11,11 +11,12 @@ import { startNode } from '@quorate/replicated-log';
 import { createKvClient, KvMachine } from '@quorate/replicated-log/kv';
 import { errorReporter, systemRuntime } from '@quorate/runtime';
 import { startLoop } from '@quorate/runtime/internal';
+import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { defineSaga, defineTcc, saga } from '@quorate/tcc-saga';
 import { createMemoryNetwork, createTransport, toJson } from '@quorate/transport';
 import Database from 'better-sqlite3';
 import { quorate, type QuorateOptions } from 'quorate';
-import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 
 const tenant = new AsyncLocalStorage<string | undefined>();
 afterAll(() => tenant.disable());
@@ -195,6 +196,22 @@ it('a context travels to every handler, step and hook in the stored headers', as
     restoreContext: (headers, work) => tenant.run(headers['tenant'], work),
   };
   await check((see) => eventsAndSagas(see, context), 'stored acme');
+});
+
+it('further databases and locks need no further storage of context, and stay apart', async () => {
+  const run = vi.spyOn(AsyncLocalStorage.prototype, 'run');
+  onTestFinished(() => run.mockRestore());
+  const enter = (work: () => Promise<unknown>): Promise<unknown> => {
+    const [db, locks] = [sqliteDatabase(new Database(':memory:')), closed(createLocks(memoryBackend()))];
+    return locks.reentrant().using('stock', async () => {
+      expect(await locks.tryAcquire('stock')).toBeUndefined();
+      await db.transaction(work);
+    });
+  };
+  await enter(() => Promise.resolve());
+  const storages = new Set(run.mock.contexts).size;
+  await enter(() => enter(() => Promise.resolve()));
+  expect(new Set(run.mock.contexts).size).toBe(storages);
 });
 
 it('the headers of a begin come before the common ones, and must be a little text', async () => {

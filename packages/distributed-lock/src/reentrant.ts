@@ -27,6 +27,9 @@ interface Frame {
 
 type Frames = ReadonlyMap<string, Frame>;
 
+/** The frames of each `Locks`. They share one storage, because on Node 20 each storage slows every promise for good. */
+const context = /* @__PURE__ */ new AsyncLocalStorage<ReadonlyMap<object, Frames>>();
+
 /** See `Locks.reentrant`. `keepDuring` keeps a lease from `close` while its work runs. */
 export function createReentrant(
   locks: {
@@ -34,9 +37,8 @@ export function createReentrant(
   },
   keepDuring: <T>(lease: Lease, run: () => Promise<T>) => Promise<T>,
 ): ReentrantLocks {
-  const context = new AsyncLocalStorage<Frames>();
   const heldFrame = (key: string): Frame | undefined => {
-    const frame = context.getStore()?.get(key);
+    const frame = context.getStore()?.get(locks)?.get(key);
     if (frame === undefined || frame.holds === 0) return undefined;
     frame.lease.assertHeld();
     return frame;
@@ -45,7 +47,8 @@ export function createReentrant(
     async using<T>(key: string, ...rest: [Work<Lease, T>] | [AcquireOptions, Work<Lease, T>]): Promise<T> {
       const [options, work] = rest.length === 1 ? [{}, rest[0]] : rest;
       const frame = heldFrame(key) ?? { lease: await locks.acquire(key, options), holds: 0 };
-      const frames = new Map(context.getStore() ?? []).set(key, frame);
+      const around = context.getStore();
+      const frames = new Map(around).set(locks, new Map(around?.get(locks)).set(key, frame));
       return keepDuring(frame.lease, () =>
         runUnder(share(frame), (signal, lease) => context.run(frames, () => work(signal, lease))),
       );

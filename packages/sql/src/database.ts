@@ -275,12 +275,14 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   }
 }
 
+/** The turns that the running code is inside. All databases share it, because on Node 20 each storage slows every promise for good. */
+const turns = /* @__PURE__ */ new AsyncLocalStorage<readonly { readonly db: object; active: boolean }[]>();
+
 /**
  * One connection for everything: transactions and statements take turns. A transaction whose work waits for the
  * database around it would wait for itself; that is an error instead.
  */
 class SingleDatabase extends PooledDatabase {
-  readonly #inside = new AsyncLocalStorage<{ active: boolean }>();
   #lastTurn: Promise<void> = Promise.resolve();
 
   /** A statement that is given up keeps its turn until it ends: the only connection is not destroyed for it. */
@@ -309,7 +311,8 @@ class SingleDatabase extends PooledDatabase {
 
   /** Runs `turn` once all turns before it have ended. */
   async #inTurn<T>(signal: AbortSignal | undefined, turn: () => Promise<T>): Promise<T> {
-    if (this.#inside.getStore()?.active === true) {
+    const around = turns.getStore()?.filter(({ active }) => active) ?? [];
+    if (around.some(({ db }) => db === this)) {
       throw new TransactionMisuseError(
         'TRANSACTION_NESTED',
         'this database has one connection, and its transaction is the one this is called in: use the ' +
@@ -319,10 +322,10 @@ class SingleDatabase extends PooledDatabase {
     const before = this.#lastTurn;
     const ended = deferred();
     this.#lastTurn = before.then(() => ended.promise);
-    const inside = { active: true };
+    const inside = { db: this, active: true };
     try {
       await abortable(before, signal);
-      return await this.#inside.run(inside, turn);
+      return await turns.run([...around, inside], turn);
     } finally {
       inside.active = false;
       ended.resolve();
