@@ -61,7 +61,7 @@ export function delayCheck(runtime: Runtime, report: ErrorReporter): (message: O
     if (ms > 0 && ms < FIRST_TIME && runtime.now() >= FIRST_TIME)
       reportOnce(
         'deliverAt',
-        `${ms} is ${new Date(ms).toISOString()}, so the message is due at once; give milliseconds since the Unix epoch, or delayMs`,
+        `${ms} is ${new Date(ms).toISOString()}, so the message is due at once; deliverAt must be milliseconds since the Unix epoch, and a duration is delayMs`,
       );
   };
 }

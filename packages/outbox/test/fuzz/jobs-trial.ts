@@ -224,7 +224,8 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
     if (fault === 'cut')
       await during(storms, async () => {
         for (const { line } of replicas) line.isCut = true;
-        await pass(isRough ? 90 : 8);
+        // In seconds whatever the unit, because every second of a cut costs retries.
+        await runtime.advance(below(isRough ? 90_000 : 8_000));
         for (const { line } of replicas) line.isCut = false;
       });
     if (fault === 'fail-over' && isRough)
