@@ -19,6 +19,7 @@ jobs:
           node-version: 20
           cache: npm
       # A seed that fails prints the command that runs it again: mend the fault, and pin the seed in its test.
+      - run: npm run fuzz -- topics --seed ${{ github.run_number }}0001 --runs 2000
       - run: npm test -- --project simulation --project unit
         env:
           SEED: ${{ github.run_number }}000001

@@ -14,7 +14,7 @@ import {
 import { sleep } from '@quorate/runtime';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { mostInPeriod } from './fuzz/limits-oracle.js';
-import { limitsTrial } from './fuzz/limits-trial.js';
+import { topicsTrial } from './fuzz/topics-trial.js';
 import { virtualDatabase, withLatency } from './fuzz/virtual-database.js';
 
 type Received = TopicMessage<string, unknown>;
@@ -52,13 +52,15 @@ async function stage() {
 }
 
 describe('limits of a topic', () => {
-  it.each([1, 2, 3])(
-    'hold through crashes, cuts and slow lines, and lose nothing, seed %i',
-    async (seed) => {
-      expect((await limitsTrial(seed))['reached']).toBeGreaterThan(0);
-    },
-    120_000,
-  );
+  it('hold through crashes, cuts and deployments, and every free message starts in time', async () => {
+    const runs = [];
+    for (const seed of [1, 2, 3, 6, 9, 13, 33, 94]) runs.push(await topicsTrial(seed));
+    for (const name of ['reached', 'faults', 'hours', 'outlasting', 'redriven', 'replaced'])
+      expect(
+        runs.some((counts) => Number(counts[name]) > 0),
+        name,
+      ).toBe(true);
+  }, 240_000);
 
   it('let three relays start 45 to 50 a second, starve none of them, and delay no other topic', async () => {
     const { runtime, start, publish, calls, note } = await stage();

@@ -1,0 +1,251 @@
+// One random history of topics in virtual time: every option of a topic in two releases, handlers from a millisecond to an hour,
+// replicas that join, close, crash or lose their line, pauses, replacements and redrives. `topics-model.ts` judges it.
+import assert from 'node:assert/strict';
+import {
+  createOutbox,
+  createRelay,
+  listDead,
+  NonRetryableError,
+  redrive,
+  RetryAfterError,
+  type TableRelay,
+  topicAdmin,
+  type TopicOptions,
+} from '@quorate/outbox';
+import { seededRandom, sleep } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { BareDatabase } from './bare-database.js';
+import { type Call, INDEX, judge, type Ledger, type Rule, type Sent } from './topics-model.js';
+import { type Line, withLatency } from './virtual-database.js';
+
+const TOPICS = ['a', 'b', 'free'];
+const HOUR_MS = 3_600_000;
+
+/** Runs one history, and throws if it breaks a rule. Returns counts of what happened. */
+export async function topicsTrial(seed: number): Promise<Record<string, number>> {
+  const random = seededRandom(seed);
+  const below = (bound: number): number => Math.floor(random() * bound);
+  const pick = <T>(...values: T[]): T => values[below(values.length)] as T;
+  const rarely = <T>(oneIn: number, value: T): T | undefined => (below(oneIn) === 0 ? value : undefined);
+
+  // A run costs what its polls and heartbeats cost. So one with handlers of an hour has slow heartbeats, and no limits to poll.
+  const kind = rarely(12, 'document') ?? pick('limits', 'limits', 'plain', 'hours');
+  const beatMs = kind === 'hours' ? HOUR_MS / 10 : 2_000;
+  const [leaseMs, longMs] = [3 * beatMs, 10 * beatMs];
+  const runtime = createVirtualRuntime({ startMs: Date.UTC(2027, 0, 1), seed });
+  using world = await BareDatabase.open(runtime, kind === 'document' ? 1 : pick(2, 3, 4));
+  const db = world.client();
+  const outbox = createOutbox({ runtime });
+  const slowestMs = kind === 'document' ? 0 : pick(0, 0, 5, 150);
+  const rules: Rule[] = [];
+  if (kind === 'document') rules.push({ topics: [INDEX], limits: [1, 1], perMs: 0, byTenant: false });
+  for (const topics of kind === 'limits' ? [['a'], ['b'], ['a', 'b']] : [])
+    for (const perMs of [0, pick(200, 1_000, 3_000)])
+      for (const byTenant of [false, true]) {
+        const limit = pick(1, 2, 3);
+        if (below(4) === 0)
+          rules.push({
+            topics,
+            perMs,
+            byTenant,
+            limits: [limit, pick(limit, limit, limit, 1, 8, undefined)],
+          });
+      }
+  const ledger: Ledger = {
+    ...{ leaseMs, rules, sent: [], pauses: [], deployments: [], faults: [] },
+    startsWithinMs: beatMs + 2_000 + 40 * slowestMs,
+    hasFewSlots: below(4) === 0,
+    blocking: TOPICS.filter(() => below(2) === 0),
+  };
+  const { sent, faults } = ledger;
+  const mostFaults = pick(0, 1, 2);
+  let longCalls = pick(0, 2, 3);
+  let isCalm = false;
+
+  function optionsOf(topic: string, release: number): TopicOptions {
+    const limits = rules.flatMap(({ topics, limits: { [release]: limit }, perMs, byTenant }) => {
+      if (limit === undefined || !topics.includes(topic)) return [];
+      const key = byTenant
+        ? ({ payload }: { payload: unknown }) => sent[Number(payload)]?.tenant ?? ''
+        : undefined;
+      return { limit, perMs, key, name: topics.length > 1 ? 'partner' : undefined };
+    });
+    const [maxAttempts, backoffMs] = [pick(1, 2, Infinity), pick(50, 2_000)];
+    const timeoutMs = rarely(5, 1_500) ?? 2 * HOUR_MS;
+    return {
+      ...{ maxAttempts, timeoutMs },
+      concurrency: limits.flatMap(({ perMs, ...limit }) => (perMs === 0 ? limit : [])),
+      rateLimit: limits.filter(({ perMs }) => perMs > 0),
+      afterDead: ledger.blocking.includes(topic) ? 'block-key' : 'continue-key',
+      backoff: { minMs: backoffMs, maxMs: backoffMs, jitter: 'none' },
+      async handle({ payload, attempts }, signal) {
+        const call: Call = { release, attempts, from: runtime.now(), to: Infinity, end: 'done', pauseMs: 0 };
+        sent[Number(payload)]?.calls.push(call);
+        const isSteady = isCalm || topic === INDEX;
+        const takesMs = isSteady
+          ? 100
+          : below(3) === 0 && longCalls-- > 0
+            ? longMs
+            : pick(1, 1, 1, 400, below(beatMs));
+        try {
+          await sleep(runtime, takesMs, { signal });
+          if (isSteady || below(takesMs === longMs ? 2 : 6) > 0) return;
+          const later = new RetryAfterError(below(2_000), { usesAttempt: below(2) === 0 });
+          throw pick<Error>(new Error('no luck'), new NonRetryableError('never'), later);
+        } catch (error) {
+          const isLast = error instanceof NonRetryableError || attempts + 1 >= maxAttempts;
+          if (signal.aborted && runtime.now() < call.from + timeoutMs - 1) call.end = 'interrupted';
+          else if (error instanceof RetryAfterError && !error.usesAttempt) call.end = 'waits';
+          else call.end = isLast ? 'dead' : 'failed';
+          if (call.end !== 'dead')
+            call.pauseMs = error instanceof RetryAfterError ? error.retryAfterMs : backoffMs;
+          throw error;
+        } finally {
+          call.to = runtime.now();
+        }
+      },
+    };
+  }
+
+  // With one more topic in the second release, relays lease topics in place of whole partitions.
+  const releases = [[], kind !== 'hours' && below(4) === 0 ? ['new'] : []].map((more, release) =>
+    Object.fromEntries([...TOPICS, INDEX, ...more].map((topic) => [topic, optionsOf(topic, release)])),
+  );
+  const replicas: { readonly line: Line; readonly relay: TableRelay }[] = [];
+  /** Also those of replicas that are closing. */
+  const lines: Line[] = [];
+  const closes: Promise<void>[] = [];
+
+  async function finish(work: Promise<unknown>): Promise<void> {
+    let isOver = false;
+    await Promise.all([work.finally(() => (isOver = true)), runtime.runUntil(() => isOver, 3 * HOUR_MS)]);
+  }
+
+  async function join(): Promise<void> {
+    const line: Line = { isCut: false, losesAnswer: false };
+    const client = world.client(line);
+    const relay = createRelay({
+      db: slowestMs === 0 ? client : withLatency(client, runtime, () => below(slowestMs)),
+      ...{ runtime, leaseMs, pollMs: beatMs },
+      concurrency: ledger.hasFewSlots ? 2 : 16,
+      publish: pick(...releases),
+      onError: () => undefined,
+    });
+    await finish(relay.start());
+    ledger.deployments.push(runtime.now());
+    replicas.push({ line, relay });
+    lines.push(line);
+  }
+
+  async function stop(how: 'close' | 'hurry' | 'crash'): Promise<void> {
+    if (replicas.length === 1) await join();
+    for (const { line, relay } of replicas.splice(below(replicas.length - 1), 1)) {
+      line.isCut = how === 'crash';
+      if (line.isCut) lines.splice(lines.indexOf(line), 1);
+      closes.push(relay.close({ drainMs: { close: HOUR_MS + 1_000, hurry: 500, crash: 0 }[how] }));
+    }
+    ledger.deployments.push(runtime.now());
+  }
+
+  async function fail(): Promise<void> {
+    const [fault, line, from] = [
+      pick('hurry', 'crash', 'cut', 'answer'),
+      pick(...lines),
+      runtime.now(),
+    ] as const;
+    if (fault === 'hurry' || fault === 'crash') await stop(fault);
+    else {
+      line[fault === 'cut' ? 'isCut' : 'losesAnswer'] = true;
+      await runtime.advance(fault === 'cut' ? below(2 * leaseMs) : beatMs);
+      line.isCut = line.losesAnswer = false;
+    }
+    faults.push({ from, to: runtime.now() });
+  }
+
+  async function publish(
+    drafts: readonly Omit<Sent, 'number' | 'at' | 'calls' | 'redrivenAt'>[],
+  ): Promise<void> {
+    const messages = drafts.map(({ tenant, ...fields }) => {
+      sent.push({ ...fields, tenant, number: sent.length, at: runtime.now(), calls: [], redrivenAt: [] });
+      return { ...fields, payload: sent.length - 1 };
+    });
+    await db.transaction((tx) => outbox.publish(tx, messages));
+  }
+
+  const publishSome = (count: number): Promise<void> =>
+    publish(
+      Array.from({ length: count }, () => ({
+        topic: pick('a', ...TOPICS),
+        tenant: pick('big', 'big', 'big', 'small', `t${below(9)}`),
+        key: rarely(2, `k${below(3)}`),
+        priority: rarely(8, pick('high' as const, 'low' as const)),
+        dedupeKey: rarely(4, pick('x', 'x', 'y')),
+        deliverAt: rarely(8, runtime.now() + below(2 * beatMs)),
+      })),
+    );
+
+  async function pause(): Promise<void> {
+    const [topic, from] = [pick(...TOPICS), runtime.now()];
+    await topicAdmin(db).pause(topic);
+    await runtime.advance(pick(14, leaseMs));
+    await publish([{ topic, tenant: 'big' }]);
+    await runtime.advance(below(2 * beatMs));
+    ledger.pauses.push({ topic, from, to: runtime.now() });
+    await topicAdmin(db).resume(topic);
+  }
+
+  async function redriveAll(): Promise<void> {
+    for (const { id, payload } of await listDead(db)) {
+      sent[Number(payload)]?.redrivenAt.push(runtime.now());
+      await redrive(db, [id]);
+    }
+  }
+
+  /** One document changes all the time, in a queue that never gets empty. */
+  async function keepChanging(): Promise<void> {
+    const other = { topic: INDEX, tenant: 'big' };
+    const [key, maxDelayMs] = [rarely(2, 'document'), rarely(2, 400)];
+    await publish([other, other, other]);
+    for (let round = 0; round < 26; round++) {
+      const deliverAt = maxDelayMs && runtime.now() + 300;
+      await publish([other, { ...other, key, dedupeKey: 'document', deliverAt, maxDelayMs }]);
+      for (const { relay } of replicas) relay.wake();
+      await runtime.advance(100);
+    }
+  }
+
+  const count = (table: string): number =>
+    world.sqlite.prepare(`select count(*) from outbox_${table}`).pluck().get() as number;
+  const left = (): number => count('message') + count('scheduled') + count('dead');
+  try {
+    await join();
+    if (kind === 'document') await keepChanging();
+    for (let step = 0; step < (kind === 'document' ? 1 : 4); step++) {
+      await publishSome(step === 0 ? 7 : pick(1, 3, 6));
+      await runtime.advance(below(2 * beatMs));
+      if (faults.length < mostFaults && below(2) === 0) await fail();
+      else await pick(join, () => stop('close'), pause, redriveAll)();
+    }
+    isCalm = true;
+    for (let beats = 0; beats < 100 && left() > 0; beats++) {
+      await redriveAll();
+      await runtime.advance(beatMs);
+    }
+    await finish(Promise.all([...closes, ...replicas.map(({ relay }) => relay.close())]));
+    const reached = judge(ledger);
+    assert.equal(left(), 0, 'messages are left');
+    const calls = sent.flatMap((message) => message.calls);
+    return {
+      ...{ messages: sent.length, calls: calls.length, faults: faults.length, rules: rules.length, reached },
+      hours: calls.filter(({ from, to }) => to - from >= HOUR_MS).length,
+      outlasting: calls.filter(({ from, to }) =>
+        ledger.deployments.some((at) => from < at && at + leaseMs < to),
+      ).length,
+      redriven: sent.filter(({ redrivenAt }) => redrivenAt.length > 0).length,
+      replaced: sent.filter((message) => message.calls.length === 0).length,
+      statements: world.statements,
+    };
+  } catch (error) {
+    throw Object.assign(new Error(`seed ${seed} (${kind}) fails`, { cause: error }), { ledger });
+  }
+}
