@@ -16,7 +16,7 @@ const FURTHER = {
   quorate: ['services'],
   'raft-core': ['durable-puts'],
   'replication-adapters': ['backup'],
-  'table-sync': ['sync-load', 'sync', 'sync-reload'],
+  'table-sync': ['sync-load', 'sync', 'sync-reload', 'sync-compare'],
 };
 
 /** Each package or example with a script `bench`, and its further scripts. `quorate` comes first. */
