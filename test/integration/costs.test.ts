@@ -19,7 +19,7 @@ const ROUND_TRIPS = {
   'under inbox.transaction, with a result': [6, 7],
   'under a batch inbox, for 100 messages': [4, 6],
   'as a participant': [4, 6],
-  'as a participant, with a result': [5, 7],
+  'as a participant, with a result': [6, 7],
   'lock and release on lease rows': [2, 3],
   'a saga of three steps': [4, 5],
   'two-phase commit over two databases': [5, 8],
