@@ -10,6 +10,7 @@ import type { ClientSession } from 'mongodb';
 import type { AttemptScope } from './transaction.js';
 
 type Write = (this: MongooseDocument, options?: object | null, ...rest: unknown[]) => unknown;
+type BulkSave = (this: { readonly db: Connection }, documents: unknown, options?: object | null) => unknown;
 
 interface MongooseDocument extends Record<(typeof WRITES)[number], Write> {
   readonly db: Connection;
@@ -19,7 +20,7 @@ interface MongooseDocument extends Record<(typeof WRITES)[number], Write> {
 /** The members of a connection that this package uses. */
 export interface Connection {
   readonly base: {
-    readonly Model: { readonly prototype: MongooseDocument };
+    readonly Model: { readonly prototype: MongooseDocument; bulkSave: BulkSave };
     readonly transactionAsyncLocalStorage?: { getStore(): { readonly session?: object } | undefined };
   };
   transaction<T>(work: (session: ClientSession) => Promise<T>): Promise<T>;
@@ -64,13 +65,19 @@ function trackAmbientWrites(base: Connection['base'], ours: ClientSession): void
   ambient.sessions.add(ours);
   if (ambient.instances.has(base)) return;
   ambient.instances.add(base);
+  const withSession = (db: Connection, options?: object | null): object | null | undefined => {
+    const session = base.transactionAsyncLocalStorage?.getStore()?.session;
+    const isOurs = session !== undefined && ambient.sessions.has(session);
+    return isOurs && db.base === base ? { session, ...options } : options;
+  };
+  const { bulkSave } = base.Model;
+  base.Model.bulkSave = function (documents, options) {
+    return bulkSave.call(this, documents, withSession(this.db, options));
+  };
   for (const name of WRITES) {
     const write = base.Model.prototype[name];
     base.Model.prototype[name] = function (options, ...rest) {
-      const session = base.transactionAsyncLocalStorage?.getStore()?.session;
-      const isOurs = session !== undefined && ambient.sessions.has(session);
-      const takesIt = isOurs && this.db.base === base && !this.$session();
-      return write.call(this, takesIt ? { session, ...options } : options, ...rest);
+      return write.call(this, this.$session() ? options : withSession(this.db, options), ...rest);
     };
   }
 }

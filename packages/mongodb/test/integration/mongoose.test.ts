@@ -79,6 +79,28 @@ describe.for(['passed', 'ambient'])('with the session %s', async (mode) => {
     expect([runs, await Order.findById(order._id).lean()]).toMatchObject([2, { status: 'paid' }]);
   });
 
+  const batches = {
+    bulkSave: (orders: InstanceType<typeof Order>[], options: object) => Order.bulkSave(orders, options),
+    create: (orders: InstanceType<typeof Order>[], options: object) =>
+      Order.create(orders, { ...options, ordered: true }),
+  };
+
+  test.for(Object.entries(batches))(
+    '%s writes its documents again after a rollback',
+    async ([name, write]) => {
+      const status = mode + name;
+      const loaded = (await Order.create({ status: 'open' })).set({ status });
+      const orders = [loaded, new Order({ status })];
+      let runs = 0;
+      await db.transaction(async (session) => {
+        await write(orders, within(session));
+        if (++runs < 3)
+          await Order.collection.insertOne({ _id: loaded._id }, { session }).catch(() => undefined);
+      });
+      expect([runs, await Order.countDocuments({ status })]).toEqual([3, 2]);
+    },
+  );
+
   test('a save with `session: null` stays outside the transaction', async () => {
     const audit = new Order();
     const refused = db.transaction(async () => {
