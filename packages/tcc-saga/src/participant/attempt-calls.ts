@@ -9,6 +9,9 @@ import { callerOption, type IdentifiedCall } from './barrier-call.js';
 import { digestOf } from './digest.js';
 import { isObject } from '../values.js';
 
+/** Marks a call that `each` has numbered. Its `seq` is no sign that the user repeats a call on purpose. */
+export const NUMBERED_BY_EACH: unique symbol = /* @__PURE__ */ Symbol.for('@quorate/tcc-saga#numberedByEach');
+
 /** The destination of a call. */
 export interface Destination {
   /** Calls with the same value here reach the same barrier: a database, or an address. */
@@ -70,7 +73,7 @@ export async function sendDistinct<T>(
       earlier.call === call ||
       call.seq !== undefined ||
       (input !== undefined && input === call.caller.digest);
-    if (isAlike && isRepeated) return send(earlier.caller, earlier.position);
+    if (isAlike && isRepeated && !(NUMBERED_BY_EACH in call)) return send(earlier.caller, earlier.position);
     throw new CallConflictError(
       call,
       `this attempt has made another call with its key; ${NUMBER_THE_CALLS}; to repeat one call on purpose, pass seq: 0`,

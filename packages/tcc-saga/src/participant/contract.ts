@@ -8,6 +8,7 @@ import {
 } from '@quorate/runtime';
 import type { StandardSchemaV1 } from '@quorate/runtime/internal';
 import { codec } from '../values.js';
+import { NUMBERED_BY_EACH } from './attempt-calls.js';
 import type { IdentifiedCall } from './barrier-call.js';
 import { type HttpBranchOptions, httpClient } from './http.js';
 import type { Participant } from './participant.js';
@@ -112,7 +113,8 @@ function schemaOption(name: string, schema: unknown): void {
 }
 
 function clientOf<Input, Output>(perform: Participant<Input, Output>): ParticipantClient<Input, Output> {
-  const send = (context: CallContext, input: Input, seq = context.seq): Promise<Output> => {
+  const send = (context: CallContext, input: Input, index?: number): Promise<Output> => {
+    const seq = index === undefined ? context.seq : (context.seq ?? 0) + index;
     const { gid, branch, op, caller, signal } = context;
     return perform({
       gid,
@@ -122,6 +124,7 @@ function clientOf<Input, Output>(perform: Participant<Input, Output>): Participa
       input,
       outputs: {},
       ...(seq !== undefined && { seq }),
+      ...(index !== undefined && context.seq !== 0 && { [NUMBERED_BY_EACH]: true }),
       ...(signal && { signal }),
     });
   };
@@ -141,11 +144,11 @@ function clientOf<Input, Output>(perform: Participant<Input, Output>): Participa
     each<SagaInput, Outputs>(inputs: CallInput<readonly Input[], SagaInput, Outputs>) {
       const pick = pickerOf(inputs);
       const callAll = async (context: CallContext<SagaInput, Outputs>): Promise<Output[]> => {
-        const numbered = [...pick(context)].map((input, seq) => ({ input, seq }));
+        const numbered = [...pick(context)].map((input, index) => ({ input, index }));
         const outputs: Output[] = [];
-        for (const { input, seq } of context.op === 'run' ? numbered : numbered.toReversed()) {
+        for (const { input, index } of context.op === 'run' ? numbered : numbered.toReversed()) {
           context.signal?.throwIfAborted();
-          outputs.push(await send(context, input, seq));
+          outputs.push(await send(context, input, index));
           context.progress?.();
         }
         return outputs;

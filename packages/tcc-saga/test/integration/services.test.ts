@@ -249,15 +249,31 @@ describe('a participant without a contract', () => {
 });
 
 describe('a participant with a contract', () => {
+  const validate = (value: unknown) => ({ value });
+  const contract = defineParticipant('stock', {
+    input: { '~standard': { version: 1, vendor: 'test', validate } },
+  });
+
   function served(): Work {
     const act = (_: unknown, { op }: BranchRequest): number => effects.push(op);
-    const validate = (value: unknown) => ({ value });
-    const contract = defineParticipant('stock', {
-      input: { '~standard': { version: 1, vendor: 'test', validate } },
-    });
     const operations = { run: act, compensate: act, try: act, confirm: act, cancel: act };
     return serveParticipant(db, contract, { ...operations, secret: false, onError: () => undefined }).perform;
   }
+
+  it('refuses a second list in one step, until its numbers follow those of the first', async () => {
+    const stock = contract.via(served() as Participant<unknown, undefined>);
+    let numbering = {};
+    const order = KINDS.function(async (call) => {
+      await stock.each(['lamp']).run(call);
+      await stock.each(['lamp']).run({ ...call, ...numbering });
+    });
+    const coordinator = await begun(order, '');
+    await reaches(coordinator, CONFLICT);
+    numbering = { seq: 1 };
+    await coordinator.retry('1001');
+    await reaches(coordinator, { status: 'completed' });
+    expect(effects).toEqual(['run', 'run']);
+  });
 
   it('refuses an input that has changed', async () => {
     await reaches(await begun(KINDS.function(changing(served())), 'lamp'), CONFLICT);
