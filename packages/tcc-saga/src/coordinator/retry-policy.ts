@@ -14,6 +14,7 @@ import type { RetryTerms } from '../core/saga-events.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
 import { PATIENCE_MS, type StepLimits } from '../definition/step.js';
 import { askedPauseMs, conflictIn, isUnreachable } from '../participant/error-kinds.js';
+import { isUnanswered } from '../participant/unanswered.js';
 
 /** At the longest pause, ten thousand waiting sagas make about 670 calls a second. */
 const OUTAGE_BACKOFF = { minMs: 250, maxMs: 30_000 };
@@ -37,7 +38,7 @@ export function retryTerms(
     return { retryMs: 0, isFinal: true };
   if (error instanceof RetryAfterError)
     return { retryMs: error.retryAfterMs, usesAttempt: error.usesAttempt };
-  if (limits.isPatient !== true || !isUnreachable(error))
+  if (limits.isPatient !== true || !(isUnreachable(error) || isUnanswered(error)))
     return { retryMs: backoffDelayMs(runtime, attempt, limits.retry) };
   const outageMs = (known?.spared?.op === op ? known.spared.outageMs : undefined) ?? nowMs;
   const retryMs = backoffDelayMs(runtime, attempt, OUTAGE_BACKOFF) + requestedPauseMs(runtime, error);

@@ -15,6 +15,7 @@ import { sendDistinct } from './attempt-calls.js';
 import { isUnreachable, UnreachableError } from './error-kinds.js';
 import type { Received } from './failure-answers.js';
 import type { Participant } from './participant.js';
+import { awaitAnswer } from './unanswered.js';
 import { answerRequest, encodeCall, resultOf } from './wire.js';
 
 /** An answer carries one result and its notes; a call carries the input and all results so far. */
@@ -61,7 +62,8 @@ export function httpClient<Input, Output>(
       const address = url.replaceAll('{op}', call.op);
       const peer = withoutSecrets(address);
       const body = encodeCall({ ...call, caller }, pathname + search, position);
-      const answer = await post(address, body, headersOf(body), call.signal).catch((cause: unknown) => {
+      const sent = post(address, body, headersOf(body), call.signal);
+      const answer = await awaitAnswer(call.signal, sent).catch((cause: unknown) => {
         if (!isUnreachable(cause)) throw cause;
         throw new UnreachableError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
       });

@@ -2,6 +2,7 @@
 import { functionOption, identifierOption, numberOption, optionNames } from '@quorate/runtime';
 import { sendDistinct } from './attempt-calls.js';
 import type { Participant } from './participant.js';
+import { awaitAnswer } from './unanswered.js';
 import { answerRequest, type BranchResponse, encodeCall, resultOf } from './wire.js';
 
 /** The part of a `Transport` that calls need. */
@@ -35,11 +36,11 @@ export function transportParticipant<Input = unknown, Output = unknown>(
   return (call) =>
     sendDistinct(call, { barrier: JSON.stringify([to, channel]) }, async (caller, position) => {
       const request = Buffer.from(encodeCall({ ...call, caller }, channel, position));
-      const answer = await transport.request(to, channel, request, {
+      const sent = transport.request(to, channel, request, {
         timeoutMs,
         ...(call.signal !== undefined && { signal: call.signal }),
       });
-      const { status, body } = decode(answer) as Partial<BranchResponse>;
+      const { status, body } = decode(await awaitAnswer(call.signal, sent)) as Partial<BranchResponse>;
       return resultOf(to, call, { status: Number(status), text: JSON.stringify(body ?? {}) }) as Output;
     });
 }

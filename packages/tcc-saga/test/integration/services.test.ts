@@ -398,6 +398,14 @@ describe('a participant that is down', () => {
     expect(coordinator.health().lastError?.message).toContain(`${url}/stock cannot be reached`);
   });
 
+  it('costs none while it is silent', async () => {
+    const run = httpParticipant<string>(await listen(() => undefined));
+    const order = defineSaga<string>('checkout', (s) =>
+      s.step('stock', { run, compensate: run, timeoutMs: 50 }),
+    );
+    await reaches(await begun(order, 'lamp'), spared);
+  });
+
   it('costs none while its node is away from a transport', async () => {
     const network = createMemoryNetwork();
     await using client = createTransport(network.link('orders'));
