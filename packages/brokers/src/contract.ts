@@ -46,6 +46,11 @@ export interface Delivery {
    * names this place instead of carrying the message.
    */
   readonly origin?: string;
+  /**
+   * Returns the payload of a binary message, or a promise of it, for each attempt. The record then has the bytes as a JSON string in
+   * base64, which a dead letter keeps.
+   */
+  readonly decode?: () => unknown;
   /** Aborts when the broker may give the message to somebody else, as after a lost connection. */
   readonly signal: AbortSignal;
   /** Tells the broker that the group is done with it. After a rejection it is called again. */

@@ -25,6 +25,21 @@ export function foreignBodyOf(record: BrokerRecord): ForeignBody | undefined {
   return (record as { readonly [FOREIGN]?: ForeignBody })[FOREIGN];
 }
 
+type Identity = Pick<BrokerRecord, 'id' | 'key'>;
+
+const IDENTITY = Symbol.for('@quorate/brokers#storedIdentity');
+
+/** Notes the id and the key under which a link stores another producer's record, where `subscribe` shows other ones. */
+export function withStoredIdentity(record: BrokerRecord, identity: Identity): BrokerRecord {
+  return Object.defineProperty(record, IDENTITY, { value: identity });
+}
+
+/** The record with the id and the key that {@link withStoredIdentity} has noted. */
+export function asStored(record: BrokerRecord): BrokerRecord {
+  const identity = (record as { readonly [IDENTITY]?: Identity })[IDENTITY];
+  return identity === undefined ? record : { ...record, ...identity };
+}
+
 /** A message as one JSON text, for brokers that carry no headers. */
 export function toEnvelope({ id, key, createdAt, headers, payload }: BrokerRecord): string {
   if (headers[FORMAT_HEADER] === 'cloudevents') return payload;

@@ -3,7 +3,7 @@ import { toCloudEvent } from '@quorate/outbox';
 import { headersOf, parsePayload, payloadIn, stringifyPayload, stringsOf } from '@quorate/outbox/internal';
 import { describeError, randomId, type Runtime } from '@quorate/runtime';
 import type { BrokerRecord } from '../contract.js';
-import { CLOUD_EVENT_TYPE, FORMAT_HEADER, foreignBodyOf } from '../driver/envelope.js';
+import { asStored, CLOUD_EVENT_TYPE, FORMAT_HEADER, foreignBodyOf } from '../driver/envelope.js';
 import { type AnyMessage, asIdentifier, SOURCE_HEADER } from './routes.js';
 
 /** Says why no subscriber can use a message. Its payload is then the text that came. */
@@ -31,7 +31,8 @@ export function asCloudEvent(message: AnyMessage, service: string): AnyMessage {
 /** Makes a record that the tables can hold of whatever has arrived for a subscription to `topics`. Never throws. */
 export function readRecord(record: BrokerRecord, topics: readonly string[], runtime: Runtime): BrokerRecord {
   const foreign = foreignBodyOf(record);
-  const given = foreign === undefined ? record : { ...record, id: '', key: '', payload: foreign.text };
+  const given =
+    foreign === undefined ? asStored(record) : { ...record, id: '', key: '', payload: foreign.text };
   let read: BrokerRecord;
   try {
     const { type, ...event } = readEvent(given);

@@ -38,7 +38,7 @@ import {
   type Slot,
   worstHealth,
 } from '@quorate/runtime/internal';
-import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from '../contract.js';
+import type { BrokerDriver, ConsumeRequest, Delivery, DriverConsumer } from '../contract.js';
 import { AttemptCounts } from './attempt-counts.js';
 import { deadLetterGroupCheck, deadLetterPublisher } from './dead-letter.js';
 import { DispatchingMember } from '../dispatch/member.js';
@@ -375,7 +375,7 @@ export class GroupSubscription implements Subscription {
         this.#checkStart(delivery);
         await notes.begin(record);
       }
-      const message = await this.#read(record, attempt);
+      const message = await this.#read(delivery, attempt);
       setHistory(message, historyOf(signal));
       this.#checkStart(delivery);
       hasBegun = true;
@@ -420,7 +420,7 @@ export class GroupSubscription implements Subscription {
   }
 
   /** The message as the handler gets it. Throws {@link UnusableMessageError}. */
-  async #read(record: BrokerRecord, attempt: number): Promise<object> {
+  async #read({ record, decode }: Delivery, attempt: number): Promise<object> {
     const { id, topic, key, headers, createdAt } = record;
     let parsed: ParsedPayload;
     try {
@@ -434,6 +434,7 @@ export class GroupSubscription implements Subscription {
         },
       );
     }
+    if (decode !== undefined) parsed = { payload: await decode() };
     if (id === '') throw new UnusableMessageError('MALFORMED_MESSAGE', 'the message has no id');
     const schema = Object.hasOwn(this.#settings.schemas, topic) ? this.#settings.schemas[topic] : undefined;
     const checked = schema && (await readPayload(schema, parsed.payload));
@@ -464,6 +465,7 @@ export class GroupSubscription implements Subscription {
       'dead-letter-group': group,
       'dead-letter-attempts': String(attempts),
       'dead-letter-reason': reason,
+      ...(delivery.decode && { 'dead-letter-payload': 'base64' }),
     };
     const id = record.id === '' ? randomId(this.#runtime) : record.id;
     const publish = deadLetterPublisher(this.#driver, delivery, { id, topic: deadLetter, headers }, signal);
