@@ -68,9 +68,12 @@ export async function once<T>(
   const { running, stopped } = jobsOf(locks);
   if (stopped !== undefined) return undefined;
   let isChosen = false as boolean;
-  const tick = locks.using(name, { ...options, atLeastMs, waitMs: 0 }, (signal, lease) => {
+  const tick = locks.using(name, { ...options, atLeastMs, waitMs: 0 }, async (signal, lease) => {
     isChosen = true;
-    return work(signal, lease);
+    const result = await work(signal, lease);
+    // `stopJobs` has reported this job as cut off.
+    if (jobsOf(locks).stopped !== undefined) signal.throwIfAborted();
+    return result;
   });
   running.set(tick, name);
   try {
