@@ -261,16 +261,23 @@ function total(counts: readonly MessageCount[]): { count: number; atLeast: boole
 
 function report(status: OutboxStatus, counts: readonly MessageCount[]): PanelReport {
   const { pending, oldestMs, dead, blockedKeys, relays, unhandledTopics } = status;
-  const failures = (state: State): Finding[] =>
+  const failures = (...states: State[]): Finding[] =>
     groupByCause(
       counts.flatMap(({ reason: error, topic: where, ...one }) =>
-        one.state === state && error !== undefined
-          ? [{ ...one, error, where, tone: STATES[state].tone }]
+        states.includes(one.state) && error !== undefined
+          ? [{ ...one, error, where, tone: STATES[one.state].tone }]
           : [],
       ),
-      { state },
+      { state: states.length === 1 ? states.join() : 'all' },
     );
   const [ofDead, ofBlocked] = [failures('dead'), failures('blocked')];
+  // A dead letter and the messages behind it have one cause. A cause of one state links to the tab of that state.
+  const causes = failures('dead', 'blocked').map(
+    (whole) =>
+      [...ofDead, ...ofBlocked].find(
+        ({ filters, count }) => filters?.['cause'] === whole.filters?.['cause'] && count === whole.count,
+      ) ?? whole,
+  );
   const waiting = total(counts.filter(({ state }) => state === 'waiting'));
   const isUnserved = relays.length === 0 || unhandledTopics.length > 0;
   const problems: Finding[] = [
@@ -303,7 +310,7 @@ function report(status: OutboxStatus, counts: readonly MessageCount[]): PanelRep
   return {
     figures: { pending, dead, relays: relays.length },
     problems: problems.filter(({ count }) => count > 0),
-    causes: [...ofDead, ...ofBlocked],
+    causes,
   };
 }
 

@@ -16,6 +16,7 @@ import {
 } from '@quorate/inspector';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
+import { createOutbox, createRelay } from '@quorate/outbox';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { createCoordinator, memoryStore, saga } from '@quorate/tcc-saga';
 import express from 'express';
@@ -236,6 +237,21 @@ describe('panels', () => {
     const other = rows.find((row) => row.id !== id)?.id ?? '';
     await act(address, `panel=Outbox&action=skip&id=${other}`);
     expect((await look(address, { panel: 'Outbox' })).summary).toMatchObject({ dead: 0, pending: 1 });
+  });
+
+  it('list the cause of a dead letter once, with the message that waits behind it', async () => {
+    const db = await databaseWithDead([]);
+    await db.transaction(async (tx) => {
+      for (const payload of [1, 2]) await createOutbox().publish(tx, { topic: 'mail', key: 'ada', payload });
+    });
+    const mail = () => Promise.reject(new Error('no address'));
+    await using relay = createRelay({ db, publish: { mail }, maxAttempts: 1, onError: () => undefined });
+    await relay.drain();
+    const panel = outboxPanel(db);
+    const { causes = [] } = (await panel.report?.()) ?? {};
+    expect(causes).toMatchObject([{ text: 'no address', count: 2, tone: 'bad' }]);
+    const { rows } = await panel.read({ after: undefined, limit: 10, filters: causes[0]?.filters ?? {} });
+    expect(rows.map(({ cells }) => cells['state']).sort()).toEqual(['blocked', 'dead']);
   });
 
   it('show ten thousand sagas page by page, and find one by its content', async () => {
