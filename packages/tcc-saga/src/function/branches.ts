@@ -4,6 +4,7 @@
  */
 import { booleanOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { Asked } from './asked.js';
+import { Confinement } from './confinement.js';
 import type { SagaContext } from './contract.js';
 import { Scope } from './scope.js';
 
@@ -28,6 +29,7 @@ export class Branches {
   readonly unsettled: Map<object, number> = new Map<object, number>();
   /** The turns in which such a promise failed after it had lost. */
   readonly failedLosers: number[] = [];
+  readonly confinement: Confinement = new Confinement();
   /** The items that have begun and not ended, of each map that has failed. */
   readonly #failedMaps = new Set<ReadonlySet<Scope>>();
   /** The items of maps with `cancelSiblings`. Others get no error: a `catch` that does not expect it might pay again. */
@@ -58,7 +60,7 @@ export class Branches {
       if (typeof entrant !== 'function') return [name, entrant];
       const scope = new Scope(within);
       scopes.set(name, scope);
-      return [name, (async () => await entrant(this.#host.contextOf(scope)))()];
+      return [name, this.confinement.run(scope, name, () => entrant(this.#host.contextOf(scope)))];
     });
     const decided = this.#first(named, scopes);
     return scopes.size === 0 ? decided : this.#undoLosers(decided, scopes, within);
@@ -146,7 +148,10 @@ export class Branches {
   ): Promise<unknown> {
     const won = await decided.catch(() => undefined);
     const losers = [...scopes].filter(([name]) => name !== won?.winner).map(([, scope]) => scope);
-    for (const scope of losers) scope.cancel('cancelled');
+    for (const scope of losers) {
+      scope.cancel('cancelled');
+      this.confinement.moves(scope);
+    }
     try {
       if (losers.length > 0) await this.#host.undo(losers, within);
     } finally {

@@ -136,7 +136,7 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
   ): Promise<RaceResult<Entrants>>;
   /**
    * An entrant that is a function gets an `s` of its own. If it loses or fails, it gets `BranchCancelled`, its `finally` blocks run
-   * and its steps are compensated, all before the race settles.
+   * and its steps are compensated, all before the race settles. It may call and await only that `s`.
    */
   race<
     Entrants extends Readonly<

@@ -34,6 +34,14 @@ export function branchNotFinished(steps: readonly string[]): Error {
   );
 }
 
+export function branchLeftScope(name: string | undefined, what: string): Error {
+  return new TccSagaError(
+    'BRANCH_LEFT_SCOPE',
+    `the function ${describeValue(name)} in s.race ${what}, so it could not be undone if it lost; ` +
+      'use only the s that it gets as its argument, as in async (s) => …, and await other promises before the race or enter them in it',
+  );
+}
+
 export function rerunRepeatsUuid(): Error {
   return new TccSagaError(
     'RERUN_REPEATS_UUID',

@@ -272,8 +272,10 @@ export class Replay {
     this.turns.push({ ...cause, asked: [], nowMs: this.#nowMs, draws: this.#draws });
     return Rejections.during(async () => {
       this.#inTurn = true;
+      this.branches.confinement.beginTurn(cause.step);
       begin();
       await callbacksDone();
+      this.mistake ??= this.branches.confinement.endTurn();
       this.#rejections.guardAll();
       this.#inTurn = false;
     });
@@ -348,10 +350,11 @@ export class Replay {
         );
       const cancelled = [scope, item].find((one) => one?.isCancelled);
       if (cancelled !== undefined && (cancelled.isClosed || !mayCleanUp(request)))
-        return this.#reject(cancelled, given);
+        return this.#reject(cancelled, scope, given);
       const mayRepeat = cancelled !== undefined || (request.signal ?? request.undoes) !== undefined;
       const name = this.#numbered(given, mayRepeat);
       const step = Rejections.ownedBy(undefined, () => new Asked(name, request, this.#drawn, this.#observer));
+      this.branches.confinement.admit(step, scope);
       if (cancelled !== undefined) step.fate = 'cleanup';
       if (item !== undefined) this.#items.set(name, item);
       for (const owner of [scope, item]) owner?.add(step);
@@ -362,10 +365,12 @@ export class Replay {
     });
   }
 
-  #reject(cancelled: Scope, given: string): Promise<never> {
+  #reject(cancelled: Scope, scope: Scope | undefined, given: string): Promise<never> {
     const count = this.#rejectedCalls.get(cancelled) ?? 0;
     this.#rejectedCalls.set(cancelled, count + 1);
-    return count < MAX_REJECTED_CALLS ? rejected(new BranchCancelled(given)) : new Promise(() => undefined);
+    if (count < MAX_REJECTED_CALLS) return rejected(new BranchCancelled(given));
+    this.branches.confinement.hangs(scope);
+    return new Promise(() => undefined);
   }
 
   /** The name of the next step. `mayRepeat` allows the same name twice in one turn. */

@@ -26,6 +26,16 @@ export class Scope {
     return this.#state === 'closed' || this.#outer?.isClosed === true;
   }
 
+  /** This scope and those around it, from the inside out. */
+  get chain(): Scope[] {
+    return [this, ...(this.#outer?.chain ?? [])];
+  }
+
+  /** Whether somebody awaits one of its steps that has no outcome yet. */
+  get isWaiting(): boolean {
+    return this.steps.findLast(({ isAnswered, watchers }) => !isAnswered && watchers > 0) !== undefined;
+  }
+
   add(step: Asked): void {
     this.steps.push(step);
     this.#outer?.add(step);

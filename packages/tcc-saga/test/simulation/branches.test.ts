@@ -65,6 +65,58 @@ describe('a function that loses a race', () => {
   });
 });
 
+describe('a function in a race that uses the outer s', () => {
+  type Branch = (
+    own: SagaContext,
+    charge: () => Promise<unknown>,
+    ready: Promise<unknown>,
+  ) => Promise<unknown>;
+  const branches: Record<string, Branch> = {
+    'from its start': (_, charge) => charge(),
+    'after a callback': (_, charge) => Promise.resolve().then(charge),
+    'after a call of its own': (s, charge) => s.sleep('soon', 10).then(charge),
+    'beside a wait of its own': (s, charge) => Promise.all([s.waitFor('paid'), charge()]),
+    'later beside such a wait': (s, charge) =>
+      Promise.all([s.waitFor('paid'), s.sleep('soon', 10).then(charge)]),
+    'after a promise from outside': (_, charge, ready) => ready.then(charge),
+    'when it has lost': (s, charge) => s.waitFor('paid').catch(charge),
+    'in a race of its own': (s, charge) => s.race({ work: charge, paid: s.waitFor('paid') }),
+  };
+
+  it.each(Object.entries(branches))(
+    '%s is stuck before that step, and can be cancelled',
+    async (_, branch) => {
+      const { calls, book, begin } = stage();
+      const { after, client } = await begin(async (s) => {
+        await book(s, 'room');
+        const ready = s.sleep('ready', 500);
+        await s.race({
+          work: (own) => branch(own, () => book(s, 'charge'), ready),
+          late: s.sleep('limit', 300),
+        });
+        await ready;
+      });
+      const { status, error } = await after(5_000);
+      expect([status, error]).toEqual(['stuck', expect.stringMatching(/^BRANCH_LEFT_SCOPE.*"work"/)]);
+      await client.cancel('it');
+      expect([(await after(5_000)).status, calls]).toEqual(['compensated', ['room', 'undo room']]);
+    },
+  );
+
+  it('goes on with corrected code, while the outer s works beside the race', async () => {
+    const { calls, book, begin } = stage();
+    let isCorrected = false;
+    const { after } = await begin((s) => {
+      const work = (own: SagaContext) => book(isCorrected ? own : s, 'room').then(() => own.waitFor('paid'));
+      const beside = s.sleep('soon', 100).then(() => book(s, 'car'));
+      return Promise.all([s.race({ work, late: s.sleep('limit', 3_000) }), beside]);
+    });
+    expect((await after(1_000)).status).toBe('stuck');
+    isCorrected = true;
+    expect([(await after(70_000)).status, calls]).toEqual(['completed', ['room', 'car', 'undo room']]);
+  });
+});
+
 describe('the sibling of a failed item', () => {
   const fail = (s: SagaContext) => s.sleep('soon', 100).then(() => Promise.reject(new Error('no')));
 
