@@ -241,6 +241,7 @@ export class Journal implements RunDriver {
     const verdict = afterLostLeases(record, {
       count: Math.max(0, attempts - 1 - claims - sparedDeaths),
       survivors: this.mail.flatMap(({ survivor }) => survivor ?? []),
+      reachMs: this.#reachMs(record),
     });
     if (verdict.watched.length === 0) {
       this.#resume(verdict.record);
@@ -253,6 +254,12 @@ export class Journal implements RunDriver {
       this.run.report('load', error);
       this.run.lose();
     });
+  }
+
+  /** A `retry` makes every step due at once. The margin is for a run whose estimate of the database's clock was ahead. */
+  #reachMs({ read = 0 }: SagaRecord): number {
+    const hasRetry = this.mail.slice(read).some(({ order }) => order?.type === 'retry');
+    return hasRetry ? Infinity : this.run.nowMs() + this.run.host.leaseMs;
   }
 
   /** Notes this run in the watched steps, runs them, and waits until they have returned; see `core/lost-leases.ts`. */
@@ -322,6 +329,6 @@ function unstorableIn(record: SagaRecord): string | undefined {
     Object.entries(record.steps).find(([, step]) => step.unstorable === true) ?? [];
   if (name === undefined) return undefined;
   if (isConflictText(error) || error.startsWith('NON_RETRYABLE'))
-    return `${UNSTORABLE}: the step ${name} has no result, and waits for a retry or a skip: ${error}`;
+    return `${UNSTORABLE}: ${error}; the step ${name} waits for a retry or a skip`;
   return `${UNSTORABLE}: the step ${name} may have had its effect, and is not repeated; skip it to go on without its result, retry it, or cancel the saga`;
 }

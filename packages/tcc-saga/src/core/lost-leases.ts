@@ -28,6 +28,8 @@ export interface LostLeases {
   /** The number of leases that were lost since the last write. */
   readonly count: number;
   readonly survivors: readonly Survivor[];
+  /** No earlier run can have begun a step that is due after this time. */
+  readonly reachMs?: number;
 }
 
 /** The way in which a claim goes on. */
@@ -44,7 +46,10 @@ const DEATHS_UNTIL_GUILTY = 4;
 const LOSSES_UNTIL_GUILTY = 19;
 
 /** Applies lost leases to the steps that were due: they may have had their effect, and they are watched. */
-export function afterLostLeases(record: SagaRecord, { count, survivors }: LostLeases): Verdict {
+export function afterLostLeases(
+  record: SagaRecord,
+  { count, survivors, reachMs = Infinity }: LostLeases,
+): Verdict {
   const hadBegun = new Map(survivors.map((one) => [one.fence, one.hadBegun]));
   const changed = new Map<string, StepRecord>();
   const watched: string[] = [];
@@ -53,7 +58,8 @@ export function afterLostLeases(record: SagaRecord, { count, survivors }: LostLe
     if (!isCall(known) || (count === 0 && known.watchedBy === undefined)) continue;
     const notes = (known.watchedBy ?? []).filter((fence) => hadBegun.get(fence) !== false);
     const deaths = notes.filter((fence) => !hadBegun.has(fence)).length;
-    const step = count === 0 ? known : interrupted(known, count);
+    const waitsForTurn = known.throttled !== undefined && (known.dueMs ?? 0) > reachMs;
+    const step = count === 0 || waitsForTurn ? known : interrupted(known, count);
     const isGuilty = deaths >= DEATHS_UNTIL_GUILTY || notes.length >= LOSSES_UNTIL_GUILTY;
     changed.set(name, isGuilty ? charged(step, deaths) : withNotes(step, notes));
     // Compensations are repeated until they succeed, so there is nothing to find out about them.

@@ -12,7 +12,7 @@ import { type Forced, forcedOf, messageOf, readMail, type SagaMessage } from '..
 import { outcomeOf, sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import { FUNCTION_SHAPE } from '../function/define.js';
 import { readKinds, type StepKind } from '../definition/step-kinds.js';
-import { shownStatus, type StoredInstance } from '../stores/store.js';
+import { shownError, shownStatus, type StoredInstance } from '../stores/store.js';
 import { inputOf, outputOf, type StoredOutput } from '../values.js';
 
 /** A TCC or a saga as it stands in the database. */
@@ -116,7 +116,7 @@ export function instanceOf(found: StoredInstance): Instance {
       .filter(({ earlierKeys, survivor }) => (earlierKeys ?? survivor) === undefined)
       .map(messageOf),
     ...(forced && { forced }),
-    error,
+    error: shownError(error),
     attempts,
     owner,
     createdAt: new Date(found.createdMs),
@@ -141,7 +141,7 @@ function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
   } = record;
   return {
     stepKinds: stepValues(record, ({ kind }) => kind),
-    error: found.error ?? thrown,
+    error: shownError(found.error) ?? thrown,
     origin: {
       seed,
       startedMs,

@@ -349,6 +349,11 @@ export function shownStatus(status: string, error: string | undefined): string {
   return status === 'running' && error?.startsWith(UNSTORABLE) === true ? 'stuck' : status;
 }
 
+/** The error that users see. Where another code follows `UNSTORABLE`, that is the cause, and `UNSTORABLE` only marks the row as stuck. */
+export function shownError(error: string | undefined): string | undefined {
+  return error?.replace(new RegExp(`^${UNSTORABLE}: (?=[A-Z_]+:)`), '');
+}
+
 /** Whether a record is in the format of `pages.ts`. */
 export function isPaged(record: InstanceRecord): boolean {
   return 'pages' in record;

@@ -1,5 +1,5 @@
 // The rate limits of steps on real servers, with only the tables of this package.
-import { createCoordinator, saga } from '@quorate/tcc-saga';
+import { createCoordinator, defineSaga, saga } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished } from 'vitest';
 import { sagaServer } from './support.js';
 
@@ -19,6 +19,34 @@ it('a step does not wait behind sagas that were cancelled', async () => {
   const { nextRunAt, createdAt } = (await coordinator.status(id)) ?? {};
   expect(Number(nextRunAt) - Number(createdAt)).toBeLessThan(2 * HOUR);
 });
+
+it.each(['declared', 'function'])(
+  'the pivot of a cancelled %s saga is in doubt only if it can have been due',
+  async (kind) => {
+    const server = await sagaServer('postgres');
+    onTestFinished(() => server.drop());
+    const charge = { run: () => 0, pivot: true, rateLimit: { name: 'bank', limit: 1, perMs: HOUR } } as const;
+    const order =
+      kind === 'declared'
+        ? saga<null>('order').step('charge', charge)
+        : defineSaga('order', (s) => s.step('charge', charge));
+    await using coordinator = createCoordinator({ db: server.db, definitions: [order] });
+    for (const id of ['first', 'waiting', 'retried']) {
+      await coordinator.begin(order, { id, input: null });
+      await coordinator.drain();
+    }
+    await coordinator.retry('retried');
+    for (const id of ['waiting', 'retried']) await coordinator.cancel(id);
+    // This is what a process leaves behind that claims the sagas and dies.
+    await server.db.query('update saga_instance set attempts = attempts + 1, fence = fence + 1');
+    await coordinator.drain();
+    expect(await coordinator.status('waiting')).toMatchObject({ status: 'compensated' });
+    expect(await coordinator.status('retried')).toMatchObject({
+      status: 'running',
+      steps: { charge: { unsure: true } },
+    });
+  },
+);
 
 it.each(['postgres', 'mysql'] as const)(
   'two coordinators on %s share the rate limit of a step, and the other sagas wait without an attempt',
