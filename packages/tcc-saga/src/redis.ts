@@ -15,8 +15,9 @@ import {
 } from '@quorate/tcc-saga';
 import { sendDistinct } from './participant/attempt-calls.js';
 import { branchApart, callOption, stampOf, storedStamp } from './participant/barrier-call.js';
+import { matchOrWarn } from './participant/doubts.js';
 import { barrierRows, openerOf } from './core/barrier.js';
-import { matchCall, type Stamp } from './core/call-identity.js';
+import type { Stamp } from './core/call-identity.js';
 import { lua } from './lua.gen.js';
 import { MAX_MS } from './stores/store.js';
 
@@ -107,7 +108,7 @@ export async function redisBarrier(
     ])) as unknown[];
     if (String(reply[0]) !== 'stamped') return reply;
     const first = JSON.parse(String(reply[1])) as Stamp;
-    const match = matchCall(op, stamp, first);
+    const match = matchOrWarn(call, stamp, first);
     if (match === 'same call') return run(stamp, prefix, String(reply[1]));
     const contested = JSON.stringify({ ...first, contested: true });
     await redis.run(redisScript(RESTAMP), [hash], [`${prefix}${terms.opener}:stamp`, contested]);

@@ -35,7 +35,7 @@ export interface CoordinatorOptions extends ErrorReportOptions {
   readonly owner?: string;
   /**
    * The name of this service. Participants tell its sagas from those of other services that have the same name and id. A saga
-   * keeps the name with which it began.
+   * keeps the name with which it began. With it, they also refuse a call whose input changes between attempts.
    */
   readonly service?: string | undefined;
   /**

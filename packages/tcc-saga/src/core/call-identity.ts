@@ -7,8 +7,8 @@
  * ```text
  * another service, schema or definition ─────────────▶ other caller: it gets rows of its own
  * the same names, but the saga has another input ────▶ conflict; its undo has nothing to undo
- * no service, and another coordinator began it ──────▶ conflict if the comparison is strict
- * a later attempt, whose input has changed ──────────▶ conflict if the comparison is strict
+ * no service, and another coordinator began it ──────▶ conflict, or in doubt: see `Comparison`
+ * a later attempt, whose input has changed ──────────▶ conflict, or in doubt: see `Comparison`
  * any other try or run with another input or route ──▶ conflict
  * otherwise ─────────────────────────────────────────▶ same call
  * ```
@@ -56,9 +56,15 @@ export interface Stamp {
 /** A call, compared with the first one of its key. */
 export type Match = 'same call' | 'other caller' | 'nothing to undo' | { readonly conflict: string };
 
+/** A conflict that a lenient comparison takes for the same call. */
+interface Doubt {
+  readonly doubt: string;
+}
+
 /**
- * A participant with a contract compares strictly. The others also accept two repetitions that their callers have always relied on:
- * an attempt with a new timestamp in its input, and a saga without a service that is begun again after a restore.
+ * Calls are compared strictly if the participant has a contract, or if either call names its service. Programs of earlier releases
+ * have neither, and rely on two repetitions that look like conflicts: an attempt with a new timestamp in its input, and a saga that
+ * is begun again after a restore.
  */
 export type Comparison = 'strict' | 'lenient';
 
@@ -72,7 +78,15 @@ export function matchCall(
   call: Stamp,
   first: Stamp,
   comparison: Comparison = 'lenient',
-): Match {
+): Match | Doubt {
+  const match = compare(op, call, first, 'strict');
+  const isStrict = comparison === 'strict' || (call.caller?.service ?? first.caller?.service) !== undefined;
+  if (isStrict || typeof match === 'string') return match;
+  const lenient = compare(op, call, first, 'lenient');
+  return lenient === 'same call' ? { doubt: match.conflict } : lenient;
+}
+
+function compare(op: BarrierOp, call: Stamp, first: Stamp, comparison: Comparison): Match {
   const differs = (fact: keyof Omit<Caller, 'id'>): boolean =>
     areDifferent(call.caller?.[fact], first.caller?.[fact]);
   if (differs('service') || differs('schema') || differs('saga')) return 'other caller';

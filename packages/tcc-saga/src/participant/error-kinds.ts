@@ -64,7 +64,7 @@ export function isConflictText(error: string | undefined): boolean {
 }
 
 /** An error, its causes, and the members of each `AggregateError` among them. */
-function causesOf(error: unknown): unknown[] {
+export function causesOf(error: unknown): unknown[] {
   const found = [error];
   try {
     for (const one of found) {

@@ -1,7 +1,7 @@
 /** The steps of the barrier, in any database. */
 import { CallConflictError, SuspendedError } from '../errors.js';
 import { type BarrierVerdict, barrierVerdict, isSuspended, openerOf } from '../core/barrier.js';
-import { type Comparison, matchCall, type Stamp } from '../core/call-identity.js';
+import type { Comparison, Stamp } from '../core/call-identity.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
 import {
   type BarrierCall,
@@ -11,6 +11,7 @@ import {
   stampOf,
   storedStamp,
 } from './barrier-call.js';
+import { matchOrWarn } from './doubts.js';
 
 /** The outcome of a guarded try or confirm. */
 export interface BarrierResult<T> {
@@ -108,7 +109,7 @@ async function enterOwnRows<Tx>(
   const openerKey = { ...key, op: openerOf(op) };
   const opener = await rows.readFirst(tx, openerKey);
   const first = JSON.parse(opener?.stamp ?? '{}') as Stamp;
-  const match = matchCall(op, stamp, first, comparison);
+  const match = matchOrWarn(key, stamp, first, comparison);
   if (match === 'same call') return { key, verdict, opener };
 
   if (verdict === 'execute') await rows.leave(tx, key);

@@ -63,7 +63,7 @@ export function httpClient<Input, Output>(
       const peer = withoutSecrets(address);
       const body = encodeCall({ ...call, caller }, pathname + search, position);
       const sent = post(address, body, headersOf(body), call.signal);
-      const answer = await awaitAnswer(call.signal, sent).catch((cause: unknown) => {
+      const answer = await awaitAnswer(peer, call.signal, sent).catch((cause: unknown) => {
         if (!isUnreachable(cause)) throw cause;
         throw new UnreachableError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
       });

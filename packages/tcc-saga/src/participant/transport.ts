@@ -40,7 +40,7 @@ export function transportParticipant<Input = unknown, Output = unknown>(
         timeoutMs,
         ...(call.signal !== undefined && { signal: call.signal }),
       });
-      const { status, body } = decode(await awaitAnswer(call.signal, sent)) as Partial<BranchResponse>;
+      const { status, body } = decode(await awaitAnswer(to, call.signal, sent)) as Partial<BranchResponse>;
       return resultOf(to, call, { status: Number(status), text: JSON.stringify(body ?? {}) }) as Output;
     });
 }

@@ -105,7 +105,7 @@ async function pass<T>(
   const stamp = stampOf(call);
   // A world has one service, whose ids are unique: only the calls of one step can meet.
   const match = matchCall(op, stamp, rows.get(openerOf(op))?.stamp ?? {});
-  if (typeof match === 'object') throw new CallConflictError(call, match.conflict);
+  if (typeof match === 'object' && 'conflict' in match) throw new CallConflictError(call, match.conflict);
   const first = rows.get(op);
   if (first !== undefined) {
     if (isSuspended(op, first.reason)) throw new SuspendedError(gid, branch);

@@ -84,15 +84,20 @@ export function testDistinctCalls(guarded: Guarded): void {
     expect(await call('compensate', SHOP, 'the receipt')).toBe('ran');
   });
 
-  it('takes another input for the same call in a later attempt of its saga', async () => {
+  it.each([
+    [undefined, 'attempt 1'],
+    ['shop', 'CALL_CONFLICT'],
+  ])('answers a later attempt with another input, of the service %s, with %s', async (service, answer) => {
     const answers: unknown[] = [];
     const order = defineSaga('order', (s) =>
       s.step('charge', {
         retry: { minMs: 1, maxMs: 1 },
         async run(call) {
           answers.push(
-            (await guarded({ ...call, input: { at: call.attempt } }, `attempt ${String(call.attempt)}`))
-              .result,
+            await guarded({ ...call, input: { at: call.attempt } }, `attempt ${String(call.attempt)}`).then(
+              ({ result }) => result,
+              errorCode,
+            ),
           );
           if (answers.length < 2) throw new Error('the answer was lost');
         },
@@ -101,12 +106,13 @@ export function testDistinctCalls(guarded: Guarded): void {
     );
     await using coordinator = createCoordinator({
       db: memoryStore(),
+      service,
       definitions: [order],
       onError: () => undefined,
     });
     await coordinator.start();
     await coordinator.begin(order, { input: undefined });
-    await expect.poll(() => answers, { timeout: 30_000 }).toEqual(['attempt 1', 'attempt 1']);
+    await expect.poll(() => answers, { timeout: 30_000 }).toEqual(['attempt 1', answer]);
   });
 
   it('lets a namesake with another input neither get the result nor undo the work', async () => {

@@ -83,7 +83,7 @@ const reaches = (coordinator: Coordinator, state: object): Promise<void> =>
     },
     { timeout: 30_000, interval: 10 },
   );
-const CONFLICT = { status: 'stuck', error: expect.stringContaining('CALL_CONFLICT') as unknown };
+const CONFLICT = { status: 'stuck', error: expect.stringMatching(/^CALL_CONFLICT/) as unknown };
 
 type Work = Participant<string>;
 const KINDS = {
@@ -210,6 +210,29 @@ describe('a participant without a contract', () => {
       expect(await coordinator.wait('1001')).toMatchObject({ outputs: { stock: 'receipt 1' } });
     },
   );
+
+  it('warns once of such attempts', async () => {
+    const warnings: string[] = [];
+    const hear = ({ message }: Error): void => void warnings.push(message);
+    process.on('warning', hear);
+    onTestFinished(() => void process.off('warning', hear));
+    const stock = await remote();
+    const twice: Work = async (call) => {
+      await stock({ ...call, input: `at ${String(effects.push('attempt'))}` });
+      if (effects.length < 4) throw new Error('the answer was lost');
+    };
+    await (await begun(KINDS.function(twice, 'stamped'), 'lamp')).wait('1001');
+    expect(warnings).toEqual([expect.stringMatching(/^CALL_IN_DOUBT.*"1001" of "stamped".*option service/)]);
+  });
+
+  it.each([
+    ['shop', undefined],
+    [undefined, 'shop'],
+  ])('refuses the second of two equal sagas of the services %s and %s', async (first, second) => {
+    const order = KINDS.function(await remote());
+    await (await begun(order, 'lamp', first)).wait('1001');
+    await reaches(await begun(order, 'lamp', second), CONFLICT);
+  });
 
   it("takes a copy of the step's context for a repetition", async () => {
     const stock = await remote();
@@ -398,12 +421,30 @@ describe('a participant that is down', () => {
     expect(coordinator.health().lastError?.message).toContain(`${url}/stock cannot be reached`);
   });
 
-  it('costs none while it is silent', async () => {
-    const run = httpParticipant<string>(await listen(() => undefined));
+  it('costs none while it is silent, and is named in the health', async () => {
+    const url = await listen(() => undefined);
+    const run = httpParticipant<string>(url);
     const order = defineSaga<string>('checkout', (s) =>
       s.step('stock', { run, compensate: run, timeoutMs: 50 }),
     );
-    await reaches(await begun(order, 'lamp'), spared);
+    const coordinator = await begun(order, 'lamp');
+    await reaches(coordinator, spared);
+    expect(coordinator.health().lastError?.message).toContain(url);
+  });
+
+  it('costs none while it is silent for longer than a request of a transport may take', async () => {
+    const network = createMemoryNetwork();
+    const [client, server] = [
+      createTransport(network.link('orders')),
+      createTransport(network.link('stock')),
+    ];
+    server.respond('stock', () => new Promise<never>(() => undefined));
+    for (const transport of [client, server]) {
+      onTestFinished(() => transport.close({ drainMs: 0 }));
+      await transport.start();
+    }
+    const stock = transportParticipant<string>(client, { to: 'stock', channel: 'stock', timeoutMs: 50 });
+    await reaches(await begun(KINDS.function(stock), 'lamp'), spared);
   });
 
   it('costs none while its node is away from a transport', async () => {
