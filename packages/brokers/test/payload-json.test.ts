@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { parsePayload, stringifyPayload } from '@quorate/outbox/internal';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { fromEnvelope, toEnvelope } from '../src/driver/envelope.js';
 
 const number = fc.oneof(
@@ -38,4 +38,22 @@ it('has the text only where it is needed, and not for a payload that was changed
 it('takes an envelope whose payload is nested too deeply for the message of a stranger', () => {
   const text = `{"id":"1","key":"k","payload":${'['.repeat(100_000)}${']'.repeat(100_000)}}`;
   expect(fromEnvelope(Buffer.from(text), 'orders')).toMatchObject({ id: '', payload: JSON.stringify(text) });
+});
+
+it('splits an envelope into tokens only if its payload needs that, whatever digits its time has', () => {
+  const scans = (payload: string): number => {
+    const text = toEnvelope({
+      id: '1',
+      key: 'k',
+      topic: 't',
+      createdAt: 1_798_000_000_000.123,
+      headers: {},
+      payload,
+    });
+    using scan = vi.spyOn(String.prototype, 'matchAll');
+    fromEnvelope(Buffer.from(text), 't');
+    return scan.mock.calls.length;
+  };
+  expect(scans('{"amount":12.5}')).toBe(0);
+  expect(scans('{"amount":12.50}')).toBeGreaterThan(0);
 });

@@ -49,7 +49,7 @@ export function toEnvelope({ id, key, createdAt, headers, payload }: BrokerRecor
 
 /** The message in a text of {@link toEnvelope}. Other bytes become a message without an id, which no handler gets. */
 export function fromEnvelope(bytes: Uint8Array, topic: string): BrokerRecord {
-  const text = Buffer.from(bytes).toString();
+  const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString();
   try {
     const record = readEnvelope(text, topic);
     if (record !== undefined) return record;
@@ -72,10 +72,19 @@ function readEnvelope(text: string, topic: string): BrokerRecord | undefined {
     id,
     topic,
     key,
-    payload: stringifyPayload(payloadIn(text, payload)),
+    payload: payloadText(text, payload),
     headers: stringsOf(headers),
     createdAt: typeof createdAt === 'number' ? createdAt : 0,
   };
   // Plain JSON may well have an id and a key of its own.
   return payload === undefined ? withForeignBody(record, { text }) : record;
+}
+
+/** The payload with all digits of its numbers. Searching the envelope for it is slow, and only needed if parsing has changed it. */
+function payloadText(envelope: string, payload: unknown): string {
+  const json = JSON.stringify(payload ?? null);
+  const end = `,"payload":${json}}`;
+  return envelope.includes(end, envelope.length - end.length)
+    ? json
+    : stringifyPayload(payloadIn(envelope, payload));
 }

@@ -150,7 +150,8 @@ class WideningConsumer implements DriverConsumer {
       else handed.delete(key);
       if (handed.size === 0 && stay.recall.signal.aborted) stay.idle.resolve();
     };
-    this.request.deliver({ ...delivery, recalled: stay.recall.signal, released });
+    // A spread that further members follow is many times slower on Node 20.
+    this.request.deliver(Object.assign({}, delivery, { recalled: stay.recall.signal, released }));
   }
 
   #wantedWindow(): number {

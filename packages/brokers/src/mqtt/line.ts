@@ -27,6 +27,8 @@ const NO_MATCHING_SUBSCRIBERS = 16;
 const PUBLISH_HEADER_BYTES = 10;
 /** How long acknowledgements wait for that of an earlier message. */
 const OVERTAKE_MS = 250;
+/** One for all messages, because a stack trace is expensive. */
+const ACKNOWLEDGED_LATER = /* @__PURE__ */ new Error('acknowledged later');
 
 /** The part of a CONNACK that the broker reads. */
 interface Connack {
@@ -88,7 +90,7 @@ export class Line {
       }
       if (message.messageId !== undefined) receive?.(message, this);
       // Without an error the client would acknowledge the message now, and with none it would wait with the next one.
-      done(new Error('acknowledged later'));
+      done(ACKNOWLEDGED_LATER);
     };
     client.on('connect', (connack: Connack) => {
       const { properties } = (this.connack = connack);
@@ -202,9 +204,11 @@ export class Line {
   });
 
   #acknowledge(messages: readonly Received[]): void {
+    if (messages.length === 0 || this.#closed !== undefined || this.lost.aborted) return;
+    const packets = Buffer.alloc(4 * messages.length);
     // PUBACK with two bytes that follow, and no reason code: success.
-    if (messages.length > 0 && this.#closed === undefined && !this.lost.aborted)
-      this.client.stream.write(Buffer.from(messages.flatMap(({ id }) => [0x40, 2, id >> 8, id & 0xff])));
+    messages.forEach(({ id }, at) => packets.writeUInt32BE(0x4002_0000 + id, 4 * at));
+    this.client.stream.write(packets);
   }
 
   /** Lets the acknowledgements that wait now pass their predecessors, if those take long. */

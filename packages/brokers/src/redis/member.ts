@@ -107,7 +107,8 @@ export class RedisMember implements MemberPort {
           // A read of a connection that was dropped may still run on a server that was frozen, and take entries away.
           const mayHaveGaps = ordered && runtime.monotonic() < (begunAt.get(stream) ?? 0) + leaseMs;
           const entries = fresh.get(stream) ?? [];
-          if (!mayHaveGaps) this.#deliver(reading, stream, entries, () => false);
+          if (!mayHaveGaps || (await this.#comeNext(reading, stream, entries)))
+            this.#deliver(reading, stream, entries, () => false);
           else await this.#claim(reading, stream, lowerOf(this.#afterLast(stream), entries[0]?.[0]), entries);
         }
       }
@@ -169,6 +170,20 @@ export class RedisMember implements MemberPort {
       // An answer without entries is not the end.
       cursor = answer[0];
     } while (cursor !== '0-0');
+  }
+
+  /** Whether no entry is pending between the last delivery and these. Claiming would tell too, but sends them all again. */
+  async #comeNext({ reader }: Reading, stream: string, [first]: readonly Entry[]): Promise<boolean> {
+    if (first === undefined) return false;
+    const pending = await reader.command([
+      'xpending',
+      stream,
+      this.#group.group,
+      this.#afterLast(stream),
+      '+',
+      1,
+    ]);
+    return (pending as [id: string][])[0]?.[0] === first[0];
   }
 
   async #readNew({ reader }: Reading, streams: readonly string[]): Promise<Map<string, readonly Entry[]>> {

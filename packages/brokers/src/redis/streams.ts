@@ -143,14 +143,19 @@ export async function groupsOf(redis: RedisConnection, stream: string): Promise<
 
 /** The message in the fields of an entry. */
 export function toRecord(topic: string, fields: readonly string[]): BrokerRecord {
-  const {
-    id = '',
-    key = id,
-    payload = '',
-    headers,
-    createdAt,
-  } = Object.fromEntries(pairs(fields)) as Partial<Record<string, string>>;
-  return { id, topic, key, payload, headers: headersOf(headers), createdAt: Number(createdAt ?? 0) };
+  const field = (name: string): string | undefined => {
+    for (let at = fields.length - 2; at >= 0; at -= 2) if (fields[at] === name) return fields[at + 1];
+    return undefined;
+  };
+  const id = field('id') ?? '';
+  return {
+    id,
+    topic,
+    key: field('key') ?? id,
+    payload: field('payload') ?? '',
+    headers: headersOf(field('headers')),
+    createdAt: Number(field('createdAt') ?? 0),
+  };
 }
 
 /** Redis answers a table as a list of names and values. */

@@ -3,10 +3,7 @@ import {
   historyOf,
   neverBegan,
   NOT_BEGUN_PAUSE_MS,
-  type ParsedPayload,
-  parsePayload,
   processSpan,
-  readPayload,
   setHistory,
   throwUnreadFailure,
 } from '@quorate/outbox/internal';
@@ -44,6 +41,7 @@ import { deadLetterGroupCheck, deadLetterPublisher } from './dead-letter.js';
 import { DispatchingMember } from '../dispatch/member.js';
 import { BrokerError, UnusableMessageError } from '../errors.js';
 import { FinishedMessages } from './finished-messages.js';
+import { readMessage } from './read-message.js';
 import { forGroup } from './redriven.js';
 import { HandlerHealth } from './handler-health.js';
 import { HeldMessages } from '../groups/held-messages.js';
@@ -250,7 +248,7 @@ export class GroupSubscription implements Subscription {
     const { key } = delivery.record;
     const predecessor = this.#settings.ordered ? this.#tails.get(key) : undefined;
     const forget = this.#held.add(delivery.record);
-    const end = this.#take(delivery, predecessor, refusal).finally(() => {
+    const end = this.#take(delivery, predecessor, refusal).then(() => {
       if (this.#tails.get(key) === end) this.#tails.delete(key);
       this.#underWay.delete(end);
       forget();
@@ -284,15 +282,18 @@ export class GroupSubscription implements Subscription {
   /** Repeats an acknowledgement that failed: the broker would keep the message for as long as this member lives. */
   async #acknowledge(delivery: Delivery): Promise<void> {
     const { record, signal } = delivery;
-    await retry(this.#runtime, () => delivery.acknowledge(), {
-      attempts: Number.POSITIVE_INFINITY,
-      maxMs: 2_000,
-      retryable: () => !signal.aborted && !this.#closing.signal.aborted,
-      onRetry: (error) => {
+    // Setting up `retry` for each message would cost more than its acknowledgement.
+    for (let attempt = 1; ; attempt++) {
+      try {
+        await delivery.acknowledge();
+        return;
+      } catch (error) {
+        if (signal.aborted || this.#closing.signal.aborted) throw error;
         this.#handlers.failed(record, error);
         this.#report(error, `acknowledging message ${describeValue(record.id)} failed, and will be repeated`);
-      },
-    });
+        await sleep(this.#runtime, backoffDelayMs(this.#runtime, attempt, { maxMs: 2_000 }));
+      }
+    }
   }
 
   /** Resolves with false for a dead letter. Rejects after a loss or a close: somebody else will get the message. */
@@ -375,7 +376,7 @@ export class GroupSubscription implements Subscription {
         this.#checkStart(delivery);
         await notes.begin(record);
       }
-      const message = await this.#read(delivery, attempt);
+      const message = await readMessage(delivery, attempt, this.#settings.schemas);
       setHistory(message, historyOf(signal));
       this.#checkStart(delivery);
       hasBegun = true;
@@ -417,42 +418,6 @@ export class GroupSubscription implements Subscription {
       waiting.shift()?.();
       if (waiting.length === 0) this.#waiting.delete(topic);
     }
-  }
-
-  /** The message as the handler gets it. Throws {@link UnusableMessageError}. */
-  async #read({ record, decode }: Delivery, attempt: number): Promise<object> {
-    const { id, topic, key, headers, createdAt } = record;
-    let parsed: ParsedPayload;
-    try {
-      parsed = parsePayload(record.payload);
-    } catch (cause) {
-      throw new UnusableMessageError(
-        'MALFORMED_MESSAGE',
-        `the payload is not JSON: ${describeError(cause)}`,
-        {
-          cause,
-        },
-      );
-    }
-    if (decode !== undefined) parsed = { payload: await decode() };
-    if (id === '') throw new UnusableMessageError('MALFORMED_MESSAGE', 'the message has no id');
-    const schema = Object.hasOwn(this.#settings.schemas, topic) ? this.#settings.schemas[topic] : undefined;
-    const checked = schema && (await readPayload(schema, parsed.payload));
-    if (checked?.problem !== undefined)
-      throw new UnusableMessageError(
-        'SCHEMA_VIOLATION',
-        `the payload does not fit its schema: ${checked.problem}`,
-      );
-    return {
-      id,
-      topic,
-      key,
-      headers,
-      createdAt,
-      ...parsed,
-      ...(checked && { payload: checked.value }),
-      attempts: attempt - 1,
-    };
   }
 
   /** Publishes a message to the dead letters, however long the broker is away. */

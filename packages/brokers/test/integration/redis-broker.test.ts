@@ -215,3 +215,42 @@ it('frees the entries of a group that is removed, and the stream with its last g
   await broker.group('mailer').remove(['placed']);
   expect(await redis.exists(stream)).toBe(0);
 });
+
+/** A broker whose clock stands still in its first lease. `around` makes each call of the client. */
+async function watched(around: (command: string, call: () => Promise<unknown>) => Promise<unknown>) {
+  const wrap = (client: StreamsRedis): StreamsRedis => ({
+    duplicate: (options) => wrap(client.duplicate(options)),
+    multi: (commands) => client.multi(commands),
+    disconnect: () => client.disconnect(),
+    on: (event, listener) => client.on(event, listener),
+    call: (command, ...args) => around(command, () => client.call(command, ...args)),
+  });
+  return behindProxy((url) => wrap(new Redis(url)), { runtime: createVirtualRuntime({ seed: 1 }) });
+}
+
+it('gets each of 1,000 entries from Redis once, and acknowledges them in a few commands', async () => {
+  let [entries, acknowledgements, handled] = [0, 0, 0];
+  const { broker } = await watched(async (command, call) => {
+    const answer = await call();
+    entries += JSON.stringify(answer).split('"payload"').length - 1;
+    if (command === 'xack') acknowledgements++;
+    return answer;
+  });
+  await broker.publish(placed(1_000), NEVER);
+  const subscription = await broker.subscribe(['placed'], 'mailer', () => handled++);
+  await expect.poll(() => [handled, subscription.inFlight]).toEqual([1_000, 0]);
+  expect(entries).toBe(1_000);
+  expect(acknowledgements).toBeLessThanOrEqual(16);
+});
+
+it('keeps the order when the read of a dropped connection takes entries away', async () => {
+  const { broker, redis, stream } = await watched(async (command, call): Promise<unknown> => {
+    if (command === 'xreadgroup')
+      await redis.xreadgroup('GROUP', 'mailer', 'active', 'COUNT', 1, 'STREAMS', stream, '>');
+    return call();
+  });
+  await broker.publish(placed(8, 'a'), NEVER);
+  const seen: unknown[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload), { maxInFlight: 1 });
+  await expect.poll(() => seen).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
+});

@@ -1,8 +1,9 @@
 /** Headers from their JSON. Bytes of other publishers may hold anything: what is no string is left out. */
 export function headersOf(json: string | undefined): Readonly<Record<string, string>> {
+  if (json === undefined || json === '{}') return {};
   let headers: unknown;
   try {
-    headers = JSON.parse(json ?? '{}');
+    headers = JSON.parse(json);
   } catch {
     return {};
   }
