@@ -1,6 +1,7 @@
 import { createOutbox, createRelay, type OutgoingMessage, type RelayOptions } from '@quorate/outbox';
-import { deferred } from '@quorate/runtime';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { deferred, sleep } from '@quorate/runtime';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { Poller } from '../src/relay/poller.js';
 import { virtualDatabase } from './fuzz/virtual-database.js';
 
 const many = (count: number, topic: string): OutgoingMessage[] =>
@@ -120,4 +121,17 @@ describe('a due message that nobody starts', () => {
     await runtime.advance(40_000);
     expect(relay.health().status).toBe('working');
   });
+});
+
+it('a busy relay looks for scheduled messages five times a second, and delivers them on time', async () => {
+  const { runtime, start, publish, mails } = await stage();
+  await start({ concurrency: 400 }, { slow: ({ payload }) => sleep(runtime, 4 * payload) });
+  await publish(many(400, 'slow'), 100);
+  using looks = vi.spyOn(Poller.prototype, 'deliverDue');
+  await runtime.advance(1_000);
+  expect(looks.mock.calls.length).toBeLessThanOrEqual(6);
+  await publish([{ topic: 'mail', key: 'late', payload: 1, delayMs: 310 }], 300);
+  expect(mails).toEqual([]);
+  await runtime.advance(25);
+  expect(mails).toEqual([1]);
 });

@@ -22,7 +22,10 @@ export class Poller<T extends object> implements PipelineListener<T> {
   #starts: Omit<Loop, 'wake'> | undefined;
   /** Whether nothing is read because too much is in flight. */
   #isBackedUp = false;
+  /** Whether verdicts were written since the last page. */
+  #hasSettled = false;
   #lookForDueAt = 0;
+  #nextDueAt = Infinity;
   #searchAt = 0;
 
   constructor(settings: RelaySettings<T>, stores: RelayStores<T>) {
@@ -79,6 +82,7 @@ export class Poller<T extends object> implements PipelineListener<T> {
   }
 
   onSettled(): void {
+    this.#hasSettled = true;
     this.#loop?.wake(this.#isBackedUp ? 0 : MIN_POLL_MS);
   }
 
@@ -101,7 +105,11 @@ export class Poller<T extends object> implements PipelineListener<T> {
     const isFull = fetched === page.limit;
     const now = runtime.monotonic();
     if (isSearch && !isFull) this.#searchAt = now + SEARCH_PAUSE_FACTOR * (now - begunAt);
-    if (!isFull || now >= this.#lookForDueAt) await this.deliverDue();
+    // Each write of verdicts causes a poll, so a busy relay has many pages that are not full.
+    const isBusy = isFull || (this.#hasSettled && inFlight.messages > 0 && now < this.#nextDueAt);
+    this.#hasSettled = false;
+    if (!isBusy || now >= this.#lookForDueAt) await this.deliverDue();
+    else if (!isFull) this.#loop?.wake(Math.min(this.#lookForDueAt, this.#nextDueAt) - now);
     if (isFull) return { pauseMs: 0 };
     const pauseMs = this.wakeUps.pauseAfter(fetched);
     if (this.idle.isSleepy && inFlight.messages === 0) return { pauseMs, maySleep: true };
@@ -115,6 +123,7 @@ export class Poller<T extends object> implements PipelineListener<T> {
     if (dueMs !== undefined) this.#loop?.wake(dueMs);
     if (dueMs === 0) limited.wake();
     this.#lookForDueAt = settings.runtime.monotonic() + MAX_LATE_MS;
+    this.#nextDueAt = settings.runtime.monotonic() + (dueMs ?? Infinity);
     return dueMs;
   }
 }
