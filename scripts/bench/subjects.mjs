@@ -12,8 +12,8 @@ export function readJson(path) {
 /** Scripts `bench:NAME` that have a section of their own, by package. */
 const FURTHER = {
   'distributed-lock': ['postgres-locks'],
-  'outbox-and-event-sync': ['members', 'costs'],
-  quorate: ['services'],
+  'outbox-and-event-sync': ['brokers', 'members', 'costs'],
+  quorate: ['services', 'debezium'],
   'raft-core': ['durable-puts'],
   'replication-adapters': ['backup'],
   'table-sync': ['sync-load', 'sync', 'sync-reload', 'sync-compare'],

@@ -11,8 +11,9 @@ import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
 import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
+import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
-import { isolated } from '@quorate/testing';
+import { isolated, startKafka } from '@quorate/testing';
 import { median, ratio, readable, reportTable } from '@quorate/testing/bench';
 import { connect as connectAmqp } from 'amqplib-newest';
 import { Queue, Worker } from 'bullmq';
@@ -66,6 +67,7 @@ async function compare(
     publishing: ratio(relayed, sent).toFixed(2),
     consuming: ratio(handled, received).toFixed(2),
     both: ratio(inSeries(relayed, handled), inSeries(sent, received)).toFixed(2),
+    'consuming, per second': readable(median(handled)),
     'client, per second': readable(median(inSeries(sent, received))),
     'both, per second': readable(median(inSeries(relayed, handled))),
   };
@@ -181,21 +183,31 @@ const BROKERS: Record<string, () => Promise<Record<string, string>>> = {
       },
     ).finally(() => sender.endAsync());
   },
-  /** Publishing only: the mock cluster takes seconds to let a consumer join. */
   async kafka() {
-    await using server = await isolated('kafka');
-    const kafka = new kafkajs.Kafka({ brokers: [server.url], logLevel: kafkajs.logLevel.NOTHING });
-    await using broker = kafkaBroker(kafkajsClient(kafka));
-    const producer = kafka.producer();
-    await producer.connect();
-    const send: Contender['send'] = (keys) =>
-      producer.send({ topic: 'raw', messages: keys.map((key) => ({ key, value: body() })) });
-    const { sent, relayed } = await interleaved(3, {
-      sent: () => perSecond(COUNT, () => fill({ send }, COUNT)),
-      relayed: () => relayRate(broker.publish),
-    });
-    await producer.disconnect();
-    return { publishing: ratio(relayed, sent).toFixed(2) };
+    await using server = await startKafka();
+    if (server.isMock) return {};
+    const kafka = new kafkajs.Kafka({ brokers: server.brokers, logLevel: kafkajs.logLevel.NOTHING });
+    const [admin, producer] = [kafka.admin(), kafka.producer()];
+    await Promise.all([admin.connect(), producer.connect()]);
+    await admin.createTopics({ topics: [{ topic: 'raw' }, { topic: 'bench' }], waitForLeaders: false });
+    // The first group makes the server create its topic of offsets.
+    await retry(systemRuntime, () => admin.fetchOffsets({ groupId: 'raw' }), { attempts: 20 });
+    await admin.disconnect();
+    return await through(kafkaBroker(kafkajsClient(kafka)), {
+      send: (keys) => producer.send({ topic: 'raw', messages: keys.map((key) => ({ key, value: body() })) }),
+      async consume(handled) {
+        const consumer = kafka.consumer({ groupId: 'raw', maxWaitTimeInMs: 100 });
+        await consumer.connect();
+        await consumer.subscribe({ topic: 'raw', fromBeginning: true });
+        await consumer.run({
+          eachMessage({ message }) {
+            parsing(handled)(message.value);
+            return Promise.resolve();
+          },
+        });
+        return () => consumer.disconnect();
+      },
+    }).finally(() => producer.disconnect());
   },
   async bullmq() {
     await using server = await isolated('redis', { settings: { appendonly: 'yes' } });

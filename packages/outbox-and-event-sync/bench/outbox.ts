@@ -18,7 +18,8 @@ const PARTS = {
 };
 const names = Object.keys(PARTS) as (keyof typeof PARTS)[];
 const chosen = process.argv.slice(2).map((name) => choiceOption('part', name, names));
-const wanted = new Set(chosen.length > 0 ? chosen : names);
+// The brokers have a section of their own, `bench:brokers`.
+const wanted = new Set(chosen.length > 0 ? chosen : names.filter((name) => name !== 'brokers'));
 
 if (Number.parseInt(process.versions.node) < 24 && wanted.delete('peers')) {
   console.error(
