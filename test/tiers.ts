@@ -46,6 +46,8 @@ const SLOW: readonly RegExp[] = [
 
 /** Tests on replica sets and shards of MongoDB are in neither tier: only `npm run test:mongodb` runs them. */
 const CLUSTERS = 'packages/mongodb/test/clusters/';
+/** Nor are those on Kafka itself: `npm run test:kafka`. */
+const KAFKA = 'test/clusters/kafka-';
 
 const FEW_SEEDS = '2';
 const root = join(import.meta.dirname, '..');
@@ -78,12 +80,13 @@ function testFiles(): string[] {
 function projectOf(file: string): Project {
   if (file === 'test/integration/silence.test.ts') return 'silence';
   if (file.includes('test/integration/')) return 'integration';
-  if (file.includes(CLUSTERS)) return 'integration';
+  if (file.includes(CLUSTERS) || file.includes(KAFKA)) return 'integration';
   return file.includes('test/simulation/') ? 'simulation' : 'unit';
 }
 
 function isInTier(file: string): boolean {
   if (file.includes(CLUSTERS)) return process.env['npm_lifecycle_event'] === 'test:mongodb';
+  if (file.includes(KAFKA)) return process.env['npm_lifecycle_event'] === 'test:kafka';
   const isSlow = SLOW.some((pattern) => pattern.test(file));
   if (tier === 'quick') return !isSlow;
   if (tier !== 'slow' || isSlow) return true;

@@ -3,6 +3,24 @@ import { PassThrough } from 'node:stream';
 import { kafkaBroker, type KafkaClient, type KafkaJoin, platformaticClient } from '@quorate/brokers/kafka';
 import { deferred, describeError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
+import { fromKafka } from '../src/kafka/records.js';
+import { readRecord } from '../src/link/formats.js';
+
+it("has the timestamp in the id of another producer's record from timestampIdsFrom on, and always in a link", () => {
+  const fetched = {
+    topic: 't',
+    partition: 1,
+    offset: 2n,
+    timestamp: 30,
+    key: null,
+    value: null,
+    headers: [],
+  };
+  const read = (timestampIdsFrom: number) =>
+    fromKafka(fetched, { codecs: new Map(), timestampIdsFrom }).record;
+  expect([read(30).id, read(31).id]).toEqual(['t:1:2:30', 't:1:2']);
+  expect(readRecord(read(31), ['t'], systemRuntime)).toMatchObject({ id: 't:1:2:30', key: 't:1:2:30' });
+});
 
 it('a key ends with its newest message when a rebalance repeats a partition that stayed', async () => {
   const partition = { topic: 't', partition: 0 };
@@ -46,7 +64,7 @@ it('a key ends with its newest message when a rebalance repeats a partition that
   expect(seen).toEqual([1, 2, 1, 2]);
 });
 
-// The client needs Node 22, and its protocol a newer server than the tests have. It changes `assignments` without an event.
+// The client needs Node 22. It changes `assignments` without an event.
 it('follows partitions that come and go after the join, as with the group protocol of Kafka 4', async () => {
   const records = new PassThrough({ objectMode: true });
   const consumer = Object.assign(new EventEmitter(), {
@@ -55,6 +73,7 @@ it('follows partitions that come and go after the join, as with the group protoc
       consumer.emit('consumer:group:join');
       return Promise.resolve(records);
     },
+    metadata: () => Promise.resolve({ topics: new Map() }),
     commit: () => Promise.resolve(),
     close: () => Promise.resolve(),
   });
@@ -100,4 +119,31 @@ it('reports a loss to retention that the server tells only after the member has 
   await broker.subscribe(['t'], 'g', () => Promise.resolve());
   answered.resolve();
   await expect.poll(() => errors, { timeout: 10_000 }).toEqual([expect.stringContaining('offsets 1 to 4')]);
+});
+
+it('commits nothing to a topic that was made again between two records, and joins anew', async () => {
+  const partition = { topic: 't', partition: 0 };
+  const [joins, errors]: [KafkaJoin[], string[]] = [[], []];
+  let offset = -1n;
+  // A server cannot be told to make and fill a topic between two fetches.
+  const client: KafkaClient = {
+    send: () => Promise.resolve(),
+    close: () => Promise.resolve(),
+    member: (request) => ({
+      join: () => Promise.resolve(joins.push(request)).then(() => request.assigned([partition])),
+      commit: ([first]) => Promise.resolve((offset = first?.offset ?? offset)),
+      committed: () => Promise.resolve([{ ...partition, offset }]),
+      leave: () => Promise.resolve(),
+    }),
+  };
+  const onError = (error) => errors.push(describeError(error));
+  await using broker = kafkaBroker(client, { sessionTimeoutMs: 300_000, onError });
+  await broker.subscribe(['t'], 'g', () => Promise.resolve());
+  const record = { ...partition, key: null, value: null, headers: [] };
+  await joins[0]?.receive({ ...record, offset: 0n });
+  await expect.poll(() => offset).toBe(1n);
+  offset = -1n;
+  await joins[0]?.receive({ ...record, offset: 1n });
+  await expect.poll(() => joins).toHaveLength(2);
+  expect([offset, errors[0]]).toEqual([-1n, expect.stringContaining('MESSAGES_LOST')]);
 });

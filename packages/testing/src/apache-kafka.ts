@@ -15,12 +15,16 @@ const ARTIFACTS = [
   `org.apache.kafka:kafka-tools:${VERSION}`,
   'org.slf4j:slf4j-simple:1.7.36',
 ];
-/** A small heap, and neither the optimising compiler nor parallel collection, which a short life does not repay. */
+/** A small heap, and no optimising compiler, parallel collection or check of bytecode, which a short life does not repay. */
 const JVM_FLAGS = [
+  '-Xms384m',
   '-Xmx384m',
   '-XX:+UseSerialGC',
   '-XX:TieredStopAtLevel=1',
   '-XX:-UsePerfData',
+  '-XX:+UnlockDiagnosticVMOptions',
+  '-XX:-BytecodeVerificationRemote',
+  '-XX:-PrintWarnings',
   '-Dorg.slf4j.simpleLogger.defaultLogLevel=warn',
 ];
 const run = promisify(execFile);

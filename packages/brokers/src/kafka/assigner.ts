@@ -1,6 +1,6 @@
-// KafkaJS deals out the topics of the group's leader, whatever the other members subscribe to: a topic that only they have
-// is never read, and one that they lack stands still. This assigner has the name and the format of that one, so that
-// both can be in one group. The format is that of Kafka's consumer protocol, version 0.
+// KafkaJS and `@platformatic/kafka` deal out the topics of the group's leader, whatever the other members subscribe to: a topic that
+// only they have is never read, and one that they lack stands still. These assigners have the name and the format of the clients'
+// own, so that both can be in one group. The format is that of Kafka's consumer protocol, version 0.
 
 /** The methods of the cluster of KafkaJS that an assigner calls. */
 interface Cluster {
@@ -25,32 +25,55 @@ export function assignerBySubscription({ cluster }: { readonly cluster: Cluster 
       metadata: framed(topics.map(text)),
     }),
     async assign({ members }: { members: readonly Member[] }) {
-      const shares = members
-        .toSorted((a, b) => (a.memberId < b.memberId ? -1 : 1))
-        .map(({ memberId, memberMetadata }) => ({
-          memberId,
-          partitions: new Map(topicsOf(memberMetadata).map((topic): [string, number[]] => [topic, []])),
-        }));
-      const topics = [...new Set(shares.flatMap(({ partitions }) => [...partitions.keys()]))];
-      await cluster.addMultipleTargetTopics(topics);
-      let turn = 0;
-      for (const topic of topics) {
-        const takers = shares
-          .map(({ partitions }) => partitions.get(topic))
-          .filter((one) => one !== undefined);
-        for (const { partitionId } of cluster.findTopicPartitionMetadata(topic))
-          takers[turn++ % takers.length]?.push(partitionId);
-      }
+      const wanted = members.map(({ memberId, memberMetadata }) => ({
+        memberId,
+        topics: topicsOf(memberMetadata),
+      }));
+      await cluster.addMultipleTargetTopics([...new Set(wanted.flatMap(({ topics }) => topics))]);
+      const shares = deal(wanted, (topic) => cluster.findTopicPartitionMetadata(topic).length);
       return shares.map(({ memberId, partitions }) => ({
         memberId,
         memberAssignment: framed(
-          [...partitions]
-            .filter(([, ids]) => ids.length > 0)
-            .map(([topic, ids]) => Buffer.concat([text(topic), list(ids.map((id) => integer(4, id)))])),
+          [...partitions].map(([topic, ids]) =>
+            Buffer.concat([text(topic), list(ids.map((id) => integer(4, id)))]),
+          ),
         ),
       }));
     },
   };
+}
+
+/** The same as the `partitionAssigner` of `@platformatic/kafka`. */
+export function platformaticAssigner(
+  _leader: string,
+  members: ReadonlyMap<string, { readonly topics?: readonly string[] }>,
+  _topicsOfLeader: unknown,
+  metadata: { readonly topics: ReadonlyMap<string, { readonly partitionsCount: number }> },
+): object[] {
+  const wanted = [...members].map(([memberId, { topics = [] }]) => ({ memberId, topics }));
+  return deal(wanted, (topic) => metadata.topics.get(topic)?.partitionsCount ?? 0).map((share) => ({
+    memberId: share.memberId,
+    assignments: new Map([...share.partitions].map(([topic, partitions]) => [topic, { topic, partitions }])),
+  }));
+}
+
+function deal(
+  members: readonly { readonly memberId: string; readonly topics: readonly string[] }[],
+  sizeOf: (topic: string) => number,
+): { readonly memberId: string; readonly partitions: ReadonlyMap<string, number[]> }[] {
+  const shares = members
+    .toSorted((a, b) => (a.memberId < b.memberId ? -1 : 1))
+    .map((member) => ({ ...member, partitions: new Map<string, number[]>() }));
+  let turn = 0;
+  for (const topic of new Set(shares.flatMap(({ topics }) => topics))) {
+    const takers = shares.filter(({ topics }) => topics.includes(topic));
+    const size = sizeOf(topic);
+    for (let id = 0; id < size; id++) {
+      const own = takers[turn++ % takers.length]?.partitions;
+      own?.set(topic, [...(own.get(topic) ?? []), id]);
+    }
+  }
+  return shares;
 }
 
 /** The topics of a subscription, which come first in all its versions. */

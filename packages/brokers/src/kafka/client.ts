@@ -21,6 +21,8 @@ export interface FetchedRecord extends KafkaOffset {
   readonly key: Buffer | null | undefined;
   readonly value: Buffer | null | undefined;
   readonly headers: Iterable<readonly [name: unknown, value: unknown]>;
+  /** Its time in Kafka, in milliseconds since the Unix epoch. */
+  readonly timestamp?: number | bigint;
 }
 
 /** How far a group has come in a partition, and how far the server has deleted it. */
@@ -46,6 +48,8 @@ export interface KafkaJoin {
    * partition and resolves; `pause` returns the function that resumes it.
    */
   readonly receive: (record: FetchedRecord, pause?: () => () => void) => Promise<void>;
+  /** Receives an error from which the client recovers by itself. */
+  readonly failed?: (error: unknown) => void;
   /** Receives the error after which the client gave up. The member then leaves, and a new one joins. */
   readonly ended: (error: unknown) => void;
 }
@@ -54,6 +58,11 @@ export interface KafkaJoin {
 export interface KafkaMember {
   readonly join: () => Promise<void>;
   readonly commit: (offsets: readonly KafkaOffset[]) => Promise<unknown>;
+  /**
+   * Asks the server for the group's offsets in these partitions, and perhaps in others. One that is missing is negative, and zero
+   * may be. Without it a member notices neither a topic that was made again nor, before its first record, a silent server.
+   */
+  readonly committed?: (partitions: readonly KafkaPartition[]) => Promise<readonly KafkaOffset[]>;
   /** Leaves the group and closes the connections, also after a join that failed. */
   readonly leave: () => Promise<void>;
 }
@@ -64,10 +73,17 @@ export interface KafkaClient {
   readonly send: (topic: string, records: readonly KafkaRecord[]) => Promise<unknown>;
   /** Gives up the connections of `send`, which have fallen silent. The next call opens new ones. */
   readonly reconnect?: () => void;
+  /** Whether the client treats a refused login like a server that does not answer. Errors then name both causes. */
+  readonly hidesRefusedLogins?: boolean;
   readonly member: (request: KafkaJoin) => KafkaMember;
   /** Reads the positions of a group in the partitions of a topic. Without it nobody is notified of records lost to retention. */
   readonly positions?: (group: string, topic: string) => Promise<readonly KafkaPosition[]>;
   readonly close: () => Promise<void>;
+}
+
+/** A text that identifies a partition. */
+export function partitionName({ topic, partition }: KafkaPartition): string {
+  return `${topic}:${partition}`;
 }
 
 /** The longest time for which the server holds an empty fetch, as in Java's client. A close waits for it. */

@@ -3,16 +3,9 @@
 //
 // No client tells when the server has ended its session. A commit that succeeds shows that it had not, and extends it, so
 // commits also renew a lease on this member's own clock. Without a valid lease the member hands nothing to its handlers.
-import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/brokers';
-import {
-  abortable,
-  deferred,
-  describeError,
-  type Health,
-  onAbort,
-  retry,
-  type Runtime,
-} from '@quorate/runtime';
+// Before each commit it reads the group's offsets. They vanish with their topic, and must not be committed to a new one of that name.
+import type { ConsumeRequest, DriverConsumer } from '@quorate/brokers';
+import { abortable, deferred, type Health, onAbort, retry, type Runtime } from '@quorate/runtime';
 import {
   coalesce,
   HealthTracker,
@@ -21,8 +14,16 @@ import {
   settleWithin,
   startLoop,
 } from '@quorate/runtime/internal';
-import type { FetchedRecord, KafkaClient, KafkaMember, KafkaOffset, KafkaPartition } from './client.js';
-import { fromKafka } from './records.js';
+import {
+  type FetchedRecord,
+  type KafkaClient,
+  type KafkaMember,
+  type KafkaOffset,
+  type KafkaPartition,
+  partitionName,
+} from './client.js';
+import { clientFailure, isRefusal, isUnknownTopic } from './failures.js';
+import { fromKafka, type RecordFormat } from './records.js';
 import { RetentionWatch } from './retention.js';
 
 /** The progress in a partition, for as long as it is assigned to this member. */
@@ -52,6 +53,8 @@ export class KafkaConsumer implements DriverConsumer {
   /** Ends the present member, after which another joins. */
   #ended = new AbortController();
   #lease: Lease | undefined;
+  /** The check of the offsets that is under way. */
+  #reading: Promise<boolean> | undefined;
   #running: Promise<void> | undefined;
 
   constructor(
@@ -59,13 +62,14 @@ export class KafkaConsumer implements DriverConsumer {
     readonly request: ConsumeRequest,
     readonly sessionTimeoutMs: number,
     readonly runtime: Runtime,
+    readonly format: RecordFormat,
   ) {
     this.#heartbeatMs = Math.floor(sessionTimeoutMs / 10);
     this.#health = new HealthTracker(runtime);
     this.#retention = new RetentionWatch(client, request, runtime, sessionTimeoutMs / 2);
   }
 
-  /** Resolves with the first assignment, and rejects if the first member fails before it. */
+  /** Resolves with the first assignment, and rejects if the first member fails before it. A missing topic gets a session to appear. */
   start(): Promise<void> {
     const started = deferred();
     let hasJoined = false;
@@ -73,11 +77,14 @@ export class KafkaConsumer implements DriverConsumer {
       hasJoined = true;
       started.resolve();
     };
+    let firstMissAtMs: number | undefined;
+    const mayAppear = (now: number): boolean => now - (firstMissAtMs ??= now) < this.sessionTimeoutMs;
     this.#running = retry(this.runtime, () => this.#beMember(joined), {
       attempts: Number.POSITIVE_INFINITY,
       signal: this.#stopping.signal,
-      retryable: () => hasJoined,
+      retryable: (error) => hasJoined || (isUnknownTopic(error) && mayAppear(this.runtime.monotonic())),
       onRetry: (error) => {
+        if (!hasJoined) return;
         this.#health.failed(error);
         this.request.failed(error);
       },
@@ -87,12 +94,17 @@ export class KafkaConsumer implements DriverConsumer {
 
   /** The life of one member: it joins, receives until the close or until its client gives up, and leaves. */
   async #beMember(joined: () => void): Promise<void> {
-    // Before the join, because a client moves an offset that is out of range without a word.
-    await abortable(this.#retention.checkCommitted(this.request.topics), this.#stopping.signal);
     const ended = (this.#ended = new AbortController());
     const end = (error: unknown): void => {
       ended.abort(error);
     };
+    // Before the join, because a client moves an offset that is out of range without a word.
+    const checked = this.#retention.checkCommitted(this.request.topics, (error) => {
+      // The join tells of other failures, but Confluent's client would wait for a missing ACL for ever.
+      if (isRefusal(error)) end(error);
+    });
+    await abortable(checked, this.#stopping.signal);
+    if (ended.signal.aborted) throw clientFailure(this.client, 'receiving from Kafka', ended.signal.reason);
     const left = deferred();
     const member: KafkaMember = this.client.member({
       group: this.request.group,
@@ -102,7 +114,7 @@ export class KafkaConsumer implements DriverConsumer {
       assigned: (partitions) => {
         if (this.#member === member) {
           const isFirst = this.#lease === undefined;
-          const gained = partitions.filter((one) => !this.#partitions.has(nameOf(one)));
+          const gained = partitions.filter((one) => !this.#partitions.has(partitionName(one)));
           if (!isFirst) void this.#retention.checkCommitted(gained.map(({ topic }) => topic));
           this.#assign(partitions);
           this.#confirmed(this.runtime.monotonic());
@@ -125,10 +137,13 @@ export class KafkaConsumer implements DriverConsumer {
             .catch(end);
         }
       },
+      failed: (error) => {
+        if (!ended.signal.aborted) this.request.failed(clientFailure(this.client, 'a request', error));
+      },
       ended: end,
     });
     this.#member = member;
-    const renewals = this.#startRenewals();
+    const renewals = this.#startRenewals(ended);
     try {
       await abortable(
         member.join().then(() => this.#closed.promise),
@@ -136,22 +151,22 @@ export class KafkaConsumer implements DriverConsumer {
       );
       await this.#commit('progress');
     } catch (cause) {
-      throw new BrokerError('BROKER_UNAVAILABLE', `receiving from Kafka failed: ${describeError(cause)}`, {
-        cause,
-      });
+      const topics = isUnknownTopic(cause) ? ` ${JSON.stringify(this.request.topics)}` : '';
+      throw clientFailure(this.client, `receiving${topics} from Kafka`, cause);
     } finally {
       ended.abort();
       void renewals.stop(0);
       this.#lease?.release();
       this.#lease = undefined;
       this.#member = undefined;
+      this.#reading = undefined;
       this.#assign([]);
       left.resolve();
       await settleWithin(this.runtime, this.sessionTimeoutMs, member.leave().catch(this.request.failed));
     }
   }
 
-  #startRenewals(): Loop {
+  #startRenewals(ended: AbortController): Loop {
     const everyMs = this.sessionTimeoutMs / 4;
     return startLoop({
       runtime: this.runtime,
@@ -160,11 +175,44 @@ export class KafkaConsumer implements DriverConsumer {
       // A commit waits behind a rebalance, which may take a session.
       turnTimeoutMs: 2 * this.sessionTimeoutMs,
       keepAlive: false,
-      turn: () => this.#commit('all').then(() => everyMs),
+      turn: async () => {
+        if (this.#lease === undefined) return everyMs;
+        const dueAtMs = this.runtime.monotonic() + everyMs;
+        await this.#commit('all');
+        return Math.max(0, dueAtMs - this.runtime.monotonic());
+      },
       report: (error) => {
-        this.#ended.abort(error);
+        ended.abort(error);
       },
     });
+  }
+
+  /**
+   * Ends the member if the group has lost its offsets, and resolves with whether the server has answered. For a member with
+   * nothing to commit, that answer is the sign of life.
+   */
+  async #checkOffsets(member: KafkaMember, ended: AbortController): Promise<boolean> {
+    const sentAtMs = this.runtime.monotonic();
+    const own = [...this.#partitions.values()].map(({ topic, partition }) => ({ topic, partition }));
+    const asked = own.length > 0 ? own : this.request.topics.map((topic) => ({ topic, partition: 0 }));
+    try {
+      if (member.committed !== undefined && !(await this.#retention.keepsOffsets(member.committed(asked))))
+        ended.abort(new Error('the group has lost its offsets'));
+      if (ended.signal.aborted || [...this.#partitions.values()].some(({ next }) => next !== undefined))
+        return true;
+      // The answer does not show a membership, so it revives no lease: the first record then makes the member join again.
+      if (this.#lease?.isHeld() === true) this.#lease.renewed(sentAtMs);
+      this.#health.succeeded();
+      return true;
+    } catch (error) {
+      if (isRefusal(error)) ended.abort(error);
+      else if (!ended.signal.aborted && this.#lease?.isHeld() === false) {
+        const failure = clientFailure(this.client, 'reading the offsets', error);
+        this.#health.failed(failure);
+        this.request.failed(failure);
+      }
+      return false;
+    }
   }
 
   /** The server had this member at `sentAtMs` or later. */
@@ -185,13 +233,14 @@ export class KafkaConsumer implements DriverConsumer {
     onAbort(lease.signal, () => {
       this.#health.failed(lease.signal.reason);
       // An idle member may only be in a long rebalance, which its leaving would make longer.
-      if ([...this.#partitions.values()].some(({ unfinished }) => unfinished.size > 0))
-        this.#ended.abort(lease.signal.reason);
+      if ([...this.#partitions.values()].every(({ unfinished }) => unfinished.size === 0)) return;
+      this.#ended.abort(lease.signal.reason);
+      this.#assign([]);
     });
   }
 
   #assign(partitions: readonly KafkaPartition[]): void {
-    const assigned = new Map(partitions.map((one) => [nameOf(one), one]));
+    const assigned = new Map(partitions.map((one) => [partitionName(one), one]));
     for (const [name, { revoked }] of this.#partitions) {
       if (assigned.delete(name)) continue;
       revoked.abort();
@@ -203,7 +252,7 @@ export class KafkaConsumer implements DriverConsumer {
 
   #deliver(record: FetchedRecord): void {
     const { offset } = record;
-    const progress = this.#partitions.get(nameOf(record));
+    const progress = this.#partitions.get(partitionName(record));
     if (progress === undefined) return;
     if (progress.next !== undefined && offset > progress.next)
       this.#retention.checkGap(record, progress.next);
@@ -215,8 +264,7 @@ export class KafkaConsumer implements DriverConsumer {
     progress.unfinished.set(offset, copy);
     progress.delivered = offset;
     this.request.deliver({
-      record: fromKafka(record),
-      origin: `${nameOf(record)}:${offset}`,
+      ...fromKafka(record, this.format),
       signal: progress.revoked.signal,
       acknowledge: () => {
         if (progress.unfinished.get(offset) === copy) progress.unfinished.delete(offset);
@@ -226,25 +274,50 @@ export class KafkaConsumer implements DriverConsumer {
     });
   }
 
-  /** Commits the offsets that have moved, or all of them. Never rejects. */
-  readonly #commit = coalesce<'progress' | 'all', undefined>(async (wanted) => {
-    const [member, { signal }, sentAtMs] = [this.#member, this.#ended, this.runtime.monotonic()];
+  /** The offsets that have moved, also those of partitions with unfinished messages, or all. */
+  #due(wanted: 'progress' | 'busy' | 'all'): Map<Progress, KafkaOffset> {
     const due = new Map<Progress, KafkaOffset>();
     for (const progress of this.#partitions.values()) {
       const { topic, partition, unfinished, next, committed } = progress;
       if (next === undefined) continue;
       const offset = [...unfinished.keys()].reduce((lowest, one) => (one < lowest ? one : lowest), next);
-      if (offset !== committed || wanted.includes('all')) due.set(progress, { topic, partition, offset });
+      const renews = wanted === 'all' || (wanted === 'busy' && unfinished.size > 0);
+      if (offset !== committed || renews) due.set(progress, { topic, partition, offset });
     }
-    if (member === undefined || (due.size === 0 && !wanted.includes('all'))) return [];
+    return due;
+  }
+
+  /** Whether the offsets could be checked in good time. A slow check must not cost a working member its lease. */
+  async #isChecked(member: KafkaMember, ended: AbortController): Promise<boolean> {
+    const reading: Promise<boolean> = (this.#reading ??= this.#checkOffsets(member, ended).finally(() => {
+      if (this.#reading === reading) this.#reading = undefined;
+    }));
+    return (await settleWithin(this.runtime, this.sessionTimeoutMs / 4, reading)) && reading;
+  }
+
+  /** Commits the offsets that have moved, or all of them. Never rejects. */
+  readonly #commit = coalesce<'progress' | 'all', undefined>(async (wanted) => {
+    const [member, ended, renews] = [this.#member, this.#ended, wanted.includes('all')];
+    if (member === undefined || (!renews && this.#due('progress').size === 0)) return [];
+    const renewal = (await this.#isChecked(member, ended)) ? 'all' : 'busy';
+    const [due, { signal }, sentAtMs] = [
+      this.#due(renews ? renewal : 'progress'),
+      ended,
+      this.runtime.monotonic(),
+    ];
+    if (ended.signal.aborted || due.size === 0) return [];
     try {
-      // A member that has received nothing has nothing to lose.
-      if (due.size > 0) await abortable(member.commit([...due.values()]), signal);
+      await abortable(member.commit([...due.values()]), signal);
       if (this.#lease !== undefined) this.#confirmed(sentAtMs);
-      for (const [progress, { offset }] of due) progress.committed = offset;
+      for (const [progress, one] of due) {
+        progress.committed = one.offset;
+        this.#retention.noteCommitted(one);
+      }
     } catch (error) {
       const hasMoved = [...due].some(([{ committed }, { offset }]) => offset !== committed);
-      if (hasMoved && !signal.aborted) this.request.failed(error);
+      // Confluent's client only logs that it may not fetch.
+      if (isRefusal(error)) ended.abort(error);
+      else if (hasMoved && !signal.aborted) this.request.failed(error);
     }
     return [];
   });
@@ -260,6 +333,8 @@ export class KafkaConsumer implements DriverConsumer {
     });
   }
 
+  readonly checkLease = (): void => void this.#lease?.isHeld();
+
   readonly health = (): Health => this.#health.health();
 
   readonly stop = (): Promise<void> => {
@@ -272,8 +347,4 @@ export class KafkaConsumer implements DriverConsumer {
     this.#closed.resolve();
     await this.#running;
   };
-}
-
-function nameOf({ topic, partition }: KafkaPartition): string {
-  return `${topic}:${partition}`;
 }

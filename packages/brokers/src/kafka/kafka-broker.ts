@@ -3,6 +3,7 @@
  *
  * @packageDocumentation
  */
+import { isUint8Array } from 'node:util/types';
 import {
   type Broker,
   type BrokerDriver,
@@ -11,18 +12,20 @@ import {
   type BrokerRecord,
   createBroker,
 } from '@quorate/brokers';
-import type { PublishOutcome, Topics } from '@quorate/outbox';
+import { InvalidMessageError, type PublishOutcome, type Topics } from '@quorate/outbox';
 import {
-  describeError,
   integerOption,
   InvalidOptionError,
+  numberOption,
   onAbort,
   optionNames,
   systemRuntime,
 } from '@quorate/runtime';
 import { settleWithin, withDeadline } from '@quorate/runtime/internal';
 import type { KafkaClient, KafkaPosition, KafkaRecord } from './client.js';
+import { codecsOption, type KafkaCodec } from './codecs.js';
 import { KafkaConsumer } from './consumer.js';
+import { clientFailure, isUnknownTopic } from './failures.js';
 import { bytesOf, toKafka } from './records.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
@@ -37,7 +40,9 @@ export type {
   KafkaPosition,
   KafkaRecord,
 } from './client.js';
-export { confluentClient, type KafkaFactory, kafkajsClient } from './kafkajs.js';
+export type { KafkaCodec };
+export { confluentClient, type ConfluentOptions } from './confluent.js';
+export { type KafkaFactory, kafkajsClient } from './kafkajs.js';
 export { type PlatformaticClasses, platformaticClient, type PlatformaticOptions } from './platformatic.js';
 
 /** Options of {@link kafkaBroker}. */
@@ -47,6 +52,15 @@ export interface KafkaBrokerOptions extends BrokerOptions {
    * @defaultValue 10_000
    */
   readonly sessionTimeoutMs?: number;
+  /** The formats of the topics whose values are not JSON, by topic. */
+  readonly codecs?: Readonly<Record<string, KafkaCodec>>;
+  /**
+   * For `subscribe`, a record of another producer has the id `topic:partition:offset`, which repeats in a topic that was made again.
+   * Records with this timestamp or a later one also have their timestamp in the id. Give a new group 0. If an inbox has such ids
+   * already, give a time after the deployment, in milliseconds since the Unix epoch.
+   * @defaultValue no record has
+   */
+  readonly timestampIdsFrom?: number;
 }
 
 /** Below the default limits of the server and of librdkafka. They hold for a whole batch, not for each record. */
@@ -55,7 +69,7 @@ const BATCH_BYTES = 990_000;
 const LAST_CALLS_MS = 10_000;
 
 /**
- * Kafka as a broker: `kafkaBroker(kafkajsClient(new Kafka({ brokers })))`. Topics and groups are Kafka's own, under the same
+ * Kafka as a broker: `kafkaBroker(confluentClient(kafka))`. Topics and groups are Kafka's own, under the same
  * names. Create the topics, that of the dead letters too, unless your server does it.
  *
  * A message counts as published once all in-sync replicas have it, and stays for the topic's retention; a new group begins
@@ -71,6 +85,8 @@ export function kafkaBroker<T extends object = Topics>(
 ): Broker<T> {
   optionNames('options', options, {
     sessionTimeoutMs: true,
+    codecs: true,
+    timestampIdsFrom: true,
     timeoutMs: true,
     runtime: true,
     onError: true,
@@ -85,12 +101,27 @@ export function kafkaBroker<T extends object = Topics>(
       'the result of kafkajsClient, confluentClient or platformaticClient',
     );
 
+  const format = {
+    codecs: codecsOption(options.codecs),
+    timestampIdsFrom:
+      options.timestampIdsFrom === undefined
+        ? Infinity
+        : numberOption('timestampIdsFrom', options.timestampIdsFrom),
+  };
   const limit = { timeoutMs: timeoutOption(options, 25_000), what: 'the request' };
   const sendInTime: KafkaClient['send'] = (topic, batch) =>
     withDeadline(runtime, limit, (overdue) => {
       onAbort(overdue, () => client.reconnect?.());
       return client.send(topic, batch);
+    }).catch((cause: unknown) => {
+      throw clientFailure(client, 'publishing to Kafka', cause);
     });
+
+  const convert = (record: BrokerRecord): KafkaRecord | Promise<KafkaRecord> => {
+    const codec = format.codecs.get(record.topic);
+    if (codec?.encode === undefined) return toKafka(record);
+    return withDeadline(runtime, { ...limit, what: 'encoding' }, () => encoded(record, codec));
+  };
 
   const underWay = new Set<Promise<unknown>>();
   const declared = new Set<string>();
@@ -107,8 +138,20 @@ export function kafkaBroker<T extends object = Topics>(
       const outcomes = records.map((): PublishOutcome => 'skipped');
       const topics = [...new Set(records.map(({ topic }) => topic))];
       const publishTopic = async (topic: string): Promise<void> => {
+        const [converted, failedKeys] = [new Map<number, KafkaRecord>(), new Set<string>()];
+        for (const [index, record] of records.entries()) {
+          if (record.topic !== topic || failedKeys.has(record.key)) continue;
+          try {
+            converted.set(index, await convert(record));
+          } catch (failed) {
+            outcomes[index] =
+              failed instanceof InvalidMessageError ? { failed, retryAfterMs: Infinity } : { failed };
+            failedKeys.add(record.key);
+            if (signal.aborted) return;
+          }
+        }
         // One call at a time: the clients do not keep the order of calls that overlap.
-        for (const batch of batchesOf(records, topic)) {
+        for (const batch of batchesOf(converted)) {
           const outcome = await send(sendInTime, topic, [...batch.values()]);
           for (const index of batch.keys()) outcomes[index] = outcome;
           if (outcome !== 'published' || signal.aborted) return;
@@ -126,7 +169,7 @@ export function kafkaBroker<T extends object = Topics>(
       return refusal === undefined ? Promise.resolve() : Promise.reject(refusal);
     },
     async consume(request) {
-      const consumer = new KafkaConsumer(client, request, sessionTimeoutMs, runtime);
+      const consumer = new KafkaConsumer(client, request, sessionTimeoutMs, runtime, format);
       await consumer.start();
       return consumer;
     },
@@ -134,6 +177,7 @@ export function kafkaBroker<T extends object = Topics>(
       const read = (topic: string): Promise<readonly KafkaPosition[]> =>
         withDeadline(runtime, limit, async () => (await client.positions?.(group, topic)) ?? []).catch(
           (cause: unknown) => {
+            if (isUnknownTopic(cause)) return [{ topic, partition: 0, committed: -1n, oldest: 0n, next: 0n }];
             throw unavailable('Kafka did not tell the offsets', cause);
           },
         );
@@ -179,21 +223,27 @@ async function send(
     await sendInTime(topic, batch);
     return 'published';
   } catch (cause) {
-    return {
-      failed: new BrokerError('BROKER_UNAVAILABLE', `publishing to Kafka failed: ${describeError(cause)}`, {
-        cause,
-      }),
-    };
+    return { failed: cause };
   }
 }
 
-/** The records of a topic by their index, in batches that the server takes. */
-function* batchesOf(records: readonly BrokerRecord[], topic: string): Generator<Map<number, KafkaRecord>> {
+async function encoded(record: BrokerRecord, codec: KafkaCodec): Promise<KafkaRecord> {
+  const value = await codec.encode?.(JSON.parse(record.payload));
+  if (!isUint8Array(value))
+    throw new InvalidOptionError(`codecs[${JSON.stringify(record.topic)}].encode()`, value, 'a Uint8Array');
+  const converted = toKafka(record, value);
+  if (bytesOf(converted) <= BATCH_BYTES) return converted;
+  throw new InvalidMessageError(
+    'MESSAGE_TOO_LARGE',
+    `Kafka takes at most ${BATCH_BYTES} bytes, and this message has ${bytesOf(converted)} when it is encoded`,
+  );
+}
+
+/** Cuts records, by their index, into batches that the server takes. */
+function* batchesOf(records: ReadonlyMap<number, KafkaRecord>): Generator<Map<number, KafkaRecord>> {
   let batch = new Map<number, KafkaRecord>();
   let room = BATCH_BYTES;
-  for (const [index, record] of records.entries()) {
-    if (record.topic !== topic) continue;
-    const converted = toKafka(record);
+  for (const [index, converted] of records) {
     const bytes = bytesOf(converted);
     if (bytes > room && batch.size > 0) {
       yield batch;
@@ -203,7 +253,7 @@ function* batchesOf(records: readonly BrokerRecord[], topic: string): Generator<
     batch.set(index, converted);
     room -= bytes;
   }
-  yield batch;
+  if (batch.size > 0) yield batch;
 }
 
 function topicRefusal(topic: string): InvalidOptionError | undefined {

@@ -1,4 +1,4 @@
-// KafkaJS, and Confluent's client, which has the same calls and takes its settings in other places.
+// KafkaJS, and the calls that Confluent's client shares with it.
 import { isError } from '@quorate/runtime/internal';
 import { assignerBySubscription } from './assigner.js';
 import {
@@ -25,11 +25,11 @@ interface Connected {
   disconnect(): Promise<void>;
 }
 
-interface Producer extends Connected {
+export interface Producer extends Connected {
   send(batch: object): Promise<unknown>;
 }
 
-interface Consumer extends Connected {
+export interface Consumer extends Connected {
   on(event: string, listener: (event: never) => void): unknown;
   subscribe(subscription: object): Promise<void>;
   run(config: object): Promise<void>;
@@ -37,25 +37,37 @@ interface Consumer extends Connected {
 }
 
 interface Admin extends Connected {
-  fetchOffsets(request: object): Promise<{ partitions: { partition: number; offset: string }[] }[]>;
-  fetchTopicOffsets(topic: string): Promise<{ partition: number; low: string; high: string }[]>;
+  fetchOffsets(
+    request: object,
+  ): Promise<{ topic: string; partitions: { partition: number; offset: string }[] }[]>;
+  fetchTopicOffsets(
+    topic: string,
+    options: object,
+  ): Promise<{ partition: number; low: string; high: string }[]>;
 }
 
 interface EachMessage extends KafkaPartition {
-  readonly message: { key: Buffer | null; value: Buffer | null; offset: string; headers?: object };
+  readonly message: {
+    key: Buffer | null;
+    value: Buffer | null;
+    offset: string;
+    timestamp: string;
+    headers?: object;
+  };
   readonly pause: () => () => void;
 }
 
+const NO_RETRIES = { retry: { retries: 0 } };
+
 /** KafkaJS as the client of `kafkaBroker`: `kafkajsClient(new Kafka({ brokers }))`. */
 export function kafkajsClient(kafka: KafkaFactory): KafkaClient {
-  const createPartitioner = () => (sent: { message: KafkaRecord; partitionMetadata: unknown[] }) =>
-    keyHash(sent.message.key) % sent.partitionMetadata.length;
   return {
-    ...sender(() => kafka.producer({ createPartitioner } as never) as Producer, { acks: ALL_REPLICAS }),
-    positions: positionReader(kafka, { retry: { retries: 0 } }),
+    ...checkedSender(kafka),
+    positions: positionReader(kafka, NO_RETRIES),
     member(request) {
       const consumer = kafka.consumer({
         ...groupSettings(request),
+        ...sessionSettings(request),
         partitionAssigners: [assignerBySubscription],
         // A restart by the client would go on after `leave`.
         retry: { restartOnFailure: () => Promise.resolve(false) },
@@ -70,7 +82,66 @@ export function kafkajsClient(kafka: KafkaFactory): KafkaClient {
       consumer.on('consumer.crash', (event: { payload: { error: unknown } }) => {
         request.ended(explained(event.payload.error, request.group));
       });
-      return memberOf(consumer, request, { fromBeginning: true }, { autoCommit: false });
+      const member = memberOf(
+        consumer,
+        request,
+        () => consumer.subscribe({ topics: request.topics, fromBeginning: true }),
+        { autoCommit: false },
+      );
+      return kafka.admin === undefined ? member : withCommitted(member, kafka, request.group);
+    },
+  };
+}
+
+/**
+ * When KafkaJS repeats a call, it leaves out the nodes that have answered. If a partition has moved to one of those, its records
+ * are never sent, and the call resolves all the same. So each partition has to be in the answer.
+ */
+function checkedSender(kafka: KafkaFactory): Omit<KafkaClient, 'member'> {
+  const chosen = new WeakMap<KafkaRecord, number>();
+  const partitioner = (sent: { message: KafkaRecord; partitionMetadata: unknown[] }): number => {
+    const partition = keyHash(sent.message.key) % sent.partitionMetadata.length;
+    chosen.set(sent.message, partition);
+    return partition;
+  };
+  const plain = sender(() => kafka.producer({ createPartitioner: () => partitioner } as never) as Producer, {
+    acks: ALL_REPLICAS,
+  });
+  return {
+    ...plain,
+    async send(topic, records) {
+      const answers = (await plain.send(topic, records)) as readonly { readonly partition: number }[];
+      const missed = new Set(records.flatMap((record) => chosen.get(record) ?? []));
+      for (const { partition } of answers) missed.delete(partition);
+      if (missed.size > 0)
+        throw new Error(`no leader has confirmed the records of partition ${[...missed].join(', ')}`);
+    },
+  };
+}
+
+/** A consumer of KafkaJS cannot read offsets, so its member also has an admin. */
+function withCommitted(member: KafkaMember, kafka: KafkaFactory, groupId: string): KafkaMember {
+  const admin = onDemand(() => kafka.admin?.(NO_RETRIES as never) as Admin);
+  return {
+    ...member,
+    async committed(partitions) {
+      const topics = [...new Set(partitions.map(({ topic }) => topic))];
+      try {
+        return (await (await admin.get()).fetchOffsets({ groupId, topics })).flatMap((one) =>
+          one.partitions.map(({ partition, offset }) => ({
+            topic: one.topic,
+            partition,
+            offset: BigInt(offset),
+          })),
+        );
+      } catch (error) {
+        admin.drop();
+        throw error;
+      }
+    },
+    leave() {
+      admin.drop();
+      return member.leave();
     },
   };
 }
@@ -82,48 +153,28 @@ function explained(error: unknown, group: string): unknown {
   return new Error(message, { cause: error });
 }
 
-/** The code with which librdkafka announces an assignment. */
-const ASSIGN_PARTITIONS = -175;
-
-/** Confluent's client as the client of `kafkaBroker`: `confluentClient(new KafkaJS.Kafka({ kafkaJS: { brokers } }))`. */
-export function confluentClient(kafka: KafkaFactory): KafkaClient {
-  // librdkafka splits a call into batches as it likes; only an idempotent producer keeps their order over retries.
-  const settings = { partitioner: 'murmur2', kafkaJS: { acks: ALL_REPLICAS, idempotent: true } };
-  return {
-    ...sender(() => kafka.producer(settings as never) as Producer),
-    positions: positionReader(kafka, {}),
-    member(request) {
-      const consumer = kafka.consumer({
-        kafkaJS: { ...groupSettings(request), fromBeginning: true, autoCommit: false },
-        'partition.assignment.strategy': 'roundrobin',
-        rebalance_cb({ code }: { code: number }, partitions: KafkaPartition[]) {
-          if (code === ASSIGN_PARTITIONS) request.assigned(partitions);
-        },
-      } as never) as Consumer;
-      return memberOf(consumer, request);
-    },
-  };
+/** The settings of a consumer. With the default age of metadata, an added partition would wait for five minutes. */
+export function groupSettings({ group, sessionTimeoutMs }: KafkaJoin): object {
+  return { groupId: group, maxWaitTimeInMs: FETCH_WAIT_MS, metadataMaxAge: sessionTimeoutMs };
 }
 
-function groupSettings({ group, sessionTimeoutMs, heartbeatMs }: KafkaJoin): object {
-  return {
-    groupId: group,
-    sessionTimeout: sessionTimeoutMs,
-    heartbeatInterval: heartbeatMs,
-    maxWaitTimeInMs: FETCH_WAIT_MS,
-  };
+/** Its further settings in the classic group protocol. */
+export function sessionSettings({ sessionTimeoutMs, heartbeatMs }: KafkaJoin): object {
+  return { sessionTimeout: sessionTimeoutMs, heartbeatInterval: heartbeatMs };
 }
 
 /** Reads positions on a connection of their own, which is needed too seldom to be kept. */
-function positionReader(kafka: KafkaFactory, settings: object): NonNullable<KafkaClient['positions']> {
+export function positionReader(kafka: KafkaFactory, settings: object): NonNullable<KafkaClient['positions']> {
   return async (groupId, topic): Promise<KafkaPosition[]> => {
     const admin = kafka.admin?.(settings as never) as Admin | undefined;
     if (admin === undefined) return [];
     try {
       await admin.connect();
-      const [ofGroup] = await admin.fetchOffsets({ groupId, topics: [topic] });
+      // Confluent's default is five seconds for three requests.
+      const timeout = 25_000;
+      const [ofGroup] = await admin.fetchOffsets({ groupId, topics: [topic], timeout });
       const committed = new Map(ofGroup?.partitions.map(({ partition, offset }) => [partition, offset]));
-      return (await admin.fetchTopicOffsets(topic)).map(({ partition, low, high }) => ({
+      return (await admin.fetchTopicOffsets(topic, { timeout })).map(({ partition, low, high }) => ({
         topic,
         partition,
         committed: BigInt(committed.get(partition) ?? -1),
@@ -136,28 +187,29 @@ function positionReader(kafka: KafkaFactory, settings: object): NonNullable<Kafk
   };
 }
 
-/** Sends through a producer that connects when it is first needed. */
-function sender(create: () => Producer, sendSettings?: object): Omit<KafkaClient, 'member'> {
-  let connected: Promise<Producer> | undefined;
-  const connect = async (): Promise<Producer> => {
-    const producer = create();
-    await producer.connect();
-    return producer;
+/** A client that connects when it is first needed, and again after `drop`: KafkaJS keeps a connection whose requests time out. */
+function onDemand<T extends Connected>(
+  create: () => T,
+): { readonly get: () => Promise<T>; readonly drop: () => void; readonly close: () => Promise<void> } {
+  let connected: Promise<T> | undefined;
+  const connect = async (): Promise<T> => {
+    const client = create();
+    await client.connect();
+    return client;
   };
   const close = async (): Promise<void> => {
-    const producer = await connected?.catch(() => undefined);
-    await producer?.disconnect();
+    const client = await connected?.catch(() => undefined);
+    await client?.disconnect();
   };
   return {
-    async send(topic, messages) {
-      connected ??= connect().catch((error: unknown) => {
-        connected = undefined;
+    get() {
+      const own: Promise<T> = (connected ??= connect().catch((error: unknown) => {
+        if (connected === own) connected = undefined;
         throw error;
-      });
-      return (await connected).send({ topic, messages, ...sendSettings });
+      }));
+      return own;
     },
-    // KafkaJS keeps a connection on which its requests time out.
-    reconnect() {
+    drop() {
       close().catch(() => undefined);
       connected = undefined;
     },
@@ -165,23 +217,42 @@ function sender(create: () => Producer, sendSettings?: object): Omit<KafkaClient
   };
 }
 
-function memberOf(
+/** Sends through one producer. */
+export function sender(create: () => Producer, sendSettings?: object): Omit<KafkaClient, 'member'> {
+  const { get, drop, close } = onDemand(create);
+  return {
+    send: async (topic, messages) => (await get()).send({ topic, messages, ...sendSettings }),
+    reconnect: drop,
+    close,
+  };
+}
+
+/** A member over a consumer that is not connected yet. */
+export function memberOf(
   consumer: Consumer,
-  { topics, receive }: KafkaJoin,
-  subscribeSettings?: object,
+  { receive }: KafkaJoin,
+  subscribe: () => Promise<void>,
   runSettings?: object,
 ): KafkaMember {
   const eachMessage = ({ topic, partition, message, pause }: EachMessage): Promise<void> => {
-    const { key, value, offset, headers = {} } = message;
+    const { key, value, offset, timestamp, headers = {} } = message;
     return receive(
-      { topic, partition, offset: BigInt(offset), key, value, headers: Object.entries(headers) },
+      {
+        topic,
+        partition,
+        offset: BigInt(offset),
+        timestamp: Number(timestamp),
+        key,
+        value,
+        headers: Object.entries(headers),
+      },
       pause,
     );
   };
   return {
     async join() {
       await consumer.connect();
-      await consumer.subscribe({ topics, ...subscribeSettings });
+      await subscribe();
       await consumer.run({ eachMessage, ...runSettings });
     },
     commit: (offsets) =>

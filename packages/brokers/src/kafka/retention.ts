@@ -3,17 +3,28 @@
 import { BrokerError, type ConsumeRequest } from '@quorate/brokers';
 import type { Runtime } from '@quorate/runtime';
 import { coalesce, settleWithin, withDeadline } from '@quorate/runtime/internal';
-import type { KafkaClient, KafkaOffset, KafkaPartition, KafkaPosition } from './client.js';
+import {
+  type KafkaClient,
+  type KafkaOffset,
+  type KafkaPartition,
+  type KafkaPosition,
+  partitionName,
+} from './client.js';
 
 /** The offsets from `from` to just before `offset`, which a member has not got. */
 interface Gap extends KafkaOffset {
   readonly from: bigint;
 }
 
-/** Reports the records that retention has taken from a group. Its calls never reject. */
+/** What KafkaJS commits in place of an offset that is out of range. */
+const RESET = -2n;
+
+/** Reports the records that retention or the deletion of a topic has taken from a group. */
 export class RetentionWatch {
   /** The offset below which losses were reported, by topic and partition. */
   readonly #reported = new Map<string, bigint>();
+  /** The last offset that the group is known to have had, by topic and partition. The server deletes it with the topic. */
+  readonly #committed = new Map<string, bigint>();
 
   constructor(
     readonly client: KafkaClient,
@@ -23,13 +34,52 @@ export class RetentionWatch {
   ) {}
 
   /** Looks whether the server still has the records at which the group goes on. An answer after `timeoutMs` still counts. */
-  async checkCommitted(topics: readonly string[]): Promise<void> {
-    const look = async (topic: string): Promise<void> => {
-      for (const one of (await this.client.positions?.(this.request.group, topic)) ?? [])
-        if (one.committed >= 0n) this.#report(one, one.committed, one.oldest);
+  async checkCommitted(
+    topics: readonly string[],
+    failed: (error: unknown) => void = () => undefined,
+  ): Promise<void> {
+    const read = async (topic: string): Promise<KafkaOffset[]> => {
+      const positions = (await this.client.positions?.(this.request.group, topic)) ?? [];
+      for (const one of positions) if (one.committed >= 0n) this.#report(one, one.committed, one.oldest);
+      return positions.map((one) => ({ ...one, offset: one.committed }));
     };
-    // The topic may not exist yet, and the join tells of a server that is away.
-    await settleWithin(this.runtime, this.timeoutMs, Promise.allSettled([...new Set(topics)].map(look)));
+    const checks = [...new Set(topics)].map((topic) => this.keepsOffsets(read(topic)).catch(failed));
+    await settleWithin(this.runtime, this.timeoutMs, Promise.all(checks));
+  }
+
+  /** Notes an offset that the server has confirmed. */
+  noteCommitted(one: KafkaOffset): void {
+    if (one.offset > 0n) this.#committed.set(partitionName(one), one.offset);
+  }
+
+  /** Whether the answer to a request that was just sent has all offsets that the group had. Rejects if the request does. */
+  async keepsOffsets(answer: Promise<readonly KafkaOffset[]>): Promise<boolean> {
+    const known = new Map(this.#committed);
+    const offsets = await answer;
+    for (const one of offsets) this.noteCommitted(one);
+    const gone = offsets.filter((one) => one.offset < 0n && known.has(partitionName(one)));
+    const positions = await this.#positions(
+      gone.filter(({ offset }) => offset === RESET).map(({ topic }) => topic),
+    );
+    const topics = new Set<string>();
+    for (const one of gone) {
+      const name = partitionName(one);
+      const oldest = positions.find((other) => partitionName(other) === name)?.oldest ?? 0n;
+      this.#committed.delete(name);
+      // That was retention, which has a report of its own.
+      if (oldest > (known.get(name) ?? 0n)) continue;
+      this.#reported.delete(name);
+      topics.add(one.topic);
+    }
+    for (const topic of topics)
+      this.request.failed(
+        new BrokerError(
+          'MESSAGES_LOST',
+          `Kafka has forgotten the offsets of group ${JSON.stringify(this.request.group)} in ${JSON.stringify(topic)}, and the ` +
+            'group starts at the oldest record. If the topic was deleted, publish its unread messages again, and see timestampIdsFrom',
+        ),
+      );
+    return topics.size === 0;
   }
 
   /** Looks why a record came where the offset `expected` was next. */

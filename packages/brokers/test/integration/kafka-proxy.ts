@@ -78,7 +78,7 @@ export async function kafkaProxy(hooks: ProduceHooks = {}) {
 }
 
 /** A step of a pipeline that changes whole frames. Each begins with its length. */
-function eachFrame(change: (frame: Buffer) => Promise<Buffer>) {
+export function eachFrame(change: (frame: Buffer) => Promise<Buffer>) {
   return async function* (chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
     let rest = Buffer.alloc(0);
     for await (const chunk of chunks) {

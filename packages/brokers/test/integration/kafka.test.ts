@@ -53,6 +53,7 @@ it.concurrent.for(['arrive', 'are lost'])(
     const member: KafkaClient['member'] = (request) => ({
       ...client.member(request),
       commit: () => Promise.resolve(),
+      committed: () => Promise.resolve([]),
     });
     await using broker = kafkaBroker(commits === 'arrive' ? client : { ...client, member }, OPTIONS);
     await broker.publish(
@@ -145,7 +146,7 @@ it.concurrent('gives a record of another producer its position as its id', async
   const received = deferred<ReceivedMessage>();
   await using broker = kafkaBroker(newClient(), OPTIONS);
   await broker.subscribe([topic], topic, received.resolve);
-  expect(await received.promise).toMatchObject({ id: `${topic}:0:0`, key: '', payload: null });
+  expect(await received.promise).toMatchObject({ id: `${topic}:0:0`, key: `${topic}:0`, payload: null });
 });
 
 it.concurrent('names the position of a record that is too large for a dead letter, and goes on', async () => {
@@ -166,6 +167,40 @@ it.concurrent('names the position of a record that is too large for a dead lette
     payload: null,
     headers: { 'dead-letter-origin': `${topic}:0:0` },
   });
+});
+
+it.concurrent('repeats a decoder that fails, and keeps the bytes in the dead letter', async ({ expect }) => {
+  const topic = newName();
+  const outage = vi.fn().mockRejectedValueOnce(new Error('the registry is away'));
+  const codec = {
+    encode: (n) => (typeof n === 'number' ? Uint8Array.of(0xff, n) : Promise.reject(new Error('no number'))),
+    async decode(bytes: Buffer) {
+      await outage();
+      if (bytes[1] === 2) throw new Error('unknown schema');
+      return bytes[1];
+    },
+  };
+  await using broker = kafkaBroker(newClient(), { ...OPTIONS, codecs: { [topic]: codec } });
+  const sent = [
+    message(topic, 'b', 'text'),
+    message(topic, 'b', 3),
+    message(topic, 'a', 1),
+    message(topic, 'a', 2),
+  ];
+  expect(await broker.publish(sent, NEVER)).toMatchObject([
+    { failed: { message: 'no number' } },
+    'skipped',
+    'published',
+    'published',
+  ]);
+  const [good, dead] = [deferred<ReceivedMessage>(), deferred<ReceivedMessage>()];
+  await broker.subscribe([topic], topic, good.resolve, { retry: { attempts: 2, minMs: 1 } });
+  await broker.subscribe([`${topic}.dead`], `${topic}.dead`, dead.resolve);
+  expect(await good.promise).toMatchObject({ payload: 1 });
+  expect(await dead.promise).toMatchObject({ payload: '/wI=', headers: { 'dead-letter-payload': 'base64' } });
+  expect(() => kafkaBroker(newClient(), { codecs: { t: { decode: 1 as never } } })).toThrow(
+    'codecs["t"].decode',
+  );
 });
 
 it('chooses the partition as the Java-compatible partitioner does, also among twelve', () => {

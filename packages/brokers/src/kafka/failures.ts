@@ -1,0 +1,35 @@
+import { BrokerError } from '@quorate/brokers';
+import { describeError } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
+import type { KafkaClient } from './client.js';
+
+const MAX_DEPTH = 10;
+const NO_ANSWER = /transport failure|timed out|waiting for coordinator|DEADLINE_EXCEEDED|LEASE_LOST/i;
+
+/** A client's error in words. `@platformatic/kafka` hides the server's reason in nested lists of attempts. */
+function reasonOf(error: unknown): string {
+  let text = describeError(error);
+  for (let [inner, depth] = [error, 0]; isError(inner) && depth < MAX_DEPTH; depth++) {
+    if (depth > 0 && !text.includes(inner.message)) text += `: ${inner.message}`;
+    inner = (inner as { errors?: readonly unknown[] }).errors?.at(-1) ?? inner.cause;
+  }
+  return text;
+}
+
+/** The error for a call of a client that has failed. */
+export function clientFailure(client: KafkaClient, what: string, cause: unknown): BrokerError {
+  const reason = reasonOf(cause);
+  const isUnclear = client.hidesRefusedLogins === true && NO_ANSWER.test(reason);
+  const hint = isUnclear ? " (the server does not answer, or has refused this client's authentication)" : '';
+  return new BrokerError('BROKER_UNAVAILABLE', `${what} failed: ${reason}${hint}`, { cause });
+}
+
+/** Whether the server has refused the account, or found no ACL for it. The clients share no code for that. */
+export function isRefusal(error: unknown): boolean {
+  return /authori[sz]ation failed|authentication (?:failed|failure|error)/i.test(reasonOf(error));
+}
+
+/** Whether the server does not know a topic. It also says so while it creates one. */
+export function isUnknownTopic(error: unknown): boolean {
+  return /unknown topic|does not host this topic/i.test(reasonOf(error));
+}

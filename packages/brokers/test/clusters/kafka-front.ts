@@ -1,0 +1,43 @@
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { pipeline } from 'node:stream/promises';
+import { eachFrame } from '../integration/kafka-proxy.js';
+
+const HOST = '127.0.0.1';
+/** A host and the upper half of its port. */
+const ADDRESS = `${HOST}\0\0`;
+
+/**
+ * A proxy in front of a single node. Clients go to the address that the server names, so it writes its own port into the answers.
+ * `change` may write into each request.
+ */
+export async function kafkaFront(url: string, change?: (request: Buffer) => void) {
+  const sockets: Socket[] = [];
+  const requests = eachFrame((frame) => {
+    change?.(frame);
+    return Promise.resolve(frame);
+  });
+  const answers = eachFrame((frame) => {
+    for (let at = frame.indexOf(ADDRESS); at >= 0; at = frame.indexOf(ADDRESS, at + 1))
+      frame.writeInt32BE(port, at + HOST.length);
+    return Promise.resolve(frame);
+  });
+  const server = createServer({ noDelay: true }, (near) => {
+    const far = connect({ host: HOST, port: Number(url.split(':').at(-1)), noDelay: true });
+    sockets.push(near, far);
+    Promise.all([pipeline(near, requests, far), pipeline(far, answers, near)]).catch(() => {
+      for (const socket of [near, far]) socket.destroy();
+    });
+  });
+  await once(server.listen(0, HOST), 'listening');
+  const { port } = server.address() as AddressInfo;
+  const cut = (): void => {
+    for (const socket of sockets.splice(0)) socket.destroy();
+  };
+  const close = (): Promise<void> => {
+    server.close();
+    cut();
+    return Promise.resolve();
+  };
+  return { url: `${HOST}:${port}`, cut, close };
+}
