@@ -69,6 +69,24 @@ jobs:
       - run: npm run test:mongodb
       - run: npm run fuzz -- sagas --database mongodb --seed ${{ github.run_number }}001 --runs 500 --lanes 4
 
+  kafka:
+    name: Kafka itself, with three clients and failing nodes
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+          cache: npm
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 17
+      - uses: mamba-org/setup-micromamba@v2
+      - run: npm run test:kafka
+      - run: npm run chaos -- --services --broker kafka --runs 5
+
   silence:
     name: The whole silence matrix, with refused accounts on every server
     runs-on: ubuntu-24.04

@@ -109,7 +109,8 @@ export async function throughRefusals(row: Row, server: AccountServer): Promise<
   return await refuse(row, world, guarded);
 }
 
-async function refuse(
+/** Takes the rights of this account away in turns. */
+export async function refuse(
   row: Row,
   world: Awaited<ReturnType<typeof openWorld>>,
   account: Account,

@@ -2,7 +2,7 @@
 // Only the chosen client is loaded, because the services start again and again.
 import type { InboxMessage, PublishBatch } from '@quorate/outbox-and-event-sync';
 import { bullmqPublisher } from '@quorate/outbox-and-event-sync/bullmq';
-import { kafkaBroker, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
+import { kafkaBroker } from '@quorate/outbox-and-event-sync/kafka';
 import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
 import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
@@ -13,6 +13,7 @@ import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import type { ServiceName } from '@quorate/testing';
 import { awsSettings } from '@quorate/testing/aws';
 import pg from 'pg';
+import { kafkaClient } from './kafka-client.js';
 import type { ProductEvents } from './product.js';
 
 type Change = ProductEvents['product.changed'];
@@ -68,10 +69,13 @@ export const brokers: Readonly<Record<string, Choice>> = {
   },
   kafka: {
     server: 'kafka',
+    // In the group protocol of Kafka 4, the server decides how long a killed member keeps its partitions.
+    settings: {
+      'group.consumer.min.session.timeout.ms': '10000',
+      'group.consumer.session.timeout.ms': '10000',
+    },
     async open(address) {
-      const { Kafka, logLevel } = await import('kafkajs');
-      const kafka = new Kafka({ brokers: [address], logLevel: logLevel.NOTHING, connectionTimeout: 10_000 });
-      return kafkaBroker<ProductEvents>(kafkajsClient(kafka), { sessionTimeoutMs: 6_000 });
+      return kafkaBroker<ProductEvents>(await kafkaClient([address]), { sessionTimeoutMs: 6_000 });
     },
   },
   sqs: {

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { randomId, seededRandom, sleep, systemRuntime } from '@quorate/runtime';
-import { compiled, freshDatabase, isolated, service } from '@quorate/testing';
+import { compiled, freshDatabase, isolated, service, type ServiceName, startKafka } from '@quorate/testing';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
 import pg from 'pg';
 import { brokers } from './brokers.js';
@@ -51,7 +51,7 @@ const [postgres, mariadb, server] = await Promise.all([
     ? freshDatabase('postgres')
     : choice.isShared === true
       ? service(choice.server).then((url) => ({ url, [Symbol.asyncDispose]: () => Promise.resolve() }))
-      : isolated(choice.server, { settings: choice.settings ?? {} }),
+      : startServer(choice.server, choice.settings),
 ]);
 const source = new pg.Client({ connectionString: postgres.url });
 await source.connect();
@@ -75,6 +75,16 @@ const kills = { catalogue: 0, storefront: 0 };
 const shares = new Map<Name, number>();
 const idle = new Set<Name>(STOREFRONTS);
 let stopping = false;
+
+async function startServer(
+  name: ServiceName,
+  settings: Readonly<Record<string, string>> = {},
+): Promise<AsyncDisposable & { readonly url: string }> {
+  if (name !== 'kafka') return isolated(name, { settings });
+  const cluster = await startKafka({ settings });
+  if (!cluster.isMock) await cluster.tool('TopicCommand', '--create', '--topic', 'product.changed');
+  return { ...cluster, url: cluster.brokers.join() };
+}
 
 async function start(name: Name): Promise<ChildProcess> {
   const given: ServiceArguments = {

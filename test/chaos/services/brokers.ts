@@ -12,6 +12,7 @@ import { awsSettings } from '@quorate/testing/aws';
 import type { ConsumerConfig } from 'kafkajs';
 import pg from 'pg';
 import { leaderLast } from '../../../packages/brokers/test/integration/kafka-leader.js';
+import { variantOf } from '../../../packages/brokers/test/integration/kafka-variants.js';
 
 export type BrokerName = 'postgres' | 'redis' | 'nats' | 'rabbitmq' | 'mqtt' | 'kafka' | 'sqs';
 
@@ -70,8 +71,13 @@ export const BROKERS: Readonly<Record<BrokerName, BrokerKind>> = {
     },
   },
   kafka: {
-    isEmulated: true,
     async open(url, options) {
+      // Only the address of Kafka itself names a client.
+      const [nodes = '', variant] = url.split('#');
+      if (variant !== undefined)
+        return {
+          broker: kafkaBroker(variantOf(variant, nodes.split(','), { requestTimeout: 5_000 }), options),
+        };
       const { Kafka, logLevel } = (await import('kafkajs')).default;
       const kafka = new Kafka({ brokers: [url], logLevel: logLevel.NOTHING, connectionTimeout: 30_000 });
       const client = kafkajsClient({

@@ -8,6 +8,7 @@ import { audit, query } from './audit.js';
 import { type BrokerName, BROKERS } from './brokers.js';
 import { Gateway, TROUBLES } from './checkout/gateway.js';
 import { CHECKOUT_TABLES } from './checkout/plan.js';
+import { type BrokerServers, kafkaServers } from './kafka-cluster.js';
 import { Replica, type Reports } from './replica.js';
 import { type ServiceName, SERVICES, TABLES } from './topology.js';
 
@@ -57,6 +58,28 @@ function serverFaults(target: string, server: Instance, survivesKill: boolean): 
     () => server.restart(),
   );
   return survivesKill ? [kill, kill, freeze] : [freeze];
+}
+
+/** The nodes of a cluster fail one at a time, or all at once. */
+function brokerFaults({ nodes, isEmulated }: BrokerServers): Fault[] {
+  const each = nodes.map((node) => serverFaults('the broker', node, !isEmulated));
+  if (nodes.length === 1) return each.flat();
+  return [
+    ...each.flatMap((faults, id) => faults.map((one) => ({ ...one, name: `${one.name} node ${id} of` }))),
+    fault(
+      'kill all nodes of',
+      'the broker',
+      () => Promise.all(nodes.map((node) => node.kill())),
+      () => Promise.all(nodes.map((node) => node.restart())),
+    ),
+  ];
+}
+
+async function startBroker({ broker, seed, log }: ServicesOptions): Promise<BrokerServers> {
+  if (broker === 'kafka') return kafkaServers(seed, log);
+  const { settings = {}, isEmulated = false } = BROKERS[broker];
+  const server = await isolated(broker, { settings });
+  return { url: server.url, nodes: [server], isEmulated, [Symbol.asyncDispose]: () => server.stop() };
 }
 
 function serviceFaults(target: string, replicas: readonly Replica[]): Fault[] {
@@ -136,9 +159,8 @@ export async function runServices(
   options: ServicesOptions,
 ): Promise<{ findings: string[]; counts: Record<string, number>; warnings: string[] }> {
   const { broker, seed, orders } = options;
-  const { settings = {}, isEmulated = false } = BROKERS[broker];
   const program = await compiled(join(import.meta.dirname, 'service.ts'));
-  await using server = await isolated(broker, { settings });
+  await using server = await startBroker(options);
   await using ofOrders = await isolated('postgres');
   await using ofStock = await isolated('postgres');
   await using ofBilling = await isolated('postgres');
@@ -192,10 +214,7 @@ export async function runServices(
       serverFaults(`the database of ${name}`, databases[name], true),
     );
     const [faults, outages] = await Promise.all([
-      disturb(
-        [ofServices, ofDatabases, ofServices, serverFaults('the broker', server, !isEmulated)],
-        options,
-      ),
+      disturb([ofServices, ofDatabases, ofServices, brokerFaults(server)], options),
       disturbCalls(gateway, options),
     ]);
 

@@ -71,7 +71,12 @@ const BROKERS = {
 } satisfies Record<string, Open>;
 
 /** One side is behind the relay, and the other on the server itself. */
-function row(server: keyof typeof BROKERS, side: Side, partitioned = false): Row {
+export function row(
+  server: keyof typeof BROKERS,
+  side: Side,
+  partitioned = false,
+  open: Open = BROKERS[server],
+): Row {
   return {
     parts:
       side === 'publisher'
@@ -86,8 +91,8 @@ function row(server: keyof typeof BROKERS, side: Side, partitioned = false): Row
     ...(server === 'sqs' && { slow: true }),
     async start(site) {
       const { name, copy, timeoutMs, tell, defer } = site;
-      const near = await BROKERS[server](site, site.url, { timeoutMs, onError: tell }, side);
-      const far = await BROKERS[server](site, site.directUrl, { onError() {} }, side);
+      const near = await open(site, site.url, { timeoutMs, onError: tell }, side);
+      const far = await open(site, site.directUrl, { onError() {} }, side);
       const ended = new AbortController();
       defer(() => (ended.abort(), far.close({ drainMs: 0 })));
       const [publisher, subscriber] = side === 'publisher' ? [near, far] : [far, near];
