@@ -123,10 +123,11 @@ export function dedupeNotes(statements: Statements, signs: Signs): DedupeStore {
   const set = (
     rows: readonly DedupeRow[],
     fields: Pick<MessageDocument, 'dedupeState' | 'dedupePinned'>,
+    onlyIf: { readonly dedupeState?: number } = {},
   ): Write[] =>
     (rows as readonly Noted[]).map(({ _id, partition }) => ({
       updateOne: {
-        filter: { _id, partition, dedupe: EXISTS },
+        filter: { _id, partition, dedupe: EXISTS, ...onlyIf },
         update: { $set: fields },
         hint: '_id_',
       },
@@ -156,7 +157,7 @@ export function dedupeNotes(statements: Statements, signs: Signs): DedupeStore {
     mark: (fetched, replaced, pinned = []) =>
       write(statements, 'noting replaced messages', [
         ...set(pinned, { dedupePinned: true }),
-        ...set(fetched, { dedupeState: DedupeState.fetched }),
+        ...set(fetched, { dedupeState: DedupeState.fetched }, { dedupeState: DedupeState.waiting }),
         ...set(replaced, { dedupeState: DedupeState.replaced }),
       ]),
   };

@@ -35,7 +35,7 @@ export interface DedupeStore {
     hashes: readonly string[],
     tokens?: readonly string[],
   ): Promise<ReadonlyMap<string, readonly DedupeRow[]>>;
-  /** Changes rows that `lines` has returned. */
+  /** Changes rows that `lines` has returned. A row that another relay has replaced since then stays replaced. */
   mark(
     fetched: readonly DedupeRow[],
     replaced: readonly DedupeRow[],

@@ -10,6 +10,7 @@ import {
 import { hashKey } from '@quorate/outbox/internal';
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
+import { hashInTopic } from '../../src/publish/dedupe-keys.js';
 import { numbers, PATIENT, type Stage } from './stage.js';
 
 type Open = () => Promise<Stage>;
@@ -281,6 +282,21 @@ export function limitKit(open: Open): void {
       });
     },
   );
+
+  it('keeps a message replaced when a slow relay notes that it has fetched it', async () => {
+    const stage = await open();
+    const version = (id: string) => ({ topic: 't', id, dedupeKey: 'doc', payload: id });
+    await stage.publish(version('stale'));
+    const slow = stage.dedupeStore();
+    const read = [...(await slow.lines([hashInTopic('t', 'doc')])).values()].flat();
+    expect(read).toHaveLength(1);
+    await stage.relay({ t: () => Promise.reject(new NonRetryableError('no')) }).drain();
+    await stage.publish(version('latest'));
+    expect(await stage.drain()).toEqual(['latest']);
+    await slow.mark(read, []);
+    expect(await redrive(stage.db, ['stale'])).toBe(1);
+    expect(await stage.drain()).toEqual([]);
+  });
 
   it('gives a replacement the turn of the message that it replaces', async () => {
     const stage = await open();

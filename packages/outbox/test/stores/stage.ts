@@ -15,7 +15,11 @@ import {
   type TableRelay,
   type Topics,
 } from '@quorate/outbox';
+import type { DedupeStore } from '@quorate/outbox/internal';
+import { systemRuntime } from '@quorate/runtime';
 import { onTestFinished } from 'vitest';
+import { sqlDedupe } from '../../src/relay/stores/dedupe-rows.js';
+import { hasStores, storesOf } from '../../src/store-contracts/event-stores.js';
 
 /** An empty database. One of SQL plays the part too, because every function under test takes both kinds. */
 export interface Subject {
@@ -59,6 +63,20 @@ export class Stage {
     const relay = createRelay({ db: this.db, publish, ...quiet, ...options });
     onTestFinished(() => relay.close({ drainMs: 0 }));
     return relay;
+  }
+
+  /** The notes on dedupe keys, for a test that plays a slow relay. */
+  dedupeStore(): DedupeStore {
+    if (!hasStores(this.db)) return sqlDedupe(this.db);
+    return storesOf(this.db).relay({
+      runtime: systemRuntime,
+      signal: new AbortController().signal,
+      timeoutMs: 60_000,
+      owner: 'slow',
+      leaseMs: 60_000,
+      keepPublishedMs: 0,
+      topics: () => null,
+    }).dedupe;
   }
 
   /** Drains the outbox, and returns the payloads in the order of their arrival. */

@@ -10,6 +10,7 @@ type Columns = Record<keyof DedupeName, string | Uint8Array> &
   Record<'seq' | 'state' | 'due' | 'pinned', unknown>;
 
 const COLUMNS = 'seq, hash, id, token, state, pinned, case when due_at <= {now} then 1 else 0 end as due';
+const FETCHED_IF_WAITING = `state = case state when ${DedupeState.waiting} then ${DedupeState.fetched} else state end`;
 
 /** The rows of a database. */
 export function sqlDedupe(db: SqlDatabase<Dialect>): DedupeStore {
@@ -18,7 +19,7 @@ export function sqlDedupe(db: SqlDatabase<Dialect>): DedupeStore {
     mark: (fetched, replaced, pinned = []) =>
       db.transaction(async (tx) => {
         await change(tx, replaced, `state = ${DedupeState.replaced}`);
-        await change(tx, fetched, `state = ${DedupeState.fetched}`);
+        await change(tx, fetched, FETCHED_IF_WAITING);
         await change(tx, pinned, 'pinned = 1');
       }),
     forget: (rows) => db.transaction((tx) => change(tx, rows, 'deleted')),
