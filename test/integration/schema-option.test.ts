@@ -75,8 +75,8 @@ async function writeAndRead(store: Store, dbs: readonly SqlDatabase<Dialect>[]):
   for (const db of dbs) {
     const writer = new SiteOn(db);
     written.push({ db, writer, saved: await writer.save(await store.write(writer)) });
-    // Closing would release the lock that the reader expects to be held.
-    if (!store.name.startsWith('locks')) await writer[Symbol.asyncDispose]();
+    // Closing would release the lock or lease that the reader expects to be held.
+    if (!/^(locks|leased-keys|unsettled-jobs)/.test(store.name)) await writer[Symbol.asyncDispose]();
   }
   for (const { db, writer, saved } of written) {
     await using site = new SiteOn(db);

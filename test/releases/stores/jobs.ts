@@ -1,7 +1,7 @@
 // Scheduled jobs. They are saved while one of them runs, as if its process had been killed.
 import assert from 'node:assert/strict';
 import type { JobRun, ScheduledJob, Tick } from '@quorate/outbox-and-event-sync';
-import { sleep } from '@quorate/runtime';
+import { deferred, onAbort, sleep } from '@quorate/runtime';
 import type { Site } from '../site.js';
 import { type Database, DATABASES, HOUR_MS, ORDER, type Store, until } from '../store.js';
 import { openEvents } from './outbox.js';
@@ -10,6 +10,10 @@ import { openEvents } from './outbox.js';
 const LEASE_MS = 3_000;
 /** The first tick of this interval is in 2069, so such a job runs only by hand. */
 const CENTURY_MS = 100 * 365 * 24 * HOUR_MS;
+/** A real stack trace would put the writer's paths into the golden files. */
+const FRAME = 'at run (jobs.js:1:1)';
+const withFixedStack = (error: Error): Error =>
+  Object.assign(error, { stack: `${String(error)}\n    ${FRAME}` });
 
 interface Note {
   readonly inFlight: Tick;
@@ -99,4 +103,62 @@ const jobs = (kind: Database): Store<Note> => ({
   },
 });
 
-export const jobStores: Store[] = DATABASES.map(jobs);
+/** A job that goes on after its time limit, one that has thrown, and one that was paused with a tick due and then rescheduled. */
+const unsettledJobs = (kind: Database): Store<{ readonly owedAt: number }> => ({
+  name: `unsettled-jobs-${kind}`,
+  since: 5,
+  serverTimes: true,
+  goldenOnly: kind !== 'sqlite',
+  async write(site) {
+    const { kit, db } = await openEvents(site, kind);
+    const run = (): Promise<void> => Promise.reject(withFixedStack(new Error('refused')));
+    await using earlier = kit.createScheduler({ db, jobs: { changed: { everyMs: 1_000, run } } });
+    const owedAt = Number((await earlier.list())[0]?.nextTickAt);
+    await sleep(site.runtime, 1_100);
+    await earlier.pause('changed');
+
+    const end = deferred();
+    const goOn = (signal: AbortSignal): Promise<void> => {
+      onAbort(signal, () => {
+        withFixedStack(signal.reason as Error);
+      });
+      return end.promise;
+    };
+    const scheduler = kit.createScheduler({
+      db,
+      leaseMs: 600_000,
+      onError: () => undefined,
+      jobs: {
+        changed: { everyMs: CENTURY_MS, run },
+        overrun: { everyMs: CENTURY_MS, timeoutMs: 10, run: goOn },
+        thrown: { everyMs: CENTURY_MS, run },
+      },
+    });
+    site.atEnd(() => {
+      end.resolve();
+      return scheduler.close();
+    });
+    for (const name of ['overrun', 'thrown']) await scheduler.runNow(name);
+    await scheduler.drain();
+    return { owedAt };
+  },
+  async read(site, { owedAt }) {
+    const { kit, db } = await openEvents(site, kind);
+    const [changed, overrun, thrown] = await kit.jobAdmin(db).list();
+    assert.deepEqual([changed?.schedule, changed?.nextTickAt], [`every ${CENTURY_MS} ms`, owedAt]);
+    assert.deepEqual([overrun?.state, overrun?.lastRun?.outcome], ['running', 'failed']);
+    assert.equal(thrown?.thrown?.stack.trim(), FRAME);
+
+    const ticks: Tick[] = [];
+    const job: ScheduledJob = { everyMs: CENTURY_MS, missed: 'all', run: (_, tick) => ticks.push(tick) };
+    await using scheduler = kit.createScheduler({ db, jobs: { changed: job, overrun: job } });
+    await scheduler.runNow('overrun');
+    await scheduler.resume('changed');
+    await scheduler.drain();
+    assert.deepEqual([...new Set(ticks.map((tick) => tick.job))], ['changed']);
+    assert.equal(ticks[0]?.at, owedAt);
+    assert.equal((await scheduler.list())[0]?.nextTickAt, CENTURY_MS);
+  },
+});
+
+export const jobStores: Store[] = [...DATABASES.map(jobs), ...DATABASES.map(unsettledJobs)];

@@ -31,12 +31,14 @@ export async function openEvents(site: Site, kind: Database) {
     const db = await site.mongoDatabase();
     const publish: Publish = (messages, options) =>
       db.transaction((tx) => kit.createOutbox({ ...options, db }).publish(tx, messages));
-    return { kit, db, publish, pending: async () => (await kit.createOutbox({ db }).status(db)).pending };
+    const status = () => kit.createOutbox({ db }).status(db);
+    return { kit, db, publish, status, pending: async () => (await status()).pending };
   }
   const { db } = await openOutbox(site, kind);
   const publish: Publish = (messages, options) =>
     db.transaction((tx) => kit.createOutbox(options).publish(tx, messages));
-  return { kit, db, publish, pending: async () => (await kit.createOutbox().status(db)).pending };
+  const status = () => kit.createOutbox().status(db);
+  return { kit, db, publish, status, pending: async () => (await status()).pending };
 }
 
 export const order = (key: string, step: number) => ({

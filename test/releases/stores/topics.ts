@@ -1,7 +1,8 @@
 // The options of topics: limits in use, a key that waits for one, a pause, and dedupe keys.
 import assert from 'node:assert/strict';
+import { deferred } from '@quorate/runtime';
 import type { Site } from '../site.js';
-import { type Database, DATABASES, HOUR_MS, ORDER, type Store } from '../store.js';
+import { type Database, DATABASES, HOUR_MS, ORDER, type Store, until } from '../store.js';
 import { openEvents } from './outbox.js';
 
 /** The longest period. Its slots stay taken for a year after a release wrote them. */
@@ -91,6 +92,46 @@ const onceIds = (kind: Database): Store<null> => ({
   },
 });
 
-export const topicStores: Store[] = [topics, replacedLetters, onceIds].flatMap((store) =>
+/** Saved while a closing relay holds only the key of its running handler, as if its process had been killed then. */
+const leasedKeys = (kind: Database): Store<null> => ({
+  name: `leased-keys-${kind}`,
+  since: 5,
+  serverTimes: true,
+  goldenOnly: kind !== 'sqlite',
+  async write(site) {
+    const { kit, db, publish, status } = await openEvents(site, kind);
+    const job = (key: string, id: string) => ({ topic: 'job', key, id, payload: null });
+    const end = deferred();
+    let hasBegun = false;
+    const handle = (): Promise<void> => {
+      hasBegun = true;
+      return end.promise;
+    };
+    await publish([job('leased', 'running')]);
+    const relay = kit.createRelay({ db, leaseMs: 600_000, publish: { job: { handle, timeoutMs: HOUR_MS } } });
+    site.atEnd(() => {
+      end.resolve();
+      return relay.close();
+    });
+    await relay.start();
+    await until('the handler', () => hasBegun);
+    void relay.close({ drainMs: HOUR_MS });
+    await until('the hand-over', async () => (await status()).leasedPartitions === 0);
+    await publish([job('leased', 'behind'), job('other', 'free')]);
+    return null;
+  },
+  async read(site) {
+    const { kit, db, status } = await openEvents(site, kind);
+    const seen: string[] = [];
+    await using relay = kit.createRelay({ db, publish: { job: ({ id }) => seen.push(id) } });
+    await relay.drain();
+    assert.deepEqual(seen, ['free']);
+    // A block that is not recognised as a lease would count as a blocked key.
+    const { pending, blockedKeys } = await status();
+    assert.deepEqual({ pending, blockedKeys }, { pending: 2, blockedKeys: 0 });
+  },
+});
+
+export const topicStores: Store[] = [topics, replacedLetters, onceIds, leasedKeys].flatMap((store) =>
   DATABASES.map(store),
 );
