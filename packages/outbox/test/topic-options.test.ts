@@ -179,6 +179,25 @@ describe('limits of a topic', () => {
     expect(calls).toHaveLength(3);
   });
 
+  it('let such messages go although the first attempts to free them fail', async () => {
+    const { runtime, start, publish, calls, note, sqlite, errors } = await stage();
+    const old = await start({
+      mail: { handle: note, rateLimit: { limit: 1, perMs: 86_400_000, key: tenant } },
+    });
+    await publish(many(3, 'mail', { tenant: 'big' }));
+    await runtime.advance(1_000);
+    await old.close();
+    sqlite.exec(
+      `create trigger refuse before delete on outbox_key_block begin select raise(abort, 'not now'); end`,
+    );
+    await start({ mail: note });
+    await runtime.advance(25_000);
+    expect(errors.join()).toContain('not now');
+    sqlite.exec('drop trigger refuse');
+    await runtime.advance(11_000);
+    expect(calls).toHaveLength(3);
+  });
+
   it('find a key that the last holder of its partition parked after the hand-over', async () => {
     const { runtime, start, publish, calls, note, sqlite } = await stage();
     await start({ mail: { handle: note, concurrency: { limit: 1, key: tenant } } });
@@ -298,6 +317,22 @@ describe('a dedupe key that keeps changing', () => {
     expect(versions().at(-1)).toBe(119);
   });
 
+  it('lends its turn to none of the messages that are ahead of it in its key', async () => {
+    const { runtime, start, publish, calls, note } = await stage();
+    const busy = (payload: string) => ({ topic: 'index', key: 'busy', payload });
+    await publish([
+      { ...busy('old'), dedupeKey: 'doc' },
+      ...many(10, 'index', 'other'),
+      ...Array.from({ length: 40 }, () => busy('ahead')),
+      { ...busy('new'), dedupeKey: 'doc' },
+    ]);
+    await start({ index: { handle: note, rateLimit: { limit: 1, perMs: 200 } } });
+    await runtime.advance(15_000);
+    const payloads = calls.map(({ payload }) => payload);
+    expect(payloads.lastIndexOf('other')).toBeLessThan(20);
+    expect(payloads.slice(49)).toEqual(['ahead', 'new']);
+  });
+
   it.each([undefined, 'doc'])('spends a scarce slot on its latest message, key %s', async (key) => {
     const { runtime, start, publish, calls, note } = await stage();
     await start({ index: { handle: note, rateLimit: { limit: 1, perMs: 10_000, key: () => 'tenant' } } });
@@ -343,6 +378,17 @@ it('an id that waits twice is reported, unless it is also the dedupe key', async
   await runtime.advance(1_000);
   expect(calls.map(({ id }) => id).sort()).toEqual(['a', 'a', 'b']);
   expect(errors).toEqual([expect.stringMatching(/more than once.*"a"/)]);
+});
+
+it.each([
+  ['mail', 'handling'],
+  ['mail@broker', 'publishing'],
+])('a failure of %s is reported as one of %s', async (topic, verb) => {
+  const { runtime, start, publish, errors } = await stage();
+  await publish(many(1, topic));
+  await start({ [topic]: () => Promise.reject(new Error('no')) });
+  await runtime.advance(100);
+  expect(errors[0]).toBe(`BACKGROUND_FAILURE: ${verb} "${topic}" failed, and will be repeated: no`);
 });
 
 describe('a paused topic', () => {

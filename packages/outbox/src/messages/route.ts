@@ -5,3 +5,8 @@ export const ROUTE_HEADER = 'quorate-route';
 export function isReceived({ headers }: { readonly headers: Readonly<Record<string, unknown>> }): boolean {
   return String({ ...headers }[ROUTE_HEADER]).startsWith('received');
 }
+
+/** Whether the handler of a topic is the one by which a link sends events to its broker. */
+export function isOutgoing(topic: string): boolean {
+  return topic.endsWith('@broker');
+}

@@ -442,7 +442,7 @@ export class Courier<T extends object> {
   }
 
   #announce(judged: readonly Judged<T>[], fenced: number, durationMs: number): void {
-    const { owner, failures } = this.#settings;
+    const { owner, failures, handlers } = this.#settings;
     if (outboxEvents.settled.active) {
       const count = (what: string): number => judged.filter(({ verdict }) => verdict.do === what).length;
       const [published, failed, dead] = [count('ack'), count('retry'), count('bury')];
@@ -456,6 +456,7 @@ export class Courier<T extends object> {
         const retryAfterMs = verdict.do === 'retry' ? verdict.delayMs : undefined;
         return [{ id: message.id, topic, key, attempts, error: verdict.error, retryAfterMs }];
       }),
+      handlers === undefined ? 'publisher' : 'handlers',
     );
   }
 

@@ -221,8 +221,20 @@ export class TopicReader<T extends object> {
       dedupe,
       heads.map(({ fetched }) => fetched),
     );
-    return thinned.map((fetched, at) => ({ fetched, parkedFor: heads[at]?.parkedFor, isStandIn: true }));
+    return untilOrdinary(
+      thinned.map((fetched, at) => ({ fetched, parkedFor: heads[at]?.parkedFor, isStandIn: true })),
+    );
   }
+}
+
+/** Ends each key before its first message that is neither replaced nor pinned. That message has to wait for its own turn. */
+function untilOrdinary<T extends object>(candidates: readonly Candidate<T>[]): Candidate<T>[] {
+  const ended = new Set<string>();
+  return candidates.filter(({ fetched: { priority, key, isReplaced, dedupeRow } }) => {
+    const name = `${priority} ${key}`;
+    if (!isReplaced && dedupeRow?.isPinned !== true) ended.add(name);
+    return !ended.has(name);
+  });
 }
 
 /** The first message of each key that needs a handler, and all that are replaced. */

@@ -1,6 +1,7 @@
 import type { ErrorReporter } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { outboxEvents, type RelayErrorEvent, type RelayFailedEvent } from '../../events.js';
+import { isOutgoing } from '../../messages/route.js';
 import { RetryAfterError } from '../../retry-errors.js';
 
 const FAILED: Readonly<Record<RelayErrorEvent['during'], string>> = {
@@ -37,7 +38,7 @@ export class Failures {
   }
 
   /** Messages failed. An error that several share, as when a broker is down, is reported once. */
-  messages(failed: readonly Omit<RelayFailedEvent, 'owner'>[]): void {
+  messages(failed: readonly Omit<RelayFailedEvent, 'owner'>[], by: 'handlers' | 'publisher'): void {
     const reported = new Set<unknown>();
     for (const message of failed) {
       if (outboxEvents.failed.active) outboxEvents.failed.publish({ owner: this.#owner, ...message });
@@ -50,7 +51,8 @@ export class Failures {
         );
       } else if (!reported.has(error) && !(error instanceof RetryAfterError && error.quiet)) {
         reported.add(error);
-        this.report(error, `publishing ${describeValue(topic)} failed, and will be repeated`);
+        const doing = by === 'publisher' || isOutgoing(topic) ? 'publishing' : 'handling';
+        this.report(error, `${doing} ${describeValue(topic)} failed, and will be repeated`);
       }
     }
   }

@@ -21,6 +21,8 @@ export class Leftovers<T extends object> {
   readonly #stores: RelayStores<T>;
   /** When to free the parked keys of each partition. That is done twice, because its last holder may park some late. */
   readonly #unparkAt = new WeakMap<Hold, number>();
+  /** Keeps a statement that fails slowly from delaying every page. */
+  #retryUnparkAt = 0;
   #searchAt = 0;
   /** A message with a dedupe key has failed here, which the store may not have noticed before this time. */
   #expectsUntil = 0;
@@ -36,8 +38,9 @@ export class Leftovers<T extends object> {
       this.#expectsUntil = runtime.monotonic() + leaseMs;
   }
 
-  /** Ends the pause between two searches. */
+  /** Ends the pause between two searches, and that after a failure. */
   hurry(): void {
+    this.#retryUnparkAt = 0;
     this.#searchAt = 0;
   }
 
@@ -64,15 +67,17 @@ export class Leftovers<T extends object> {
     const { runtime, leaseMs, handlers } = this.#settings;
     const now = runtime.monotonic();
     const due = holds.filter((hold) => (this.#unparkAt.get(hold) ?? 0) <= now);
-    if (due.length === 0) return;
-    for (const hold of due) this.#unparkAt.set(hold, this.#unparkAt.has(hold) ? Infinity : now + leaseMs);
+    if (due.length === 0 || now < this.#retryUnparkAt) return;
     const limited = handlers?.limited() ?? [];
     const topics = this.#settings.topics()?.filter((topic) => !limited.includes(topic)) ?? null;
-    if (topics?.length !== 0)
-      await this.#stores.parkedKeys.free?.(
-        topics,
-        due.map(({ partition }) => partition),
-      );
+    const partitions = due.map(({ partition }) => partition);
+    try {
+      if (topics?.length !== 0) await this.#stores.parkedKeys.free?.(topics, partitions);
+    } catch (error) {
+      this.#retryUnparkAt = runtime.monotonic() + leaseMs;
+      throw error;
+    }
+    for (const hold of due) this.#unparkAt.set(hold, this.#unparkAt.has(hold) ? Infinity : now + leaseMs);
   }
 
   async #unblockReplaced(holds: readonly Hold[]): Promise<void> {
