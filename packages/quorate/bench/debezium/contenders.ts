@@ -15,6 +15,8 @@ const ARTIFACTS = [
   `io.debezium:debezium-connector-postgres:${DEBEZIUM}`,
   'org.slf4j:slf4j-simple:1.7.36',
 ];
+/** A backlog is more than one call of `publish` takes. */
+const EVENTS_IN_CALL = 2_000;
 
 /** An empty database and an empty topic. */
 interface Stage {
@@ -105,10 +107,11 @@ function ours({ isLinked }: { readonly isLinked: boolean }): Contender {
       ]),
       commit: (events, beforeCommit) =>
         publisher.db.transaction(async (tx) => {
-          await publisher.outbox.publish(
-            tx,
-            events.map((event) => ({ topic, ...event })),
-          );
+          for (let at = 0; at < events.length; at += EVENTS_IN_CALL)
+            await publisher.outbox.publish(
+              tx,
+              events.slice(at, at + EVENTS_IN_CALL).map((event) => ({ topic, ...event })),
+            );
           beforeCommit();
         }),
       close: () => publisher.close(),
