@@ -324,6 +324,8 @@ export class KafkaConsumer implements DriverConsumer {
 
   /** A pause drops what was fetched, so a short wait is cheaper. */
   async #comesSoon(room: Promise<unknown>): Promise<boolean> {
+    // Most records find room at once, and need no timer.
+    if ((await Promise.race([room, Promise.resolve('full')])) !== 'full') return true;
     const late = deferred<boolean>();
     const timer = this.runtime.setTimer(this.#heartbeatMs, () => {
       late.resolve(false);
