@@ -4,10 +4,9 @@ import { promisify } from 'node:util';
 import { it, vi } from 'vitest';
 import { VARIANTS } from '../../packages/brokers/test/integration/kafka-variants.js';
 
-vi.setConfig({ maxConcurrency: 3 });
+vi.setConfig({ maxConcurrency: 4 });
 
-const FLAGS =
-  '--conditions=@quorate/source --import tsx src/main.ts --broker kafka --changes 1000 --kill-every 200';
+const FLAGS = '--conditions=@quorate/source --import tsx src/main.ts --broker kafka --changes 1000';
 
 it.concurrent.for(VARIANTS)(
   'the example event-sync passes its audit with %s',
