@@ -6,6 +6,7 @@ import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type PgliteClient, pgliteDatabase } from '@quorate/sql/pglite';
 import { type SqliteClient, sqliteDatabase } from '@quorate/sql/sqlite';
 import { type Quorate, quorate, type QuorateOptions } from 'quorate';
+import { describeClient, hasMember } from './client-kinds.js';
 import { RETENTION_JOB } from './retention.js';
 
 /** A database of `better-sqlite3` or `node:sqlite`. */
@@ -74,7 +75,7 @@ const POSTGRES_CLOCKS = ['now', 'clock_timestamp', 'statement_timestamp', 'trans
 
 /** Due times are compared by the database's clock, so its functions are replaced by ones that tell the virtual time. */
 async function withClock(given: unknown, runtime: VirtualRuntime): Promise<ClockedDatabase> {
-  const has = (member: string): boolean => typeof given === 'object' && given !== null && member in given;
+  const has = (member: string): boolean => hasMember(given, member);
   if (has('function') && has('prepare')) {
     const sqlite = given as TestSqlite;
     sqlite.function('unixepoch', { varargs: true }, (...args) => {
@@ -89,7 +90,7 @@ async function withClock(given: unknown, runtime: VirtualRuntime): Promise<Clock
     return { db: sqliteDatabase(sqlite, { runtime }), followClock: () => Promise.resolve() };
   }
   if (!has('exec') || !has('waitReady'))
-    throw new InvalidOptionError('db', typeof given, 'an instance of PGlite, or an SQLite database');
+    throw new InvalidOptionError('db', describeClient(given), 'an instance of PGlite, or an SQLite database');
   const pglite = given as PgliteClient;
   const followClock = (): Promise<unknown> =>
     pglite.query(`select set_config('quorate.now', $1, false)`, [new Date(runtime.now()).toISOString()]);

@@ -2,6 +2,10 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import Database from 'better-sqlite3';
+import { drizzle } from 'drizzle-orm/node-postgres';
+import knex from 'knex';
+import { Kysely, SqliteDialect } from 'kysely';
+import { Client } from 'pg';
 import { healthHandler, type Quorate, quorate, type QuorateOptions, saga } from 'quorate';
 import { memoryBackend, memoryLockSpace } from 'quorate/distributed-lock/memory';
 import { deferred, sleep, systemRuntime } from 'quorate/runtime';
@@ -15,6 +19,15 @@ const open = (options: Partial<QuorateOptions> = {}) =>
 describe('quorate', () => {
   it.each([
     [{ db: 'postgres://ann:secret@host/shop' }, /^(?!.*secret).*db.*a pool of pg/],
+    [{ db: drizzle.mock() }, /such as db\.\$client.*drizzleTransaction.*an instance of Drizzle/],
+    [{ db: knex({ client: 'pg' }) }, /knexTransaction.*an instance of Knex/],
+    [
+      { db: new Kysely({ dialect: new SqliteDialect({ database: new Database(':memory:') }) }) },
+      /kyselyTransaction.*an instance of Kysely/,
+    ],
+    [{ db: new Client() }, /a pool of pg.*a single connection/],
+    [{ db: Promise.resolve() }, /a pool of pg.*a promise/],
+    [{ broker: {} }, /service must be given beside `broker`/],
     [{ lockBackend: undefined }, /lockBackend.*SQLite keeps no locks/],
     [{ service: '' }, /: service must be/],
     [{ event: {} }, /event/],
