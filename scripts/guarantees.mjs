@@ -7,6 +7,8 @@ import { join } from 'node:path';
 const root = join(import.meta.dirname, '..');
 /** The heading of a column that promises something. */
 const PROMISE = /^(?:what )?holds\b|^property$/i;
+/** Pages outside docs/<package>/ that have guarantees of a package. */
+const FURTHER_PAGES = { brokers: ['docs/internals/broker-pitfalls.md'] };
 
 const read = (path) => (existsSync(path) ? readFileSync(path, 'utf8') : '');
 const cellsOf = (line) =>
@@ -24,7 +26,8 @@ for (const name of readdirSync(join(root, 'packages'))) {
   const folder = join(root, 'packages', name);
   const manual = join(root, 'docs', name);
   const topics = existsSync(manual) ? readdirSync(manual).map((topic) => join(manual, topic)) : [];
-  const rows = [join(folder, 'README.md'), ...topics].flatMap((page) => guaranteesOf(read(page)));
+  const further = (FURTHER_PAGES[name] ?? []).map((page) => join(root, page));
+  const rows = [join(folder, 'README.md'), ...topics, ...further].flatMap((page) => guaranteesOf(read(page)));
   if (rows.length === 0) continue;
   console.log(`\n@quorate/${name}`);
   const named = JSON.parse(read(join(folder, 'test/guarantees.json')) || '{}');
