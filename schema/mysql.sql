@@ -173,6 +173,17 @@ create table outbox_published (
   primary key (seq)
 ) engine = InnoDB;
 
+create table outbox_recurring (
+  id varbinary(255) not null,
+  due_at bigint,
+  retry_at bigint not null default 0,
+  saga varbinary(255) not null default '',
+  state mediumtext character set utf8mb4 not null,
+  target mediumtext character set utf8mb4,
+  key outbox_recurring_due (due_at, id),
+  primary key (id)
+) engine = InnoDB;
+
 create table outbox_relay (
   owner varbinary(255) not null,
   lease_until bigint not null,

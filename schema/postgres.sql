@@ -196,6 +196,17 @@ create table outbox_published (
 );
 CREATE INDEX outbox_published_age ON outbox_published USING btree (published_at);
 
+create table outbox_recurring (
+  id text collate "C" not null,
+  due_at bigint,
+  retry_at bigint not null default 0,
+  saga text not null default ''::text,
+  state text not null,
+  target text,
+  constraint outbox_recurring_pkey PRIMARY KEY (id)
+);
+CREATE INDEX outbox_recurring_due ON outbox_recurring USING btree (due_at, id);
+
 create table outbox_relay (
   owner text not null,
   lease_until timestamp with time zone not null,

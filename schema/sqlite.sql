@@ -137,6 +137,16 @@ CREATE TABLE outbox_published (
 );
 CREATE INDEX outbox_published_age on outbox_published (published_at);
 
+CREATE TABLE outbox_recurring (
+  id text primary key,
+  due_at integer,
+  retry_at integer not null default 0,
+  saga text not null default '',
+  state text not null,
+  target text
+);
+CREATE INDEX outbox_recurring_due on outbox_recurring (due_at, id);
+
 CREATE TABLE outbox_relay (
   owner text primary key,
   lease_until integer not null,

@@ -28,6 +28,7 @@ import { brokerLinkStore } from './stores/broker-link.js';
 import { sagaHeaderStore } from './stores/saga-headers.js';
 import { sagaRaceStores } from './stores/saga-races.js';
 import { sagaStores } from './stores/sagas.js';
+import { scheduleStores } from './stores/schedules.js';
 import { schemaStores } from './stores/schemas.js';
 import { sqsStore } from './stores/sqs.js';
 import { steeredSagaStores } from './stores/steered-sagas.js';
@@ -60,6 +61,7 @@ const STORES = [
   sagaHeaderStore,
   sagaRaceStores,
   sagaStores,
+  scheduleStores,
   schemaStores,
   sqsStore,
   steeredSagaStores,

@@ -36,6 +36,20 @@ export type { JobOptions, ScheduledJob, Tick } from './jobs/job-options.js';
 export type { JobRun } from './core/job-state.js';
 export { createScheduler } from './jobs/scheduler.js';
 export type { Scheduler, SchedulerOptions } from './jobs/scheduler-contract.js';
+export { createSchedules } from './schedules/schedules.js';
+export type {
+  EventSchedule,
+  ScheduleAdmin,
+  ScheduleCallOptions,
+  ScheduledEvent,
+  ScheduleFilter,
+  Schedules,
+  SchedulesOptions,
+  ScheduleStatus,
+  ScheduleTimes,
+} from './schedules/schedules-contract.js';
+export { type ScheduleTick, tickOf } from './schedules/targets.js';
+export type { TickRecord } from './core/schedule-state.js';
 export { NonRetryableError, RetryAfterError, type RetryAfterOptions, SkipTickError } from './retry-errors.js';
 export { createLogRelay, type LogRelayOptions } from './log-relay/log-relay.js';
 export { createOutboxSlot, outboxSlotStatus, type OutboxSlotStatus } from './log/slot.js';

@@ -59,3 +59,5 @@ export { ON_PEERS } from './relay/options/peer-check.js';
 export { hasStores } from './store-contracts/event-stores.js';
 export { orderKey } from './core/delivery.js';
 export { KEY_LEASE_REASON, type KeyLeaseStore } from './store-contracts/key-leases.js';
+export { SCHEDULED_SAGAS, type ScheduledSagas } from './schedules/targets.js';
+export type { ReadSchedule, ScheduleRow, ScheduleStore } from './store-contracts/schedule-store.js';

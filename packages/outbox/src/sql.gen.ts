@@ -1269,6 +1269,42 @@ drop index outbox_dedupe_hash;
 -- The ids of messages with \`onceForMs\`: a hash of topic and id, the call that has claimed it, and the end of that claim.
 create table outbox_once (hash text primary key, claim text not null, until bigint not null);
 create index outbox_once_until on outbox_once (until)`,
+  'outbox-16.mysql': `-- See outbox-16.postgres.sql.
+create table if not exists outbox_recurring (
+  id varbinary(255) primary key,
+  due_at bigint,
+  retry_at bigint not null default 0,
+  saga varbinary(255) not null default '',
+  state mediumtext character set utf8mb4 not null,
+  target mediumtext character set utf8mb4,
+  key outbox_recurring_due (due_at, id)
+) engine = InnoDB`,
+  'outbox-16.postgres': `-- Schedules that are set at run time. Times are milliseconds since the Unix epoch.
+create table outbox_recurring (
+  id text collate "C" primary key,
+  -- Null while it is paused, or has no further tick.
+  due_at bigint,
+  -- The time of the next attempt at a tick that could not be started; otherwise 0.
+  retry_at bigint not null default 0,
+  -- The name of the saga that it begins; empty for an event.
+  saga text not null default '',
+  -- JSON: the next tick and the last ones, and the event or the saga's input.
+  state text not null,
+  target text
+);
+
+create index outbox_recurring_due on outbox_recurring (due_at, id)`,
+  'outbox-16.sqlite': `-- See outbox-16.postgres.sql.
+create table outbox_recurring (
+  id text primary key,
+  due_at integer,
+  retry_at integer not null default 0,
+  saga text not null default '',
+  state text not null,
+  target text
+);
+
+create index outbox_recurring_due on outbox_recurring (due_at, id)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

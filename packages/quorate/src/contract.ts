@@ -38,6 +38,7 @@ import type {
 import type { DatabaseClient } from './database.js';
 import type { Job } from './jobs.js';
 import type { Pruned, Retention } from './retention.js';
+import type { QuorateSchedules } from './schedules.js';
 import type { SessionDatabase, SessionOf } from './session-database.js';
 
 /** What all parts get from {@link QuorateOptions}. */
@@ -65,6 +66,11 @@ export interface QuorateOptions<Events extends object = Topics>
   readonly sagas?: readonly AnyDefinition[];
   /** Jobs that run on one replica at each tick, by name. */
   readonly jobs?: Readonly<Record<string, Job>>;
+  /**
+   * Turns on {@link Quorate.schedules}. It costs one statement every five seconds while no tick is due.
+   * @defaultValue false
+   */
+  readonly schedules?: boolean;
   /** How long finished work is kept. With `false` only {@link Quorate.prune} deletes, by the default ages. */
   readonly retention?: Retention | false;
   /**
@@ -120,6 +126,8 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   readonly coordinator: Coordinator;
   /** Shows the jobs and their last runs; runs, pauses and resumes them. */
   readonly jobs: JobAdmin;
+  /** Sets schedules at run time, whose ticks publish events or begin sagas. It needs the option `schedules`. */
+  readonly schedules: QuorateSchedules<Events>;
   /** Pauses and resumes topics in all processes. */
   readonly topics: TopicAdmin;
   /** The inbox of a consumer, which lets a repeated message take effect once. From now on its old marks are pruned. */
@@ -194,11 +202,16 @@ export interface MongooseQuorateOptions<
 export interface SessionQuorate<
   Events extends object = Topics,
   Db extends SessionDatabase = SessionDatabase,
-> extends Omit<Quorate<Events>, 'db' | 'outbox' | 'coordinator' | 'inbox' | 'participant' | 'start'> {
+> extends Omit<
+  Quorate<Events>,
+  'db' | 'outbox' | 'coordinator' | 'schedules' | 'inbox' | 'participant' | 'start'
+> {
   /** The database, for transactions of your own. */
   readonly db: Db;
   readonly outbox: Outbox<Events, SessionOf<Db>, Db>;
   readonly coordinator: Coordinator<SessionOf<Db>>;
+  /** See {@link Quorate.schedules}. */
+  readonly schedules: QuorateSchedules<Events, SessionOf<Db>>;
   /** See {@link Quorate.inbox}. */
   inbox(consumer: string): SessionInbox<SessionOf<Db>>;
   /** See {@link Quorate.participant}. */

@@ -9,6 +9,7 @@ export type { DatabaseClient } from './database.js';
 export type { Job } from './jobs.js';
 export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
+export type { QuorateSchedules, SagaSchedule } from './schedules.js';
 export type { SessionDatabase, SessionOf } from './session-database.js';
 export { type SharedQuorate, sharedQuorate, type SharedQuorateOptions } from './shared-quorate.js';
 export type { Subscribers } from '@quorate/brokers';
@@ -20,6 +21,7 @@ export {
   RetryAfterError,
   SkipTickError,
   type Tick,
+  tickOf,
   type TopicMessage,
   withOlderShape,
   withPayloadSchema,

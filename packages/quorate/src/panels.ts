@@ -3,13 +3,13 @@ import type { Locks } from '@quorate/distributed-lock';
 import type { Panel } from '@quorate/inspector';
 import { trialPanel, type TrialSources } from '@quorate/inspector/config';
 import { type ConsumerGroup, groupPanel } from '@quorate/inspector/groups';
-import { jobPanel } from '@quorate/inspector/jobs';
+import { jobPanel, schedulePanel } from '@quorate/inspector/jobs';
 import { lockPanel } from '@quorate/inspector/locks';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { transactionPanel } from '@quorate/inspector/transactions';
 import type { Broker } from '@quorate/brokers';
-import { findMessages, type JobAdmin, jobAdmin } from '@quorate/outbox';
+import { findMessages, type JobAdmin, jobAdmin, type ScheduleAdmin } from '@quorate/outbox';
 import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, qualify, textOf } from '@quorate/sql/internal';
@@ -26,6 +26,7 @@ export interface Shown {
   readonly hasOutbox: boolean;
   /** @defaultValue those of the tables, if there is an outbox */
   readonly jobs?: JobAdmin;
+  readonly schedules: Omit<ScheduleAdmin, 'set'> | undefined;
   readonly coordinator: Coordinator | undefined;
   readonly locks: Locks | undefined;
   /** Whether `locks` are lease rows of `db`, whose keys can be listed. */
@@ -62,6 +63,7 @@ export function databasePanels(shown: Shown): Panel[] {
       },
     );
   }
+  if (shown.schedules !== undefined) panels.push(usedIfFilled(schedulePanel(shown.schedules)));
   if (broker !== undefined) panels.push(usedIfFilled(groupPanel(broker)));
   if (isSessionDatabase(db)) {
     const discover = (): Promise<string[]> => storesOf(db).heldKeys();

@@ -59,6 +59,7 @@ import { databasePanels } from './panels.js';
 import { participantsOn } from './participants.js';
 import { RetainedInboxes } from './retained-inboxes.js';
 import { prune, RETENTION_JOB, retentionOf } from './retention.js';
+import { NO_SCHEDULES, schedulesWithSagas } from './schedules.js';
 import { isMongooseConnection, isSessionDatabase, type SessionDatabase } from './session-database.js';
 import { missingMigrations, neededParts, tablesOf } from './tables.js';
 
@@ -75,6 +76,7 @@ const OPTIONS = {
   events: true,
   sagas: true,
   jobs: true,
+  schedules: true,
   retention: true,
   migrate: true,
   start: true,
@@ -270,6 +272,9 @@ function join<Events extends object>(
     onPublish: () => relay?.expect(),
     onHandled: () => handled++,
   });
+  const schedules = booleanOption('schedules', options.schedules ?? false)
+    ? schedulesWithSagas(coordinator, { ...shared, ...(sleeps && { pollMs: LONGEST_SLEEP_MS }), db, outbox })
+    : undefined;
   let relay: TableRelay | undefined = relayOf(options.events);
   const hasHandlers = Object.keys(options.events ?? {}).length > 0;
   let closed: Promise<void> | undefined;
@@ -289,6 +294,7 @@ function join<Events extends object>(
     // Jobs and handlers may begin sagas, and all three may take locks.
     await Promise.all([
       jobs.close({ drainMs }),
+      schedules?.close({ drainMs }),
       stopJobs(locks, { ...shared, drainMs }),
       relay?.close({ drainMs }),
       inboxes.settle(drainMs),
@@ -311,6 +317,7 @@ function join<Events extends object>(
     outbox,
     coordinator,
     jobs,
+    schedules: schedules ?? NO_SCHEDULES,
     get topics() {
       return relay?.topics ?? topicAdmin(db);
     },
@@ -330,6 +337,7 @@ function join<Events extends object>(
           runtime,
           hasOutbox: true,
           jobs,
+          schedules,
           coordinator,
           locks,
           hasLeaseRows,
@@ -349,6 +357,7 @@ function join<Events extends object>(
           Relay: { health: () => workerHealth(relay) },
           ...(broker && { Broker: broker }),
           Scheduler: { health: () => workerHealth(jobs) },
+          ...(schedules && { 'Schedule poller': { health: () => workerHealth(schedules) } }),
           Participants: participants,
           'Lock backend': locks,
           ...parts,
@@ -377,6 +386,7 @@ function join<Events extends object>(
       refuseWhenClosed();
       await jobs.start();
       refuseWhenClosed();
+      schedules?.start();
       // Not awaited: steps that use the result of `quorate()` must not run before the caller has it.
       coordinator.start().then(undefined, (error: unknown) => {
         report(error, 'starting the coordinator failed');
@@ -385,11 +395,15 @@ function join<Events extends object>(
     drain: (async (limits?: DrainOptions) => {
       refuseWhenClosed();
       reminder?.cancel();
-      return drainAll(runtime, { jobs, coordinator, relay, handled: () => handled }, limits);
+      return drainAll(runtime, { jobs, schedules, coordinator, relay, handled: () => handled }, limits);
     }) as Quorate['drain'],
     prune: () => prune(tables, ages),
     health: () =>
-      worstHealth(locks.health(), participants.health(), ...[coordinator, relay, jobs].map(workerHealth)),
+      worstHealth(
+        locks.health(),
+        participants.health(),
+        ...[coordinator, relay, jobs, schedules].map(workerHealth),
+      ),
     close,
     [Symbol.asyncDispose]: () => close(),
   };

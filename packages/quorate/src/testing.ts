@@ -1,5 +1,5 @@
 import { memoryBackend } from '@quorate/distributed-lock/memory';
-import type { Scheduler, Topics } from '@quorate/outbox';
+import type { Scheduler, Schedules, Topics } from '@quorate/outbox';
 import { InvalidOptionError, numberOption, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
@@ -33,7 +33,7 @@ export interface TestQuorate<Events extends object = Topics> extends Quorate<Eve
   /** The time of the parts and of the database, in milliseconds since the Unix epoch. It begins at the real time. */
   now(): number;
   /**
-   * Drains, lets `durationMs` pass, and drains again. Jobs run at each of their ticks and retries in between. Other waits that end
+   * Drains, lets `durationMs` pass, and drains again. Jobs and schedules run at each of their ticks and retries in between. Other waits that end
    * in between are taken up at the next tick or at the end, and a wait that they begin counts from there.
    */
   advance(durationMs: number): Promise<void>;
@@ -48,6 +48,7 @@ export async function testQuorate<Events extends object = Topics>(
   const lockBackend = memoryBackend({ runtime });
   const q = await quorate<Events>({ ...options, db, runtime, lockBackend, start: false });
   const jobs = q.jobs as Scheduler;
+  const schedules = options.schedules === true ? (q.schedules as Schedules<Events>) : undefined;
   // Only `prune` deletes, so that a month of virtual time does not take 720 steps.
   if (options.retention !== false) await jobs.pause(RETENTION_JOB);
   return Object.assign(q, {
@@ -56,7 +57,8 @@ export async function testQuorate<Events extends object = Topics>(
       let leftMs = numberOption('durationMs', durationMs);
       await q.drain();
       while (leftMs > 0) {
-        const stepMs = Math.min(leftMs, Math.max(1, jobs.nextDueMs()));
+        const dueMs = Math.min(jobs.nextDueMs(), (await schedules?.nextDueMs()) ?? Infinity);
+        const stepMs = Math.min(leftMs, Math.max(1, dueMs));
         leftMs -= stepMs;
         await runtime.advance(stepMs);
         await followClock();

@@ -72,6 +72,25 @@ describe.each(['SQLite', 'PGlite'])('testQuorate on %s', { timeout: 120_000 }, (
     expect(errors).toEqual([expect.stringMatching(/"report" failed.*no paper/)]);
   });
 
+  it('starts the ticks of a schedule that a handler has set, and prunes their sagas', async () => {
+    const seen: unknown[] = [];
+    const bill = defineSaga('bill', (s, since: Date) =>
+      s.step('note', { run: () => seen.push([q.now() % DAY_MS, since]) }),
+    );
+    const daily = { cron: '0 12 * * *', timeZone: 'Asia/Tokyo', saga: bill, input: new Date(5) };
+    await using q = await open({
+      schedules: true,
+      sagas: [bill],
+      events: { joined: () => q.db.transaction((tx) => q.schedules.set('ann', daily, { tx })) },
+    });
+    await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'joined', payload: 1 }));
+    await q.advance(2 * DAY_MS);
+    await q.schedules.remove('ann');
+    await q.advance(31 * DAY_MS);
+    expect(seen).toEqual(Array(2).fill([DAY_MS / 8, new Date(5)]));
+    expect((await q.prune()).sagas).toBe(2);
+  });
+
   it('prunes ended sagas and marks after 30 days, and not before', async () => {
     const order = saga('order').step('pay', { run: () => 1, compensate: 'none' });
     await using q = await open({ sagas: [order] });

@@ -1,9 +1,9 @@
-import { createScheduler, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { createOutbox, createScheduler, createSchedules, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate } from '@quorate/sql';
 import { firstStart } from '../../silence/first-start.js';
 import type { Row } from '../../silence/row.js';
 
-export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
+const jobRows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
   parts: ['Scheduler'],
   backend: server,
   server,
@@ -27,3 +27,28 @@ export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
     };
   },
 }));
+
+const scheduleRows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
+  parts: ['Schedules'],
+  backend: server,
+  server,
+  async start({ db, directDb, timeoutMs, tell }) {
+    const direct = directDb();
+    await migrate(direct, outboxSchema);
+    await createSchedules({ db: direct }).set('count', { everyMs: 1_000, event: { topic: 't', payload: 1 } });
+    let ticks = 0;
+    const outbox = createOutbox({ onPublish: () => void ticks++ });
+    const schedules = createSchedules({ db: db(), outbox, timeoutMs, pollMs: 200, onError: tell });
+    schedules.start();
+    return {
+      health: () => schedules.health(),
+      close: (options) => schedules.close(options),
+      work() {
+        const before = ticks;
+        return Promise.resolve(() => ticks > before);
+      },
+    };
+  },
+}));
+
+export const rows: Row[] = [...jobRows, ...scheduleRows];

@@ -20,6 +20,7 @@ export const OUTBOX = 'quorate_outbox';
 export const OUTBOX_STATE = 'quorate_outbox_state';
 export const INBOX = 'quorate_inbox';
 export const JOBS = 'quorate_job';
+export const SCHEDULES = 'quorate_schedule';
 
 /** Fixed for ever: a key's partition is its hash modulo this number. */
 export const PARTITIONS = 16;
@@ -100,7 +101,7 @@ const having = (field: keyof MessageDocument | 'onceUntil'): { partialFilterExpr
 
 export const OUTBOX_SET: CollectionSet = {
   name: 'quorate_outbox',
-  version: 2,
+  version: 3,
   collections: [
     {
       name: OUTBOX,
@@ -132,6 +133,7 @@ export const OUTBOX_SET: CollectionSet = {
       indexes: [{ name: 'once', key: { onceUntil: 1 }, expireAfterSeconds: 0, ...having('onceUntil') }],
     },
     { name: JOBS },
+    { name: SCHEDULES, indexes: [{ name: BY.due, key: { dueAt: 1, _id: 1 } }] },
   ],
 };
 

@@ -7,6 +7,7 @@ import { inboxStore } from './inbox.js';
 import { jobStore } from './jobs.js';
 import { publishStore } from './publish.js';
 import { relayStores } from './relay-stores.js';
+import { scheduleStore } from './schedules.js';
 import { Statements } from './statements.js';
 
 /** Sends nothing. Each store sets its collections up at its first use. */
@@ -17,5 +18,6 @@ export function eventStores(handle: Handle): EventStores<Transaction> {
     relay: (options) => relayStores(handle, options),
     inbox: (consumer) => inboxStore(handle, consumer),
     jobs: (limits) => jobStore(new Statements(handle, limits)),
+    schedules: (limits) => scheduleStore(new Statements(handle, limits)),
   };
 }

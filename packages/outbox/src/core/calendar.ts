@@ -41,11 +41,16 @@ export function calendarOf(at: string, { everyMs, cron, timeZone }: ScheduleOpti
   return intervalCalendar(integerOption(`${at}.everyMs`, everyMs, { min: 1_000 }));
 }
 
+/** The options of the calendar that has this text. */
+export function optionsFromText(text: string): { everyMs: number } | { cron: string; timeZone: string } {
+  const [, everyMs, cron = '', timeZone = ''] = /^every (\d+) ms$|^(.+) in (\S+)$/s.exec(text) ?? [];
+  return everyMs === undefined ? { cron, timeZone } : { everyMs: Number(everyMs) };
+}
+
 /** The calendar that has this text; undefined if this release cannot read it. */
 export function calendarFromText(text: string): Calendar | undefined {
-  const [, everyMs, cron, timeZone] = /^every (\d+) ms$|^(.+) in (\S+)$/s.exec(text) ?? [];
   try {
-    return calendarOf('', everyMs === undefined ? { cron, timeZone } : { everyMs: Number(everyMs) }, 0);
+    return calendarOf('', optionsFromText(text), 0);
   } catch {
     return undefined;
   }

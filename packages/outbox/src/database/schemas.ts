@@ -156,6 +156,15 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: sql['outbox-15'],
         },
       },
+      {
+        id: 16,
+        name: 'schedules',
+        sql: {
+          postgres: sql['outbox-16.postgres'],
+          mysql: sql['outbox-16.mysql'],
+          sqlite: sql['outbox-16.sqlite'],
+        },
+      },
     ],
   };
 }

@@ -109,18 +109,29 @@ export function jobSettings(name: string, job: ScheduledJob, runtime: Runtime): 
     run: true,
   });
   functionOption(`${at}.run`, job.run);
-  const missed = choiceOption(`${at}.missed`, job.missed ?? 'latest', ['latest', 'all', 'none']);
+  const { missed, graceMs } = latenessOf(at, job);
   const { overlap = missed === 'all' ? 'wait' : 'skip', interrupted = 'repeat', timeoutMs } = job;
   return {
     name,
     run: (signal, tick) => job.run(signal, tick),
     calendar: calendarOf(at, job, runtime.now()),
     missed,
-    graceMs: integerOption(`${at}.graceMs`, job.graceMs ?? 60_000, { min: 1 }),
+    graceMs,
     overlap: choiceOption(`${at}.overlap`, overlap, ['skip', 'wait', 'allow']),
     maxAttempts: maxAttemptsOption(`${at}.maxAttempts`, job.maxAttempts ?? 1),
     delayMs: backoffOption(`${at}.backoff`, job.backoff, 1_000, runtime),
     timeoutMs: timeoutMs === undefined ? undefined : integerOption(`${at}.timeoutMs`, timeoutMs, { min: 1 }),
     interrupted: choiceOption(`${at}.interrupted`, interrupted, ['repeat', 'fail']),
+  };
+}
+
+/** Checks the options for late ticks, and fills in their defaults. */
+export function latenessOf(
+  at: string,
+  { missed, graceMs }: JobOptions,
+): Pick<JobRules, 'missed' | 'graceMs'> {
+  return {
+    missed: choiceOption(`${at}.missed`, missed ?? 'latest', ['latest', 'all', 'none']),
+    graceMs: integerOption(`${at}.graceMs`, graceMs ?? 60_000, { min: 1 }),
   };
 }

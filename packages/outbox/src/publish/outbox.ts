@@ -33,6 +33,7 @@ import type { EventDatabase, Session } from '../database/event-database.js';
 import { eventDatabaseOption, storesOf } from '../store-contracts/event-stores.js';
 import type { PublishStore, StoredRow } from '../store-contracts/publish-store.js';
 import { insertMessages } from './insert-messages.js';
+import { type MessageTemplates, TEMPLATES } from './message-templates.js';
 import { countInSql, numberMessages } from './key-numbers.js';
 import { checkLoggable, emitMessages } from '../log/record.js';
 import { slotOption } from '../log/slot.js';
@@ -208,7 +209,21 @@ export function createOutbox(
       max: 2 ** 20,
     }),
   };
+  const insert = async (tx: unknown, rows: readonly StoredRow[], inCommitOrder: boolean): Promise<void> => {
+    await store.insert(tx, route === undefined ? rows : rows.flatMap(route), inCommitOrder);
+    onPublish?.();
+  };
+  const templates: MessageTemplates = {
+    async check(message, at) {
+      const row = { ...toRow(message, at, ids, bounds, headers?.()), kept: store.keep(message.payload) };
+      if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));
+      return row;
+    },
+    payloadOf: (row) => store.arrived(row),
+    insert: (tx, rows) => insert(store.transactionOf(tx), rows, false),
+  };
   return {
+    ...(slot === undefined && { [TEMPLATES]: templates }),
     async publish(given, messages) {
       const tx = store.transactionOf(given);
       const many = Array.isArray(messages);
@@ -243,8 +258,7 @@ export function createOutbox(
           if (rows.some(({ latestAt }) => latestAt !== undefined))
             rows = await limitDebounces(async (hash) => store.debounceEnd?.(tx, hash), rows);
           if (numbered) rows = await numberMessages((...args) => store.count(tx, ...args), rows, runtime);
-          await store.insert(tx, route === undefined ? rows : rows.flatMap(route), order === 'commit');
-          onPublish?.();
+          await insert(tx, rows, order === 'commit');
           return givenIds;
         },
       );

@@ -10,6 +10,7 @@ import type { JobStore } from './job-store.js';
 import type { PublishStore } from './publish-store.js';
 import type { RelayStoreOptions } from './relay-store.js';
 import type { RelayStores } from './relay-stores.js';
+import type { ScheduleStore } from './schedule-store.js';
 
 /** The bounds of a part's statements. */
 export interface StoreLimits {
@@ -27,6 +28,7 @@ export interface EventStores<Tx extends Session = Session> {
   relay<T extends object>(options: StoreLimits & Omit<RelayStoreOptions<unknown>, 'db'>): RelayStores<T>;
   inbox(consumer: string): InboxStore<Tx>;
   jobs(limits?: StoreLimits): JobStore;
+  schedules?(limits: StoreLimits): ScheduleStore;
 }
 
 /** Whether a database brings its own stores. */

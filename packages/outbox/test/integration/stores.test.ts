@@ -8,7 +8,7 @@ const EMPTIED = [
   ...['message', 'scheduled', 'dead', 'key_block', 'key', 'dedupe', 'published', 'job', 'job_run'].map(
     (name) => `outbox_${name}`,
   ),
-  ...['quorate_limit', 'inbox_seen', 'inbox_series', 'note'],
+  ...['outbox_recurring', 'quorate_limit', 'inbox_seen', 'inbox_series', 'note'],
 ];
 
 for (const dialect of ['postgres', 'mysql', 'sqlite'] as const) {

@@ -2,6 +2,7 @@ import { createLocks, type LockBackend } from '@quorate/distributed-lock';
 import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
 import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
 import { createInspector } from '@quorate/inspector';
+import { createSchedules } from '@quorate/outbox';
 import { integerOption, QuorateError, randomId, systemRuntime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
@@ -37,6 +38,7 @@ export function inspect(args: readonly string[], output: CliOutput): Promise<num
         db,
         runtime: systemRuntime,
         hasOutbox: has('outbox'),
+        schedules: source.hasSchedules ? createSchedules({ db: asSql(db) }) : undefined,
         coordinator,
         locks,
         hasLeaseRows: true,
@@ -79,6 +81,7 @@ interface Source extends AsyncDisposable {
   readonly db: AnyDatabase;
   /** Whether the tables of a part are there. */
   readonly has: (part: string) => boolean;
+  readonly hasSchedules: boolean;
   lockBackend(): LockBackend;
 }
 
@@ -93,7 +96,14 @@ async function sqlSource(url: string, schema: string | undefined, output: CliOut
   const has = (part: string): boolean =>
     parts.some(([name]) => name === part) && !behind.includes(`${part} from 1`);
   const leaseRows = db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows;
-  return { db, has, lockBackend: () => leaseRows(db as SqlDatabase), [Symbol.asyncDispose]: close };
+  const hasSchedules = !behind.some((one) => one.startsWith('outbox '));
+  return {
+    db,
+    has,
+    hasSchedules,
+    lockBackend: () => leaseRows(db as SqlDatabase),
+    [Symbol.asyncDispose]: close,
+  };
 }
 
 async function mongoSource(url: string, schema: string | undefined): Promise<Source> {
@@ -101,7 +111,13 @@ async function mongoSource(url: string, schema: string | undefined): Promise<Sou
   const opened = await openMongo(url, { schema });
   const db = opened.database;
   await refuseEmpty(db).catch(closing(() => opened[Symbol.asyncDispose]()));
-  return { ...opened, db, has: () => true, lockBackend: () => storesOf(db).lockBackend() };
+  return {
+    ...opened,
+    db,
+    has: () => true,
+    hasSchedules: true,
+    lockBackend: () => storesOf(db).lockBackend(),
+  };
 }
 
 /** Closes a database before an error is thrown on. */

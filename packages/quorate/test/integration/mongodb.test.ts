@@ -162,3 +162,17 @@ it("lets the doctor ask for the time-out that frees a silent commit's connection
     /^fail +client time-outs +bare has none, bounded has 60000 ms/m,
   );
 });
+
+it('keeps the dates and ids in the event of a schedule', async () => {
+  const payload = { order: new ObjectId(), at: new Date(5) };
+  const arrived: unknown[] = [];
+  await using q = await quorate({
+    db: open(),
+    schedules: true,
+    events: { tick: (message) => arrived.push(message.payload) },
+  });
+  await q.db.transaction((tx) =>
+    q.schedules.set('a', { everyMs: 1_000, event: { topic: 'tick', payload } }, { tx }),
+  );
+  await expect.poll(() => arrived[0], { timeout: 50_000 }).toStrictEqual(payload);
+});

@@ -32,6 +32,7 @@ import type {
 } from './contract.js';
 import { headersOfBegin } from './headers.js';
 import { beginOnce, insert, type InsertHost } from './inserts.js';
+import { LATER, laterBegins } from './later-begins.js';
 import { listInstances } from './listing.js';
 import { rerunRow } from './rerun-row.js';
 import { forceEnd, postMessage } from './messages.js';
@@ -83,6 +84,7 @@ class TccCoordinator implements Coordinator {
   readonly #store: Store;
   readonly #runtime: Runtime;
   readonly #definitions = new Map<string, AnyDefinition>();
+  readonly [LATER] = laterBegins(this, this.#definitions, () => this.#headers());
   readonly #leaseMs: number;
   readonly #pagedSteps: boolean;
   readonly #headers: () => unknown;
@@ -203,7 +205,7 @@ class TccCoordinator implements Coordinator {
     optionNames('options', options, BEGIN_OPTIONS);
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey, input } = options;
-    const headers = headersOfBegin(this.#headers(), options.headers);
+    const headers = headersOfBegin(LATER in options ? {} : this.#headers(), options.headers);
     if (tx !== undefined) this.#backend.checkTransaction(tx);
     const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
     const isNamed = options.id !== undefined || dedupeKey !== undefined;

@@ -1,0 +1,16 @@
+/** Messages that are checked once and published many times, each time with another id. */
+import type { OutgoingMessage } from '../messages/message.js';
+import type { StoredRow } from '../store-contracts/publish-store.js';
+
+/** Names this side of an outbox. */
+export const TEMPLATES = Symbol.for('@quorate/outbox#templates');
+
+/** The two halves of `publish`. */
+export interface MessageTemplates {
+  /** Checks a message, and adds the headers of the outbox's option. It gets no trace context, or that trace would never end. */
+  check(message: OutgoingMessage, at: string): Promise<StoredRow>;
+  /** The payload as a handler gets it. */
+  payloadOf(row: StoredRow): unknown;
+  /** Like delayed messages, the rows take no lock on their keys and get no number. */
+  insert(tx: unknown, rows: readonly StoredRow[]): Promise<void>;
+}

@@ -1,0 +1,135 @@
+/** The events and sagas that ticks start, and their form in the column `target`. */
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
+import { InvalidMessageError } from '../errors.js';
+import { resultCodec } from '../inbox/inbox-result.js';
+import { hashKey } from '../messages/message.js';
+import type { MessageTemplates } from '../publish/message-templates.js';
+import type { StoredRow } from '../store-contracts/publish-store.js';
+import type { ScheduleRow } from '../store-contracts/schedule-store.js';
+import type { ScheduledEvent, ScheduleStatus } from './schedules-contract.js';
+
+/** Names the option by which `quorate()` lets ticks begin sagas. */
+export const SCHEDULED_SAGAS = Symbol.for('@quorate/outbox#scheduledSagas');
+
+interface SagaTarget {
+  readonly input: unknown;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+/** That option. */
+export interface ScheduledSagas {
+  /** The sagas that this process can begin. */
+  names(): readonly string[];
+  /** Throws unless the definition can be begun here. Returns its name, and the headers of the caller's context. */
+  check(definition: unknown): Pick<SagaTarget, 'headers'> & { readonly name: string };
+  begin(name: string, options: SagaTarget & { readonly id: string; readonly tx: unknown }): Promise<unknown>;
+}
+
+/** The members of a schedule that say what it starts. */
+export interface TargetOptions {
+  readonly event?: ScheduledEvent;
+  readonly saga?: unknown;
+  readonly input?: unknown;
+}
+
+type Target = Pick<ScheduleRow, 'saga' | 'target'>;
+type EventTarget = Pick<StoredRow, 'topic' | 'payload' | 'headers' | 'priority' | 'kept'> & {
+  readonly key?: string;
+};
+
+const MAX_BYTES = 65_536;
+
+/** Checks, shows and starts targets. */
+export class Targets {
+  readonly #messages: MessageTemplates;
+  readonly #sagas: ScheduledSagas | undefined;
+
+  constructor(messages: MessageTemplates, sagas: ScheduledSagas | undefined) {
+    this.#messages = messages;
+    this.#sagas = sagas;
+  }
+
+  /** The values of the column `saga` that this process can start. */
+  startable(): string[] {
+    return ['', ...(this.#sagas?.names() ?? [])];
+  }
+
+  async check({ event, saga, input }: TargetOptions): Promise<Target> {
+    if (saga !== undefined) {
+      if (event !== undefined) throw new InvalidOptionError('schedule.event', event, 'left out beside saga');
+      if (this.#sagas === undefined)
+        throw new InvalidOptionError(
+          'schedule.saga',
+          saga,
+          'left out, because only the schedules of quorate() begin sagas',
+        );
+      const { name, headers } = this.#sagas.check(saga);
+      // As a member, a function would be left out instead of refused.
+      resultCodec.encode('schedule.input', input);
+      return { saga: name, target: encode('schedule.input', { input, headers }) };
+    }
+    const at = 'schedule.event';
+    if (event === undefined) throw new InvalidOptionError(at, event, 'given, unless the schedule has a saga');
+    if (input !== undefined) throw new InvalidOptionError('schedule.input', input, 'left out beside event');
+    optionNames(at, event, { topic: true, payload: true, key: true, headers: true, priority: true });
+    const row = await this.#messages.check({ ...event, priority: event.priority ?? 'low' }, at);
+    const { topic, payload, headers, priority, key, kept } = row;
+    const optional = { ...(row.ordered && { key }), ...(kept !== undefined && { kept }) };
+    return { saga: '', target: encode(at, { topic, payload, headers, priority, ...optional }) };
+  }
+
+  show({ saga, target }: Target): Pick<ScheduleStatus, 'event' | 'saga' | 'input'> {
+    if (saga !== '') return { saga, input: (resultCodec.parse(target) as SagaTarget).input };
+    const row = messageOf(target, '');
+    return {
+      event: {
+        topic: row.topic,
+        payload: this.#messages.payloadOf(row),
+        ...(row.ordered && { key: row.key }),
+        headers: JSON.parse(row.headers) as Record<string, string>,
+        priority: (['low', 'normal', 'high'] as const)[row.priority + 1],
+      },
+    };
+  }
+
+  /** Starts each target under the id of its tick. */
+  async start(tx: unknown, ticks: ReadonlyMap<string, Target>): Promise<void> {
+    const messages: StoredRow[] = [];
+    for (const [id, { saga, target }] of ticks) {
+      if (saga === '') messages.push(messageOf(target, id));
+      else await this.#sagas?.begin(saga, { ...(resultCodec.parse(target) as SagaTarget), id, tx });
+    }
+    if (messages.length > 0) await this.#messages.insert(tx, messages);
+  }
+}
+
+function encode(at: string, target: SagaTarget | EventTarget): string {
+  const text = resultCodec.stringify(at, target);
+  const bytes = Buffer.byteLength(text);
+  if (bytes <= MAX_BYTES) return text;
+  throw new InvalidMessageError(
+    'MESSAGE_TOO_LARGE',
+    `${at} takes ${bytes} bytes with its headers, and a schedule has room for ${MAX_BYTES}; store it elsewhere and pass its id`,
+  );
+}
+
+function messageOf(target: string, id: string): StoredRow {
+  const event = resultCodec.parse(target) as EventTarget;
+  const { key = id } = event;
+  return { ...event, id, key, keyHash: hashKey(key), ordered: 'key' in event, deliverAt: undefined };
+}
+
+/** The tick for which an event was published or a saga begun. */
+export interface ScheduleTick {
+  /** The id of the schedule. */
+  readonly schedule: string;
+  /** The time of the tick in milliseconds since the Unix epoch, however late it was started. */
+  readonly at: number;
+}
+
+/** Reads the id of a tick's event or saga, such as `report/42@2027-01-01T03:00:00.000Z`. Undefined for an id of another form. */
+export function tickOf(id: string): ScheduleTick | undefined {
+  const [, schedule, time = ''] = /^(.+)@([^@]+)$/s.exec(id) ?? [];
+  const at = new Date(time);
+  return schedule !== undefined && at.toJSON() === time ? { schedule, at: at.getTime() } : undefined;
+}
