@@ -365,11 +365,25 @@ create table saga_instance_gate (
   primary key (definition)
 ) engine = InnoDB;
 
+create table saga_instance_label (
+  label varbinary(320) not null,
+  id varbinary(255) not null,
+  key saga_instance_label_id (id),
+  primary key (label, id)
+) engine = InnoDB;
+
 create table saga_instance_page (
   id varbinary(255) not null,
   page int not null,
   steps longtext character set utf8mb4 collate utf8mb4_bin not null,
   primary key (id, page)
+) engine = InnoDB;
+
+create table saga_instance_progress (
+  id varbinary(255) not null,
+  fence bigint not null,
+  steps longtext character set utf8mb4 collate utf8mb4_bin not null,
+  primary key (id)
 ) engine = InnoDB;
 
 create table sync_position (

@@ -431,12 +431,28 @@ create table saga_instance_gate (
   constraint saga_instance_gate_pkey PRIMARY KEY (definition)
 );
 
+create table saga_instance_label (
+  label text not null,
+  id text not null,
+  constraint saga_instance_label_id_fkey FOREIGN KEY (id) REFERENCES saga_instance(id) ON DELETE CASCADE,
+  constraint saga_instance_label_pkey PRIMARY KEY (label, id)
+);
+CREATE INDEX saga_instance_label_id ON saga_instance_label USING btree (id);
+
 create table saga_instance_page (
   id text not null,
   page integer not null,
   steps text not null,
   constraint saga_instance_page_id_fkey FOREIGN KEY (id) REFERENCES saga_instance(id) ON DELETE CASCADE,
   constraint saga_instance_page_pkey PRIMARY KEY (id, page)
+);
+
+create table saga_instance_progress (
+  id text not null,
+  fence bigint not null,
+  steps text not null,
+  constraint saga_instance_progress_id_fkey FOREIGN KEY (id) REFERENCES saga_instance(id) ON DELETE CASCADE,
+  constraint saga_instance_progress_pkey PRIMARY KEY (id)
 );
 
 create table sync_position (

@@ -262,11 +262,24 @@ CREATE TABLE saga_instance_gate (
   last_key text not null
 );
 
+CREATE TABLE saga_instance_label (
+  label text not null,
+  id text not null references saga_instance (id) on delete cascade,
+  primary key (label, id)
+);
+CREATE INDEX saga_instance_label_id on saga_instance_label (id);
+
 CREATE TABLE saga_instance_page (
   id text not null references saga_instance (id) on delete cascade,
   page integer not null,
   steps text not null,
   primary key (id, page)
+);
+
+CREATE TABLE saga_instance_progress (
+  id text primary key references saga_instance (id) on delete cascade,
+  fence integer not null,
+  steps text not null
 );
 
 CREATE TABLE tx_barrier (

@@ -24,7 +24,7 @@ const SLOW: readonly RegExp[] = [
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads|repairs)\./,
   /\/topic-options\./,
   /\/integration\/(resting|standbys|pg-pools)\./,
-  /^packages\/tcc-saga\/test\/integration\/decisions\./,
+  /^packages\/tcc-saga\/test\/integration\/(decisions|state)\./,
   // MongoDB, which comes from conda-forge.
   /^packages\/mongodb\/test\/integration\//,
   /\/integration\/mongodb[.-]/,

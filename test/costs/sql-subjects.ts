@@ -260,14 +260,23 @@ async function sagas({ db, inserting }: SqlStage): Promise<Subject> {
     db.dialect === 'postgres'
       ? 'deadline_ms, created_at, next_run_at, ended_at'
       : 'limit_ms, created_ms, next_run_ms, ended_ms';
-  return {
-    // One half has ended, and the other sleeps.
-    grow: inserting(
-      `insert into saga_instance (id, definition, version, shape, status, input, state, dedupe_key, fence, attempts, mail, ${times})
+  // One half has ended, and the other sleeps.
+  const instances = inserting(
+    `insert into saga_instance (id, definition, version, shape, status, input, state, dedupe_key, fence, attempts, mail, ${times})
        select concat('s', n), 'short', 1, '', case when n % 2 = 0 then 'completed' else 'running' end, '1', '{"steps":{}}',
          concat('d', n), 1, 1, '', 1000, ${now}, ${later}, case when n % 2 = 0 then ${now} end`,
-    ),
+  );
+  const labels = inserting(
+    `insert into saga_instance_label (label, id) select concat('customer=', n), concat('s', n)`,
+  );
+  return {
+    async grow(from, to) {
+      await instances(from, to);
+      await labels(from, to);
+    },
     flat: {
+      'list by a label': async () =>
+        assert.equal((await open().list({ labels: { customer: '1' }, unfinished: true })).length, 1),
       'begin, claim and run': () => run((one) => one.begin(short, { input: 1 })),
       'begin, a duplicate': () => run((one) => one.begin(short, { input: 1, dedupeKey: 'd0' })),
       'signal, status, wait and rerun': () =>

@@ -59,7 +59,9 @@ describe('with a driver that parses as little as it can', () => {
 test.for([
   mongoServiceStore,
   ...mongodbStores,
-  ...storesOf().filter(({ name }) => ['replica-restored-log', 'schedules-mongodb'].includes(name)),
+  ...storesOf().filter(({ name }) =>
+    ['replica-restored-log', 'saga-state-mongodb', 'schedules-mongodb'].includes(name),
+  ),
 ])('$name is written, restored elsewhere and read', async (store) => {
   const options = { redisUrl: redis.url };
   await read(store, await write(store, options), options);

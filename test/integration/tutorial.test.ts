@@ -91,11 +91,16 @@ it(
     };
 
     await shop.order('order-2', 'good');
+    expect(await (await shop.get('/orders/order-2/progress')).text()).toMatch(
+      /^(reserving the item\n)?(charging the card\n)?completed\n$/,
+    );
     await shop.order('order-3', 'declined');
     const statusOf = async (id: string): Promise<string> => (await shop.get(`/orders/${id}`)).text();
     await expect.poll(() => statusOf('order-2'), SOON).toBe('paid');
     await expect.poll(() => statusOf('order-3'), SOON).toBe('cancelled');
-    expect(await quorate('saga show --id order-3')).toMatch(/the card was declined[^]*reserve +compensated/);
+    expect(await quorate('saga show --id order-3')).toMatch(
+      /the card was declined[^]*reserve +compensated[^]*state: "charging the card"/,
+    );
 
     await quorate('job run --name report');
     await expect.poll(() => shop.printed(), SOON).toContain('Report: 2 orders so far');

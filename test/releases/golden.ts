@@ -27,6 +27,7 @@ import { sagaBranchStores } from './stores/saga-branches.js';
 import { brokerLinkStore } from './stores/broker-link.js';
 import { sagaHeaderStore } from './stores/saga-headers.js';
 import { sagaRaceStores } from './stores/saga-races.js';
+import { sagaStateStores } from './stores/saga-state.js';
 import { sagaStores } from './stores/sagas.js';
 import { scheduleStores } from './stores/schedules.js';
 import { schemaStores } from './stores/schemas.js';
@@ -60,6 +61,7 @@ const STORES = [
   brokerLinkStore,
   sagaHeaderStore,
   sagaRaceStores,
+  sagaStateStores,
   sagaStores,
   scheduleStores,
   schemaStores,

@@ -1,10 +1,23 @@
 // The saga, and the hotels that it calls.
 import type { SqlDatabase } from '@quorate/sql';
-import { BranchRefused, defineSaga, type FunctionSaga, participant } from '@quorate/tcc-saga';
+import {
+  BranchRefused,
+  defineSaga,
+  type FunctionSaga,
+  participant,
+  type StatefulContext,
+} from '@quorate/tcc-saga';
 
 export interface Trip {
   readonly hotels: readonly string[];
 }
+
+interface TripState {
+  readonly booked: number;
+  readonly rooms: number;
+}
+
+export type TripSaga = FunctionSaga<Trip, string, object, TripState>;
 
 export const TABLES = `
   create table booking (trip text not null, hotel text not null);
@@ -14,7 +27,7 @@ export const TABLES = `
 const REMIND_AFTER_MS = 500;
 
 /** `say` tells what happens. */
-export function tripSaga(db: SqlDatabase, say: (line: string) => Promise<void>): FunctionSaga<Trip, string> {
+export function tripSaga(db: SqlDatabase, say: (line: string) => Promise<void>): TripSaga {
   // Stands for another service. Its barrier makes a repeated call harmless.
   const hotels = participant<string, number>(db, {
     async run(tx, { gid, input }) {
@@ -25,9 +38,11 @@ export function tripSaga(db: SqlDatabase, say: (line: string) => Promise<void>):
       tx.query('delete from booking where trip = $1 and hotel = $2', [gid, input]),
   });
 
-  return defineSaga('trip', async (s, trip: Trip) => {
+  return defineSaga('trip', async (s: StatefulContext<Trip, TripState>, trip) => {
     let price = 0;
-    for (const hotel of trip.hotels)
+    const rooms = trip.hotels.length;
+    for (const [booked, hotel] of trip.hotels.entries()) {
+      s.setState({ booked, rooms });
       price += await s.step(`hotel ${hotel}`, {
         async run(call) {
           const cost = await hotels({ ...call, input: hotel });
@@ -39,6 +54,8 @@ export function tripSaga(db: SqlDatabase, say: (line: string) => Promise<void>):
           await say(`cancelled ${hotel}`);
         },
       });
+    }
+    s.setState({ booked: rooms, rooms });
 
     let approved;
     while ((approved = await s.waitFor<boolean>('approval', { timeoutMs: REMIND_AFTER_MS })) === s.timedOut)

@@ -53,13 +53,19 @@ export function rowOf(instance: Instance): PanelRow {
 }
 
 /** An instance as a page. `seen` are failed attempts that are not stored with it. */
-export function itemOf(instance: Instance, seen: readonly FailedAttempt[]): PanelItem {
+export function itemOf(instance: Instance, seen: readonly FailedAttempt[], progress: object = {}): PanelItem {
   const { id, definition, version, status, reason, dedupeKey, steps, branches, input, rerun } = instance;
   const { parent, continuedAs, result, forced } = instance;
   const children = Object.values(steps).flatMap(({ child }) => child ?? []);
   const results = Object.entries<{ readonly output?: unknown }>({ ...steps, ...branches }).flatMap(
     ([name, { output }]) => (output === undefined ? [] : [[name, output] as const]),
   );
+  const replies = Object.entries(steps).flatMap(([name, { reply }]) =>
+    reply === undefined
+      ? []
+      : [[name, reply.refusal === undefined ? reply.output : `refused: ${reply.refusal}`] as const],
+  );
+  const labels = Object.entries(instance.labels ?? {}).map(([name, value]) => `${name}=${value}`);
   const notBegun = Object.keys(instance.stepKinds ?? {}).filter((name) => !Object.hasOwn(steps, name));
   const skips = Object.entries(steps).flatMap(([name, step]) => skipOf(instance, name, step) ?? []);
   const mayForce = instance.endedAt === undefined && Object.keys(branches).length === 0;
@@ -72,6 +78,7 @@ export function itemOf(instance: Instance, seen: readonly FailedAttempt[]): Pane
     facts: {
       definition: `${definition}, version ${version}`,
       key: dedupeKey,
+      labels: labels.length > 0 ? labels.join(', ') : undefined,
       begun: instance.createdAt,
       ended: instance.endedAt,
       'next attempt': nextAttemptOf(instance),
@@ -88,9 +95,12 @@ export function itemOf(instance: Instance, seen: readonly FailedAttempt[]): Pane
     ]),
     attempts: [...seen, ...attemptsOf(instance)],
     data: {
+      State: instance.state,
+      Progress: Object.keys(progress).length > 0 ? progress : undefined,
       Input: input,
       Result: result,
       Results: results.length > 0 ? Object.fromEntries(results) : undefined,
+      Replies: replies.length > 0 ? Object.fromEntries(replies) : undefined,
     },
     actions: [
       ...signalsOf(instance),
@@ -98,7 +108,7 @@ export function itemOf(instance: Instance, seen: readonly FailedAttempt[]): Pane
       ...skips,
       ...(mayForce ? [{ name: 'force-end' }] : []),
     ],
-    keys: [id, dedupeKey, parent, continuedAs, ...children.slice(-MAX_CHILDREN)].filter(
+    keys: [id, dedupeKey, ...labels, parent, continuedAs, ...children.slice(-MAX_CHILDREN)].filter(
       (key) => key !== undefined,
     ),
   };

@@ -25,6 +25,7 @@ import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filt
 import { pageFromStart } from './panel.js';
 import { RecentFailures } from './recent-failures.js';
 import { itemOf, rowOf, TONES, troubleOf } from './saga-item.js';
+import { labelled, progressOf } from './saga-lookups.js';
 import { mapInTurns } from './turns.js';
 import { counted } from './words.js';
 
@@ -50,7 +51,7 @@ const isEnd = (word: string): boolean => ENDS.some((ends) => ends.includes(word 
 
 /**
  * A panel of the sagas and TCCs that `coordinator` can see, whichever process works on them: unfinished ones the oldest first,
- * ended ones the newest first, each with its timeline. The search finds any by its id, its status, or a part of its input, results
+ * ended ones the newest first, each with its timeline. The search finds any by its id, its status, a label as `name=value`, or a part of its input, results
  * or errors. `retry` (right `sagas.retry`) tries at once what waits for another attempt; `compensate` (right `sagas.compensate`)
  * asks a saga to compensate; `skip` (right `sagas.skip`) takes a failing step or compensation for done; `force-end` (right
  * `sagas.force-end`) ends a hopeless saga as it stands, and asks who does so and why; `signal` (right `sagas.signal`) sends a signal
@@ -74,11 +75,12 @@ export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
     badge: 'status',
     empty: 'Every saga has ended. The tabs above list the ended ones.',
     read: (request) => list(survey, '', request),
-    find: (text, request) => list(survey, text, request),
+    find: async (text, request) =>
+      (await listLabelled(coordinator, text, request)) ?? list(survey, text, request),
     async item(id) {
       const found = await (coordinator.status?.(id) ??
         survey.named(id).then((all) => all.find((one) => one.id === id)));
-      return found && itemOf(found, ofBranches.of(id));
+      return found && itemOf(found, ofBranches.of(id), await progressOf(coordinator, found));
     },
     start: () =>
       tccSagaEvents.attemptFailed.subscribe(({ id, op, branch, attempt, error }) => {
@@ -90,6 +92,7 @@ export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
       const { instances, next } = await survey.ended(filter, FOLLOWED);
       const all = [
         ...(await survey.named(key)),
+        ...(await labelled(coordinator, key, { limit: FOLLOWED })),
         ...(await survey.unfinished(filter, FOLLOWED)),
         ...instances,
       ];
@@ -152,6 +155,30 @@ function stepOf(given: string): [id: string, step: string] {
   if (id === undefined || step === undefined)
     throw new InvalidOptionError('id', given, 'a saga and its step, as in ["id","step"]');
   return [JSON.parse(id) as string, JSON.parse(step) as string];
+}
+
+/** The sagas with a label, the oldest first; undefined if none has it, so that the search goes on as one for a text. */
+async function listLabelled(
+  coordinator: Pick<Coordinator, 'list'>,
+  search: string,
+  request: PageRequest,
+): Promise<PanelPage | undefined> {
+  if ((await labelled(coordinator, search, { limit: 1 })).length === 0) return undefined;
+  const tabs = ['all', 'unfinished', 'stuck', ...ENDS.flat()] as const;
+  const tab = tabs.find((one) => one === request.filters?.['status']) ?? 'all';
+  const filter = { unfinished: tab === 'unfinished', ...(isStatus(tab) && { statuses: [tab] }) };
+  const { items, next } = await pageFromStart(
+    request,
+    (limit) => labelled(coordinator, search, { ...filter, limit }),
+    10_000,
+  );
+  return {
+    rows: await mapInTurns(items, rowOf),
+    next,
+    filters: [{ name: 'status', chosen: tab, tabs: true, choices: tabs.map((value) => ({ value })) }],
+    empty: `No saga with this label is ${tab}.`,
+    note: 'These are the sagas with this label, of all definitions and times, the oldest first.',
+  };
 }
 
 async function list(survey: SagaSurvey, search: string, request: PageRequest): Promise<PanelPage> {

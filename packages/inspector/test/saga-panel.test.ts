@@ -9,6 +9,7 @@ import {
   type FunctionSaga,
   memoryStore,
   saga,
+  setProgress,
 } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished } from 'vitest';
 
@@ -195,4 +196,27 @@ it('the timeline of a stuck saga ends at its last failure', async () => {
     }),
   );
   expect(page?.timeline?.[0]?.endMs).toBeGreaterThanOrEqual(5_000);
+});
+
+it('finds sagas by a label, and shows their state, progress and replies', async () => {
+  const cart = defineSaga('cart', async (s) => {
+    (await s.receive('add')).reply(5);
+    s.setState({ total: 5 });
+    await s.step('pack', { run: (context) => new Promise(() => setProgress(context, '1 of 2')) });
+  });
+  const runtime = createVirtualRuntime();
+  const coordinator = createCoordinator({ db: memoryStore({ runtime }), runtime, definitions: [cart] });
+  coordinator.start();
+  for (const id of ['4', '42'])
+    await coordinator.begin(cart, { id, input: `a b=${id};`, labels: { customer: id } });
+  await coordinator.signal('4', 'add');
+  await runtime.advance(2_000);
+  const panel = sagaPanel(coordinator);
+  for (const text of ['customer=4', 'b=4;', 'a b=4;'])
+    expect((await panel.find?.(text, request))?.rows).toMatchObject([{ id: '4' }]);
+  expect((await panel.follow?.('customer=4'))?.rows).toMatchObject([{ id: '4' }]);
+  expect(await panel.item?.('4')).toMatchObject({
+    facts: { labels: 'customer=4' },
+    data: { State: { total: 5 }, Progress: { pack: '1 of 2' }, Replies: { add: 5 } },
+  });
 });

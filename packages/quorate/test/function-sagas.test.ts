@@ -1,5 +1,5 @@
 import Database from 'better-sqlite3';
-import { BranchRefused, defineSaga } from 'quorate';
+import { BranchRefused, defineSaga, defineTask, sagaClient, taskClient } from 'quorate';
 import { testQuorate } from 'quorate/testing';
 import { expect, it } from 'vitest';
 
@@ -25,4 +25,28 @@ it('runs function sagas, whose local steps publish an event only if they commit'
   await q.advance(86_401_000);
   expect(heard).toEqual([5]);
   expect((await q.coordinator.wait('500')).status).toBe('compensated');
+});
+
+it('runs tasks and answers requests in a drain, and prunes them', async () => {
+  const double = defineTask('double', (amount: number) => 2 * amount);
+  const cart = defineSaga('cart', async (s) => {
+    const { reply } = await s.receive('add');
+    reply(await s.child('price', double, { input: 4 }));
+    s.setState('priced');
+  });
+  await using q = await testQuorate({ db: new Database(':memory:'), sagas: [double, cart] });
+  const [tasks, carts] = [taskClient(q.coordinator, double), sagaClient(q.coordinator, cart)];
+  await q.db.transaction((tx) => tasks.begin({ id: 'task', input: 1, tx }));
+  await q.coordinator.begin(cart, { id: 'cart', input: null, labels: { customer: '42' } });
+  const reply = carts.request('cart', 'add', null);
+  await q.drain();
+  expect([await reply, await tasks.result('task'), (await carts.read('cart'))?.state]).toEqual([
+    8,
+    2,
+    'priced',
+  ]);
+  expect(await q.coordinator.list({ labels: { customer: '42' } })).toHaveLength(2);
+  await q.advance(31 * 86_400_000);
+  await q.prune();
+  expect((await q.db.query('select * from saga_instance_label')).rows).toEqual([]);
 });

@@ -23,12 +23,13 @@ import {
   type Instance,
   type ListFilter,
   replayDefinitions,
+  sagaClient,
   type SagaDatabase,
   SagaNotFoundError,
   TccSagaError,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
-import { decodeFields, encodeFields } from './values.js';
+import { codec, decodeFields, encodeFields } from './values.js';
 
 const id: CliOption = { value: 'ID', help: 'one saga' };
 const step: CliOption = { value: 'STEP', required: true, help: 'the name of the step' };
@@ -40,6 +41,7 @@ const filters: Readonly<Record<string, CliOption>> = {
   definition: { value: 'NAME', help: 'only sagas of this definition' },
   status: { value: 'LIST', help: 'only these, such as stuck,compensating' },
   key: { value: 'KEY', help: 'only the one with this business key' },
+  labels: { value: 'LIST', help: 'only those with these labels, such as customer=42,region=eu' },
   'older-than-s': { value: 'SECONDS', help: 'only those that began at least this long ago' },
   text: { value: 'TEXT', help: 'only those with this text in their input, results or errors' },
   limit: { value: 'COUNT', help: 'at most so many, 100 by default' },
@@ -50,11 +52,14 @@ const UNDER_WAY = ['running', 'compensating', 'stuck', 'trying', 'confirming', '
 
 const list: CliCommand = {
   summary:
-    'Lists sagas and TCCs, the oldest first: those that have not ended, unless --status says otherwise.',
+    'Lists sagas and TCCs, the oldest first: those that have not ended, unless you give --status, --key or --labels.',
   options: { ...DATABASE_OPTIONS, ...filters, ...FIELDS_OPTION },
   run: (values) =>
     withCoordinator(values, async (coordinator) => {
-      const found = await coordinator.list(filterOf(values));
+      const found = await coordinator.list({
+        ...filterOf(values),
+        ...(values['labels'] !== undefined && { unfinished: false }),
+      });
       const describe = values['fields'] === undefined ? summaryOf : fieldsOf;
       return Object.fromEntries(found.map((one) => [one.id, describe(one)]));
     }),
@@ -75,10 +80,15 @@ const show: CliCommand = {
       const format = values['as'];
       if (format !== undefined)
         return drawInstance(found, choiceOption('--as', format as 'text', ['text', 'mermaid', 'svg']));
+      const { progress = {} } =
+        (found.owner === undefined ? undefined : await sagaClient(coordinator).read(found.id)) ?? {};
+      const lines = Object.entries(progress).map(
+        ([name, value]) => `  progress of ${name}: ${codec.encode('progress', value ?? null).text}`,
+      );
       // Encoded as by `export`, so that no value is lost in JSON.
       return values['fields'] === undefined
-        ? describeInstance(found)
-        : encodeFields(`saga ${found.id}`, found);
+        ? [describeInstance(found), ...lines].join('\n')
+        : encodeFields(`saga ${found.id}`, { ...found, ...(lines.length > 0 && { progress }) });
     }),
 };
 
@@ -259,7 +269,7 @@ function filterOf(
   values: Values,
   statuses: readonly Instance['status'][] = [...UNDER_WAY, ...ENDED],
 ): ListFilter {
-  const { definition, status, key, text } = values;
+  const { definition, status, key, labels, text } = values;
   const numberOf = (name: string): number | undefined =>
     values[name] === undefined ? undefined : Number(values[name]);
   const seconds = numberOf('older-than-s');
@@ -274,10 +284,27 @@ function filterOf(
             .map((one) => choiceOption('--status', one.trim() as Instance['status'], statuses)),
         }),
     ...(key !== undefined && { dedupeKey: key }),
+    ...(labels !== undefined && { labels: labelsOf(labels) }),
     ...(seconds !== undefined && { olderThanMs: seconds * 1000 }),
     ...(text !== undefined && { text }),
     ...(limit !== undefined && { limit }),
   };
+}
+
+/** Reads `customer=42,region=eu`. A comma belongs to its value unless a name and `=` follow. */
+function labelsOf(list: string): Record<string, string> {
+  const labels = new Map<string, string>();
+  for (const pair of list.split(/,\s*(?=[\w.-]+=)/)) {
+    const [, name, value = ''] = /^([^=]+)=(.+)$/.exec(pair) ?? [];
+    if (name === undefined || labels.has(name))
+      throw new InvalidOptionError(
+        '--labels',
+        list,
+        'labels of different names, such as customer=42,region=eu',
+      );
+    labels.set(name, value);
+  }
+  return Object.fromEntries(labels);
 }
 
 /** The steps that run or are stuck, each with its last error or else its state. */
@@ -294,6 +321,7 @@ function fieldsOf({
   reason,
   createdAt,
   dedupeKey,
+  labels,
   error,
   steps,
 }: Instance): object {
@@ -305,6 +333,7 @@ function fieldsOf({
     reason,
     since: createdAt.toISOString(),
     key: dedupeKey,
+    labels,
     steps: current.length === 0 ? undefined : Object.fromEntries(current),
     error,
   };

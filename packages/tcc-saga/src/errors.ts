@@ -54,6 +54,19 @@ export class StepFailedError extends TccSagaError {
   }
 }
 
+/** A saga has answered a request with `refuse`. Code `REQUEST_REFUSED`. */
+export class RequestRefusedError extends TccSagaError {
+  static override readonly brand: string = '@quorate/tcc-saga#RequestRefusedError';
+
+  /** Why, in the words of the saga. */
+  readonly reason: string;
+
+  constructor(reason: string) {
+    super('REQUEST_REFUSED', `the saga refused the request: ${reason}`);
+    this.reason = reason;
+  }
+}
+
 /**
  * A try that arrived after its cancel. It did not run and never may: roll the transaction back. Code
  * `BARRIER_SUSPENDED`.

@@ -35,11 +35,29 @@ export type {
   FunctionSagaOutcome,
   FunctionStepOptions,
   RaceResult,
+  ReceivedRequest,
+  ReplyOf,
+  RequestPayloadOf,
   SagaContext,
   SagaLimit,
+  StateAndReplies,
+  StatefulContext,
   TransactionStepOptions,
 } from './function/contract.js';
 export { defineSaga } from './function/define.js';
+export { defineTask, type Task, type TaskContext, type TaskOptions } from './function/task.js';
+export { setProgress } from './definition/progress.js';
+export type {
+  RequestOptions,
+  SagaClient,
+  SagaSnapshot,
+  SnapshotOf,
+  TaskClient,
+  TaskSnapshot,
+  WatchOptions,
+} from './clients/contract.js';
+export { sagaClient } from './clients/saga-client.js';
+export { taskClient } from './clients/task-client.js';
 export {
   checkDefinitions,
   type CheckedInstance,
@@ -67,6 +85,7 @@ export {
   CoordinatorClosedError,
   DefinitionMismatchError,
   LeaseLostError,
+  RequestRefusedError,
   SagaConflictError,
   SagaNotFoundError,
   StepFailedError,

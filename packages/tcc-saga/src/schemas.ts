@@ -37,6 +37,15 @@ export const tccSagaSchema: MigrationSet = {
       name: 'writes with a kept plan',
       sql: { postgres: STORE_FUNCTION, mysql: 'do 0', sqlite: 'select 1' },
     },
+    {
+      id: 5,
+      name: 'labels and progress',
+      sql: {
+        postgres: sql['saga-5.postgres'],
+        mysql: sql['saga-5.mysql'],
+        sqlite: sql['saga-5.sqlite'],
+      },
+    },
   ],
 };
 

@@ -513,6 +513,50 @@ return query
 {store};
 end
 $$`,
+  'saga-5.mysql': `-- As in PostgreSQL; see there.
+create table saga_instance_label (
+  label varbinary(320) not null,
+  id varbinary(255) not null,
+  primary key (label, id),
+  key saga_instance_label_id (id),
+  foreign key (id) references saga_instance (id) on delete cascade
+) engine = InnoDB;
+
+create table saga_instance_progress (
+  id varbinary(255) primary key,
+  fence bigint not null,
+  steps longtext character set utf8mb4 collate utf8mb4_bin not null,
+  foreign key (id) references saga_instance (id) on delete cascade
+) engine = InnoDB`,
+  'saga-5.postgres': `-- The index of labels, each as name=value. Only sagas with labels have rows here.
+create table saga_instance_label (
+  label text not null,
+  id text not null references saga_instance (id) on delete cascade,
+  primary key (label, id)
+);
+
+create index saga_instance_label_id on saga_instance_label (id);
+
+-- The progress of the steps in flight. It counts only while the saga has this fence and its lease.
+create table saga_instance_progress (
+  id text primary key references saga_instance (id) on delete cascade,
+  fence bigint not null,
+  steps text not null
+);`,
+  'saga-5.sqlite': `-- As in PostgreSQL; see there.
+create table saga_instance_label (
+  label text not null,
+  id text not null references saga_instance (id) on delete cascade,
+  primary key (label, id)
+);
+
+create index saga_instance_label_id on saga_instance_label (id);
+
+create table saga_instance_progress (
+  id text primary key references saga_instance (id) on delete cascade,
+  fence integer not null,
+  steps text not null
+);`,
   'store': `-- A row that is locked, as by a signal in a transaction that is still open, is skipped and reported: waiting for it would
 -- hold up the whole batch.
 with given as (

@@ -14,9 +14,9 @@ export interface StoredOutput {
 }
 
 /** Encodes a result. Throws `UnstorableValueError` if it is no data, or too much of it. */
-export function storedOutput(what: string, value: unknown): StoredOutput {
+export function storedOutput(what: string, value: unknown, maxBytes: number = MAX_JSON_BYTES): StoredOutput {
   if (value === undefined) return {};
-  const { text, types } = codec.encode(what, value, MAX_JSON_BYTES);
+  const { text, types } = codec.encode(what, value, maxBytes);
   return { output: JSON.parse(text), ...(types !== undefined && { types }) };
 }
 

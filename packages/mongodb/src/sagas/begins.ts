@@ -1,5 +1,5 @@
 // The first write of a saga. A duplicate key would abort the caller's whole transaction, so nothing here inserts: it upserts.
-import { type BeginRow, queueKeyOf, stateOf, versionColumn } from '@quorate/tcc-saga/internal';
+import { type BeginRow, labelTexts, queueKeyOf, stateOf, versionColumn } from '@quorate/tcc-saga/internal';
 import type { ClientSession } from 'mongodb';
 import { isDuplicateKey } from '../errors.js';
 import { literals, NOW_MS, nowPlus } from '../expressions.js';
@@ -60,6 +60,7 @@ async function upsert(
     }),
     ...literals({ limitMs: Math.ceil(row.deadlineMs), owner: lease?.owner, fence: claims, attempts: claims }),
     ...(limitKey !== undefined && literals({ queued: 1, limitKey })),
+    ...(record.labels && literals({ labels: labelTexts(record.labels) })),
     ...(!row.deferred && { deadlineMs: nowPlus(row.deadlineMs) }),
     nextRunMs: nowPlus(lease?.leaseMs ?? row.delayMs),
     createdMs: NOW_MS,

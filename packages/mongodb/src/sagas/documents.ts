@@ -50,6 +50,11 @@ export const SAGA_COLLECTIONS: CollectionSet = {
           key: { dedupeKey: 1 },
           partialFilterExpression: { dedupeKey: { $exists: true } },
         },
+        {
+          name: 'labels',
+          key: { labels: 1, createdMs: 1, _id: 1 },
+          partialFilterExpression: { labels: { $exists: true } },
+        },
         // Only release 4 reads this one: the strict Stable API uses no sparse index.
         { name: 'dedupe', key: { dedupeKey: 1 }, sparse: true },
       ],
@@ -76,6 +81,8 @@ export interface SagaDocument {
   state: string;
   error?: string;
   dedupeKey?: string;
+  /** Each as name=value. */
+  labels?: string[];
   limitMs: number;
   deadlineMs?: number;
   nextRunMs: number;
@@ -128,6 +135,16 @@ export function one(id: string): { _id: string; saga: string } {
 /** Selects several sagas, on their shards alone. */
 export function several(ids: readonly string[]): Document {
   return { _id: { $in: ids }, saga: { $in: ids } };
+}
+
+/** The `_id` of a saga's progress, which lies before its pages. */
+export function progressId(saga: string): PageDocument['_id'] {
+  return { saga, page: -1 };
+}
+
+/** Selects several sagas, and their progress. */
+export function withProgress(ids: readonly string[]): Document {
+  return { _id: { $in: [...ids, ...ids.map(progressId)] }, saga: { $in: ids } };
 }
 
 /** Selects the pages of a saga from `from` up to but not including `to`. */

@@ -1,6 +1,7 @@
 // Finds sagas, and removes old ones.
 import {
   type InstanceFilter,
+  labelTexts,
   type OldInstance,
   type OldPosition,
   recordOf,
@@ -17,6 +18,7 @@ import {
   SHOWN_STATUS,
   storedInstanceOf,
   type Timed,
+  withProgress,
 } from './documents.js';
 
 /** A transaction that prunes stays far below the server's limits of time and size. */
@@ -34,12 +36,14 @@ export async function find(
     ...(statuses === undefined ? [] : [{ $in: [SHOWN_STATUS, literal(statuses)] }]),
     ...(olderThanMs === undefined ? [] : [{ $lte: ['$createdMs', nowPlus(-olderThanMs)] }]),
   ];
+  const labels = labelTexts(filter.labels);
   const selected = {
     createdMs: { $gte: 0 },
     ...(ids !== undefined && several(ids)),
     // `$eq` keeps an object from a caller without types from acting as an operator.
     ...(definition !== undefined && { definition: { $eq: definition } }),
     ...(dedupeKey !== undefined && { dedupeKey: { $eq: dedupeKey } }),
+    ...(labels.length > 0 && { labels: { $all: labels } }),
     ...(unfinished && { open: true }),
     ...(tests.length > 0 && { $expr: { $and: tests } }),
   };
@@ -53,9 +57,10 @@ export async function find(
   return found.slice(0, limit).map(storedInstanceOf);
 }
 
-function indexFor({ ids, dedupeKey, unfinished }: InstanceFilter): string {
+function indexFor({ ids, dedupeKey, labels, unfinished }: InstanceFilter): string {
   if (ids !== undefined) return '_id_';
   if (dedupeKey !== undefined) return 'dedupe_key';
+  if (labelTexts(labels).length > 0) return 'labels';
   return unfinished === true ? 'open' : 'created';
 }
 
@@ -97,7 +102,7 @@ export async function oldest(
   }));
 }
 
-/** `Store.prune`. A saga goes together with its pages and its dedupe key. */
+/** `Store.prune`. A saga goes together with its pages, its progress and its dedupe key. */
 export async function prune(
   access: Access,
   olderThanMs: number,
@@ -142,7 +147,7 @@ async function remove(
   const keys = old.flatMap(({ definition, dedupeKey }) =>
     dedupeKey === undefined ? [] : [keyId(definition, dedupeKey)],
   );
-  const filters = [several(old.map(({ _id }) => _id)), ...pages];
+  const filters = [withProgress(old.map(({ _id }) => _id)), ...pages];
   await access.run(session, (o) =>
     access.sagas.bulkWrite(
       filters.map((filter) => ({ deleteMany: { filter, hint: '_id_' } })),

@@ -9,6 +9,7 @@ import { admit } from './admission.js';
 import { begin, findBegun } from './begins.js';
 import { one, type PageDocument, pagesOf } from './documents.js';
 import { claim, nextDueMs, release, renew, reopen } from './leases.js';
+import { progressStore } from './progress.js';
 import { find, oldest, prune } from './queries.js';
 import { store, storeAfter, storeWith } from './writes.js';
 
@@ -25,6 +26,7 @@ export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
   return {
     // A document has at most 16 MB.
     maxPageCharacters: 1_000_000,
+    progress: progressStore(access),
     begin: (row) => begin(access, undefined, row),
     beginIn: (session, row) => begin(access, session, row),
     findBegun: (session, row) => findBegun(access, session, row),

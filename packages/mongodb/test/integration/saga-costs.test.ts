@@ -54,11 +54,12 @@ async function examined(size: number): Promise<number> {
   });
   await using locks = createLocks(mongoLocks(database), { leaseMs: 900_000 });
   async function work(id: string): Promise<void> {
-    await coordinator.begin(order, { id, dedupeKey: id, input: null });
+    await coordinator.begin(order, { id, dedupeKey: id, input: null, labels: { id } });
     await coordinator.drain();
     await coordinator.signal(id, 'go');
     await coordinator.drain({});
     expect(await coordinator.list({ dedupeKey: id })).toMatchObject([{ status: 'completed' }]);
+    expect(await coordinator.list({ labels: { id } })).toHaveLength(1);
     const lease = await locks.acquire(id);
     expect(await databaseParts(handleOf(database)).heldKeys()).toEqual([id]);
     await lease.release();

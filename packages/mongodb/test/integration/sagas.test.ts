@@ -22,6 +22,7 @@ import mongoose from 'mongoose';
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { testDistinctCalls, throughParticipant } from '../../../tcc-saga/test/integration/distinct-calls.js';
 import { expectLargeResultsToLast } from '../../../tcc-saga/test/integration/large-results.js';
+import { testStateAndTasks } from '../../../tcc-saga/test/integration/state-kit.js';
 import { mongoBarrier, mongoDatabase } from '../../src/index.js';
 import { type TestDatabase, testDatabase } from './server.js';
 
@@ -54,6 +55,16 @@ function coordinate(
 }
 
 testDistinctCalls(throughParticipant((operations) => participant(site.database, operations)));
+
+testStateAndTasks<ClientSession>({
+  open() {
+    const coordinator = createCoordinator({ db: site.database, leaseMs: 900_000, pollMs: 50 });
+    onTestFinished(() => coordinator.close());
+    return coordinator;
+  },
+  transaction: (work) => site.database.transaction(work),
+  rows: () => site.db.collection('quorate_saga').countDocuments(),
+});
 
 async function add(session: ClientSession, _id: string, balance: number): Promise<void> {
   await accounts.updateOne({ _id }, { $inc: { balance } }, { session, upsert: true });

@@ -113,6 +113,7 @@ export async function beginNextRun(
   id: string,
   next: BeginRow,
   taken: ReadonlySet<number>,
+  steps: SagaRecord['steps'],
 ): Promise<void> {
   await store.beginIn(tx, next);
   const [ended] = await store.find({ ids: [id], limit: 1 }, tx);
@@ -123,6 +124,26 @@ export async function beginNextRun(
   );
   const stillOpen = new Set(keysIn(open));
   const earlierKeys = [...new Set(keysIn(mail))].filter((key) => !stillOpen.has(key)).slice(-MAX_MESSAGES);
-  if (earlierKeys.length > 0) open.unshift({ atMs: Math.floor(ended?.endedMs ?? 0), earlierKeys });
+  if (earlierKeys.length > 0)
+    open.unshift({
+      atMs: Math.floor(ended?.endedMs ?? 0),
+      earlierKeys,
+      ...repliesOf(earlierKeys, id, mail, steps),
+    });
   for (const message of open) await store.post(tx, next.id, JSON.stringify(message), NO_LIMIT);
+}
+
+/** Notes which run has the reply to each of these keys: the one with this id, mail and steps, or an earlier one. */
+function repliesOf(
+  keys: readonly string[],
+  id: string,
+  mail: readonly StoredMessage[],
+  steps: SagaRecord['steps'],
+): Pick<StoredMessage, 'repliedIn'> {
+  const own = new Set(Object.values(steps).map(({ reply, message = -1 }) => reply && mail[message]?.key));
+  const runs = keys.flatMap((key): [string, string][] => {
+    const run = own.has(key) ? id : mail[0]?.repliedIn?.[key];
+    return run === undefined ? [] : [[key, run]];
+  });
+  return runs.length === 0 ? {} : { repliedIn: Object.fromEntries(runs) };
 }

@@ -122,6 +122,11 @@ export interface BeginOptions<Input, Tx = SqlTransaction<Dialect>> {
   /** Stored with the instance, its children and its next runs, for `restoreContext`. At most 16 KiB as JSON. */
   readonly headers?: Readonly<Record<string, string>>;
   /**
+   * Up to 8 values of at most 255 bytes by which `list` finds it, such as `{ customer: '42' }`. They never change. Its children, next
+   * runs and reruns have them too.
+   */
+  readonly labels?: Readonly<Record<string, string>>;
+  /**
    * A transaction of the caller's on the coordinator's database: the instance begins when it commits, or never.
    * After the commit call {@link Coordinator.wake} or {@link Coordinator.wait}, which spares the wait for the poll.
    */
@@ -156,6 +161,8 @@ export interface ListFilter {
   readonly unfinished?: boolean;
   /** Only those whose input, results or errors contain this text, as it is in JSON. It reads all rows that fit otherwise. */
   readonly text?: string;
+  /** Only those that have all of these labels. It uses an index. */
+  readonly labels?: Readonly<Record<string, string>>;
   /** @defaultValue 100 */
   readonly limit?: number;
 }

@@ -35,7 +35,8 @@ import { beginOnce, insert, type InsertHost } from './inserts.js';
 import { LATER, laterBegins } from './later-begins.js';
 import { listInstances } from './listing.js';
 import { rerunRow } from './rerun-row.js';
-import { forceEnd, postMessage } from './messages.js';
+import { forceEnd, postMessage, signalKey } from './messages.js';
+import { OBSERVERS, Observers } from './observers.js';
 import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './option-names.js';
 import { pruner } from './pruning.js';
 import type { SagaOrder } from '../core/saga.js';
@@ -44,7 +45,7 @@ import { CoordinatorClosedError, SagaConflictError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
 import { PoolQueue } from './pool-queue.js';
 import { Failures } from './failures.js';
-import { derivedId, firstRow } from './first-row.js';
+import { firstRow } from './first-row.js';
 import { heldCopy, keyOf } from './held-definitions.js';
 import { isFunctionSaga } from '../function/define.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
@@ -54,6 +55,7 @@ import { type StoredMessage, storedSignal } from '../stores/mail.js';
 import { checkSignal, checkSkip } from './message-checks.js';
 import type { Session } from '../saga-database.js';
 import { type Backend, backendOf, defaultTimeoutMs } from './backend.js';
+import { labelsOption } from '../stores/labels.js';
 import { withSteps } from '../stores/pages.js';
 import {
   type BeginRow,
@@ -80,6 +82,7 @@ export function createCoordinator(
 
 class TccCoordinator implements Coordinator {
   readonly owner: string;
+  readonly [OBSERVERS]: Observers;
   readonly #backend: Backend;
   readonly #store: Store;
   readonly #runtime: Runtime;
@@ -139,6 +142,7 @@ class TccCoordinator implements Coordinator {
       ...background,
       runsHere: (found) => this.#worker.isWorking() && this.#definitionOf(found) !== undefined,
     });
+    this[OBSERVERS] = new Observers({ ...background, store: this.#store, post: this.#post.bind(this) });
     const wake = this.wake.bind(this);
     const host = {
       owner: this.owner,
@@ -159,6 +163,7 @@ class TccCoordinator implements Coordinator {
       restoreContext: options.restoreContext && functionOption('restoreContext', options.restoreContext),
       definitions: () => [...this.#definitions.values()],
       wake,
+      changed: (instance) => this[OBSERVERS].changed(instance),
       onEnded: (id, outcome) => {
         this.#waiters.notify(id, outcome);
       },
@@ -175,6 +180,7 @@ class TccCoordinator implements Coordinator {
   drain(options: DrainOptions): Promise<DrainResult>;
   async drain(options?: DrainOptions): Promise<unknown> {
     this.#refuseWhenClosed('drain');
+    if (this[OBSERVERS].posts.size > 0) await Promise.allSettled(this[OBSERVERS].posts);
     return limitedDrain(this.#runtime, options, {
       work: (limit) => this.#worker.drain(limit).then(() => this.#rateLimits.flush()),
       nextDueMs: () => this.#store.nextDueMs([...this.#definitions.values()]),
@@ -209,7 +215,8 @@ class TccCoordinator implements Coordinator {
     if (tx !== undefined) this.#backend.checkTransaction(tx);
     const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
     const isNamed = options.id !== undefined || dedupeKey !== undefined;
-    const beginning = { id, input, headers, paged: this.#pagedSteps, ...this.#scope };
+    const labels = labelsOption(options.labels);
+    const beginning = { id, input, headers, labels, paged: this.#pagedSteps, ...this.#scope };
     const row: Omit<BeginRow, 'lease'> = {
       ...(await firstRow(this.#runtime, definition, beginning)),
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
@@ -278,9 +285,7 @@ class TccCoordinator implements Coordinator {
   ): Promise<void> {
     identifierOption('name', name);
     const { dedupeKey, ...rest } = optionNames('options', options, { by: true, tx: true, dedupeKey: true });
-    const key = dedupeKey !== undefined && {
-      key: derivedId(JSON.stringify([name, identifierOption('dedupeKey', dedupeKey)])).slice(0, 20),
-    };
+    const key = dedupeKey !== undefined && { key: signalKey(name, dedupeKey) };
     await this.#post(id, { signal: storedSignal(name, payload), ...key }, rest, (found) => {
       check?.(found);
       checkSignal(found, name, this.#definitionOf(found));
@@ -343,6 +348,7 @@ class TccCoordinator implements Coordinator {
       await Promise.all([this.#waiters.stopPolls(), this.#rateLimits.close()]);
     });
     this.#waiters.close();
+    this[OBSERVERS].close();
     if (!answered) this.#abandon.abort(new CoordinatorClosedError('a statement was given up'));
   }
 
@@ -363,8 +369,8 @@ class TccCoordinator implements Coordinator {
     return outcome;
   }
 
-  #order(id: string, order: SagaOrder, options?: MessageOptions): Promise<void> {
-    return this.#post(id, { order }, options);
+  async #order(id: string, order: SagaOrder, options?: MessageOptions): Promise<void> {
+    await this.#post(id, { order }, options);
   }
 
   async #post(
@@ -372,16 +378,17 @@ class TccCoordinator implements Coordinator {
     content: Omit<StoredMessage, 'atMs'>,
     options: MessageOptions = {},
     check?: (found: StoredInstance) => unknown,
-  ): Promise<void> {
+  ): Promise<string | undefined> {
     const { by, tx } = optionNames('options', options, { by: true, tx: true });
     if (tx !== undefined) this.#backend.checkTransaction(tx);
     if (by !== undefined) identifierOption('by', by);
     identifierOption('id', id);
     const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
     const run = await postMessage(this.#store, tx, id, message, check);
-    if (run === undefined) return;
+    if (run === undefined) return undefined;
     if (tx === undefined) void this.#worker.deliver(run);
     else this.#worker.expect();
+    return run;
   }
 
   #refuseWhenClosed(what: string): void {

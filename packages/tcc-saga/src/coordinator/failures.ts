@@ -66,6 +66,11 @@ export class Failures {
     this.#report(error, `${describeValue(branch)} of ${describeValue(definition)} is not repeated`);
   }
 
+  progressNotStored(id: string, error: unknown): void {
+    this.#publish('store', error, id);
+    this.#report(error, 'the progress of a step was not stored, and the step goes on');
+  }
+
   /** The database has lost what a run remembers. */
   historyLost(id: string, error: unknown): void {
     this.#publish('store', error, id);

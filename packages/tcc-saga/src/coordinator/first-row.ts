@@ -21,6 +21,9 @@ export interface Beginning extends Pick<InstanceRecord, 'scope'> {
   readonly input: unknown;
   /** A child and a next run get those of the run that begins them. */
   readonly headers: SagaHeaders | undefined;
+  readonly labels?: InstanceRecord['labels'];
+  /** The state that the run before has left. */
+  readonly published?: SagaRecord['published'];
   /** Whether a declared saga gets the paged format. A function saga always does. */
   readonly paged?: boolean;
   readonly parent?: string | undefined;
@@ -44,6 +47,7 @@ export async function firstRow(
     const copy = inputOf({ input: JSON.parse(input), record: { inputTypes } });
     const first = await detached(() => firstOfFunction(definition, id, copy, randomId(runtime)));
     record = pagedRecord({
+      ...(beginning.published && { published: beginning.published }),
       ...first,
       inputTypes,
       ...(parent !== undefined && { parent }),
@@ -56,6 +60,7 @@ export async function firstRow(
     record = { ...initialRecord(definition.branchNames), inputTypes };
   }
   if (beginning.scope !== undefined) record = { ...record, scope: beginning.scope };
+  if (beginning.labels !== undefined) record = { ...record, labels: beginning.labels };
   return {
     id,
     definition: definition.name,
@@ -95,5 +100,6 @@ async function firstOfFunction(
     .map(({ name, traits }): [string, StepRecord] => [name, { state: 'running', begunMs: 0, ...traits }]);
   // With its intent stored, a crash would leave the pivot in doubt even if the saga was cancelled before it started.
   if (intents.some(([, step]) => isFinalPivot(step))) return record;
-  return { ...record, steps: Object.fromEntries(intents) };
+  const published = replay.publications.state;
+  return { ...record, steps: Object.fromEntries(intents), ...(published && { published }) };
 }

@@ -41,7 +41,7 @@ export class FunctionExit {
       await this.#finish({ status: 'compensated' });
     else if ('next' in end) await this.#continueAs(end.next, end.version);
     // The function has to be replayed, because it has seen the time-out.
-    else if (saga.waits.takeBackTimeOut(this.#run.nowMs())) await this.#writer.write('retry');
+    else if (saga.takeBackTimeOut()) await this.#writer.write('retry');
     else return this.#finish({ status: 'completed', result: end.result });
     return undefined;
   }
@@ -68,25 +68,25 @@ export class FunctionExit {
   }
 
   async #continueAs(input: unknown, version: number | undefined): Promise<void> {
-    const { parent, firstRun = this.#run.id } = this.#saga.record;
+    const { parent, firstRun = this.#run.id, published, steps } = this.#saga.recordAtEnd({});
     const next = await rowOfSuccessor(
       this.#run,
       this.#saga,
       'next run',
       { name: this.#run.instance.definition, version },
-      { input, parent, firstRun },
+      { input, parent, firstRun, published },
     );
     if (next === undefined) return this.stick(this.#saga.whyHalted());
     if (firstRun !== this.#run.id) await noteRecentRun(this.#run.host.store, firstRun, this.#run.id);
     await this.#finish({ status: 'completed', continuedAs: next.id }, (tx) =>
-      beginNextRun(this.#run.host.store, tx, this.#run.id, next, this.#saga.waits.taken),
+      beginNextRun(this.#run.host.store, tx, this.#run.id, next, this.#saga.waits.taken, steps),
     );
     if (this.#run.instanceError === undefined) announce(this.#run, next);
   }
 
   async #finish(end: Partial<SagaRecord>, beginNext?: EndHook): Promise<'new mail' | undefined> {
     if (this.#run.isStopped()) return undefined;
-    const record = this.#saga.recordWith({ ...end, steps: this.#saga.table.stepsAtEnd() });
+    const record = this.#saga.recordAtEnd(end);
     const row = this.#journal.row('end', record, 0);
     const written = this.#journal.write(row, record, beginNext ?? this.#lastHook(record, row.mailCount));
     this.#run.writer.last = written;

@@ -46,6 +46,8 @@ export class FunctionMachine implements core.FunctionState {
   readonly #journal: Journal;
   /** The size of the results that the next write carries. */
   #unwritten = 0;
+  /** Whether the function has got all stored outcomes, and no others. Only then do its state and its replies count. */
+  #isInStep = false;
 
   constructor(journal: Journal, stored: SagaRecord, claim: SagaClaim) {
     const { run, mail } = journal;
@@ -77,7 +79,11 @@ export class FunctionMachine implements core.FunctionState {
 
   /** Whether it has decided something that is not stored yet. */
   get hasChanges(): boolean {
-    return this.table.changed.size > 0 || this.table.turned !== (this.record.turned === true);
+    if (this.table.changed.size > 0 || this.table.turned !== (this.record.turned === true)) return true;
+    return (
+      this.#newReplies().length > 0 ||
+      JSON.stringify(this.#published()) !== JSON.stringify(this.record.published)
+    );
   }
 
   /** Whether it has to be stored before it takes another result. */
@@ -114,6 +120,7 @@ export class FunctionMachine implements core.FunctionState {
   async catchUp(definition: FunctionSaga): Promise<string | undefined> {
     const difference = await this.replay.catchUp(definition, new Map(this.table.steps));
     if (difference !== undefined) return difference;
+    this.#isInStep = true;
     for (const [name] of this.table.openSteps())
       this.table.giveUpIfExhausted(name, this.asked(name).request, this.#run.nowMs());
     return undefined;
@@ -172,10 +179,41 @@ export class FunctionMachine implements core.FunctionState {
     if (this.table.turned) this.record = { ...this.record, turned: true };
     this.#unwritten = 0;
     this.waits.keepTimeOuts();
-    return this.recordWith({ status, steps: this.table.takeChanges() });
+    const published = this.#published();
+    if (published !== undefined) this.record = { ...this.record, published };
+    for (const [name, step] of this.#newReplies()) this.table.set(name, step);
+    return this.#recordWith({ status, steps: this.table.takeChanges() });
   }
 
-  recordWith(fields: Partial<SagaRecord>): SagaRecord {
+  /** The record for the last write. The machine stays as it is, for the case that the end is not stored. */
+  recordAtEnd(end: Partial<SagaRecord>): SagaRecord {
+    const steps = { ...this.table.stepsAtEnd(), ...Object.fromEntries(this.#newReplies()) };
+    const published = this.#published();
+    return this.#recordWith({ ...end, steps, ...(published && { published }) });
+  }
+
+  /** See `Waits.takeBackTimeOut`. The function may have published something after the time-out, which must not be stored. */
+  takeBackTimeOut(): boolean {
+    const isTakenBack = this.waits.takeBackTimeOut(this.#run.nowMs());
+    if (isTakenBack) this.#isInStep = false;
+    return isTakenBack;
+  }
+
+  #published(): SagaRecord['published'] {
+    return (this.#isInStep ? this.replay.publications.state : undefined) ?? this.record.published;
+  }
+
+  /** The waits with the replies that are not stored yet. A stored reply stays, even if newer code would give another. */
+  #newReplies(): [string, StepRecord][] {
+    return [...(this.#isInStep ? this.replay.publications.replies : [])].flatMap(
+      ([name, reply]): [string, StepRecord][] => {
+        const step = this.table.steps.get(name);
+        return step === undefined || step.reply !== undefined ? [] : [[name, { ...step, reply }]];
+      },
+    );
+  }
+
+  #recordWith(fields: Partial<SagaRecord>): SagaRecord {
     const { reason, turned } = this.table;
     const record = { ...this.record, ...fields, read: this.#journal.mail.length };
     return { ...record, ...(reason !== undefined && { reason }), ...(turned && { turned }) };

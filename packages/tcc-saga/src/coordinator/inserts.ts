@@ -48,9 +48,9 @@ export async function insert(
   let nowMs: number | undefined;
   try {
     const leased = { ...row, lease };
-    nowMs = await (isNamed
-      ? (host.store.beginNamed?.(leased) ?? host.store.beginIn(undefined, leased))
-      : host.store.begin(leased));
+    const inBatch =
+      row.record.labels === undefined ? host.store[isNamed ? 'beginNamed' : 'begin']?.(leased) : undefined;
+    nowMs = await (inBatch ?? host.store.beginIn(undefined, leased));
     if (nowMs !== undefined) host.begun(row);
     return nowMs !== undefined;
   } finally {

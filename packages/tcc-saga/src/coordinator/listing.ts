@@ -1,6 +1,7 @@
 import { integerOption, numberOption, optionNames } from '@quorate/runtime';
 import type { ListFilter } from './contract.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
+import { labelsOption } from '../stores/labels.js';
 import { withSteps } from '../stores/pages.js';
 import type { Store } from '../stores/store.js';
 
@@ -15,10 +16,12 @@ export async function listInstances(store: Store, filter: ListFilter): Promise<I
     olderThanMs: true,
     unfinished: true,
     text: true,
+    labels: true,
     limit: true,
   });
   const limit = integerOption('limit', filter.limit ?? 100, { min: 1, max: 100_000 });
   if (filter.olderThanMs !== undefined) numberOption('olderThanMs', filter.olderThanMs);
+  labelsOption(filter.labels);
   // The index of unfinished instances then spares reading those that have ended.
   const isOpen = filter.statuses?.every((status) => !ENDED.includes(status)) === true;
   const instances: Instance[] = [];

@@ -15,8 +15,14 @@ import { withSteps } from '../stores/pages.js';
 import { MAX_MESSAGES, NO_LIMIT, type Store, type StoredInstance } from '../stores/store.js';
 import { cancelChild, latestRuns } from './children.js';
 import type { ForceEndOptions } from './contract.js';
+import { derivedId } from './first-row.js';
 
 const MAX_WHY_CHARACTERS = 2_000;
+
+/** The stored form of a signal's `dedupeKey`. */
+export function signalKey(name: string, dedupeKey: string): string {
+  return derivedId(JSON.stringify([name, identifierOption('dedupeKey', dedupeKey)])).slice(0, 20);
+}
 
 /**
  * Stores a message with the latest run of a saga, and returns the id of that run; undefined for a signal that came before. `check`

@@ -26,5 +26,6 @@ export const BEGIN_OPTIONS = {
   dedupeKey: true,
   delayMs: true,
   headers: true,
+  labels: true,
   tx: true,
 } as const;

@@ -6,7 +6,7 @@ import type { Failures } from './failures.js';
 import type { RateLimits } from './rate-limits.js';
 import type { PoolQueue } from './pool-queue.js';
 import type { Survivors } from './survivors.js';
-import type { BeginRow, Store, StoreRow } from '../stores/store.js';
+import type { BeginRow, ClaimedInstance, Store, StoreRow } from '../stores/store.js';
 
 /** The coordinator, as its runs see it. */
 export interface RunHost {
@@ -25,6 +25,8 @@ export interface RunHost {
   readonly definitions: () => readonly AnyDefinition[];
   /** An instance has begun. */
   readonly begun: (row: Omit<BeginRow, 'lease'>) => void;
+  /** A claim or a write of an instance is durable. */
+  readonly changed: (instance: ClaimedInstance) => void;
   /** Another instance may be due. */
   readonly wake: () => void;
 }

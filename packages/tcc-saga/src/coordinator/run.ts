@@ -1,6 +1,7 @@
 import { type BackoffOptions, deferred, QuorateError, type Timer, withSpan } from '@quorate/runtime';
 import { backoffDelayMs, type Debt, inRestoredContext, Lease } from '@quorate/runtime/internal';
 import type { BarrierOp } from '../core/barrier.js';
+import { PUBLISH_PROGRESS } from '../definition/progress.js';
 import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
 import { AttemptLimit, type AttemptTerms, lateAttempt } from './attempt-limit.js';
@@ -8,6 +9,7 @@ import { spanOf } from './headers.js';
 import type { ClaimedInstance } from '../stores/store.js';
 import { FencedWriter } from './fenced-writer.js';
 import type { RunDriver, RunEnd, RunHost } from './run-host.js';
+import { StepProgress } from './step-progress.js';
 
 /**
  * One instance in the hands of one coordinator, from claim to end, pause or loss of the lease. It holds the lease and makes the
@@ -40,6 +42,8 @@ export class Run {
   #deadlineTimer: Timer | undefined;
   /** Open while no attempt is in flight. */
   #progress: Debt;
+  /** Made when a step first publishes its progress. */
+  #stepProgress: StepProgress | undefined;
   readonly #outcome = deferred<RunEnd>();
 
   /** `claimedAt` is the monotonic time before the claim was sent. */
@@ -59,6 +63,7 @@ export class Run {
     this.#progress = host.failures.runs.owesProgress(instance.definition, instance.id);
     this.finished = this.#outcome.promise;
     host.quarantine.enter();
+    host.changed(instance);
     this.driver = driverOf(this);
   }
 
@@ -125,6 +130,7 @@ export class Run {
     this.#hasEnded = true;
     this.leaveOthers();
     this.#progress.settled();
+    this.#stepProgress?.close();
     this.#lease.release();
     this.#deadlineTimer?.cancel();
     this.#outcome.resolve(end);
@@ -174,6 +180,10 @@ export class Run {
     const progress = (): void => {
       if (!controller.signal.aborted) timer.progress();
     };
+    progress[PUBLISH_PROGRESS] = (value: unknown): void => {
+      if (this.#attempts.has(controller) && !this.#hasEnded)
+        (this.#stepProgress ??= new StepProgress(this.host, this.instance)).set(branch, value);
+    };
     this.#attempts.set(controller, abandon);
     this.#progress.settled();
     this.hasInvoked = true;
@@ -186,6 +196,7 @@ export class Run {
     } finally {
       timer.cancel();
       this.#attempts.delete(controller);
+      this.#stepProgress?.remove(branch);
       if (this.#attempts.size === 0 && !this.#hasEnded)
         this.#progress = this.host.failures.runs.owesProgress(this.instance.definition, this.id);
       this.point('returned', branch, op);
@@ -216,6 +227,7 @@ export class Run {
   /** A write that was sent at `sentAt` is durable, and has renewed the lease. */
   written(sentAt: number): void {
     this.#progress.progressed();
+    this.host.changed(this.instance);
     if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
     // The fence held, so nobody has taken the instance while the lease was out.
     else if (!this.#halted) this.#lease = this.#hold(sentAt);

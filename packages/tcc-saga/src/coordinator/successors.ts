@@ -44,8 +44,8 @@ export async function rowOfSuccessor(
   facts: Origin,
 ): Promise<BeginRow | undefined> {
   const id = derivedId(`${what} of ${run.id} ${String(saga.record.seed)}`);
-  const { headers } = run.instance.record;
-  return rowOfHeld(run.host, wanted, { id, headers, ...facts }).catch((error: unknown) => {
+  const { headers, labels } = run.instance.record;
+  return rowOfHeld(run.host, wanted, { id, headers, labels, ...facts }).catch((error: unknown) => {
     saga.problem = asError(error);
     return undefined;
   });

@@ -22,7 +22,7 @@ export function rerunRecord(shape: string, ended: SagaRecord, rerun: SagaRerun):
     if (step === undefined || name === rerun.from || !isPast(step)) continue;
     if (after.every((earlier) => earlier in steps)) steps[name] = { ...step, inherited: true };
   }
-  const { inputTypes, kinds, headers } = ended;
+  const { inputTypes, kinds, headers, labels } = ended;
   return {
     status: 'running',
     steps,
@@ -30,6 +30,7 @@ export function rerunRecord(shape: string, ended: SagaRecord, rerun: SagaRerun):
     inputTypes,
     ...(kinds !== undefined && { kinds }),
     ...(headers && { headers }),
+    ...(labels && { labels }),
   };
 }
 
@@ -66,6 +67,7 @@ export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun, seed: strin
     'thrownStack',
     'halted',
     'result',
+    'published',
     'parent',
     'continuedAs',
     'firstRun',

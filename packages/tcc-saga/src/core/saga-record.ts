@@ -99,6 +99,8 @@ export interface StepRecord {
   readonly timedOut?: true;
   /** In a function saga: the position among the saga's messages of the signal that it took. */
   readonly message?: number;
+  /** In a function saga: the answer to the request that it took, as JSON with notes on its types, or the reason of a refusal. */
+  readonly reply?: { readonly output?: unknown; readonly types?: unknown; readonly refusal?: string };
   /** The id of its child saga, once that has begun. */
   readonly child?: string;
 }
@@ -125,6 +127,7 @@ export interface SagaRecord {
   readonly inputTypes?: unknown;
   /** The context of the code that began it; left out if there is none. */
   readonly headers?: Readonly<Record<string, string>>;
+  readonly labels?: Readonly<Record<string, string>>;
   /** The kinds of the steps when it began, a letter each. */
   readonly kinds?: string;
   /** The remaining fields are those of function sagas. This one is the source of their random values. */
@@ -146,6 +149,8 @@ export interface SagaRecord {
   readonly halfDone?: readonly string[];
   /** The value that the function returned. */
   readonly result?: { readonly output?: unknown; readonly types?: unknown };
+  /** The last value of `s.setState`. */
+  readonly published?: { readonly output?: unknown; readonly types?: unknown };
   /** The key that it counts under in the limit of its definition. */
   readonly key?: string;
   /** The id of the saga whose child it is. */

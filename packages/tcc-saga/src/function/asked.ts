@@ -73,7 +73,8 @@ export class Asked implements Promise<unknown> {
     else if (failure === 'refused')
       this.answer.reject(new BranchRefused(error.replace(/^BRANCH_REFUSED: /, '')));
     else if (failure === 'failed') this.answer.reject(new StepFailedError(this.name, error));
-    else this.answer.resolve(step.timedOut === true ? TIMED_OUT : outputOf(step));
+    else if (step.timedOut === true) this.answer.resolve(TIMED_OUT);
+    else this.answer.resolve(this.request.received?.(this.name, outputOf(step)) ?? outputOf(step));
   }
 
   /** Its branch is cancelled. A wait rejects at once, and anything else when it has ended, so that no clean-up overtakes it. */

@@ -138,11 +138,7 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
    * An entrant that is a function gets an `s` of its own. If it loses or fails, it gets `BranchCancelled`, its `finally` blocks run
    * and its steps are compensated, all before the race settles. It may call and await only that `s`.
    */
-  race<
-    Entrants extends Readonly<
-      Record<string, PromiseLike<unknown> | ((s: SagaContext<Input, Signals, Tx>) => PromiseLike<unknown>)>
-    >,
-  >(
+  race<Entrants extends Readonly<Record<string, PromiseLike<unknown> | ((s: this) => PromiseLike<unknown>)>>>(
     entrants: Entrants,
   ): Promise<
     RaceResult<{
@@ -171,6 +167,50 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
    */
   continueAs(input: Input, options?: ContinueOptions): Continuation;
 }
+
+/** The payload of a request that is declared as `(payload: Payload) => Reply`. */
+export type RequestPayloadOf<Declared> = [Declared] extends [(payload: infer Payload) => unknown]
+  ? Payload
+  : Declared;
+
+/** The reply to a request that is declared as `(payload: Payload) => Reply`. */
+export type ReplyOf<Declared> = Declared extends (payload: never) => infer Reply ? Reply : unknown;
+
+/** A signal whose sender waits. Answer it in the saga's function, not in a step. Only the first answer counts. */
+export interface ReceivedRequest<Payload = unknown, Reply = unknown> {
+  /** The value that was sent. Nothing has checked it. */
+  readonly payload: Payload;
+  /** Resolves the sender's call with at most 64 KiB of JSON, once the saga's next write has stored it. */
+  readonly reply: (value: Reply) => void;
+  /** Rejects the sender's call with `RequestRefusedError`, which has the first 2000 characters of the reason. The saga goes on. */
+  readonly refuse: (reason: string) => void;
+}
+
+/** The calls with which a saga's function talks to a {@link SagaClient}. */
+export interface StateAndReplies<State = unknown, Signals extends object = AnySignals> {
+  /**
+   * Publishes a copy of `state`: at most 64 KiB of JSON. It is stored with the saga's next write, and stays until the next call, also
+   * in the next run of a loop. It is no step, so a deployment may add or remove calls.
+   */
+  setState(state: State): void;
+  /** Like {@link SagaContext.waitFor}, for a signal that gets a reply. */
+  receive<Name extends keyof Signals & string>(
+    name: Name,
+  ): Promise<ReceivedRequest<RequestPayloadOf<Signals[Name]>, ReplyOf<Signals[Name]>>>;
+  /** Resolves with the next request of this name, or with `s.timedOut`. */
+  receive<Name extends keyof Signals & string>(
+    name: Name,
+    options: { readonly timeoutMs: number },
+  ): Promise<ReceivedRequest<RequestPayloadOf<Signals[Name]>, ReplyOf<Signals[Name]>> | typeof TIMED_OUT>;
+}
+
+/** The type of `s` with a state and requests. Declare a request among the `Signals` as `(payload: Payload) => Reply`. */
+export type StatefulContext<
+  Input = unknown,
+  State = unknown,
+  Signals extends object = AnySignals,
+  Tx = SqlTransaction,
+> = SagaContext<Input, Signals, Tx> & StateAndReplies<State, Signals>;
 
 /** Limits on the sagas of one definition that have started and not ended, over all processes. The others wait for their turn. */
 export interface SagaLimit<Input> {
@@ -209,7 +249,10 @@ export interface FunctionSaga<
   Input = unknown,
   Result = unknown,
   Signals extends object = object,
+  State = unknown,
 > extends AnySaga {
+  /** Carries the type of its state; never set. */
+  readonly stateType?: State;
   /** Carries the types of its signals; never set. */
   readonly signalTypes?: Signals;
   /** Carries the types; never set. */

@@ -8,8 +8,8 @@ import type {
   Continuation,
   FunctionSaga,
   FunctionSagaOptions,
-  SagaContext,
   SagaLimit,
+  StatefulContext,
 } from './contract.js';
 
 /** The shape of every function saga. No declared saga can have it. */
@@ -25,11 +25,12 @@ export function defineSaga<
   Result = unknown,
   Signals extends object = AnySignals,
   Tx = SqlTransaction,
+  State = unknown,
 >(
   name: string,
-  body: (s: SagaContext<Input, Signals, Tx>, input: Input) => Promise<Result>,
+  body: (s: StatefulContext<Input, State, Signals, Tx>, input: Input) => Promise<Result>,
   options: FunctionSagaOptions<NoInfer<Input>, NoInfer<Exclude<Result, Continuation>>, NoInfer<Tx>> = {},
-): FunctionSaga<Input, Exclude<Result, Continuation>, Omit<Signals, never>> {
+): FunctionSaga<Input, Exclude<Result, Continuation>, Omit<Signals, never>, State> {
   const { limit, onCompleted, onCompensated, ...common } = optionNames('options', options, {
     version: true,
     deadlineMs: true,

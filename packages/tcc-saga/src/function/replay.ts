@@ -15,12 +15,20 @@ import { BranchCancelled, TccSagaError } from '../errors.js';
 import { type StoredOutput, storedOutput } from '../values.js';
 import { Asked, type AskedObserver, mayCleanUp } from './asked.js';
 import { Branches, type Entrants } from './branches.js';
-import { type Continuation, CONTINUES, type FunctionSaga, type SagaContext, TIMED_OUT } from './contract.js';
+import {
+  type Continuation,
+  CONTINUES,
+  type FunctionSaga,
+  type StatefulContext,
+  TIMED_OUT,
+} from './contract.js';
+import { Publications } from './publications.js';
 import { Rejections } from './rejections.js';
 import {
   childRequest,
   copyOf,
   nameOption,
+  receiveRequest,
   type Request,
   signalRequest,
   sleepRequest,
@@ -79,6 +87,14 @@ export class Replay {
     turn: () => this.delivered,
     contextOf: (scope) => this.#context(scope),
     undo: (scopes, within) => this.#ask(within, UNDO_LOSERS, () => undoRequest(scopes)),
+  });
+  readonly publications: Publications = new Publications((what, call) => {
+    this.#refuseOutside(what);
+    try {
+      if (this.mistake === undefined) call();
+    } catch (error) {
+      this.mistake = asError(error);
+    }
   });
   end: FunctionEnd | undefined;
   /** The turn in which the function returned. */
@@ -299,9 +315,9 @@ export class Replay {
     }
   }
 
-  #context(scope: Scope | undefined): SagaContext {
+  #context(scope: Scope | undefined): StatefulContext {
     const ask = this.#ask.bind(this, scope);
-    const context: Record<keyof SagaContext, unknown> = {
+    const context: Record<keyof StatefulContext, unknown> = {
       id: this.#start.id,
       timedOut: TIMED_OUT,
       step: (name: string, options: object) => ask(name, () => stepRequest(name, options)),
@@ -310,6 +326,9 @@ export class Replay {
       child: (...call: Parameters<typeof childRequest>) => ask(call[0], () => childRequest(...call)),
       sleep: (name: string, delayMs: number) => ask(name, () => sleepRequest(name, delayMs)),
       waitFor: (name: string, options = {}) => ask(name, () => signalRequest(name, options)),
+      receive: (name: string, options = {}) =>
+        ask(name, () => receiveRequest(name, options, this.publications)),
+      setState: (state: unknown) => this.publications.setState(state),
       race: (entrants: Entrants) => this.#combined(() => this.branches.race(scope, entrants)),
       map: (...call: Parameters<Branches['map']>) => this.#combined(() => this.branches.map(...call)),
       now: () => {
@@ -326,7 +345,7 @@ export class Replay {
       },
       continueAs: (input: unknown, options = {}): Continuation => ({ [CONTINUES]: input, options }),
     };
-    return context as SagaContext;
+    return context as StatefulContext;
   }
 
   #combined(call: () => Promise<unknown>): Promise<unknown> {

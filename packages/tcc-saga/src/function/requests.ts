@@ -19,6 +19,7 @@ import { MAX_MS } from '../stores/store.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
 import type { ChildOptions, FunctionSaga } from './contract.js';
 import { FUNCTION_SHAPE } from './define.js';
+import type { Publications } from './publications.js';
 
 /** A run or a compensation. `tx` is there for a step in the coordinator's database. */
 type Call = (context: object, tx: SqlTransaction | undefined) => unknown;
@@ -32,6 +33,8 @@ export interface Request extends StepLimits {
   /** The time after which a wait ends by itself. */
   readonly waitMs?: number | undefined;
   readonly signal?: { readonly name: string; readonly parse: WaitForOptions<unknown>['parse'] };
+  /** For `s.receive`: makes the function's value from the payload. */
+  readonly received?: (wait: string, payload: unknown) => unknown;
   /** For the wait at the end of a race: the branches that have to be undone first. */
   readonly undoes?: readonly { readonly steps: readonly { readonly name: string }[] }[];
   readonly child?: { readonly definition: FunctionSaga; readonly input: unknown };
@@ -113,6 +116,16 @@ export function signalRequest(name: string, options: WaitForOptions<unknown>): R
   if (timeoutMs !== undefined) numberOption(`${name}.timeoutMs`, timeoutMs, { min: -MAX_MS, max: MAX_MS });
   if (parse !== undefined) functionOption(`${name}.parse`, parse);
   return { ...WAITING, traits: { kind: 'signal' }, waitMs: timeoutMs, signal: { name, parse } };
+}
+
+/** The request of `s.receive`. */
+export function receiveRequest(
+  name: string,
+  options: { readonly timeoutMs?: number },
+  publications: Publications,
+): Request {
+  const wait = signalRequest(name, optionNames('options', options, { timeoutMs: true }));
+  return { ...wait, received: (numbered, payload) => publications.received(numbered, payload) };
 }
 
 /** The input of another saga as it is now. Throws if it cannot be stored. */

@@ -30,6 +30,10 @@ export interface Instance {
   readonly input: unknown;
   /** The headers with which it was begun, if any. */
   readonly headers?: Readonly<Record<string, string>>;
+  /** The labels with which it was begun, if any. */
+  readonly labels?: Readonly<Record<string, string>>;
+  /** The last value of `s.setState`, if any. */
+  readonly state?: unknown;
   /** The branches of a TCC; none for a saga. */
   readonly branches: Readonly<Record<string, BranchRecord>>;
   /** The steps of a saga that have begun, in that order; none for a TCC. */
@@ -108,6 +112,7 @@ export function instanceOf(found: StoredInstance): Instance {
     reason,
     input: inputOf(found),
     ...(found.record.headers && { headers: { ...found.record.headers } }),
+    ...(found.record.labels && { labels: { ...found.record.labels } }),
     branches: withOutputs(branches),
     steps: withOutputs(steps),
     dedupeKey,
@@ -149,6 +154,7 @@ function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
       ...(record.startedMs === undefined && found.attempts === 0 && { unstarted: true }),
     },
     ...(result !== undefined && { result: outputOf(result) }),
+    ...(record.published !== undefined && { state: outputOf(record.published) }),
     ...(thrown !== undefined && { thrown }),
     ...(thrownStack !== undefined && { thrownStack }),
     ...(parent !== undefined && { parent }),

@@ -1,5 +1,7 @@
 import type { Instance } from './instance.js';
 import type { StepRecord } from '../core/saga.js';
+import { labelTexts } from '../stores/store.js';
+import { codec } from '../values.js';
 import { type DiagramEvent, type DiagramFormat, drawDiagram } from './diagram.js';
 
 /** One moment in the life of a saga. */
@@ -52,6 +54,8 @@ export function describeInstance(instance: Instance): string {
     `${definition} ${id}, version ${String(version)}, begun ${createdAt.toISOString()}: ${status}${because}`,
     ...lines,
     ...branches,
+    ...(instance.labels === undefined ? [] : [`  labels: ${labelTexts(instance.labels).join(', ')}`]),
+    ...(instance.state === undefined ? [] : [`  state: ${codec.encode('state', instance.state).text}`]),
     ...(error === undefined ? [] : [`  ${error}`]),
     ...(instance.continuedAs === undefined ? [] : [`  went on as ${instance.continuedAs}`]),
     ...(instance.queued === true ? ['  waits for its turn'] : []),

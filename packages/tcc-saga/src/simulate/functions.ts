@@ -1,5 +1,5 @@
 /** Function sagas in a simulation. Their steps are not declared, so they are noted and wrapped as the function asks for them. */
-import type { AnySaga, FunctionSaga, SagaContext } from '@quorate/tcc-saga';
+import type { AnySaga, FunctionSaga, SagaContext, StatefulContext } from '@quorate/tcc-saga';
 import type { TurningStep } from './turns.js';
 
 /** The part of a step's context that a simulation reads. */
@@ -38,7 +38,7 @@ export function wrapFunction(saga: FunctionSaga, wrappers: Wrappers): FunctionSa
   return { ...saga, body: (s, input) => saga.body(wrapContext(s, wrappers), input) };
 }
 
-function wrapContext(s: SagaContext, wrappers: Wrappers, beforePivot = true): SagaContext {
+function wrapContext(s: SagaContext, wrappers: Wrappers, beforePivot = true): StatefulContext {
   const { seen, call, transact, longestWaitMs } = wrappers;
   let reversible = beforePivot;
   const wrap = <Given extends Options>(name: string, options: Given, through: Wrappers['call']): Given => {
@@ -55,8 +55,19 @@ function wrapContext(s: SagaContext, wrappers: Wrappers, beforePivot = true): Sa
     ]);
     return { ...options, ...Object.fromEntries(wrapped) };
   };
+  const wait =
+    (method: 'waitFor' | 'receive') =>
+    (name: string, options: Options = {}): unknown => {
+      seen({ name, pivot: false, compensable: false, wait: { for: 'signal' } }, reversible);
+      const { timeoutMs } = options;
+      const shorter = {
+        ...options,
+        ...(timeoutMs !== undefined && { timeoutMs: Math.min(timeoutMs, longestWaitMs) }),
+      };
+      return ((s as StatefulContext)[method] as Work)(name, shorter);
+    };
   return {
-    ...s,
+    ...(s as StatefulContext),
     step: (name, options) => s.step(name, wrap(name, options, call)),
     transaction: (name, options) => s.transaction(name, wrap(name, options, transact)),
     child: (name, definition, options) => s.child(name, definition, wrap(name, options, call)),
@@ -68,14 +79,7 @@ function wrapContext(s: SagaContext, wrappers: Wrappers, beforePivot = true): Sa
       return s.race(Object.fromEntries(wrapped) as typeof entrants);
     },
     sleep: (name, delayMs) => s.sleep(name, Math.min(delayMs, longestWaitMs)),
-    waitFor: ((name: string, options: Options = {}) => {
-      seen({ name, pivot: false, compensable: false, wait: { for: 'signal' } }, reversible);
-      const { timeoutMs } = options;
-      const shorter: object = {
-        ...options,
-        ...(timeoutMs !== undefined && { timeoutMs: Math.min(timeoutMs, longestWaitMs) }),
-      };
-      return s.waitFor(name, shorter);
-    }) as SagaContext['waitFor'],
+    waitFor: wait('waitFor') as SagaContext['waitFor'],
+    receive: wait('receive') as StatefulContext['receive'],
   };
 }

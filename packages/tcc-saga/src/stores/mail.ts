@@ -27,8 +27,12 @@ export interface StoredMessage extends SagaMessage {
   readonly storedMs?: number | undefined;
   /** For a signal: a digest of its name and its `dedupeKey`. */
   readonly key?: string;
+  /** For a request without a `dedupeKey`: a random id, by which its sender finds it. */
+  readonly ticket?: string;
   /** In a message of its own: the keys of the signals that earlier runs of the loop have taken. */
   readonly earlierKeys?: readonly string[];
+  /** Beside `earlierKeys`: for each of them that got a reply, the id of the run that has it. */
+  readonly repliedIn?: Readonly<Record<string, string>>;
   /** In a message of its own: a run that has lost its lease is still alive. */
   readonly survivor?: Survivor;
 }
@@ -70,7 +74,7 @@ export function storedSignal(name: string, payload: unknown): NonNullable<Stored
 
 /** A message as it was sent, in a new copy. */
 export function messageOf(message: StoredMessage): SagaMessage {
-  const stored = without(message, 'storedMs', 'key');
+  const stored = without(message, 'storedMs', 'key', 'ticket');
   if (stored.signal === undefined) return stored;
   const { name, payload, types } = stored.signal;
   return { ...stored, signal: { name, payload: codec.decode(payload, types) } };

@@ -11,11 +11,13 @@ import {
   type HeldInstance,
   type InstanceFilter,
   type InstanceRecord,
+  labelTexts,
   type Limits,
   MAX_MESSAGES,
   msUntilDue,
   type OldInstance,
   type OldPosition,
+  type ProgressStore,
   queueKeyOf,
   recordOf,
   type Renewal,
@@ -50,6 +52,8 @@ interface Row {
   mail: string;
   mailCount: number;
   readonly pages: string[];
+  readonly labels: readonly string[];
+  progress?: { readonly fence: number; readonly steps: string };
   nudged?: boolean;
   queued?: boolean;
   queueKey?: string;
@@ -101,6 +105,23 @@ export class MemoryStore implements Store {
   readonly store: (row: StoreRow) => Promise<Stored | undefined> = (row) =>
     this.#access('store', () => Promise.resolve(this.#write(row)));
 
+  /** The progress of the steps in flight. */
+  readonly progress?: ProgressStore = {
+    write: ({ id, fence }, steps) =>
+      this.#access('progress', () => {
+        const row = this.#rows.get(id);
+        if (row?.fence === fence) row.progress = { fence, steps };
+        return Promise.resolve();
+      }),
+    read: (ids) => {
+      const found = ids.flatMap((id): [string, string][] => {
+        const { fence, progress } = this.#rows.get(id) ?? {};
+        return progress !== undefined && progress.fence === fence ? [[id, progress.steps]] : [];
+      });
+      return Promise.resolve(new Map(found));
+    },
+  };
+
   #insert(row: BeginRow): number | undefined {
     const nowMs = this.#runtime.now();
     if (this.#begun(row) !== undefined) return undefined;
@@ -128,6 +149,7 @@ export class MemoryStore implements Store {
       mail: '',
       mailCount: 0,
       pages: [],
+      labels: labelTexts(record.labels),
       ...(queueKey !== undefined && { queued: true, queueKey }),
     });
     return nowMs;
@@ -300,11 +322,13 @@ export class MemoryStore implements Store {
   find(filter: InstanceFilter): Promise<StoredInstance[]> {
     const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished, text, limit } = filter;
     const before = this.#runtime.now() - (olderThanMs ?? -Infinity);
+    const labels = labelTexts(filter.labels);
     const found = [...this.#rows.values()]
       .filter((row) => ids?.includes(row.id) ?? true)
       .filter((row) => definition === undefined || row.definition === definition)
       .filter((row) => statuses?.includes(shownStatus(row.status, row.error)) ?? true)
       .filter((row) => dedupeKey === undefined || row.dedupeKey === dedupeKey)
+      .filter((row) => labels.every((label) => row.labels.includes(label)))
       .filter((row) => row.createdMs <= before && (unfinished !== true || row.endedMs === undefined))
       .filter(
         (row) => text === undefined || [row.input, row.state, ...row.pages].some((one) => one.includes(text)),

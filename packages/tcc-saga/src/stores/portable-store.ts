@@ -11,6 +11,8 @@ import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
 import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
+import { hasLabel, insertWithLabels } from './labels.js';
+import { progressTable } from './progress-table.js';
 import {
   COLUMNS,
   IN_PAGES,
@@ -32,10 +34,12 @@ import {
   inBothFormats,
   type InstanceFilter,
   type InstanceRecord,
+  labelTexts,
   type Limits,
   MAX_MESSAGES,
   type OldInstance,
   type OldPosition,
+  type ProgressStore,
   queueKeyOf,
   type Renewal,
   renewalTimeoutMs,
@@ -93,6 +97,7 @@ export class PortableStore implements Store {
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
   readonly maxPageCharacters: number = LARGE_CHARACTERS;
+  readonly progress: ProgressStore;
   server: string | undefined;
   readonly #db: SqlDatabase<Dialect>;
   readonly #options: StoreOptions;
@@ -101,6 +106,7 @@ export class PortableStore implements Store {
   constructor(db: SqlDatabase<Dialect>, options: StoreOptions) {
     this.#options = options;
     this.#db = db;
+    this.progress = progressTable(db);
     this.#sql = DIALECTS[db.dialect === 'mysql' ? 'mysql' : 'sqlite'];
     const begin = coalesce(
       // A transaction would cost a single row five more round trips on MySQL.
@@ -130,7 +136,8 @@ export class PortableStore implements Store {
       connection.dialect === 'mysql' &&
       row.dedupeKey !== undefined &&
       (await (tx === undefined ? awaitKey(connection, row, this.#options) : seesKey(connection, row)));
-    return isRepeat ? undefined : this.#insert(connection, row);
+    if (isRepeat) return undefined;
+    return insertWithLabels(this.#db, tx, row, (own) => this.#insert(ours(own ?? this.#db, this.#db), row));
   }
 
   readonly findBegun: Store['findBegun'] = (tx, row) => findBegun(ours(tx ?? this.#db, this.#db), row);
@@ -320,6 +327,7 @@ export class PortableStore implements Store {
     if (statuses !== undefined) add(`${SHOWN_STATUS} in (${marks(statuses)})`, ...statuses);
     if (dedupeKey !== undefined) add('dedupe_key = ?', dedupeKey);
     if (olderThanMs !== undefined) add(`created_ms <= ${this.#sql.now} - ?`, olderThanMs);
+    for (const label of labelTexts(filter.labels)) add(hasLabel('?'), label);
     if (unfinished === true) add('ended_ms is null');
     if (text !== undefined)
       add(`(instr(input, ?) > 0 or instr(state, ?) > 0 or ${IN_PAGES})`, text, text, text);

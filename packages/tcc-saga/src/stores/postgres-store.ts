@@ -10,6 +10,7 @@ import {
   ours,
   REST_MS,
   rowsWith,
+  unprepared,
   withSchema,
 } from '@quorate/sql/internal';
 import { admit } from './admission.js';
@@ -18,6 +19,8 @@ import { PostgresNews } from './postgres-news.js';
 import { storeAfterWork } from './step-transaction.js';
 import { STORE, STORE_CALL } from './store-statement.js';
 import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
+import { hasLabel, insertWithLabels } from './labels.js';
+import { progressTable } from './progress-table.js';
 import { sql } from '../sql.gen.js';
 import {
   type BeginRow,
@@ -28,10 +31,12 @@ import {
   inBothFormats,
   type InstanceFilter,
   type InstanceRecord,
+  labelTexts,
   type Limits,
   MAX_MESSAGES,
   type OldInstance,
   type OldPosition,
+  type ProgressStore,
   queueKeyOf,
   recordOf,
   type Renewal,
@@ -83,6 +88,7 @@ export class PostgresStore implements Store {
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
   readonly news: PostgresNews | undefined;
+  readonly progress: ProgressStore;
   server: string | undefined;
   readonly #db: SqlDatabase;
   readonly #options: StoreOptions;
@@ -90,6 +96,7 @@ export class PostgresStore implements Store {
   constructor(db: SqlDatabase, options: StoreOptions) {
     this.#options = options;
     this.#db = db;
+    this.progress = progressTable(db);
     // Notifications arrive in real time.
     const listener = options.runtime === systemRuntime ? hintsOf(db)?.listener : undefined;
     this.news = listener && new PostgresNews(db, options.runtime, listener);
@@ -132,9 +139,8 @@ export class PostgresStore implements Store {
     this.storeAfter = storeAfterWork(db, options, storeRows);
   }
 
-  async beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
-    const [inserted] = await this.#insert(connection, [row]);
-    return inserted;
+  beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
+    return insertWithLabels(this.#db, connection, row, async (tx) => (await this.#insert(tx, [row]))[0]);
   }
 
   async findBegun(
@@ -259,8 +265,11 @@ export class PostgresStore implements Store {
     filter: InstanceFilter,
     connection: SqlConnection<Dialect> = this.#db,
   ): Promise<StoredInstance[]> {
+    const labels = labelTexts(filter.labels);
+    const conditions = labels.map((_, at) => `and ${hasLabel(`$${at + 9}`)}\n`).join('');
+    const own = ours(connection, this.#db);
     const { rows } = await withSchema('tccSagaSchema', () =>
-      ours(connection, this.#db).query<
+      (labels.length === 0 ? own : unprepared(own)).query<
         InstanceRow & {
           readonly error: string | null;
           readonly lease_owner: string | null;
@@ -271,16 +280,20 @@ export class PostgresStore implements Store {
           readonly ended_ms: Numeric | null;
           readonly now_ms: Numeric;
         }
-      >(sql.find, [
-        filter.ids ?? null,
-        filter.definition ?? null,
-        filter.statuses ?? null,
-        filter.dedupeKey ?? null,
-        filter.olderThanMs ?? null,
-        filter.unfinished === true,
-        filter.text ?? null,
-        filter.limit,
-      ]),
+      >(
+        sql.find.replace('order by', (order) => conditions + order),
+        [
+          filter.ids ?? null,
+          filter.definition ?? null,
+          filter.statuses ?? null,
+          filter.dedupeKey ?? null,
+          filter.olderThanMs ?? null,
+          filter.unfinished === true,
+          filter.text ?? null,
+          filter.limit,
+          ...labels,
+        ],
+      ),
     );
     return rows.map((row) => ({
       ...instanceOf(row),

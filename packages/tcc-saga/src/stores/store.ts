@@ -14,6 +14,8 @@ export interface InstanceRecord {
   readonly headers?: Readonly<Record<string, string>>;
   /** The service and schema that began it. The ids of children and of later runs are unique without them. */
   readonly scope?: CallerScope;
+  /** Left out if there are none. A row with labels is inserted by `beginIn`. */
+  readonly labels?: Readonly<Record<string, string>>;
 }
 
 /** A row to insert. */
@@ -225,7 +227,17 @@ export interface InstanceFilter {
   readonly unfinished?: boolean;
   /** Only those whose input or state contains this text. */
   readonly text?: string;
+  /** Only those that have all of these labels. */
+  readonly labels?: Readonly<Record<string, string>>;
   readonly limit: number;
+}
+
+/** The progress of the steps in flight, as one text for each instance. It is deleted with its instance. */
+export interface ProgressStore {
+  /** Replaces the text, unless that is of a higher fence. */
+  write(held: Pick<HeldInstance, 'id' | 'fence'>, steps: string): Promise<void>;
+  /** The texts that were written under the present fences of these instances. */
+  read(ids: readonly string[]): Promise<ReadonlyMap<string, string>>;
 }
 
 /** Notifications of work that other processes have made due; see `postgres-news.ts`. */
@@ -257,6 +269,8 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   readonly maxPageCharacters?: number;
   /** Without it, an idle coordinator keeps polling at its usual interval. */
   readonly news?: News | undefined;
+  /** Without it, no progress is shown. */
+  readonly progress?: ProgressStore;
   /** Inserts an instance, and returns the time; undefined when its id or dedupe key is taken. */
   readonly begin: (row: BeginRow) => Promise<number | undefined>;
   /**
@@ -370,6 +384,11 @@ function pagedVersion(version: number): number {
 /** The key under which a new row joins the queue of its definition. One with a delay joins when it is due. */
 export function queueKeyOf({ record, delayMs }: BeginRow): string | undefined {
   return delayMs > 0 ? undefined : (record as { readonly key?: string }).key;
+}
+
+/** Labels as an index holds them. */
+export function labelTexts(labels: InstanceRecord['labels'] = {}): string[] {
+  return Object.entries(labels).map(([name, value]) => `${name}=${value}`);
 }
 
 /** The column `version` of a new row. */

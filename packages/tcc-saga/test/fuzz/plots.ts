@@ -3,6 +3,7 @@
 const EFFECTS = ['step', 'transaction', 'flaky', 'limited', 'keyed'] as const;
 const FAILURES = ['refusal', 'attempts', 'timeout', 'throw'] as const;
 const WAITS = ['sleep', 'signal', 'silence', 'signal or sleep', 'sleep or signal'] as const;
+const TALK = ['state', 'state', 'reply', 'refuse', 'ignore', 'task'] as const;
 const ENDINGS = ['return', 'return', 'pivot', 'pivot', 'cancel', 'deadline', 'continue', 'siblings'] as const;
 
 /**
@@ -14,7 +15,7 @@ const ENDINGS = ['return', 'return', 'pivot', 'pivot', 'cancel', 'deadline', 'co
  */
 export interface Part {
   readonly is:
-    | (typeof EFFECTS | typeof FAILURES | typeof WAITS)[number]
+    | (typeof EFFECTS | typeof FAILURES | typeof WAITS | typeof TALK)[number]
     | ('mark' | 'listener')
     | ('try' | 'finally' | 'together' | 'scope' | 'loser' | 'child' | 'stray' | 'failing stray');
   readonly name: string;
@@ -73,6 +74,19 @@ export function drawPlot(random: () => number): Plot {
   return { body: block([]), ending };
 }
 
+/** Adds parts that publish a state, reply to a request, refuse or ignore one, and run a task. */
+export function withTalk({ body, ending }: Plot, random: () => number): Plot {
+  const talk = (name: string): Part[] =>
+    random() < 0.3 ? [{ is: TALK[Math.floor(random() * TALK.length)] ?? 'state', name, body: [] }] : [];
+  const widen = (parts: readonly Part[]): Part[] =>
+    parts.flatMap((one) => [
+      ...talk(`${one.name}a`),
+      { ...one, body: widen(one.body) },
+      ...talk(`${one.name}z`),
+    ]);
+  return { body: widen(body), ending };
+}
+
 /** The plots that have one part less. */
 export function smallerPlots({ body, ending }: Plot): Plot[] {
   const smaller = (parts: readonly Part[]): Part[][] =>
@@ -98,6 +112,7 @@ function run(parts: readonly Part[], books: Books): boolean {
     const isDone = run(body, books) && !FAILURES.some((failure) => failure === is);
     if (EFFECTS.some((effect) => effect === is)) undoable.push(name);
     if (is === 'listener') undoable.push(`${name}.1`, `${name}.2`);
+    if (['state', 'reply', 'refuse', 'task'].includes(is)) marks.push(`mark ${is} ${name}`);
     if (is === 'child') undoable.push(name);
     if (['mark', 'finally', 'loser', 'failing stray'].includes(is)) marks.push(`mark ${name}`);
     if (is === 'loser' || (!isDone && (is === 'scope' || is === 'child'))) undoable.length = before;

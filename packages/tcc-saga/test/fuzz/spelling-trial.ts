@@ -7,9 +7,11 @@ import {
   type Coordinator,
   createCoordinator,
   defineSaga,
+  defineTask,
   type FunctionSaga,
 } from '@quorate/tcc-saga';
-import { drawPlot, type End, type Plot, promisedEnd, smallerPlots } from './plots.js';
+import { Audience, LABELS } from './audience.js';
+import { drawPlot, type End, type Plot, promisedEnd, smallerPlots, withTalk } from './plots.js';
 import { type Conditions, unlessEnded } from './saga-trial.js';
 import { Spelling } from './spellings.js';
 import { Workers } from './workers.js';
@@ -29,9 +31,11 @@ class Stage {
   constructor(
     private readonly world: World,
     private readonly client: Coordinator,
+    readonly audience: Audience,
   ) {}
 
   readonly defineSaga = defineSaga;
+  readonly defineTask = defineTask;
   readonly ms = (ms: number): number => ms * this.world.slowness;
   readonly has = (entry: string): boolean => this.#entries.has(entry);
   readonly hang = (): Promise<never> => new Promise(() => undefined);
@@ -69,8 +73,8 @@ class Stage {
       await unlessEnded(this.client.signal(id, name, payload, { dedupeKey: String(payload) }));
   }
 
-  async ledger(): Promise<string[]> {
-    const entries = [...this.#entries.keys()];
+  async ledger(hasEnded: boolean): Promise<string[]> {
+    const entries = [...this.#entries.keys(), ...(await this.audience.entries(hasEnded))];
     for (const [entry, balance] of await this.world.balances())
       if (balance !== 0) entries.push(balance === 1 ? entry : `${entry} ${String(balance)} times`);
     return entries.filter((entry) => !this.#undone.has(entry.replace(/\.\d$/, ''))).sort();
@@ -85,10 +89,16 @@ async function play(
 ): Promise<End> {
   const { runtime, db, slowness } = world;
   await using client = createCoordinator({ db, runtime });
-  const stage = new Stage(world, client);
+  const stage = new Stage(world, client, new Audience(world, client));
   const sagas = (runInThisContext(source) as (w: Stage) => [FunctionSaga, ...FunctionSaga[]])(stage);
   const workers = new Workers(world, () => sagas, weather === 'peace' || random() < 0.7 ? 1 : 2);
-  await client.begin(client.register(sagas[0]), { id: 'it', input: false });
+  const hasState = source.includes('setState');
+  await client.begin(client.register(sagas[0]), {
+    id: 'it',
+    input: false,
+    ...(hasState && { labels: LABELS }),
+  });
+  if (hasState) stage.audience.watch('it');
   try {
     for (let [round, faults] = [0, 0]; ; round++) {
       const open = await client.list({ unfinished: true });
@@ -96,7 +106,7 @@ async function play(
       if (stuck !== undefined || open.length === 0) {
         const status =
           stuck?.error?.replace(/^(BRANCH_NOT_FINISHED).*/, '$1') ?? (await client.status('it'))?.status;
-        return { status: String(status), ledger: await stage.ledger() };
+        return { status: String(status), ledger: await stage.ledger(stuck === undefined) };
       }
       if (round > MAX_ROUNDS) throw new Error(`it does not end: ${JSON.stringify(open)}`);
       if (weather !== 'peace' && random() < 0.25 && faults++ < MAX_FAULTS) {
@@ -114,7 +124,7 @@ async function play(
   }
 }
 
-/** Runs the plot of a seed. Returns the smallest variant that fails, as source text, and why. */
+/** Runs the plot of a seed, an even one with state, requests and tasks. Returns the smallest variant that fails, as source text, and why. */
 export async function misspellingOf(
   seed: number,
   { open = simulatedWorld }: Conditions = {},
@@ -133,7 +143,8 @@ export async function misspellingOf(
     }
     return undefined;
   };
-  const plot = drawPlot(seededRandom(seed));
+  const draws = seededRandom(seed);
+  const plot = seed % 2 === 0 ? withTalk(drawPlot(draws), draws) : drawPlot(draws);
   let wrong = await run(plot);
   let left = wrong === undefined ? [] : smallerPlots(plot);
   for (let variant = left.shift(); variant !== undefined; variant = left.shift()) {

@@ -20,7 +20,7 @@ export class Spelling {
     const options =
       ending === 'deadline' ? '{ deadlineMs: w.ms(700) }' : this.#pick('{}', '{ limit: { total: 1 } }');
     this.source = `(w) => {\nconst children = {};\n${this.#children.join('\n')}
-const main = w.defineSaga("main", (s, isNext) => ${next}${main}, ${options});
+const main = w.defineSaga("main", (s, isNext, state = []) => ${next}${main}, ${options});
 return [main, ...Object.values(children)];\n}`;
   }
 
@@ -52,6 +52,16 @@ return [main, ...Object.values(children)];\n}`;
         return `((key) => ${step})([${['uuid', 'random', 'now'].map((one) => this.#call(one, '')).join()}].join())`;
       },
       mark: () => this.#mark(name),
+      state: () =>
+        `(state.push("${name}"), ${this.#call('setState', 'state')}, ${this.#step(`"${name}"`, { run: `() => w.audience.expectState(s.id, "${name}")` })})`,
+      reply: () => this.#request(name, 'reply'),
+      refuse: () => this.#request(name, 'refuse'),
+      ignore: () => this.#request(name),
+      task: () => {
+        const run = `(name, context) => w.audience.showProgress(context).then(() => w.add("mark task " + name))`;
+        this.#children.push(`children.${name} = w.defineTask("${name}", ${run}, { retry: ${RETRY} });`);
+        return this.#call('child', `"${name}", children.${name}`, { input: `"${name}"` });
+      },
       refusal: () => failing('w.refuse'),
       attempts: () => failing(`() => w.add("${name}").then(w.fail)`),
       timeout: () => failing(`() => w.add("${name}").then(w.hang)`, { timeoutMs: '30' }),
@@ -90,7 +100,7 @@ return [main, ...Object.values(children)];\n}`;
         ),
       child: () => {
         const whole = block(effect());
-        this.#children.push(`children.${name} = w.defineSaga("${name}", (s) => ${whole});`);
+        this.#children.push(`children.${name} = w.defineSaga("${name}", (s, _, state = []) => ${whole});`);
         const compensate = `() => w.undoAll(${JSON.stringify(namesIn({ is, name, body }))})`;
         return this.#call('child', `"${name}", children.${name}`, {
           input: 'null',
@@ -204,6 +214,20 @@ return [main, ...Object.values(children)];\n}`;
   #park(name: string): string {
     const both = [this.#send(name, '0'), this.#wait(`never ${name}`)];
     return this.#pick(this.#wait(`send ${name}`), this.#sequence(both), `Promise.all([${both.join()}])`);
+  }
+
+  /** Has a request sent, and takes it. The answer depends on the order of outcomes, so it differs if it was given before that was stored. */
+  #request(name: string, how?: 'reply' | 'refuse'): string {
+    const ask = this.#step(`"ask ${name}"`, { run: `() => w.audience.ask(s.id, "${name}")` });
+    const taken = this.#sequence([
+      ask,
+      this.#call('receive', `"${name}"`, this.#random() < 0.5 ? { timeoutMs: DAY } : {}),
+    ]);
+    if (how === undefined) return taken;
+    const note = this.#step(`"note ${name}"`, {
+      run: `() => w.audience.gave("${name}", "${how} " + answer)`,
+    });
+    return `${taken}.then((request) => { const answer = request.payload + " " + s.uuid() + s.now(); request.${how}(answer); return ${note}; })`;
   }
 
   #send(name: string, payloads: string): string {

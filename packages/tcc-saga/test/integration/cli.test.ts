@@ -46,11 +46,15 @@ it.each(['postgres', 'mysql'] as const)(
         id,
         input: { price, serial: 1n } as { price: number },
         dedupeKey: `key ${id}`,
+        labels: { customer: `${id}, Inc.`, region: 'eu' },
       });
       await expect.poll(async () => (await coordinator.status(id))?.steps['approval']?.untilMs).toBeDefined();
     }
     expect(await listed()).toEqual(['cheap', 'dear', 'fair']);
     expect(await listed('--key', 'key dear')).toEqual(['dear']);
+    expect(await listed('--labels', 'customer=dear, Inc.,region=eu')).toEqual(['dear']);
+    await expect(listed('--labels', 'customer')).rejects.toThrow('customer=42');
+    expect(await run('show', '--id', 'dear')).toContain('labels: customer=dear, Inc., region=eu');
     expect(await listed('--text', '"price":70')).toEqual(['fair']);
     expect(await listed('--older-than-s', '3600')).toEqual([]);
 

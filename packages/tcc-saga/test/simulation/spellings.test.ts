@@ -1,21 +1,22 @@
 import { seededRandom } from '@quorate/runtime';
-import type { SagaContext, WaitForOptions } from '@quorate/tcc-saga';
+import type { StatefulContext, WaitForOptions } from '@quorate/tcc-saga';
 import { expect, it } from 'vitest';
-import { drawPlot } from '../fuzz/plots.js';
+import { drawPlot, withTalk } from '../fuzz/plots.js';
 import { misspellingOf } from '../fuzz/spelling-trial.js';
 import { Spelling } from '../fuzz/spellings.js';
 
 type OptionsOf<
-  Method extends 'step' | 'transaction' | 'child' | 'map' | 'continueAs',
+  Method extends 'step' | 'transaction' | 'child' | 'map' | 'continueAs' | 'receive',
   At extends number,
-> = `${Method}.${keyof NonNullable<Parameters<SagaContext[Method]>[At]> & string}`;
+> = `${Method}.${keyof NonNullable<Parameters<StatefulContext[Method]>[At]> & string}`;
 
 /** A new member or option of `s` does not compile until it is listed here. */
 const ALPHABET: Record<
-  | keyof SagaContext
+  | keyof StatefulContext
   | OptionsOf<'step', 1>
   | OptionsOf<'transaction', 1>
   | OptionsOf<'child', 2>
+  | OptionsOf<'receive', 1>
   | OptionsOf<'map', 2>
   | OptionsOf<'continueAs', 1>
   | `waitFor.${keyof WaitForOptions<unknown>}`,
@@ -29,13 +30,16 @@ const ALPHABET: Record<
   ...{ child: true, 'child.input': true, 'child.compensate': true },
   ...{ 'child.timeoutMs': true, 'child.retry': true },
   ...{ waitFor: true, 'waitFor.timeoutMs': true, 'waitFor.parse': true },
+  ...{ setState: true, receive: true, 'receive.timeoutMs': true },
   ...{ map: true, 'map.limit': true, 'map.cancelSiblings': true },
   ...{ continueAs: true, 'continueAs.version': true },
 };
 
 it('draws every member and option of s', () => {
   const random = seededRandom(1);
-  const uses = Array.from({ length: 100 }, () => [...new Spelling(drawPlot(random), random).uses]);
+  const uses = Array.from({ length: 100 }, () => [
+    ...new Spelling(withTalk(drawPlot(random), random), random).uses,
+  ]);
   expect(new Set(uses.flat())).toEqual(new Set(Object.keys(ALPHABET)));
 });
 

@@ -1,0 +1,30 @@
+// Serves the page of a trip until Ctrl+C. Each step takes a second, so that you can follow it.
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import { sleep, systemRuntime } from '@quorate/runtime';
+import { migrate } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { barrierSchema, createCoordinator, tccSagaSchema } from '@quorate/tcc-saga';
+import { startPostgres } from '@quorate/testing';
+import { Pool } from 'pg';
+import { TABLES, tripSaga } from './trip.js';
+import { tripServer } from './web.js';
+
+const postgres = await startPostgres();
+const pool = new Pool({ connectionString: postgres.url }).on('error', () => undefined);
+const db = pgDatabase(pool);
+for (const schema of [tccSagaSchema, barrierSchema]) await migrate(db, schema);
+await pool.query(TABLES);
+
+const trip = tripSaga(db, () => sleep(systemRuntime, 1_000));
+const coordinator = createCoordinator({ db, definitions: [trip] });
+await coordinator.start();
+const server = tripServer(coordinator, trip).listen(0, '127.0.0.1');
+await once(server, 'listening');
+console.log(`Open http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+
+await once(process, 'SIGINT');
+server.close().closeAllConnections();
+await coordinator.close();
+await pool.end();
+await postgres.stop();

@@ -1,0 +1,29 @@
+// The labels and the progress of sagas. The panel also works without them: on older tables, and on a wrapper of a coordinator.
+import { errorCode } from '@quorate/runtime';
+import { type Coordinator, type Instance, type ListFilter, sagaClient } from '@quorate/tcc-saga';
+
+type Lister = Pick<Coordinator, 'list'>;
+
+/** The instances with the label `name=value`; none if the text cannot be a label. */
+export async function labelled(coordinator: Lister, text: string, filter: ListFilter): Promise<Instance[]> {
+  const [, name, value = ''] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+  if (name === undefined) return [];
+  const found = await ifSupported(() => coordinator.list({ ...filter, labels: { [name]: value } }));
+  return found?.filter(({ labels }) => labels?.[name] === value) ?? [];
+}
+
+/** The progress of the steps that an instance has in flight. */
+export async function progressOf(coordinator: Lister, { id, owner }: Instance): Promise<object | undefined> {
+  return owner === undefined
+    ? undefined
+    : (await ifSupported(() => sagaClient(coordinator).read(id)))?.progress;
+}
+
+async function ifSupported<T>(read: () => Promise<T>): Promise<T | undefined> {
+  try {
+    return await read();
+  } catch (error) {
+    if (errorCode(error) === 'INVALID_OPTION' || errorCode(error) === 'SCHEMA_MISSING') return undefined;
+    throw error;
+  }
+}

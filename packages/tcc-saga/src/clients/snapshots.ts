@@ -1,0 +1,74 @@
+/** Reads and watches the sagas of one definition. */
+import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { derivedId } from '../coordinator/first-row.js';
+import { OBSERVERS, type Observers } from '../coordinator/observers.js';
+import { SagaConflictError, SagaNotFoundError } from '../errors.js';
+import type { StoredInstance } from '../stores/store.js';
+import { codec, outputOf, type StoredOutput } from '../values.js';
+import type { SagaSnapshot, WatchOptions } from './contract.js';
+
+type Snapshot<Fields> = Fields & Pick<SagaSnapshot, 'id' | 'ended' | 'cursor'>;
+
+/** The observers of a coordinator. */
+export function observersOf(coordinator: unknown): Observers {
+  const observers = (coordinator as { [OBSERVERS]?: Observers } | null | undefined)?.[OBSERVERS];
+  if (observers !== undefined) return observers;
+  throw new InvalidOptionError(
+    'coordinator',
+    coordinator,
+    'the result of createCoordinator(), or q.coordinator',
+  );
+}
+
+/** Refuses a saga of another definition. */
+export function checkDefinition(id: string, wanted: string | undefined, found: StoredInstance): void {
+  if (wanted !== undefined && found.definition !== wanted)
+    throw new SagaConflictError(id, wanted, found.definition);
+}
+
+/** Whether a coordinator has its lease. */
+export function isHeld({ owner, nextRunMs, nowMs = 0 }: StoredInstance): boolean {
+  return owner !== undefined && nextRunMs > nowMs;
+}
+
+/** `read` and `watch` of a client. `describe` chooses the fields of its snapshots. */
+export function snapshots<Fields extends object>(
+  observers: Observers,
+  definition: string | undefined,
+  describe: (found: StoredInstance, progress: SagaSnapshot['progress']) => Fields | Promise<Fields>,
+): {
+  read: (id: string) => Promise<Snapshot<Fields> | undefined>;
+  watch: (id: string, options?: WatchOptions) => AsyncGenerator<Snapshot<Fields>, void>;
+} {
+  async function read(id: string): Promise<Snapshot<Fields> | undefined> {
+    const found = await observers.latestRun(identifierOption('id', id));
+    if (found === undefined) return undefined;
+    checkDefinition(id, definition, found);
+    const stored = isHeld(found) ? await observers.progress(found.id) : undefined;
+    const steps = JSON.parse(stored ?? '[]') as [string, StoredOutput][];
+    const progress = Object.fromEntries(steps.map(([name, value]) => [name, outputOf(value)]));
+    const content = { id, ...(await describe(found, progress)), ended: found.endedMs !== undefined };
+    // A digest and no counter, so that it stays right when the database has lost commits.
+    return { ...content, cursor: derivedId(JSON.stringify(codec.encode('a snapshot', content))) };
+  }
+
+  async function* watch(id: string, options: WatchOptions = {}): AsyncGenerator<Snapshot<Fields>, void> {
+    const { after, signal } = optionNames('options', options, { after: true, signal: true });
+    let known = after;
+    const readNews = async (): Promise<Snapshot<Fields> | undefined> => {
+      const now = await read(id);
+      if (now === undefined) throw new SagaNotFoundError(id);
+      return now.ended || now.cursor !== known ? now : undefined;
+    };
+    signal?.throwIfAborted();
+    for (let news = await readNews(); ; news = await observers.until(id, readNews, signal)) {
+      if (news === undefined) continue;
+      const { cursor, ended } = news;
+      if (cursor !== known) yield news;
+      if (ended) return;
+      known = cursor;
+    }
+  }
+
+  return { read, watch };
+}

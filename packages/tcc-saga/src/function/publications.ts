@@ -1,0 +1,55 @@
+/**
+ * The state and the replies of one execution of a function. They follow from the outcomes that it has got, so a replay makes them
+ * again. Nobody sees them before the write that also holds those outcomes.
+ */
+import { InvalidOptionError } from '@quorate/runtime';
+import type { StepRecord } from '../core/saga.js';
+import { type StoredOutput, storedOutput } from '../values.js';
+import type { ReceivedRequest } from './contract.js';
+
+const MAX_BYTES = 65_536;
+const MAX_REASON_CHARACTERS = 2_000;
+
+type Reply = NonNullable<StepRecord['reply']>;
+
+/** Makes a call of the function, unless it comes between two turns. An error of the call is a mistake of the code. */
+type Guard = (what: string, call: () => void) => void;
+
+/** See the top of this file. */
+export class Publications {
+  state: StoredOutput | undefined;
+  /** By the name of the wait that took the request. */
+  readonly replies: Map<string, Reply> = new Map<string, Reply>();
+  readonly #guard: Guard;
+
+  constructor(guard: Guard) {
+    this.#guard = guard;
+  }
+
+  setState(value: unknown): void {
+    this.#guard('s.setState()', () => {
+      this.state = storedOutput('the state of a saga', value, MAX_BYTES);
+    });
+  }
+
+  /** The request that this wait has taken. */
+  received(wait: string, payload: unknown): ReceivedRequest {
+    const what = `the reply to ${wait}`;
+    const answer = (replyOf: () => Reply): void => {
+      this.#guard(what, () => {
+        if (!this.replies.has(wait)) this.replies.set(wait, replyOf());
+      });
+    };
+    return {
+      payload,
+      reply: (value) => answer(() => storedOutput(what, value, MAX_BYTES)),
+      refuse: (reason) => answer(() => ({ refusal: reasonOption(reason) })),
+    };
+  }
+}
+
+/** A reason often quotes the caller's payload, so a long one is cut and is no mistake. */
+function reasonOption(reason: unknown): string {
+  if (typeof reason !== 'string') throw new InvalidOptionError('reason', reason, 'a string');
+  return reason.slice(0, MAX_REASON_CHARACTERS);
+}
