@@ -112,8 +112,10 @@ function stretchOf(rows: readonly PlainColumns[], depth: number): Stretch {
 
 /** The message of a row, unless it has to wait. */
 export function plainMessage(row: PlainColumns): MessageColumns[] {
-  const { key_hash, created_at, id, topic, key, payload, ...same } = row;
+  // Each by its name: a spread would miss the columns that the client has renamed.
+  const { partition, priority, seq, key_hash, id, topic, key, payload, headers, attempts, created_at } = row;
   if (payload === null) return [];
   const texts = { id: textOf(id), topic: textOf(topic), key: textOf(key) };
-  return [{ ...same, ...texts, payload, keyHash: key_hash, createdAt: created_at }];
+  const same = { partition, priority, seq, payload, headers, attempts };
+  return [{ ...same, ...texts, keyHash: key_hash, createdAt: created_at }];
 }
