@@ -68,12 +68,9 @@ export async function once<T>(
   const { running, stopped } = jobsOf(locks);
   if (stopped !== undefined) return undefined;
   let isChosen = false as boolean;
-  const tick = locks.using(name, { ...options, atLeastMs, waitMs: 0 }, async (signal, lease) => {
+  const tick = locks.using(name, { ...options, atLeastMs, waitMs: 0 }, (signal, lease) => {
     isChosen = true;
-    const result = await work(signal, lease);
-    // `stopJobs` has reported this job as cut off.
-    if (jobsOf(locks).stopped !== undefined) signal.throwIfAborted();
-    return result;
+    return work(signal, lease);
   });
   running.set(tick, name);
   try {

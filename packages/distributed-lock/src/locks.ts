@@ -82,8 +82,8 @@ export interface Locks extends AsyncDisposable {
   /**
    * Runs `work` under the lock, then releases it. An error of `work` is rethrown unchanged, even if the lock was lost;
    * the loss then shows in `lease.signal` and on the channel `quorate:distributed-lock:lost`. If `work` succeeded but
-   * the lock was lost before its release, this rejects with `LockLostError`, or with `LockClosedError` if it outlasted
-   * the drain of `close`: the work may not have been protected. If only the release failed, the work was protected,
+   * the lock was lost before its release, this rejects with `LockLostError`, or with `LockClosedError` if the locks
+   * were closed meanwhile: the work may not have been protected. If only the release failed, the work was protected,
    * and its result is returned.
    */
   using<T>(key: string, work: Work<Lease, T>): Promise<T>;

@@ -16,11 +16,18 @@ export async function runUnder<L extends Lease, T>(lease: L, work: Work<L, T>): 
     await lease[Symbol.asyncDispose]();
     throw error;
   }
-  // `close()` aborts the signal at once, but keeps the lock during its drain.
-  const wasCutOff = lease.signal.aborted && !lease.held;
-  // After a failed release the lock ends with its lease. Disposing it reports the failure.
-  const released = await lease.release().catch(() => lease[Symbol.asyncDispose]());
-  const reason: unknown = lease.signal.reason;
-  if (released === 'lost' || wasCutOff) throw isError(reason) ? reason : new LockLostError(lease.key, 'gone');
+  let released: string;
+  try {
+    released = await lease.release();
+  } catch {
+    // The lock was held to the end of the work, and ends with its lease. Disposing it reports the failure.
+    await lease[Symbol.asyncDispose]();
+    return result;
+  }
+  // `close()` has asked the work to stop, so its result may be that of half the work.
+  const { signal } = lease;
+  const reason: unknown = signal.reason;
+  if (released === 'lost' || signal.aborted)
+    throw isError(reason) ? reason : new LockLostError(lease.key, 'gone');
   return result;
 }

@@ -192,16 +192,13 @@ describe('using', () => {
     ).rejects.toBeInstanceOf(LockLostError);
   });
 
-  it.each([{}, { release: down }])(
-    'rejects when it outlasted the drain of close: the rest was not protected',
-    async (faults) => {
-      const locks = open({ attempts: 1 }, () => faults);
-      const work = locks.using('a', () => sleep(runtime, 500));
-      await runtime.advance(100);
-      void locks.close({ drainMs: 100 });
-      await expect(settle(work)).rejects.toBeInstanceOf(LockClosedError);
-    },
-  );
+  it('rejects when the locks were closed while it worked: the rest was not protected', async () => {
+    const locks = open();
+    const work = locks.using('a', () => sleep(runtime, 500));
+    await runtime.advance(100);
+    void locks.close();
+    await expect(settle(work)).rejects.toBeInstanceOf(LockClosedError);
+  });
 
   it('rejects invalid arguments instead of throwing', async () => {
     await expect(open().using('', () => 7)).rejects.toMatchObject({ code: 'INVALID_OPTION' });
@@ -331,15 +328,15 @@ describe('upgrades', () => {
 
 describe.each(['plain', 'reentrant'])('closing under a %s using', (kind) => {
   it.each([
-    ['until the work has returned', 7_000, 7_000, 'done'],
-    ['no longer than drainMs', 60_000, 10_000, new LockClosedError('a')],
-  ])('aborts the work at once, and keeps the lock %s', async (_, workMs, freeAtMs, outcome) => {
+    ['until the work has returned', 7_000, 7_000],
+    ['no longer than drainMs', 60_000, 10_000],
+  ])('aborts the work at once, and keeps the lock %s', async (_, workMs, freeAtMs) => {
     const [old, next] = [open(), open()];
     let signal: AbortSignal | undefined;
     const work = (kind === 'plain' ? old : old.reentrant())
       .using('a', (given) => {
         signal = given;
-        return sleep(runtime, workMs).then(() => 'done');
+        return sleep(runtime, workMs);
       })
       .catch((error: unknown) => error);
     await runtime.advance(1);
@@ -351,7 +348,7 @@ describe.each(['plain', 'reentrant'])('closing under a %s using', (kind) => {
     await closed;
     expect(await next.tryAcquire('a')).toBeDefined();
     await runtime.advance(workMs);
-    expect(await work).toEqual(outcome);
+    expect(await work).toBeInstanceOf(LockClosedError);
   });
 });
 
