@@ -156,6 +156,8 @@ async function findTime(search: Search, toMs: number): Promise<Place | undefined
     if (!hasOneOrder && best !== undefined && best.series !== series) break;
     if (best !== undefined && comparePositions(end, best.end) > 0) best = undefined;
     if (!isExact) continue;
+    // The first epoch of a restored group is the time of its restore. It does not know what the old group wrote until then.
+    if (hasOneOrder && next !== undefined && next.epoch > Math.max(end.epoch, toMs)) continue;
     if (!hasOneOrder && (await unlessCorrupt(hasLagged(storage, saved, end.seq, toMs))) === true) continue;
     const isProven =
       (next !== undefined && next.seq <= (point.commit ?? Infinity)) ||

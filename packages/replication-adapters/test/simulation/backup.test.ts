@@ -19,3 +19,10 @@ it.each([
 ])('passes seed %i, in which %s', async (seed) => {
   await expect(backupTrial(seed, { plain: true })).resolves.toHaveProperty('restore to latest');
 });
+
+it.each([[7750014, 'a restored group answered for a time before its restore']])(
+  'passes seed %i with disasters, in which %s',
+  async (seed) => {
+    await expect(backupTrial(seed)).resolves.toHaveProperty('restore to latest');
+  },
+);
