@@ -45,7 +45,8 @@ export class Gateway implements Disposable {
       return void reply.writeHead(503, { 'retry-after': '1' }).end();
     if (trouble === 'reset the connections of') return void reply.destroy();
     const onward = request({ socketPath, method: 'POST', headers: call.headers, agent: false }, (answer) => {
-      if (trouble === 'lose the answers of') answer.resume().on('close', () => reply.destroy());
+      if (trouble === 'lose the answers of' || reply.destroyed)
+        answer.resume().on('close', () => reply.destroy());
       else pipeline(answer, reply.writeHead(answer.statusCode ?? 502), () => undefined);
     });
     onward.on('error', () => (reply.headersSent ? reply.destroy() : reply.writeHead(502).end()));
