@@ -17,6 +17,8 @@ import { describeValue } from '@quorate/runtime/internal';
  * - `BROKER_CLOSED`: `close()` was called.
  * - `MESSAGES_LOST`: the server has dropped messages that a group had not finished. Publish them again, and let the server
  *   keep messages longer.
+ * - `PARTITIONS_ADDED`: keys of a Kafka topic have moved, which may break their order once. Work goes on. Before you add
+ *   partitions, pause the senders until no group lags.
  * - `BROKER_UNSAFE`: the server is set up so that it can lose confirmed messages. Work goes on; change the setting that the
  *   message names.
  */

@@ -19,12 +19,14 @@ interface Gap extends KafkaOffset {
 /** What KafkaJS commits in place of an offset that is out of range. */
 const RESET = -2n;
 
-/** Reports the records that retention or the deletion of a topic has taken from a group. */
+/** Reports the records that retention or the deletion of a topic has taken from a group, and partitions that were added. */
 export class RetentionWatch {
   /** The offset below which losses were reported, by topic and partition. */
   readonly #reported = new Map<string, bigint>();
   /** The last offset that the group is known to have had, by topic and partition. The server deletes it with the topic. */
   readonly #committed = new Map<string, bigint>();
+  /** The most partitions that each topic has had. */
+  readonly #widths = new Map<string, number>();
 
   constructor(
     readonly client: KafkaClient,
@@ -40,6 +42,7 @@ export class RetentionWatch {
   ): Promise<void> {
     const read = async (topic: string): Promise<KafkaOffset[]> => {
       const positions = (await this.client.positions?.(this.request.group, topic)) ?? [];
+      this.#checkWidth(topic, positions.length);
       for (const one of positions) if (one.committed >= 0n) this.#report(one, one.committed, one.oldest);
       return positions.map((one) => ({ ...one, offset: one.committed }));
     };
@@ -109,6 +112,20 @@ export class RetentionWatch {
         return [];
       });
     return (await Promise.all([...new Set(topics)].map(read))).flat();
+  }
+
+  #checkWidth(topic: string, width: number): void {
+    const known = this.#widths.get(topic) ?? 0;
+    if (width <= known) return;
+    this.#widths.set(topic, width);
+    if (known === 0) return;
+    this.request.failed(
+      new BrokerError(
+        'PARTITIONS_ADDED',
+        `${JSON.stringify(topic)} has grown from ${known} to ${width} partitions, so new messages of a key may pass those that ` +
+          `group ${JSON.stringify(this.request.group)} has not finished. Before you add partitions, pause the senders until no group lags`,
+      ),
+    );
   }
 
   #report({ topic, partition }: KafkaPartition, from: bigint, to: bigint): void {

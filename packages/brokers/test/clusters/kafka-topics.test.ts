@@ -104,7 +104,10 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
   });
 
   it('reads a partition that was added', async (context) => {
-    const { topic, admin, subscribe, send, untilCommitted, payloads, expect } = await scene(variant, context);
+    const { topic, admin, subscribe, send, untilCommitted, payloads, errors, expect } = await scene(
+      variant,
+      context,
+    );
     await subscribe();
     await send([0]);
     await untilCommitted(1);
@@ -115,6 +118,7 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
     };
     await expect.poll(sendToNew, { interval: 500 }).toHaveLength(1);
     await expect.poll(payloads).toEqual([0, 1]);
+    await expect.poll(() => errors.join()).toContain('has grown from 1 to 2 partitions');
   });
 
   it('reports what retention took', async (context) => {
