@@ -11,6 +11,7 @@ import { systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import Database from 'better-sqlite3';
+import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { fromEnvelope } from '../src/driver/envelope.js';
 import { readRecord, UNUSABLE_HEADER } from '../src/link/formats.js';
@@ -77,6 +78,34 @@ it('leaves a payload that is too large for the tables among the dead letters of 
   await using relay = link.createRelay();
   await relay.drain();
   expect([got, (await broker.group('stock').listDead()).map(({ id }) => id)]).toEqual([[1], ['large']]);
+});
+
+it('sends a backlog in few requests, while local handlers keep to the concurrency', async () => {
+  await using broker = memoryBroker();
+  await broker.declare(['placed'], 'others');
+  const sizes: number[] = [];
+  const counting = { ...broker };
+  counting.publish = (messages, signal) => {
+    sizes.push(messages.length);
+    return broker.publish(messages, signal);
+  };
+  const { db, link } = await open(counting, { publishes: ['placed'] });
+  const outbox = link.createOutbox();
+  await db.transaction(async (tx) => {
+    for (let payload = 0; payload < 640; payload++) await outbox.publish(tx, { topic: 'placed', payload });
+    for (let payload = 0; payload < 40; payload++) await outbox.publish(tx, { topic: 'mail', payload });
+  });
+  let [running, most] = [0, 0];
+  const mail = async () => {
+    most = Math.max(most, ++running);
+    await setImmediate();
+    running--;
+  };
+  await using relay = link.createRelay({ publish: { mail } });
+  await relay.drain();
+  expect(sizes.reduce((sum, size) => sum + size)).toBe(640);
+  expect(sizes.length).toBeLessThan(20);
+  expect(most).toBeLessThanOrEqual(16);
 });
 
 it('reports a running replica whose local handler it bypasses', async () => {

@@ -55,6 +55,7 @@ export { type MessageTable, messageTable } from './publish/message-table.js';
 export { ROUTE_HEADER } from './messages/route.js';
 export { ROUTE_ROW, type RoutingOptions } from './publish/outbox.js';
 export { checkedHandlers, handlerEntries } from './relay/options/checked-handlers.js';
+export { CALL_WEIGHT } from './relay/options/topic-options.js';
 export { ON_PEERS } from './relay/options/peer-check.js';
 export { hasStores } from './store-contracts/event-stores.js';
 export { orderKey } from './core/delivery.js';

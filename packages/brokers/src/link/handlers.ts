@@ -6,7 +6,7 @@ import {
   type TopicOptions,
   withPayloadSchema,
 } from '@quorate/outbox';
-import { type LiveRelay, type MessageTable, ON_PEERS } from '@quorate/outbox/internal';
+import { CALL_WEIGHT, type LiveRelay, type MessageTable, ON_PEERS } from '@quorate/outbox/internal';
 import { InvalidOptionError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
@@ -29,6 +29,8 @@ export interface LinkStore {
 
 /** An outage of the broker is no fault of an event, so it makes no dead letters. */
 const SEND_RETRIES = { maxAttempts: Infinity, backoff: { minMs: 100, maxMs: 10_000 } };
+/** Events that are sent together share a request, so sixteen of them take one slot of the relay. */
+const SEND_WEIGHT = { [CALL_WEIGHT]: 1 / 16 };
 /** The wait of a received event in a replica that does not subscribe to it, as during a deployment. */
 const NO_SUBSCRIBER_MS = 5_000;
 
@@ -68,6 +70,7 @@ export function linkedHandlers(
     handlers.set(topic, { ...local.get(topic), handle });
     handlers.set(outgoingTopic(topic), {
       ...SEND_RETRIES,
+      ...SEND_WEIGHT,
       handle(stored, signal) {
         const message = { ...stored, topic };
         return send(format === 'json' ? message : asCloudEvent(message, service), signal);

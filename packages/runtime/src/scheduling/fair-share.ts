@@ -79,16 +79,16 @@ export class FairShare<Group = string> {
     return best;
   }
 
-  /** Begins a call of `group`. */
-  take(group: Group): Slot {
+  /** Begins a call of `group`. A light call counts as the part `weight` of one: a power of two, so that sums are exact. */
+  take(group: Group, weight = 1): Slot {
     const counts = this.#groups.get(group) ?? { running: 0, slow: 0 };
     this.#groups.set(group, counts);
-    counts.running++;
-    this.#taken++;
+    counts.running += weight;
+    this.#taken += weight;
     const timer = this.#deadlines.setTimer(this.#slowAfterMs, () => {
       slot.slow = true;
       counts.slow++;
-      this.#taken--;
+      this.#taken -= weight;
       this.#onFree();
     });
     const slot: { slow: boolean; leave(): void } = {
@@ -96,8 +96,9 @@ export class FairShare<Group = string> {
       leave: () => {
         timer.cancel();
         if (slot.slow) counts.slow--;
-        else this.#taken--;
-        if (--counts.running === 0) this.#groups.delete(group);
+        else this.#taken -= weight;
+        counts.running -= weight;
+        if (counts.running === 0) this.#groups.delete(group);
         this.#onFree();
       },
     };

@@ -306,7 +306,8 @@ export class Courier<T extends object> {
       const messages = lane === undefined ? undefined : this.#waiting.take(lane, this.#mayRetry(lane));
       if (lane === undefined || messages === undefined) return;
       this.#quarantine.enter();
-      void this.#carry(messages, this.#slots.take(lane)).then(() => {
+      const slot = this.#slots.take(lane, this.#settings.handlers?.get(lane)?.weight);
+      void this.#carry(messages, slot).then(() => {
         this.#quarantine.leave();
       });
     }

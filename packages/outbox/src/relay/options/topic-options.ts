@@ -80,7 +80,11 @@ export interface TopicSettings {
   readonly limits: readonly Limit<TopicMessage<string, unknown>>[];
   readonly policy: RetryPolicy;
   readonly timeoutMs: number | undefined;
+  readonly weight?: number | undefined;
 }
+
+/** The member of a topic's options that says which part of a slot one call takes, for calls that share their requests. */
+export const CALL_WEIGHT = Symbol.for('@quorate/outbox#callWeight');
 
 const WEEK_MS = 7 * 86_400_000;
 
@@ -172,5 +176,6 @@ function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runti
       timeoutMs === undefined
         ? timeoutMs
         : numberOption(`${at}.timeoutMs`, timeoutMs, { min: 1, max: WEEK_MS }),
+    weight: (given as { readonly [CALL_WEIGHT]?: number })[CALL_WEIGHT],
   };
 }
