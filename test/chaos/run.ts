@@ -78,8 +78,9 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     failures.push(describeError(error));
   }
 
+  // After a failure the replicas still take orders, which the audit must not expect in what it has read before.
   const audited = await venue
-    .audit(fleet.facts)
+    .audit([...fleet.facts])
     .catch((error: unknown) => [`no audit: ${describeError(error)}`]);
   const findings = [...fleet.deaths, ...failures, ...audited];
   if (findings.length > 0) await onFailure?.(venue.url(), findings);
