@@ -7,15 +7,17 @@ import {
   type KafkaClient,
   type KafkaJoin,
   type KafkaPartition,
+  type KafkaPosition,
   partitionName,
 } from './client.js';
 import {
+  type Admin,
   type Consumer,
   groupSettings,
   type KafkaFactory,
   memberOf,
-  positionReader,
   type Producer,
+  readPositions,
   sender,
   sessionSettings,
 } from './kafkajs.js';
@@ -44,6 +46,7 @@ interface NativeClient extends EventEmitter {
 
 interface ConfluentConsumer extends Consumer {
   _getInternalClient?(): NativeClient;
+  dependentAdmin(): Admin;
   committed(
     partitions: readonly KafkaPartition[],
     timeoutMs: number,
@@ -86,7 +89,7 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
           { cause },
         );
       }),
-    positions: positionReader(kafka, { kafkaJS: CONNECT_ONCE }),
+    positions: (group, topic) => positionsOf(kafka, group, topic),
     member(request) {
       const held = new Map<string, KafkaPartition>();
       const consumer = kafka.consumer({
@@ -138,6 +141,21 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
       };
     },
   };
+}
+
+/**
+ * Asks through a consumer that never joins. When the coordinator has moved, librdkafka tells the client's group, and an admin
+ * without one ends the process with a segmentation fault.
+ */
+async function positionsOf(kafka: KafkaFactory, groupId: string, topic: string): Promise<KafkaPosition[]> {
+  const settings = { kafkaJS: { ...CONNECT_ONCE, groupId, autoCommit: false } };
+  const consumer = kafka.consumer(settings as never) as ConfluentConsumer;
+  try {
+    await consumer.connect();
+    return await readPositions(consumer.dependentAdmin(), groupId, topic);
+  } finally {
+    await consumer.disconnect();
+  }
 }
 
 /**

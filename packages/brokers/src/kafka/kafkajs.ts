@@ -36,7 +36,7 @@ export interface Consumer extends Connected {
   commitOffsets(offsets: readonly object[]): Promise<void>;
 }
 
-interface Admin extends Connected {
+export interface Admin extends Connected {
   fetchOffsets(
     request: object,
   ): Promise<{ topic: string; partitions: { partition: number; offset: string }[] }[]>;
@@ -63,7 +63,7 @@ const NO_RETRIES = { retry: { retries: 0 } };
 export function kafkajsClient(kafka: KafkaFactory): KafkaClient {
   return {
     ...checkedSender(kafka),
-    positions: positionReader(kafka, NO_RETRIES),
+    positions: positionReader(kafka),
     member(request) {
       const consumer = kafka.consumer({
         ...groupSettings(request),
@@ -164,27 +164,31 @@ export function sessionSettings({ sessionTimeoutMs, heartbeatMs }: KafkaJoin): o
 }
 
 /** Reads positions on a connection of their own, which is needed too seldom to be kept. */
-export function positionReader(kafka: KafkaFactory, settings: object): NonNullable<KafkaClient['positions']> {
-  return async (groupId, topic): Promise<KafkaPosition[]> => {
-    const admin = kafka.admin?.(settings as never) as Admin | undefined;
-    if (admin === undefined) return [];
-    try {
-      await admin.connect();
-      // Confluent's default is five seconds for three requests.
-      const timeout = 25_000;
-      const [ofGroup] = await admin.fetchOffsets({ groupId, topics: [topic], timeout });
-      const committed = new Map(ofGroup?.partitions.map(({ partition, offset }) => [partition, offset]));
-      return (await admin.fetchTopicOffsets(topic, { timeout })).map(({ partition, low, high }) => ({
-        topic,
-        partition,
-        committed: BigInt(committed.get(partition) ?? -1),
-        oldest: BigInt(low),
-        next: BigInt(high),
-      }));
-    } finally {
-      await admin.disconnect();
-    }
+function positionReader(kafka: KafkaFactory): NonNullable<KafkaClient['positions']> {
+  return async (groupId, topic) => {
+    const admin = kafka.admin?.(NO_RETRIES as never) as Admin | undefined;
+    return admin === undefined ? [] : readPositions(admin, groupId, topic);
   };
+}
+
+/** Connects an admin, reads the positions of a group, and disconnects it. */
+export async function readPositions(admin: Admin, groupId: string, topic: string): Promise<KafkaPosition[]> {
+  try {
+    await admin.connect();
+    // Confluent's default is five seconds for three requests.
+    const timeout = 25_000;
+    const [ofGroup] = await admin.fetchOffsets({ groupId, topics: [topic], timeout });
+    const committed = new Map(ofGroup?.partitions.map(({ partition, offset }) => [partition, offset]));
+    return (await admin.fetchTopicOffsets(topic, { timeout })).map(({ partition, low, high }) => ({
+      topic,
+      partition,
+      committed: BigInt(committed.get(partition) ?? -1),
+      oldest: BigInt(low),
+      next: BigInt(high),
+    }));
+  } finally {
+    await admin.disconnect();
+  }
 }
 
 /** A client that connects when it is first needed, and again after `drop`: KafkaJS keeps a connection whose requests time out. */
