@@ -19,6 +19,7 @@ import {
 } from '@quorate/outbox/internal';
 import { isIdentifier } from '@quorate/runtime/internal';
 import type { ReceivedMessage } from '../subscription/subscribe-options.js';
+import { UnusableMessageError } from '../errors.js';
 
 /** A message of any topic. */
 export type AnyMessage = TopicMessage<string, unknown>;
@@ -46,10 +47,16 @@ export function outgoingRow(message: AnyMessage): StoredRow {
 
 /** The row for an event from the broker. */
 export function receivedRow(message: ReceivedMessage): StoredRow {
-  return rowOf({
-    ...message,
-    headers: { ...message.headers, [ROUTE_HEADER]: `received ${message.createdAt}` },
-  });
+  const headers = { ...message.headers, [ROUTE_HEADER]: `received ${message.createdAt}` };
+  try {
+    return rowOf({ ...message, headers });
+  } catch (cause) {
+    throw new UnusableMessageError(
+      'MALFORMED_MESSAGE',
+      'a subscriber stores payloads as JSON; let the decoder return text in place of a bigint, and no cycles',
+      { cause },
+    );
+  }
 }
 
 function rowOf(message: ReceivedMessage): StoredRow {
