@@ -8,6 +8,7 @@ import {
   type KafkaJoin,
   type KafkaPartition,
   type KafkaPosition,
+  type KafkaRecord,
   partitionName,
 } from './client.js';
 import {
@@ -55,14 +56,16 @@ interface ConfluentConsumer extends Consumer {
 
 /** The code with which librdkafka announces an assignment. */
 const ASSIGN_PARTITIONS = -175;
-/** The code of a client that refuses all further calls. */
-const FATAL = -150;
+/** The codes of a client that refuses all further calls, and of the records that it drops then. */
+const FATAL: readonly unknown[] = [-150, -151, -152];
 /** The severity of syslog. */
 const WARNING = 4;
 /** The client tells why it cannot connect only after its last attempt. Our callers repeat by themselves. */
 const CONNECT_ONCE = { retry: { retries: 0 } };
 
-const isFatal = (error: unknown): boolean => (error as { code?: unknown }).code === FATAL;
+const isFatal = (error: unknown): boolean => FATAL.includes((error as { code?: unknown }).code);
+/** The client rewrites the headers of the records that it gets, so they could not be sent again. */
+const copiesOf = (records: readonly KafkaRecord[]): KafkaRecord[] => records.map((record) => ({ ...record }));
 
 /** Confluent's client as the client of `kafkaBroker`: `confluentClient(new KafkaJS.Kafka({ kafkaJS: { brokers } }))`. */
 export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions = {}): KafkaClient {
@@ -81,7 +84,7 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
     ...plain,
     hidesRefusedLogins: true,
     send: (topic, records) =>
-      plain.send(topic, records).catch((cause: unknown) => {
+      plain.send(topic, copiesOf(records)).catch((cause: unknown) => {
         if (!isFatal(cause)) throw cause;
         plain.reconnect?.();
         throw new Error(

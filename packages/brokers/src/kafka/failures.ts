@@ -33,3 +33,8 @@ export function isRefusal(error: unknown): boolean {
 export function isUnknownTopic(error: unknown): boolean {
   return /unknown topic|does not host this topic/i.test(reasonOf(error));
 }
+
+/** Whether a batch exceeds the `max.message.bytes` of its topic. */
+export function isTooLarge(error: unknown): boolean {
+  return /message size too large|larger than the max message size/i.test(reasonOf(error));
+}

@@ -25,7 +25,7 @@ import { settleWithin, withDeadline } from '@quorate/runtime/internal';
 import type { KafkaClient, KafkaPosition, KafkaRecord } from './client.js';
 import { codecsOption, type KafkaCodec } from './codecs.js';
 import { KafkaConsumer } from './consumer.js';
-import { clientFailure, isUnknownTopic } from './failures.js';
+import { clientFailure, isTooLarge, isUnknownTopic } from './failures.js';
 import { bytesOf, toKafka } from './records.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
@@ -137,6 +137,33 @@ export function kafkaBroker<T extends object = Topics>(
     async publish(records, signal) {
       const outcomes = records.map((): PublishOutcome => 'skipped');
       const topics = [...new Set(records.map(({ topic }) => topic))];
+      /** Halves a batch that is too large for its topic. Returns whether the next one may follow. */
+      const publishBatch = async (
+        topic: string,
+        entries: readonly (readonly [index: number, record: KafkaRecord])[],
+        refusedKeys: Set<string | undefined>,
+      ): Promise<boolean> => {
+        const batch = entries.filter(([index]) => !refusedKeys.has(records[index]?.key));
+        const [first] = batch;
+        if (first === undefined) return true;
+        const outcome = await send(
+          sendInTime,
+          topic,
+          batch.map(([, record]) => record),
+        );
+        if (typeof outcome !== 'object' || !isTooLarge(outcome.failed) || signal.aborted) {
+          for (const [index] of batch) outcomes[index] = outcome;
+          return outcome === 'published' && !signal.aborted;
+        }
+        if (batch.length > 1) {
+          const rest = batch.splice(batch.length >> 1);
+          return (await publishBatch(topic, batch, refusedKeys)) && publishBatch(topic, rest, refusedKeys);
+        }
+        // A client may join calls that overlap, and then the fault may be another's.
+        outcomes[first[0]] = underWay.size > 1 ? outcome : tooLarge(topic, first[1]);
+        refusedKeys.add(records[first[0]]?.key);
+        return true;
+      };
       const publishTopic = async (topic: string): Promise<void> => {
         const [converted, failedKeys] = [new Map<number, KafkaRecord>(), new Set<string>()];
         for (const [index, record] of records.entries()) {
@@ -151,11 +178,9 @@ export function kafkaBroker<T extends object = Topics>(
           }
         }
         // One call at a time: the clients do not keep the order of calls that overlap.
-        for (const batch of batchesOf(converted)) {
-          const outcome = await send(sendInTime, topic, [...batch.values()]);
-          for (const index of batch.keys()) outcomes[index] = outcome;
-          if (outcome !== 'published' || signal.aborted) return;
-        }
+        const refusedKeys = new Set<string | undefined>();
+        for (const batch of batchesOf(converted))
+          if (!(await publishBatch(topic, [...batch], refusedKeys))) return;
       };
       const call = Promise.all(topics.map(publishTopic));
       underWay.add(call);
@@ -225,6 +250,14 @@ async function send(
   } catch (cause) {
     return { failed: cause };
   }
+}
+
+function tooLarge(topic: string, record: KafkaRecord): PublishOutcome {
+  const failed = new InvalidMessageError(
+    'MESSAGE_TOO_LARGE',
+    `${JSON.stringify(topic)} does not take a message of ${bytesOf(record)} bytes; raise its max.message.bytes`,
+  );
+  return { failed, retryAfterMs: Infinity };
 }
 
 async function encoded(record: BrokerRecord, codec: KafkaCodec): Promise<KafkaRecord> {

@@ -5,6 +5,7 @@ import type { ReceivedMessage } from '@quorate/brokers';
 import { kafkaBroker, type KafkaBrokerOptions } from '@quorate/brokers/kafka';
 import { describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { compiled } from '@quorate/testing';
+import { inspect } from 'node:util';
 import { afterAll, describe, it, type TestContext, vi } from 'vitest';
 import { message, NEVER, newName } from '../integration/broker-messages.js';
 import { operatorOf, variantOf, VARIANTS } from '../integration/kafka-variants.js';
@@ -119,6 +120,21 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
     await expect.poll(sendToNew, { interval: 500 }).toHaveLength(1);
     await expect.poll(payloads).toEqual([0, 1]);
     await expect.poll(() => errors.join()).toContain('has grown from 1 to 2 partitions');
+  });
+
+  it('refuses only the message that is too large for its topic', async (context) => {
+    const settings = { 'max.message.bytes': '2000' };
+    const { topic, broker, expect } = await scene(variant, context, { settings });
+    const messages = [900, 900, 5_000, 900, 900, 900].map((length, seq) => {
+      const [id, payload] = [String(seq), 'x'.repeat(length)];
+      return { id, topic, key: id, payload, headers: {}, createdAt: 0, attempts: 0, partition: 0, seq };
+    });
+    const outcomes = await broker.publish(messages, context.signal);
+    expect(outcomes[2], inspect(outcomes[2])).toMatchObject({
+      failed: { code: 'MESSAGE_TOO_LARGE' },
+      retryAfterMs: Infinity,
+    });
+    expect(outcomes.filter((outcome) => outcome === 'published')).toHaveLength(5);
   });
 
   it('reports what retention took', async (context) => {
