@@ -147,3 +147,29 @@ it('commits nothing to a topic that was made again between two records, and join
   await expect.poll(() => joins).toHaveLength(2);
   expect([offset, errors[0]]).toEqual([-1n, expect.stringContaining('MESSAGES_LOST')]);
 });
+
+it('commits nothing while it is idle, because the topic could be replaced before the commit arrives', async () => {
+  const partition = { topic: 't', partition: 0 };
+  const commits: unknown[] = [];
+  let reads = 0;
+  const client: KafkaClient = {
+    send: () => Promise.resolve(),
+    close: () => Promise.resolve(),
+    member: (request) => ({
+      join() {
+        request.assigned([partition]);
+        return request.receive({ ...partition, offset: 0n, key: null, value: null, headers: [] });
+      },
+      commit: ([first]) => Promise.resolve(commits.push(first?.offset)),
+      committed() {
+        if (commits.includes(1n)) reads++;
+        return Promise.resolve([{ ...partition, offset: 1n }]);
+      },
+      leave: () => Promise.resolve(),
+    }),
+  };
+  await using broker = kafkaBroker(client, { sessionTimeoutMs: 2_000 });
+  await broker.subscribe(['t'], 'g', () => undefined);
+  await expect.poll(() => reads).toBeGreaterThan(1);
+  expect(commits.filter((offset) => offset === 1n)).toHaveLength(1);
+});

@@ -137,6 +137,9 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
         async committed(partitions) {
           const answer = consumer.committed(partitions, request.sessionTimeoutMs / 2);
           reading = answer;
+          // The client turns the error of a partition into an entry without a topic.
+          if ((await answer).some(({ topic }) => !topic))
+            throw new Error('a topic is gone, or this client may not read it any more');
           return (await answer).map((one) => ({ ...one, offset: BigInt(one.offset ?? -1) }));
         },
         // The native code reads and commits without a lock on the consumer, which leaving frees.

@@ -4,6 +4,7 @@
 // No client tells when the server has ended its session. A commit that succeeds shows that it had not, and extends it, so
 // commits also renew a lease on this member's own clock. Without a valid lease the member hands nothing to its handlers.
 // Before each commit it reads the group's offsets. They vanish with their topic, and must not be committed to a new one of that name.
+// The topic can still go between the two requests, so an idle member only reads.
 import type { ConsumeRequest, DriverConsumer } from '@quorate/brokers';
 import { abortable, deferred, type Health, onAbort, retry, type Runtime } from '@quorate/runtime';
 import {
@@ -41,6 +42,9 @@ interface Progress extends KafkaPartition {
 /** The share of the session that the lease lasts: the last heartbeat may be older than the last sign of life. */
 const LEASE_SHARE = 0.9;
 
+/** The partitions whose offsets renew the lease. A client that cannot read offsets has no other sign of life. */
+const renewalOf = (member: KafkaMember): 'busy' | 'all' => (member.committed === undefined ? 'all' : 'busy');
+
 /** A subscription's place in a consumer group, over rebalances and failures of the client. */
 export class KafkaConsumer implements DriverConsumer {
   readonly #partitions = new Map<string, Progress>();
@@ -54,7 +58,7 @@ export class KafkaConsumer implements DriverConsumer {
   #ended = new AbortController();
   #lease: Lease | undefined;
   /** The check of the offsets that is under way. */
-  #reading: Promise<boolean> | undefined;
+  #reading: Promise<void> | undefined;
   #running: Promise<void> | undefined;
 
   constructor(
@@ -188,22 +192,20 @@ export class KafkaConsumer implements DriverConsumer {
   }
 
   /**
-   * Ends the member if the group has lost its offsets, and resolves with whether the server has answered. For a member with
-   * nothing to commit, that answer is the sign of life.
+   * Ends the member if the group has lost its offsets. For a member with nothing to commit, the server's answer is the sign of
+   * life.
    */
-  async #checkOffsets(member: KafkaMember, ended: AbortController): Promise<boolean> {
+  async #checkOffsets(member: KafkaMember, ended: AbortController): Promise<void> {
     const sentAtMs = this.runtime.monotonic();
     const own = [...this.#partitions.values()].map(({ topic, partition }) => ({ topic, partition }));
     const asked = own.length > 0 ? own : this.request.topics.map((topic) => ({ topic, partition: 0 }));
     try {
       if (member.committed !== undefined && !(await this.#retention.keepsOffsets(member.committed(asked))))
         ended.abort(new Error('the group has lost its offsets'));
-      if (ended.signal.aborted || [...this.#partitions.values()].some(({ next }) => next !== undefined))
-        return true;
+      if (ended.signal.aborted || this.#due(renewalOf(member)).size > 0) return;
       // The answer does not show a membership, so it revives no lease: the first record then makes the member join again.
       if (this.#lease?.isHeld() === true) this.#lease.renewed(sentAtMs);
       this.#health.succeeded();
-      return true;
     } catch (error) {
       if (isRefusal(error)) ended.abort(error);
       else if (!ended.signal.aborted && this.#lease?.isHeld() === false) {
@@ -211,7 +213,6 @@ export class KafkaConsumer implements DriverConsumer {
         this.#health.failed(failure);
         this.request.failed(failure);
       }
-      return false;
     }
   }
 
@@ -287,21 +288,21 @@ export class KafkaConsumer implements DriverConsumer {
     return due;
   }
 
-  /** Whether the offsets could be checked in good time. A slow check must not cost a working member its lease. */
-  async #isChecked(member: KafkaMember, ended: AbortController): Promise<boolean> {
-    const reading: Promise<boolean> = (this.#reading ??= this.#checkOffsets(member, ended).finally(() => {
+  /** Waits a short time for a check of the offsets. A slow check must not cost a working member its lease. */
+  async #checkInTime(member: KafkaMember, ended: AbortController): Promise<void> {
+    const reading: Promise<void> = (this.#reading ??= this.#checkOffsets(member, ended).finally(() => {
       if (this.#reading === reading) this.#reading = undefined;
     }));
-    return (await settleWithin(this.runtime, this.sessionTimeoutMs / 4, reading)) && reading;
+    await settleWithin(this.runtime, this.sessionTimeoutMs / 4, reading);
   }
 
   /** Commits the offsets that have moved, or all of them. Never rejects. */
   readonly #commit = coalesce<'progress' | 'all', undefined>(async (wanted) => {
     const [member, ended, renews] = [this.#member, this.#ended, wanted.includes('all')];
     if (member === undefined || (!renews && this.#due('progress').size === 0)) return [];
-    const renewal = (await this.#isChecked(member, ended)) ? 'all' : 'busy';
+    await this.#checkInTime(member, ended);
     const [due, { signal }, sentAtMs] = [
-      this.#due(renews ? renewal : 'progress'),
+      this.#due(renews ? renewalOf(member) : 'progress'),
       ended,
       this.runtime.monotonic(),
     ];
