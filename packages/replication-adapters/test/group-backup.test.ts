@@ -178,3 +178,44 @@ it('compares the newest entry of a key that was forgotten and written again', as
   await settled(backup(group.at('a'), storage, { runtime }));
   await expect(backup(early, storage)).rejects.toMatchObject({ code: 'STORE_BEHIND' });
 });
+
+it.each([
+  { mode: 'quorum', id: 'a', isDated: true },
+  { mode: 'quorum', id: 'a', isDated: false },
+  { mode: 'causal', id: 'a', isDated: true },
+  { mode: 'causal', id: 'b', isDated: true },
+])('refuses a time before a store of a restored group began: %o', async ({ mode, id, isDated }) => {
+  const [group, storage, restored] = [await virtualGroup({ mode }), memoryStorage(), memoryStore()];
+  const { runtime, settled } = group;
+  await group.write('a', 'cart', 1);
+  await settled(backup(group.at('a'), storage, { runtime }));
+  await group.write('a', 'cart', 2);
+  await runtime.advance(100);
+  const to = new Date(runtime.now());
+  await runtime.advance(100);
+  await group.stop(...group.members);
+  // Release 4 wrote 0 as the time of a restore.
+  await restore(storage, restored, { runtime: isDated ? runtime : { ...runtime, now: () => 0 } });
+  for (const one of group.members) await group.start(one, one === 'a' ? restored : memoryStore());
+  await runtime.advance(5_000);
+  const { at, series } = await settled(backup(group.disk(id), storage, { runtime }));
+  await expect(restore(storage, memoryStore(), { to })).rejects.toMatchObject({ code: 'BACKUP_MISSING' });
+  expect(await restore(storage, memoryStore(), { to: at })).toMatchObject({ series });
+});
+
+it('restores a time before a restart at which the node took a new name', async () => {
+  const [group, storage] = [await virtualGroup({ mode: 'multi-primary' }), memoryStorage()];
+  const { runtime, settled } = group;
+  await group.write('a', 'cart', 1);
+  await runtime.advance(1_000);
+  const [to, name] = [new Date(runtime.now() - 100), await group.disk('a').get('')];
+  await group.stop('a', 'c');
+  await group.start('a');
+  await runtime.advance(5_000);
+  await group.write('a', 'later', 1);
+  expect(await group.disk('a').get('')).not.toEqual(name);
+  await settled(backup(group.disk('a'), storage, { runtime }));
+  const restored = memoryStore();
+  await restore(storage, restored, { to });
+  expect([(await restored.get('cart'))?.key, await restored.get('later')]).toEqual(['cart', undefined]);
+});

@@ -155,9 +155,7 @@ async function findTime(search: Search, toMs: number): Promise<Place | undefined
     const { end, next, isExact, hasOneOrder } = found;
     if (!hasOneOrder && best !== undefined && best.series !== series) break;
     if (best !== undefined && comparePositions(end, best.end) > 0) best = undefined;
-    if (!isExact) continue;
-    // The first epoch of a restored group is the time of its restore. It does not know what the old group wrote until then.
-    if (hasOneOrder && next !== undefined && next.epoch > Math.max(end.epoch, toMs)) continue;
+    if (!isExact || beginsAfter(saved, found, toMs)) continue;
     if (!hasOneOrder && (await unlessCorrupt(hasLagged(storage, saved, end.seq, toMs))) === true) continue;
     const isProven =
       (next !== undefined && next.seq <= (point.commit ?? Infinity)) ||
@@ -166,6 +164,14 @@ async function findTime(search: Search, toMs: number): Promise<Place | undefined
     if (isProven || (!hasOneOrder && next !== undefined)) break;
   }
   return best;
+}
+
+/** Whether a store was created or restored after a time. It does not know what the group wrote until then. */
+function beginsAfter({ point }: Saved, { end, next, hasOneOrder, isUndated }: Cut, toMs: number): boolean {
+  // The first epoch of a restored group is the time of its restore.
+  if (hasOneOrder) return next !== undefined && next.epoch > Math.max(end.epoch, toMs);
+  // Only the name that such a store takes has a time. In release 4 it had none.
+  return next?.key === '' || (isUndated && toMs < (point.beganMs ?? 0));
 }
 
 async function whole(storage: BackupStorage, saved: Saved): Promise<Place> {
@@ -181,6 +187,8 @@ interface Cut {
   readonly isExact: boolean;
   /** Whether all nodes of the group have the same log. */
   readonly hasOneOrder: boolean;
+  /** Whether there is data before the cut but no time, as in the entries of a merged backup. */
+  readonly isUndated: boolean;
 }
 
 async function cut(
@@ -190,7 +198,7 @@ async function cut(
 ): Promise<Cut> {
   let end = START;
   let next: Entry | undefined;
-  let [hasOneOrder, hasData] = [true, false];
+  let [hasOneOrder, hasData, hasTime] = [true, false, false];
   for await (const { entries } of chunksTo(storage, series, point)) {
     for (const entry of entries) {
       if (entry.key === '' && entry.value !== undefined) hasOneOrder = false;
@@ -198,12 +206,13 @@ async function cut(
       if (next !== undefined) continue;
       end = entry;
       hasData ||= entry.key !== '';
+      hasTime ||= entry.atMs > 0;
     }
   }
   const isWhole = end.seq >= point.exactFrom || end.seq === point.seq;
   // A disk that had no data yet may have been a new one in an old group.
   const isExact = isWhole && !continues(end) && (hasOneOrder || hasData || next === undefined);
-  return { end, next, isExact, hasOneOrder };
+  return { end, next, isExact, hasOneOrder, isUndated: hasData && !hasTime };
 }
 
 /** Whether a store without a primary got writes from before a time only after it, so that it did not have the group's state. */

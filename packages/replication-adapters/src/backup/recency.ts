@@ -31,7 +31,9 @@ export interface Comparison {
 export async function checkNotBehind(comparison: Comparison): Promise<void> {
   if (await unlessCorrupt(compare(comparison).then(() => true))) return;
   const latest = await latestWholeBackup(comparison.storage, comparison.all);
-  if (latest !== undefined) await unlessCorrupt(compare({ ...comparison, latest }));
+  // A restored group owes nothing to the backups of the group before it.
+  if (latest !== undefined && latest.point.origin === comparison.latest.point.origin)
+    await unlessCorrupt(compare({ ...comparison, latest }));
 }
 
 async function compare({ store, head, storage, all, latest, isContinued }: Comparison): Promise<void> {

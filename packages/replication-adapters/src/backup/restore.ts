@@ -262,7 +262,8 @@ async function copy(
     onProgress?.({ seq: missing.at(-1)?.seq ?? after, last: seq });
   }
   // A node that numbers its own writes must go on under a new name: it has forgotten those after the backup.
-  const mark = { epoch: last?.epoch ?? 1, atMs: 0, key: '', value: runtime.randomBytes(9) };
+  const atMs = Math.floor(clockOf(options).now());
+  const mark = { epoch: last?.epoch ?? 1, atMs, key: '', value: runtime.randomBytes(9) };
   await append(namesDisk ? [chain(last ?? { seq: 0, hash: '' }, mark)] : [], true);
   return last ?? { epoch: 0, seq: 0 };
 }

@@ -16,7 +16,9 @@ export async function nameDisk(log: ReplicaLog, self: string, runtime: Runtime):
 /** Gives a node a new name for its writes. */
 export async function renameDisk(log: ReplicaLog, self: string, runtime: Runtime): Promise<string> {
   const value = runtime.randomBytes(NAME_BYTES);
-  await log.extend(EPOCH, [{ atMs: 0, key: '', value }]);
+  // A name with a time tells `restore` that the store knows nothing of earlier times.
+  const atMs = log.last.seq === 0 ? runtime.now() : 0;
+  await log.extend(EPOCH, [{ atMs, key: '', value }]);
   return nameOf(self, value);
 }
 

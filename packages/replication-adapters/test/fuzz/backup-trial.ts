@@ -68,6 +68,8 @@ class Trial {
   #promisedMs = 0;
   /** The times between the loss of a group and the start of the restored one. */
   readonly #outages: Window[] = [];
+  /** When each restored group began, by its origin. */
+  readonly #restoredAtMs = new Map<string | undefined, number>();
   #isCalm = false;
   #names = 5;
 
@@ -241,6 +243,7 @@ class Trial {
     this.#note('restored group', to);
     this.#isCalm = true;
     await this.#backUp(id, group.at(id).node);
+    this.#restoredAtMs.set(this.#backups.at(-1)?.origin, fromMs);
     this.#isCalm = false;
   }
 
@@ -412,6 +415,9 @@ class Trial {
     const toMs = Math.floor(at.getTime() - this.#random() * this.#pick([0, 200, 3_000]));
     if (this.#outages.some((outage) => toMs >= outage.fromMs && toMs <= outage.toMs)) return undefined;
     return this.#compare(new Date(toMs), (result) => {
+      const first = this.#backups.find(({ series }) => series === result.series);
+      if (!this.#hasOneOrder && toMs < (this.#restoredAtMs.get(first?.origin) ?? 0))
+        throw new Error(`${result.series} is of a group that did not exist at ${String(toMs)}`);
       if (result.scope !== 'group') return { fromMs: 0, toMs };
       // A snapshot stands for all the times at which it ran.
       if (this.kind === 'primary') return { fromMs: toMs, toMs };

@@ -20,9 +20,13 @@ it.each([
   await expect(backupTrial(seed, { plain: true })).resolves.toHaveProperty('restore to latest');
 });
 
-it.each([[7750014, 'a restored group answered for a time before its restore']])(
-  'passes seed %i with disasters, in which %s',
-  async (seed) => {
-    await expect(backupTrial(seed)).resolves.toHaveProperty('restore to latest');
-  },
-);
+it.each([
+  [7750014, 'a restored group answered for a time before its restore'],
+  [7750278, 'a restored primary answered without the last writes of the old group'],
+  [7750117, 'a store that was restored from a merged backup answered for a time before any write'],
+  [7750137, 'such a store of a multi-primary group answered with a later value'],
+  [7750309, 'such a store answered for a time whose backups were pruned'],
+  [7750075, 'a restored group whose only backup was damaged was taken for the old group'],
+])('passes seed %i with disasters, in which %s', async (seed) => {
+  await expect(backupTrial(seed)).resolves.toHaveProperty('restore to latest');
+});
