@@ -55,6 +55,13 @@ class Side {
     }
   }
 
+  checksum(table: string, columns: string, where = 'true'): Promise<unknown> {
+    return this.rows(
+      `select md5(string_agg(line, '|' order by line)) as sum
+      from (select row(${columns})::text as line from ${table} where ${where}) as lines`,
+    ).then(([row]) => row?.['sum'], describeError);
+  }
+
   /** Resolves with whether the server accepted it. */
   attempt(text: string): Promise<boolean> {
     return this.rows(text).then(
@@ -213,6 +220,7 @@ class World {
       if (!isLate && (await this.copy.rows(`select from beat where id = ${beat}`)).length === 0) continue;
       const differing = await this.#differingTables();
       if (differing.length === 0) break;
+      if (errorCode(lastError) === 'WRITE_REFUSED') await this.#dropUnsatisfiableConstraints();
       if (isLate)
         throw new Error(`${differing.join(', ')} differ; the run is ${status}: ${JSON.stringify(tables)}`);
     }
@@ -222,20 +230,29 @@ class World {
     }
   }
 
+  /** No write can give the copy a row that violates a `not valid` constraint. If it needs one, the operator has to help. */
+  async #dropUnsatisfiableConstraints(): Promise<void> {
+    const sides = [this.source, this.copy];
+    const constraints = await this.source.rows(`select conrelid::regclass as name, conname, attname
+      from pg_constraint join pg_attribute on attrelid = conrelid and attnum = conkey[1]
+      where contype = 'n' and not convalidated and coninhcount = 0`);
+    for (const { name = '', conname, attname } of constraints) {
+      const sums = await Promise.all(
+        sides.map((side) => side.checksum(name, `${name}.*`, `${attname} is null`)),
+      );
+      if (sums[0] === sums[1]) continue;
+      for (const side of sides) await side.rows(`alter table ${name} drop constraint ${conname}`);
+    }
+  }
+
   async #differingTables(): Promise<string[]> {
     const published = await this.source
       .rows(`select tablename as name, array_to_string(attnames, ', ') as columns,
       coalesce(rowfilter, 'true') as filter from pg_publication_tables where pubname = 'p'`);
     const differing: string[] = [];
-    for (const { name = '', columns, filter } of published) {
-      const checksum = (side: Side, where = 'true'): Promise<unknown> =>
-        side
-          .rows(
-            `select md5(string_agg(line, '|' order by line)) as sum
-            from (select row(${columns})::text as line from ${name} where ${where}) as lines`,
-          )
-          .then(([row]) => row?.['sum'], describeError);
-      if ((await checksum(this.source, filter)) !== (await checksum(this.copy))) differing.push(name);
+    for (const { name = '', columns = '', filter } of published) {
+      const expected = await this.source.checksum(name, columns, filter);
+      if (expected !== (await this.copy.checksum(name, columns))) differing.push(name);
     }
     return differing;
   }

@@ -13,7 +13,7 @@ import { main } from '@quorate/table-sync/cli';
 import { deferred } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
-import { isolated, startStandby } from '@quorate/testing';
+import { isolated, startPostgres, startStandby } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { planOf } from '../fuzz/sync-plan.js';
@@ -96,6 +96,14 @@ describe('the generator', () => {
     ).toMatchObject({
       failure: undefined,
     });
+  });
+
+  it('finds it equal once a `not valid` constraint that refuses old rows is dropped', async () => {
+    await using source = await startPostgres({ recent: true });
+    await using copy = await startPostgres({ recent: true });
+    const { failure, reports } = await play({ source, copy }, planOf(7761059), 60_000);
+    expect(failure).toBeUndefined();
+    expect(reports).toContainEqual(expect.stringMatching(/WRITE_REFUSED.*"spare"/));
   });
 
   it('draws every kind of table, key, migration and fault', () => {
