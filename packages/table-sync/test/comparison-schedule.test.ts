@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { describeCopy } from '../src/commands/follow.js';
 import { ComparisonSchedule, type Outcome } from '../src/core/comparison-schedule.js';
 
 const START_MS = 1e12;
@@ -42,4 +43,14 @@ it('bounds the time for a table that is altered again and again, and still compa
 
 it('repairs a table that keeps differing less and less often', () => {
   expect(play(() => ({ a: '' }), 'different')).toHaveLength(3);
+});
+
+it('shows the tables without a proof apart from the proven ones', () => {
+  const tables = [
+    { table: 'a', state: 'streaming' },
+    { table: 'b', state: 'streaming', verifiedAtMs: 1_000 },
+  ] as const;
+  expect(describeCopy({ tables }, 2)).toBe(
+    'following: a, b; lag 0.0 s; 2 rows so far; not yet proven: a; proven equal: b 1970-01-01T00:00:01Z',
+  );
 });

@@ -249,7 +249,7 @@ class Follower {
     if (fresh.length > 0) {
       const why = [...new Set(fresh.map(({ oid }) => reasons.get(oid)))].join('; ');
       report(new PgChangesError('COPY_OUTDATED', why), `a reload of ${fresh.map(labelOf).join(', ')} begins`);
-      states.waiting(fresh, 'another reload to end');
+      states.waiting(fresh, this.#loading === undefined ? 'its reload to begin' : 'another reload to end');
     }
     this.#setOutdated(publication, outdated);
   }

@@ -57,6 +57,7 @@ export class Comparisons {
   readonly #pollMs: number;
   #tables: readonly LogTable[] = [];
   #published: ReadonlySet<string> = new Set();
+  #ask: Ends['ask'] | undefined;
 
   constructor(
     options: false | CompareOptions,
@@ -81,14 +82,7 @@ export class Comparisons {
       published,
       this.#runtime.now(),
     ))
-      this.#report(
-        new OutboxError(
-          'TABLE_LEFT_PUBLICATION',
-          `table ${id} is no longer in publication ${this.source.publication}: it was taken out, dropped, renamed or rebuilt. ` +
-            'To go on copying it, run `alter publication … add table`',
-        ),
-        `the copy of ${id} gets no more changes`,
-      );
+      void this.#reportLeft(id);
   }
 
   /** Adds the outcomes to the health of the stream. */
@@ -109,6 +103,8 @@ export class Comparisons {
   start(ends: Ends): Loop {
     const [schedule, runtime] = [this.#schedule, this.#runtime];
     let saved: string | undefined;
+    let searchedAt = -Infinity;
+    this.#ask = ends.ask;
     return startLoop({
       runtime,
       what: 'comparing the copy with its source',
@@ -126,6 +122,10 @@ export class Comparisons {
           schedule.load(saved, runtime.now());
           this.list(this.#tables, this.#published);
         }
+        if (runtime.monotonic() - searchedAt >= this.#pollMs) {
+          for (const left of schedule.left()) await this.#forgetIfMissing(left);
+          searchedAt = runtime.monotonic();
+        }
         const definitions = await this.#definitions(ends);
         schedule.meet(definitions);
         const text = schedule.save();
@@ -141,6 +141,26 @@ export class Comparisons {
         return 0;
       },
     });
+  }
+
+  async #reportLeft(id: string): Promise<void> {
+    if (await this.#forgetIfMissing(id)) return;
+    this.#report(
+      new OutboxError(
+        'TABLE_LEFT_PUBLICATION',
+        `table ${id} is no longer in publication ${this.source.publication}: it was taken out, dropped, renamed or rebuilt. ` +
+          'To go on copying it, publish it again; otherwise rename or drop its copy',
+      ),
+      `the copy of ${id} gets no more changes`,
+    );
+  }
+
+  /** A table that was renamed or dropped on both sides leaves no stale copy behind. Never rejects. */
+  async #forgetIfMissing(id: string): Promise<boolean> {
+    const answer = await this.#ask?.({ step: 'find', id }).catch(() => undefined);
+    if (answer?.isMissing !== true) return false;
+    this.#schedule.forget(id);
+    return true;
   }
 
   /** The tables that can be compared now, each with its definitions on both sides. */

@@ -1,5 +1,5 @@
 /** The copy's side of a comparison: a snapshot at a known position, which is scanned while later batches are stored. */
-import { abortable, deferred, systemRuntime } from '@quorate/runtime';
+import { abortable, deferred, errorCode, systemRuntime } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import {
   isLockTimeout,
@@ -89,7 +89,17 @@ export function copyChecksums(
     return abortable(Promise.race([begun.promise, sum.then(() => ({}))]), call.signal);
   }
 
+  async function isMissing(id: string, { signal }: TargetCall): Promise<boolean> {
+    for (const names of readingsOf(id)) {
+      const source = { id, ...names, key: [], columns: [] };
+      const found = await db.transaction((tx) => catalog.read(tx, source), { signal }).catch(errorCode);
+      if (found !== 'TABLE_MISSING') return false;
+    }
+    return true;
+  }
+
   return async (name, request, call) => {
+    if (request.step === 'find') return { isMissing: await isMissing(request.id, call) };
     if (request.step === 'definitions') return { definitions: catalog.definitions() };
     if (request.step === 'load') return { saved: await records.read(name, call) };
     if (request.step === 'save') return records.save(name, request.text, call).then(() => ({}));
@@ -104,6 +114,14 @@ export function copyChecksums(
     scans.delete(name);
     return {};
   };
+}
+
+/** The tables that an `id` can stand for, because a dot may also be part of a name. */
+function readingsOf(id: string): Pick<SourceTable, 'schema' | 'name'>[] {
+  return id.split('.').map((_, at, parts) => ({
+    schema: at === 0 ? 'public' : parts.slice(0, at).join('.'),
+    name: parts.slice(at).join('.'),
+  }));
 }
 
 async function sumOf(tx: SqlTransaction, { scope, layout }: Table, hash: string): Promise<string> {

@@ -11,6 +11,8 @@ export type CompareRequest =
   | { readonly step: 'save'; readonly text: string }
   /** Answered with `definitions`. */
   | { readonly step: 'definitions' }
+  /** Answered with `isMissing`. */
+  | { readonly step: 'find'; readonly id: string }
   /** Takes a snapshot and begins its scan. Answered with `columns`, unless the copy is not at `position`. */
   | {
       readonly step: 'begin';
@@ -31,6 +33,8 @@ export interface CompareAnswer {
   readonly columns?: readonly (ColumnType | undefined)[];
   readonly sum?: string | undefined;
   readonly isRunning?: boolean;
+  /** The target has no copy of the table with that `id`. */
+  readonly isMissing?: boolean;
 }
 
 /** A target that may answer the requests. */

@@ -91,7 +91,7 @@ export async function followLog(
 
 /** The state of every table, and the lag, on one line. */
 export function describeCopy(
-  { tables = [], lagMs = 0, leftTables = [] }: SyncHealth,
+  { tables = [], lagMs = 0, leftTables = [] }: Pick<SyncHealth, 'tables' | 'lagMs' | 'leftTables'>,
   received: number,
 ): string {
   const groups = new Map<string, string[]>();
@@ -104,9 +104,7 @@ export function describeCopy(
     groups.set(text, [...(groups.get(text) ?? []), table]);
   }
   if (leftTables.length > 0) groups.set('left the publication:', [...leftTables]);
-  const parts = [...groups].map(
-    ([text, names]) => `${text} ${names.length > MAX_NAMED ? `${names.length} tables` : names.join(', ')}`,
-  );
+  const parts = [...groups].map(([text, names]) => `${text} ${nameOrCount(names)}`);
   return [
     ...parts,
     `lag ${(lagMs / 1_000).toFixed(1)} s`,
@@ -117,15 +115,23 @@ export function describeCopy(
 
 /** The time at which each table was last proven equal; of many tables, only the oldest proofs. */
 function describeProofs(tables: Required<SyncHealth>['tables']): string[] {
-  if (tables.every(({ verifiedAtMs }) => verifiedAtMs === undefined)) return [];
-  const oldest = tables
+  const proofs = tables
     .toSorted((a, b) => (a.verifiedAtMs ?? 0) - (b.verifiedAtMs ?? 0))
-    .slice(0, MAX_NAMED)
-    .map(
-      ({ table, verifiedAtMs }) =>
-        `${table} ${verifiedAtMs === undefined ? 'not yet' : new Date(verifiedAtMs).toISOString().replace(/\.\d+/, '')}`,
+    .flatMap(({ table, verifiedAtMs }) =>
+      verifiedAtMs === undefined
+        ? []
+        : `${table} ${new Date(verifiedAtMs).toISOString().replace(/\.\d+/, '')}`,
     );
-  return [`proven equal: ${oldest.join(', ')}${tables.length > MAX_NAMED ? ', …' : ''}`];
+  if (proofs.length === 0) return [];
+  const others = tables.flatMap(({ table, verifiedAtMs }) => (verifiedAtMs === undefined ? table : []));
+  return [
+    ...(others.length > 0 ? [`not yet proven: ${nameOrCount(others)}`] : []),
+    `proven equal: ${proofs.slice(0, MAX_NAMED).join(', ')}${proofs.length > MAX_NAMED ? ', …' : ''}`,
+  ];
+}
+
+function nameOrCount(tables: readonly string[]): string {
+  return tables.length > MAX_NAMED ? `${tables.length} tables` : tables.join(', ');
 }
 
 /** A bar with the counts beside it. */

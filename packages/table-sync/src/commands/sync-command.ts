@@ -24,7 +24,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
     if (process.stderr.isTTY)
       process.stderr.write(`\r\u001b[K${line.slice(0, (process.stderr.columns || Infinity) - 1)}`);
   };
-  const show = output?.error ?? redraw;
+  const show = output === undefined ? redraw : withoutRepeats(output.error);
   return {
     summary:
       'Makes tables of one database equal to those of another, or compares them.\n' +
@@ -86,6 +86,15 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         if (output === undefined) redraw('');
       }
     },
+  };
+}
+
+/** Lines that stay on the screen or in a log are written only when they change. */
+function withoutRepeats(show: Show): Show {
+  let last: string | undefined;
+  return (line) => {
+    if (line !== last) show(line);
+    last = line;
   };
 }
 

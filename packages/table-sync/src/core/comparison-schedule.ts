@@ -97,6 +97,11 @@ export class ComparisonSchedule {
     return [...this.#tables].flatMap(([id, { leftAtMs }]) => (leftAtMs === undefined ? [] : [id]));
   }
 
+  /** Forgets a table that has left the publication. */
+  forget(id: string): void {
+    if (this.recordOf(id).leftAtMs !== undefined) this.#tables.delete(id);
+  }
+
   /** Notes the definitions of tables that have none yet, so that a change before their first comparison is noticed. */
   meet(definitions: ReadonlyMap<string, string>): void {
     for (const [id, definition] of definitions) this.#tables.set(id, { definition, ...this.recordOf(id) });

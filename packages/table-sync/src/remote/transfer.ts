@@ -242,7 +242,7 @@ function isCompareRequest(value: unknown): boolean {
   const { step, timeoutMs, text, id, position, table, types } = fieldsOf(value);
   if (typeof timeoutMs !== 'number' || !(timeoutMs >= 1)) return false;
   if (step === 'begin') return [[id, position], types, fieldsOf(table)['columns']].every(areTexts);
-  if (step === 'result' || step === 'cancel') return typeof id === 'string';
+  if (step === 'result' || step === 'cancel' || step === 'find') return typeof id === 'string';
   return step === 'save' ? typeof text === 'string' : step === 'load' || step === 'definitions';
 }
 

@@ -57,10 +57,8 @@ export class WaitingTables {
       this.#refused.set(id, error);
       this.#health.lacks(id, error);
     }
-    this.report(
-      error,
-      `the copy of ${ids.join(', ')} waits, and is tried again in ${Math.ceil(this.pauseMs / 1_000)} s`,
-    );
+    const when = this.pauseMs > 0 ? `in ${Math.ceil(this.pauseMs / 1_000)} s` : 'at once';
+    this.report(error, `the copy of ${ids.join(', ')} waits, and is tried again ${when}`);
     return true;
   }
 

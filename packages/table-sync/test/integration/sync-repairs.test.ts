@@ -139,6 +139,23 @@ describe('comparisons', () => {
     await expect.poll(() => sync.health().leftTables).toEqual(['u']);
     expect(reports.filter((report) => report.includes('TABLE_LEFT_PUBLICATION: table u '))).toHaveLength(1);
   });
+
+  it('name a table that has left only while its stale copy exists', async () => {
+    const { source, copy, reports, equal, start } = await pair(
+      'create table t (id int primary key); create schema s; create table s.u (id int primary key)',
+      'insert into t values (1); create publication p for all tables',
+    );
+    const { sync, proven } = start(OFTEN, remoteTarget(serveTarget(sqlTables({ db: copy.db }))));
+    await proven('t');
+    for (const { sql } of [copy, source]) await sql('alter table t rename to renamed');
+    await source.sql('insert into renamed values (2); drop table s.u');
+    await equal('renamed');
+    await expect.poll(() => reports.join()).toContain('TABLE_LEFT_PUBLICATION: table s.u ');
+    await expect.poll(() => sync.health().leftTables).toEqual(['s.u']);
+    await copy.sql('drop table s.u');
+    await expect.poll(() => sync.health().leftTables).toBeUndefined();
+    expect(reports.join()).not.toContain('TABLE_LEFT_PUBLICATION: table t ');
+  });
 });
 
 describe('refused writes', () => {
