@@ -428,7 +428,7 @@ class Follower {
  * do so at the same change again; only a new slot gets past it.
  */
 function isUndecodable(error: unknown): boolean {
-  if (!/^(?:XX000|42(?!501))/.test(sqlStateOf(error) ?? '')) return false;
+  if (!/^(?:XX00[01]|42(?!501))/.test(sqlStateOf(error) ?? '')) return false;
   const { where, file } = error as { readonly where?: unknown; readonly file?: unknown };
   return String(where).includes('pgoutput') || DECODER_FILES.test(String(file));
 }

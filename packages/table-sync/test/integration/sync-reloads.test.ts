@@ -98,12 +98,14 @@ describe('the generator', () => {
     });
   });
 
-  it('finds it equal once a `not valid` constraint that refuses old rows is dropped', async () => {
+  it('finds it equal on PostgreSQL 18, after a `not valid` constraint and an undecodable value', async () => {
     await using source = await startPostgres({ recent: true });
     await using copy = await startPostgres({ recent: true });
     const { failure, reports } = await play({ source, copy }, planOf(7761059), 60_000);
     expect(failure).toBeUndefined();
     expect(reports).toContainEqual(expect.stringMatching(/WRITE_REFUSED.*"spare"/));
+    // The server fails to decode its own log with "compressed pglz data is corrupt".
+    expect(await play({ source, copy }, planOf(7761142), 60_000)).toMatchObject({ failure: undefined });
   });
 
   it('draws every kind of table, key, migration and fault', () => {
