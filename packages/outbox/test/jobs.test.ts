@@ -56,7 +56,7 @@ async function stage(startMs = START) {
 }
 
 describe('scheduled jobs', () => {
-  it.each([1, 2, 3, 10, 19, 7_400_050])(
+  it.each([1, 2, 3, 10, 19, 7_400_050, 7_432_863])(
     'give every tick one record through deployments, crashes and fail-overs, seed %i',
     async (seed) => {
       expect((await jobsTrial(seed))['succeeded']).toBeGreaterThan(0);

@@ -336,7 +336,8 @@ class JobScheduler {
     for (const known of this.#jobs) {
       const state = states.get(known.job.name) ?? added.get(known.job.name);
       this.#saw(known, state, now);
-      if (state !== undefined && state.schedule !== known.job.calendar.text) known.wakeAt = 0;
+      const schedules = state === undefined ? [] : [state, ...(state.changes ?? [])];
+      if (schedules.some(({ schedule }) => schedule !== known.job.calendar.text)) known.wakeAt = 0;
     }
     return now;
   }
