@@ -7,15 +7,18 @@ import {
   type KafkaClient,
   type KafkaJoin,
   type KafkaPartition,
+  type KafkaPosition,
+  type KafkaRecord,
   partitionName,
 } from './client.js';
 import {
+  type Admin,
   type Consumer,
   groupSettings,
   type KafkaFactory,
   memberOf,
-  positionReader,
   type Producer,
+  readPositions,
   sender,
   sessionSettings,
 } from './kafkajs.js';
@@ -44,6 +47,7 @@ interface NativeClient extends EventEmitter {
 
 interface ConfluentConsumer extends Consumer {
   _getInternalClient?(): NativeClient;
+  dependentAdmin(): Admin;
   committed(
     partitions: readonly KafkaPartition[],
     timeoutMs: number,
@@ -52,14 +56,16 @@ interface ConfluentConsumer extends Consumer {
 
 /** The code with which librdkafka announces an assignment. */
 const ASSIGN_PARTITIONS = -175;
-/** The code of a client that refuses all further calls. */
-const FATAL = -150;
+/** The codes of a client that refuses all further calls, and of the records that it drops then. */
+const FATAL: readonly unknown[] = [-150, -151, -152];
 /** The severity of syslog. */
 const WARNING = 4;
 /** The client tells why it cannot connect only after its last attempt. Our callers repeat by themselves. */
 const CONNECT_ONCE = { retry: { retries: 0 } };
 
-const isFatal = (error: unknown): boolean => (error as { code?: unknown }).code === FATAL;
+const isFatal = (error: unknown): boolean => FATAL.includes((error as { code?: unknown }).code);
+/** The client rewrites the headers of the records that it gets, so they could not be sent again. */
+const copiesOf = (records: readonly KafkaRecord[]): KafkaRecord[] => records.map((record) => ({ ...record }));
 
 /** Confluent's client as the client of `kafkaBroker`: `confluentClient(new KafkaJS.Kafka({ kafkaJS: { brokers } }))`. */
 export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions = {}): KafkaClient {
@@ -78,7 +84,7 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
     ...plain,
     hidesRefusedLogins: true,
     send: (topic, records) =>
-      plain.send(topic, records).catch((cause: unknown) => {
+      plain.send(topic, copiesOf(records)).catch((cause: unknown) => {
         if (!isFatal(cause)) throw cause;
         plain.reconnect?.();
         throw new Error(
@@ -86,7 +92,7 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
           { cause },
         );
       }),
-    positions: positionReader(kafka, { kafkaJS: CONNECT_ONCE }),
+    positions: (group, topic) => positionsOf(kafka, group, topic),
     member(request) {
       const held = new Map<string, KafkaPartition>();
       const consumer = kafka.consumer({
@@ -131,6 +137,9 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
         async committed(partitions) {
           const answer = consumer.committed(partitions, request.sessionTimeoutMs / 2);
           reading = answer;
+          // The client turns the error of a partition into an entry without a topic.
+          if ((await answer).some(({ topic }) => !topic))
+            throw new Error('a topic is gone, or this client may not read it any more');
           return (await answer).map((one) => ({ ...one, offset: BigInt(one.offset ?? -1) }));
         },
         // The native code reads and commits without a lock on the consumer, which leaving frees.
@@ -138,6 +147,21 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
       };
     },
   };
+}
+
+/**
+ * Asks through a consumer that never joins. When the coordinator has moved, librdkafka tells the client's group, and an admin
+ * without one ends the process with a segmentation fault.
+ */
+async function positionsOf(kafka: KafkaFactory, groupId: string, topic: string): Promise<KafkaPosition[]> {
+  const settings = { kafkaJS: { ...CONNECT_ONCE, groupId, autoCommit: false } };
+  const consumer = kafka.consumer(settings as never) as ConfluentConsumer;
+  try {
+    await consumer.connect();
+    return await readPositions(consumer.dependentAdmin(), groupId, topic);
+  } finally {
+    await consumer.disconnect();
+  }
 }
 
 /**

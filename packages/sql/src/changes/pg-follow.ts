@@ -249,7 +249,7 @@ class Follower {
     if (fresh.length > 0) {
       const why = [...new Set(fresh.map(({ oid }) => reasons.get(oid)))].join('; ');
       report(new PgChangesError('COPY_OUTDATED', why), `a reload of ${fresh.map(labelOf).join(', ')} begins`);
-      states.waiting(fresh, 'another reload to end');
+      states.waiting(fresh, this.#loading === undefined ? 'its reload to begin' : 'another reload to end');
     }
     this.#setOutdated(publication, outdated);
   }
@@ -428,7 +428,7 @@ class Follower {
  * do so at the same change again; only a new slot gets past it.
  */
 function isUndecodable(error: unknown): boolean {
-  if (!/^(?:XX000|42(?!501))/.test(sqlStateOf(error) ?? '')) return false;
+  if (!/^(?:XX00[01]|42(?!501))/.test(sqlStateOf(error) ?? '')) return false;
   const { where, file } = error as { readonly where?: unknown; readonly file?: unknown };
   return String(where).includes('pgoutput') || DECODER_FILES.test(String(file));
 }
