@@ -30,7 +30,10 @@ const task = (text, ...names) => group(text, ...names.flatMap(pagesOf));
 const sidebar = [
   {
     text: 'Start',
-    items: entries('README.md', ...docs('start', 'tutorial', 'production', 'which-guarantee')),
+    items: entries(
+      'README.md',
+      ...docs('start', 'tutorial', 'production', 'which-guarantee', 'quorate/coming-from'),
+    ),
   },
   {
     text: 'Guides by task',
