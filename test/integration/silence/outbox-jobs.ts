@@ -37,7 +37,7 @@ const scheduleRows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
     await migrate(direct, outboxSchema);
     await createSchedules({ db: direct }).set('count', { everyMs: 1_000, event: { topic: 't', payload: 1 } });
     let ticks = 0;
-    const outbox = createOutbox({ onPublish: () => void ticks++ });
+    const outbox = createOutbox({ onPublish: () => ticks++ });
     const schedules = createSchedules({ db: db(), outbox, timeoutMs, pollMs: 200, onError: tell });
     schedules.start();
     return {

@@ -64,9 +64,8 @@ export function sqlScheduleStore(db: SqlDatabase<Dialect>): ScheduleStore {
       ]),
     async first() {
       const [row] = await select(db, 'select min(due_at) as due_at, {now} as now_ms from outbox_recurring');
-      return row === undefined || row.due_at === null
-        ? undefined
-        : { dueAt: Number(row.due_at), now: Number(row.now_ms) };
+      if (row === undefined) return undefined;
+      return row.due_at === null ? undefined : { dueAt: Number(row.due_at), now: Number(row.now_ms) };
     },
     async nextAfter(time) {
       const [row] = await select(

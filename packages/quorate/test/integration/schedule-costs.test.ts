@@ -27,7 +27,7 @@ it.for(['event', 'saga'])(
     });
     let ticks = 0;
     let ticksBeforeOther: number | undefined;
-    const [tick, other] = [() => void ticks++, () => void (ticksBeforeOther = ticks)];
+    const [tick, other] = [() => ticks++, () => void (ticksBeforeOther = ticks)];
     const bill = saga('bill').step('a', { run: tick, compensate: 'none' });
     const order = saga('order').step('a', { run: other, compensate: 'none' });
     await using q = await quorate({
