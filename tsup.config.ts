@@ -43,6 +43,41 @@ function chained(later: Mapped, earlier: Mapped): Mapped {
 }
 
 /**
+ * Lets the CommonJS entries of a package share chunks, as those of ESM do, so that no entry has a copy of another's code. esbuild
+ * splits only ESM, so each file is converted afterwards.
+ */
+const splitCommonJs: Plugin = {
+  name: 'split-commonjs',
+  setup(build) {
+    if (build.initialOptions.format !== 'cjs') return;
+    Object.assign(build.initialOptions, { format: 'esm', splitting: true });
+    build.onEnd(({ outputFiles = [] }) => {
+      for (const map of outputFiles.filter(({ path }) => path.endsWith('.cjs.map'))) {
+        const file = outputFiles.find(({ path }) => `${path}.map` === map.path);
+        if (file === undefined) continue;
+        // Jest has no `import()` by default.
+        const code = file.text.replace(
+          /\bimport\(("\.[^"]+\.cjs")\)/g,
+          'Promise.resolve().then(() => require($1))',
+        );
+        const converted = transformSync(code, {
+          format: 'cjs',
+          target: 'node20',
+          supported: SUPPORTED,
+          banner: '"use strict";',
+          sourcemap: true,
+        });
+        const original = JSON.parse(map.text) as Mapped;
+        file.contents = Buffer.from(converted.code);
+        map.contents = Buffer.from(
+          JSON.stringify({ ...original, ...chained(JSON.parse(converted.map) as Mapped, original) }),
+        );
+      }
+    });
+  },
+};
+
+/**
  * Makes CommonJS smaller: no whitespace, and short names for variables. Functions and classes keep their names for stack traces,
  * which esbuild could only do at a cost at run time. ESM stays readable, and keeps the comments by which bundlers drop unused code.
  */
@@ -112,8 +147,8 @@ function compactLines(path: string, code: string): string[] {
 }
 
 /**
- * Keeps one mapping for each stretch of output that comes from one source line, and none for each token in it. Stack traces and
- * breakpoints find their file and line as before, and the maps take a fifth of the space.
+ * Keeps one mapping for each stretch of output that comes from one source line, and none for indentation and closing brackets.
+ * Stack traces and breakpoints find their file and line as before, and the maps take a fraction of the space.
  */
 const lineMaps: Plugin = {
   name: 'line-maps',
@@ -121,11 +156,13 @@ const lineMaps: Plugin = {
     build.onEnd(({ outputFiles = [] }) => {
       for (const file of outputFiles.filter(({ path }) => path.endsWith('.map'))) {
         const map = JSON.parse(file.text) as Mapped;
-        const lines = decode(map.mappings).map((segments) =>
+        const code = outputFiles.find(({ path }) => `${path}.map` === file.path)?.text.split('\n') ?? [];
+        const lines = decode(map.mappings).map((segments, row) =>
           segments
             .filter(
               ([, source, line], at) => source !== segments[at - 1]?.[1] || line !== segments[at - 1]?.[2],
             )
+            .filter(([column], at, kept) => /[^\s)\]};,]/.test(code[row]?.slice(column, kept[at + 1]?.[0]) ?? ''))
             .map((segment) => segment.slice(0, 4) as typeof segment),
         );
         file.contents = Buffer.from(JSON.stringify({ ...map, names: [], mappings: encode(lines) }));
@@ -148,7 +185,7 @@ export default defineConfig({
     options.sourcesContent = false;
   },
   sourcemap: true,
-  esbuildPlugins: [compactCommonJs, compactEsm, lineMaps],
+  esbuildPlugins: [splitCommonJs, compactCommonJs, compactEsm, lineMaps],
   // The declarations in `dist` are those of scripts/declarations.mjs.
   clean: ['!**/*.d.{ts,cts}'],
   removeNodeProtocol: false,
