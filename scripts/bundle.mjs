@@ -1,8 +1,9 @@
 // The packages in forms that install without a registry that has them.
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join, posix } from 'node:path';
-import { manifestOf, published, root } from './packed.mjs';
+import { manifestOf, published, root, run } from './packed.mjs';
 
 /** Builds every package. Prints errors only. */
 export function build() {
@@ -14,6 +15,30 @@ export function build() {
   });
 }
 
+/** Packs built packages into a folder, `quorate` with all the others inside. Returns the paths of the tarballs. */
+export async function pack(names, destination) {
+  mkdirSync(destination, { recursive: true });
+  const work = mkdtempSync(join(tmpdir(), 'quorate-pack-'));
+  try {
+    for (const name of names) {
+      if (name === 'quorate') bundleInto(join(work, name));
+      else singleInto(name, join(work, name));
+    }
+    const folders = names.map((name) => `./${name}`);
+    const { stdout } = await run(
+      'npm',
+      ['pack', '--loglevel=error', '--pack-destination', destination, ...folders],
+      { cwd: work },
+    );
+    return stdout
+      .trim()
+      .split('\n')
+      .map((file) => join(destination, file));
+  } finally {
+    rmSync(work, { recursive: true });
+  }
+}
+
 /**
  * Writes the package `quorate`, with all the others inside, into an empty folder. They lie in `dist/node_modules`, where Node,
  * TypeScript and bundlers find them, and where no package manager takes them for strays. The packages must be built.
@@ -22,7 +47,6 @@ export function bundleInto(folder) {
   const inside = published().filter((name) => name !== 'quorate');
   copy('quorate', folder);
   for (const name of inside) copy(name, join(folder, 'dist/node_modules/@quorate', name));
-  cpSync(join(root, 'LICENSE'), join(folder, 'LICENSE'));
 
   // Of a git URL npm reads `bin` and `dependencies` before anything is built, so the root manifest has those of the bundle.
   const { bin, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -54,7 +78,7 @@ export function bundleInto(folder) {
  * - These become peers: pnpm asks the registry for a dependency, even if the project has its tarball.
  * - Our optional peers lose their ranges, if they have some: npm takes one that it cannot fetch for a wrong version, and ends in ERESOLVE.
  */
-export function singleInto(name, folder) {
+function singleInto(name, folder) {
   copy(name, folder);
   const manifest = manifestOf(name);
   const dependencies = Object.entries(manifest.dependencies ?? {});
@@ -79,7 +103,7 @@ function isOurs(name) {
 }
 
 function copy(name, to) {
-  for (const file of ['package.json', ...manifestOf(name).files]) {
+  for (const file of ['package.json', 'LICENSE', ...manifestOf(name).files]) {
     const path = join(root, 'packages', name, file);
     if (existsSync(path)) cpSync(path, join(to, file), { recursive: true });
   }

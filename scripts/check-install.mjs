@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { root, run } from './packed.mjs';
+import { manifestOf, root, run } from './packed.mjs';
 import { environmentOf, snippetsOf, toCommonJs, toModule } from './snippets.mjs';
 
 /** The last major version that runs on Node 20. */
@@ -46,7 +46,9 @@ const WAYS = {
   async single() {
     const all = await timed('npm run pack -- --single', () => pack('--single'));
     const some = (...names) =>
-      all.filter((path) => names.some((name) => path.includes(`quorate-${name}-0.`)));
+      all.filter((path) =>
+        names.some((name) => path.endsWith(`quorate-${name}-${manifestOf(name).version}.tgz`)),
+      );
     const few = some('runtime', 'sql', 'distributed-lock', 'outbox', 'inspector');
     const scoped = ['distributed-lock', 'outbox'].map((name) => snippetsIn(`packages/${name}`)[0]);
     for (const manager of ['npm', 'pnpm']) {

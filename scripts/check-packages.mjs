@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import { checkPackage, createPackageFromTarballData } from '@arethetypeswrong/core';
 import { publint } from 'publint';
 import { formatMessage } from 'publint/utils';
+import { pack } from './bundle.mjs';
 import { checkSizes } from './install-sizes.mjs';
 import { packed, published } from './packed.mjs';
 import { environmentOf, snippetsOf, toCommonJs, toModule } from './snippets.mjs';
@@ -51,7 +52,7 @@ try {
     one.readme = readFileSync(join(one.dir, 'README.md'), 'utf8');
     await check(`${one.name}: the tarball holds what is published`, () => {
       const paths = new Set(files.map(({ path }) => path));
-      const wanted = ['README.md', 'package.json', ...targets(one.manifest.exports)];
+      const wanted = ['LICENSE', 'README.md', 'package.json', ...targets(one.manifest.exports)];
       const missing = wanted.filter((path) => !path.includes('*') && !paths.has(path));
       if (missing.length > 0) throw new Error(`missing: ${missing.join(', ')}`);
     });
@@ -83,12 +84,9 @@ try {
   const node = (args, env = {}) =>
     run(process.execPath, args, { cwd: project, timeout: 120_000, env: { ...process.env, ...env } });
 
-  await check('tarballs install without our optional peers, which no registry may have', async () => {
-    const few = /^@quorate\/(runtime|hash-ring|distributed-lock|config-and-naming|inspector)$/;
-    await install(
-      '--dry-run',
-      ...packages.filter(({ name }) => few.test(name)).map(({ tarball }) => tarball),
-    );
+  await check('single tarballs install without our optional peers, which no registry may have', async () => {
+    const few = ['runtime', 'hash-ring', 'distributed-lock', 'config-and-naming', 'inspector'];
+    await install('--dry-run', ...(await pack(few, join(work, 'singles'))));
   });
   await check('all tarballs install into an empty project', () =>
     install(...packages.map(({ tarball }) => tarball)),

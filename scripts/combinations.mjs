@@ -14,7 +14,8 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import semver from 'semver';
-import { manifestOf, pack, root, run, versionOf } from './packed.mjs';
+import { pack } from './bundle.mjs';
+import { manifestOf, root, run, versionOf } from './packed.mjs';
 import { environmentOf } from './snippets.mjs';
 
 const COMBINATIONS = [

@@ -1,13 +1,14 @@
 // Creates a package with everything that the checks require: `npm run generate:package -- <name> <floor> "<description>"`.
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { manifestOf, root } from './packed.mjs';
 
 const [name, floor, description] = process.argv.slice(2);
 if (!/^[a-z][a-z0-9-]*$/.test(name ?? '') || !/^[0-6]$/.test(floor ?? '') || !description) {
   console.error('usage: npm run generate:package -- <name> <floor 0..6> "<description>"');
   process.exit(2);
 }
-const dir = join(import.meta.dirname, '..', 'packages', name);
+const dir = join(root, 'packages', name);
 if (existsSync(join(dir, 'package.json'))) {
   console.error(`packages/${name} exists`);
   process.exit(2);
@@ -17,6 +18,7 @@ const manifest = {
   name: `@quorate/${name}`,
   version: '0.0.0',
   description,
+  keywords: ['quorate', name],
   license: 'MIT',
   type: 'module',
   sideEffects: false,
@@ -39,13 +41,14 @@ const manifest = {
     test: `npm --prefix ../.. test -- packages/${name}/`,
     build: 'tsup --config ../../tsup.config.ts',
   },
-  dependencies: floor === '0' ? {} : { '@quorate/runtime': '0.0.0' },
+  dependencies: floor === '0' ? {} : { '@quorate/runtime': `^${manifestOf('runtime').version}` },
 };
 
 const files = {
   'package.json': `${JSON.stringify(manifest, null, 2)}\n`,
   'tsconfig.json': `{\n  "extends": "../../tsconfig.base.json",\n  "include": ["src", "test", "bench"]\n}\n`,
-  'README.md': `# @quorate/${name}\n\n${description}\n\nThe package is not on a registry yet: [install it from a clone](../../docs/start.md#one-package-alone).\n`,
+  'README.md': `# @quorate/${name}\n\n${description}\n\nSee [how to install it](../../docs/start.md#one-package-alone).\n`,
+  LICENSE: readFileSync(join(root, 'LICENSE'), 'utf8'),
   'src/index.ts': `export {};\n`,
 };
 for (const [path, text] of Object.entries(files)) {

@@ -4,7 +4,8 @@
 import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { manifestOf, pack, root, run, versionOf } from './packed.mjs';
+import { pack } from './bundle.mjs';
+import { manifestOf, root, run, versionOf } from './packed.mjs';
 import { environmentOf } from './snippets.mjs';
 
 const { peerDependencies } = manifestOf('sql');

@@ -29,11 +29,6 @@ export async function packed(names, folder) {
   return names.map((name) => tarballs.find((one) => one.name === manifestOf(name).name));
 }
 
-/** Packs packages of this workspace and returns the paths of the tarballs. */
-export async function pack(names, folder) {
-  return (await packed(names, folder)).map(({ filename }) => join(folder, filename));
-}
-
 /** The oldest or newest version of a package in all ranges that runs on a version of Node, as `name@version`. */
 export async function versionOf(name, ranges, age, nodeVersion) {
   const { stdout } = await run('npm', ['view', `${name}@${ranges[0]}`, 'version', 'engines.node', '--json']);

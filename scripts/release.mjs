@@ -10,6 +10,7 @@ function run(program, ...args) {
 
 const npx = (...args) => run('npx', '--no-install', ...args);
 
+run('npm', 'run', '--silent', 'check:api', '--', '--internal');
 npx('turbo', 'run', 'build', '--output-logs=errors-only');
 if (process.argv.includes('--dry-run'))
   run(process.execPath, '--conditions=@quorate/source', '--import', 'tsx', 'scripts/check-packages.mjs');

@@ -1,4 +1,4 @@
-// `/internal` subpaths promise nothing, so only code that is released together with them may use them.
+// `/internal` subpaths promise users nothing, so only our own packages may use them.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
@@ -32,7 +32,7 @@ function workspaces(group: string) {
     });
 }
 
-it("a package that imports another one's /internal depends on its exact version", () => {
+it("a package that imports another one's /internal accepts no other major version of it", () => {
   const packages = workspaces('packages').filter((one) => one.private !== true);
   const uses = packages.flatMap(({ name, internals, dependencies, peerDependencies }) =>
     internals.map((used) => ({
@@ -43,11 +43,11 @@ it("a package that imports another one's /internal depends on its exact version"
     })),
   );
   expect(uses).not.toEqual([]);
-  // Before a package has a version there is nothing to pin; scripts/pin-peers.mjs does it with the first one.
-  const unpinned = uses.filter(
-    ({ range, version }) => range !== version && !(range === '*' && version === '0.0.0'),
+  // A peer gets its range with its first version.
+  const unbounded = uses.filter(
+    ({ range, version }) => range?.replace('^', '') !== version && !(range === '*' && version === '0.0.0'),
   );
-  expect(unpinned).toEqual([]);
+  expect(unbounded).toEqual([]);
 });
 
 it('no example imports /internal', () => {

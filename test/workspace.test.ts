@@ -8,6 +8,7 @@ const root = join(import.meta.dirname, '..');
 interface Manifest {
   readonly name: string;
   readonly private?: boolean;
+  readonly keywords?: readonly string[];
   readonly sideEffects?: boolean | readonly string[];
   readonly exports: Record<string, string | { '@quorate/source': string }>;
   readonly dependencies?: Record<string, string>;
@@ -95,10 +96,15 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
     }
   });
 
+  it('has the licence of the repository, and keywords', () => {
+    expect(readFileSync(join(dir, 'LICENSE'), 'utf8')).toBe(readFileSync(join(root, 'LICENSE'), 'utf8'));
+    expect(manifest.keywords).toContain('quorate');
+  });
+
   it('has a README that begins with its promise, how to install it, and a snippet', () => {
     const readme = readFileSync(join(dir, 'README.md'), 'utf8');
     expect(readme).toMatch(new RegExp(`^# ${manifest.name}\\n\\n\\S`));
-    const install = readme.indexOf('[install it from a clone](../../docs/start.md#');
+    const install = readme.indexOf('[how to install it](../../docs/start.md#');
     const snippet = readme.indexOf('```ts\n');
     expect(install).toBeGreaterThan(0);
     expect(snippet).toBeGreaterThan(install);

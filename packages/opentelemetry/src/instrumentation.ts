@@ -57,6 +57,8 @@ export interface QuorateInstrumentationConfig {
 }
 
 const NAME = '@quorate/opentelemetry';
+/** Written by `npm run release:version`. */
+const VERSION = '0.0.0';
 
 /**
  * Traces and metrics of every Quorate package in this process. It has the interface of OpenTelemetry's instrumentations, so it
@@ -67,7 +69,7 @@ const NAME = '@quorate/opentelemetry';
  */
 export class QuorateInstrumentation {
   readonly instrumentationName = NAME;
-  readonly instrumentationVersion = '0.0.0';
+  readonly instrumentationVersion: string = VERSION;
   #config: QuorateInstrumentationConfig;
   #tracers: TracerProvider | undefined;
   #meters: MeterProvider | undefined;
