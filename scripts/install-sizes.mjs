@@ -1,4 +1,6 @@
 // The size of an install of each package, with the packages of ours that it brings along.
+import { readdirSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 import { manifestOf } from './packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
@@ -29,6 +31,13 @@ export function checkSizes(names, tarballs) {
         `${manifestOf(name).name}: an install brings ${installKb} kB, more than ${limitOf(name)}`,
     );
   if (heavy.length > 0) throw new Error(heavy.join('\n'));
+}
+
+/** The size of all files below a folder. */
+export function bytesIn(folder) {
+  return readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .reduce((sum, file) => sum + statSync(join(file.parentPath, file.name)).size, 0);
 }
 
 /** A package with all of ours that it depends on, itself first. */

@@ -113,6 +113,7 @@ jobs:
             'test:nextjs',
             'test:bundled-function',
             'check:peers',
+            'check:registry',
             'check:manual-commands',
             'check:migration-tools',
           ]
