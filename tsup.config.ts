@@ -162,7 +162,9 @@ const lineMaps: Plugin = {
             .filter(
               ([, source, line], at) => source !== segments[at - 1]?.[1] || line !== segments[at - 1]?.[2],
             )
-            .filter(([column], at, kept) => /[^\s)\]};,]/.test(code[row]?.slice(column, kept[at + 1]?.[0]) ?? ''))
+            .filter(([column], at, kept) =>
+              /[^\s)\]};,]/.test(code[row]?.slice(column, kept[at + 1]?.[0]) ?? ''),
+            )
             .map((segment) => segment.slice(0, 4) as typeof segment),
         );
         file.contents = Buffer.from(JSON.stringify({ ...map, names: [], mappings: encode(lines) }));
