@@ -1,12 +1,12 @@
-// The size of an install of each package, with the packages of ours that it brings along.
-import { readdirSync, statSync } from 'node:fs';
+// The size of an install of each package, with the packages and libraries that it brings along.
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { manifestOf } from './packed.mjs';
+import { manifestOf, root } from './packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
 const MAX_INSTALL_KB = 6_500;
-/** The same for the package `quorate`, which brings all the others. */
-const MAX_WHOLE_KB = 12_000;
+/** Packages with a limit of their own. `quorate` brings all the others. */
+const OWN_MAX_KB = { quorate: 12_000, outbox: 3_000, 'tcc-saga': 3_000 };
 
 /** Prints the sizes, from npm's descriptions of the tarballs of the packages `names`. Throws if an install is too large. */
 export function checkSizes(names, tarballs) {
@@ -18,12 +18,14 @@ export function checkSizes(names, tarballs) {
       version: manifestOf(name).version,
       files: tarballs[at].entryCount,
       packedKb: Math.round(tarballs[at].size / 1_000),
-      installKb: Math.round(brought.reduce((sum, one) => sum + kilobytes.get(one), 0)),
+      installKb: Math.round(
+        brought.reduce((sum, one) => sum + kilobytes.get(one), bytesOfLibraries(brought) / 1_000),
+      ),
       brings: brought.slice(1).join(' ') || 'nothing else',
     };
   });
   console.table(rows);
-  const limitOf = (name) => (name === 'quorate' ? MAX_WHOLE_KB : MAX_INSTALL_KB);
+  const limitOf = (name) => OWN_MAX_KB[name] ?? MAX_INSTALL_KB;
   const heavy = rows
     .filter(({ name, installKb }) => installKb > limitOf(name))
     .map(
@@ -38,6 +40,22 @@ export function bytesIn(folder) {
   return readdirSync(folder, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .reduce((sum, file) => sum + statSync(join(file.parentPath, file.name)).size, 0);
+}
+
+/** The size of the libraries that packages of ours depend on, directly or not, as the workspace has them. */
+function bytesOfLibraries(names) {
+  const librariesOf = ({ dependencies = {} }) =>
+    Object.keys(dependencies).filter((name) => !name.startsWith('@quorate/'));
+  // A set visits what is added to it on the way.
+  const libraries = new Set(names.map(manifestOf).flatMap(librariesOf));
+  let bytes = 0;
+  for (const library of libraries) {
+    const folder = join(root, 'node_modules', library);
+    bytes += bytesIn(folder);
+    for (const next of librariesOf(JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))))
+      libraries.add(next);
+  }
+  return bytes;
 }
 
 /** A package with all of ours that it depends on, itself first. */
