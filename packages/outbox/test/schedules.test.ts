@@ -18,7 +18,7 @@ async function open(options: Omit<SchedulesOptions, 'db'> = {}) {
     onError: ({ message }) => errors.push(message),
     ...options,
   });
-  onTestFinished(() => schedules.close().then(world[Symbol.dispose]));
+  onTestFinished(() => schedules.close().then(() => world[Symbol.dispose]()));
   const ids = () =>
     world.sqlite.prepare('select id from outbox_message order by id').pluck().all() as string[];
   return { ...world, schedules, errors, ids };

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import Database from 'better-sqlite3';
-import { defineSaga, saga, tickOf } from 'quorate';
+import { defineSaga, defineTask, saga, taskClient, tickOf } from 'quorate';
 import { memoryBroker } from 'quorate/brokers';
 import { schedulePanel } from 'quorate/inspector/jobs';
 import { createSchedules } from 'quorate/outbox';
@@ -59,6 +59,16 @@ it('sends the event of a tick to other services', async () => {
   await shop.advance(DAY_MS);
   await mail.drain();
   expect(seen).toEqual(['a']);
+});
+
+it('begins a task under the id of its tick', async () => {
+  const double = defineTask('double', (amount: number) => Promise.resolve(2 * amount));
+  await using q = await testQuorate({ db: new Database(':memory:'), schedules: true, sagas: [double] });
+  await q.schedules.set('a', { cron, saga: double, input: 21 });
+  const at = new Date(Number((await q.schedules.get('a'))?.nextTickAt));
+  await q.advance(DAY_MS);
+  const task = await taskClient(q.coordinator, double).read(`a@${at.toISOString()}`);
+  expect(task).toMatchObject({ status: 'completed', result: 42 });
 });
 
 it('leaves the tick of a saga to a process that has the saga', async () => {
