@@ -6,7 +6,7 @@ import type { StepContext } from './step.js';
 export const PUBLISH_PROGRESS: unique symbol = Symbol.for('quorate.saga.publishProgress');
 
 /**
- * Publishes how far a step or a compensation has come, for {@link SagaClient.read}, and restarts its `timeoutMs`. Call it as often
+ * Publishes how far a step or a compensation has come, for `sagaClient().read`, and restarts its `timeoutMs`. Call it as often
  * as you like: the latest value is written once a second, and is shown while the attempt runs. A write that fails does not fail the step.
  * @throws InvalidOptionError if the value takes more than 4 KiB of JSON
  */
