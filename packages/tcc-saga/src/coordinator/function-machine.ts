@@ -46,7 +46,7 @@ export class FunctionMachine implements core.FunctionState {
   readonly #journal: Journal;
   /** The size of the results that the next write carries. */
   #unwritten = 0;
-  /** Whether the function has got all stored outcomes, and no others. Only then do its state and its replies count. */
+  /** Whether the function has got all stored outcomes, and no others. */
   #isInStep = false;
 
   constructor(journal: Journal, stored: SagaRecord, claim: SagaClaim) {
@@ -179,9 +179,7 @@ export class FunctionMachine implements core.FunctionState {
     if (this.table.turned) this.record = { ...this.record, turned: true };
     this.#unwritten = 0;
     this.waits.keepTimeOuts();
-    const published = this.#published();
-    if (published !== undefined) this.record = { ...this.record, published };
-    for (const [name, step] of this.#newReplies()) this.table.set(name, step);
+    this.#keepPublications();
     return this.#recordWith({ status, steps: this.table.takeChanges() });
   }
 
@@ -199,13 +197,25 @@ export class FunctionMachine implements core.FunctionState {
     return isTakenBack;
   }
 
+  /** The function of a saga that has to turn back still gets outcomes, but what it says then tells of steps that will be undone. */
+  #mayPublish(): boolean {
+    return this.#isInStep && this.table.reason === undefined;
+  }
+
+  /** Takes the state and the replies into the next write. */
+  #keepPublications(): void {
+    const published = this.#published();
+    if (published !== undefined) this.record = { ...this.record, published };
+    for (const [name, step] of this.#newReplies()) this.table.set(name, step);
+  }
+
   #published(): SagaRecord['published'] {
-    return (this.#isInStep ? this.replay.publications.state : undefined) ?? this.record.published;
+    return (this.#mayPublish() ? this.replay.publications.state : undefined) ?? this.record.published;
   }
 
   /** The waits with the replies that are not stored yet. A stored reply stays, even if newer code would give another. */
   #newReplies(): [string, StepRecord][] {
-    return [...(this.#isInStep ? this.replay.publications.replies : [])].flatMap(
+    return [...(this.#mayPublish() ? this.replay.publications.replies : [])].flatMap(
       ([name, reply]): [string, StepRecord][] => {
         const step = this.table.steps.get(name);
         return step === undefined || step.reply !== undefined ? [] : [[name, { ...step, reply }]];
@@ -227,6 +237,7 @@ export class FunctionMachine implements core.FunctionState {
       this.problem = mistakes.failedAfterPivot(end.error);
       return;
     }
+    this.#keepPublications();
     this.table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
     this.record = { ...this.record, ...thrownOf(end.error) };
     this.arrivals.childrenMs = 0;

@@ -20,15 +20,15 @@ export class Audience {
     this.#sagas = sagaClient(client);
   }
 
-  /** Each snapshot is taken by a new iterator that resumes. A state is a list that only grows. */
+  /** Each snapshot is taken by a new iterator that resumes. A state is a list that only grows, until the saga turns back. */
   watch(id: string): void {
-    const follow = async (after?: string, known = ''): Promise<void> => {
+    const follow = async (after?: string, known = '', hasTurned = false): Promise<void> => {
       const { value } = await this.#sagas.watch(id, { after }).next();
       if (value === undefined) return;
       const state = (value.state as string[] | undefined)?.join() ?? '';
-      if (!state.startsWith(known) || value.cursor === after)
+      if (!state.startsWith(known) || (hasTurned && state !== known) || value.cursor === after)
         this.#wrong.add(`wrong: ${state} after ${known}`);
-      await follow(value.cursor, state);
+      await follow(value.cursor, state, value.status === 'compensating');
     };
     this.#watched = follow().catch((error: unknown) => this.#wrong.add(`wrong: ${String(error)}`));
   }

@@ -1,4 +1,4 @@
-import { sleep } from '@quorate/runtime';
+import { errorCode, sleep } from '@quorate/runtime';
 import {
   defineSaga,
   defineTask,
@@ -167,6 +167,45 @@ describe('a request', () => {
     await runtime.advance(5_000);
     expect(await Promise.all(answers)).toMatchObject([{ code: 'DEADLINE_EXCEEDED' }, { code: 'NO_REPLY' }]);
     await expect(sagas.request('declared', 'add', 1)).rejects.toThrow('defineSaga');
+  });
+
+  it.each([
+    ['a cancellation', false, 'compensated', 'booking', 'NO_REPLY'],
+    ['the deadline', false, 'compensated', 'booking', 'NO_REPLY'],
+    ['an error', false, 'compensated', 'failing', 'NO_REPLY'],
+    ['a refusal and an error', false, 'compensated', 'failing', 'REQUEST_REFUSED'],
+    ['a cancellation', true, 'completed', 'booked', 'booked'],
+  ])('hears of a step that outlasts %s only if it stands (pivot: %s)', async (cause, pivot, ...expected) => {
+    const { start, client, runtime, after } = fleet();
+    // The second attempt follows a replay.
+    const compensate = vi.fn().mockRejectedValueOnce(new Error('down'));
+    const trip = defineSaga(
+      'trip',
+      async (s) => {
+        const request = await s.receive('book');
+        s.setState('booking');
+        const book = async () => {
+          await s.step('book', { run: () => sleep(runtime, 20_000), compensate, pivot, timeoutMs: HOUR_MS });
+          request.reply('booked');
+          s.setState('booked');
+        };
+        const fail = async () => {
+          await s.sleep('check', 1_000);
+          if (cause.includes('refusal')) request.refuse('sold out');
+          s.setState('failing');
+          throw new Error('sold out');
+        };
+        await Promise.all(cause.includes('error') ? [book(), fail()] : [book()]);
+      },
+      { deadlineMs: cause === 'the deadline' ? 10_000 : HOUR_MS },
+    );
+    await start({ definitions: [trip] }).begin(trip, { id: 'it', input: null });
+    const answer = sagaClient(client).request('it', 'book', null, { timeoutMs: HOUR_MS }).catch(errorCode);
+    await runtime.advance(5_000);
+    if (cause === 'a cancellation') await client.cancel('it');
+    const { status, state } = await after(60_000);
+    expect([status, state, await answer]).toEqual(expected);
+    expect(compensate).toHaveBeenCalledTimes(pivot ? 0 : 2);
   });
 
   it('gets no reply that followed a time-out which a late signal takes back', async () => {
