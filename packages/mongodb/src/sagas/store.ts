@@ -26,6 +26,7 @@ export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
   return {
     // A document has at most 16 MB.
     maxPageCharacters: 1_000_000,
+    postsMany: true,
     progress: progressStore(access),
     begin: (row) => begin(access, undefined, row),
     beginIn: (session, row) => begin(access, session, row),
@@ -101,5 +102,8 @@ async function post(
 }
 
 function appended(message: string): object {
-  return { mail: { $concat: ['$mail', literal(`${message}\n`)] }, mailCount: { $add: ['$mailCount', 1] } };
+  return {
+    mail: { $concat: ['$mail', literal(`${message}\n`)] },
+    mailCount: { $add: ['$mailCount', message.split('\n').length] },
+  };
 }

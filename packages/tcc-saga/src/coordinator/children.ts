@@ -14,6 +14,8 @@ import {
 
 /** The number of queries after which a walk leaves a shortcut. */
 const LONG_WALK = 8;
+/** Keeps a post of several messages far below the 16 MB of MariaDB and MongoDB. */
+const POST_CHARACTERS = 1_000_000;
 
 /** The way from one id to the latest run. */
 interface Walk {
@@ -130,7 +132,20 @@ export async function beginNextRun(
       earlierKeys,
       ...repliesOf(earlierKeys, id, mail, steps),
     });
-  for (const message of open) await store.post(tx, next.id, JSON.stringify(message), NO_LIMIT);
+  const lines = open.map((message) => JSON.stringify(message));
+  for (const text of store.postsMany === true ? joined(lines) : lines)
+    await store.post(tx, next.id, text, NO_LIMIT);
+}
+
+/** Joins lines in their order. A text is longer than `POST_CHARACTERS` only if it is a single line. */
+function joined(lines: readonly string[]): string[] {
+  const texts: string[] = [];
+  for (const line of lines) {
+    const last = texts.at(-1);
+    if (last === undefined || last.length + line.length >= POST_CHARACTERS) texts.push(line);
+    else texts[texts.length - 1] = `${last}\n${line}`;
+  }
+  return texts;
 }
 
 /** Notes which run has the reply to each of these keys: the one with this id, mail and steps, or an earlier one. */

@@ -80,6 +80,8 @@ export class MemoryStore implements Store {
   }
 
   readonly dialects = ['postgres', 'mysql', 'sqlite'] as const;
+  /** `post` counts each line as a message. */
+  readonly postsMany?: boolean = true;
   readonly #runtime: Runtime;
   readonly #rows: Map<string, Row>;
   readonly #access: StoreAccess;
@@ -314,7 +316,7 @@ export class MemoryStore implements Store {
     if (row === undefined || row.endedMs !== undefined || row.mailCount >= limit)
       return Promise.resolve(false);
     row.mail += `${message}\n`;
-    row.mailCount++;
+    row.mailCount += message.split('\n').length;
     if (row.owner === undefined) row.nextRunMs = Math.min(row.nextRunMs, this.#runtime.now());
     return Promise.resolve(true);
   }

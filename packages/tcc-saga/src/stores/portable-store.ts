@@ -97,6 +97,7 @@ export class PortableStore implements Store {
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
   readonly maxPageCharacters: number = LARGE_CHARACTERS;
+  readonly postsMany?: boolean = true;
   readonly progress: ProgressStore;
   server: string | undefined;
   readonly #db: SqlDatabase<Dialect>;
@@ -270,10 +271,10 @@ export class PortableStore implements Store {
   ): Promise<boolean> {
     const { now, append } = this.#sql;
     const { rowCount } = await ours(connection ?? this.#db, this.#db).query(
-      `update saga_instance set mail = ${append}, mail_count = mail_count + 1,
+      `update saga_instance set mail = ${append}, mail_count = mail_count + ?,
        next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
        where id = ? and ended_ms is null and mail_count < ?`,
-      [`${message}\n`, id, limit],
+      [`${message}\n`, message.split('\n').length, id, limit],
     );
     return rowCount > 0;
   }

@@ -82,6 +82,7 @@ interface InstanceRow {
 
 /** The table `saga_instance` in PostgreSQL. Calls of one moment share a statement, and with it a commit. */
 export class PostgresStore implements Store {
+  readonly postsMany?: boolean = true;
   readonly begin: Store['begin'];
   readonly beginNamed: Store['begin'];
   readonly store: Store['store'];
@@ -229,7 +230,8 @@ export class PostgresStore implements Store {
     message: string,
     limit: number = MAX_MESSAGES,
   ): Promise<boolean> {
-    const posted = ours(connection ?? this.#db, this.#db).query(sql.post, [id, message, limit]);
+    const values = [id, message, limit, message.split('\n').length];
+    const posted = ours(connection ?? this.#db, this.#db).query(sql.post, values);
     return (await this.#announced(posted, connection)).rows.length > 0;
   }
 

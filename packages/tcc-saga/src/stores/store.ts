@@ -267,6 +267,8 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   readonly server?: string | undefined;
   /** Set if the server limits a statement or a document. A page is longer than this only if it holds a single step. */
   readonly maxPageCharacters?: number;
+  /** Whether `post` with `NO_LIMIT` takes several messages at once, one on each line. */
+  readonly postsMany?: boolean;
   /** Without it, an idle coordinator keeps polling at its usual interval. */
   readonly news?: News | undefined;
   /** Without it, no progress is shown. */

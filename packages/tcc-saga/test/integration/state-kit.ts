@@ -84,6 +84,24 @@ export function testStateAndTasks<Tx>({ open, transaction, rows }: StateSite<Tx>
     expect(await counters.read('counter')).toMatchObject({ status: 'completed', state: 6, result: 6 });
   });
 
+  it('the next run gets a large backlog in its order, and then takes a new request', async () => {
+    const loop = defineSaga('backlog', async (s, isFirst: boolean) => {
+      if (isFirst) return s.continueAs(false);
+      let seen = '';
+      while (seen.length < 6) seen += String(await s.waitFor('item')).charAt(0);
+      s.setState(seen);
+      (await s.receive('seen')).reply(seen);
+      return undefined;
+    });
+    const worker = open();
+    await worker.begin(worker.register(loop), { id: 'backlog', input: true });
+    for (const letter of 'abcdef') await worker.signal('backlog', 'item', `${letter}\n`.padEnd(200_000, '$'));
+    await worker.start();
+    const sagas = sagaClient(worker);
+    await expect.poll(() => sagas.read('backlog'), SOON).toMatchObject({ state: 'abcdef' });
+    expect(await sagas.request('backlog', 'seen', null, { timeoutMs: 120_000 })).toBe('abcdef');
+  });
+
   it('finds sagas by their exact labels', async () => {
     const client = open();
     const order = client.register(saga('labelled').waitFor('go'));
