@@ -1,4 +1,11 @@
-import { createOutbox, createSchedules, type SchedulesOptions, tickOf } from '@quorate/outbox';
+import {
+  createOutbox,
+  createScheduler,
+  createSchedules,
+  jobAdmin,
+  type SchedulesOptions,
+  tickOf,
+} from '@quorate/outbox';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
 import { schedulesTrial } from './fuzz/schedules-trial.js';
@@ -38,6 +45,7 @@ describe('schedules', { timeout: 120_000 }, () => {
     [{ cron: '0 10 * * ? *' }, /AWS/],
     [{ cron: `${'1,'.repeat(200)}1 * * * *` }, /schedule\.cron .*255 bytes/],
     [{ timeZone: 'Mars/Olympus' }, /schedule\.timeZone .*IANA/],
+    [{ cron: undefined, everyMs: 9e15 }, /schedule\.everyMs .*3155760000000/],
     [{ missed: 'some' }, /schedule\.missed/],
     [{ overlap: 'skip' }, /schedule\.overlap .*no such option/],
     [{ event: undefined }, /schedule\.event must be given/],
@@ -137,4 +145,16 @@ describe('schedules', { timeout: 120_000 }, () => {
     await runtime.advance(DAY / 2);
     expect([ids().length, statements]).toEqual([1, []]);
   });
+});
+
+it('a declared job may have a tick beyond the last date, which counts as none', async () => {
+  const { db, runtime } = await open();
+  const scheduler = createScheduler({
+    db,
+    runtime,
+    jobs: { byHand: { everyMs: 9e15, run: () => undefined } },
+  });
+  onTestFinished(() => scheduler.close());
+  expect(await scheduler.drain({})).toEqual({ workLeft: false, nextDueAt: undefined });
+  expect(await jobAdmin(db).list()).toMatchObject([{ name: 'byHand', nextTickAt: null, problem: null }]);
 });

@@ -120,7 +120,8 @@ function statusOf(name: string, state: JobState, now: number): JobStatus {
     name,
     schedule: (state.changes?.at(-1) ?? state).schedule,
     state: state.paused ? 'paused' : activity,
-    nextTickAt: state.nextAt,
+    // A huge `everyMs` puts the tick beyond the last date.
+    nextTickAt: Number.isNaN(new Date(state.nextAt ?? 0).getTime()) ? null : state.nextAt,
     runningSince: starts.length > 0 ? Math.min(...starts) : null,
     lastRun: state.last,
     ...(stack !== undefined && { thrown: { error, stack } }),

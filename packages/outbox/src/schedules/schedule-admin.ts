@@ -34,6 +34,8 @@ type CallOptions = ScheduleCallOptions<unknown>;
 const MAX_ID_BYTES = 200;
 /** The most changes of times, and the most pauses, that a row keeps while its ticks wait. */
 const MAX_PENDING = 100;
+/** 100 years, so that each tick has a date. */
+const MAX_EVERY_MS = 36_525 * 86_400_000;
 const OVERDUE_MS = 60_000;
 /** Sorts after the rest of any id. */
 const LAST_TEXT = '\u{10ffff}'.repeat(MAX_ID_BYTES / 4);
@@ -78,7 +80,7 @@ export function scheduleAdmin(context: ScheduleContext, changed: () => void): Sc
     });
   return {
     async set(id, schedule: ScheduleTimes & TargetOptions, options) {
-      const { cron } = optionNames('schedule', schedule, MEMBERS);
+      const { cron, everyMs } = optionNames('schedule', schedule, MEMBERS);
       if (cron !== undefined && looksLikeAwsCron(identifierOption('schedule.cron', cron)))
         throw new InvalidOptionError(
           'schedule.cron',
@@ -86,6 +88,8 @@ export function scheduleAdmin(context: ScheduleContext, changed: () => void): Sc
           'without the year of AWS, because six fields begin with the seconds',
         );
       const calendar = calendarOf('schedule', schedule, runtime.now());
+      if (everyMs !== undefined)
+        integerOption('schedule.everyMs', everyMs, { min: 1_000, max: MAX_EVERY_MS });
       const lateness = latenessOf('schedule', schedule);
       const joined = join(options);
       const target = await targets.check(schedule);

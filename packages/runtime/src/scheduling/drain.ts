@@ -85,9 +85,10 @@ export async function limitedDrain(
   else if (stopAfterMs < Infinity) after(stopAfterMs, windDown);
   try {
     const dueMs = Math.max(0, await Promise.race([drain(), givenUp.promise]));
+    const dueAt = new Date(runtime.now() + dueMs);
     return {
       workLeft: dueMs === 0,
-      nextDueAt: dueMs < Infinity ? new Date(runtime.now() + dueMs) : undefined,
+      nextDueAt: Number.isNaN(dueAt.getTime()) ? undefined : dueAt,
     };
   } finally {
     detach();
