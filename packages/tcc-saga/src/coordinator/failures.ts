@@ -7,6 +7,7 @@ import {
   type StuckEvent,
   tccSagaEvents,
 } from '../events.js';
+import { causesOf } from '../participant/error-kinds.js';
 import { RunHealth } from './run-health.js';
 
 const FAILED: Readonly<Record<CoordinatorErrorEvent['during'], string>> = {
@@ -52,7 +53,7 @@ export class Failures {
     if (tccSagaEvents.attemptFailed.active) tccSagaEvents.attemptFailed.publish(event);
     const { op, branch, definition, error } = event;
     // The coordinator interrupted it because the instance turns back: nothing is broken, and it is not repeated.
-    if (errorCode(error) === 'ATTEMPT_ABANDONED') return;
+    if (causesOf(error).some((cause) => errorCode(cause) === 'ATTEMPT_ABANDONED')) return;
     this.runs.failed(definition, `${op} ${branch}`, error);
     this.#report(
       error,

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { errorCode, sleep } from '@quorate/runtime';
 import {
   defineSaga,
@@ -331,6 +332,26 @@ describe('a task', () => {
     await expect(tasks.result('failing')).rejects.toThrow(/TASK_FAILED.*disk full/);
     await expect(tasks.result('slow')).rejects.toThrow('TASK_CANCELLED');
   });
+
+  it.each([false, true])(
+    'reports only an error of its own when it is cancelled (has one: %s)',
+    async (fails) => {
+      // Node wraps the reason of the signal in an AbortError.
+      const task = defineTask('work', (_: null, { signal }) =>
+        once(new EventTarget(), 'never', { signal }).catch((error: unknown) => {
+          throw fails ? new Error('disk full') : error;
+        }),
+      );
+      const { start, runtime, errors } = fleet(task);
+      const tasks = taskClient(start(), task);
+      await tasks.begin({ id: 'it', input: null });
+      await runtime.advance(2_000);
+      await tasks.cancel('it');
+      await runtime.advance(10_000);
+      expect([(await tasks.read('it'))?.status, errors.length]).toEqual(['cancelled', fails ? 1 : 0]);
+      await expect(tasks.cancel('it')).rejects.toThrow('SAGA_NOT_FOUND');
+    },
+  );
 
   it('refuses wrong options at its definition', () => {
     expect(() => defineTask('work', hang, { timeoutMs: 0 })).toThrow('work.timeoutMs');
