@@ -33,7 +33,7 @@ async function resting() {
   const news = new PostgresNews(boundedDatabase(db, LIMITS), runtime, listener);
   onTestFinished(() => news.close());
   const wake = vi.fn();
-  const mayRest = () => news.mayRest([checkout], LEASE_MS, { wake, onError: vi.fn() });
+  const mayRest = () => news.mayRest([checkout], LEASE_MS, wake, vi.fn());
   const mayRestLater = async () => {
     await runtime.advance(10_000);
     return mayRest();
