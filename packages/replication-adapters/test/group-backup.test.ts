@@ -219,3 +219,41 @@ it('restores a time before a restart at which the node took a new name', async (
   await restore(storage, restored, { to });
   expect([(await restored.get('cart'))?.key, await restored.get('later')]).toEqual(['cart', undefined]);
 });
+
+it.each(['primary', 'quorum', 'multi-primary', 'causal'])(
+  'accepts a group that was restored from a backup that is pruned since, unless it was replaced: %s',
+  async (mode) => {
+    const [group, storage] = [await virtualGroup({ mode }, ['a']), memoryStorage()];
+    const { runtime, settled } = group;
+    await group.write('a', 'cart', 1);
+    await settled(backup(group.at('a'), storage, { runtime }));
+    const stores = [memoryStore(), memoryStore(), memoryStore()] as const;
+    for (const store of stores) await restore(storage, store, { runtime });
+    for (const [n, store] of stores.entries()) {
+      await group.stop('a');
+      await group.start('a', store);
+      await runtime.advance(2_000);
+      await group.write('a', 'cart', n);
+      await settled(backup(group.at('a'), storage, { runtime, full: true }));
+      await pruneBackups(storage, { keep: 1 });
+    }
+    await expect(backup(stores[0], storage)).rejects.toMatchObject({ code: 'WRONG_GROUP' });
+    expect(await restoredValues(mode, storage)).toEqual({ cart: 2 });
+  },
+);
+
+it.each(['quorum', 'multi-primary', 'causal'])(
+  'refuses the position of a pruned backup, although another store has passed it: %s',
+  async (mode) => {
+    const [group, storage] = [await virtualGroup({ mode }), memoryStorage()];
+    await group.write('a', 'early', 1);
+    await group.runtime.advance(1_000);
+    const { position: to } = await backup(group.disk('a'), storage);
+    await group.write('b', 'late', 1);
+    await group.runtime.advance(100);
+    await backup(group.disk('b'), storage, { full: true });
+    expect(await restoredValues(mode, storage, to)).toEqual({ early: 1 });
+    await pruneBackups(storage, { keep: 1 });
+    await expect(restore(storage, memoryStore(), { to })).rejects.toMatchObject({ code: 'BACKUP_MISSING' });
+  },
+);

@@ -8,7 +8,7 @@ import { continued } from './increment.js';
 import { LOCK_WAIT_MS, type LockedStorage, withLock } from './lock.js';
 import { behind, checkNotBehind } from './recency.js';
 import { endOf, latestBackup, listSeries, type Series, unlessCorrupt } from './series.js';
-import { checkGroup, checkGroupOfLog, checkWhole, incomplete } from './source.js';
+import { checkGroup, checkGroupOfLog, checkWhole, earlierOrigins, incomplete } from './source.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
 import { type BackupSource, subjectOf } from './subject.js';
 
@@ -145,6 +145,7 @@ async function tryBackup(
   const copied = await copyEntries({ store, head, storage, series, begun, fileOf }, settings);
   if (copied === undefined || (await subject.confirm?.(copied)) === false) return undefined;
   const { notes, ...content } = copied;
+  const origin = log?.origin ?? notes.lineage?.origin?.id;
   const point: Point = {
     ...content,
     exactFrom: notes.compacted,
@@ -152,7 +153,8 @@ async function tryBackup(
     causal: notes.causal !== undefined,
     consensus: kind === 'log',
     logIndex: log?.index,
-    origin: log?.origin ?? notes.lineage?.origin?.id,
+    origin,
+    earlierOrigins: earlierOrigins(latest?.point, origin),
     reaped: notesOf(head).reaped,
     scope: kind === 'store' ? 'store' : 'group',
     beganMs,

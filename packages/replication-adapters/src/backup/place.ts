@@ -107,8 +107,8 @@ async function findLast({ storage, all }: Search): Promise<Place | undefined> {
 }
 
 /**
- * Without a primary, the stores of different nodes can have the same position with other data. The latest backup counts, and
- * if it is damaged, no other series can stand in for it.
+ * Without a primary, the stores of different nodes can have the same position with other data. The latest backup that ends
+ * there counts, and if it is damaged or pruned, no other series can stand in for it.
  */
 async function findPosition(search: Search, to: string): Promise<Place | undefined> {
   const token = splitToken(to);
@@ -125,7 +125,7 @@ async function findPosition(search: Search, to: string): Promise<Place | undefin
   for (const saved of [...ending, ...passing]) {
     const { series, point } = saved;
     const found = await search.unlessDamaged(cut(search.storage, saved, ({ seq }) => seq > wanted.seq));
-    if (found === undefined || (!found.hasOneOrder && series !== (meant ?? series))) continue;
+    if (found === undefined || (!found.hasOneOrder && series !== meant)) continue;
     if (point.seq === wanted.seq) return { ...saved, seq: point.seq, scope: scopeOf(point) };
     if (found.isExact && found.end.epoch === wanted.epoch)
       return { ...saved, seq: found.end.seq, scope: point.causal ? 'store' : scopeOf(point) };

@@ -1,6 +1,7 @@
 /** Checks that a store is worth a backup. */
 import type { StoredLog } from '@quorate/replication-adapters';
 import { isSameLog } from '../consensus/log-origin.js';
+import type { Point } from '../core/backup-format.js';
 import { isOutdated } from '../core/lineage.js';
 import { notesOf } from '../log/notes.js';
 import type { LogState } from './consensus.js';
@@ -48,10 +49,10 @@ export async function checkGroup(
   // Without a primary, the first entry only names the disk.
   const isEmpty = last === undefined || (last.seq === 1 && last.key === '' && last.value !== undefined);
   const hasOrigin = lineage?.origin !== undefined;
-  const accepted = [lineage?.origin?.id, lineage?.origin?.parent, lineage?.parent];
+  const parents = [lineage?.origin?.parent, lineage?.parent];
   if (isEmpty && ((await latestBackup(storage, all))?.point.seq ?? 0) > 1)
     throw incomplete('is empty, and earlier backups are not');
-  const other = await foreignSeries(storage, all, (origin) => accepted.includes(origin));
+  const other = await foreignSeries(storage, all, parents, (origin) => origin === lineage?.origin?.id);
   // A store without a lineage was written by a release that keeps none.
   if (other === undefined || lineage === undefined) return;
   if (!hasOrigin && lineage.began !== 'restored') throw incomplete('has not met its group yet');
@@ -64,22 +65,38 @@ export async function checkGroupOfLog(
   storage: BackupStorage,
   all: readonly Series[],
 ): Promise<void> {
-  const other = await foreignSeries(storage, all, (origin) => origin === parent || isSameLog(origin, own));
+  const other = await foreignSeries(storage, all, [parent], (origin) => isSameLog(origin, own));
   if (other !== undefined) throw wrongGroup(other, 'log');
 }
 
-/** The latest series of another group, unless some backup has a related origin. A backup without an origin has the empty one. */
+/** The origins that a new point takes over from the latest one, so that pruning does not make the storage forget its groups. */
+export function earlierOrigins(latest: Point | undefined, own: string | undefined): string[] | undefined {
+  const origins = [...(latest?.earlierOrigins ?? []), latest?.origin].filter(
+    (origin): origin is string => origin !== undefined && origin !== own,
+  );
+  return origins.length > 0 ? origins : undefined;
+}
+
+/**
+ * The latest series of another group, unless the storage has a backup of this group, or has or had one of its parent. A backup
+ * without an origin has the empty one.
+ */
 async function foreignSeries(
   storage: BackupStorage,
   all: readonly Series[],
-  isRelated: (origin: string) => boolean,
+  parents: readonly (string | undefined)[],
+  isOwn: (origin: string) => boolean,
 ): Promise<string | undefined> {
   let other: string | undefined;
+  const earlier: string[] = [];
   for await (const { series, point } of lastBackups(storage, all)) {
-    if (isRelated(point.origin ?? '')) return undefined;
+    const { origin = '' } = point;
+    if (isOwn(origin) || parents.includes(origin)) return undefined;
+    earlier.push(...(point.earlierOrigins ?? []));
     if (point.origin !== undefined) other ??= series.id;
   }
-  return other;
+  // A group that is itself among the earlier ones was replaced, and must not displace the backups of its successor.
+  return !earlier.some(isOwn) && earlier.some((origin) => parents.includes(origin)) ? undefined : other;
 }
 
 function wrongGroup(other: string, data: 'store' | 'log'): BackupError {

@@ -132,6 +132,8 @@ export interface Point {
   readonly commit?: number;
   /** Of a replicated log: the index of the last write that the data has. Without it, that index is `seq`. */
   readonly logIndex?: number | undefined;
+  /** The other groups that were backed up into the storage before, even if their backups are pruned. */
+  readonly earlierOrigins?: readonly string[] | undefined;
   /** How many chunks lead up to the point. */
   readonly chunks?: number;
   /** The store's stamp, the sweeps that it knew to be announced and finished, and its name. */

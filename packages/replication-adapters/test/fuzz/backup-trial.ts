@@ -448,6 +448,13 @@ class Trial {
     });
     const place = `${String(to?.valueOf())}: ${String(state?.series)} ${String(state?.position)} ${String(state?.scope)}`;
     this.#note(`${state === undefined ? 'refused ' : ''}restore to ${target}`, place);
+    if (
+      state &&
+      typeof to === 'string' &&
+      !this.#hasOneOrder &&
+      !this.#damage.seriesEndingAt(to).includes(state.series)
+    )
+      throw new Error(`${state.series} has no backup at ${to}`);
     const mismatch = state && this.#history.findMismatch(state, windowOf(state), this.#hasOneOrder);
     if (mismatch !== undefined) throw new Error(mismatch);
     return state;
