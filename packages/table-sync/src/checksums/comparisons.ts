@@ -40,6 +40,8 @@ interface Ends {
   readonly position: () => string | undefined;
   /** False if the copy may differ on purpose, or cannot be loaded again. */
   readonly isMirror: () => boolean;
+  /** Whether rows pass the user's code in this process. */
+  readonly isWrapped: boolean;
 }
 
 const MAX_POLL_MS = 10_000;
@@ -52,6 +54,7 @@ const REPORTED_MISSES = 8;
 export class Comparisons {
   readonly #schedule: ComparisonSchedule;
   readonly #isEnabled: boolean;
+  readonly #isRequested: boolean;
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
   readonly #pollMs: number;
@@ -60,15 +63,17 @@ export class Comparisons {
   #ask: Ends['ask'] | undefined;
 
   constructor(
-    options: false | CompareOptions,
+    given: false | CompareOptions | undefined,
     private readonly source: Omit<PgChangesOptions, 'tables'>,
   ) {
+    const options = given ?? {};
     if (options !== false) optionNames('compare', options, { share: true, everyMs: true });
     const { share = 0.01, everyMs = 60_000 } = options === false ? {} : options;
     numberOption('compare.share', share, { min: 0.0001, max: 1 });
     numberOption('compare.everyMs', everyMs, { min: 1 });
     this.#schedule = new ComparisonSchedule({ share, everyMs });
     this.#isEnabled = options !== false;
+    this.#isRequested = given !== undefined;
     this.#runtime = source.runtime ?? systemRuntime;
     this.#report = errorReporter(this.#runtime, source);
     this.#pollMs = Math.min(MAX_POLL_MS, everyMs, (source.timeoutMs ?? Infinity) / 3);
@@ -164,9 +169,10 @@ export class Comparisons {
   }
 
   /** The tables that can be compared now, each with its definitions on both sides. */
-  async #definitions({ control, ask, isMirror }: Ends): Promise<Map<string, string>> {
+  async #definitions({ control, ask, isMirror, isWrapped }: Ends): Promise<Map<string, string>> {
     if (!this.#isEnabled || !isMirror()) return new Map();
-    const { definitions = [] } = await ask({ step: 'definitions' });
+    const { definitions = [], isWrapped: isServedWrapped = false } = await ask({ step: 'definitions' });
+    if ((isWrapped || isServedWrapped) && !this.#isRequested) return new Map();
     const streamed = control.tables();
     return new Map(
       definitions.flatMap(([id, own]) => {

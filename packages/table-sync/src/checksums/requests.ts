@@ -29,6 +29,8 @@ export interface CompareAnswer {
   readonly saved?: string | undefined;
   /** The `id` of each table that should equal its source, with a text that changes when the table is altered. */
   readonly definitions?: readonly (readonly [id: string, definition: string])[];
+  /** With `definitions`: the served target is a user's wrapper. */
+  readonly isWrapped?: boolean;
   /** For each column of the source, the column that the copy writes it to, if there is one. */
   readonly columns?: readonly (ColumnType | undefined)[];
   readonly sum?: string | undefined;

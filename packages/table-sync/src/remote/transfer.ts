@@ -13,6 +13,7 @@ import { exactText, remember } from '../core/exact-values.js';
 import { decodeFrame, encodeFrame } from './frame.js';
 import { type LoadPart, ServedLoads } from './served-loads.js';
 import { COMPARE, type Comparable, type CompareRequest } from '../checksums/requests.js';
+import { isAnyWrapped, markOwn } from '../checksums/wrappers.js';
 
 /** Sends a request and resolves with its answer: a POST, or `request` of `@quorate/transport`. */
 export type Exchange = (request: Uint8Array) => Promise<Uint8Array>;
@@ -128,6 +129,7 @@ export function remoteTarget<Row>(exchange: Exchange): SyncTarget<Row> {
     },
     receive: (name, batch, after) => send({ name, batch, after }),
   };
+  markOwn({ ...target, receiveWhole });
   return target;
 }
 
@@ -152,9 +154,12 @@ export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
   }: Request<Row>): Promise<unknown> {
     if (compare !== undefined) {
       const { timeoutMs } = compare;
-      return withDeadline(systemRuntime, { timeoutMs, what: 'a step of a comparison' }, async (signal) =>
+      const limits = { timeoutMs, what: 'a step of a comparison' };
+      const found = await withDeadline(systemRuntime, limits, async (signal) =>
         comparable[COMPARE]?.(name, compare, { signal, timeoutMs }),
       );
+      if (compare.step !== 'definitions') return found;
+      return { ...found, isWrapped: isAnyWrapped(target.receive, target.receiveWhole) };
     }
     if (history === true) return { history: await target.history?.(name) };
     if (load !== undefined) {

@@ -27,6 +27,7 @@ import { type ValidationOptions, validator } from './validation.js';
 import { WholeCall } from './whole-call.js';
 import type { WaitingTables } from './waiting-tables.js';
 import { COMPARE, type Comparable, type CompareAnswer, type CompareRequest } from '../checksums/requests.js';
+import { isAnyWrapped } from '../checksums/wrappers.js';
 
 /** The progress of {@link synchronize}. */
 export interface SyncProgress {
@@ -95,6 +96,8 @@ export interface LogRun extends SyncRun {
   readonly compare?: ((request: CompareRequest) => Promise<CompareAnswer>) | undefined;
   /** Whether the run leaves out rows on purpose. */
   readonly isFiltered?: boolean;
+  /** Whether the source or the target is a user's wrapper. */
+  readonly isWrapped?: boolean;
   readonly waiting?: Pick<WaitingTables, 'held' | 'pauseMs'> | undefined;
 }
 
@@ -193,6 +196,7 @@ export class Run<Row> {
         ((request) =>
           this.#ask((call) => compare(name, request, call), this.#timeoutMs, request.step === 'cancel')),
       isFiltered: this.#isFiltered,
+      isWrapped: isAnyWrapped(from.collect, to.receive, to.receiveWhole),
       waiting: this.#waiting,
       ...(to.batchSize !== undefined && { batchSize: to.batchSize }),
       history: () => this.#ask(async (call) => to.history?.(name, call)),

@@ -13,6 +13,7 @@ import { OutboxError } from '../errors.js';
 import type { ChangeBatch, SyncSource } from '../contract.js';
 import { idOf, LogTable, pickTable } from '../tables/log-table.js';
 import { Comparisons } from '../checksums/comparisons.js';
+import { markOwn } from '../checksums/wrappers.js';
 import type { CompareOptions } from '../core/comparison-schedule.js';
 import type { LogRun } from '../run/synchronize.js';
 
@@ -41,7 +42,7 @@ export interface PgTablesSourceOptions extends StreamOptions {
   /**
    * Compares each table with its copy by checksums, after every change of its definition and slowly in the background. A table
    * that differs is loaded again. Pass `false` if the copy differs on purpose. Needs `sqlTables` or `sqlTable` as the target.
-   * @defaultValue `{ share: 0.01, everyMs: 60_000 }`
+   * @defaultValue `{ share: 0.01, everyMs: 60_000 }`, or `false` if your code wraps the source or the target
    */
   readonly compare?: false | CompareOptions;
 }
@@ -66,10 +67,10 @@ export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<Sql
  * change names its `table`. The target is `sqlTables`, or `sqlTable` for a single one, and must be empty at first.
  */
 export function pgTablesSource(options: PgTablesSourceOptions): SyncSource<SqlRow> {
-  const { tables, compare = {}, ...stream } = options;
+  const { tables, compare, ...stream } = options;
   if (tables !== undefined && (!Array.isArray(tables) || tables.length === 0))
     throw new InvalidOptionError('tables', tables, 'an array of at least one name');
-  return logSource(
+  const source = logSource(
     stream,
     'many',
     (published) => {
@@ -83,6 +84,8 @@ export function pgTablesSource(options: PgTablesSourceOptions): SyncSource<SqlRo
     },
     new Comparisons(compare, stream),
   );
+  markOwn(source);
+  return source;
 }
 
 function logSource(
@@ -157,6 +160,7 @@ function logSource(
           ask: run.compare,
           position: () => position,
           isMirror: () => isRepairable() && run.isFiltered !== true,
+          isWrapped: run.isWrapped === true,
         });
       try {
         for await (const batch of batches) {

@@ -19,6 +19,7 @@ import { useExactText } from '../tables/statements.js';
 import { historyToSave, savedHistory } from '../tables/table-history.js';
 import { type CopyCatalog, copyChecksums } from '../checksums/copy-checksums.js';
 import { COMPARE, type Comparable } from '../checksums/requests.js';
+import { markOwn } from '../checksums/wrappers.js';
 
 type Conflicts = readonly Conflict<SqlRow>[];
 
@@ -160,7 +161,7 @@ export function sqlTarget(
     }
   }
 
-  return {
+  const target: Required<SyncTarget<SqlRow> & Comparable> = {
     position: (name, call) => read(db, name, '', call ?? { timeoutMs }),
     history: (name, call) =>
       db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
@@ -175,6 +176,8 @@ export function sqlTarget(
     reloads: true,
     batchSize: db.dialect === 'postgres' ? 25_000 : 5_000,
   };
+  markOwn(target);
+  return target;
 }
 
 const GENERATED_ALWAYS = '428C9';

@@ -1,14 +1,19 @@
 // Copies that compare themselves with their source, and get past writes that they refuse.
+import type { SqlRow } from '@quorate/sql';
 import {
+  type ChangeBatch,
   pgTablesSource,
   type PgTablesSourceOptions,
   remoteTarget,
   serveTarget,
   sqlTables,
   startSync,
+  type SyncSource,
+  type SyncTarget,
 } from '@quorate/table-sync';
 import { isolated, startPostgres } from '@quorate/testing';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
+import { COMPARE, type Comparable } from '../../src/checksums/requests.js';
 import { prepareCopy } from '../../src/commands/prepare.js';
 import { follow, logOf, mysql, type Place, postgresAt, postgresOn } from './sync-support.js';
 
@@ -49,8 +54,12 @@ async function pair(schema: string, rows: string, { own = schema, target = () =>
     },
     loseSlot: () =>
       expect.poll(() => source.sql(`select pg_drop_replication_slot('${log.slot}')`)).toHaveLength(1),
-    start: (more: Partial<PgTablesSourceOptions> = {}, to = sqlTables({ db: copy.db })) => {
-      const from = pgTablesSource({ ...log, timeoutMs: 3_000, ...more });
+    start: (
+      more: Partial<PgTablesSourceOptions> = {},
+      to = sqlTables({ db: copy.db }),
+      wrap = (from: SyncSource<SqlRow>) => from,
+    ) => {
+      const from = wrap(pgTablesSource({ ...log, timeoutMs: 3_000, ...more }));
       const sync = startSync({ name: log.slot, from, to, timeoutMs: 6_000, onError: log.onError });
       onTestFinished(() => sync.close({ drainMs: 0 }));
       const statusOf = (name: string) => sync.health().tables?.find(({ table }) => table === name);
@@ -62,7 +71,66 @@ async function pair(schema: string, rows: string, { own = schema, target = () =>
   };
 }
 
+describe('a copy whose program masks a column', () => {
+  const masked = (batch: ChangeBatch<SqlRow>): ChangeBatch<SqlRow> => ({
+    ...batch,
+    changes: batch.changes.map((change) => ({ ...change, row: { ...change.row, mail: 'hidden' } })),
+  });
+  const maskingSource = (from: SyncSource<SqlRow>): SyncSource<SqlRow> => ({
+    async *collect(...args) {
+      for await (const batch of from.collect(...args)) yield masked(batch);
+    },
+  });
+  const maskingTarget = (to: SyncTarget<SqlRow>): SyncTarget<SqlRow> => ({
+    ...to,
+    receive: (name, batch, ...rest) => to.receive(name, masked(batch), ...rest),
+  });
+  const served = (to: SyncTarget<SqlRow>): SyncTarget<SqlRow> => remoteTarget(serveTarget(to));
+  const customers = () =>
+    pair(
+      'create table t (id int primary key, mail text)',
+      `insert into t values (1, 'secret'); create publication p for table t`,
+    );
+
+  it.each([
+    ['the source', (to: SyncTarget<SqlRow>) => to, maskingSource],
+    ['the target', maskingTarget, undefined],
+    ['a served target', (to: SyncTarget<SqlRow>) => served(maskingTarget(to)), undefined],
+  ])('is not compared by default: a wrapper of %s', async (_, wrapTarget, wrapSource) => {
+    const { copy, reports, start } = await customers();
+    const target: SyncTarget<SqlRow> & Comparable = sqlTables({ db: copy.db });
+    let turns = 0;
+    const counted: typeof target = {
+      ...target,
+      async [COMPARE](...args) {
+        const answer = (await target[COMPARE]?.(...args)) ?? {};
+        turns += answer.definitions?.length ?? 0;
+        return answer;
+      },
+    };
+    start({}, wrapTarget(counted), wrapSource);
+    await expect.poll(() => turns).toBeGreaterThan(3);
+    expect(await rowsOf(copy, 't')).toEqual(['1,hidden']);
+    expect(reports.join()).not.toContain('checksum differs');
+  });
+
+  it('is compared on request', async () => {
+    const { reports, start } = await customers();
+    start({ compare: {} }, undefined, maskingSource);
+    await expect.poll(() => reports.join()).toContain('checksum differs');
+  });
+});
+
 describe('comparisons', () => {
+  it.each(['local', 'remote'])('are the default for a %s target', async (kind) => {
+    const { copy, start } = await pair(
+      'create table t (id int primary key)',
+      'create publication p for table t',
+    );
+    const to = sqlTables({ db: copy.db });
+    await start({}, kind === 'local' ? to : remoteTarget(serveTarget(to))).proven('t');
+  });
+
   it.each([
     [
       'PostgreSQL with other types',
