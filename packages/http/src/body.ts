@@ -9,6 +9,18 @@ export const PARSED_BODIES = Symbol.for('@quorate/http#parsedBodies');
 /** On a request whose body an adapter has written from a parser's result: the error for those who need the bytes that were sent. */
 export const REWRITTEN = Symbol.for('@quorate/http#rewritten');
 
+/** On a request whose bytes nobody has recorded: its {@link Unrecorded}. */
+export const UNRECORDED = Symbol.for('@quorate/http#unrecorded');
+
+/** A body of which only a parser's result is left. */
+export interface Unrecorded {
+  readonly parsed: unknown;
+  /** False for a form, which cannot be written in the format that the client sent. */
+  readonly isReadable: boolean;
+  /** Names the missing line of set-up. */
+  readonly error: Error;
+}
+
 /** The default limit on the size of a body. */
 export const MEBIBYTE = 1_048_576;
 
@@ -25,6 +37,11 @@ export function acceptRequestsOf(bytes: number | undefined): number {
 /** See {@link PARSED_BODIES}. */
 export function parsedBodiesOf(request: Request): readonly unknown[] {
   return (request as { [PARSED_BODIES]?: readonly unknown[] })[PARSED_BODIES] ?? [];
+}
+
+/** See {@link UNRECORDED}. */
+export function unrecordedOf(request: Request): Unrecorded | undefined {
+  return (request as { [UNRECORDED]?: Unrecorded })[UNRECORDED];
 }
 
 /** Throws unless the body of the request is the one that the client sent. */

@@ -1,7 +1,15 @@
 /** Turns the request of a Node framework into a `Request`, whatever has happened to its body. */
 import type { Readable } from 'node:stream';
 import { isBytes } from '@quorate/runtime/internal';
-import { largestRequest, PARSED_BODIES, rawBodyMissing, REWRITTEN, tooLarge } from '../body.js';
+import {
+  largestRequest,
+  PARSED_BODIES,
+  rawBodyMissing,
+  REWRITTEN,
+  tooLarge,
+  UNRECORDED,
+  type Unrecorded,
+} from '../body.js';
 import { decompress } from '../content-encoding.js';
 import { type NodeRequest, recordingOf } from './recording.js';
 
@@ -37,15 +45,23 @@ export async function toRequest(raw: NodeRequest, parsed: ParsedRequest, cure: s
 
   const left = leftByParser(raw, parsed);
   const recording = recordingOf(raw);
+  const unrecorded =
+    (left ?? recording ?? injected(raw)) === undefined ? parsedOnly(parsed.body, headers, cure) : undefined;
   if ((left ?? recording?.bytes ?? injected(raw)) === undefined && isRewritable(parsed.body, headers)) {
     for (const name of ['content-encoding', 'content-length']) headers.delete(name);
     const error = recording === undefined ? rawBodyMissing(cure) : tooLarge(largestRequest.bytes);
-    return Object.assign(withBody(rewritten(parsed.body)), { [REWRITTEN]: error });
+    return Object.assign(withBody(rewritten(parsed.body)), { [REWRITTEN]: error, [UNRECORDED]: unrecorded });
   }
 
   const parsedBodies = [parsed.rawBody ?? undefined, parsed.body].filter((body) => body !== undefined);
   const request = withBody(await replayed(raw, left, headers, cure));
-  return Object.assign(request, { [PARSED_BODIES]: parsedBodies });
+  return Object.assign(request, { [PARSED_BODIES]: parsedBodies, [UNRECORDED]: unrecorded });
+}
+
+/** Parsers of multipart forms keep the files elsewhere, so their result does not stand for the request. */
+function parsedOnly(parsed: unknown, headers: Headers, cure: string): Unrecorded | undefined {
+  if (parsed === undefined || /^multipart\//i.test(headers.get('content-type') ?? '')) return undefined;
+  return { parsed, isReadable: isRewritable(parsed, headers), error: rawBodyMissing(cure) };
 }
 
 /** The body that a parser has read. It is decompressed, as parsers do, and `headers` are changed to say so. */

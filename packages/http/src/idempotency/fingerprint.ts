@@ -4,14 +4,17 @@
  */
 import { createHash } from 'node:crypto';
 import { isBytes } from '@quorate/runtime/internal';
-import { parsedBodiesOf } from '../body.js';
+import { parsedBodiesOf, tooLarge, type Unrecorded } from '../body.js';
 import { decompress } from '../content-encoding.js';
 
 type Content = string | Uint8Array;
 
 /** The fingerprints of one request. */
 export interface Fingerprints {
-  readonly canonical: string;
+  /** Undefined if the bytes that the client sent are gone. */
+  readonly canonical: string | undefined;
+  /** Set if they are gone. A difference may then be a validator's work, and this error takes the place of 422. */
+  readonly doubt?: Error;
   /** The one that release 4 computes. It is still stored, because that release may get the repeat. */
   readonly literal: string;
   /** Whether release 4 may have stored this for the same request, with the raw body or without. */
@@ -38,6 +41,22 @@ export async function fingerprintsOfBody(
   const plain = (await decompress(body, headers, maxBytes).catch(() => undefined)) ?? body;
   const canonical = canonicalBody(plain, headers.get('content-type') ?? '');
   return fingerprintsOf(request, canonical, [...parsedBodiesOf(request), body]);
+}
+
+/** The fingerprints of a request whose bytes are gone: only that of release 4. */
+export function fingerprintsOfParsed(
+  request: Request,
+  { parsed, error }: Unrecorded,
+  maxBytes: number,
+): Fingerprints {
+  let text: string;
+  try {
+    text = typeof parsed === 'string' ? parsed : JSON.stringify(parsed);
+  } catch {
+    throw error;
+  }
+  if (Buffer.byteLength(text) > maxBytes) throw tooLarge(maxBytes);
+  return { ...fingerprintsOf(request, text), canonical: undefined, doubt: error };
 }
 
 /** The fingerprints of a request for whose body `content` stands. */

@@ -1,4 +1,5 @@
 /** Requests that take effect once, by the IETF's draft "The Idempotency-Key HTTP Header Field". */
+import { emitWarning } from 'node:process';
 import {
   booleanOption,
   deferred,
@@ -13,10 +14,23 @@ import {
 import { isBytes, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { schemaOption, type WorkLimits, workLimits } from '@quorate/sql/internal';
-import { acceptRequestsOf, readRequest, requestOption, requireSentBytes, sizeOption } from '../body.js';
+import {
+  acceptRequestsOf,
+  readRequest,
+  requestOption,
+  requireSentBytes,
+  sizeOption,
+  unrecordedOf,
+} from '../body.js';
 import { answerRefusal, Refusal } from '../refusal.js';
 import { runnerOf, type TransactionSource } from '../transactions.js';
-import { digest, type Fingerprints, fingerprintsOf, fingerprintsOfBody } from './fingerprint.js';
+import {
+  digest,
+  type Fingerprints,
+  fingerprintsOf,
+  fingerprintsOfBody,
+  fingerprintsOfParsed,
+} from './fingerprint.js';
 import { parseKey } from './key-header.js';
 import { sqlKeyStore } from './key-store.js';
 import type { EarlierRequest, IdempotencyKeys, IdempotencyStore } from './store.js';
@@ -121,6 +135,19 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
   const timeoutMs = limits.statementTimeoutMs;
   /** Repeats that arrive beside a request share what it finds, so one key takes one connection of the pool. */
   const inFlight = new Map<string, Promise<EarlierRequest>>();
+  let hasWarned = false;
+
+  /** Undefined if the request has the bytes that were sent. Throws if it has no usable result of a parser either. */
+  function printsWithoutBytes(request: Request): Fingerprints | undefined {
+    const unrecorded = unrecordedOf(request);
+    if (unrecorded === undefined) {
+      requireSentBytes(request);
+      return undefined;
+    }
+    if (!hasWarned) emitWarning(unrecorded.error);
+    hasWarned = true;
+    return fingerprintsOfParsed(request, unrecorded, maxRequestBytes);
+  }
 
   async function runOnce(
     id: string,
@@ -159,8 +186,9 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
     const { scope, fingerprint } = checkRunOptions(runOptions);
     functionOption('work', work);
     const key = SAFE_METHODS.includes(method) ? undefined : keyOf(headers, isRequired);
-    if (key !== undefined && fingerprint === undefined) requireSentBytes(request);
-    const body = fingerprint === undefined ? await readRequest(request, maxRequestBytes) : undefined;
+    const ofParsed = key !== undefined && fingerprint === undefined ? printsWithoutBytes(request) : undefined;
+    const isRead = fingerprint === undefined && unrecordedOf(request)?.isReadable !== false;
+    const body = isRead ? await readRequest(request, maxRequestBytes) : undefined;
     const copy = copierOf(request, body);
     const respond = async (tx: Tx): Promise<Response> => checkResponse(await work(tx, copy()));
     if (key === undefined)
@@ -169,9 +197,10 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
         return { response, commit: commits(response.status) };
       });
     const prints =
-      body === undefined
+      ofParsed ??
+      (body === undefined
         ? fingerprintsOf(request, fingerprint ?? '')
-        : await fingerprintsOfBody(request, body, maxRequestBytes);
+        : await fingerprintsOfBody(request, body, maxRequestBytes));
     return runOnce(digest([scope, key]), prints, respond);
   };
   return { run: (request, runOptions, work) => run(request, runOptions, work).catch(answerRefusal) };
@@ -265,7 +294,12 @@ function answerRepeat(prints: Fingerprints, earlier: EarlierRequest): Response {
       409,
     ).toResponse();
   const { response, request } = decodeResponse(earlier.response);
-  if (request === undefined ? !prints.matchesLiteral(earlier.fingerprint) : request !== prints.canonical)
+  const isSame =
+    request === undefined || prints.canonical === undefined
+      ? prints.matchesLiteral(earlier.fingerprint)
+      : request === prints.canonical;
+  if (!isSame && prints.doubt !== undefined) throw prints.doubt;
+  if (!isSame)
     return new Refusal(
       'IDEMPOTENCY_KEY_REUSED',
       'a different request with this key has taken effect; repeat that request unchanged, and use a new key only for a new operation',

@@ -11,7 +11,7 @@ interface StoredResponse {
   /** In base64. */
   readonly body: string;
   /** The canonical fingerprint of the request. Release 4 neither writes nor reads it. */
-  readonly request?: string;
+  readonly request?: string | undefined;
 }
 
 const VERSION = 1;
@@ -19,7 +19,7 @@ const VERSION = 1;
 /** Reads a response to its end, and returns it as ASCII text, which no client's character set changes. */
 export async function encodeResponse(
   response: Response,
-  request: string,
+  request: string | undefined,
   maxBytes: number,
   signal: AbortSignal,
 ): Promise<string> {

@@ -12,7 +12,7 @@ import { migrate } from '@quorate/sql';
 import express from 'express';
 import { fastify } from 'fastify';
 import { Webhook } from 'standardwebhooks';
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { expressHandler, recordBodies } from '../../src/express.js';
 import { fastifyHandler, keepRawBodies } from '../../src/fastify.js';
 import { createIdempotency, createWebhookSecret, receiveWebhooks } from '../../src/index.js';
@@ -274,9 +274,19 @@ describe.each(Object.entries(APPLICATIONS))('%s', (name, start) => {
 
 describe('a parsed request that passed no server of Node', () => {
   const headers = { 'idempotency-key': 'k', 'content-type': 'application/json' };
+  const MISSING_LINE = /RAW_BODY_MISSING.*app\.use\(recordBodies\(\)\)/;
 
-  async function outcomeOf(body: string, isRecorded: boolean, route = orders): Promise<unknown> {
-    const req = Object.assign(Readable.from([Buffer.from(body)]), { method: 'POST', headers, body: {} });
+  async function outcomeOf(
+    body: string,
+    isRecorded: boolean,
+    route = orders,
+    { parsed = {}, type = 'application/json' } = {},
+  ): Promise<unknown> {
+    const req = Object.assign(Readable.from([Buffer.from(body)]), {
+      method: 'POST',
+      headers: { ...headers, 'content-type': type },
+      body: parsed,
+    });
     if (isRecorded) recordBodies()(req, undefined, () => undefined);
     await req.toArray();
     return new Promise((resolve, reject) => {
@@ -291,13 +301,41 @@ describe('a parsed request that passed no server of Node', () => {
   }
 
   it('names the missing line of set-up, and works with it', async () => {
-    for (const route of [orders, webhooks])
-      await expect(outcomeOf('{}', false, route)).rejects.toThrow(
-        /RAW_BODY_MISSING.*app\.use\(recordBodies\(\)\)/,
-      );
+    await expect(outcomeOf('{}', false, webhooks)).rejects.toThrow(MISSING_LINE);
+    for (const unusable of [{ parsed: { n: 1n } }, { type: 'multipart/form-data; boundary=b' }])
+      await expect(outcomeOf('{}', false, orders, unusable)).rejects.toThrow(MISSING_LINE);
     expect(await effects(db)).toEqual([]);
     expect([await outcomeOf('{}', true), await outcomeOf(' '.repeat(2_000_000), true)]).toEqual([201, 413]);
   });
+
+  it.each([
+    ['application/json', '{"n":1}', false],
+    ['application/json', '{"n":1}', true],
+    ['application/x-www-form-urlencoded', 'n=1', false],
+  ])(
+    'takes effect once without the line, and warns once: %s %s (first recorded: %s)',
+    async (type, body, isFirstRecorded) => {
+      const warnings: string[] = [];
+      const note = ({ message }: Error): void => void warnings.push(message);
+      process.on('warning', note);
+      onTestFinished(() => void process.off('warning', note));
+      const own = createIdempotency({ db });
+      const route = (request: Request): Promise<Response> =>
+        own.run(request, { scope: 'ann' }, async (tx) => {
+          await tx.query(`insert into effect values ('order')`);
+          return new Response(null, { status: 201 });
+        });
+      const send = (isRecorded: boolean, added: string): Promise<unknown> =>
+        outcomeOf(body, isRecorded, route, { type, parsed: { n: 1, added } });
+
+      for (const isRecorded of [isFirstRecorded, false, true])
+        expect(await send(isRecorded, 'a default')).toBe(201);
+      // With 422, the client might send the order again under a new key.
+      await expect(send(false, 'another default')).rejects.toThrow(MISSING_LINE);
+      expect(await effects(db)).toHaveLength(1);
+      await expect.poll(() => warnings.filter((text) => MISSING_LINE.test(text))).toHaveLength(1);
+    },
+  );
 
   it.each([false, true])(
     'gives the parsed body to routes that compare no bytes (recorded: %s)',
