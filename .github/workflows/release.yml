@@ -2,11 +2,13 @@ name: Release
 on:
   push:
     branches: [main]
+  workflow_dispatch:
 
 concurrency: release
 
 jobs:
-  # Changesets that wait make a pull request with their versions and changelogs. When it is merged, the packages are published.
+  # Changesets that wait make a pull request with their versions and changelogs. Once it is merged, a run that is started
+  # by hand publishes the packages.
   release:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -26,7 +28,7 @@ jobs:
       - uses: changesets/action@v1
         with:
           version: npm run release:version
-          publish: npm run release
+          publish: ${{ github.event_name == 'workflow_dispatch' && github.ref_name == 'main' && 'npm run release' || '' }}
         env:
           GITHUB_TOKEN: ${{ secrets.GITHUB_TOKEN }}
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
