@@ -1,11 +1,10 @@
 /**
- * Sagas of three steps that do nothing, 32 at a time, beside their four bare commits and three libraries for durable
+ * Sagas of three steps that do nothing, 32 at a time, beside their four bare commits and two libraries for durable
  * workflows. One private PostgreSQL with fsync on; ten connections for each contender.
  *
  * The npm package of Absurd has no schema. Set ABSURD_SQL to the file `sql/absurd.sql` of github.com/earendil-works/absurd.
  */
 import { readFile } from 'node:fs/promises';
-import { DBOS } from '@dbos-inc/dbos-sdk';
 import { deferred, type Deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -45,24 +44,6 @@ async function ours(order: AnySaga): Promise<Contender> {
     await coordinator.begin(order, { id, input: null });
     await coordinator.wait(id);
   });
-}
-
-async function dbos(): Promise<Contender> {
-  const order = DBOS.registerWorkflow(
-    async () => {
-      for (const name of STEPS) await DBOS.runStep(work, { name });
-    },
-    { name: 'order' },
-  );
-  DBOS.setConfig({
-    name: 'bench',
-    systemDatabaseUrl: url,
-    systemDatabasePoolSize: 10,
-    logLevel: 'error',
-  });
-  await DBOS.launch();
-  closers.push(() => DBOS.shutdown());
-  return callers(WIDTH, order);
 }
 
 /** The two queues poll for results. To spare them that, a run tells its caller directly, even before its last commit. */
@@ -120,7 +101,6 @@ await contest(`Sagas of three steps, ${String(WIDTH)} at a time${far}`, {
   'four bare commits': callers(WIDTH, await bareCommits(pool, STEPS.length)),
   '@quorate/tcc-saga': await ours(declared),
   '@quorate/tcc-saga, as a function': await ours(asFunction),
-  '@dbos-inc/dbos-sdk': await dbos(),
   openworkflow: await openWorkflow(),
   ...(schema !== undefined && { 'absurd-sdk': await absurd(schema) }),
 });
