@@ -4,7 +4,10 @@ import type { Key, Placement } from './placement.js';
 
 /** Options of {@link cacheHotKeys}. */
 export interface HotKeyOptions {
-  /** The most keys to remember. */
+  /**
+   * The most keys to remember.
+   * @defaultValue 8192
+   */
   readonly maxKeys?: number;
 }
 
@@ -22,7 +25,6 @@ export function cacheHotKeys(
   reportUnknownOptions('cacheHotKeys', options, ['maxKeys']);
   // Uses two generations instead of a list by age: a key found in the older one moves to the newer one, and the older
   // one is dropped when the newer one is full.
-  // one is dropped when the younger is full.
   const half = Math.ceil(integerOption('maxKeys', options.maxKeys ?? 8192, { min: 2 }) / 2);
   let young = new Map<string, string | undefined>();
   let old = new Map<string, string | undefined>();
