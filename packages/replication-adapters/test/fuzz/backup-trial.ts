@@ -71,6 +71,8 @@ class Trial {
   /** When each restored group began, by its origin. */
   readonly #restoredAtMs = new Map<string | undefined, number>();
   #isCalm = false;
+  /** A store of an earlier group came when no point was readable. The storage may be that group's now, and ours needs a new one. */
+  #isTakenOver = false;
   #names = 5;
 
   constructor(
@@ -267,6 +269,9 @@ class Trial {
     // An increment does not read the earlier data, so only a full backup is sure to leave the damage behind.
     const full = this.#random() < 0.25 || (this.#isCalm && this.#damage.hasAny({ onlyLast: false }));
     const beganMs = runtime.now();
+    const isOld = this.#oldStores.includes(source as ReplicaStore);
+    const isOfEarlierGroup = isOld && this.#outages.length > 0;
+    this.#isTakenOver ||= isOfEarlierGroup && !this.#damage.hasReadablePoint();
     try {
       const point = await backup(source, this.#unreliableStorage(), { runtime, full, timeoutMs: 600 });
       const fromMs = Math.max(this.#promisedMs, 'status' in source ? beganMs : 0);
@@ -277,8 +282,13 @@ class Trial {
         `${name} since ${String(beganMs)}: ${point.series} ${point.position}`,
       );
     } catch (error) {
-      const isOld = this.#oldStores.includes(source as ReplicaStore);
-      const isForeign = isOld && this.#outages.length > 0 && errorCode(error) === 'WRONG_GROUP';
+      const isForeign = (isOfEarlierGroup || this.#isTakenOver) && errorCode(error) === 'WRONG_GROUP';
+      if (isForeign && this.#isCalm && !isOld) {
+        this.#files.clear();
+        this.#isTakenOver = false;
+        this.#note('new storage', name);
+        return this.#backUp(name, source);
+      }
       if ((this.#isCalm && !isOld) || !(isForeign || REFUSALS.test(String(errorCode(error))))) throw error;
       this.#note(`refused backup ${String(errorCode(error))}`, `${name} since ${String(beganMs)}`);
     }

@@ -31,6 +31,11 @@ export class DamagedFiles {
     return [...this.#damaged].some((name) => series.includes(partsOf(name).series));
   }
 
+  /** Only a point says to which group a storage belongs. */
+  hasReadablePoint(): boolean {
+    return [...this.files.keys()].some((name) => name.endsWith('.point') && !this.#damaged.has(name));
+  }
+
   /** Whether a backup is not pruned, and needs no damaged file. */
   isWhole({ series, position }: BackupPoint): boolean {
     const end = seqOf(position);

@@ -28,6 +28,7 @@ it.each([
   [7750309, 'such a store answered for a time whose backups were pruned'],
   [7750075, 'a restored group whose only backup was damaged was taken for the old group'],
   [7801337, 'such a group was refused once the backups of its parent were pruned'],
+  [7812615, 'an earlier group took a storage whose only point was damaged'],
 ])('passes seed %i with disasters, in which %s', async (seed) => {
   await expect(backupTrial(seed)).resolves.toHaveProperty('restore to latest');
 });
