@@ -62,6 +62,8 @@ class World {
   readonly #nodes = new Map<string, Replicated<string>>();
   /** Nodes that never run again. */
   readonly #gone = new Set<string>();
+  /** The nodes at which an operator waits for an answer, once for each call. */
+  readonly #asked: Replicated<string>[] = [];
   /** With a ring, how many nodes keep a key. */
   readonly #n: number | undefined;
   #values = 0;
@@ -110,7 +112,9 @@ class World {
     const add = this.simulation.random() < 0.7 ? [this.#pick(IDS.slice(3))] : [];
     const leaver = add.length === 0 || this.simulation.random() < 0.6 ? [this.#pick(members)] : [];
     const remove = [...leaver, ...this.#gone].filter((id) => members.includes(id) && !add.includes(id));
+    this.#asked.push(node);
     const outcome = await this.#change(node, { add, remove });
+    this.#asked.splice(this.#asked.indexOf(node), 1);
     count(outcome);
     return outcome;
   }
@@ -131,6 +135,9 @@ class World {
           (one.change !== undefined || !one.complete || String(one.members) !== String(members)),
       );
       if (members.length === 0 || unsettled) wrong = ['members', JSON.stringify(statuses)];
+      // An open call may still add a node, which must not be switched off.
+      else if ([...this.#nodes.values()].some((node) => this.#asked.includes(node)))
+        wrong = ['members', 'a call of changeMembers has not ended'];
       else if (this.#isCalm) wrong = await this.#compare(members);
       else {
         for (const id of IDS) if (!members.includes(id)) this.#switchOff(id);

@@ -33,6 +33,11 @@ describe('a group whose members change', () => {
       await checkSeeds(scenario, { from: 500_240, count: 1 });
   });
 
+  it('ends a change that begins after the members had agreed', async () => {
+    for (const scenario of scenarios.filter(({ name }) => name === 'members-multi-primary'))
+      await checkSeeds(scenario, { from: 77_501_213, count: 1 });
+  });
+
   it('met changes that ended, and changes that were refused', () => {
     expect(Object.keys(memberCounts)).toEqual(expect.arrayContaining(['changed', 'CHANGE_REFUSED']));
   });
