@@ -180,7 +180,11 @@ class Follower {
     return new Map(
       current.map((table) => [
         labelOf(table),
-        { definition: stampOf(table), types: table.columns.map(({ declared }) => declared) },
+        {
+          definition: stampOf(table),
+          loadedDefinition: this.#settings.loads.stamps.get(table.oid),
+          types: table.columns.map(({ declared }) => declared),
+        },
       ]),
     );
   }
@@ -222,7 +226,8 @@ class Follower {
   async #checkTables(session: ReplicationSession, findings?: Findings): Promise<void> {
     const { runtime, report, states, requests, reloadTables, held } = this.#settings;
     const beganAt = runtime.monotonic();
-    const publication = (this.#publication = await Publication.read(session, this.#settings));
+    const read = (): Promise<Publication> => Publication.read(session, this.#settings);
+    const publication = (this.#publication = await (this.#loading?.reload.letPass(session, read) ?? read()));
     this.#checkedAt = runtime.monotonic();
     this.#checkMs = this.#checkedAt - beganAt;
     this.#stream?.use(publication);
@@ -275,7 +280,10 @@ class Follower {
     });
     try {
       // A snapshot that is newer than the last check is compared below, after the next one.
-      if (loading.checked !== undefined && loading.checked !== this.#publication)
+      if (
+        loading.reload.hasGivenWay ||
+        (loading.checked !== undefined && loading.checked !== this.#publication)
+      )
         loading.checked = this.#checkReload(loading.reload);
       if (loading.ready !== undefined) {
         const step = await loading.ready;
@@ -339,6 +347,7 @@ class Follower {
   /** Throws `LOAD_INTERRUPTED` if a reload is of no use any more. Tables that refer to each other are loaded together. */
   #checkReload(reload: Reload): Publication {
     const publication = this.#publication;
+    if (reload.hasGivenWay) throw interrupted('it gave way to a statement that waited for its lock');
     if (publication === undefined || !reload.fits(publication))
       throw interrupted('a table was altered again');
     const isRelated = (other: CatalogTable): boolean =>

@@ -6,6 +6,8 @@ export class LoadHistory {
   /** The object ids of tables that changed before their turn. The next load locks them from its start. */
   readonly volatile = new Set<string>();
   yields = 0;
+  /** The stamp of each table's definition in its last load, by object id. These outlast the load. */
+  readonly stamps = new Map<string, string>();
 
   get mayYield(): boolean {
     return this.yields < MAX_YIELDS;

@@ -11,6 +11,7 @@
  */
 import { abortable, linkSignals } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
+import { isLockTimeout } from '@quorate/sql';
 import { type Checkpoint, Replay, startingAt } from '../core/pg-checkpoint.js';
 import type { PgChange } from '../core/pgoutput.js';
 import type { ReaderSettings } from './pg-changes-settings.js';
@@ -19,7 +20,7 @@ import { ReplicationSession } from './pg-replication-session.js';
 import { type Part, ReplicationStream } from './pg-replication-stream.js';
 import { takeSnapshot } from './pg-snapshot.js';
 import type { Page } from './pg-table-pages.js';
-import { interrupted, readTables } from './pg-table-rows.js';
+import { blockedBy, interrupted, readTables } from './pg-table-rows.js';
 import { labelOf, OPEN_TRANSACTIONS } from './pg-table-states.js';
 
 /** `snapshot`: the stream must reach `position` before the next step. `close`: few changes are left, so the stream may wait. */
@@ -37,6 +38,8 @@ const MAX_ROUNDS = 10;
 
 /** One attempt to load tables again. */
 export class Reload {
+  /** Whether {@link letPass} has closed it. */
+  hasGivenWay = false;
   readonly #settings: ReaderSettings;
   readonly #session: ReplicationSession;
   readonly #closing = new AbortController();
@@ -83,6 +86,25 @@ export class Reload {
       const [then, now] = [snapshot.withOid(oid), publication.withOid(oid)];
       return now !== undefined && !changed.includes(now) && then?.columns.length === now.columns.length;
     });
+  }
+
+  /**
+   * Runs `read` on `other`, a connection that is closed afterwards. Reading the catalog can wait behind a migration that waits for
+   * this reload, which cannot go on meanwhile. The server does not see that deadlock, so the reload gives way.
+   */
+  async letPass<T>(other: ReplicationSession, read: () => Promise<T>): Promise<T> {
+    await other.query(`set lock_timeout = '1s'`);
+    for (;;) {
+      try {
+        return await read();
+      } catch (error) {
+        if (!isLockTimeout(error)) throw error;
+      }
+      const own = `(select active_pid from pg_replication_slots where slot_name = '${this.#slot}')`;
+      if (this.hasGivenWay || (await other.query(blockedBy(own))).length === 0) continue;
+      this.hasGivenWay = true;
+      await this.close();
+    }
   }
 
   /** Ends its connection, and with that its slot and its locks. Never rejects. */

@@ -8,7 +8,7 @@ import { describeError } from '@quorate/runtime';
 import { quoteIdentifier, sqlStateOf } from '@quorate/sql';
 import { PgChangesError } from './pg-changes-contract.js';
 import type { ReaderSettings } from './pg-changes-settings.js';
-import type { CatalogTable, Publication } from './pg-publication.js';
+import { type CatalogTable, type Publication, stampOf } from './pg-publication.js';
 import { literal, type ReplicationSession, type TextRow } from './pg-replication-session.js';
 import { blocksOf, copiedPages, fetchedPages, type Page } from './pg-table-pages.js';
 import { labelOf } from './pg-table-states.js';
@@ -18,7 +18,10 @@ const INSUFFICIENT_PRIVILEGE = '42501';
 const CHANGED_DEFINITION = /^(?:42P01|42703|3F000|42883|42804)$/;
 /** The time between two checks for statements that wait for the load's lock. */
 const YIELD_CHECK_MS = 1_000;
-const BLOCKED_BY_US = `select from pg_locks where not granted and locktype = 'relation' and pg_backend_pid() = any(pg_blocking_pids(pid))`;
+
+/** A query with a row if a statement waits for a table that the process `holder`, an SQL expression, has locked. */
+export const blockedBy = (holder: string): string =>
+  `select from pg_locks where not granted and locktype = 'relation' and ${holder} = any(pg_blocking_pids(pid))`;
 
 /** The rows of all tables, parents first. Ends the session's transaction. Throws `LOAD_INTERRUPTED`. */
 export async function* readTables(
@@ -76,13 +79,14 @@ export async function* readTables(
       yield page;
       if (!loads.mayYield || runtime.monotonic() - checkedAt < YIELD_CHECK_MS) continue;
       checkedAt = runtime.monotonic();
-      if ((await session.query(BLOCKED_BY_US)).length === 0) continue;
+      if ((await session.query(blockedBy('pg_backend_pid()'))).length === 0) continue;
       loads.yields++;
       throw interrupted(`it gave way to a statement that waited for its lock on ${labelOf(known)}`);
     }
     await session.query('rollback to quorate_copy');
   }
   await session.query('commit');
+  for (const table of tables) loads.stamps.set(table.oid, stampOf(table));
   loads.finished();
 }
 

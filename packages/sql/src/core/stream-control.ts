@@ -7,6 +7,8 @@ export const STREAM_CONTROL: unique symbol = Symbol.for('@quorate/sql#streamCont
 interface StreamedTable {
   /** Changes with any change to the definition of the table, its partitions or the types of its columns. */
   readonly definition: string;
+  /** The same when its rows were loaded, if this stream has loaded them. */
+  readonly loadedDefinition?: string | undefined;
   /** The types of its published columns, with their lengths. */
   readonly types: readonly string[];
 }

@@ -131,8 +131,8 @@ export class Comparisons {
           for (const left of schedule.left()) await this.#forgetIfMissing(left);
           searchedAt = runtime.monotonic();
         }
-        const definitions = await this.#definitions(ends);
-        schedule.meet(definitions);
+        const { definitions, asLoaded } = await this.#definitions(ends);
+        schedule.meet(asLoaded);
         const text = schedule.save();
         if (text !== saved) await ends.ask({ step: 'save', text });
         saved = text;
@@ -168,18 +168,25 @@ export class Comparisons {
     return true;
   }
 
-  /** The tables that can be compared now, each with its definitions on both sides. */
-  async #definitions({ control, ask, isMirror, isWrapped }: Ends): Promise<Map<string, string>> {
-    if (!this.#isEnabled || !isMirror()) return new Map();
+  /** The tables that can be compared now, each with its definitions on both sides. `asLoaded` has the source's at its load. */
+  async #definitions({
+    control,
+    ask,
+    isMirror,
+    isWrapped,
+  }: Ends): Promise<Record<'definitions' | 'asLoaded', Map<string, string>>> {
+    const found = { definitions: new Map<string, string>(), asLoaded: new Map<string, string>() };
+    if (!this.#isEnabled || !isMirror()) return found;
     const { definitions = [], isWrapped: isServedWrapped = false } = await ask({ step: 'definitions' });
-    if ((isWrapped || isServedWrapped) && !this.#isRequested) return new Map();
+    if ((isWrapped || isServedWrapped) && !this.#isRequested) return found;
     const streamed = control.tables();
-    return new Map(
-      definitions.flatMap(([id, own]) => {
-        const original = streamed?.get(id)?.definition;
-        return original === undefined ? [] : [[id, `${original} ${own}`] as const];
-      }),
-    );
+    for (const [id, own] of definitions) {
+      const original = streamed?.get(id);
+      if (original === undefined) continue;
+      found.definitions.set(id, `${original.definition} ${own}`);
+      found.asLoaded.set(id, `${original.loadedDefinition ?? original.definition} ${own}`);
+    }
+    return found;
   }
 
   async #check(table: LogTable, definition: string, ends: Ends, signal: AbortSignal): Promise<void> {

@@ -358,6 +358,31 @@ it('during a reload the other tables stream and are not locked, and only rows th
   expect([reloads(), await versions()]).toEqual([['customer'], before]);
 });
 
+it('a reload gives way to a migration behind which the stream waits to read the catalog', async () => {
+  // To show a row filter, the server locks its table. From PostgreSQL 16 on, it locks every published table.
+  const { source, start, catchUp, equal, reports } = await pair(
+    'create table t (id int primary key, name varchar(5)); create table other (id int primary key)',
+    'insert into t select generate_series(1, 600); create publication p for table t where (id > 0), other',
+  );
+  await catchUp();
+  await source.sql('alter table t alter name type varchar(4)');
+  let migration: Promise<unknown> | undefined;
+  let isMigrated = false;
+  start(
+    { maxChanges: 2 },
+    watching(async ({ reload }) => {
+      if (reload?.step !== 'rows' || migration !== undefined) return;
+      migration = source.sql('vacuum full t').then(() => (isMigrated = true));
+      await expect.poll(() => source.sql('select from pg_locks where not granted')).toHaveLength(1);
+      await source.sql('alter table other add n int; insert into other values (1); alter table other drop n');
+    }),
+  );
+  await expect.poll(() => isMigrated).toBe(true);
+  await source.sql(`update t set name = 'new'`);
+  await equal('t', 'other');
+  expect(reports.join()).toContain('it gave way to a statement');
+});
+
 it('a load gives way to a migration of its table, and begins again for a table that was rewritten before its turn', async () => {
   const { source, copy, start, equal, reports } = await pair(
     'create table a (id int primary key); create table b (id int primary key, n int)',

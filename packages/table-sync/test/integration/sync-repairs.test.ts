@@ -208,6 +208,26 @@ describe('comparisons', () => {
     expect(reports.filter((report) => report.includes('TABLE_LEFT_PUBLICATION: table u '))).toHaveLength(1);
   });
 
+  it('notice a table that was altered before their first turn', async () => {
+    const { source, copy, equal, start } = await pair(
+      'create table a (id int primary key); create table t (id int primary key)',
+      'insert into a values (1); create publication p for table a, t',
+    );
+    let altering: Promise<unknown> | undefined;
+    const { proven } = start({ compare: { share: 0.0001, everyMs: 3_600_000 } }, undefined, (from) => ({
+      async *collect(...args) {
+        for await (const batch of from.collect(...args)) {
+          await (altering ??= Promise.all(
+            [source, copy].map(({ sql }) => sql('alter table t alter id set default 1')),
+          ));
+          yield batch;
+        }
+      },
+    }));
+    await equal('a');
+    await proven('t', 0);
+  });
+
   it('name a table that has left only while its stale copy exists', async () => {
     const { source, copy, reports, equal, start } = await pair(
       'create table t (id int primary key); create schema s; create table s.u (id int primary key)',
