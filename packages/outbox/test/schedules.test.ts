@@ -71,6 +71,19 @@ describe('schedules', { timeout: 120_000 }, () => {
     await expect(schedules.set('a', minutely)).rejects.toThrow(/OUTBOX_NOT_MIGRATED.*migration 16/);
   });
 
+  it('report a failure that the second try gets past', async () => {
+    const { schedules, runtime, sqlite, errors, ids } = await open();
+    await schedules.set('a', minutely);
+    let calls = 0;
+    sqlite.function('calls', () => ++calls);
+    sqlite.exec(`create trigger once before insert on outbox_message when calls() = 1
+      begin select raise(abort, 'a hiccup'); end`);
+    await runtime.advance(MINUTE);
+    await schedules.drain();
+    expect(ids()).toHaveLength(1);
+    expect(errors).toEqual([expect.stringContaining('a hiccup')]);
+  });
+
   it('bound the changes that wait behind a due tick', async () => {
     const { schedules, runtime } = await open();
     await schedules.set('a', minutely);

@@ -38,6 +38,8 @@ export class DueTicks {
   readonly #sagas: readonly string[];
   readonly #slice: TimeSlice;
   #result: PassResult = 'idle';
+  /** The error of a batch, until a schedule turns out to be its cause. */
+  #unexplained: unknown;
 
   constructor(options: PassOptions) {
     this.#options = options;
@@ -50,12 +52,15 @@ export class DueTicks {
     try {
       const failed = new Set<string>();
       for await (const ids of this.#batches())
-        await this.#startTogether(ids).catch(() => {
+        await this.#startTogether(ids).catch((error: unknown) => {
+          if (!this.#options.store.isConflict(error)) this.#unexplained ??= error;
           for (const id of ids) failed.add(id);
         });
       if (failed.size === 0) return this.#result;
       // The rows are read again, because after a conflict another process has mostly advanced them.
       for await (const ids of this.#batches()) await this.#startApart(ids.filter((id) => failed.delete(id)));
+      if (this.#unexplained !== undefined && this.#options.goesOn())
+        this.#options.report(this.#unexplained, 'starting the ticks of schedules failed, and was repeated');
       return this.#result;
     } finally {
       this.#slice.end();
@@ -130,6 +135,7 @@ export class DueTicks {
       await store.advance(tx, [progressOf(id, state, retryAt)]);
     }, true);
     this.#noteProgress();
+    this.#unexplained = undefined;
     report(error, `starting a tick of the schedule ${JSON.stringify(id)} failed`);
   }
 
