@@ -51,7 +51,8 @@ export async function startRegistry() {
     npm: ['npm', `--cache=${join(home, 'cache')}`],
     pnpm: [
       join(home, 'node_modules/.bin/pnpm'),
-      `--store-dir=${join(home, 'store')}`,
+      // If a shared store has a tarball already, pnpm writes a lock file without its hash, and then refuses that file.
+      '--store-dir=.store',
       `--cache-dir=${join(home, 'cache')}`,
     ],
   };
