@@ -128,7 +128,7 @@ class Follower {
       publication: this.#publication,
     }));
     states.oldestCommitMs = () => this.#workingOnMs ?? stream.oldestCommitMs;
-    await session.stream(stream);
+    await stream.open(session);
     active.follower = this;
     const release = runtime.setTimer(held.forMs, () => {
       if (held.tables.size > 0) stream.wake();

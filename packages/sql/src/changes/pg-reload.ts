@@ -146,7 +146,7 @@ export class Reload {
       progress: { delivered: position, acknowledged: position, resting: 0n },
       publication: snapshot,
     }));
-    await session.stream(stream);
+    await stream.open(session);
     for (let round = 0; round < MAX_ROUNDS; round++) {
       const beganAt = runtime.monotonic();
       yield* this.#catchUp(stream);

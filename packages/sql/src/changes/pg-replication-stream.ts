@@ -7,7 +7,7 @@ import { MalformedMessageError, type PgChange, PgoutputDecoder, type PgTable } f
 import type { ReaderSettings } from './pg-changes-settings.js';
 import { type Findings, LogWatch } from './pg-log-watch.js';
 import type { Publication } from './pg-publication.js';
-import { literal } from './pg-replication-session.js';
+import { literal, type ReplicationSession } from './pg-replication-session.js';
 
 /** The connection below a client of `pg`, as it is given to a query. */
 interface CopyConnection {
@@ -80,6 +80,7 @@ export class ReplicationStream {
   readonly statusMs: number;
   readonly #settings: ReaderSettings;
   readonly #start: StreamStart;
+  readonly #publicationNames: string;
   readonly #decoder: PgoutputDecoder;
   readonly watch: LogWatch;
   /** The ids of the last transactions that `next` has returned. */
@@ -114,12 +115,28 @@ export class ReplicationStream {
   constructor(settings: ReaderSettings, start: StreamStart) {
     this.#settings = settings;
     this.#start = start;
+    this.#publicationNames = literal(quoteIdentifier('postgres', settings.publication));
     this.statusMs = Math.min(STATUS_MS, start.senderTimeoutMs / 3);
     const { types } = settings;
     this.watch = new LogWatch(start.publication);
     this.#decoder = new PgoutputDecoder(types && ((typeOid) => types.getTypeParser(typeOid)), (table, oid) =>
       this.watch.described(table, String(oid)),
     );
+  }
+
+  /**
+   * Starts the stream, which takes the connection for good.
+   *
+   * START_REPLICATION keeps the definitions of tables that earlier statements of the connection have cached, and decodes older
+   * rows with them. That gives wrong values, or crashes the server. Peeking at the slot empties those caches (see
+   * `InvalidateSystemCaches` in PostgreSQL's logicalfuncs.c); up to position 0/1, it reads at most one record.
+   */
+  async open(session: ReplicationSession): Promise<void> {
+    await session.query(
+      `select from pg_logical_slot_peek_binary_changes(${literal(this.#start.slot)}, '0/1', null,
+         'proto_version', '1', 'publication_names', ${this.#publicationNames})`,
+    );
+    await session.stream(this);
   }
 
   /** The commit time of the oldest transaction that waits here. */
@@ -199,10 +216,9 @@ export class ReplicationStream {
   submit(connection: CopyConnection): void {
     this.#connection = connection;
     const { slot, messages } = this.#start;
-    const names = literal(quoteIdentifier('postgres', this.#settings.publication));
     // From the slot's own position, so that the stream shows whether the histories agree.
     connection.query(
-      `START_REPLICATION SLOT ${slot} LOGICAL 0/0 (proto_version '1', publication_names ${names}${messages ? `, messages 'true'` : ''})`,
+      `START_REPLICATION SLOT ${slot} LOGICAL 0/0 (proto_version '1', publication_names ${this.#publicationNames}${messages ? `, messages 'true'` : ''})`,
     );
     this.#keepStatus();
   }

@@ -297,6 +297,30 @@ test('the slot of a server that has it is one that survives a fail-over', async 
   await client.end();
 });
 
+// Read as `real`, the old value would be 3.682842e+33. Read as `text`, it would crash the server.
+test.each([false, true])(
+  'a row is decoded with the types that it was written with (recent: %s)',
+  async (recent) => {
+    await using own = await startPostgres({ recent });
+    const client = new pg.Client(own.url).on('error', () => undefined);
+    await client.connect();
+    // On PostgreSQL 15, it takes a filter to make a reading of the catalog open the table.
+    await client.query(
+      'create table item (id int, n int); create publication search for table item where (id > 0)',
+    );
+    await client.query(`select pg_create_logical_replication_slot('typed', 'pgoutput')`);
+    await client.query('insert into item values (1, 2000000000)');
+    for (const type of ['real', 'text']) {
+      await client.query(`alter table item alter n type ${type}`);
+      const changes = changesOf('typed', { connect: connectTo(own.url), tables: (all) => all });
+      const batch = await next(changes);
+      await changes.return(undefined);
+      expect(batch.changes).toMatchObject([{ row: { id: '1', n: '2000000000' } }]);
+    }
+    await client.end();
+  },
+);
+
 describe('a limit for the log that a slot holds back', () => {
   const ONE_MB = 1024 * 1024;
   /** Ten seconds between two checks are 20 ms here. */

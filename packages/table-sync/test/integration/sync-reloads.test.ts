@@ -87,9 +87,25 @@ async function session({ url }: Pick<Place, 'url'>): Promise<pg.Client> {
   return client;
 }
 
+it('loads anew when the server cannot decode its log', async () => {
+  const { source, reports, equal, catchUp, start } = await pair(
+    'create table item (id int primary key, n int)',
+    'create publication p for table item',
+  );
+  await catchUp();
+  // The plugin refuses a change from a time at which the publication had another name. PostgreSQL 18 skips it.
+  await source.sql('alter publication p rename to away');
+  await source.sql('insert into item values (1, 1)');
+  await source.sql('alter publication away rename to p');
+  start();
+  await equal('item');
+  const isRefused = Number(String(await source.sql('show server_version_num'))) < 180_000;
+  expect(reports.join()).toContain(isRefused ? 'cannot decode' : 'a reload of item');
+});
+
 describe('the generator', () => {
-  // With seeds 1051 and 10026, PostgreSQL 15 fails to decode its own log after a partitioned table was altered. With 10239 it fails
-  // after a table with large values was rewritten.
+  // With seeds 1051 and 10026, a stream starts before a partitioned table was altered. With 10239 it starts
+  // before a table with large values was rewritten.
   it.each([1, 2, 1051, 10026, 10239])('finds the copy equal to its source with seed %i', async (seed) => {
     expect(
       await play({ source: origin, copy: elsewhere }, planOf(seed, { plain: seed !== 1 }), 60_000),
@@ -98,14 +114,18 @@ describe('the generator', () => {
     });
   });
 
-  it('finds it equal on PostgreSQL 18, after a `not valid` constraint and an undecodable value', async () => {
+  it('finds it equal on PostgreSQL 18, after a `not valid` constraint and rewritten tables', async () => {
     await using source = await startPostgres({ recent: true });
     await using copy = await startPostgres({ recent: true });
     const { failure, reports } = await play({ source, copy }, planOf(7761059), 60_000);
     expect(failure).toBeUndefined();
     expect(reports).toContainEqual(expect.stringMatching(/WRITE_REFUSED.*"spare"/));
-    // The server fails to decode its own log with "compressed pglz data is corrupt".
-    expect(await play({ source, copy }, planOf(7761142), 60_000)).toMatchObject({ failure: undefined });
+    // Streams start before a column got another type.
+    for (const seed of [7761142, 7761148]) {
+      const outcome = await play({ source, copy }, planOf(seed), 60_000);
+      expect(outcome.failure).toBeUndefined();
+      expect(outcome.reports.join()).not.toContain('cannot decode');
+    }
   });
 
   it('draws every kind of table, key, migration and fault', () => {
