@@ -38,7 +38,7 @@ export const newDisk = (system: string): Disk => ({
 /** All transactions are as long, so that two histories use the same positions, and so long that idle slots move on. */
 const RECORD_BYTES = 10_000;
 const WITHOUT_ROWS =
-  /^(?:begin|commit|savepoint|rollback to|declare|select 1|select from pg_(?:class|locks|logical_slot_peek))|from pg_stat_activity|limit 0$/;
+  /^(?:begin|commit|savepoint|rollback to|set lock_timeout|declare|select 1|select from pg_(?:class|locks|logical_slot_peek))|from pg_stat_activity|limit 0$/;
 const lsn = (position: number) => `0/${position.toString(16)}`;
 
 export class SimulatedPostgres {
