@@ -182,8 +182,9 @@ export class MemberChanges {
     if (!membership.isOpen || log.lineage.origin === undefined) return POLL_MS;
     const { promised } = log.lineage;
     if (compareBallots(promised, stored.ballot) > 0) {
-      // A proposal of this node has failed after it got promises.
-      if (promised?.by === channels.self && this.#proposing === 0)
+      // A proposal has failed after it got promises. Its node proposes again, or any node does if that one was removed.
+      const mustResume = !roster.others.includes(promised?.by ?? channels.self);
+      if (mustResume && this.#proposing === 0)
         await this.#propose({ add: [], remove: [], force: false });
       return RESUME_MS * (0.5 + this.#runtime.random());
     }

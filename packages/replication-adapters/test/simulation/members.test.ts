@@ -38,6 +38,11 @@ describe('a group whose members change', () => {
       await checkSeeds(scenario, { from: 77_501_213, count: 1 });
   });
 
+  it('ends a change although the nodes have promised the ballot of a removed one', async () => {
+    for (const scenario of scenarios.filter(({ name }) => name === 'members-quorum'))
+      await checkSeeds(scenario, { from: 77_503_387, count: 1 });
+  });
+
   it('met changes that ended, and changes that were refused', () => {
     expect(Object.keys(memberCounts)).toEqual(expect.arrayContaining(['changed', 'CHANGE_REFUSED']));
   });
