@@ -184,8 +184,7 @@ export class MemberChanges {
     if (compareBallots(promised, stored.ballot) > 0) {
       // A proposal has failed after it got promises. Its node proposes again, or any node does if that one was removed.
       const mustResume = !roster.others.includes(promised?.by ?? channels.self);
-      if (mustResume && this.#proposing === 0)
-        await this.#propose({ add: [], remove: [], force: false });
+      if (mustResume && this.#proposing === 0) await this.#propose({ add: [], remove: [], force: false });
       return RESUME_MS * (0.5 + this.#runtime.random());
     }
     if (membership.finished !== roster.step) {
