@@ -165,7 +165,7 @@ class Comparison {
     const unmatched = new Set(candidates);
     for (const old of olds) {
       if (isComposite(old) && candidates.length > 0) {
-        const best = closest(candidates, (candidate) => this.#composites(old, candidate, place));
+        const best = closest(old, candidates, (candidate) => this.#composites(old, candidate, place));
         findings.push(...best.findings);
         unmatched.delete(best.candidate);
       } else if (!covers(news, old) && (flow === 'in' || (typeof old === 'string' && old.startsWith('"')))) {
@@ -224,7 +224,7 @@ class Comparison {
     for (const kind of ['calls', 'constructs'] as const) {
       for (const old of before[kind] ?? []) {
         if (now[kind])
-          findings.push(...closest(now[kind], (one) => this.#signatures(old, one, place)).findings);
+          findings.push(...closest(old, now[kind], (one) => this.#signatures(old, one, place)).findings);
         else findings.push(`${path}: can no longer be called`);
       }
     }
@@ -265,8 +265,9 @@ class Comparison {
   }
 }
 
-/** The candidate with the fewest incompatible changes. A changed tag means another variant, and counts most. */
+/** The candidate that equals `old`, or else the one with the fewest incompatible changes. A changed tag counts most. */
 function closest<T>(
+  old: T,
   candidates: readonly T[],
   compare: (candidate: T) => Finding[],
 ): { candidate: T; findings: Finding[] } {
@@ -281,7 +282,8 @@ function closest<T>(
             : 1),
       0,
     );
-  return candidates
+  const unchanged = candidates.filter((candidate) => JSON.stringify(candidate) === JSON.stringify(old));
+  return (unchanged.length > 0 ? unchanged : candidates)
     .map((candidate) => ({ candidate, findings: compare(candidate) }))
     .reduce((best, next) => (cost(next.findings) < cost(best.findings) ? next : best));
 }
