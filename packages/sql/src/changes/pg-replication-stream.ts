@@ -81,6 +81,8 @@ export class ReplicationStream {
   readonly #settings: ReaderSettings;
   readonly #start: StreamStart;
   readonly #publicationNames: string;
+  /** The end of the last transaction for the consumer. During a check of the catalog, it is neither waiting nor delivered. */
+  #queuedUpTo = 0n;
   readonly #decoder: PgoutputDecoder;
   readonly watch: LogWatch;
   /** The ids of the last transactions that `next` has returned. */
@@ -293,7 +295,7 @@ export class ReplicationStream {
       this.#isIdle() && progress.acknowledged >= progress.delivered && end >= progress.acknowledged;
     // The slot never passes a stored checkpoint. That is how a consumer that went back in time is recognised.
     const mayPass = this.#settings.checkpoint === undefined;
-    if (isDone && mayPass) progress.acknowledged = end;
+    if (isDone && mayPass && progress.acknowledged >= this.#queuedUpTo) progress.acknowledged = end;
     if (!wantsAnswer) return;
     this.#sendStatus();
     // A server that shuts down waits until all is received. This says so without moving the slot.
@@ -364,7 +366,7 @@ export class ReplicationStream {
       this.#count = 0;
     } else if (this.#commit === undefined) throw new MalformedMessageError('it belongs to no transaction');
     else if (message.kind === 'commit') {
-      if (this.#changes.length > 0 || !this.#isFirst) this.#hand(message.position);
+      if (this.#changes.length > 0 || !this.#isFirst) this.#hand((this.#queuedUpTo = message.position));
       this.#commit = undefined;
     } else {
       this.watch.change(message);
