@@ -321,6 +321,34 @@ test.each([false, true])(
   },
 );
 
+test('keepalives during a check of the catalog do not move the slot past a change', async () => {
+  await pool.query('create table note (id int, n int); create publication notes for table note');
+  await pool.query(`select pg_create_logical_replication_slot('checking', 'pgoutput')`);
+  await pool.query('insert into note values (1, 1)');
+  const [{ written }] = (await pool.query('select pg_current_wal_insert_lsn() as written')).rows;
+  await pool.query('alter table note alter n type text');
+  const slot = async () => {
+    const query = `select active, reply_time::text as replied, confirmed_flush_lsn >= $1 as passed
+      from pg_replication_slots left join pg_stat_replication on pid = active_pid where slot_name = 'checking'`;
+    return (await pool.query(query, [written])).rows[0];
+  };
+  // The check opens a second connection, which here waits until the stream has answered two keepalives.
+  const replies = new Set();
+  class Slow extends pg.Client {
+    override async connect() {
+      if ((await slot()).active)
+        await expect.poll(async () => replies.add((await slot()).replied).size).toBeGreaterThan(2);
+      return super.connect();
+    }
+  }
+  const connect = () => new Slow({ connectionString: server.url, replication: 'database' });
+  const changes = changesOf('checking', { connect, publication: 'notes', tables: (all) => all });
+  expect((await next(changes)).changes).toMatchObject([{ row: { id: '1' } }]);
+  await changes.return(undefined);
+  expect(replies.size).toBeGreaterThan(2);
+  expect(await slot()).toMatchObject({ passed: false });
+});
+
 describe('a limit for the log that a slot holds back', () => {
   const ONE_MB = 1024 * 1024;
   /** Ten seconds between two checks are 20 ms here. */
