@@ -231,6 +231,7 @@ class Follower {
     this.#checkedAt = runtime.monotonic();
     this.#checkMs = this.#checkedAt - beganAt;
     this.#stream?.use(publication);
+    this.#settings.loads.keepOnly(publication.tables);
     states.list((this.#names = publication.tables.map(nameOf)));
 
     const { shape } = this.#checkpoint;

@@ -13,6 +13,12 @@ export class LoadHistory {
     return this.yields < MAX_YIELDS;
   }
 
+  /** Forgets the stamps of tables that are no longer published, such as dropped partitions. */
+  keepOnly(tables: readonly { readonly oid: string }[]): void {
+    const published = new Set(tables.map(({ oid }) => oid));
+    for (const oid of this.stamps.keys()) if (!published.has(oid)) this.stamps.delete(oid);
+  }
+
   finished(): void {
     this.volatile.clear();
     this.yields = 0;
