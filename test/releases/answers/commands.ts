@@ -62,7 +62,12 @@ export async function sagas(site: Site, answers: Answers): Promise<void> {
   );
 }
 
-export async function messages(site: Site, answers: Answers): Promise<void> {
+/** The name and the entry of a program. */
+type Program = readonly [name: string, main: Main];
+
+const OUTBOX: Program = ['quorate-outbox', outbox];
+
+export async function messages(site: Site, answers: Answers, [name, main] = OUTBOX): Promise<void> {
   const { db, url } = openSqlite(site, 'shop');
   const [sent, dead, otherDead] = (await withMessages(db)).map((id, at) =>
     answers.placeholder(`message-${at}`, id),
@@ -77,20 +82,25 @@ export async function messages(site: Site, answers: Answers): Promise<void> {
       'migrate',
     ],
   ])
-    await answers.run(outbox, `quorate-outbox ${command} --database ${answers.placeholder('db', url)}`);
+    await answers.run(main, `${name} ${command} --database ${answers.placeholder('db', url)}`);
 }
 
-export async function steering(site: Site, answers: Answers): Promise<void> {
+export async function steering(site: Site, answers: Answers, [name, main] = OUTBOX): Promise<void> {
   const { db, url } = openSqlite(site, 'shop');
   await withSagas(site, db);
   await withMessages(db);
   const database = `--database ${answers.placeholder('db', url)}`;
   for (const command of ['pause --topic order', 'paused', 'resume --topic order'])
-    await answers.run(outbox, `quorate-outbox ${command} ${database}`);
+    await answers.run(main, `${name} ${command} ${database}`);
   await answers.run(saga, `quorate-saga force-end --id stuck --why refunded --by ann ${database}`);
 }
 
-export async function groupsAndCopies(site: Site, answers: Answers): Promise<void> {
+export async function groupsAndCopies(
+  site: Site,
+  answers: Answers,
+  [groups, groupsMain] = OUTBOX,
+  [tables, tablesMain] = OUTBOX,
+): Promise<void> {
   const [source, copy] = [await openPostgres(site), await openPostgres(site)];
   const [from, to] = [answers.placeholder('source', source.url), answers.placeholder('copy', copy.url)];
   const { db } = source;
@@ -105,12 +115,12 @@ export async function groupsAndCopies(site: Site, answers: Answers): Promise<voi
   await until('the dead letter', async () => (await broker.group('billing').listDead()).length > 0);
   await broker.close();
   for (const command of ['lag', 'dead', 'redrive', 'retire --topics order --force'])
-    await answers.run(outbox, `quorate-outbox ${command} --group billing --broker ${from}`);
+    await answers.run(groupsMain, `${groups} ${command} --group billing --broker ${from}`);
 
   for (const one of [source, copy])
     await one.db.query('create table product (id int primary key, name text)');
   await db.query(`insert into product values (1, 'tea')`);
-  await answers.run(outbox, `quorate-outbox sync --from ${from} --to ${to} --tables product`);
+  await answers.run(tablesMain, `${tables} sync --from ${from} --to ${to} --tables product`);
   await answers.run(quorate, `quorate sync --from ${from} --to ${to} --tables product --compare`);
 }
 

@@ -8,6 +8,7 @@ type Calls = (site: Site, answers: Answers) => Promise<void>;
 
 const routes = () => import('../answers/routes.js');
 const commands = () => import('../answers/commands.js');
+const packageCommands = () => import('../answers/package-commands.js');
 
 function answersOf(name: string, load: () => Promise<Calls>, since = 3): Store<Facts> {
   const ask = async (site: Site): Promise<Facts> => {
@@ -44,4 +45,7 @@ export const answerStores: Store[] = [
   answersOf('log-commands', async () => (await commands()).logs),
   answersOf('steering-commands', async () => (await commands()).steering, 4),
   answersOf('inspector-jobs', async () => (await import('../answers/panels.js')).jobs, 4),
+  answersOf('event-commands', async () => (await packageCommands()).eventCommands, 5),
+  answersOf('event-steering-commands', async () => (await packageCommands()).eventSteering, 5),
+  answersOf('broker-and-table-commands', async () => (await packageCommands()).brokersAndTables, 5),
 ];

@@ -166,6 +166,31 @@ const restoredLog: Store = {
   },
 };
 
+/** Two logs were restored from one backup, which is pruned since. Only `earlierOrigins` says that the second belongs here too. */
+const prunedOrigin: Store = {
+  name: 'replica-pruned-origin',
+  since: 5,
+  async write(site) {
+    const { backup, pruneBackups, restore, storage } = await openBackup(site);
+    const lost = await openConsensus(site, 'lost');
+    await fill(lost.values, () => lost.log.snapshot());
+    await backup(lost.log, storage);
+    const [first, second] = [await openConsensus(site, 'first'), await openConsensus(site, 'second')];
+    for (const { log } of [first, second]) await restore(storage, log);
+    await backup(first.log, storage, { full: true });
+    await pruneBackups(storage, { keep: 1 });
+    for (const one of [lost, first, second]) await one.close();
+  },
+  async read(site) {
+    const { backup, listBackups, storage } = await openBackup(site);
+    assert.equal((await listBackups(storage)).length, 1);
+    await assert.rejects(backup((await openConsensus(site, 'lost')).log, storage), { code: 'WRONG_GROUP' });
+    const { log, values } = await openConsensus(site, 'second');
+    await check(values);
+    await backup(log, storage);
+  },
+};
+
 const table = {
   schema: 'public',
   name: 'product',
@@ -215,5 +240,6 @@ export const replicaStores: Store[] = [
   mergingValues,
   consensus,
   restoredLog,
+  prunedOrigin,
   rowsInRedis,
 ];
