@@ -13,6 +13,7 @@ import {
 } from '@quorate/atomic-commit/transport';
 import { errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { testSeeds } from '@quorate/simulator';
 import { migrate, type SqlConnection, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import fc from 'fast-check';
@@ -233,5 +234,5 @@ it('ends every branch on every way out, and commits at all participants or at no
     const count = await run(plan, -1);
     await run(plan, count - 1 - (plan.from % count));
   });
-  await fc.assert(property, { numRuns: Number(process.env['SEEDS'] ?? 60), endOnFailure: true });
+  await fc.assert(property, { numRuns: testSeeds(60).count, endOnFailure: true });
 }, 3_600_000);

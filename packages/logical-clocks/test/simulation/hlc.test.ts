@@ -1,5 +1,6 @@
 import { type Runtime, seededRandom, sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import {
   compareHlc,
@@ -10,6 +11,8 @@ import {
   type PersistedHlcClock,
 } from '@quorate/logical-clocks';
 import { item } from '../executions.js';
+
+const USUAL_SEEDS = 60;
 
 const NODES = ['a', 'b', 'c', 'd'];
 const MAX_DRIFT_MS = 5000;
@@ -131,8 +134,7 @@ async function simulate(seed: number) {
 describe('persisted hybrid logical clocks with skewed and jumping wall clocks, slow disks and crashes', () => {
   it('never go back, never pass the persisted bound, and always follow what they observed', async () => {
     const totals = { stamps: 0, crashes: 0, drift: 0, bound: 0, lagged: 0 };
-    const from = Number(process.env['SEED'] ?? 1);
-    const count = process.env['SEED'] === undefined ? 60 : 1;
+    const { from, count } = testSeeds(USUAL_SEEDS);
     for (let seed = from; seed < from + count; seed++) {
       try {
         const counts = await simulate(seed);
@@ -143,6 +145,6 @@ describe('persisted hybrid logical clocks with skewed and jumping wall clocks, s
       }
     }
     // Every hard case occurred, or the run proves less than it says.
-    if (count > 1) for (const total of Object.values(totals)) expect(total).toBeGreaterThan(10);
+    if (count >= USUAL_SEEDS) for (const total of Object.values(totals)) expect(total).toBeGreaterThan(10);
   });
 });

@@ -1,5 +1,6 @@
 // Three services on SQLite in memory. Chance picks the next event from all that were ever published, and lets transactions fail.
 import { seededRandom } from '@quorate/runtime';
+import { testSeeds } from '@quorate/simulator';
 import { migrate, type SqlTransaction } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { barrierSchema, BranchRefused, choreography, type EventPublisher } from '@quorate/tcc-saga';
@@ -73,12 +74,13 @@ it('does all steps or undoes them in reverse, however events are repeated and tr
   client.exec('create table event (message text); create table effect (what text)');
   const ends = ['', 'a, undo A for b', 'a, b, undo B for c, undo A for c', 'a, b, c, ABC'];
   const seen = new Set<string>();
-  for (let seed = 1; seed <= 1_000; seed++) {
+  const { from, count } = testSeeds(1_000);
+  for (let seed = from; seed < from + count; seed++) {
     const effects = await effectsOf(seed);
     expect(ends, `seed ${String(seed)}`).toContain(effects);
     seen.add(effects);
   }
-  expect(seen.size).toBe(ends.length);
+  if (count >= 1_000) expect(seen.size).toBe(ends.length);
 });
 
 it('names what is wrong with a choreography or an event', async () => {

@@ -1,4 +1,5 @@
 import { seededRandom } from '@quorate/runtime';
+import { testSeeds } from '@quorate/simulator';
 import { expect, it } from 'vitest';
 import { barrierRows, barrierVerdict, isSuspended } from '../../src/core/barrier.js';
 import { afterLostLeases } from '../../src/core/lost-leases.js';
@@ -235,7 +236,8 @@ class World {
 
 it('completes or undoes every saga, over thousands of runs of crashes, stalls, duplicates and late calls', () => {
   const seen = { completed: 0, compensated: 0, undone: 0, pivot: 0 };
-  for (let seed = 1; seed <= 6000; seed++) {
+  const { from, count } = testSeeds(6_000);
+  for (let seed = from; seed < from + count; seed++) {
     const world = new World(seed);
     world.run();
     const { plan, effects } = world;
@@ -262,6 +264,7 @@ it('completes or undoes every saga, over thousands of runs of crashes, stalls, d
       }
     }
   }
-  // The faults leave room for every end.
-  for (const [what, count] of Object.entries(seen)) expect(count, what).toBeGreaterThan(300);
+  // In a full run, the faults leave room for every end.
+  if (count < 6_000) return;
+  for (const [what, times] of Object.entries(seen)) expect(times, what).toBeGreaterThan(300);
 });

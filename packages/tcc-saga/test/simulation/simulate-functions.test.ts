@@ -1,4 +1,4 @@
-import { runSeed } from '@quorate/simulator';
+import { runSeed, testSeeds } from '@quorate/simulator';
 import { defineSaga, type SagaContext } from '@quorate/tcc-saga';
 import { sagaScenario, simulateSaga } from '@quorate/tcc-saga/simulate';
 import { expect, it } from 'vitest';
@@ -7,9 +7,9 @@ import { type Flaw, tripWorld } from './trip-world.js';
 // All seeds, with each single fault at each call and write: npm run simulate -- --scenario saga-function-trip --seeds 5000
 it('completes or undoes a function saga through crashes, stalls, duplicates and late calls', async () => {
   const scenario = sagaScenario('trip', (tools) => tripWorld(tools));
-  const count = Number(process.env['SEEDS'] ?? 40);
+  const { from, count } = testSeeds(40);
   for (let at = 0; at < count; at++) {
-    const seed = 1 + ((at * 61) % Math.max(count, 2_500));
+    const seed = from + ((at * 61) % Math.max(count, 2_500));
     expect((await runSeed(scenario, seed)).failure, `seed ${seed}`).toBeUndefined();
   }
 });

@@ -1,4 +1,5 @@
 import { seededRandom } from '@quorate/runtime';
+import { testSeeds } from '@quorate/simulator';
 import type { StatefulContext, WaitForOptions } from '@quorate/tcc-saga';
 import { expect, it } from 'vitest';
 import { drawPlot, withTalk } from '../fuzz/plots.js';
@@ -49,5 +50,6 @@ it('does not ask the pivot of a cancelled saga after a kill', async () => {
 
 // More seeds: npm run fuzz -- sagas --generator spellings --runs 20000
 it('ends a function saga the same way however it is spelled', async () => {
-  for (let seed = 1; seed <= 20; seed++) expect(await misspellingOf(seed)).toBeUndefined();
+  const { from, count } = testSeeds(20);
+  for (let seed = from; seed < from + count; seed++) expect(await misspellingOf(seed)).toBeUndefined();
 });

@@ -1,4 +1,5 @@
 import { seededRandom } from '@quorate/runtime';
+import { testSeeds } from '@quorate/simulator';
 import { expect, it } from 'vitest';
 import { barrierRows, barrierVerdict, isSuspended } from '../../src/core/barrier.js';
 import {
@@ -170,7 +171,8 @@ class World {
 
 it('ends every saga whole, over thousands of runs of crashes, stalls, duplicates and late calls', () => {
   const seen = { confirmed: 0, cancelled: 0, untouched: 0, undone: 0 };
-  for (let seed = 1; seed <= 6000; seed++) {
+  const { from, count } = testSeeds(6_000);
+  for (let seed = from; seed < from + count; seed++) {
     const world = new World(seed);
     world.run();
     const { status } = world.record;
@@ -189,6 +191,7 @@ it('ends every saga whole, over thousands of runs of crashes, stalls, duplicates
       }
     }
   }
-  // The faults leave room for every end.
-  for (const [what, count] of Object.entries(seen)) expect(count, what).toBeGreaterThan(300);
+  // In a full run, the faults leave room for every end.
+  if (count < 6_000) return;
+  for (const [what, times] of Object.entries(seen)) expect(times, what).toBeGreaterThan(300);
 });

@@ -1,5 +1,6 @@
 import { seededRandom } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { testSeeds } from '@quorate/simulator';
 import {
   createMemoryNetwork,
   createTransport,
@@ -10,9 +11,8 @@ import {
 } from '@quorate/transport';
 import { describe, expect, it } from 'vitest';
 
-// `testSeeds` is out of reach, because the simulator depends on this package.
 const USUAL_SEEDS = 100;
-const SEEDS = Number(process.env['SEEDS']) || USUAL_SEEDS;
+const { from: FIRST, count: SEEDS } = testSeeds(USUAL_SEEDS);
 const NODES = 4;
 const STEPS = 120;
 
@@ -168,7 +168,7 @@ describe.each(kinds)('requests %s', (_, decorate) => {
   it(`settle once and say truly whether the handler ran, over ${String(SEEDS)} seeds`, async () => {
     let answered = 0;
     const codes = new Map<string, number>();
-    for (let seed = 1; seed <= SEEDS; seed++) {
+    for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
       const { asked, handled, violations, drained } = await run(seed, decorate);
       expect(violations, `seed ${String(seed)}`).toEqual([]);
       expect(drained, `seed ${String(seed)}: something is pending`).toBe(NODES);
