@@ -5,8 +5,8 @@ import { manifestOf, root } from './packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
 const MAX_INSTALL_KB = 6_500;
-/** Packages with a limit of their own. `quorate` brings all the others. */
-const OWN_MAX_KB = { quorate: 12_000, outbox: 3_000, 'tcc-saga': 3_000 };
+/** Packages with a limit of their own. `quorate` brings nearly all the others. */
+export const OWN_MAX_KB = { quorate: 12_000, outbox: 3_000, 'tcc-saga': 3_000 };
 
 /** Prints the sizes, from npm's descriptions of the tarballs of the packages `names`. Throws if an install is too large. */
 export function checkSizes(names, tarballs) {

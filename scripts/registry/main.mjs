@@ -9,7 +9,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { build } from '../bundle.mjs';
-import { bytesIn } from '../install-sizes.mjs';
+import { bytesIn, OWN_MAX_KB } from '../install-sizes.mjs';
 import { manifestOf, root } from '../packed.mjs';
 import { environmentOf, snippetsOf, toCommonJs, toModule } from '../snippets.mjs';
 import { inProject } from '../stacks/project.mjs';
@@ -17,6 +17,7 @@ import { startRegistry } from './loopback.mjs';
 import { copyWorkspace } from './workspace-copy.mjs';
 
 const MANAGERS = ['npm', 'pnpm'];
+const OPTIONAL = ['nestjs', 'opentelemetry'];
 const SQL = '@quorate/sql';
 const PG = `pg@${manifestOf('sql').devDependencies.pg}`;
 
@@ -42,6 +43,7 @@ try {
     await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);
   } else {
     await installEachAlone();
+    await installBesideQuorate();
     await mixVersions();
   }
 } finally {
@@ -79,6 +81,22 @@ async function installEachAlone() {
     }
   }
   console.table(sizes);
+  for (const [folder, maxKb] of Object.entries(OWN_MAX_KB)) {
+    const { name } = manifestOf(folder);
+    await check(`${name} installs at most ${maxKb} kB`, () => assert.ok(sizes[name].installedKb <= maxKb));
+  }
+}
+
+/** `quorate` leaves out the packages that would bring a framework along. Their subpaths work once they are installed. */
+async function installBesideQuorate() {
+  for (const manager of MANAGERS) {
+    await check(`${manager}: quorate finds the packages that are installed beside it`, async () => {
+      const { folder, add } = registry.project(manager);
+      await add(specOf('quorate'), ...OPTIONAL.map((name) => specOf(`@quorate/${name}`)));
+      for (const subpath of OPTIONAL.map((name) => `quorate/${name}`))
+        await inProject(folder, [process.execPath, '--eval', `require('${subpath}'); import('${subpath}')`]);
+    });
+  }
 }
 
 /** Services that have installed the release update nothing but `sql`. */
