@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { QuorateInstrumentation } from '@quorate/opentelemetry';
+import semver from 'semver';
 import { expect, it } from 'vitest';
 
 interface Manifest {
@@ -21,11 +22,13 @@ it('quorate pins its packages, and all others accept later versions of each othe
   for (const { name, dependencies = {}, peerDependencies = {} } of published) {
     for (const { name: used, version } of published) {
       const where = `${used} in ${name}`;
-      if (used in dependencies)
-        expect(dependencies[used], where).toBe(name === 'quorate' ? version : `^${version}`);
       // A peer gets its range with its first version.
-      if (used in peerDependencies && version !== '0.0.0')
-        expect(peerDependencies[used], where).toBe(`^${version}`);
+      const range = dependencies[used] ?? (version === '0.0.0' ? undefined : peerDependencies[used]);
+      if (range === undefined) continue;
+      // A package that is not released again keeps its range, which may therefore begin below the version.
+      const expected = name === 'quorate' && used in dependencies ? version : `^${semver.minVersion(range)}`;
+      expect(range, where).toBe(expected);
+      expect(semver.satisfies(version, range), where).toBe(true);
     }
   }
 });
