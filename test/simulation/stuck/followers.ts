@@ -74,7 +74,6 @@ function follower(apply: Work, write?: string) {
       transport,
       storage: createMemoryLog(),
       stateMachine: machine,
-      runtime,
     });
     defer(() => log.close({ drainMs: 0 }));
     const part = followLog({

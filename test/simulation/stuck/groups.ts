@@ -67,7 +67,6 @@ async function startLog(stage: Stage, protocol: keyof typeof PROTOCOLS, fault: D
       ...(await of(id)),
       core: (recovered, seed) => create({ id, seed, recovered, membership: { voters: IDS, learners: [] } }),
       codec,
-      runtime: stage.runtime,
       storage: disk<LogStorage>(id, createMemoryLog(), 'write'),
       stateMachine: new KvMachine(),
     });
