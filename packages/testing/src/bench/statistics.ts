@@ -16,6 +16,7 @@ export function ratio(own: readonly number[], others: readonly number[]): number
 /** A number as people read it. */
 export function readable(value: number): string {
   if (!Number.isFinite(value)) return '-';
+  if (value >= 10_000_000) return `${(value / 1_000_000).toFixed(0)}M`;
   if (value >= 10_000) return `${(value / 1_000).toFixed(0)}k`;
-  return value >= 100 ? value.toFixed(0) : value.toPrecision(2);
+  return value >= 99.5 ? value.toFixed(0) : value.toPrecision(2);
 }
