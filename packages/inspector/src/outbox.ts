@@ -245,10 +245,10 @@ async function follow(db: Database, key: string): Promise<PanelPage> {
   const messages = [...found.values()].sort((a, b) => a.createdAt - b.createdAt);
   return {
     rows: messages.map(rowOf),
-    empty: 'No message has this as its key, or as a value of its payload.',
+    empty: 'No stored message has this as its key, or as a value of its payload.',
     note: messages.some(({ state }) => state === 'delivered')
       ? undefined
-      : 'Delivered messages are listed for as long as the relay keeps them: see its option keepPublishedMs.',
+      : 'The relay deletes a message once it is delivered, unless its option keepPublishedMs keeps it for longer.',
   };
 }
 

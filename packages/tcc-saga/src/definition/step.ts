@@ -139,7 +139,7 @@ export function refuseBareFunction(name: string, options: unknown): void {
     throw new InvalidOptionError(
       'options',
       options,
-      `an object that has the work of the step ${name} under run, as in { run: () => … }`,
+      `an object with the work of step "${name}" under run, as in { run: () => … }`,
     );
 }
 

@@ -131,7 +131,7 @@ it('shows the right form for a bare function, and names the option for an unknow
   const bare = defineSaga('bare', (s) => s.step('pay', (() => 1) as never));
   const { start, after } = fleet(bare);
   await start().begin(bare, { id: 'it', input: null });
-  expect((await after(1_000)).error).toContain('step pay under run, as in { run:');
+  expect((await after(1_000)).error).toContain('step "pay" under run, as in { run:');
   expect(() => saga('bare').step('pay', (() => 1) as never)).toThrow('{ run:');
   await expect(fleet().client.begin(bare, { input: null })).rejects.toThrow('option sagas of quorate()');
 });
