@@ -32,10 +32,22 @@ async function built(name: string, before: string): Promise<string> {
   return path;
 }
 
-interface Shop {
+interface Service {
   readonly process: ChildProcess;
-  readonly databaseUrl: string;
   printed(): string;
+}
+
+async function start(name: string, before: string, env: NodeJS.ProcessEnv): Promise<Service> {
+  const child = spawn(process.execPath, [await built(name, before)], { env });
+  onTestFinished(() => void child.kill('SIGKILL'));
+  let printed = '';
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (chunk: Buffer) => (printed += chunk.toString()));
+  return { process: child, printed: () => printed };
+}
+
+interface Shop extends Service {
+  readonly databaseUrl: string;
   get(path: string): Promise<Response>;
   order(id: string, card: string): Promise<number>;
 }
@@ -44,17 +56,12 @@ async function startShop(before: string, settings: Record<string, string> = {}):
   const { url: databaseUrl } = await freshDatabase('postgres');
   const port = String((await claimPorts(5_300, [1]))[0]);
   const env = { ...process.env, ...settings, DATABASE_URL: databaseUrl, PORT: port, INSPECTOR_TOKEN: TOKEN };
-  const child = spawn(process.execPath, [await built('server.ts', before)], { env });
-  onTestFinished(() => void child.kill('SIGKILL'));
-  let printed = '';
-  for (const stream of [child.stdout, child.stderr])
-    stream.on('data', (chunk: Buffer) => (printed += chunk.toString()));
-  await expect.poll(() => printed, SOON).toContain('The shop listens');
+  const service = await start('server.ts', before, env);
+  await expect.poll(() => service.printed(), SOON).toContain('The shop listens');
   const base = `http://127.0.0.1:${port}`;
   return {
-    process: child,
+    ...service,
     databaseUrl,
-    printed: () => printed,
     get: (path) => fetch(base + path, { redirect: 'manual' }),
     async order(id, card) {
       const body = JSON.stringify({ id, item: 'lamp', card });
@@ -64,10 +71,10 @@ async function startShop(before: string, settings: Record<string, string> = {}):
   };
 }
 
-async function stop(shop: Shop): Promise<void> {
-  const closed = once(shop.process, 'close');
-  shop.process.kill('SIGTERM');
-  expect(await closed, shop.printed()).toEqual([0, null]);
+async function stop(service: Service): Promise<void> {
+  const closed = once(service.process, 'close');
+  service.process.kill('SIGTERM');
+  expect(await closed, service.printed()).toEqual([0, null]);
 }
 
 it('sends one mail for an order, and none for a duplicate', { timeout: 180_000 }, async () => {
@@ -116,10 +123,11 @@ it('tells a second service of an order, and still sends its own mail', { timeout
   const shop = await startShop('## 8.');
   await shop.order('order-4', 'good');
   const env = { ...process.env, DATABASE_URL: shop.databaseUrl };
-  const shipping = spawn(process.execPath, [await built('shipping.ts', '## 8.')], { env });
-  onTestFinished(() => void shipping.kill('SIGKILL'));
-  expect(String(await once(shipping.stdout, 'data'))).toContain('Shipping: a label for order-4');
+  const shipping = await start('shipping.ts', '## 8.', env);
+  await expect.poll(() => shipping.printed(), SOON).toContain('Shipping: a label for order-4');
+  await expect.poll(() => shipping.printed(), SOON).toContain('Shipping is ready');
   expect(shop.printed()).toContain('Mail: we have received order-4');
+  await stop(shipping);
   await stop(shop);
 });
 
@@ -130,8 +138,7 @@ it(
     const settings = { SHIPPING_SECRET: TOKEN, SHIPPING_PORT: String((await claimPorts(5_300, [1]))[0]) };
     const shop = await startShop('## Next', settings);
     const env = { ...process.env, ...settings, DATABASE_URL: shop.databaseUrl };
-    const shipping = spawn(process.execPath, [await built('shipping.ts', '## Next')], { env });
-    onTestFinished(() => void shipping.kill('SIGKILL'));
+    const shipping = await start('shipping.ts', '## Next', env);
     // Shipping is still starting.
     for (const [id, card, status] of [
       ['order-5', 'good', 'paid'],
@@ -143,6 +150,7 @@ it(
     const pool = new pg.Pool({ connectionString: shop.databaseUrl });
     const { rows } = await pool.query('select * from vans').finally(() => pool.end());
     expect(rows).toEqual([{ order_id: 'order-5' }]);
+    await stop(shipping);
     await stop(shop);
   },
 );
