@@ -1,6 +1,6 @@
 // Two functions in the style of AWS Lambda. The platform freezes the process between calls, so nothing runs in the background.
 import pg from 'pg';
-import { defineSaga, type DrainResult, sharedQuorate } from 'quorate';
+import { defineSaga, type DrainResult, sharedQuorate, type TopicMessage } from 'quorate';
 
 interface Events {
   'order.placed': { id: number };
@@ -36,7 +36,7 @@ const shop = sharedQuorate<Events>('shop', () => ({
   events: { 'order.placed': (message) => mail(message) },
 }));
 
-async function mail(message: { readonly id: string; readonly payload: { id: number } }): Promise<void> {
+async function mail(message: TopicMessage<'order.placed', { id: number }>): Promise<void> {
   const q = await shop.get();
   await q.inbox('mailer').transaction(q.db, message, async (tx) => {
     await tx.query('insert into mail values ($1)', [message.payload.id]);
