@@ -118,3 +118,11 @@ test('a script for MySQL notes a migration after it ran, as no transaction holds
     'MIGRATION_UNSUPPORTED',
   );
 });
+
+test('a script for SQLite only notes a migration that has nothing to do, and so returns no rows', () => {
+  const script = printMigrations('sqlite', {
+    name: 'app',
+    migrations: [{ id: 1, name: 'a function', sql: { sqlite: 'select 1' } }],
+  });
+  expect(script).toMatch(/values \('app', 1, 'a function', '\w+', 1, current_timestamp\);\ncommit;\n$/);
+});

@@ -70,13 +70,15 @@ function statementsOf(
   const note =
     `insert into ${table} (name, id, title, checksum, done, applied_at)\n` +
     `  values ('${name}', ${String(id)}, '${title}', '${checksum}', ${String(statements.length)}, current_timestamp)`;
+  // A migration with nothing to do in SQLite says `select 1`, but Prisma refuses a statement that returns rows.
+  const changes = statements.filter((one) => dialect !== 'sqlite' || one !== 'select 1');
   // DDL ends a transaction in MySQL, and some of PostgreSQL's refuses to run in one.
   const isAtomic = dialect !== 'mysql' && transaction;
   if (isAtomic && hasTransaction) {
     const path = searchPath === undefined ? [] : [`set local search_path to ${searchPath}`];
-    return ['begin', ...path, note, ...statements, 'commit'];
+    return ['begin', ...path, note, ...changes, 'commit'];
   }
-  const body = isAtomic ? [note, ...statements] : [...statements, note];
+  const body = isAtomic ? [note, ...changes] : [...changes, note];
   if (searchPath === undefined) return body;
   // The files that follow in the tool's session get their path back.
   return [
