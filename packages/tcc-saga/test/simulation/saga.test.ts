@@ -42,6 +42,8 @@ class World {
   hooks = 0;
   /** The effects in order, such as `run a`. */
   readonly effects: string[] = [];
+  /** Steps whose compensation has used up its attempts at some time. */
+  readonly stuck = new Set<string>();
   readonly #barrier = new Map<string, string>();
   readonly #refusals = new Set<string>();
   readonly #pending: (() => void)[] = [];
@@ -100,6 +102,8 @@ class World {
     const coordinator = { dead: false, machine: undefined as SagaMachine | undefined };
     const apply = (transition: SagaTransition): void => {
       coordinator.machine = transition.machine;
+      for (const [name, { state }] of Object.entries(transition.machine.record.steps))
+        if (state === 'stuck') this.stuck.add(name);
       for (const command of transition.commands) execute(command);
     };
     const tell = (event: SagaEvent): void => {
@@ -237,7 +241,8 @@ class World {
 it('completes or undoes every saga, over thousands of runs of crashes, stalls, duplicates and late calls', () => {
   const seen = { completed: 0, compensated: 0, undone: 0, pivot: 0 };
   const { from, count } = testSeeds(6_000);
-  for (let seed = from; seed < from + count; seed++) {
+  // In 85002459, a compensation takes effect after it has got stuck.
+  for (const seed of [85_002_459, ...Array.from({ length: count }, (_, at) => from + at)]) {
     const world = new World(seed);
     world.run();
     const { plan, effects } = world;
@@ -255,11 +260,11 @@ it('completes or undoes every saga, over thousands of runs of crashes, stalls, d
         seen.undone++;
       }
       if (status === 'completed' && pivot) seen.pivot++;
-      // Steps run in the order of the plan, and are undone in reverse.
+      // Steps run in the order of the plan, and are undone in reverse. A stuck compensation holds up no other.
       for (const earlier of after) {
         if (own.length === 0) continue;
         expect(at(`run ${earlier}`), what).toBeLessThan(at(`run ${name}`));
-        if (own.length === 2)
+        if (own.length === 2 && !world.stuck.has(name))
           expect(at(`compensate ${name}`), what).toBeLessThan(at(`compensate ${earlier}`));
       }
     }
