@@ -47,7 +47,8 @@ const jobs = (kind: Database): Store<Note> => ({
     let inFlight: Tick | undefined;
     let runsByHand = 0;
     const run: ScheduledJob['run'] = async (signal, tick) => {
-      if (tick.manual && ++runsByHand > 1) throw new Error(`no such customer: ${ORDER.customer}`);
+      if (tick.manual && ++runsByHand > 1)
+        throw withFixedStack(new Error(`no such customer: ${ORDER.customer}`));
       if (tick.job !== 'busy') return;
       inFlight = tick;
       await sleep(site.runtime, HOUR_MS, { signal });
