@@ -14,7 +14,8 @@ import {
 import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
+import { asBackedUpByRelease4, withoutRecordOfRestore } from './release-4.js';
 
 let runtime = createVirtualRuntime();
 const files = new Map<string, Uint8Array>();
@@ -124,6 +125,82 @@ it.each([true, false])(
       expect((await backup(restored.node, storage)).series).not.toBe(first.series);
     })(),
 );
+
+describe.each([true, false])('with backups of release 4 (originInTokens: %s)', (originInTokens) => {
+  const STOCK = { apples: 12, pears: 3, plums: 7 };
+
+  async function writeAll({ node }: Awaited<ReturnType<typeof group>>, values: object): Promise<void> {
+    for (const [key, value] of Object.entries(values))
+      await (value === undefined ? node.delete(key) : node.write(key, value as number));
+  }
+
+  /** Two backups of a log that is longer than its data. Returns the position of the first. */
+  async function lostGroup(): Promise<string> {
+    const lost = await group({ originInTokens });
+    for (let round = 0; round < 10; round++) await writeAll(lost, STOCK);
+    const { position } = await backup(lost.node, storage);
+    await writeAll(lost, { figs: 1 });
+    await backup(lost.node, storage);
+    await asBackedUpByRelease4(storage, ...(originInTokens ? [] : ['origin']));
+    return position;
+  }
+
+  it.each([
+    ['nothing', {}],
+    ['a new key', { limes: 1 }],
+    ['changes of all keys but one', { apples: 1, pears: undefined, figs: 2 }],
+    ...(originInTokens ? [['changes of all keys', { apples: 1, pears: 1, plums: 1, figs: 2 }] as const] : []),
+  ] as const)('backs up a log that release 4 restored, after it took %s', (_, changes) =>
+    inVirtualTime(async () => {
+      const first = await lostGroup();
+      const before = new Map(files);
+      for (const [options, figs] of [
+        [{}, 1],
+        [{ to: first }, undefined],
+      ] as const) {
+        const [restored, check] = [await group({ originInTokens }), await group()];
+        await restore(storage, withoutRecordOfRestore(restored.log), options);
+        await writeAll(restored, changes);
+        await backup(restored.node, storage);
+        await restore(storage, check.log);
+        const expected = { ...STOCK, figs, limes: undefined, ...changes };
+        expect(await check.values(...Object.keys(expected))).toEqual(Object.values(expected));
+        for (const name of files.keys()) if (!before.has(name)) files.delete(name);
+      }
+    })(),
+  );
+
+  it(
+    'backs up a log that had its origin before release 4 restored it, and remembers that',
+    inVirtualTime(async () => {
+      await lostGroup();
+      const [restored, before] = [await group({ originInTokens }), new Map(files)];
+      await expect(backup(restored.node, storage)).rejects.toMatchObject({ code: 'STORE_BEHIND' });
+      await restore(storage, withoutRecordOfRestore(restored.log));
+      await backup(restored.node, storage);
+      for (const name of files.keys()) if (!before.has(name)) files.delete(name);
+      await writeAll(restored, { apples: 1 });
+      await backup(restored.node, storage);
+      expect((await verifyBackup(storage, restored.node)).keys).toBe(4);
+    }),
+  );
+
+  it.each([
+    ['other keys', { heartbeat: 1 }],
+    ['one of the values', { apples: 12, a: 1, b: 1, c: 1, d: 1, e: 1, f: 1 }],
+    ['all keys with other values', { apples: 1, pears: 1, plums: 1, figs: 2 }],
+    ['the values of an earlier backup', STOCK],
+  ])('refuses a log that began empty and took %s', (_, values) =>
+    inVirtualTime(async () => {
+      await lostGroup();
+      const wiped = await group({ originInTokens });
+      await writeAll(wiped, values);
+      const code = originInTokens ? 'WRONG_GROUP' : 'STORE_BEHIND';
+      for (const source of [wiped.node, wiped.log])
+        await expect(backup(source, storage, { full: true })).rejects.toMatchObject({ code });
+    })(),
+  );
+});
 
 it(
   'verifies and continues a backup after one key of a transaction was written again',

@@ -3,13 +3,16 @@ import { memoryStore } from '@quorate/replication-adapters';
 import {
   backup,
   type BackupStorage,
+  listBackups,
   pruneBackups,
   restore,
   verifyBackup,
 } from '@quorate/replication-adapters/backup';
 import { sleep } from '@quorate/runtime';
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
+import { formatToken } from '../src/core/position.js';
 import { copyOf } from './changing-disk.js';
+import { asBackedUpByRelease4 } from './release-4.js';
 import { memoryStorage } from './simulation/history-backups.js';
 import { virtualGroup } from './virtual-group.js';
 
@@ -257,3 +260,52 @@ it.each(['quorum', 'multi-primary', 'causal'])(
     await expect(restore(storage, memoryStore(), { to })).rejects.toMatchObject({ code: 'BACKUP_MISSING' });
   },
 );
+
+describe.each(['quorum', 'multi-primary', 'causal'])('a position at which no backup ends: %s', (mode) => {
+  async function groupWithWrites() {
+    const [group, storage] = [await virtualGroup({ mode }), memoryStorage()];
+    /** Resolves with the position that `quorate replica status` then shows for a store. */
+    const write = async (key: string): Promise<string> => {
+      await group.write('a', key, 1);
+      await group.runtime.advance(100);
+      const { last } = await group.disk('a').load();
+      return formatToken(last ?? { epoch: 0, seq: 0 });
+    };
+    return { group, storage, write };
+  }
+
+  it.each([false, true])('is restored between two backups of one store (by release 4: %s)', async (isOld) => {
+    const { group, storage, write } = await groupWithWrites();
+    await write('first');
+    await backup(group.disk('a'), storage);
+    const to = await write('second');
+    await write('third');
+    for (const full of [false, true]) await backup(group.disk('a'), storage, { full });
+    if (isOld) await asBackedUpByRelease4(storage);
+    expect(await restoredValues(mode, storage, to)).toEqual({ first: 1, second: 1 });
+  });
+
+  it('is refused if two stores have passed it', async () => {
+    const { group, storage, write } = await groupWithWrites();
+    await write('first');
+    await backup(group.disk('a'), storage);
+    const to = await write('second');
+    await write('third');
+    for (const id of ['a', 'b']) await backup(group.disk(id), storage);
+    await expect(restore(storage, memoryStore(), { to })).rejects.toMatchObject({ code: 'BACKUP_MISSING' });
+  });
+
+  it('is refused if a pruned backup of another store may have ended there', async () => {
+    const { group, storage, write } = await groupWithWrites();
+    await write('first');
+    const early = await copyOf(group.disk('a'));
+    await write('second');
+    const { position: to } = await backup(group.disk('b'), storage);
+    await backup(early, storage, { force: true });
+    await write('third');
+    await backup(group.disk('a'), storage);
+    await pruneBackups(storage, { keep: 1 });
+    expect(await listBackups(storage)).toHaveLength(2);
+    await expect(restore(storage, memoryStore(), { to })).rejects.toMatchObject({ code: 'BACKUP_MISSING' });
+  });
+});

@@ -7,10 +7,19 @@ import type { LogState } from './consensus.js';
 import { continued } from './increment.js';
 import { LOCK_WAIT_MS, type LockedStorage, withLock } from './lock.js';
 import { behind, checkNotBehind } from './recency.js';
-import { endOf, latestBackup, listSeries, type Series, unlessCorrupt } from './series.js';
-import { checkGroup, checkGroupOfLog, checkWhole, earlierOrigins, incomplete } from './source.js';
+import {
+  type BackupError,
+  endOf,
+  latestBackup,
+  listSeries,
+  type Saved,
+  type Series,
+  unlessCorrupt,
+} from './series.js';
+import { checkGroup, checkWhole, earlierOrigins, earlierSeq, foreignLog, incomplete } from './source.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
-import { type BackupSource, subjectOf } from './subject.js';
+import { type BackupSource, type Subject, subjectOf } from './subject.js';
+import { findRestoredBackup } from './unrecorded-restore.js';
 
 /** How often a backup begins when the history of its store changes under it. */
 const ATTEMPTS = 5;
@@ -118,8 +127,8 @@ async function tryBackup(
   const { kind, store, log } = subject;
   const head = await store.load();
   checkWhole(head);
-  if (log !== undefined && latest !== undefined && !settings.force) checkLogNotBehind(log, latest.point);
-  await (log === undefined ? checkGroup(head, storage, all) : checkGroupOfLog(log, storage, all));
+  if (log === undefined) await checkGroup(head, storage, all);
+  else if (latest !== undefined) await checkLog(log, storage, all, latest, settings);
   const isChained = kind === 'store' || kind === 'own copy';
   const continuable = await unlessCorrupt(continued(storage, all.at(-1), { store, head, isChained }));
   // A group that confirms its data is never behind.
@@ -155,6 +164,7 @@ async function tryBackup(
     logIndex: log?.index,
     origin,
     earlierOrigins: earlierOrigins(latest?.point, origin),
+    earlierSeq: earlierSeq(latest, all, series),
     reaped: notesOf(head).reaped,
     scope: kind === 'store' ? 'store' : 'group',
     beganMs,
@@ -169,12 +179,27 @@ async function tryBackup(
   return describePoint(series, point);
 }
 
-/** Refuses a new log that has yet to be restored. If the latest backup has no origin, only the log's length can tell. */
-function checkLogNotBehind({ origin, parent, items, applied }: LogState, latest: Point): void {
-  if (parent !== undefined || origin === latest.origin) return;
-  if (items.length === 0 && latest.seq > 0) throw behind('the log is empty, and that backup is not');
-  if (latest.origin === undefined && applied < latest.seq)
-    throw behind(`the log ends at ${String(applied)}, and that backup at ${String(latest.seq)}`);
+/** Refuses a log that does not belong to a storage. A log that release 4 restored gets the record that it lacks. */
+async function checkLog(
+  log: Required<Subject>['log'],
+  storage: BackupStorage,
+  all: readonly Series[],
+  latest: Saved,
+  { force }: Settings,
+): Promise<void> {
+  const refusal = (force ? undefined : logBehind(log, latest.point)) ?? (await foreignLog(log, storage, all));
+  if (refusal === undefined) return;
+  const restored = log.parent === undefined ? await findRestoredBackup(log, storage, all, latest) : undefined;
+  if (restored === undefined) throw refusal;
+  await log.recordParent(restored.origin ?? '');
+}
+
+/** The error for a new log that has yet to be restored. If the latest backup has no origin, only the log's length can tell. */
+function logBehind({ origin, parent, items, applied }: LogState, latest: Point): BackupError | undefined {
+  if (parent !== undefined || origin === latest.origin) return undefined;
+  if (items.length === 0 && latest.seq > 0) return behind('the log is empty, and that backup is not');
+  if (latest.origin !== undefined || applied >= latest.seq) return undefined;
+  return behind(`the log ends at ${String(applied)}, and that backup at ${String(latest.seq)}`);
 }
 
 /** Names a series by the time, but always after the last one: the clock may have stood still or gone back. */

@@ -4,6 +4,7 @@
  */
 import { createKvClient, type KvAnswer, type KvItem, type KvReadOptions } from '@quorate/replicated-log/kv';
 import {
+  type CallOptions,
   type ConsensusOptions,
   type Entry,
   memoryStore,
@@ -23,7 +24,7 @@ import type { BackupStorage } from './storage.js';
 /** The data of a node: its `store` or, in the mode consensus, its `log`. */
 export type NodeData = ReplicaStore | ConsensusOptions<unknown>['log'];
 
-type Log = Exclude<NodeData, ReplicaStore>;
+export type Log = Exclude<NodeData, ReplicaStore>;
 
 export const isLog = (data: NodeData): data is Log => 'propose' in data;
 
@@ -48,7 +49,7 @@ function restoringIn(items: KvAnswer): string | undefined {
   return value && Buffer.from(value).toString();
 }
 
-type Row = readonly [key: string, item: Omit<KvItem, 'version'>];
+export type Row = readonly [key: string, item: Omit<KvItem, 'version'>];
 
 const isDeletion = (item: Row[1]): boolean => item.expiresAtMs !== undefined && valueOf(item) === undefined;
 
@@ -59,7 +60,7 @@ function entryAt(seq: number, key: string, item?: Row[1]): Entry {
 }
 
 /** The keys in an entry of a backup. */
-function rowsOf(entry: Entry): Row[] {
+export function rowsOf(entry: Entry): Row[] {
   const rowOf = (key: string, expiresAtMs: number, value: Uint8Array): Row => [
     key,
     { value, ...(expiresAtMs > 0 && { expiresAtMs }) },
@@ -84,6 +85,8 @@ export interface LogState {
   readonly index: number;
   readonly applied: number;
   readonly origin: string | undefined;
+  /** The index that wrote the origin; 0 without one. */
+  readonly originIndex: number;
   /** The origin of the backup from which the log was restored; empty if that backup had none. */
   readonly parent: string | undefined;
 }
@@ -97,8 +100,14 @@ export async function stateOf(log: Log, options: KvReadOptions): Promise<LogStat
     index: items.at(-1)?.[1].version ?? 0,
     applied: log.status().applied,
     origin: await readOrigin(log, { level: 'stale' }),
+    originIndex: (await createKvClient(log).get(ORIGIN_KEY, { level: 'stale' }))?.version ?? 0,
     parent: parent && Buffer.from(parent.value).toString(),
   };
+}
+
+/** Records the origin of the backup from which a log was restored; the empty one if that backup had none. */
+export async function recordParent(log: Log, parent: string, options: CallOptions = {}): Promise<void> {
+  await createKvClient(log).put(PARENT, parent, options);
 }
 
 const logIndexOf = ({ logIndex, seq }: Point): number => logIndex ?? seq;
@@ -211,6 +220,6 @@ export async function fillLog(
     after = end.seq;
     afterPage(after);
   }
-  await kv.put(PARENT, origin ?? '');
+  await recordParent(log, origin ?? '');
   await kv.delete(RESTORING);
 }

@@ -17,6 +17,7 @@ import { scopeOf } from './catalog.js';
 import {
   BackupError,
   chunksTo,
+  earlierSeqOf,
   latestBackup,
   latestWholeBackup,
   listSeries,
@@ -122,15 +123,31 @@ async function findPosition(search: Search, to: string): Promise<Place | undefin
   }
   const rivals = [...ending, ...search.damagedPoints.filter(({ seq }) => seq === wanted.seq)];
   const meant = search.all.findLast((series) => rivals.some((one) => one.series === series));
+  const unordered: (Saved & Cut)[] = [];
   for (const saved of [...ending, ...passing]) {
     const { series, point } = saved;
+    if (unordered.at(-1)?.series === series) continue;
     const found = await search.unlessDamaged(cut(search.storage, saved, ({ seq }) => seq > wanted.seq));
-    if (found === undefined || (!found.hasOneOrder && series !== meant)) continue;
+    if (found === undefined) continue;
+    if (!found.hasOneOrder && series !== meant) {
+      if (found.end.epoch === wanted.epoch) unordered.push({ ...saved, ...found });
+      continue;
+    }
     if (point.seq === wanted.seq) return { ...saved, seq: point.seq, scope: scopeOf(point) };
     if (found.isExact && found.end.epoch === wanted.epoch)
       return { ...saved, seq: found.end.seq, scope: point.causal ? 'store' : scopeOf(point) };
   }
-  return undefined;
+  return meant === undefined && search.damage === undefined ? betweenBackups(unordered, wanted) : undefined;
+}
+
+/**
+ * Without a primary, a position at which no backup ends has one meaning if all series that pass it have the same entries up
+ * to there, and no pruned backup can have ended there.
+ */
+function betweenBackups(passing: readonly (Saved & Cut)[], wanted: Position): Place | undefined {
+  const found = passing.find((one) => one.isExact && earlierSeqOf(one) < wanted.seq);
+  if (found === undefined || passing.some(({ end }) => end.hash !== found.end.hash)) return undefined;
+  return { series: found.series, point: found.point, seq: found.end.seq, scope: 'store' };
 }
 
 /**
@@ -181,7 +198,7 @@ async function whole(storage: BackupStorage, saved: Saved): Promise<Place> {
 
 /** A backup, cut before its first entry that is too late. */
 interface Cut {
-  readonly end: Position;
+  readonly end: Position & Partial<Pick<Entry, 'hash'>>;
   readonly next: Entry | undefined;
   /** Whether no entry before the cut is missing, and the cut is not inside a transaction. */
   readonly isExact: boolean;

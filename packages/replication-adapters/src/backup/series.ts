@@ -182,6 +182,10 @@ export async function latestWholeBackup(
 /** The place of the last backup of a series, even if its point is damaged; 0 if it has none. */
 export const endOf = ({ points }: Series): number => placeOfFile(points.at(-1) ?? '/0.');
 
+/** The `earlierSeq` of a backup. If its release recorded none, the first backup of its series stands in. */
+export const earlierSeqOf = ({ series, point }: Saved): number =>
+  point.earlierSeq ?? placeOfFile(series.points[0] ?? '/0.');
+
 /** The latest backup whose point can be read. */
 export async function latestBackup(
   storage: BackupStorage,

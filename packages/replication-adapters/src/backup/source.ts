@@ -5,7 +5,15 @@ import type { Point } from '../core/backup-format.js';
 import { isOutdated } from '../core/lineage.js';
 import { notesOf } from '../log/notes.js';
 import type { LogState } from './consensus.js';
-import { BackupError, lastBackups, latestBackup, type Series } from './series.js';
+import {
+  BackupError,
+  earlierSeqOf,
+  endOf,
+  lastBackups,
+  latestBackup,
+  type Saved,
+  type Series,
+} from './series.js';
 import type { BackupStorage } from './storage.js';
 
 /** Refuses a store that has only a part of the group's data. Its backup would succeed, and replace good ones. */
@@ -59,14 +67,14 @@ export async function checkGroup(
   throw wrongGroup(other, 'store');
 }
 
-/** Refuses a log that is not the one whose backups a storage has, nor restored from one of them. */
-export async function checkGroupOfLog(
+/** The error for a log that is not the one whose backups a storage has, nor restored from one of them. */
+export async function foreignLog(
   { origin: own, parent }: LogState,
   storage: BackupStorage,
   all: readonly Series[],
-): Promise<void> {
+): Promise<BackupError | undefined> {
   const other = await foreignSeries(storage, all, [parent], (origin) => isSameLog(origin, own));
-  if (other !== undefined) throw wrongGroup(other, 'log');
+  return other === undefined ? undefined : wrongGroup(other, 'log');
 }
 
 /** The origins that a new point takes over from the latest one, so that pruning does not make the storage forget its groups. */
@@ -75,6 +83,15 @@ export function earlierOrigins(latest: Point | undefined, own: string | undefine
     (origin): origin is string => origin !== undefined && origin !== own,
   );
   return origins.length > 0 ? origins : undefined;
+}
+
+/**
+ * The highest place at which a backup of another series may have ended, even if it is pruned. Without a primary, a position up
+ * to there may be that of another store.
+ */
+export function earlierSeq(latest: Saved | undefined, all: readonly Series[], own: string): number {
+  const ends = all.filter(({ id }) => id !== own).map(endOf);
+  return Math.max(latest === undefined ? 0 : earlierSeqOf(latest), ...ends);
 }
 
 /**

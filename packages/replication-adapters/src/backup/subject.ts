@@ -4,7 +4,15 @@ import type { Runtime } from '@quorate/runtime';
 import { ensureOrigin } from '../consensus/log-origin.js';
 import type { Position } from '../core/position.js';
 import { boundedStore } from '../stores/bounded-store.js';
-import { isLog, type LogState, type NodeData, stateOf, storeOfLog } from './consensus.js';
+import {
+  isLog,
+  type Log,
+  type LogState,
+  type NodeData,
+  recordParent,
+  stateOf,
+  storeOfLog,
+} from './consensus.js';
 import { type GroupSource, GROUP_SOURCE, isNode } from './group-source.js';
 import type { Predecessors } from './increment.js';
 import { storeOfMerged } from './merged.js';
@@ -23,7 +31,7 @@ export interface Subject {
   readonly store: ReplicaStore;
   readonly copyName?: string | undefined;
   /** The state of the replicated log from which `store` was made. */
-  readonly log?: LogState;
+  readonly log?: LogState & { readonly recordParent: (parent: string) => Promise<void> };
   readonly confirm?: (end: Position) => Promise<boolean>;
 }
 
@@ -39,21 +47,21 @@ export async function subjectOf(
   }: { readonly runtime: Runtime; readonly timeoutMs: number; readonly signal?: AbortSignal | undefined },
 ): Promise<Subject> {
   const limits = { timeoutMs: Math.min(timeoutMs, GROUP_WAIT_MS), ...(signal && { signal }) };
-  const subjectOfLog = async (log: LogState): Promise<Subject> => ({
+  const subjectOfLog = async (log: Log, state: LogState): Promise<Subject> => ({
     kind: 'log',
-    log,
-    store: await storeOfLog(log, runtime.now(), storage, predecessors),
+    log: { ...state, recordParent: (parent) => recordParent(log, parent, limits) },
+    store: await storeOfLog(state, runtime.now(), storage, predecessors),
   });
   if (!isNode(source)) {
     const data = source as NodeData;
     if (isLog(data)) {
       await ensureOrigin(data, runtime, () => limits);
-      return subjectOfLog(await stateOf(data, limits));
+      return subjectOfLog(data, await stateOf(data, limits));
     }
     return { kind: 'store', store: boundedStore(data, runtime, timeoutMs), copyName: data.copyName };
   }
   const found = await source[GROUP_SOURCE](limits);
-  if (found.kind === 'log') return subjectOfLog(await stateOf(found.log, { level: 'stale' }));
+  if (found.kind === 'log') return subjectOfLog(found.log, await stateOf(found.log, { level: 'stale' }));
   const { copyName } = found.store;
   if (found.kind === 'merged copies')
     return { kind: found.kind, store: await storeOfMerged(found, storage, predecessors), copyName };

@@ -134,6 +134,8 @@ export interface Point {
   readonly logIndex?: number | undefined;
   /** The other groups that were backed up into the storage before, even if their backups are pruned. */
   readonly earlierOrigins?: readonly string[] | undefined;
+  /** The highest place at which a backup of an earlier series ended, even if it is pruned. */
+  readonly earlierSeq?: number;
   /** How many chunks lead up to the point. */
   readonly chunks?: number;
   /** The store's stamp, the sweeps that it knew to be announced and finished, and its name. */

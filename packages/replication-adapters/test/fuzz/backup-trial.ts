@@ -7,7 +7,7 @@
  * - The latest backup can always be restored, and has every write that any successful backup promised.
  * - A restore to a position, token or time gives the state of that moment, or is refused with `BACKUP_MISSING`.
  * - A damaged file costs only the backups that need it, and pruning never deletes the last whole backup.
- * - A group that has lost its disks is refused, and one that was restored is not.
+ * - A group that has lost its disks is refused, and one that was restored is not, even by release 4, which left no record in a log.
  * - Once the faults are over, a backup of any member's store succeeds, and so does one through any node.
  */
 import { memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
@@ -23,6 +23,7 @@ import {
 } from '@quorate/replication-adapters/backup';
 import { errorCode, seededRandom, sleep } from '@quorate/runtime';
 import { copyOf } from '../changing-disk.js';
+import { asBackedUpByRelease4, withoutRecordOfRestore } from '../release-4.js';
 import { memoryStorage } from '../simulation/history-backups.js';
 import { BackupGroup, type Kind, KINDS } from './backup-group.js';
 import { DamagedFiles } from './damaged-files.js';
@@ -128,10 +129,10 @@ class Trial {
     await choices.find(([weight]) => (left -= weight) < 0)?.[1]();
   }
 
-  async #write(): Promise<void> {
+  async #write(keys = KEYS): Promise<void> {
     const { runtime, running } = this.#group;
     const [id, { node }] = this.#pick([...running]);
-    const [key, what] = [this.#pick(KEYS), this.#random()];
+    const [key, what] = [this.#pick(keys), this.#random()];
     const beganMs = runtime.now();
     const value = what < 0.3 ? undefined : this.#history.writes.length;
     const expiresAtMs = what < 0.8 ? undefined : beganMs + this.#pick([400, 1_500, 3_600_000]);
@@ -238,11 +239,20 @@ class Trial {
     await group.removeDisks();
     if (this.kind === 'consensus') await this.#converge();
     else group.stores.set(id, store);
-    await restore(memoryStorage(this.#files), group.running.get(id)?.data ?? store, { to, runtime });
+    const [storage, data] = [memoryStorage(this.#files), group.running.get(id)?.data ?? store];
+    // Only a value that stays as it was restored is sure to show a restore by release 4.
+    const [kept] = [...state.items].find(([, { expiresAtMs }]) => expiresAtMs === undefined) ?? [];
+    const isByRelease4 = 'propose' in data && kept !== undefined && this.#random() < 0.6;
+    if (isByRelease4) await asBackedUpByRelease4(storage);
+    await restore(storage, isByRelease4 ? withoutRecordOfRestore(data) : data, { to, runtime });
     await this.#converge();
     this.#history.restart([...KEYS, ...PAIR], state, fromMs, runtime.now() - 1);
     this.#outages.push({ fromMs, toMs: runtime.now() });
-    this.#note('restored group', to);
+    this.#note(isByRelease4 ? 'log restored by release 4' : 'restored group', to);
+    for (let left = isByRelease4 ? this.#pick([0, 1, 20]) : 0; left > 0; left--) {
+      await sleep(runtime, 2);
+      await this.#write(KEYS.filter((key) => key !== kept));
+    }
     this.#isCalm = true;
     await this.#backUp(id, group.at(id).node);
     this.#restoredAtMs.set(this.#backups.at(-1)?.origin, fromMs);
