@@ -1,11 +1,12 @@
 import { QuorateError } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
 
 /** The base of this package's errors. It shares its brand with the class of `@quorate/outbox`, so `instanceof` accepts either. */
 export class OutboxError extends QuorateError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#OutboxError';
 }
 
-/** A target refuses a batch because the copies of some tables are wrong, or would become so. The run has them loaded again. */
+/** The copies of some tables are wrong, or would become so. The run has them loaded again, unless it only reports differences. */
 export class CopyDiffersError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#CopyDiffersError';
 
@@ -47,5 +48,16 @@ export class WriteRefusedError extends OutboxError {
     cause?: unknown,
   ) {
     super(refusal.code, refusal.reason, { cause });
+    if (refusal.code === 'WRITE_REFUSED' && isError(cause)) this.#standFor(cause);
+  }
+
+  /** Takes on the class of the driver's error and its fields other than `code`, for programs that catch the driver's error. */
+  #standFor(cause: Error): void {
+    Object.assign(this, Object.fromEntries(Object.entries(cause).filter(([field]) => !(field in this))));
+    // `instanceof` knows our own classes by the brands of the constructors along the chain.
+    let prototype = Object.getPrototypeOf(cause) as object;
+    for (const own of [QuorateError, OutboxError, WriteRefusedError])
+      prototype = Object.create(prototype, { constructor: { value: own } }) as object;
+    Object.setPrototypeOf(this, prototype);
   }
 }

@@ -125,7 +125,11 @@ const checkpoints: Store = {
 };
 
 /** Runs a copy until its table has a proof, and resolves with the time of that proof. */
-async function proofOf(site: Site, compare: false | { everyMs: number }): Promise<number | undefined> {
+async function proofOf(
+  site: Site,
+  compare: false | { everyMs: number },
+  head = '1',
+): Promise<number | undefined> {
   const { pgTablesSource, sqlTables, startSync } = await import('@quorate/outbox-and-event-sync/sync');
   const { db, stream } = await openCopies(site, `(1, 'one')`);
   // The source is a new server each time.
@@ -138,8 +142,8 @@ async function proofOf(site: Site, compare: false | { everyMs: number }): Promis
   await until('a saved proof', async () => {
     atMs = sync.health().tables?.[0]?.verifiedAtMs;
     return (
-      (await db.query('select from sync_position where position like $1', [`%:${String(atMs)}%`])).rowCount >
-      0
+      (await db.query('select from sync_position where position like $1', [`${head} [%:${String(atMs)}%`]))
+        .rowCount > 0
     );
   });
   await sync.close();
@@ -155,4 +159,30 @@ const comparisons: Store<number> = {
   },
 };
 
-export const copyStores: Store[] = [checkpoints, comparisons];
+/** The comparisons of a copy that had a position without them, as release 4 left it. */
+const reportedComparisons: Store<number> = {
+  name: 'copy-comparisons-reported',
+  since: 6,
+  goldenOnly: true,
+  async write(site) {
+    const { pgTablesSource, sqlTables, startSync } = await import('@quorate/outbox-and-event-sync/sync');
+    const { db, stream } = await openCopies(site, `(1, 'one')`);
+    let atMs: number | undefined;
+    for (const head of ['1', '2 report']) {
+      await db.query('delete from sync_position where starts_with(name, chr(3))');
+      const from = pgTablesSource({ ...stream('whole', 'whole'), timeoutMs: 3_000 });
+      await using sync = startSync({ name: 'whole', from, to: sqlTables({ db }) });
+      await until('a saved proof', async () => {
+        atMs = sync.health().tables?.[0]?.verifiedAtMs;
+        const pattern = `${head} [%:${String(atMs)}%`;
+        return (await db.query('select from sync_position where position like $1', [pattern])).rowCount > 0;
+      });
+    }
+    return atMs;
+  },
+  async read(site, atMs) {
+    assert.equal(await proofOf(site, false, '2 report'), atMs);
+  },
+};
+
+export const copyStores: Store[] = [checkpoints, comparisons, reportedComparisons];

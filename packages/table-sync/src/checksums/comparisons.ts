@@ -1,5 +1,6 @@
-/** Compares the tables of a running copy with the source by checksums, one at a time, and has those that differ loaded again. */
+/** Compares the tables of a running copy with the source by checksums, one at a time, and repairs or reports those that differ. */
 import {
+  booleanOption,
   describeError,
   type ErrorReporter,
   errorReporter,
@@ -16,7 +17,13 @@ import type {
   PgChangeStream,
   PgTableStatus,
 } from '@quorate/sql/pg-changes';
-import { type CompareOptions, ComparisonSchedule, type Outcome } from '../core/comparison-schedule.js';
+import {
+  type CompareOptions,
+  ComparisonSchedule,
+  isRepairedByDefault,
+  NEW_COPY,
+  type Outcome,
+} from '../core/comparison-schedule.js';
 import { OutboxError } from '../errors.js';
 import type { LogTable } from '../tables/log-table.js';
 import { hashOfTexts } from '../tables/table-hashes.js';
@@ -29,6 +36,8 @@ export interface SyncTableStatus extends PgTableStatus {
   readonly verifiedAtMs?: number;
   /** The source's columns that this proof left out, if there are any. */
   readonly uncompared?: readonly string[];
+  /** Present while the copy differs and is not repaired: the time of the first comparison that found this. */
+  readonly differsSinceMs?: number;
 }
 
 /** The two ends of a running copy. */
@@ -50,11 +59,16 @@ const NO_DEADLINE_MS = 2 ** 31 - 1;
 /** Attempts in a row without a verdict before `onError` is called. A migration in progress causes a few. */
 const REPORTED_MISSES = 8;
 
+/** The way to ask for repairs, in the words of an error. */
+export const REPAIR_REQUEST = 'pass `compare: { repair: true }`, or `--on-difference repair` to the command';
+
 /** The comparisons of one source, over all its runs. */
 export class Comparisons {
   readonly #schedule: ComparisonSchedule;
   readonly #isEnabled: boolean;
   readonly #isRequested: boolean;
+  /** The option `repair`. */
+  readonly #repair: boolean | undefined;
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
   readonly #pollMs: number;
@@ -67,16 +81,28 @@ export class Comparisons {
     private readonly source: Omit<PgChangesOptions, 'tables'>,
   ) {
     const options = given ?? {};
-    if (options !== false) optionNames('compare', options, { share: true, everyMs: true });
-    const { share = 0.01, everyMs = 60_000 } = options === false ? {} : options;
+    if (options !== false) optionNames('compare', options, { share: true, everyMs: true, repair: true });
+    const { share = 0.01, everyMs = 60_000, repair } = options === false ? {} : options;
     numberOption('compare.share', share, { min: 0.0001, max: 1 });
     numberOption('compare.everyMs', everyMs, { min: 1 });
     this.#schedule = new ComparisonSchedule({ share, everyMs });
+    this.#repair = repair === undefined ? undefined : booleanOption('compare.repair', repair);
     this.#isEnabled = options !== false;
     this.#isRequested = given !== undefined;
     this.#runtime = source.runtime ?? systemRuntime;
     this.#report = errorReporter(this.#runtime, source);
     this.#pollMs = Math.min(MAX_POLL_MS, everyMs, (source.timeoutMs ?? Infinity) / 3);
+  }
+
+  /** Marks a copy that begins now, before it has a position. Resolves with whether the copy is repaired. */
+  async open(ask: Ends['ask'], isNew: boolean): Promise<boolean> {
+    let { saved } = await ask({ step: 'load' });
+    if (isNew && saved === undefined) await ask({ step: 'save', text: (saved = NEW_COPY) });
+    return this.#repairs(saved);
+  }
+
+  #repairs(saved: string | undefined): boolean {
+    return this.#repair ?? isRepairedByDefault(saved);
   }
 
   /** Notes the tables that are copied, and the `id`s of all that are published. Reports those that have left. */
@@ -94,10 +120,11 @@ export class Comparisons {
   describe(health: PgChangesHealth): PgChangesHealth & { readonly leftTables?: readonly string[] } {
     const leftTables = this.#schedule.left();
     const tables = health.tables.map((status): SyncTableStatus => {
-      const { verifiedAtMs, uncompared = [] } = this.#schedule.recordOf(status.table);
+      const { verifiedAtMs, differsSinceMs, uncompared = [] } = this.#schedule.recordOf(status.table);
       return {
         ...status,
         ...(verifiedAtMs !== undefined && { verifiedAtMs }),
+        ...(differsSinceMs !== undefined && { differsSinceMs }),
         ...(uncompared.length > 0 && { uncompared }),
       };
     });
@@ -142,7 +169,7 @@ export class Comparisons {
         if (table === undefined) return this.#pollMs;
         const waitMs = dueAtMs - runtime.now();
         if (waitMs > 0) return Math.min(this.#pollMs, waitMs);
-        await this.#check(table, definitions.get(table.id) ?? '', ends, signal);
+        await this.#check(table, definitions.get(table.id) ?? '', this.#repairs(saved), ends, signal);
         return 0;
       },
     });
@@ -189,20 +216,33 @@ export class Comparisons {
     return found;
   }
 
-  async #check(table: LogTable, definition: string, ends: Ends, signal: AbortSignal): Promise<void> {
+  async #check(
+    table: LogTable,
+    definition: string,
+    mayRepair: boolean,
+    ends: Ends,
+    signal: AbortSignal,
+  ): Promise<void> {
     let outcome = await this.#compare(table, ends, signal);
     if (outcome.verdict === 'different' && !outcome.isExact) {
       const again = await this.#compare(table, ends, signal);
       outcome = { ...again, costMs: outcome.costMs + again.costMs };
     }
+    if (outcome.verdict === 'different' && !mayRepair) outcome = { ...outcome, verdict: 'reported' };
+    const isKnown = this.#schedule.recordOf(table.id).differsSinceMs !== undefined;
     this.#schedule.note(table.id, definition, outcome, this.#runtime.now());
     const { repairs = 0, misses } = this.#schedule.recordOf(table.id);
     if (outcome.verdict === 'different') {
       const advice =
         repairs > 1
-          ? ' again. Does something else write to it? If it differs on purpose, pass `compare: false`'
+          ? ' again. Does something else write to it? If it differs on purpose, pass `compare: false`, or `--on-difference ignore` to the command'
           : '';
       ends.stream.reload(table.published, `its checksum differs from the source's${advice}`);
+    } else if (outcome.verdict === 'reported' && !isKnown) {
+      const why =
+        `the checksum of ${table.id} differs from the source's. To have it loaded again, ${REPAIR_REQUEST}. ` +
+        'If it differs on purpose, pass `compare: false` or `--on-difference ignore`';
+      this.#report(new OutboxError('COPY_DIFFERS', why), `the copy of ${table.id} is left as it is`);
     } else if (misses === REPORTED_MISSES) {
       const { cause = 'the stream was behind, or the table was locked or altered' } = outcome;
       const why = `${REPORTED_MISSES} comparisons of ${table.id} in a row had no result: ${describeError(cause)}`;

@@ -2,6 +2,7 @@
 import {
   OutboxError,
   pgTablesSource,
+  type PgTablesSourceOptions,
   sqlTables,
   startSync,
   type SyncHealth,
@@ -29,7 +30,7 @@ const REFUSALS = /^(?:TABLE_(?!LEFT)|COLUMN_|KEY_|VALUE_|UNIQUE_|FOREIGN_KEY_|WR
 export async function followLog(
   url: string,
   copy: SqlDatabase,
-  { name, slot, publication, tables }: CopyNames,
+  { name, slot, publication, tables, compare }: CopyNames & Pick<PgTablesSourceOptions, 'compare'>,
   show: Show,
   warn: Show = (line) => console.error(`\r${line}`),
 ): Promise<Record<string, unknown>> {
@@ -61,6 +62,7 @@ export async function followLog(
       slot,
       publication,
       ...(tables && { tables }),
+      ...(compare !== undefined && { compare }),
       onError,
     }),
     to,
@@ -104,12 +106,16 @@ export function describeCopy(
     groups.set(text, [...(groups.get(text) ?? []), table]);
   }
   if (leftTables.length > 0) groups.set('left the publication:', [...leftTables]);
+  const differing = tables.flatMap(({ table, differsSinceMs }) =>
+    differsSinceMs === undefined ? [] : table,
+  );
+  if (differing.length > 0) groups.set('different from the source:', differing);
   const parts = [...groups].map(([text, names]) => `${text} ${nameOrCount(names)}`);
   return [
     ...parts,
     `lag ${(lagMs / 1_000).toFixed(1)} s`,
     `${received} rows so far`,
-    ...describeProofs(tables),
+    ...describeProofs(tables.filter(({ table }) => !differing.includes(table))),
   ].join('; ');
 }
 

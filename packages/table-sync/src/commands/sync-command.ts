@@ -1,13 +1,14 @@
 /** The command `sync`. */
 import {
   OutboxError,
+  type PgTablesSourceOptions,
   reconcile,
   type ReconcileOptions,
   sqlTable,
   synchronize,
   syncSchema,
 } from '@quorate/table-sync';
-import { InvalidOptionError, randomId, systemRuntime } from '@quorate/runtime';
+import { choiceOption, InvalidOptionError, randomId, systemRuntime } from '@quorate/runtime';
 import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
 import { isForeignKeyViolation, migrate, type SqlDatabase } from '@quorate/sql';
 import { databaseOption, withPlaceholders } from '@quorate/sql/internal';
@@ -44,6 +45,10 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       follow: { value: 'SLOT', help: "goes on with every change of PostgreSQL's log until it is stopped" },
       publication: { value: 'NAME', help: 'the publication to follow; by default it is named as the slot' },
       name: { value: 'NAME', help: "the name of the copy's position; by default that of the slot" },
+      'on-difference': {
+        value: 'ACTION',
+        help: 'with --follow: repair, report or ignore; by default repair, but report for a copy that release 4 began',
+      },
       prepare: {
         help: 'with --follow: prints the statements that create the tables, and lists all obstacles',
       },
@@ -55,10 +60,12 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         for (const name of names)
           if (name in values) throw new InvalidOptionError(`--${name}`, values[name], rule);
       };
-      if (follow === undefined) refuse(['publication', 'name', 'prepare', 'end'], 'used with --follow');
+      if (follow === undefined)
+        refuse(['publication', 'name', 'on-difference', 'prepare', 'end'], 'used with --follow');
       else refuse(['compare', 'max-removed-share'], 'used without --follow');
       if ('end' in values) refuse(['prepare'], 'used without --end');
       else if (to === undefined) throw new InvalidOptionError('--to', to, 'the address of the copy');
+      const comparing = comparingFor(values['on-difference']);
       await using source = await openDatabase(from, { option: '--from' });
       await using copy = to === undefined ? undefined : await openDatabase(to, { option: '--to' });
       const original =
@@ -78,7 +85,8 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       if ('prepare' in values)
         return present(await prepareCopy(original, target, names), 'json' in values, output);
       try {
-        if (follow !== undefined) return await followLog(from, target, names, show, output?.error);
+        if (follow !== undefined)
+          return await followLog(from, target, { ...names, ...comparing }, show, output?.error);
         if (tables === undefined)
           throw new InvalidOptionError('--tables', tables, 'names separated by commas');
         return await copyTables(original, target, values, show);
@@ -87,6 +95,13 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       }
     },
   };
+}
+
+/** The option of the source that `--on-difference` stands for. */
+function comparingFor(given: string | undefined): Pick<PgTablesSourceOptions, 'compare'> {
+  if (given === undefined) return {};
+  const action = choiceOption('--on-difference', given, ['repair', 'report', 'ignore']);
+  return { compare: action === 'ignore' ? false : { repair: action === 'repair' } };
 }
 
 /** Lines that stay on the screen or in a log are written only when they change. */

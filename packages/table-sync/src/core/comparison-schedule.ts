@@ -5,8 +5,14 @@
  * long that the source has spent only its share of the time.
  */
 
-/** The pace of the comparisons of a copy with its source. */
+/** The pace of the comparisons of a copy with its source, and their consequence. */
 export interface CompareOptions {
+  /**
+   * Loads a table again if it differs, or if the copy refuses one of its changes. With `false`, a difference only goes to
+   * `onError` as `COPY_DIFFERS`, and all tables wait for a refused change.
+   * @defaultValue true, but false for a copy that release 4 or an earlier one began
+   */
+  readonly repair?: boolean;
   /**
    * The share of the time in which one connection to the source works on routine comparisons, from 0.0001 to 1.
    * @defaultValue 0.01
@@ -30,6 +36,8 @@ interface TableRecord {
   readonly misses?: number;
   readonly repairs?: number;
   readonly verifiedAtMs?: number;
+  /** The first comparison that found a difference which is not repaired. */
+  readonly differsSinceMs?: number;
   readonly uncompared?: readonly string[];
   /** When it was found to have left the publication. */
   readonly leftAtMs?: number;
@@ -37,14 +45,25 @@ interface TableRecord {
 
 /** The result of one attempt. */
 export interface Outcome {
-  readonly verdict: 'equal' | 'different' | 'none';
+  /** A table that is `different` is loaded again, and one that is `reported` stays as it is. */
+  readonly verdict: 'equal' | 'different' | 'reported' | 'none';
   /** The time of the snapshots. */
   readonly atMs: number;
   readonly costMs: number;
   readonly uncompared: readonly string[];
 }
 
-const VERSION = 1;
+/** The beginnings of a saved text: for a copy that is repaired by default, and for one that is repaired only on request. */
+const REPAIRING = '1 ';
+const REPORTING = '2 report ';
+
+/** The text to save when a copy begins. */
+export const NEW_COPY = `${REPAIRING}[]`;
+
+/** Whether a copy with this saved text is repaired without a request. Release 4 saved none, and left changes by hand alone. */
+export const isRepairedByDefault = (text: string | undefined): boolean =>
+  text?.startsWith(REPAIRING) === true;
+
 /** The share for a table that is altered again and again. */
 const URGENT_SHARE = 0.25;
 const RETRY_MS = 250;
@@ -58,12 +77,14 @@ export class ComparisonSchedule {
   #tables = new Map<string, TableRecord>();
   /** Only routine comparisons move this, so a table that is altered all the time cannot keep the others from their turn. */
   #restedAtMs = 0;
+  #head = REPAIRING;
 
-  constructor(private readonly options: Required<CompareOptions>) {}
+  constructor(private readonly options: Required<Omit<CompareOptions, 'repair'>>) {}
 
   /** Takes over saved records, unless its own are newer. It ignores a text of another version. */
   load(text: string | undefined, nowMs: number): void {
-    if (text?.startsWith(`${VERSION} [`) !== true) return;
+    this.#head = isRepairedByDefault(text) ? REPAIRING : REPORTING;
+    if (text?.startsWith(`${this.#head}[`) !== true) return;
     const timeOf = (record?: TableRecord): number => record?.leftAtMs ?? record?.triedAtMs ?? 0;
     for (const [id, record] of JSON.parse(text.slice(text.indexOf('['))) as [string, TableRecord][]) {
       if (timeOf(record) < timeOf(this.#tables.get(id))) continue;
@@ -74,7 +95,7 @@ export class ComparisonSchedule {
   }
 
   save(): string {
-    return `${VERSION} ${JSON.stringify([...this.#tables])}`;
+    return this.#head + JSON.stringify([...this.#tables]);
   }
 
   recordOf(id: string): TableRecord {
@@ -132,10 +153,11 @@ export class ComparisonSchedule {
   }
 
   note(id: string, definition: string, { verdict, atMs, costMs, uncompared }: Outcome, nowMs: number): void {
-    const { misses = 0, repairs = 0, ...record } = this.recordOf(id);
+    const { misses = 0, repairs = 0, differsSinceMs, ...record } = this.recordOf(id);
     const changes = {
-      none: { misses: misses + 1, repairs },
+      none: { misses: misses + 1, repairs, ...(differsSinceMs !== undefined && { differsSinceMs }) },
       different: { definition, repairs: repairs + 1 },
+      reported: { definition, differsSinceMs: differsSinceMs ?? atMs },
       equal: { definition, verifiedAtMs: atMs, uncompared },
     };
     this.#tables.set(id, { ...record, ...changes[verdict], triedAtMs: nowMs, costMs: Math.ceil(costMs) });

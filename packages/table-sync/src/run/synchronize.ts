@@ -27,6 +27,7 @@ import { type ValidationOptions, validator } from './validation.js';
 import { WholeCall } from './whole-call.js';
 import type { WaitingTables } from './waiting-tables.js';
 import { COMPARE, type Comparable, type CompareAnswer, type CompareRequest } from '../checksums/requests.js';
+import { REPAIR_REQUEST } from '../checksums/comparisons.js';
 import { isAnyWrapped } from '../checksums/wrappers.js';
 
 /** The progress of {@link synchronize}. */
@@ -98,7 +99,15 @@ export interface LogRun extends SyncRun {
   readonly isFiltered?: boolean;
   /** Whether the source or the target is a user's wrapper. */
   readonly isWrapped?: boolean;
+  /** Tells the run whether it may load a table again to get past a refused write. */
+  readonly setRepairs?: (repairs: boolean) => void;
   readonly waiting?: Pick<WaitingTables, 'held' | 'pauseMs'> | undefined;
+}
+
+/** Adds the cure for a copy that is not repaired. */
+function withAdvice({ refusal, cause }: WriteRefusedError): WriteRefusedError {
+  const reason = `${refusal.reason}. If the source's present rows fit, ${REPAIR_REQUEST}`;
+  return new WriteRefusedError({ ...refusal, reason }, cause);
 }
 
 /** One call of {@link synchronize}. */
@@ -119,6 +128,8 @@ export class Run<Row> {
   #batch: ChangeBatch<Row> | undefined;
   /** Whether the last batch belongs to a new load that is merged into the rows. */
   #isMerging = false;
+  /** False if a refused write must not cause a reload, which would undo the changes that were made in the copy. */
+  #repairs = true;
   /** The call with the parts of a transaction or load. While it is open, the target is ahead of its saved position. */
   #parts: WholeCall<Row> | undefined;
   /** The call with a reload, beside the others. */
@@ -168,9 +179,11 @@ export class Run<Row> {
     const [batch, { tables, mayReload, reason }] = [this.#batch, error.refusal];
     if (batch === undefined) return false;
     const isChange = batch.log === 'changes' && batch.repairable === true;
+    if (isChange && mayReload && !this.#repairs) throw withAdvice(error);
     if (isChange && mayReload && this.#reloads(tables, reason)) return true;
-    // An archive would miss the rows that come and go while it waits.
+    // A table that has waited is loaded again. An archive would miss the rows that come and go meanwhile.
     const mayWait =
+      this.#repairs &&
       (isChange || this.#isMerging) &&
       !crowded.has(this.#options.to) &&
       batch.tables?.some(({ archived }) => archived === true) !== true;
@@ -197,6 +210,7 @@ export class Run<Row> {
           this.#ask((call) => compare(name, request, call), this.#timeoutMs, request.step === 'cancel')),
       isFiltered: this.#isFiltered,
       isWrapped: isAnyWrapped(from.collect, to.receive, to.receiveWhole),
+      setRepairs: (repairs) => (this.#repairs = repairs),
       waiting: this.#waiting,
       ...(to.batchSize !== undefined && { batchSize: to.batchSize }),
       history: () => this.#ask(async (call) => to.history?.(name, call)),

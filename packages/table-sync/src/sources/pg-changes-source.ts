@@ -41,7 +41,8 @@ export interface PgTablesSourceOptions extends StreamOptions {
   readonly tables?: readonly string[];
   /**
    * Compares each table with its copy by checksums, after every change of its definition and slowly in the background. A table
-   * that differs is loaded again. Pass `false` if the copy differs on purpose. Needs `sqlTables` or `sqlTable` as the target.
+   * that differs is loaded again or reported, as `repair` says. Pass `false` if the copy differs on purpose. Needs
+   * `sqlTables` or `sqlTable` as the target.
    * @defaultValue `{ share: 0.01, everyMs: 60_000 }`, or `false` if your code wraps the source or the target
    */
   readonly compare?: false | CompareOptions;
@@ -103,6 +104,7 @@ function logSource(
       let position = after;
       let tables: readonly LogTable[] = [];
       let isReload = false;
+      let isOpen = false;
       const reloadTables = run?.reloads === 'tables' && stream.snapshot !== false;
       const batches: PgChangeStream = pgChanges({
         // Targets have deadlines of their own.
@@ -164,6 +166,10 @@ function logSource(
         });
       try {
         for await (const batch of batches) {
+          // A process that stands by gets no batch, so only one marks a new copy.
+          if (comparisons !== undefined && run?.compare !== undefined && (!isOpen || position === undefined))
+            run.setRepairs?.(await comparisons.open(run.compare, position === undefined));
+          isOpen = true;
           const outdated = batch.outdated?.map(idOf);
           const described = tables.map((table) =>
             control.isHeld(table.id) ? { ...table.describe(), waiting: true } : table.describe(),

@@ -1,7 +1,9 @@
 // Copies that compare themselves with their source, and get past writes that they refuse.
+import { QuorateError, sleep, systemRuntime } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import {
   type ChangeBatch,
+  OutboxError,
   pgTablesSource,
   type PgTablesSourceOptions,
   remoteTarget,
@@ -11,7 +13,9 @@ import {
   type SyncSource,
   type SyncTarget,
 } from '@quorate/table-sync';
+import { main } from '@quorate/table-sync/cli';
 import { isolated, startPostgres } from '@quorate/testing';
+import pg from 'pg';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { COMPARE, type Comparable } from '../../src/checksums/requests.js';
 import { prepareCopy } from '../../src/commands/prepare.js';
@@ -43,6 +47,7 @@ async function pair(schema: string, rows: string, { own = schema, target = () =>
     source,
     copy,
     reports,
+    slot: log.slot,
     equal: async (...tables: string[]) => {
       for (const table of tables)
         await expect.poll(() => rowsOf(copy, table), { message: table }).toEqual(await rowsOf(source, table));
@@ -246,7 +251,139 @@ describe('comparisons', () => {
   });
 });
 
+describe('a copy that was changed on purpose', () => {
+  async function blanked(begunBy: 'release 4' | 'this release' | '1.0.0') {
+    const made = await pair(
+      'create table other (id int primary key); create table t (id int primary key, mail text)',
+      `insert into t values (1, 'secret'); create publication p for all tables`,
+    );
+    await made.catchUp();
+    const saved = `1 [["t",{"triedAtMs":1}]]`;
+    if (begunBy === 'release 4')
+      await made.copy.sql('delete from sync_position where starts_with(name, chr(3))');
+    if (begunBy === '1.0.0')
+      await made.copy.sql(`update sync_position set position = '${saved}' where starts_with(name, chr(3))`);
+    await made.copy.sql('update t set mail = null');
+    return made;
+  }
+
+  it.each(['this release', '1.0.0'] as const)('is repaired if %s began it', async (begunBy) => {
+    const { equal, start } = await blanked(begunBy);
+    start(OFTEN);
+    await equal('t');
+  });
+
+  it.each([
+    ['release 4', 'local', {}],
+    ['release 4', 'remote', {}],
+    ['this release', 'local', { repair: false }],
+  ] as const)(
+    'is reported once, and repaired on request: begun by %s, %s, %o',
+    async (begunBy, kind, given) => {
+      const { copy, reports, equal, start } = await blanked(begunBy);
+      const target = () =>
+        kind === 'local' ? undefined : remoteTarget<SqlRow>(serveTarget(sqlTables({ db: copy.db })));
+      const saved = (pattern: string) =>
+        copy.sql(`select from sync_position where position like '${pattern}'`);
+      // The second run finds the records of the first.
+      for (let run = 0; run < 2; run++) {
+        const { sync, statusOf, proven } = start({ compare: { ...OFTEN.compare, ...given } }, target());
+        await expect.poll(() => saved('%differsSinceMs%')).toHaveLength(1);
+        for (let turn = 0; turn < 3; turn++) await proven('other');
+        expect([sync.health().status, statusOf('t')?.differsSinceMs]).toEqual([
+          'working',
+          expect.any(Number),
+        ]);
+        await sync.close();
+      }
+      expect(await rowsOf(copy, 't')).toEqual(['1,']);
+      expect(reports.filter((report) => /COPY_DIFFERS.*repair: true/.test(report))).toHaveLength(1);
+
+      const { statusOf, proven } = start({ compare: { ...OFTEN.compare, repair: true } }, target());
+      await equal('t');
+      await proven('t');
+      expect(statusOf('t')).not.toHaveProperty('differsSinceMs');
+    },
+  );
+
+  it.each([
+    ['a value', `add constraint c check (mail <> 'new')`, 'drop constraint c', /WRITE_REFUSED.*repair: true/],
+    ['a missing column', 'rename mail to m', 'rename m to mail', /COLUMN_MISSING/],
+  ])(
+    'waits as a whole, without a reload, if release 4 began it and it refuses %s',
+    async (_, harm, cure, report) => {
+      const { source, copy, reports, equal, start } = await blanked('release 4');
+      await copy.sql(`alter table t ${harm}`);
+      await source.sql(`insert into t values (2, 'new'); insert into other values (2)`);
+      start({ compare: false });
+      await expect.poll(() => reports.join()).toMatch(report);
+      // A table would be set aside after a third of the run's `timeoutMs`.
+      await sleep(systemRuntime, 2_000);
+      const count = reports.length;
+      await expect.poll(() => reports.length).toBeGreaterThan(count);
+      expect(await rowsOf(copy, 'other')).toEqual([]);
+      await copy.sql(`alter table t ${cure}`);
+      await equal('other');
+      expect([await rowsOf(copy, 't'), reports.join()]).toEqual([
+        ['1,', '2,new'],
+        expect.not.stringContaining('COPY_OUTDATED'),
+      ]);
+    },
+  );
+
+  it('is reported or repaired by the command, as --on-difference says', async () => {
+    const cases = [
+      ['this release', 'report', /COPY_DIFFERS.*different from the source: t/s, '1,'],
+      ['release 4', 'repair', /COPY_OUTDATED.*proven equal: t /s, '1,secret'],
+    ] as const;
+    await Promise.all(
+      cases.map(async ([begunBy, action, said, row]) => {
+        const { source, copy, slot } = await blanked(begunBy);
+        const lines: string[] = [];
+        const add = (line: string) => void lines.push(line);
+        const args = [
+          'sync',
+          '--from',
+          source.url,
+          '--to',
+          copy.url,
+          '--follow',
+          slot,
+          '--publication',
+          'p',
+          '--tables',
+          't',
+        ];
+        expect(await main([...args, '--on-difference', 'fix'], { out: add, error: add })).not.toBe(0);
+        expect(lines.join()).toMatch(/--on-difference.*"repair", "report", "ignore"/);
+        const ended = main([...args, '--on-difference', action], { out: add, error: add });
+        await expect.poll(() => lines.join(), { timeout: 60_000 }).toMatch(said);
+        await source.sql('drop publication p; update t set id = id');
+        await ended;
+        expect(await rowsOf(copy, 't')).toEqual([row]);
+      }),
+    );
+  });
+});
+
 describe('refused writes', () => {
+  it("pass the checks for the driver's error too, except that of its code", async () => {
+    const { source, copy } = await pair(
+      'create table t (id int primary key)',
+      'insert into t values (-1); create publication p for table t',
+      { own: 'create table t (id int primary key constraint positive check (id > 0))' },
+    );
+    const error = await follow(source, sqlTables({ db: copy.db })).ended;
+    expect(error).toMatchObject({
+      code: 'WRITE_REFUSED',
+      constraint: 'positive',
+      table: 't',
+      cause: { code: '23514' },
+    });
+    for (const type of [pg.DatabaseError, OutboxError, QuorateError, Error])
+      expect(error).toBeInstanceOf(type);
+  });
+
   it.each([
     ['PostgreSQL', () => postgresOn(server)],
     ['a role with few rights', withFewRights],
