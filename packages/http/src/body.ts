@@ -3,23 +3,8 @@ import { abortable, integerOption, InvalidOptionError, QuorateError } from '@quo
 import { processWide } from '@quorate/runtime/internal';
 import { Refusal } from './refusal.js';
 
-/** On a request of an adapter: the forms in which the framework holds the body. */
-export const PARSED_BODIES = Symbol.for('@quorate/http#parsedBodies');
-
 /** On a request whose body an adapter has written from a parser's result: the error for those who need the bytes that were sent. */
 export const REWRITTEN = Symbol.for('@quorate/http#rewritten');
-
-/** On a request whose bytes nobody has recorded: its {@link Unrecorded}. */
-export const UNRECORDED = Symbol.for('@quorate/http#unrecorded');
-
-/** A body of which only a parser's result is left. */
-export interface Unrecorded {
-  readonly parsed: unknown;
-  /** False for a form, which cannot be written in the format that the client sent. */
-  readonly isReadable: boolean;
-  /** Names the missing line of set-up. */
-  readonly error: Error;
-}
 
 /** The default limit on the size of a body. */
 export const MEBIBYTE = 1_048_576;
@@ -32,16 +17,6 @@ export function acceptRequestsOf(bytes: number | undefined): number {
   const checked = sizeOption('maxRequestBytes', bytes);
   largestRequest.bytes = Math.max(largestRequest.bytes, checked);
   return checked;
-}
-
-/** See {@link PARSED_BODIES}. */
-export function parsedBodiesOf(request: Request): readonly unknown[] {
-  return (request as { [PARSED_BODIES]?: readonly unknown[] })[PARSED_BODIES] ?? [];
-}
-
-/** See {@link UNRECORDED}. */
-export function unrecordedOf(request: Request): Unrecorded | undefined {
-  return (request as { [UNRECORDED]?: Unrecorded })[UNRECORDED];
 }
 
 /** Throws unless the body of the request is the one that the client sent. */

@@ -1,16 +1,9 @@
 /** Turns the request of a Node framework into a `Request`, whatever has happened to its body. */
 import type { Readable } from 'node:stream';
 import { isBytes } from '@quorate/runtime/internal';
-import {
-  largestRequest,
-  PARSED_BODIES,
-  rawBodyMissing,
-  REWRITTEN,
-  tooLarge,
-  UNRECORDED,
-  type Unrecorded,
-} from '../body.js';
+import { largestRequest, rawBodyMissing, REWRITTEN, tooLarge } from '../body.js';
 import { decompress } from '../content-encoding.js';
+import { type Unrecorded, withParsedBody } from '../parsed-body.js';
 import { type NodeRequest, recordingOf } from './recording.js';
 
 /** The members that frameworks add to a request. */
@@ -47,15 +40,16 @@ export async function toRequest(raw: NodeRequest, parsed: ParsedRequest, cure: s
   const recording = recordingOf(raw);
   const unrecorded =
     (left ?? recording ?? injected(raw)) === undefined ? parsedOnly(parsed.body, headers, cure) : undefined;
+  const forms = [parsed.rawBody ?? undefined, parsed.body].filter((body) => body !== undefined);
+  const parsedBody = { value: parsed.body, forms, unrecorded };
   if ((left ?? recording?.bytes ?? injected(raw)) === undefined && isRewritable(parsed.body, headers)) {
     for (const name of ['content-encoding', 'content-length']) headers.delete(name);
     const error = recording === undefined ? rawBodyMissing(cure) : tooLarge(largestRequest.bytes);
-    return Object.assign(withBody(rewritten(parsed.body)), { [REWRITTEN]: error, [UNRECORDED]: unrecorded });
+    return Object.assign(withParsedBody(withBody(rewritten(parsed.body)), parsedBody), {
+      [REWRITTEN]: error,
+    });
   }
-
-  const parsedBodies = [parsed.rawBody ?? undefined, parsed.body].filter((body) => body !== undefined);
-  const request = withBody(await replayed(raw, left, headers, cure));
-  return Object.assign(request, { [PARSED_BODIES]: parsedBodies, [UNRECORDED]: unrecorded });
+  return withParsedBody(withBody(await replayed(raw, left, headers, cure)), parsedBody);
 }
 
 /** Parsers of multipart forms keep the files elsewhere, so their result does not stand for the request. */

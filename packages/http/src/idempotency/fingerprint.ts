@@ -4,8 +4,9 @@
  */
 import { createHash } from 'node:crypto';
 import { isBytes } from '@quorate/runtime/internal';
-import { parsedBodiesOf, tooLarge, type Unrecorded } from '../body.js';
+import { tooLarge } from '../body.js';
 import { decompress } from '../content-encoding.js';
+import { parsedBodyOf, type Unrecorded } from '../parsed-body.js';
 
 type Content = string | Uint8Array;
 
@@ -40,7 +41,7 @@ export async function fingerprintsOfBody(
   // A body that grows too large is compared as it was sent.
   const plain = (await decompress(body, headers, maxBytes).catch(() => undefined)) ?? body;
   const canonical = canonicalBody(plain, headers.get('content-type') ?? '');
-  return fingerprintsOf(request, canonical, [...parsedBodiesOf(request), body]);
+  return fingerprintsOf(request, canonical, [...(parsedBodyOf(request)?.forms ?? []), body]);
 }
 
 /** The fingerprints of a request whose bytes are gone: only that of release 4. */

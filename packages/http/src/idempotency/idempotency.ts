@@ -14,14 +14,8 @@ import {
 import { isBytes, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { schemaOption, type WorkLimits, workLimits } from '@quorate/sql/internal';
-import {
-  acceptRequestsOf,
-  readRequest,
-  requestOption,
-  requireSentBytes,
-  sizeOption,
-  unrecordedOf,
-} from '../body.js';
+import { acceptRequestsOf, readRequest, requestOption, requireSentBytes, sizeOption } from '../body.js';
+import { parsedBodyOf, withParsedBody } from '../parsed-body.js';
 import { answerRefusal, Refusal } from '../refusal.js';
 import { runnerOf, type TransactionSource } from '../transactions.js';
 import {
@@ -139,7 +133,7 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
 
   /** Undefined if the request has the bytes that were sent. Throws if it has no usable result of a parser either. */
   function printsWithoutBytes(request: Request): Fingerprints | undefined {
-    const unrecorded = unrecordedOf(request);
+    const unrecorded = parsedBodyOf(request)?.unrecorded;
     if (unrecorded === undefined) {
       requireSentBytes(request);
       return undefined;
@@ -187,7 +181,7 @@ export function createIdempotency<Tx = SqlTransaction<Dialect>>(
     functionOption('work', work);
     const key = SAFE_METHODS.includes(method) ? undefined : keyOf(headers, isRequired);
     const ofParsed = key !== undefined && fingerprint === undefined ? printsWithoutBytes(request) : undefined;
-    const isRead = fingerprint === undefined && unrecordedOf(request)?.isReadable !== false;
+    const isRead = fingerprint === undefined && parsedBodyOf(request)?.unrecorded?.isReadable !== false;
     const body = isRead ? await readRequest(request, maxRequestBytes) : undefined;
     const copy = copierOf(request, body);
     const respond = async (tx: Tx): Promise<Response> => checkResponse(await work(tx, copy()));
@@ -234,8 +228,12 @@ function storeOf<Tx>(
 /** A transaction may run again, and each run needs a body that was not read. */
 function copierOf(request: Request, body: Buffer | undefined): () => Request {
   const { url, method, headers, bodyUsed: wasUsed } = request;
+  const parsed = parsedBodyOf(request);
   return () => {
-    if (body !== undefined && request.body !== null) return new Request(url, { method, headers, body });
+    if (body !== undefined && request.body !== null)
+      return withParsedBody(new Request(url, { method, headers, body }), parsed);
+    // Only the parser's result is left of such a form, so a clone holds no bytes.
+    if (parsed?.unrecorded?.isReadable === false && !wasUsed) return request.clone();
     if (request.bodyUsed === wasUsed) return request;
     throw new QuorateError(
       'REQUEST_BODY_USED',

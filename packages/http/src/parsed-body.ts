@@ -1,0 +1,63 @@
+/**
+ * A request whose body a framework has parsed. Its `json()` gives the framework's result, so that a handler never gets fields
+ * that a schema has removed. All other ways to read it give the bytes that the client sent.
+ */
+import { isBytes } from '@quorate/runtime/internal';
+
+const PARSED = Symbol.for('@quorate/http#parsed');
+
+/** A body of which only a parser's result is left. */
+export interface Unrecorded {
+  readonly parsed: unknown;
+  /** False for a form, which cannot be written in the format that the client sent. */
+  readonly isReadable: boolean;
+  /** Names the missing line of set-up. */
+  readonly error: Error;
+}
+
+/** The framework's side of a body. */
+export interface ParsedBody {
+  /** The result of its parser and validators, if there is one. */
+  readonly value: unknown;
+  /** The forms in which it holds the body. */
+  readonly forms: readonly unknown[];
+  /** Set if nobody has recorded the bytes. */
+  readonly unrecorded: Unrecorded | undefined;
+}
+
+/** The framework's side of the body of a request, if an adapter has made it after a parser. */
+export function parsedBodyOf(request: Request): ParsedBody | undefined {
+  return (request as { [PARSED]?: ParsedBody })[PARSED];
+}
+
+/** Gives a request, and all its clones, the framework's side of its body. No subclass, because a host may replace `Request`. */
+export function withParsedBody(request: Request, parsed: ParsedBody | undefined): Request {
+  if (parsed === undefined) return request;
+  const [json, clone] = [request.json.bind(request), request.clone.bind(request)];
+  return Object.assign(request, {
+    [PARSED]: parsed,
+    clone: () => withParsedBody(clone(), parsed),
+    // A body that was read is refused by the standard's own method.
+    json: () => (parsed.value === undefined || !isUsable(request) ? json() : jsonOf(request, parsed.value)),
+  });
+}
+
+function isUsable({ bodyUsed, body }: Request): boolean {
+  return !bodyUsed && body?.locked !== true;
+}
+
+/** Uses up the body, and returns a copy of `value` in the types of JSON. */
+async function jsonOf(request: Request, value: unknown): Promise<unknown> {
+  if (typeof value === 'string') {
+    // A parser of JSON has decoded a string that was sent in quotes. A parser of text has left that to us.
+    const sent = await request.text().catch(() => value);
+    return sent !== value && /^\s*"/.test(sent) ? value : JSON.parse(value);
+  }
+  // The bytes may be gone. Beside a clone, this promise waits until the clone is read.
+  request.body?.cancel().catch(() => undefined);
+  return JSON.parse(isBytes(value) ? new TextDecoder().decode(value) : JSON.stringify(value, bigintAsText));
+}
+
+function bigintAsText(_name: string, value: unknown): unknown {
+  return typeof value === 'bigint' ? String(value) : value;
+}
