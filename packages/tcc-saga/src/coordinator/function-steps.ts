@@ -99,6 +99,7 @@ export class FunctionSteps {
       call,
       error,
       step !== undefined && table.isRepeated(step, call.op, call.limits),
+      table.isPastPivot,
     );
   }
 }

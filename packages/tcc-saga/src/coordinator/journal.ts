@@ -1,7 +1,7 @@
 import { deferred, type Deferred, describeError, retry } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
 import { afterLostLeases, hasNoteOf, type Verdict, withNoteOf, withoutNoteOf } from '../core/lost-leases.js';
-import { isSagaOver, type SagaClaim, type SagaOrder, type SagaRecord } from '../core/saga.js';
+import { isSagaOver, NEVER_MS, type SagaClaim, type SagaOrder, type SagaRecord } from '../core/saga.js';
 import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import type { AnySaga } from '../definition/saga.js';
 import { DefinitionMismatchError } from '../errors.js';
@@ -325,9 +325,11 @@ function failuresIn(record: SagaRecord): number {
 
 /** The error of a saga that is stuck because a result cannot be stored. */
 function unstorableIn(record: SagaRecord): string | undefined {
-  const [name, { error = '' } = {}] =
+  const [name, { error = '', dueMs = NEVER_MS } = {}] =
     Object.entries(record.steps).find(([, step]) => step.unstorable === true) ?? [];
   if (name === undefined) return undefined;
+  if (dueMs < NEVER_MS)
+    return `${UNSTORABLE}: ${error}; the step ${name} is repeated until it succeeds or is skipped`;
   if (isConflictText(error) || error.startsWith('NON_RETRYABLE'))
     return `${UNSTORABLE}: ${error}; the step ${name} waits for a retry or a skip`;
   return `${UNSTORABLE}: the step ${name} may have had its effect, and is not repeated; skip it to go on without its result, retry it, or cancel the saga`;

@@ -2,7 +2,7 @@
  * The cost of a failed attempt at a step, and the pause before the next one.
  *
  * ```text
- * NonRetryableError, a conflict     no further attempt
+ * NonRetryableError, a conflict     no further attempt; after the pivot, the former is repeated
  * RetryAfterError                   its delay; an attempt unless it says otherwise
  * another process is unreachable    no attempt during the step's patience; backoff, and at least `Retry-After`
  * any other error                   an attempt, and backoff
@@ -10,6 +10,7 @@
  */
 import { NonRetryableError, RetryAfterError, type Runtime } from '@quorate/runtime';
 import { backoffDelayMs } from '@quorate/runtime/internal';
+import { QUICK_ATTEMPTS } from '../core/failed-attempts.js';
 import type { RetryTerms } from '../core/saga-events.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
 import { PATIENCE_MS, type StepLimits } from '../definition/step.js';
@@ -35,7 +36,10 @@ export function retryTerms(
   nowMs: number,
 ): RetryTerms {
   if (error instanceof NonRetryableError || conflictIn(error) !== undefined)
-    return { retryMs: 0, isFinal: true };
+    return {
+      retryMs: attempt < QUICK_ATTEMPTS ? 0 : backoffDelayMs(runtime, attempt, limits.retry),
+      isFinal: true,
+    };
   if (error instanceof RetryAfterError)
     return { retryMs: error.retryAfterMs, usesAttempt: error.usesAttempt };
   if (limits.isPatient !== true || !(isUnreachable(error) || isUnanswered(error)))

@@ -2,6 +2,7 @@ import { numberOption, type Timer } from '@quorate/runtime';
 import {
   advanceSaga,
   handOverSaga,
+  isPastPivot,
   isRepeated,
   NEVER_MS,
   resumeSaga,
@@ -118,7 +119,8 @@ export class SagaRun implements SagaDriver {
       );
     } catch (error) {
       const repeated = isRepeated(this.#machine, op, step.name);
-      return resultOfError(this.#run, { op, name: step.name, attempt, limits: step, known }, error, repeated);
+      const call = { op, name: step.name, attempt, limits: step, known };
+      return resultOfError(this.#run, call, error, repeated, isPastPivot(this.#machine));
     }
   }
 

@@ -35,7 +35,13 @@ export function withinRateLimits(
 }
 
 /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */
-export function resultOfError(run: Run, call: StepAttempt, thrown: unknown, repeated: boolean): StepResult {
+export function resultOfError(
+  run: Run,
+  call: StepAttempt,
+  thrown: unknown,
+  repeated: boolean,
+  isPastPivot: boolean,
+): StepResult {
   const { op, name, attempt } = call;
   const conflict = conflictIn(thrown);
   const error = conflict ?? thrown;
@@ -46,7 +52,8 @@ export function resultOfError(run: Run, call: StepAttempt, thrown: unknown, repe
     return { outcome: 'unstorable', error: describeError(error) };
   }
   const terms = retryTerms(run.host.runtime, call, error, run.nowMs());
-  const goesOn = terms.isFinal !== true && (repeated || terms.usesAttempt === false);
+  const goesOn =
+    terms.isFinal === true ? isPastPivot && op === 'run' : repeated || terms.usesAttempt === false;
   if (!refused && !run.isStopped())
     run.host.failures.attempt({ id: run.id, definition, branch: name, op, attempt, error }, goesOn);
   const stack = refused ? undefined : stackTraceOf(error);

@@ -5,6 +5,9 @@ import type { SagaOp, StepRecord } from './saga-record.js';
 /** The number of failed attempts that a step remembers. */
 const KEPT_FAILURES = 5;
 
+/** After the pivot, a final failure gets this many attempts without a pause, so that a lasting one shows at once. */
+export const QUICK_ATTEMPTS = 3;
+
 /** The number of failures of an operation, with those that used no attempt. */
 export function failureCount(step: StepRecord | undefined, op: SagaOp): number {
   return (step?.attempts ?? 0) + (step?.spared?.op === op ? step.spared.count : 0);
@@ -37,7 +40,13 @@ export function isFinalFailure(result: StepResult): boolean {
   return result.outcome === 'failed' && result.isFinal === true;
 }
 
-/** The result of a run that cannot be given up. After a final failure it waits for a person. */
+/** A step that runs after the pivot is repeated after a final failure too, but the saga shows as stuck if that failure persists. */
+export function flaggedIfPersistent(step: StepRecord, result: StepResult): StepRecord {
+  const persists = isFinalFailure(result) && failureCount(step, 'run') >= QUICK_ATTEMPTS;
+  return persists ? { ...step, unstorable: true } : step;
+}
+
+/** The result of a run while a pivot is in doubt, which cannot be given up. After a final failure it waits for a person. */
 export function withoutGivingUp(result: StepResult): StepResult {
   return result.outcome === 'failed' && isFinalFailure(result)
     ? { outcome: 'unstorable', error: result.error }

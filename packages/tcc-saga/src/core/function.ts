@@ -53,8 +53,8 @@ interface Branch {
 interface AskedStep {
   readonly fate: Fate;
   readonly isAbandoned: boolean;
-  /** The number of outcomes that the function had got when it asked. */
-  readonly askedIn: number;
+  /** The number of outcomes that the function had got when it last awaited the step, or entered it in a race. */
+  readonly awaitedIn: number;
   readonly request: { readonly attempts: number; readonly undoes?: readonly Branch[] };
 }
 
@@ -158,8 +158,8 @@ export function unwantedChildren(state: FunctionState): Set<string> {
 }
 
 /**
- * The steps that get no further attempt. After the pivot a step is repeated until it succeeds, but a loser has only its own attempts:
- * one whose branch was cancelled, or which the function has returned without, and which lost `s.race` or began before the pivot ended.
+ * The steps that get no further attempt. After the pivot a step is repeated until it succeeds, even if it loses a race. Two kinds have
+ * only their own attempts: a step whose branch was cancelled, and one from before the pivot that the function has returned without.
  */
 export function unneededSteps(state: FunctionState): string[] {
   const { table, inFlight, leftovers } = state;
@@ -167,10 +167,9 @@ export function unneededSteps(state: FunctionState): string[] {
   const isUnneeded = ([name, step]: [string, StepRecord]): boolean => {
     if (step.state !== 'running' || isWait(step) || step.child !== undefined || inFlight.has(name))
       return false;
-    const { fate, isAbandoned, askedIn, request } = state.asked(name);
+    const { fate, awaitedIn, request } = state.asked(name);
     if (fate === 'cancelled' || fate === 'stopped') return true;
-    const isLoser =
-      fate === 'finishing' || (leftovers !== undefined && (isAbandoned || askedIn <= table.pivotSeq));
+    const isLoser = fate === 'finishing' || (leftovers !== undefined && awaitedIn <= table.pivotSeq);
     return (
       table.isPastPivot && isLoser && (step.unstorable === true || (step.attempts ?? 0) >= request.attempts)
     );

@@ -67,7 +67,10 @@ export interface StepRecord {
   readonly output?: unknown;
   /** Notes on the types in a stored `output`. Never set in what the coordinator returns. */
   readonly types?: unknown;
-  /** Whether its last attempt gave no result that can be stored, and another would do no better. It is not repeated until a person says so. */
+  /**
+   * Whether its last attempt gave no result that can be stored, and another would do no better. It is not repeated until a person
+   * says so, except for a step that throws `NonRetryableError` after the pivot.
+   */
   readonly unstorable?: true;
   /** Why it refused, or why its last attempt failed. */
   readonly error?: string;

@@ -26,7 +26,7 @@
  * multidatabase systems" (ICDCS 1992).
  */
 
-import { afterFailure, isFinalFailure, withoutGivingUp } from './failed-attempts.js';
+import { afterFailure, flaggedIfPersistent, isFinalFailure, withoutGivingUp } from './failed-attempts.js';
 import type { SagaCommand, SagaEvent, SagaOrder, StepResult } from './saga-events.js';
 import type { SagaOp, SagaReason, SagaRecord, StepPlan, StepRecord } from './saga-record.js';
 
@@ -165,11 +165,13 @@ function returned(
   inFlight.delete(step);
   const plan = machine.plan.find(({ name }) => name === step);
   // Nothing can be refused any more after the pivot: it has to succeed in the end.
-  const insist = answer.outcome === 'refused' && forward && isPastPivot(machine);
+  const isAfterPivot = forward && isPastPivot(machine);
+  const insist = answer.outcome === 'refused' && isAfterPivot;
   const heard: StepResult = insist ? { ...answer, outcome: 'failed' } : answer;
-  const mustSucceed = forward && isFinalFailure(heard) && (isPastPivot(machine) || isPivotInDoubt(machine));
-  const result = mustSucceed ? withoutGivingUp(heard) : heard;
-  const next = forward ? afterRun(known, result, nowMs) : afterCompensation(known, result, plan, nowMs);
+  const needsPerson = forward && !isAfterPivot && isFinalFailure(heard) && isPivotInDoubt(machine);
+  const result = needsPerson ? withoutGivingUp(heard) : heard;
+  const ran = forward ? afterRun(known, result, nowMs) : afterCompensation(known, result, plan, nowMs);
+  const next = isAfterPivot ? flaggedIfPersistent(ran, result) : ran;
   const told: SagaMachine = {
     ...machine,
     inFlight,
@@ -223,7 +225,7 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
       };
     case 'failed':
       return {
-        ...without(known, 'watchedBy'),
+        ...without(known, 'watchedBy', 'unstorable'),
         ...afterFailure(known, 'run', result, nowMs),
         unsure: true,
         error: result.error,
@@ -407,7 +409,8 @@ export function isPast(step: StepRecord | undefined): boolean {
   return step?.state === 'done' || step?.state === 'skipped';
 }
 
-function isPastPivot({ plan, record }: SagaMachine): boolean {
+/** Whether the saga can only go forward. */
+export function isPastPivot({ plan, record }: SagaMachine): boolean {
   return plan.some(({ name, pivot }) => pivot && isPast(record.steps[name]));
 }
 

@@ -7,7 +7,7 @@
  *
  * It is changed in place and keeps its open steps apart, so that an event costs the same however long the history is.
  */
-import { isFinalFailure, withoutGivingUp } from './failed-attempts.js';
+import { flaggedIfPersistent, isFinalFailure, withoutGivingUp } from './failed-attempts.js';
 import {
   afterCompensation,
   afterRun,
@@ -90,8 +90,9 @@ export class StepTable {
     // Nothing can be refused any more after the pivot, except by a child, which has undone itself.
     const insist = answer.outcome === 'refused' && this.isPastPivot && known.via !== 'child';
     const heard: StepResult = insist ? { ...answer, outcome: 'failed' } : answer;
-    const result = this.isPastPivot || isFinalPivot(known) ? withoutGivingUp(heard) : heard;
-    const next = { ...traitsOf(known), ...afterRun(known, result, nowMs) };
+    const result = isFinalPivot(known) && !this.isPastPivot ? withoutGivingUp(heard) : heard;
+    const ran = { ...traitsOf(known), ...afterRun(known, result, nowMs) };
+    const next = this.isPastPivot ? flaggedIfPersistent(ran, result) : ran;
     // A transaction that did not commit had no effect.
     const step = known.via === 'transaction' ? without(next, 'unsure') : next;
     this.set(name, result.outcome === 'refused' ? { ...step, failure: 'refused' } : step);

@@ -131,7 +131,7 @@ export function promisedEnd({ body, ending }: Plot): End {
   if (!isDone || ending === 'cancel' || ending === 'siblings')
     return { status: 'compensated', ledger: marks.sort() };
   const isHalfDone = undoable.some((effect) => astray.has(effect));
-  if (ending === 'pivot') marks.push('mark paid');
+  if (ending === 'pivot') marks.push('mark paid', 'mark invoice');
   if (ending === 'continue' && !isHalfDone) marks.push('mark next run');
   return { status: isHalfDone ? 'BRANCH_NOT_FINISHED' : 'completed', ledger: [...undoable, ...marks].sort() };
 }

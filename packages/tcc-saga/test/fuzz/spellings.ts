@@ -143,16 +143,14 @@ return [main, ...Object.values(children)];\n}`;
         body.length % 2 === 1 ? pivot() : this.#mark('checked'),
       ];
     if (ending === 'pivot') {
-      // Nothing can be refused any more, except by a step that has lost.
+      // Nothing can be refused any more, even by a step that has lost.
       const once = { retry: '{ attempts: 1, minMs: 10, maxMs: 100 }' };
       const ship = this.#step('"ship"', { run: '({ attempt }) => attempt < 3 ? w.refuse() : 0', ...once });
-      return [
-        pivot(),
-        this.#call(
-          'race',
-          `{ ship: ${ship}, other: ${this.#step('"other"', { run: 'w.refuse', ...once })} }`,
-        ),
-      ];
+      const invoice = this.#step('"invoice"', {
+        run: '({ attempt }) => attempt < 6 ? w.refuse() : w.add("mark invoice")',
+        ...once,
+      });
+      return [pivot(), this.#call('race', `{ ship: ${ship}, invoice: ${invoice} }`)];
     }
     const sibling = this.#finally(
       this.#sequence([this.#effect('"sibling"'), this.#park('sibling')]),

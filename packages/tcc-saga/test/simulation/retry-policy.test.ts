@@ -117,6 +117,19 @@ describe.each<[string, Define]>([
     expect(pivot.runs).toHaveLength(1);
   });
 
+  it.each([
+    [3, 'completed'],
+    [9, 'stuck'],
+  ])('is repeated after the pivot until attempt %i, despite NonRetryableError', async (last, meanwhile) => {
+    let attempts = 0;
+    const { after, errors } = await begin({ run: () => 1, pivot: true }, () => {
+      if (++attempts < last) throw new NonRetryableError('no such user yet');
+    });
+    expect((await after(2_000)).status).toBe(meanwhile);
+    expect([(await after(MINUTE)).status, attempts]).toEqual(['completed', last]);
+    expect(errors[0]?.message).toContain('will be repeated');
+  });
+
   it('has the same patience in its compensation', async () => {
     const { after } = await begin({ run: () => 1, compensate: down }, refuse);
     expect(await after(14 * MINUTE)).toMatchObject({
