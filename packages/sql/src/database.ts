@@ -18,7 +18,7 @@ import { Hints, HINTS, type HintSource, REST_MS, SHARED_LISTENER } from './hints
 import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
-import { leavingOneFree, RUNS_USER_CODE } from './pool-share.js';
+import { asEnclosing, leavingOneFree, RUNS_USER_CODE } from './pool-share.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
@@ -251,11 +251,12 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       'idleTimeoutMs',
       'urgent',
     ]);
-    const source = RUNS_USER_CODE in options ? this.#forUserCode : this.driver;
+    const runsUserCode = RUNS_USER_CODE in options;
+    const source = runsUserCode ? this.#forUserCode : this.driver;
     return runTransaction(
       options.urgent === true ? this.#urgent : source,
       this.watchdog,
-      work,
+      runsUserCode ? asEnclosing(this.driver, work) : work,
       options,
       this.#hints,
     );

@@ -1,4 +1,5 @@
 import { deferred } from '@quorate/runtime';
+import { detached } from '@quorate/runtime/internal';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { type DatabaseOptions, inSchema, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, workLimits, workTransaction } from '@quorate/sql/internal';
@@ -69,11 +70,11 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
     expect(most).toBe(atOnce);
   });
 
-  it('work on all connections but one can wait for further work', async () => {
+  it('work on all connections but one can wait for further work that does not show as nested', async () => {
     const { runtime, database } = await stage();
     const mayCall = deferred();
     let inside = 0;
-    const call = () => workTransaction(database(), limits, () => Promise.resolve(1));
+    const call = () => detached(() => workTransaction(database(), limits, () => Promise.resolve(1)));
     const outer = async (): Promise<number> => {
       inside++;
       await mayCall.promise;
@@ -84,5 +85,38 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
     mayCall.resolve();
     await runtime.advance(5_000);
     expect(await Promise.all(all)).toEqual([2, 2]);
+  });
+
+  // The clock stands still in the following tests, so the extra place never opens.
+  it.each([2, 12])('%i transactions run nested ones without a pause', async (count) => {
+    const { database } = await stage();
+    const call = () => workTransaction(database(), limits, () => Promise.resolve(1));
+    const outer = async (): Promise<number> => (await call()) + (await call());
+    const all = Array.from({ length: count }, () => workTransaction(database(), limits, outer));
+    expect(await Promise.all(all)).toEqual(Array.from({ length: count }, () => 2));
+  });
+
+  it('one transaction can nest as deep as the pool is large', async () => {
+    const { database } = await stage();
+    const nest = (depth: number): Promise<number> =>
+      workTransaction(database(), limits, async () => (depth === 3 ? depth : await nest(depth + 1)));
+    expect(await nest(1)).toBe(3);
+  });
+
+  it('nested work leaves the last connection to other work that can still end', async () => {
+    const { database } = await stage();
+    const [hasBegun, hasCalled] = [deferred(), deferred()];
+    const read = async (): Promise<number> => (await database().query('select 1')).rows.length;
+    const reader = workTransaction(database(), limits, () => {
+      hasBegun.resolve();
+      return hasCalled.promise.then(read).then(read);
+    });
+    await hasBegun.promise;
+    const caller = workTransaction(database(), limits, () => {
+      const nested = workTransaction(database(), limits, read);
+      hasCalled.resolve();
+      return nested;
+    });
+    expect(await Promise.all([reader, caller])).toEqual([1, 1]);
   });
 });
