@@ -7,6 +7,7 @@ import { createScheduler, type Session, type TableRelay, topicAdmin, type Topics
 import {
   booleanOption,
   type DrainOptions,
+  errorCode,
   type ErrorReporter,
   errorReporter,
   type Health,
@@ -150,7 +151,11 @@ export async function quorate(
     const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
     const bounded = boundedDatabase(q.db, limits);
     await checkClient(bounded, report);
-    await checkServer(bounded, { writes: waitForDatabase && (start || migrates) });
+    await checkServer(bounded, { writes: waitForDatabase && (start || migrates) }).catch((error: unknown) => {
+      // Locks and inboxes work on such a server.
+      if (start || errorCode(error) !== 'SERVER_UNSUITABLE') throw error;
+      report(error, 'events, sagas and jobs cannot run');
+    });
     if (!migrates) await checkTables(q.db, runtime);
     else
       for (const set of Object.values(tablesOf(q.db.dialect)))

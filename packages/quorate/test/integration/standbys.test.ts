@@ -201,11 +201,19 @@ it('the start waits for a standby until it is promoted', async () => {
   expect(await q.locks.using('stock', () => 'held')).toBe('held');
 });
 
-it('the start is refused where the binary log has the format STATEMENT', async () => {
+it('where the binary log has the format STATEMENT, only the start of background work is refused', async () => {
   await using server = await isolated('mysql', {
     settings: { 'log-bin': 'log', 'binlog-format': 'STATEMENT' },
   });
   const pool = createPool(server.url);
   await expect(quorate({ db: pool })).rejects.toThrow(/SERVER_UNSUITABLE: binlog_format/);
+
+  const told: string[] = [];
+  const q = await quorate({ db: pool, start: false, onError: ({ message }) => told.push(message) });
+  let runs = 0;
+  const receive = () => q.inbox('orders').transaction(q.db, { id: 'm1' }, () => Promise.resolve(++runs));
+  await q.locks.using('stock', () => receive().then(receive));
+  expect([runs, told]).toEqual([1, [expect.stringContaining('SERVER_UNSUITABLE')]]);
+  await q.close();
   await pool.end();
 });
