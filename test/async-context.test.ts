@@ -226,3 +226,12 @@ it('the headers of a begin come before the common ones, and must be a little tex
   for (const wrong of [{ a: 1 }, new Headers({ a: 'b' }), 'a', { a: 'x'.repeat(20_000) }])
     await expect(begin(wrong)).rejects.toThrow(/INVALID_OPTION.*headers/);
 });
+
+it('gives a bound handler the context in which it was bound', async () => {
+  const seen: unknown[] = [];
+  const handler = tenant.run('acme', () => AsyncLocalStorage.bind(() => void seen.push(tenant.getStore())));
+  const q = await service({ start: false, events: { bound: handler } });
+  await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'bound', payload: 1 }));
+  await tenant.run('another', () => q.drain());
+  expect(seen).toEqual(['acme']);
+});

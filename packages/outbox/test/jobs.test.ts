@@ -7,7 +7,7 @@ import {
   SkipTickError,
   type Tick,
 } from '@quorate/outbox';
-import { sleep } from '@quorate/runtime';
+import { abortable, sleep } from '@quorate/runtime';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { jobsTrial } from './fuzz/jobs-trial.js';
 import { virtualDatabase } from './fuzz/virtual-database.js';
@@ -176,6 +176,13 @@ describe('scheduled jobs', () => {
     for (const one of [replica(job), replica(job)]) await one.start();
     await advance(8 * MINUTE);
     expect(minutes()).toEqual([1, 4, 7]);
+  });
+
+  it('run every tick beside work that goes on, if the job returns at its signal', async () => {
+    const { replica, advance, minutes } = await stage();
+    await replica({ timeoutMs: 10_000, run: (signal) => abortable(never(), signal) }).start();
+    await advance(4 * MINUTE);
+    expect(minutes()).toEqual([1, 2, 3, 4]);
   });
 
   it('report a run that hangs, once', async () => {
