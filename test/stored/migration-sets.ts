@@ -36,6 +36,11 @@ export function setsFor(dialect: Dialect, sets: readonly MigrationSet[]): Migrat
   return sets.filter(({ migrations }) => migrations[0]?.sql[dialect] !== undefined);
 }
 
+/** The set as a release shipped it whose last migration was `id`. */
+export function upTo(set: MigrationSet, id: number): MigrationSet {
+  return { ...set, migrations: set.migrations.filter((one) => one.id <= id) };
+}
+
 /** One line per text that a database may have noted: set, dialect, id and checksum. */
 export function checksumLines(sets: readonly MigrationSet[]): string[] {
   const lines = DIALECTS.flatMap((dialect) =>

@@ -18,7 +18,12 @@ export async function schemaAfter(dialect: Dialect, ...rounds: (readonly Migrati
   // No migration asks for this character set, so the dump can tell a chosen one from the server's default.
   if (dialect === 'mysql') await db.query('alter database character set latin2');
   for (const sets of rounds) for (const set of setsFor(dialect, sets)) await migrate(db, set);
-  return `${[HEAD, ...(await DUMPS[dialect](db))].join('\n\n')}\n`;
+  return `${[HEAD, ...(await schemaOf(db))].join('\n\n')}\n`;
+}
+
+/** Describes each table and routine of a database. */
+export function schemaOf(db: SqlDatabase<Dialect>): Promise<string[]> {
+  return DUMPS[db.dialect](db);
 }
 
 const DUMPS = { postgres: dumpPostgres, mysql: dumpMysql, sqlite: dumpSqlite };

@@ -11,7 +11,7 @@ import {
 } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { boundedDatabase } from '../bounded-database.js';
-import { type ClusterLease, takeClusterLease } from '../cluster-lease.js';
+import { takeClusterLease } from '../cluster-lease.js';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult, SqlTransaction } from '../contract.js';
 import { databaseOption } from '../drivers/connection-options.js';
 import { isUndefinedTable } from '../core/classify.js';
@@ -21,10 +21,12 @@ import { type AppliedMigration, pendingMigrations, type PreparedMigration } from
 import { checkEngine, engineNamed, engineOf } from '../engines.js';
 import { SqlError } from '../errors.js';
 import { theirs } from '../in-schema.js';
+import { keptRights } from './kept-rights.js';
 import { inShortAttempts, MYSQL_LIMITS, POSTGRES_LIMITS, runOnLiveTables } from './live-tables.js';
 import { checkSameWay, checkSearchPath } from './migration-place.js';
 import { type MigrationSet, type PreparedSet, prepareSet } from './migration-set.js';
 import { type MigrationLimits, watched } from './migration-watch.js';
+import { runSteps } from './steps.js';
 import { checkOwnSession } from '../own-session.js';
 
 /** The migrations to run, and how. */
@@ -68,7 +70,8 @@ const GET_LOCK_SECONDS = 10;
  *
  * PostgreSQL: each migration runs in a transaction of its own together with the note that it ran, so that it ran
  * or it did not; SQLite does the same. MySQL and MariaDB commit at every DDL statement: progress is noted statement by statement, and
- * the next call goes on where a failed one stopped; only the statement during which a process died may run twice.
+ * the next call goes on where a failed one stopped. If a process died during a statement that adds or drops a table, column or
+ * index, the next call finds its result in the catalog. Other DDL during which a process died may run twice.
  *
  * The toolkit's own migrations wait for a table's lock in short attempts, so that a dump does not hold up other writers. The
  * first such wait is reported to `onError` or `logger`.
@@ -228,9 +231,12 @@ async function migrateNext(
   if (next?.transaction !== true) return next;
   const isLive = set.isOurs && tx.dialect === 'postgres';
   if (isLive) await tx.query(POSTGRES_LIMITS);
+  const { before, after } = keptRights(tx.dialect, set, next.id);
+  const own = set.isOurs ? next.statements.map(allowLostIndex) : next.statements;
+  const statements = [...before, ...own, ...after];
   // A second connection would lack the search path.
-  if (isLive && set.searchPath === undefined) await runOnLiveTables(db, tx, next, set);
-  else for (const statement of next.statements) await tx.query(statement);
+  if (isLive && set.searchPath === undefined) await runOnLiveTables(db, tx, { ...next, statements }, set);
+  else for (const statement of statements) await tx.query(statement);
   await run(tx, `insert into ${set.table} (name, id, title, checksum, done) values (?, ?, ?, ?, ?)`, [
     set.name,
     next.id,
@@ -239,6 +245,11 @@ async function migrateNext(
     next.statements.length,
   ]);
   return next;
+}
+
+/** An operator may have dropped an unused index before the migration that drops it. */
+function allowLostIndex(statement: string): string {
+  return statement.replace(/^drop index (?!if exists )/m, 'drop index if exists ');
 }
 
 /**
@@ -346,36 +357,4 @@ async function getMysqlLock(connection: SqlConnection): Promise<void> {
       throw new SqlError('MIGRATION_LOCK_FAILED', 'the server could not take the lock for migrations');
     if (Number(taken) === 1) return;
   }
-}
-
-/** Runs a migration one statement at a time and notes the progress, so that the next call goes on from there. */
-async function runSteps(
-  connection: SqlConnection,
-  { name, table }: PreparedSet,
-  { id, title, checksum, statements }: PreparedMigration,
-  applied: readonly AppliedMigration[],
-  lease?: ClusterLease,
-): Promise<void> {
-  const postgres = connection.dialect === 'postgres';
-  const before = applied.find((one) => one.id === id);
-  if (before === undefined) {
-    await run(
-      connection,
-      `insert into ${table} (name, id, title, checksum, done, applied_at) values (?, ?, ?, ?, 0, null)`,
-      [name, id, title, checksum],
-    );
-  }
-  for (const [index, statement] of statements.entries()) {
-    if (index < (before?.done ?? 0)) continue;
-    await lease?.extend();
-    // In MySQL, changes of rows are committed together with the note; DDL commits by itself before.
-    if (!postgres) await connection.query('start transaction');
-    await connection.query(statement);
-    await run(connection, `update ${table} set done = ? where name = ? and id = ?`, [index + 1, name, id]);
-    if (!postgres) await connection.query('commit');
-  }
-  await run(connection, `update ${table} set applied_at = current_timestamp where name = ? and id = ?`, [
-    name,
-    id,
-  ]);
 }

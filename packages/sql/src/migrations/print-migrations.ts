@@ -4,6 +4,7 @@ import type { Dialect } from '../contract.js';
 import { quoteIdentifier } from '../core/identifier.js';
 import { MigrationError, type PreparedMigration } from '../core/migrations.js';
 import { schemaOption } from '../core/own-names.js';
+import { keptRights } from './kept-rights.js';
 import { type MigrationSet, type PreparedSet, prepareSet } from './migration-set.js';
 
 /** Options of {@link printMigrations}. */
@@ -63,15 +64,19 @@ function prologue({ schema, createTable }: PreparedSet): string[] {
 
 function statementsOf(
   dialect: Dialect,
-  { name, table, searchPath }: PreparedSet,
+  set: PreparedSet,
   { id, title, checksum, statements, transaction }: PreparedMigration,
   hasTransaction: boolean,
 ): string[] {
+  const { name, table, searchPath } = set;
+  const { before, after } = keptRights(dialect, set, id);
   const note =
     `insert into ${table} (name, id, title, checksum, done, applied_at)\n` +
     `  values ('${name}', ${String(id)}, '${title}', '${checksum}', ${String(statements.length)}, current_timestamp)`;
   // A migration with nothing to do in SQLite says `select 1`, but Prisma refuses a statement that returns rows.
-  const changes = statements.filter((one) => dialect !== 'sqlite' || one !== 'select 1');
+  const changes = [...before, ...statements, ...after].filter(
+    (one) => dialect !== 'sqlite' || one !== 'select 1',
+  );
   // DDL ends a transaction in MySQL, and some of PostgreSQL's refuses to run in one.
   const isAtomic = dialect !== 'mysql' && transaction;
   if (isAtomic && hasTransaction) {
@@ -102,7 +107,8 @@ const DEFINITION =
 
 /**
  * The grants that a role needs to use the toolkit's `sets` without owning them: rows, sequences and routines, and no DDL. With
- * them `migrate` can see that there is nothing to do. The owner runs them after each migration.
+ * them `migrate` can see that there is nothing to do. The owner runs them after each migration, before processes of the new
+ * release start. Processes of the earlier release need no new grants.
  *
  * @throws MigrationError `MIGRATION_UNSUPPORTED` for SQLite, which has no roles
  */
