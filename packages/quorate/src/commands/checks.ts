@@ -8,7 +8,7 @@ import {
   type SqlDatabase,
 } from '@quorate/sql';
 import { checkOwnSession, engineOf, whereTablesAre } from '@quorate/sql/internal';
-import { LOST_ADVICE, lostObjects } from '../lost-tables.js';
+import { describeLost, LOST_ADVICE, lostObjects } from '../lost-tables.js';
 import { missingMigrations, type Parts } from '../tables.js';
 
 /** The result of a check. */
@@ -86,7 +86,7 @@ async function tables(db: SqlDatabase<Dialect>, parts: Parts, signal: AbortSigna
   }
   const lost = behind.length === 0 ? await lostObjects(db, parts) : [];
   if (lost.length > 0)
-    return finding(`gone since the migrations ran: ${lost.join(', ')}`, 'fail', LOST_ADVICE);
+    return finding(`gone since the migrations ran: ${describeLost(lost)}`, 'fail', LOST_ADVICE);
   return behind.length === 0
     ? { status: 'ok', found: `up to date: ${parts.map(([part]) => part).join(', ')}` }
     : finding(

@@ -2,11 +2,16 @@ import { choiceOption, integerOption, InvalidOptionError } from '@quorate/runtim
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, printGrants, printMigrations } from '@quorate/sql';
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
-import { refuseLostObjects } from '../lost-tables.js';
+import { lostError, lostObjects } from '../lost-tables.js';
 import { storesOf } from '../own-stores.js';
 import { partOption, partsOf } from './parts.js';
 
 type Values = Readonly<Record<string, string>>;
+
+interface PartResult {
+  readonly applied: readonly number[];
+  readonly missingIndexes?: readonly string[];
+}
 
 /** The command `quorate migrate`. */
 export const migrateCommand: CliCommand = {
@@ -41,10 +46,16 @@ export const migrateCommand: CliCommand = {
     if (isMongoUrl(database)) return migrateMongo(database, values);
     if ('sharded' in values) throw new InvalidOptionError('--sharded', true, 'used with MongoDB');
     await using opened = await openDatabase(database, { schema });
-    const ran: Record<string, { readonly applied: readonly number[] }> = {};
+    const ran: Record<string, PartResult> = {};
     const parts = partsOf(opened.database.dialect, part);
     for (const [name, set] of parts) ran[name] = await migrate(opened.database, set);
-    await refuseLostObjects(opened.database, parts);
+    const lost = await lostObjects(opened.database, parts);
+    if (lost.some(({ isEssential }) => isEssential)) throw lostError(lost);
+    // An operator may have dropped an index on purpose, so that is shown and does not stop a deployment.
+    for (const [name, result] of Object.entries(ran)) {
+      const missingIndexes = lost.filter((one) => one.part === name).map((one) => one.name);
+      if (missingIndexes.length > 0) ran[name] = { ...result, missingIndexes };
+    }
     return ran;
   },
 };

@@ -64,6 +64,25 @@ describe.each(['postgres', 'mysql'] as const)('a service on %s', (kind) => {
     expect(errors).toEqual([text]);
   });
 
+  it('migrates after an index was dropped and names it, unless that index keeps rows unique', async () => {
+    const { run } = await database(kind);
+    await cli('migrate');
+    await run(`drop index tx_barrier_created${kind === 'mysql' ? ' on tx_barrier' : ''}`);
+    const { code, text } = await cli('migrate', '--json');
+    expect(code).toBe(0);
+    const { barrier, outbox } = JSON.parse(text);
+    expect([barrier, outbox]).toEqual([
+      { applied: [], missingIndexes: ['tx_barrier_created'] },
+      { applied: [] },
+    ]);
+    if (kind === 'postgres') return;
+    await run('drop index saga_instance_dedupe on saga_instance');
+    expect(await cli('migrate')).toEqual({
+      code: 1,
+      text: expect.stringContaining('the index saga_instance_dedupe') as string,
+    });
+  });
+
   it('runs in its schema on printed migrations, and the commands see it', async () => {
     const { pool, run } = await database(kind, { isHealthy: true });
     vi.stubEnv('QUORATE_SCHEMA', 'billing');
