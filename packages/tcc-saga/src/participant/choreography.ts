@@ -10,6 +10,7 @@
  * One event of a saga is new at any time, and all others are copies that the barrier absorbs. So the order of delivery is free.
  */
 import {
+  booleanOption,
   choiceOption,
   functionOption,
   identifierOption,
@@ -59,6 +60,12 @@ export interface ChoreographyStep<Input, D extends Dialect = ServerDialect> {
   readonly compensate?: (tx: SqlTransaction<D>, event: ChoreographyEvent<Input>) => unknown;
   /** Runs when the last step is done. For the first step only. */
   readonly onCompleted?: (tx: SqlTransaction<D>, event: ChoreographyEvent<Input>) => unknown;
+  /**
+   * Whether `begin` rejects when its id was begun with another input. Otherwise the first input counts. Leave it off if the input
+   * has a timestamp.
+   * @defaultValue false
+   */
+  readonly refuseOtherInput?: boolean;
 }
 
 /** A service that has joined a choreography. */
@@ -69,9 +76,9 @@ export interface ChoreographyMember<Input> {
    */
   readonly handlers: Readonly<Record<string, (message: { readonly payload: unknown }) => Promise<void>>>;
   /**
-   * Begins a saga by running the first step, once for each `id`.
+   * Begins a saga by running the first step, once for each `id`. The first input counts.
    * @throws BranchRefused if that step refuses
-   * @throws CallConflictError if this `id` was begun with another input
+   * @throws CallConflictError if this `id` was begun with another input, and `refuseOtherInput` is set
    * @throws InvalidOptionError unless this member has the first step
    */
   begin(id: string, input: Input): Promise<void>;
@@ -118,8 +125,10 @@ function join<Input, D extends Dialect>(
     run: true,
     compensate: true,
     onCompleted: true,
+    refuseOtherInput: true,
   });
   const { db, publisher, run, compensate, onCompleted } = options;
+  const refusesOtherInput = booleanOption('refuseOtherInput', options.refuseOtherInput ?? false);
   const limits = workLimits(options.timeoutMs);
   const at = steps.indexOf(step);
   const next = steps[at + 1];
@@ -137,7 +146,7 @@ function join<Input, D extends Dialect>(
   const forward = (event: Event) =>
     decideOnce(
       sqlSite(db, limits),
-      { gid: event.gid, branch, op: 'run', input: event.input },
+      { gid: event.gid, branch, op: 'run', ...(refusesOtherInput && { input: event.input }) },
       async (tx) => {
         const output = await run(tx, decode(event));
         const before = decode(event);

@@ -12,8 +12,9 @@ import { UnstorableValueError } from '@quorate/runtime/internal';
 import type { TccBranch } from '../definition/definition.js';
 import { MAX_JSON_BYTES } from '../values.js';
 import { sendDistinct } from './attempt-calls.js';
-import { isUnreachable, UnreachableError } from './error-kinds.js';
+import { isUnreachable } from './error-kinds.js';
 import type { Received } from './failure-answers.js';
+import { LostConnectionError } from './lost-connection.js';
 import type { Participant } from './participant.js';
 import { awaitAnswer } from './unanswered.js';
 import { answerRequest, encodeCall, resultOf } from './wire.js';
@@ -65,7 +66,7 @@ export function httpClient<Input, Output>(
       const sent = post(address, body, headersOf(body), call.signal);
       const answer = await awaitAnswer(peer, call.signal, sent).catch((cause: unknown) => {
         if (!isUnreachable(cause)) throw cause;
-        throw new UnreachableError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
+        throw new LostConnectionError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
       });
       return resultOf(peer, call, answer) as Output;
     });

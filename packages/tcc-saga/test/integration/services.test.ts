@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { QuorateError } from '@quorate/runtime';
 import { inSchema, migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import {
@@ -374,17 +375,35 @@ it("keeps the first caller's rows for as long as those of a later one", async ()
   expect(await stock(callOf('renewal'))).toBe('receipt 2');
 });
 
-it('refuses to begin a choreography with a taken id and another input', async () => {
-  const publisher = { publish: () => Promise.resolve() };
-  const first = choreography<string>('order', ['a', 'b']).join('a', {
-    db,
-    publisher,
-    run: () => 1,
-    compensate: () => 1,
+describe('a choreography that is begun with a taken id and another input', () => {
+  const firstStep = (options = {}) =>
+    choreography<string>('order', ['a', 'b']).join('a', {
+      db,
+      publisher: { publish: () => Promise.resolve() },
+      run: (_, { input }) => effects.push(input),
+      compensate: () => 1,
+      ...options,
+    });
+
+  it('keeps the first input', async () => {
+    for (const input of ['lamp at 1', 'lamp at 2']) await firstStep().begin('1001', input);
+    expect(effects).toEqual(['lamp at 1']);
   });
-  await first.begin('1001', 'lamp');
-  await first.begin('1001', 'lamp');
-  await expect(first.begin('1001', 'desk')).rejects.toMatchObject({ code: 'CALL_CONFLICT' });
+
+  it('is refused on request', async () => {
+    const first = firstStep({ refuseOtherInput: true });
+    await first.begin('1001', 'lamp');
+    await first.begin('1001', 'lamp');
+    await expect(first.begin('1001', 'desk')).rejects.toMatchObject({ code: 'CALL_CONFLICT' });
+  });
+});
+
+it('tells of a lost connection as fetch does, and with a code', async () => {
+  const stock = httpParticipant(await listen((request) => request.socket.destroy()));
+  const error = await stock(callOf('order')).catch((thrown: unknown) => thrown);
+  expect([error instanceof TypeError, error instanceof QuorateError]).toEqual([true, true]);
+  const socket = { code: 'UND_ERR_SOCKET' };
+  expect(error).toMatchObject({ code: 'PARTICIPANT_UNREACHABLE', cause: { ...socket, cause: socket } });
 });
 
 it('says where it looked for its table', async () => {
