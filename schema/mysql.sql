@@ -386,6 +386,12 @@ create table saga_instance_progress (
   primary key (id)
 ) engine = InnoDB;
 
+create table saga_instance_pruned (
+  id int not null,
+  until_ms bigint not null,
+  primary key (id)
+) engine = InnoDB;
+
 create table sync_position (
   name varbinary(255) not null,
   position longtext not null,

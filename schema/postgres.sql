@@ -455,6 +455,12 @@ create table saga_instance_progress (
   constraint saga_instance_progress_pkey PRIMARY KEY (id)
 );
 
+create table saga_instance_pruned (
+  id integer not null,
+  until_ms bigint not null,
+  constraint saga_instance_pruned_pkey PRIMARY KEY (id)
+);
+
 create table sync_position (
   name text not null,
   position text not null,

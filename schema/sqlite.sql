@@ -282,6 +282,11 @@ CREATE TABLE saga_instance_progress (
   steps text not null
 );
 
+CREATE TABLE saga_instance_pruned (
+  id integer primary key,
+  until_ms integer not null
+);
+
 CREATE TABLE tx_barrier (
   gid text not null,
   branch text not null,

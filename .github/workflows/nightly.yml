@@ -20,6 +20,7 @@ jobs:
           cache: npm
       # A seed that fails prints the command that runs it again: mend the fault, and pin the seed in its test.
       - run: npm run fuzz -- topics --seed ${{ github.run_number }}0001 --runs 2000
+      - run: npm run fuzz -- calls --no-releases --seed ${{ github.run_number }}0001 --runs 2000
       - run: npm test -- --project simulation --project unit
         env:
           SEED: ${{ github.run_number }}000001

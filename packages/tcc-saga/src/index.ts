@@ -152,7 +152,7 @@ export {
 } from './definition/two-phase-message.js';
 export { answerBranch, type BranchResponse } from './participant/wire.js';
 export type { BarrierOp } from './core/barrier.js';
-export type { Caller, CallerScope } from './core/call-identity.js';
+export type { Caller, CallerScope, CallList } from './core/call.js';
 export type { Instance } from './operations/instance.js';
 export type { EndedMinute, SagaSurvey, StatusCount, SurveyFilter } from './operations/survey.js';
 export { surveySagas } from './operations/survey-sagas.js';

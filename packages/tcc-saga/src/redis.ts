@@ -8,7 +8,6 @@ import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import {
   type BarrierCall,
   BranchRefused,
-  CallConflictError,
   type CancelBarrierResult,
   type IdentifiedCall,
   SuspendedError,
@@ -16,14 +15,17 @@ import {
 import { sendDistinct } from './participant/attempt-calls.js';
 import { branchApart, callOption, stampOf, storedStamp } from './participant/barrier-call.js';
 import { matchOrWarn } from './participant/doubts.js';
-import { barrierRows, openerOf } from './core/barrier.js';
-import type { Stamp } from './core/call-identity.js';
+import { conflictError } from './participant/error-kinds.js';
+import { barrierRows, openerOf, operationsOf } from './core/barrier.js';
+import { undoneBy } from './core/call-identity.js';
+import type { Stamp } from './core/call.js';
 import { lua } from './lua.gen.js';
 import { MAX_MS } from './stores/store.js';
 
-/** Replaces a stamp, unless its hash has expired meanwhile. */
-const RESTAMP =
-  "if redis.call('EXISTS', KEYS[1]) == 1 then redis.call('HSET', KEYS[1], ARGV[1], ARGV[2]) end";
+/** Both scripts act only if the field `ARGV[1]` still has the stamp `ARGV[2]`. */
+const IF_STAMPED = "if redis.call('HGET', KEYS[1], ARGV[1]) == ARGV[2] then";
+const RESTAMP = `${IF_STAMPED} redis.call('HSET', KEYS[1], ARGV[1], ARGV[3]) end`;
+const FORGET = `${IF_STAMPED} redis.call('HDEL', KEYS[1], ARGV[1], unpack(ARGV, 3)) end`;
 
 /** A client or cluster of `ioredis`, or of `redis` (node-redis). */
 export type RedisScriptClient =
@@ -104,16 +106,34 @@ export async function redisBarrier(
   const run = async (stamp: Stamp, prefix: string, accepted = JSON.stringify(stamp)): Promise<unknown[]> => {
     const reply = (await redis.run(script, keys, [
       ...args,
-      JSON.stringify({ ...terms, stamp: storedStamp(op, stamp) ?? '', prefix, accepted }),
+      JSON.stringify({
+        ...terms,
+        stamp: storedStamp(op, stamp) ?? '',
+        undoneBy: undoneBy(op, stamp) ?? '',
+        prefix,
+        accepted,
+      }),
     ])) as unknown[];
     if (String(reply[0]) !== 'stamped') return reply;
     const first = JSON.parse(String(reply[1])) as Stamp;
     const match = matchOrWarn(call, stamp, first);
     if (match === 'same call') return run(stamp, prefix, String(reply[1]));
-    const contested = JSON.stringify({ ...first, contested: true });
-    await redis.run(redisScript(RESTAMP), [hash], [`${prefix}${terms.opener}:stamp`, contested]);
+    const stamped = [`${prefix}${terms.opener}:stamp`, String(reply[1])];
+    if (match === 'new incarnation') {
+      await redis.run(
+        redisScript(FORGET),
+        [hash],
+        [...stamped, ...operationsOf(op).map((one) => prefix + one)],
+      );
+      return run(stamp, prefix);
+    }
+    await redis.run(
+      redisScript(RESTAMP),
+      [hash],
+      [...stamped, JSON.stringify({ ...first, contested: true })],
+    );
     if (match === 'nothing to undo') return ['empty'];
-    if (match !== 'other caller') throw new CallConflictError(call, match.conflict);
+    if (match !== 'other caller') throw conflictError(call, match);
     return run(stamp, `${branchApart(prefix, stamp)}:`);
   };
 

@@ -46,6 +46,15 @@ export const tccSagaSchema: MigrationSet = {
         sqlite: sql['saga-5.sqlite'],
       },
     },
+    {
+      id: 6,
+      name: 'how far sagas were pruned',
+      sql: {
+        postgres: sql['saga-6.postgres'],
+        mysql: sql['saga-6.mysql'],
+        sqlite: sql['saga-6.sqlite'],
+      },
+    },
   ],
 };
 

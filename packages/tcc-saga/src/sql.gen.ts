@@ -126,12 +126,17 @@ where rowid in (
   limit {limit}
 )`,
   'barrier-read.mysql': `-- A locking read sees what is committed now; the snapshot of REPEATABLE READ may be older than the row.
-select convert(reason using utf8mb4) as reason, result, stamp
+select convert(reason using utf8mb4) as reason, result, stamp,
+  timestampdiff(microsecond, '1970-01-01', created_at) div 1000 as written_ms
 from tx_barrier
 where gid = ? and branch = ? and op = ? and seq = ?
 lock in share mode`,
-  'barrier-read.postgres': `select reason, result::text as result, stamp from tx_barrier where gid = $1 and branch = $2 and op = $3 and seq = $4`,
-  'barrier-read.sqlite': `select reason, result, stamp from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-read.postgres': `-- The lock keeps two calls of a new incarnation from both replacing the rows.
+select reason, result::text as result, stamp, floor(extract(epoch from created_at) * 1000)::float8 as written_ms
+from tx_barrier
+where gid = $1 and branch = $2 and op = $3 and seq = $4
+for update`,
+  'barrier-read.sqlite': `select reason, result, stamp, created_at as written_ms from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
   'barrier-restamp.mysql': `update tx_barrier
 set stamp = case when op = ? then ? else stamp end, created_at = utc_timestamp(3)
 where gid = ? and branch = ? and seq = ?`,
@@ -158,7 +163,8 @@ from unnest(
   $10::float8[], $11::text[], $12::boolean[], $13::text[]
 ) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred, limit_key)
 on conflict do nothing
-returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {history} as server`,
+returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {history} as server,
+  case when lease_owner is not null then (select max(until_ms) from saga_instance_pruned)::float8 end as pruned_ms`,
   'claim': `-- statement_timestamp() and not clock_timestamp(): only a stable function can bound the scan of the index.
 with due as materialized (
   select s.id
@@ -182,6 +188,8 @@ from due
 where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
   s.fence, s.attempts, s.mail, s.mail_count, s.queued, {history} as server,
+  (extract(epoch from s.created_at) * 1000)::float8 as created_ms,
+  (select max(until_ms) from saga_instance_pruned)::float8 as pruned_ms,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
   (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms`,
   'find-begun': `select id, definition
@@ -557,6 +565,21 @@ create table saga_instance_progress (
   fence integer not null,
   steps text not null
 );`,
+  'saga-6.mysql': `-- One row: the latest end among the sagas that were pruned, in milliseconds since the Unix epoch.
+create table if not exists saga_instance_pruned (
+  id integer primary key,
+  until_ms bigint not null
+) engine = InnoDB`,
+  'saga-6.postgres': `-- One row: the latest end among the sagas that were pruned, in milliseconds since the Unix epoch.
+create table if not exists saga_instance_pruned (
+  id integer primary key,
+  until_ms bigint not null
+)`,
+  'saga-6.sqlite': `-- One row: the latest end among the sagas that were pruned, in milliseconds since the Unix epoch.
+create table if not exists saga_instance_pruned (
+  id integer primary key,
+  until_ms integer not null
+)`,
   'store': `-- A row that is locked, as by a signal in a transaction that is still open, is skipped and reported: waiting for it would
 -- hold up the whole batch.
 with given as (

@@ -1,7 +1,17 @@
 import assert from 'node:assert/strict';
 import type { Dialect } from '@quorate/sql';
 import type { Site } from '../site.js';
-import { DIALECTS, HOUR_MS, ORDER, schemaOf, sinceOn, type Store, until } from '../store.js';
+import {
+  type Database,
+  DATABASES,
+  DIALECTS,
+  HOUR_MS,
+  ORDER,
+  schemaOf,
+  sinceOn,
+  type Store,
+  until,
+} from '../store.js';
 
 /** Participants that note their calls. Those named in `hanging` never answer, and `pay` refuses the instance `undone`. */
 async function participants(site: Site, dialect: Dialect, hanging: readonly string[]) {
@@ -215,8 +225,64 @@ const stamps = (kind: Dialect | 'redis' | 'mongodb'): Store => ({
   },
 });
 
+async function openCalls(site: Site, kind: Database, lines: readonly string[]) {
+  const kit = await import('@quorate/tcc-saga');
+  if (kind !== 'mongodb') await site.database(kind, kit.barrierSchema);
+  const db = kind === 'mongodb' ? await site.mongoDatabase() : await site.database(kind, kit.tccSagaSchema);
+  const effects: string[] = [];
+  const validate = (value: unknown) => ({ value: value as string });
+  const contract = kit.defineParticipant('stock', {
+    input: { '~standard': { version: 1, vendor: 'test', validate } },
+  });
+  const act = (_: unknown, { gid, op, input }: { gid: string; op: string; input: string }): number =>
+    effects.push(`${gid} ${op} ${input}`);
+  const { perform } = kit.serveParticipant(db as never, contract, {
+    secret: false,
+    run: act,
+    compensate: act,
+  });
+  const order = kit.defineSaga('order', async (s, waits: boolean) => {
+    await s.step('reserve', contract.via(perform).each(lines));
+    if (waits) await s.waitFor('paid');
+  });
+  const coordinator = kit.createCoordinator({
+    db: db as never,
+    service: 'shop',
+    definitions: [order],
+    ...TIMING,
+  });
+  site.atEnd(() => coordinator.close());
+  await coordinator.start();
+  return { coordinator, order, effects };
+}
+
+/** A saga that was pruned after its calls, and one that waits after them. */
+const incarnations = (kind: Database): Store => ({
+  name: `call-incarnations-${kind}`,
+  since: 6,
+  serverTimes: true,
+  goldenOnly: kind === 'mongodb',
+  async write(site) {
+    const { coordinator, order } = await openCalls(site, kind, ['lamp é', 'desk']);
+    await coordinator.begin(order, { id: 'pruned', input: false });
+    await until('the pruning', async () => (await coordinator.prune({ olderThanMs: 1 })) > 0);
+    await coordinator.begin(order, { id: 'waiting', input: true });
+    await until('the wait', async () => 'paid' in ((await coordinator.status('waiting'))?.steps ?? {}));
+    await coordinator.close();
+  },
+  async read(site) {
+    const { coordinator, order, effects } = await openCalls(site, kind, ['chair']);
+    await coordinator.cancel('waiting');
+    await coordinator.wait('waiting');
+    await coordinator.begin(order, { id: 'pruned', input: false });
+    await coordinator.wait('pruned');
+    assert.deepEqual(effects, ['waiting compensate desk', 'waiting compensate lamp é', 'pruned run chair']);
+  },
+});
+
 export const sagaStores: Store[] = [
   ...DIALECTS.flatMap((dialect) => [tcc(dialect), saga(dialect), barrier(dialect)]),
   barrier('redis'),
+  ...DATABASES.map(incarnations),
   ...[...DIALECTS, 'redis' as const, 'mongodb' as const].map(stamps),
 ];

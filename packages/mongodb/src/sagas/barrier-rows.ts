@@ -15,6 +15,8 @@ export const BARRIER_COLLECTIONS: CollectionSet = {
   ],
 };
 
+const OPERATIONS: readonly BarrierOp[] = ['try', 'confirm', 'cancel', 'run', 'compensate'];
+
 /** `atMs` is the time of the last call. */
 type Branch = { _id: string; atMs: number } & Partial<Record<BarrierOp, FirstCall>>;
 
@@ -28,11 +30,17 @@ export function barrierOf(handle: Handle): SagaStores<Transaction>['barrier'] {
   return {
     async enter(session, call, stamp) {
       const rows = barrierRows(call.op);
-      const first = literal({ reason: call.op, result: null, ...(stamp !== null && { stamp }) });
-      const missing = Object.fromEntries(rows.map((op) => [op, { $ifNull: [`$${op}`, first] }]));
+      const fields = literal({ reason: call.op, result: null, ...(stamp !== null && { stamp }) });
+      const fresh = { $mergeObjects: [fields, { writtenMs: NOW_MS }] };
+      const rowOf = (op: BarrierOp): object => {
+        // A row of an earlier release has no time. It was written no later than the last call of its branch.
+        const kept = { $mergeObjects: [{ writtenMs: '$atMs' }, `$${op}`] };
+        return { $cond: [{ $gt: [`$${op}`, null] }, kept, rows.includes(op) ? fresh : '$$REMOVE'] };
+      };
+      const all = Object.fromEntries(OPERATIONS.map((op) => [op, rowOf(op)]));
       const projection = Object.fromEntries(rows.map((op) => [`${op}.reason`, 1]));
       const before = await run(session, (o) =>
-        branches.findOneAndUpdate(branchOf(call), [{ $set: { ...missing, atMs: NOW_MS } }], {
+        branches.findOneAndUpdate(branchOf(call), [{ $set: { ...all, atMs: NOW_MS } }], {
           ...o,
           upsert: true,
           projection,

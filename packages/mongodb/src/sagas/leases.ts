@@ -12,6 +12,7 @@ import type { ClientSession, Document } from 'mongodb';
 import { literal, NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
 import { instanceOf, one, type SagaDocument, several, type Timed } from './documents.js';
+import { prunedMs } from './pruned.js';
 
 /** A claim looks at so many more sagas than it wants, since other coordinators may be claiming the first ones. */
 const SPARE_CANDIDATES = 32;
@@ -83,14 +84,18 @@ async function take(
     nextRunMs: nowPlus(wanted.leaseMs),
     deadlineMs: { $ifNull: ['$deadlineMs', { $add: [nowMs, '$limitMs'] }] },
   });
-  return due.map((found) => ({
+  const claimed = due.map((found) => ({
     ...instanceOf(found),
+    createdMs: found.createdMs,
     state: found.state,
     fence: found.fence + 1,
     attempts: found.attempts + 1,
     nowMs,
     remainingMs: found.deadlineMs === undefined ? found.limitMs : found.deadlineMs - nowMs,
   }));
+  if (claimed.every(({ record }) => record.prunedMs !== null)) return claimed;
+  const pruned = { prunedMs: await prunedMs(access, session) };
+  return claimed.map((instance) => ({ ...instance, ...pruned }));
 }
 
 /** `Store.renew`. */

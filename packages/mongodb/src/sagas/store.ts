@@ -1,7 +1,7 @@
 // The saga store on MongoDB.
 import { describeValue } from '@quorate/runtime/internal';
 import { TccSagaError } from '@quorate/tcc-saga';
-import { MAX_MESSAGES, stateOf, type Store } from '@quorate/tcc-saga/internal';
+import { type BeginRow, MAX_MESSAGES, stateOf, type Store } from '@quorate/tcc-saga/internal';
 import type { ClientSession } from 'mongodb';
 import { literal, literals, NOW_MS } from '../expressions.js';
 import type { Access } from './access.js';
@@ -10,6 +10,7 @@ import { begin, findBegun } from './begins.js';
 import { one, type PageDocument, pagesOf } from './documents.js';
 import { claim, nextDueMs, release, renew, reopen } from './leases.js';
 import { progressStore } from './progress.js';
+import { markPruned, prunedMs } from './pruned.js';
 import { find, oldest, prune } from './queries.js';
 import { store, storeAfter, storeWith } from './writes.js';
 
@@ -23,13 +24,24 @@ const WAKE = {
 
 /** The store of one coordinator. Its transactions are sessions. */
 export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
+  let lastPrunedMs: number | undefined;
+  const insert = async (session: ClientSession | undefined, row: BeginRow): Promise<number | undefined> => {
+    const nowMs = await begin(access, session, row);
+    if (nowMs !== undefined && row.lease !== undefined && row.record.prunedMs === null)
+      lastPrunedMs = await prunedMs(access, session);
+    return nowMs;
+  };
   return {
+    get prunedMs() {
+      return lastPrunedMs;
+    },
+    markPruned: (untilMs) => markPruned(access, untilMs),
     // A document has at most 16 MB.
     maxPageCharacters: 1_000_000,
     postsMany: true,
     progress: progressStore(access),
-    begin: (row) => begin(access, undefined, row),
-    beginIn: (session, row) => begin(access, session, row),
+    begin: (row) => insert(undefined, row),
+    beginIn: insert,
     findBegun: (session, row) => findBegun(access, session, row),
     store: (row) => store(access, row),
     storeWith: (row, hook) => storeWith(access, row, hook),

@@ -20,6 +20,7 @@ import {
 import { Binary, type ClientSession, type Collection, Decimal128, Long, ObjectId, UUID } from 'mongodb';
 import mongoose from 'mongoose';
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { testCalls } from '../../../tcc-saga/test/integration/call-kit.js';
 import { testDistinctCalls, throughParticipant } from '../../../tcc-saga/test/integration/distinct-calls.js';
 import { expectLargeResultsToLast } from '../../../tcc-saga/test/integration/large-results.js';
 import { testStateAndTasks } from '../../../tcc-saga/test/integration/state-kit.js';
@@ -55,6 +56,7 @@ function coordinate(
 }
 
 testDistinctCalls(throughParticipant((operations) => participant(site.database, operations)));
+testCalls(() => site.database);
 
 testStateAndTasks<ClientSession>({
   open() {

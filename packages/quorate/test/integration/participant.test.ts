@@ -21,7 +21,7 @@ import { OutboxError } from 'quorate/outbox-and-event-sync';
 import { setTracer, systemRuntime } from 'quorate/runtime';
 import type { pgPoolOn } from 'quorate/sql/pg';
 import { type AnyDefinition, participant, type ParticipantRoutes, type ServeOptions } from 'quorate/tcc-saga';
-import { expect, expectTypeOf, it, onTestFinished } from 'vitest';
+import { expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
 
 const contract = defineParticipant('stock', {
@@ -184,6 +184,47 @@ it('takes a signature that is made as documented, and no other', async () => {
     { body: '{' },
   ];
   expect(await Promise.all(changes.map(statusOf))).toEqual([200, 401, 401, 401, 401, 400]);
+});
+
+it.each(Object.keys(MOUNTS) as (keyof typeof MOUNTS)[])(
+  'takes only the bytes that were signed, through %s',
+  async (mount) => {
+    const { url, reserved } = await stockService({}, mount);
+    const requests: RequestInit[] = [];
+    const spy = vi.spyOn(globalThis, 'fetch').mockImplementation((_, init = {}) => {
+      requests.push(init);
+      return Promise.resolve(Response.json({}));
+    });
+    const step = contract.at(url, { secret }).step({ sku: 'lamp', count: 0, limit: null } as typeof lamp);
+    await step.run({ ...CALL, caller: { id: CALL.gid, saga: 'order' } });
+    await step.run(CALL);
+    spy.mockRestore();
+    const statusOf = async (request: RequestInit | undefined, from: string, to: string) =>
+      (await fetch(url, { ...request, body: (request?.body as string).replace(from, to) })).status;
+    const changes = [
+      ['null', '1e999'],
+      ['"count":0', '"count":-0'],
+      ['"sku":"lamp","count":0', '"count":0,"sku":"lamp"'],
+      [',"signsBytes":true', ''],
+    ] as const;
+    for (const [from, to] of changes) expect(await statusOf(requests[0], from, to)).toBe(401);
+    expect(await statusOf(requests[1], 'null', '1e999')).toBe(401);
+    expect(await reserved()).toEqual([]);
+    expect(await statusOf(requests[0], '', '')).toBe(200);
+  },
+);
+
+it('reports a wrong secret until a call has the right one, and ignores what is no call', async () => {
+  const { q, url, errors, stock } = await stockService();
+  await fetch(url, { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' });
+  expect(q.health().status).toBe('working');
+  await expect(contract.at(url, { secret: newer }).step(lamp).run(CALL)).rejects.toThrow('401');
+  expect([q.health().status, errors.map(String).join()]).toEqual([
+    'degraded',
+    expect.stringContaining('common secret'),
+  ]);
+  await stock.step(lamp).run(CALL);
+  expect(q.health().status).toBe('working');
 });
 
 it('refuses a missing secret or operation at the start', async () => {

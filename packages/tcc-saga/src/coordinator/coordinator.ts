@@ -31,6 +31,7 @@ import type {
   WaitOptions,
 } from './contract.js';
 import { headersOfBegin } from './headers.js';
+import { withReusableId } from './incarnation.js';
 import { beginOnce, insert, type InsertHost } from './inserts.js';
 import { LATER, laterBegins } from './later-begins.js';
 import { listInstances } from './listing.js';
@@ -217,8 +218,10 @@ class TccCoordinator implements Coordinator {
     const isNamed = options.id !== undefined || dedupeKey !== undefined;
     const labels = labelsOption(options.labels);
     const beginning = { id, input, headers, labels, paged: this.#pagedSteps, ...this.#scope };
+    const first = await firstRow(this.#runtime, definition, beginning);
     const row: Omit<BeginRow, 'lease'> = {
-      ...(await firstRow(this.#runtime, definition, beginning)),
+      ...first,
+      record: options.id === undefined ? first.record : withReusableId(first.record),
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
       delayMs,
       deferred: tx !== undefined || delayMs > 0,
@@ -319,7 +322,8 @@ class TccCoordinator implements Coordinator {
   async rerun(id: string, step: string, options: Pick<MessageOptions, 'by'> = {}): Promise<BeginResult> {
     this.#refuseWhenClosed('rerun');
     const row = await rerunRow(this.#store, this.#runtime, id, step, options);
-    const created = await insert(this.#inserts, { ...row, record: { ...row.record, ...this.#scope } }, true);
+    const record = withReusableId({ ...row.record, ...this.#scope });
+    const created = await insert(this.#inserts, { ...row, record }, true);
     if (!created) await this.#store.confirm?.(undefined);
     return { id: row.id, created };
   }

@@ -54,7 +54,8 @@ export async function insert(
     if (nowMs !== undefined) host.begun(row);
     return nowMs !== undefined;
   } finally {
-    const claimed = nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server: host.store.server };
+    const { server, prunedMs } = host.store;
+    const claimed = nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server, prunedMs };
     if (lease !== undefined) await host.worker.unreserve(claimed, sentAt);
     else if (claimed !== undefined && startsHere) host.worker.wake();
     host.worker.stayAwake();
@@ -79,5 +80,5 @@ function claimedBy(row: Omit<BeginRow, 'lease'>, nowMs: number): ClaimedInstance
   const { id, definition, version, shape, record } = row;
   const input = JSON.parse(row.input) as unknown;
   const claim = { fence: 1, attempts: 1, nowMs, remainingMs: row.deadlineMs, mail: '', mailCount: 0 };
-  return { id, definition, version, shape, record, input, ...claim };
+  return { id, definition, version, shape, record, input, createdMs: nowMs, ...claim };
 }

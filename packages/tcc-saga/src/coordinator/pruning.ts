@@ -17,7 +17,11 @@ export function pruner(store: Store): (olderThanMs: number, batchSize: number) =
       const free = old.filter(
         ({ id, record }) => goesOn.get(id) !== true && !living.has((record as SagaRecord).parent ?? ''),
       );
-      const ids = free.slice(0, batchSize - deleted).map(({ id }) => id);
+      const batch = free.slice(0, batchSize - deleted);
+      const ids = batch.map(({ id }) => id);
+      const last = batch.at(-1);
+      // First the mark, so that a saga which takes one of these ids finds it.
+      if (last !== undefined) await store.markPruned?.(last.endedMs);
       const count = ids.length === 0 ? 0 : await store.prune(olderThanMs, ids.length, ids);
       deleted += count;
       const next = free[ids.length];

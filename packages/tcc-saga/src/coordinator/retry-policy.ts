@@ -5,6 +5,7 @@
  * NonRetryableError, a conflict     no further attempt; after the pivot, the former is repeated
  * RetryAfterError                   its delay; an attempt unless it says otherwise
  * another process is unreachable    no attempt during the step's patience; backoff, and at least `Retry-After`
+ * a wrong secret, route or schema   the same
  * any other error                   an attempt, and backoff
  * ```
  */
@@ -14,7 +15,7 @@ import { QUICK_ATTEMPTS } from '../core/failed-attempts.js';
 import type { RetryTerms } from '../core/saga-events.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
 import { PATIENCE_MS, type StepLimits } from '../definition/step.js';
-import { askedPauseMs, conflictIn, isUnreachable } from '../participant/error-kinds.js';
+import { askedPauseMs, conflictIn, InputMismatch, isUnreachable } from '../participant/error-kinds.js';
 import { isUnanswered } from '../participant/unanswered.js';
 
 /** At the longest pause, ten thousand waiting sagas make about 670 calls a second. */
@@ -42,7 +43,8 @@ export function retryTerms(
     };
   if (error instanceof RetryAfterError)
     return { retryMs: error.retryAfterMs, usesAttempt: error.usesAttempt };
-  if (limits.isPatient !== true || !(isUnreachable(error) || isUnanswered(error)))
+  const isOutage = isUnreachable(error) || isUnanswered(error) || error instanceof InputMismatch;
+  if (limits.isPatient !== true || !isOutage)
     return { retryMs: backoffDelayMs(runtime, attempt, limits.retry) };
   const outageMs = (known?.spared?.op === op ? known.spared.outageMs : undefined) ?? nowMs;
   const retryMs = backoffDelayMs(runtime, attempt, OUTAGE_BACKOFF) + requestedPauseMs(runtime, error);

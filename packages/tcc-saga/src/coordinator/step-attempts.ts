@@ -3,10 +3,9 @@ import { describeError } from '@quorate/runtime';
 import { stackTraceOf, UnstorableValueError } from '@quorate/runtime/internal';
 import type { SagaOp, StepRecord, StepResult } from '../core/saga.js';
 import type { StepLimits } from '../definition/step.js';
-import { BranchRefused, SuspendedError } from '../errors.js';
 import { inputOf } from '../values.js';
 import { isOfOneAmongSeveral } from '../participant/attempt-calls.js';
-import { conflictIn } from '../participant/error-kinds.js';
+import { cameAfterUndo, conflictIn, isRefusal } from '../participant/error-kinds.js';
 import { retryTerms } from './retry-policy.js';
 import type { Run } from './run.js';
 
@@ -45,7 +44,7 @@ export function resultOfError(
   const { op, name, attempt } = call;
   const conflict = conflictIn(thrown);
   const error = conflict ?? thrown;
-  const refused = op === 'run' && (error instanceof BranchRefused || error instanceof SuspendedError);
+  const refused = op === 'run' && isRefusal(error, call.known?.unsure !== true);
   const { definition } = run.instance;
   if (op === 'run' && (error instanceof UnstorableValueError || conflict !== undefined)) {
     run.host.failures.unstorable(run.id, definition, name, error);
@@ -57,7 +56,7 @@ export function resultOfError(
   if (!refused && !run.isStopped())
     run.host.failures.attempt({ id: run.id, definition, branch: name, op, attempt, error }, goesOn);
   const stack = refused ? undefined : stackTraceOf(error);
-  const isPartial = refused && isOfOneAmongSeveral(error);
+  const isPartial = refused && (isOfOneAmongSeveral(error) || cameAfterUndo(error));
   return {
     outcome: refused ? 'refused' : 'failed',
     error: describeError(error),

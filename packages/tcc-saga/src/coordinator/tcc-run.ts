@@ -13,12 +13,12 @@ import {
   type TccStep,
 } from '../core/tcc.js';
 import type { TccBranch, TccDefinition } from '../definition/definition.js';
-import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
+import { DefinitionMismatchError } from '../errors.js';
 import type { CoordinatorErrorEvent } from '../events.js';
 import { readMail } from '../stores/mail.js';
 import { byBranch, outcomeOf, outputsOf } from '../definition/outcome.js';
 import { callerOf } from '../participant/caller.js';
-import { conflictIn, isConflictText } from '../participant/error-kinds.js';
+import { conflictIn, isConflictText, isRefusal } from '../participant/error-kinds.js';
 import { requestedPauseMs } from './retry-policy.js';
 import type { Run } from './run.js';
 import type { RunDriver } from './run-host.js';
@@ -115,7 +115,8 @@ export class TccRun implements RunDriver {
         this.#run.host.failures.unstorable(this.#run.id, definition, branch, error);
         return { outcome: 'refused', error: describeError(error) };
       }
-      const refused = op === 'try' && (error instanceof BranchRefused || error instanceof SuspendedError);
+      const isFirstCall = this.#machine?.record.branches[branch]?.tryError === undefined;
+      const refused = op === 'try' && isRefusal(error, isFirstCall);
       if (!refused && !this.#run.isStopped())
         this.#run.host.failures.attempt({
           id: this.#run.id,

@@ -23,6 +23,7 @@ import type { FunctionSaga } from '../function/contract.js';
 import { isFunctionSaga } from '../function/define.js';
 import { FunctionRun } from './function-run.js';
 import { Journal } from './journal.js';
+import { withIncarnation } from './incarnation.js';
 import { Run } from './run.js';
 import type { RunDriver, RunHost } from './run-host.js';
 import { SagaRun } from './saga-run.js';
@@ -360,7 +361,7 @@ export class Worker {
     if (definition === undefined) return;
     // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
     this.#runs.get(instance.id)?.lose();
-    const run = new Run(this.#options, instance, sentAt, (one) => driverOf(definition, one));
+    const run = new Run(this.#options, withIncarnation(instance), sentAt, (one) => driverOf(definition, one));
     this.#runs.set(instance.id, run);
     this.#claims.served(definition.name);
     if (this.#slots.congested(definition.name)) this.#options.poolQueue.take();

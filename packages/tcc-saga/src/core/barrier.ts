@@ -29,6 +29,11 @@ export function openerOf(op: BarrierOp): 'try' | 'run' {
   return op === 'run' || op === 'compensate' ? 'run' : 'try';
 }
 
+/** All operations of the branch or step of `op`, beginning with its try or run. */
+export function operationsOf(op: BarrierOp): readonly BarrierOp[] {
+  return openerOf(op) === 'run' ? ['run', 'compensate'] : ['try', 'confirm', 'cancel'];
+}
+
 /** The rows that a call inserts, in this order. */
 export function barrierRows(op: BarrierOp): readonly BarrierOp[] {
   return op === 'cancel' ? ['try', op] : op === 'compensate' ? ['run', op] : [op];

@@ -9,7 +9,7 @@ import {
   optionNames,
 } from '@quorate/runtime';
 import { backoffDelayMs, reportUnknownOptions } from '@quorate/runtime/internal';
-import type { Caller } from '../core/call-identity.js';
+import type { Caller } from '../core/call.js';
 import type { CancelReason, TccOp } from '../core/tcc.js';
 import type { FunctionSagaOutcome } from '../function/contract.js';
 import type { AnySaga, SagaOutcome } from './saga.js';

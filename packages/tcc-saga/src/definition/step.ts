@@ -9,7 +9,7 @@ import {
 import { backoffOptions } from '@quorate/runtime/internal';
 import type { RateLimit } from '@quorate/sql';
 import { type Limit, rateLimitOption } from '@quorate/sql/internal';
-import type { Caller } from '../core/call-identity.js';
+import type { Caller } from '../core/call.js';
 import type { SagaOp } from '../core/saga.js';
 import { MAX_MS } from '../stores/store.js';
 

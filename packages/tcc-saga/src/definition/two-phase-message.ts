@@ -15,6 +15,8 @@ import { functionOption, InvalidOptionError, numberOption, optionNames } from '@
 import { describeValue } from '@quorate/runtime/internal';
 import type { Dialect, ServerDialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { databaseOption, DIALECTS, workLimits, workTransaction } from '@quorate/sql/internal';
+import { without } from '../core/saga.js';
+import { localCaller } from '../participant/attempt-calls.js';
 import { barrier } from '../participant/barrier.js';
 import type { Coordinator } from '../coordinator/contract.js';
 import { BranchRefused, TccSagaError } from '../errors.js';
@@ -102,7 +104,11 @@ export function twoPhaseMessage<Input = unknown, D extends Dialect = ServerDiale
           throw new BranchRefused('the local transaction did not commit');
       },
     })
-    .parallel((branch) => Object.entries(deliver).map(([receiver, run]) => branch.step(receiver, { run })));
+    .parallel((branch) =>
+      Object.entries(deliver).map(([receiver, run]) =>
+        branch.step(receiver, { run: inOneIncarnation(functionOption(`${receiver}.run`, run)) }),
+      ),
+    );
 
   return {
     definition,
@@ -127,4 +133,14 @@ export function twoPhaseMessage<Input = unknown, D extends Dialect = ServerDiale
       }
     },
   };
+}
+
+/** The sender's barrier keeps an id after its saga was pruned, and skips the work. So the receivers must take it for a repetition too. */
+function inOneIncarnation<Call extends Pick<StepContext<unknown, object>, 'caller'>>(
+  run: (call: Call) => unknown,
+): (call: Call) => unknown {
+  return (call) =>
+    run(
+      call.caller === undefined ? call : { ...call, caller: localCaller(without(call.caller, 'prunedMs')) },
+    );
 }

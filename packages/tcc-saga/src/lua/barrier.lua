@@ -1,6 +1,7 @@
 -- The barrier around the function `work`, which is the user's script. One hash per branch keeps the verdict of each operation.
 -- The last key is that hash, and the last argument is the call, as JSON:
 --   op, undoes   the operation, and the one that it undoes or ''
+--   undoneBy     the operation after which this one gets no answer of success, or ''
 --   opener       the try or run of this branch
 --   prefix       begins the fields of this caller; '' for the first caller
 --   stamp        the stamp to keep if this is the first call, or ''
@@ -29,6 +30,7 @@ end
 
 local first = recall(op)
 if first then
+  if first[1] == 'executed' and call.undoneBy ~= '' and recall(call.undoneBy) then return { 'suspended' } end
   if first[1] == 'executed' or first[1] == 'empty' then first[1] = 'duplicate' end
   return first
 end

@@ -1,16 +1,20 @@
 /**
- * The calls of one attempt at a step, as the calling process sees them. It notices a second call with the same key before it is
- * sent. A barrier cannot always do that: the inputs may be equal, and the participant may be of an earlier release.
+ * The calls of one attempt at a step, as the calling process sees them. Only this process can tell a second call with the same
+ * key from a repetition of the first: the inputs of two calls may be equal, and those of two attempts may differ.
  */
 import { processWide } from '@quorate/runtime/internal';
 import { CallConflictError } from '../errors.js';
-import { type Caller, NUMBER_THE_CALLS } from '../core/call-identity.js';
+import { type Caller, type CallList, NUMBER_THE_CALLS } from '../core/call.js';
 import { callerOption, type IdentifiedCall } from './barrier-call.js';
 import { digestOf } from './digest.js';
+import { warnOfDoubt } from './doubts.js';
 import { isObject } from '../values.js';
 
 /** Marks a call that `each` has numbered. Its `seq` is no sign that the user repeats a call on purpose. */
 export const NUMBERED_BY_EACH: unique symbol = /* @__PURE__ */ Symbol.for('@quorate/tcc-saga#numberedByEach');
+
+/** The field in which the first call of `each` brings its list. */
+export const LIST_OF_EACH: unique symbol = /* @__PURE__ */ Symbol.for('@quorate/tcc-saga#listOfEach');
 
 /** The destination of a call. */
 export interface Destination {
@@ -20,6 +24,15 @@ export interface Destination {
   readonly namespace?: string;
   /** Tells apart the participants behind one barrier. */
   readonly participant?: unknown;
+  /** Set if it may have no barrier, and tell calls apart in its own way. A second call is then sent, and a barrier refuses it. */
+  readonly isForeign?: boolean;
+}
+
+/** The place of a call among those of its attempt that have its key. */
+export interface Place {
+  readonly position: number;
+  /** Set if one of the earlier calls had the same destination. */
+  readonly isSecond?: boolean;
 }
 
 interface Made {
@@ -34,7 +47,8 @@ interface Made {
 interface Attempt {
   readonly byKey: Map<string, Map<unknown, Made>>;
   count: number;
-  hasFailedCall: boolean;
+  /** The keys of the calls that have failed. */
+  readonly failed: Set<string>;
 }
 
 /** Attempts by their `caller`, of which each has its own object, and by the errors of their calls. */
@@ -57,14 +71,16 @@ export function localCaller(caller: Caller): Caller {
  * `send` gets the caller to pass on, which has `firstInput` if no other call of the attempt can have taken the key.
  */
 export async function sendDistinct<T>(
-  call: IdentifiedCall,
-  { barrier, namespace, participant }: Destination,
-  send: (caller: Caller | undefined, position: number) => Promise<T>,
+  call: IdentifiedCall & { readonly [LIST_OF_EACH]?: CallList },
+  { barrier, namespace, participant, isForeign = false }: Destination,
+  send: (caller: Caller | undefined, place: Place) => Promise<T>,
 ): Promise<T> {
-  if (call.caller === undefined || callerOption(call) === undefined) return send(call.caller, 0);
-  const attempt = attempts.get(call.caller) ?? { byKey: new Map(), count: 0, hasFailedCall: false };
+  if (call.caller === undefined || callerOption(call) === undefined)
+    return send(call.caller, { position: 0 });
+  const attempt = attempts.get(call.caller) ?? { byKey: new Map(), count: 0, failed: new Set() };
   attempts.set(call.caller, attempt);
-  const made = callsWithKey(attempt, JSON.stringify([namespace, call.branch, call.op, call.seq ?? 0]));
+  const key = JSON.stringify([namespace, call.branch, call.op, call.seq ?? 0]);
+  const made = callsWithKey(attempt, key);
   const input = digestOf(call.input);
   const earlier = made.get(barrier);
   if (earlier !== undefined) {
@@ -73,22 +89,40 @@ export async function sendDistinct<T>(
       earlier.call === call ||
       call.seq !== undefined ||
       (input !== undefined && input === call.caller.digest);
-    if (isAlike && isRepeated && !(NUMBERED_BY_EACH in call)) return send(earlier.caller, earlier.position);
-    throw new CallConflictError(
-      call,
-      `this attempt has made another call with its key; ${NUMBER_THE_CALLS}; to repeat one call on purpose, pass seq: 0`,
+    if (isAlike && isRepeated && !(NUMBERED_BY_EACH in call))
+      return send(earlier.caller, { position: earlier.position });
+    if (!isForeign)
+      throw new CallConflictError(
+        call,
+        `this attempt has made another call with its key; ${NUMBER_THE_CALLS}`,
+      );
+    const place = { position: attempt.count, isSecond: true };
+    const result = await counted(attempt, key, () =>
+      send(call.caller && { ...call.caller, hadConflict: true }, place),
     );
+    const doubt = `has the key of another call, which a barrier may take for a repetition; ${NUMBER_THE_CALLS}`;
+    warnOfDoubt(call, call.caller.saga, doubt);
+    return result;
   }
   const position = made.size;
-  const isFirst = localCallers.has(call.caller) && !attempt.hasFailedCall && input !== undefined;
-  const caller = isFirst ? { ...call.caller, position, firstInput: input } : call.caller;
+  const isFirst = localCallers.has(call.caller) && !attempt.failed.has(key) && input !== undefined;
+  const list = call[LIST_OF_EACH];
+  const caller = { ...call.caller, ...(isFirst && { position, firstInput: input }), ...(list && { list }) };
   made.set(barrier, { call, caller, input, participant, position });
-  attempt.count++;
   try {
-    return await send(caller, position);
+    return await counted(attempt, key, () => send(caller, { position }));
   } catch (error) {
     made.delete(barrier);
-    attempt.hasFailedCall = true;
+    throw error;
+  }
+}
+
+async function counted<T>(attempt: Attempt, key: string, send: () => Promise<T>): Promise<T> {
+  attempt.count++;
+  try {
+    return await send();
+  } catch (error) {
+    attempt.failed.add(key);
     if (isObject(error)) attempts.set(error, attempt);
     throw error;
   }

@@ -1,7 +1,7 @@
 /** The name of a call, as the barriers in SQL and in Redis take it. */
-import { choiceOption, identifierOption, integerOption } from '@quorate/runtime';
+import { choiceOption, identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import { type BarrierOp, isUndo } from '../core/barrier.js';
-import type { Caller, Stamp } from '../core/call-identity.js';
+import type { Caller, CallList, Stamp } from '../core/call.js';
 import { without } from '../core/saga.js';
 import { isObject } from '../values.js';
 import { digestOf, digestOfJson } from './digest.js';
@@ -38,28 +38,52 @@ export function callOption(call: BarrierCall): Required<BarrierCall> {
 /** The checked `caller` of a call. A field of that name that is not about this `gid` is the user's own, or another saga's. */
 export function callerOption({ gid, caller }: IdentifiedCall): Caller | undefined {
   if (!isObject(caller) || caller.id !== gid) return undefined;
-  const texts = (['service', 'schema', 'begunBy', 'digest', 'route', 'firstInput'] as const)
+  const texts = (['service', 'schema', 'begunBy', 'digest', 'route', 'host', 'firstInput'] as const)
     .filter((name) => caller[name] !== undefined)
     .map((name) => [name, identifierOption(`caller.${name}`, caller[name])] as const);
+  const numbers = (['begunMs', 'prunedMs', 'position'] as const)
+    .filter((name) => caller[name] !== undefined)
+    .map((name) => [name, integerOption(`caller.${name}`, caller[name])] as const);
   return {
     id: gid,
     saga: identifierOption('caller.saga', caller.saga),
     ...Object.fromEntries(texts),
-    ...(caller.position !== undefined && { position: integerOption('caller.position', caller.position) }),
+    ...Object.fromEntries(numbers),
+    ...(caller.list !== undefined && { list: listOption('caller.list', caller.list) }),
     ...(caller.hadConflict === true && { hadConflict: true }),
   };
 }
 
-/** The facts by which a call is compared with the first one of its key. */
-export function stampOf(call: IdentifiedCall): Stamp {
-  const caller = callerOption(call);
-  const input = digestOf(call.input);
-  return { ...(caller && { caller: without(caller, 'id') }), ...(input !== undefined && { input }) };
+/** The most bytes of a list that a barrier keeps. A stamp has room for four times as many on MySQL. */
+export const MAX_LIST_BYTES = 16_384;
+
+/** Checks a list that has come from another process. */
+export function listOption(name: string, list: unknown): CallList {
+  const { count, inputs } = isObject(list) ? list : {};
+  if (inputs !== undefined && (typeof inputs !== 'string' || Buffer.byteLength(inputs) > MAX_LIST_BYTES))
+    throw new InvalidOptionError(
+      `${name}.inputs`,
+      inputs,
+      `a text of at most ${String(MAX_LIST_BYTES)} bytes`,
+    );
+  return { count: integerOption(`${name}.count`, count as number), ...(inputs !== undefined && { inputs }) };
 }
 
-/** A stamp as a new row keeps it; null if there is nothing to keep. An undo that comes first does not know its try's input. */
+/** The facts by which a call is compared with the first one of its key. */
+export function stampOf(call: IdentifiedCall, contract?: string): Stamp {
+  const caller = callerOption(call);
+  const input = digestOf(call.input);
+  return {
+    ...(caller && { caller: without(caller, 'id') }),
+    ...(contract !== undefined && { contract }),
+    ...(input !== undefined && { input }),
+  };
+}
+
+/** A stamp as a new row keeps it; null if there is nothing to keep. An undo that comes first does not know its try's input or list. */
 export function storedStamp(op: BarrierOp, stamp: Stamp): string | null {
-  const text = JSON.stringify(isUndo(op) ? without(stamp, 'input') : stamp);
+  const caller = stamp.caller && without(stamp.caller, 'list');
+  const text = JSON.stringify(isUndo(op) ? { ...without(stamp, 'input'), caller } : stamp);
   return text === '{}' ? null : text;
 }
 

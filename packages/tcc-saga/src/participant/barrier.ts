@@ -31,7 +31,8 @@ import { storesOf } from '../stores/saga-stores.js';
  * - a call that arrives again does not run, and returns the answer of the first one;
  * - a cancel whose try has not run does not run (empty compensation), and forbids the try;
  * - a try after its cancel throws `SuspendedError` (suspension); roll back and answer with that refusal;
- * - a call of another `caller` gets rows of its own, and a try that repeats a key with another `input` throws `CallConflictError`.
+ * - a call of another `caller` gets rows of its own, and so does a saga that has the id of a pruned one;
+ * - a second call that a step makes without its own `seq` throws `CallConflictError`, if it has another `input`.
  *
  * For a step of a saga, read its run for the try and its compensation for the cancel.
  *
@@ -146,13 +147,16 @@ async function readFirst(
   { gid, branch, op, seq }: Key,
 ): Promise<FirstCall | undefined> {
   const rows = rowsWith(
-    await ours(tx).query<{ reason: string; result: string | null; stamp: string | null }>(
-      sql[`barrier-read.${tx.dialect}`],
-      [gid, branch, op, seq],
-    ),
+    await ours(tx).query<{
+      reason: string;
+      result: string | null;
+      stamp: string | null;
+      written_ms: unknown;
+    }>(sql[`barrier-read.${tx.dialect}`], [gid, branch, op, seq]),
     'reason',
     'result',
     'stamp',
   );
-  return rows[0];
+  const [row] = rows;
+  return row && { ...row, writtenMs: Number(row.written_ms) };
 }

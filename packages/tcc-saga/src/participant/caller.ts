@@ -1,6 +1,6 @@
 /** The field `caller` of the contexts of steps and branches. */
 import { identifierOption, type Runtime } from '@quorate/runtime';
-import type { Caller } from '../core/call-identity.js';
+import type { Caller } from '../core/call.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
 import { CallConflictError } from '../errors.js';
 import type { ClaimedInstance, InstanceRecord } from '../stores/store.js';
@@ -15,8 +15,17 @@ const digests = new WeakMap<ClaimedInstance, string>();
 export function callerOf(instance: ClaimedInstance, hadConflict = false): Caller {
   const digest = digests.get(instance) ?? digestOfJson(instance.input);
   digests.set(instance, digest);
-  const { id, definition: saga, record } = instance;
-  return localCaller({ ...record.scope, id, saga, digest, ...(hadConflict && { hadConflict }) });
+  const { id, definition: saga, record, createdMs } = instance;
+  const prunedMs = record.prunedMs ?? 0;
+  return localCaller({
+    ...record.scope,
+    id,
+    saga,
+    digest,
+    ...(createdMs !== undefined && { begunMs: Math.floor(createdMs) }),
+    ...(prunedMs > 0 && { prunedMs }),
+    ...(hadConflict && { hadConflict }),
+  });
 }
 
 /**

@@ -145,13 +145,14 @@ function join<Input, D extends Dialect>(
   };
   const forward = (event: Event) =>
     decideOnce(
-      sqlSite(db, limits),
+      { ...sqlSite(db, limits), terms: { refusesOtherInput } },
       { gid: event.gid, branch, op: 'run', ...(refusesOtherInput && { input: event.input }) },
       async (tx) => {
         const output = await run(tx, decode(event));
         const before = decode(event);
         const outputs = { ...before.outputs, ...(output !== undefined && { [step]: output }) };
         await publisher.publish(tx, { topic: `${branch}.done`, payload: encode({ ...before, outputs }) });
+        return undefined;
       },
       (tx, reason) => passBack(tx, { ...event, refusal: { step, reason } }),
     );
@@ -159,11 +160,13 @@ function join<Input, D extends Dialect>(
     decideOnce(sqlSite(db, limits), { gid: event.gid, branch, op: 'compensate' }, async (tx) => {
       await compensate?.(tx, decode(event));
       await passBack(tx, event);
+      return undefined;
     });
   const complete = (event: Event) =>
-    decideOnce(sqlSite(db, limits), { gid: event.gid, branch, op: 'confirm' }, (tx) =>
-      onCompleted?.(tx, decode(event)),
-    );
+    decideOnce(sqlSite(db, limits), { gid: event.gid, branch, op: 'confirm' }, async (tx) => {
+      await onCompleted?.(tx, decode(event));
+      return undefined;
+    });
   const on =
     (react: (event: Event) => Promise<unknown>) =>
     async ({ payload }: { readonly payload: unknown }): Promise<void> => {

@@ -1,18 +1,14 @@
 /** The contract that a participant and its callers share, and the client that it makes. */
-import {
-  functionOption,
-  identifierOption,
-  InvalidOptionError,
-  optionNames,
-  systemRuntime,
-} from '@quorate/runtime';
+import { functionOption, identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { StandardSchemaV1 } from '@quorate/runtime/internal';
 import { codec } from '../values.js';
-import { NUMBERED_BY_EACH } from './attempt-calls.js';
+import type { CallList } from '../core/call.js';
+import { LIST_OF_EACH, NUMBERED_BY_EACH } from './attempt-calls.js';
 import type { IdentifiedCall } from './barrier-call.js';
+import { compensateEach, runEach, type SendOne } from './call-lists.js';
 import { type HttpBranchOptions, httpClient } from './http.js';
 import type { Participant } from './participant.js';
-import { type ParticipantSecret, SIGNATURE_HEADER, signerOf } from './signature.js';
+import { type ParticipantSecret, signerOf } from './signature.js';
 
 /** The context of a step or of a branch, as a client needs it. */
 export interface CallContext<SagaInput = unknown, Outputs = unknown> extends IdentifiedCall {
@@ -22,7 +18,7 @@ export interface CallContext<SagaInput = unknown, Outputs = unknown> extends Ide
   readonly progress?: () => void;
 }
 
-/** The input of a call, or a function that picks it from the saga's input and results. It must be the same at every attempt. */
+/** The input of a call, or a function that picks it from the saga's input and results. The first input counts. */
 export type CallInput<Input, SagaInput, Outputs> =
   Input | ((context: CallContext<SagaInput, Outputs>) => Input);
 
@@ -55,7 +51,7 @@ export interface ParticipantClientOptions extends HttpBranchOptions {
 
 /** The schemas of a participant. The caller sends `Sent`, which arrives as `Input`; the work returns `Result`, which arrives as `Output`. */
 export interface ParticipantSchemas<Sent, Input, Result, Output> {
-  /** A try or run whose input does not fit is refused. */
+  /** A step's first call before the pivot is refused if its input does not fit. Any other call waits for a deployment. */
   readonly input: StandardSchemaV1<Sent, Input>;
   /**
    * Work whose result does not fit is rolled back.
@@ -95,13 +91,7 @@ export function defineParticipant<Sent, Input, Result = unknown, Output = undefi
     name,
     at(url, options) {
       const { secret, headers } = optionNames('options', options, { secret: true, headers: true });
-      const signer = signerOf(name, secret);
-      return clientOf(
-        httpClient(url, (body) => ({
-          ...(typeof headers === 'function' ? headers() : headers),
-          ...(signer && { [SIGNATURE_HEADER]: signer.sign(JSON.parse(body), systemRuntime.now()) }),
-        })),
-      );
+      return clientOf(httpClient(url, headers, { name, signer: signerOf(name, secret) }));
     },
     via: (perform) => clientOf(functionOption('participant', perform)),
   };
@@ -113,7 +103,7 @@ function schemaOption(name: string, schema: unknown): void {
 }
 
 function clientOf<Input, Output>(perform: Participant<Input, Output>): ParticipantClient<Input, Output> {
-  const send = (context: CallContext, input: Input, index?: number): Promise<Output> => {
+  const send = (context: CallContext, input: Input, index?: number, list?: CallList): Promise<Output> => {
     const seq = index === undefined ? context.seq : (context.seq ?? 0) + index;
     const { gid, branch, op, caller, signal } = context;
     return perform({
@@ -125,6 +115,7 @@ function clientOf<Input, Output>(perform: Participant<Input, Output>): Participa
       outputs: {},
       ...(seq !== undefined && { seq }),
       ...(index !== undefined && context.seq !== 0 && { [NUMBERED_BY_EACH]: true }),
+      ...(list && { [LIST_OF_EACH]: list }),
       ...(signal && { signal }),
     });
   };
@@ -144,14 +135,15 @@ function clientOf<Input, Output>(perform: Participant<Input, Output>): Participa
     each<SagaInput, Outputs>(inputs: CallInput<readonly Input[], SagaInput, Outputs>) {
       const pick = pickerOf(inputs);
       const callAll = async (context: CallContext<SagaInput, Outputs>): Promise<Output[]> => {
-        const numbered = [...pick(context)].map((input, index) => ({ input, index }));
-        const outputs: Output[] = [];
-        for (const { input, index } of context.op === 'run' ? numbered : numbered.toReversed()) {
+        const sendOne: SendOne<Input, Output> = async (input, index, list) => {
           context.signal?.throwIfAborted();
-          outputs.push(await send(context, input, index));
+          const output = await send(context, input, index, list);
           context.progress?.();
-        }
-        return outputs;
+          return output;
+        };
+        if (context.op === 'run') return runEach([...pick(context)], sendOne);
+        const { output } = context as { readonly output?: unknown };
+        return compensateEach([...pick(context)], sendOne, Array.isArray(output) && output.length === 0);
       };
       return { run: callAll, compensate: callAll };
     },

@@ -1,7 +1,8 @@
-/** Calls that get the result of the first call with their key, although they may be different calls. */
+/** Calls that may get the result of the first call with their key, although they were meant as different calls. */
 import { emitWarning } from 'node:process';
 import { describeValue } from '@quorate/runtime/internal';
-import { type Comparison, type Match, matchCall, type Stamp } from '../core/call-identity.js';
+import { matchCall } from '../core/call-identity.js';
+import type { Match, Row, Stamp } from '../core/call.js';
 import { TccSagaError } from '../errors.js';
 import type { BarrierCall } from './barrier-call.js';
 
@@ -9,24 +10,19 @@ import type { BarrierCall } from './barrier-call.js';
 const MAX_WARNINGS = 100;
 const warned = /* @__PURE__ */ new Set<string>();
 
-/** Like `matchCall`. A call in doubt counts as the same call, and the process gets one warning for each definition and reason. */
-export function matchOrWarn(
-  { gid, branch, op }: BarrierCall,
-  call: Stamp,
-  first: Stamp,
-  comparison?: Comparison,
-): Match {
-  const match = matchCall(op, call, first, comparison);
+/** Like `matchCall`. A call in doubt counts as the same call. */
+export function matchOrWarn(key: BarrierCall, call: Stamp, first: Row): Match {
+  const match = matchCall(key.op, call, first);
   if (typeof match === 'string' || 'conflict' in match) return match;
-  const problem = `${describeValue(call.caller?.saga)} counts as a repetition, although ${match.doubt}`;
-  if (!warned.has(problem) && warned.size < MAX_WARNINGS) {
-    warned.add(problem);
-    emitWarning(
-      new TccSagaError(
-        'CALL_IN_DOUBT',
-        `the ${op} of ${describeValue(branch)} in saga ${describeValue(gid)} of ${problem}. Such a call is refused once its coordinator has the option service`,
-      ),
-    );
-  }
+  warnOfDoubt(key, call.caller?.saga, `counts as a repetition, although ${match.doubt}`);
   return 'same call';
+}
+
+/** Gives the process one warning for each definition and doubt. */
+export function warnOfDoubt({ gid, branch, op }: BarrierCall, saga: string | undefined, doubt: string): void {
+  const problem = saga === undefined ? doubt : `of ${describeValue(saga)} ${doubt}`;
+  if (warned.has(problem) || warned.size >= MAX_WARNINGS) return;
+  warned.add(problem);
+  const call = `the ${op} of ${describeValue(branch)} in saga ${describeValue(gid)}`;
+  emitWarning(new TccSagaError('CALL_IN_DOUBT', `${call} ${problem}`));
 }

@@ -1,8 +1,9 @@
 /** The errors that decide how a call is repeated. Each is found anywhere in the chain of causes, because users wrap errors. */
 import { describeError, errorCode, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
-import { CallConflictError } from '../errors.js';
+import type { CallList, Conflict } from '../core/call.js';
+import { BranchRefused, CallConflictError, SuspendedError } from '../errors.js';
 
-/** A participant is down or overloaded. */
+/** A participant is down or overloaded, or a deployment has given it another secret or route. */
 export class UnreachableError extends QuorateError {
   static override readonly brand: string = '@quorate/tcc-saga#UnreachableError';
 
@@ -19,6 +20,38 @@ export class UnreachableError extends QuorateError {
   }
 }
 
+/**
+ * An input does not fit the participant's schema. That is a refusal only at a step's first call before the pivot. Otherwise it is a
+ * fault of a deployment, which the step waits for. No barrier stores it.
+ */
+export class InputMismatch extends BranchRefused {
+  static override readonly brand: string = '@quorate/tcc-saga#InputMismatch';
+
+  override readonly name: string = 'BranchRefused';
+}
+
+/** The first call of `each` has met the list with which its step began. `each` goes on with that list if it can. */
+export class OtherListError extends CallConflictError {
+  static override readonly brand: string = '@quorate/tcc-saga#OtherListError';
+
+  override readonly name: string = 'CallConflictError';
+  readonly list: CallList;
+
+  constructor(call: NamedCall, reason: string, list: CallList) {
+    super(call, reason);
+    this.list = list;
+  }
+}
+
+type NamedCall = ConstructorParameters<typeof CallConflictError>[0];
+
+/** The error for a conflict. */
+export function conflictError(call: NamedCall, { conflict, list }: Conflict): CallConflictError {
+  return list === undefined
+    ? new CallConflictError(call, conflict)
+    : new OtherListError(call, conflict, list);
+}
+
 /** A deadline is not among these codes: the work itself may be too slow. */
 const UNREACHABLE_CODES = new Set(
   [
@@ -27,7 +60,7 @@ const UNREACHABLE_CODES = new Set(
     // `fetch` of Node and of Bun
     'UND_ERR_SOCKET UND_ERR_CONNECT_TIMEOUT ConnectionRefused ConnectionClosed FailedToOpenSocket',
     // A transport
-    'PEER_DOWN UNKNOWN_PEER OVERLOADED BROKER_UNUSABLE',
+    'PEER_DOWN UNKNOWN_PEER OVERLOADED BROKER_UNUSABLE NO_HANDLER',
     // PostgreSQL, MySQL and Prisma, when the server restarts or has no connection left
     '08000 08001 08003 08006 53300 57P01 57P02 57P03 CONNECTION_CLOSED CONNECT_TIMEOUT',
     'PROTOCOL_CONNECTION_LOST ER_CON_COUNT_ERROR ER_SERVER_SHUTDOWN P1001 P1017',
@@ -46,6 +79,18 @@ export function isUnreachable(error: unknown): boolean {
       UNREACHABLE_CODES.has(errorCode(cause) ?? '') ||
       UNREACHABLE_TEXTS.test(describeError(cause)),
   );
+}
+
+/** Whether the error of a try or run is a definite no. After an earlier attempt a mismatch is none: another replica may accept that attempt. */
+export function isRefusal(error: unknown, isFirstCall: boolean): boolean {
+  if (error instanceof InputMismatch) return isFirstCall;
+  return error instanceof BranchRefused || error instanceof SuspendedError;
+}
+
+/** Whether a run was refused because its compensation had come. A restore has then lost that compensation, which may be half done. */
+export function cameAfterUndo(error: unknown): boolean {
+  if (error instanceof SuspendedError) return true;
+  return error instanceof BranchRefused && error.reason.startsWith('BARRIER_SUSPENDED:');
 }
 
 /** The pause that a participant asked for with `Retry-After`. */

@@ -24,6 +24,8 @@ export interface Received {
 
 /** The statuses of a participant, or of its proxy, that is down or overloaded. */
 const UNREACHABLE_STATUSES = [429, 502, 503, 504];
+/** The statuses for a wrong secret and for a missing route. A deployment causes them, and another one ends them. */
+const DEPLOYMENT_STATUSES = [401, 404, 405];
 const HIDDEN = 'the work failed; see the onError of the participant, or give it the option exposeErrors';
 
 /** The answer to a call whose work has thrown. The caller always learns whether and when to try again. */
@@ -67,7 +69,7 @@ export function errorOfAnswer(
   ].join('');
   if (typeof retryAfterMs === 'number')
     return new RetryAfterError(retryAfterMs, { usesAttempt: usesAttempt !== false, cause: message });
-  if (UNREACHABLE_STATUSES.includes(status))
+  if (UNREACHABLE_STATUSES.includes(status) || DEPLOYMENT_STATUSES.includes(status))
     return new UnreachableError('HTTP_STATUS', message, { retryAfterMs: answer.retryAfterMs });
   const error =
     retryable === false ? new NonRetryableError(message) : new QuorateError('HTTP_STATUS', message);

@@ -16,8 +16,9 @@ import { isUnreachable } from './error-kinds.js';
 import type { Received } from './failure-answers.js';
 import { LostConnectionError } from './lost-connection.js';
 import type { Participant } from './participant.js';
+import { SIGNATURE_HEADER, type Signer } from './signature.js';
 import { awaitAnswer } from './unanswered.js';
-import { answerRequest, encodeCall, resultOf } from './wire.js';
+import { answerRequest, encodeCall, resultOf, sendToAnyRelease } from './wire.js';
 
 /** An answer carries one result and its notes; a call carries the input and all results so far. */
 const MAX_BYTES = { ANSWER: 4 * MAX_JSON_BYTES, CALL: 16 * MAX_JSON_BYTES };
@@ -40,35 +41,44 @@ export function httpParticipant<Input = unknown, Output = unknown>(
   options: HttpBranchOptions = {},
 ): Participant<Input, Output> {
   const { headers } = optionNames('options', options, { headers: true });
-  return httpClient(url, () => (typeof headers === 'function' ? headers() : headers));
+  return httpClient(url, headers);
 }
 
-/** The client of a participant. `headersOf` gets the body of each request. */
+/** The client of a participant, with or without a contract. */
 export function httpClient<Input, Output>(
   url: string,
-  headersOf: (body: string) => Readonly<Record<string, string>> | undefined,
+  headers: HttpBranchOptions['headers'],
+  contract?: { readonly name: string; readonly signer: Signer | undefined },
 ): Participant<Input, Output> {
   if (!URL.canParse(url) || !/^https?:/i.test(url))
     throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
   // `fetch` refuses such a URL at every attempt, with an error that quotes it.
-  const { username, password, pathname, search } = new URL(url);
+  const { username, password, host, pathname, search } = new URL(url);
   if (username + password !== '')
     throw new InvalidOptionError(
       'url',
       withoutSecrets(url),
       'free of user and password; send them in the header authorization',
     );
+  const destination = { barrier: url, ...(contract ? { namespace: contract.name } : { isForeign: true }) };
   return (call) =>
-    sendDistinct(call, { barrier: url }, async (caller, position) => {
+    sendDistinct(call, destination, async (caller, place) => {
       const address = url.replaceAll('{op}', call.op);
       const peer = withoutSecrets(address);
-      const body = encodeCall({ ...call, caller }, pathname + search, position);
-      const sent = post(address, body, headersOf(body), call.signal);
-      const answer = await awaitAnswer(peer, call.signal, sent).catch((cause: unknown) => {
-        if (!isUnreachable(cause)) throw cause;
-        throw new LostConnectionError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
-      });
-      return resultOf(peer, call, answer) as Output;
+      const send = (body: Readonly<Record<string, unknown>>): Promise<Received> => {
+        const signed = contract?.signer?.sign(body, systemRuntime.now());
+        const all = {
+          ...(typeof headers === 'function' ? headers() : headers),
+          ...(signed && { [SIGNATURE_HEADER]: signed.header }),
+        };
+        const sent = post(address, signed?.text ?? JSON.stringify(body), all, call.signal);
+        return awaitAnswer(peer, call.signal, sent).catch((cause: unknown) => {
+          if (!isUnreachable(cause)) throw cause;
+          throw new LostConnectionError('PARTICIPANT_UNREACHABLE', `${peer} cannot be reached`, { cause });
+        });
+      };
+      const body = encodeCall({ ...call, caller }, { host, route: pathname + search }, place);
+      return resultOf(peer, call, await (contract ? send(body) : sendToAnyRelease(body, send))) as Output;
     });
 }
 

@@ -14,10 +14,11 @@ import {
 import { sendDistinct } from './attempt-calls.js';
 import type { BarrierCall, IdentifiedCall } from './barrier-call.js';
 import { SQL_BARRIER } from './barrier.js';
-import { type BarrierRows, guard } from './guard.js';
+import { InputMismatch } from './error-kinds.js';
+import { type BarrierRows, guard, type GuardTerms } from './guard.js';
 import { type BarrierOp, undoOf } from '../core/barrier.js';
 import type { TccBranch } from '../definition/definition.js';
-import type { Caller, Comparison } from '../core/call-identity.js';
+import type { Caller } from '../core/call.js';
 import { BranchRefused, CallConflictError } from '../errors.js';
 import { isSagaDatabase, type SagaDatabase, type Session } from '../saga-database.js';
 import { storesOf } from '../stores/saga-stores.js';
@@ -49,7 +50,7 @@ export type Operation<Input, Output = unknown, D extends Dialect = ServerDialect
 /** The operations of {@link participant}: `try`, `confirm` and `cancel` for a TCC, or `run` and `compensate` for a saga. */
 export interface ParticipantOptions<Input, Output, D extends Dialect = ServerDialect> {
   /**
-   * Checks the input. When it throws, a try or run is refused.
+   * Checks the input. When it throws, a step's first call before the pivot is refused, and any other call waits as for an outage.
    * @defaultValue the input is trusted
    */
   readonly parse?: (input: unknown) => Input;
@@ -128,9 +129,9 @@ export function participant<Input, Output, Tx>(
     const operation = operations[choiceOption('op', call.op, ops)];
     const values = encodeFields('the call', { input: call.input, outputs: call.outputs });
     // A transaction may run again, and each run gets the values that were given.
-    const work = (tx: Tx): unknown => {
+    const work = async (tx: Tx): Promise<Verdict | undefined> => {
       const { input, outputs } = decodeFields(values) as unknown as BranchRequest;
-      return operation?.(tx, { ...call, input: parsed(parse, input), outputs });
+      return verdictOf(call, await operation?.(tx, { ...call, input: parsed(parse, input), outputs }));
     };
     return sendDistinct(
       call,
@@ -149,9 +150,19 @@ export function branchOf<Input, Output>(
 }
 
 /** The answer to a call, as the barrier keeps it. */
-interface Verdict {
+export interface Verdict {
   readonly result?: unknown;
   readonly refused?: string;
+  /** The input of a call with a contract: see `first-input.ts`. */
+  readonly accepted?: { readonly input: unknown } | { readonly sent: unknown };
+}
+
+/** The verdict for the result of some work. Only that of a try or run is kept. */
+export function verdictOf({ op, branch }: BarrierCall, result: unknown): Verdict | undefined {
+  if (undoOf(op) === undefined || result === undefined) return undefined;
+  // Inside the verdict a function would be left out instead of refused.
+  if (typeof result !== 'object') codec.encode(`the result of branch ${branch}`, result);
+  return { result };
 }
 
 /** The result in a verdict. Throws its refusal. */
@@ -164,7 +175,7 @@ export function resultOfVerdict({ result, refused }: Verdict): unknown {
 interface Site<Tx> {
   transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
   readonly rows: BarrierRows<Tx>;
-  readonly comparison?: Comparison;
+  readonly terms?: GuardTerms;
 }
 
 /** The site of an SQL database. */
@@ -184,26 +195,28 @@ function sessionSite(db: SagaDatabase, { statementTimeoutMs: timeoutMs }: WorkLi
   return { transaction: (work) => db.transaction(work, { timeoutMs }), rows: storesOf(db).barrier };
 }
 
-/**
- * Runs `work` behind the barrier. All copies of a call get one verdict; `onRefused` commits with a refusal. The `output` of a
- * confirm or an undo is the result of its try or run.
- */
+/** The work of a call. A confirm or an undo can read the verdict of its try or run. */
+export type Work<Tx> = (tx: Tx, opener: () => Verdict | undefined) => Promise<Verdict | undefined>;
+
+/** Runs `work` behind the barrier. All copies of a call get one verdict; `onRefused` commits with a refusal. */
 export async function decideOnce<Tx>(
   site: Site<Tx>,
   call: IdentifiedCall,
-  work: (tx: Tx, output: () => unknown) => unknown,
+  work: Work<Tx>,
   onRefused?: (tx: Tx, reason: string) => Promise<unknown>,
 ): Promise<Verdict> {
-  const once = async (
-    decide: (tx: Tx, output: () => unknown) => Promise<Verdict | undefined>,
-  ): Promise<Verdict> => {
+  const terms = {
+    ...site.terms,
+    isRefusal: (kept: unknown) => (kept as Verdict | undefined)?.refused !== undefined,
+  };
+  const once = async (decide: Work<Tx>): Promise<Verdict> => {
     const answer = await site.transaction((tx) => {
       let hasBegun = false;
       const begin = (opener: () => unknown): Promise<Verdict | undefined> => {
         hasBegun = true;
-        return decide(tx, () => (opener() as Verdict | undefined)?.result);
+        return decide(tx, opener as () => Verdict | undefined);
       };
-      return guard(site.rows, tx, call, begin, site.comparison).catch((error: unknown) => {
+      return guard(site.rows, tx, call, begin, terms).catch((error: unknown) => {
         // The barrier's note that the row is contested must be committed.
         if (error instanceof CallConflictError && !hasBegun) return error;
         throw error;
@@ -214,18 +227,14 @@ export async function decideOnce<Tx>(
   };
   const undo = undoOf(call.op);
   try {
-    return await once(async (tx, output) => {
-      const result = await work(tx, output);
-      if (undo === undefined || result === undefined) return undefined;
-      // Inside the verdict a function would be left out instead of refused.
-      if (typeof result !== 'object') codec.encode(`the result of branch ${call.branch}`, result);
-      return { result };
-    });
+    return await once(work);
   } catch (error) {
     if (undo === undefined || !(error instanceof BranchRefused)) throw error;
+    // The next deployment may accept the input. A choreography has no coordinator that could wait for it.
+    if (error instanceof InputMismatch && onRefused === undefined) throw error;
     // If a copy of the call succeeded since the rollback, this is a duplicate and returns its result.
     return once(async (tx) => {
-      await guard(site.rows, tx, { ...call, op: undo }, () => undefined);
+      await guard(site.rows, tx, { ...call, op: undo }, () => undefined, site.terms);
       await onRefused?.(tx, error.reason);
       return { refused: error.reason };
     });
@@ -236,6 +245,7 @@ function parsed<Input>(parse: (input: unknown) => Input, input: unknown): Input 
   try {
     return parse(input);
   } catch (error) {
-    throw new BranchRefused(`invalid input: ${describeError(error)}`, { cause: error });
+    const reason = `invalid input: ${describeError(error)}`;
+    throw new (error instanceof BranchRefused ? BranchRefused : InputMismatch)(reason, { cause: error });
   }
 }

@@ -1,6 +1,7 @@
 /** The two forms in which web frameworks take a route. No framework is imported. */
 import type { Answer } from './failure-answers.js';
 import { checkContentType, readText } from './http.js';
+import type { Body } from './signature.js';
 
 /** A participant as a POST route. */
 export interface ParticipantRoutes {
@@ -22,17 +23,18 @@ export interface ParticipantRoutes {
 /** A request of any framework. A header that is missing is empty. */
 export interface Incoming {
   readonly header: (name: string) => string;
-  readonly json: () => Promise<unknown>;
+  readonly read: () => Promise<Body>;
 }
 
 /** Makes the routes of the participant `name`. */
 export function routesOf(name: string, answer: (request: Incoming) => Promise<Answer>): ParticipantRoutes {
   const incoming = (header: Incoming['header'], read: () => unknown): Incoming => ({
     header,
-    async json() {
+    async read() {
       checkContentType(header('content-type'));
       const body = await read();
-      return typeof body === 'string' || Buffer.isBuffer(body) ? (JSON.parse(String(body)) as unknown) : body;
+      if (typeof body !== 'string' && !Buffer.isBuffer(body)) return { json: body };
+      return { json: JSON.parse(String(body)) as unknown, text: String(body) };
     },
   });
   return {

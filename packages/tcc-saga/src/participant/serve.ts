@@ -18,18 +18,28 @@ import {
 import { describeValue, HealthTracker, validate } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { type BarrierOp, undoOf } from '../core/barrier.js';
-import { BranchRefused, SuspendedError } from '../errors.js';
+import { TccSagaError } from '../errors.js';
 import type { SagaDatabase, Session } from '../saga-database.js';
-import { codec } from '../values.js';
+import { codec, isObject } from '../values.js';
 import { sendDistinct } from './attempt-calls.js';
 import type { ParticipantContract } from './contract.js';
+import { isRefusal } from './error-kinds.js';
 import { type Answer, failureAnswer } from './failure-answers.js';
-import { type BranchRequest, decideOnce, type Participant, resultOfVerdict, siteOf } from './participant.js';
+import { acceptedOf, inputFor, withInput } from './first-input.js';
+import {
+  type BranchRequest,
+  decideOnce,
+  type Participant,
+  resultOfVerdict,
+  siteOf,
+  verdictOf,
+  type Work,
+} from './participant.js';
 import { type Incoming, type ParticipantRoutes, routesOf } from './routes.js';
 import { type ParticipantSecret, SIGNATURE_HEADER, signerOf } from './signature.js';
 import { answerRequest } from './wire.js';
 
-/** A confirm, cancel or compensation. */
+/** A confirm, cancel or compensation. Its `input` is the one that its try or run had. */
 export interface FollowingCall<Input, Output> extends BranchRequest<Input> {
   /** The result of the try or run. The barrier has kept it, so it is there even if the caller never got it. */
   readonly output: Output;
@@ -71,7 +81,7 @@ export interface ServeOptions<
 export interface ServedParticipant<Sent = never, Output = unknown> extends ParticipantRoutes {
   /** Performs a call without a signature: in this process, or behind `transportHandler`. */
   readonly perform: Participant<Sent, Output>;
-  /** `degraded` while the last call of an operation has failed, for up to two minutes. A refusal is not a failure. */
+  /** `degraded` while the last call of an operation has failed, or had a wrong signature or input, for up to two minutes. A refusal is not a failure. */
   health(): Health;
 }
 
@@ -134,12 +144,24 @@ export function serveParticipant<Sent, Input, Result, Output, Tx>(
     }
   };
 
-  async function answer({ header, json }: Incoming): Promise<Answer> {
+  function turnAway(body: unknown, problem: string): Answer {
+    // Anybody can send a request. Only one that looks like a call tells of a caller.
+    if (isObject(body) && typeof body['gid'] === 'string') {
+      const error = new TccSagaError('CALL_NOT_SIGNED', problem);
+      health.lacks('signature', error, { lapsesAfterMs: LAPSE_MS });
+      report(error, `participant ${describeValue(contract.name)} turned a call away`);
+    }
+    return { status: 401, body: { failure: problem } };
+  }
+
+  async function answer({ header, read }: Incoming): Promise<Answer> {
     let body: unknown;
     try {
-      body = await json();
-      const problem = signer?.problemOf(header(SIGNATURE_HEADER), body, runtime.now());
-      if (problem !== undefined) return { status: 401, body: { failure: problem } };
+      const received = await read();
+      body = received.json;
+      const problem = signer?.problemOf(header(SIGNATURE_HEADER), received, runtime.now());
+      if (problem !== undefined) return turnAway(body, problem);
+      health.regains('signature');
     } catch (error) {
       return { status: 400, body: { error: describeError(error) } };
     }
@@ -163,7 +185,7 @@ export function serveParticipant<Sent, Input, Result, Output, Tx>(
 /** Whether an error is the work's considered answer, and says nothing about its health. */
 function isAnswer(op: BarrierOp, error: unknown): boolean {
   if (error instanceof RetryAfterError) return !error.usesAttempt;
-  return undoOf(op) !== undefined && (error instanceof BranchRefused || error instanceof SuspendedError);
+  return undoOf(op) !== undefined && isRefusal(error, false);
 }
 
 /** The operations between their schemas, behind the barrier. */
@@ -172,33 +194,32 @@ function guardedWork<Sent, Input, Result, Output, Tx>(
   contract: ParticipantContract<Sent, Input, Result, Output>,
   options: ServeOptions<Input, Result, Output, Tx>,
 ): Participant<Sent, Output> {
-  const site = { ...siteOf<Tx>(db, options.timeoutMs), comparison: 'strict' } as const;
+  const site = { ...siteOf<Tx>(db, options.timeoutMs), terms: { contract: contract.name } };
   const ops = operationsOption(options);
+  const outputOf = async (result: unknown): Promise<Output | undefined> => {
+    if (contract.output === undefined) return undefined;
+    const output = await validate(contract.output, result, 'output');
+    if (output.problem === undefined) return output.value;
+    throw new NonRetryableError(
+      `the result does not fit the contract, and was rolled back: ${output.problem}`,
+    );
+  };
   return (call) => {
     const operation = options[choiceOption('op', call.op, ops)];
     // A transaction may run again, and each run gets the input that was given.
-    const given = codec.stringify('the call', call.input);
-    const work = async (tx: Tx, kept: () => unknown): Promise<unknown> => {
+    const sent = codec.stringify('the call', call.input);
+    const work: Work<Tx> = async (tx, opener) => {
       if (typeof operation !== 'function') return undefined;
-      const input = await validate(contract.input, codec.parse(given), 'input');
-      if (input.problem !== undefined) throw new BranchRefused(`invalid ${input.problem}`);
-      const result = await operation(tx, {
-        ...call,
-        input: input.value,
-        outputs: {},
-        output: kept() as Output,
-      });
-      if (contract.output === undefined || undoOf(call.op) === undefined) return undefined;
-      const output = await validate(contract.output, result, 'output');
-      if (output.problem === undefined) return output.value;
-      throw new NonRetryableError(
-        `the result does not fit the contract, and was rolled back: ${output.problem}`,
-      );
+      const first = opener();
+      const input = await inputFor(contract.input, codec.parse(sent), first?.accepted);
+      const accepted = undoOf(call.op) && acceptedOf(input, codec.parse(sent));
+      const result = await operation(tx, { ...call, input, outputs: {}, output: first?.result as Output });
+      return accepted && withInput(verdictOf(call, await outputOf(result)), accepted);
     };
     return sendDistinct(
       call,
-      { barrier: db, participant: options },
-      async () => resultOfVerdict(await decideOnce(site, call, work)) as Output,
+      { barrier: db, namespace: contract.name, participant: options },
+      async (caller) => resultOfVerdict(await decideOnce(site, { ...call, caller }, work)) as Output,
     );
   };
 }

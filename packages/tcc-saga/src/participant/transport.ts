@@ -3,7 +3,7 @@ import { functionOption, identifierOption, numberOption, optionNames } from '@qu
 import { sendDistinct } from './attempt-calls.js';
 import type { Participant } from './participant.js';
 import { awaitAnswer } from './unanswered.js';
-import { answerRequest, type BranchResponse, encodeCall, resultOf } from './wire.js';
+import { answerRequest, type BranchResponse, encodeCall, resultOf, sendToAnyRelease } from './wire.js';
 
 /** The part of a `Transport` that calls need. */
 export interface RequestTransport {
@@ -34,14 +34,17 @@ export function transportParticipant<Input = unknown, Output = unknown>(
   const channel = identifierOption('channel', options.channel);
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
   return (call) =>
-    sendDistinct(call, { barrier: JSON.stringify([to, channel]) }, async (caller, position) => {
-      const request = Buffer.from(encodeCall({ ...call, caller }, channel, position));
-      const sent = transport.request(to, channel, request, {
-        timeoutMs,
-        ...(call.signal !== undefined && { signal: call.signal }),
+    sendDistinct(call, { barrier: JSON.stringify([to, channel]), isForeign: true }, async (caller, place) => {
+      const request = encodeCall({ ...call, caller }, { host: to, route: channel }, place);
+      const answer = await sendToAnyRelease(request, async (fields) => {
+        const sent = transport.request(to, channel, Buffer.from(JSON.stringify(fields)), {
+          timeoutMs,
+          ...(call.signal !== undefined && { signal: call.signal }),
+        });
+        const { status, body } = decode(await awaitAnswer(to, call.signal, sent)) as Partial<BranchResponse>;
+        return { status: Number(status), text: JSON.stringify(body ?? {}) };
       });
-      const { status, body } = decode(await awaitAnswer(to, call.signal, sent)) as Partial<BranchResponse>;
-      return resultOf(to, call, { status: Number(status), text: JSON.stringify(body ?? {}) }) as Output;
+      return resultOf(to, call, answer) as Output;
     });
 }
 

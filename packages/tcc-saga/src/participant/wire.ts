@@ -1,12 +1,13 @@
 /** Calls and answers between a coordinator and a participant in another process, whatever carries them. */
 import { asError, describeError, functionOption, InvalidOptionError } from '@quorate/runtime';
 import { learnBsonClasses, UnstorableValueError } from '@quorate/runtime/internal';
-import { type BarrierCall, callerOption, callOption } from './barrier-call.js';
+import type { Place } from './attempt-calls.js';
+import { type BarrierCall, callerOption, callOption, listOption } from './barrier-call.js';
 import { undoOf } from '../core/barrier.js';
 import { digestOfJson } from './digest.js';
-import { conflictIn } from './error-kinds.js';
+import { conflictError, conflictIn, InputMismatch, OtherListError } from './error-kinds.js';
 import { type Answer, answerOrThrow, errorOfAnswer, type Received } from './failure-answers.js';
-import { BranchRefused, CallConflictError, SuspendedError } from '../errors.js';
+import { BranchRefused, SuspendedError } from '../errors.js';
 import type { BranchRequest, Participant } from './participant.js';
 import { decodeFields, encodeFields, isObject } from '../values.js';
 
@@ -27,6 +28,10 @@ export async function answerBranch(work: () => unknown): Promise<BranchResponse>
   try {
     return { status: 200, body: encodeFields('the result', { result: await work() }) };
   } catch (error) {
+    if (error instanceof InputMismatch) {
+      const body = { refused: error.reason, mismatch: true };
+      return { status: 409, body };
+    }
     if (error instanceof BranchRefused) return { status: 409, body: { refused: error.reason } };
     if (error instanceof SuspendedError) return { status: 409, body: { refused: error.message } };
     if (error instanceof UnstorableValueError) {
@@ -35,7 +40,8 @@ export async function answerBranch(work: () => unknown): Promise<BranchResponse>
     }
     const conflict = conflictIn(error);
     if (conflict === undefined) throw asError(error);
-    const body = { error: conflict.message, conflict: conflict.reason };
+    const list = conflict instanceof OtherListError && { list: conflict.list };
+    const body = { error: conflict.message, conflict: conflict.reason, ...list };
     return { status: 400, body };
   }
 }
@@ -63,12 +69,31 @@ export async function answerRequest(
   return answerBranch(() => perform(call)).catch(answerFailure);
 }
 
-/** The body of a request to the path or channel `route`. */
-export function encodeCall(call: BranchRequest<unknown, unknown>, route: string, position: number): string {
+/** The body of a request to the path or channel `route` of `host`. A second call has a route of its own, so every barrier refuses it. */
+export function encodeCall(
+  call: BranchRequest<unknown, unknown>,
+  { host, route }: { readonly host: string; readonly route: string },
+  { position, isSecond = false }: Place,
+): Record<string, unknown> {
   const { gid, branch, op, seq, input, outputs } = call;
   const saga = callerOption(call);
-  const caller = saga && { ...saga, route: digestOfJson(route), position };
-  return JSON.stringify(encodeFields('the call', { gid, branch, op, seq, input, outputs, caller }));
+  const address = { route: digestOfJson(isSecond ? [route] : route), host: digestOfJson(host) };
+  const caller = saga && { ...saga, ...address, position };
+  return encodeFields('the call', { gid, branch, op, seq, input, outputs, caller });
+}
+
+/**
+ * Sends a call to a participant without a contract. That may be older than the field `caller`, and refuse unknown fields. So if it
+ * rejects the body, it gets the call once more without that field. The handlers of this package know the field, and never do.
+ */
+export async function sendToAnyRelease(
+  body: Readonly<Record<string, unknown>>,
+  send: (body: Readonly<Record<string, unknown>>) => Promise<Received>,
+): Promise<Received> {
+  const answer = await send(body);
+  if (body['caller'] === undefined || ![400, 422].includes(answer.status)) return answer;
+  const isOurs = /\b(?:CALL_CONFLICT|INVALID_OPTION|CALL_TOO_LARGE): /.test(answer.text);
+  return isOurs || 'conflict' in fieldsIn(answer.text) ? answer : send({ ...body, caller: undefined });
 }
 
 /** The result in an answer of `peer`. Throws for a refusal, and for an unknown outcome. */
@@ -80,7 +105,8 @@ export function resultOf(peer: string, call: BarrierCall, answer: Received): unk
     return isObject(body) ? resultIn(body) : undefined;
   }
   const fields = fieldsIn(text);
-  const { refused, error, unstorable, conflict } = fields;
+  const { refused, mismatch, error, unstorable, conflict, list } = fields;
+  if (status === 409 && mismatch === true && typeof refused === 'string') throw new InputMismatch(refused);
   if (status === 409 && undoOf(call.op) !== undefined) {
     // A participant in another language may give any text as its reason.
     const reason = text === '' ? 'the participant answered 409' : text.slice(0, 1_000);
@@ -89,7 +115,10 @@ export function resultOf(peer: string, call: BarrierCall, answer: Received): unk
   if (status === 400 && unstorable === true)
     throw new UnstorableValueError(`the result of ${peer}`, undefined, `storable (${String(error)})`);
   if (status === 400 && typeof conflict === 'string')
-    throw new CallConflictError(call, conflict.slice(0, 1_000));
+    throw conflictError(call, {
+      conflict: conflict.slice(0, 1_000),
+      ...(list !== undefined && { list: listOption('list', list) }),
+    });
   throw errorOfAnswer(peer, answer, fields);
 }
 

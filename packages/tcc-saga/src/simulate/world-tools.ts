@@ -8,7 +8,8 @@ import {
   SuspendedError,
 } from '@quorate/tcc-saga';
 import { barrierRows, barrierVerdict, isSuspended, openerOf, undoOf } from '../core/barrier.js';
-import { matchCall, type Stamp } from '../core/call-identity.js';
+import { matchCall } from '../core/call-identity.js';
+import type { Stamp } from '../core/call.js';
 import { stampOf } from '../participant/barrier-call.js';
 import { outputOf, type StoredOutput, storedOutput } from '../values.js';
 

@@ -86,6 +86,23 @@ export async function oldest(
   }));
 }
 
+/** The time of `Store.markPruned`, or null. */
+export const PRUNED_MS = '(select max(until_ms) from saga_instance_pruned)';
+
+/** `Store.markPruned` in a database. */
+export async function markPruned(db: SqlDatabase<Dialect>, untilMs: number): Promise<void> {
+  const unlessPresent = db.dialect === 'mysql' ? 'on duplicate key update id = id' : 'on conflict do nothing';
+  await withSchema('tccSagaSchema', async () => {
+    await ask(db, `insert into saga_instance_pruned (id, until_ms) values (1, ?) ${unlessPresent}`, untilMs);
+    await ask(
+      db,
+      'update saga_instance_pruned set until_ms = ? where id = 1 and until_ms < ?',
+      untilMs,
+      untilMs,
+    );
+  });
+}
+
 /** `Store.amendEnded` in a database. */
 export async function amendEnded(
   db: SqlDatabase<Dialect>,

@@ -275,7 +275,8 @@ export class MemoryStore implements Store {
       row.nudged = false;
       row.nextRunMs = nowMs + leaseMs;
       row.deadlineMs ??= nowMs + row.limitMs;
-      return { ...read(row), fence: row.fence, nowMs, remainingMs: row.deadlineMs - nowMs };
+      const times = { createdMs: row.createdMs, prunedMs: this.prunedMs, nowMs };
+      return { ...read(row), ...times, fence: row.fence, remainingMs: row.deadlineMs - nowMs };
     });
   }
 
@@ -337,6 +338,17 @@ export class MemoryStore implements Store {
       )
       .slice(0, limit);
     return Promise.resolve(found.map((row) => ({ ...row, ...read(row), nowMs: this.#runtime.now() })));
+  }
+
+  /** @internal */
+  get prunedMs(): number | undefined {
+    return prunedUntil.get(this.#rows);
+  }
+
+  /** @internal */
+  markPruned(untilMs: number): Promise<void> {
+    prunedUntil.set(this.#rows, Math.max(untilMs, this.prunedMs ?? 0));
+    return Promise.resolve();
   }
 
   prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
@@ -442,6 +454,9 @@ function read(row: Row): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'
 
 /** The last admission of each store. */
 const gates = new WeakMap<object, Promise<void>>();
+
+/** The time of `markPruned` of each store. */
+const prunedUntil = new WeakMap<object, number>();
 
 /** Takes the place of a transaction, and says so when it is used. */
 const NO_TRANSACTION = new Proxy({} as SqlTransaction, {

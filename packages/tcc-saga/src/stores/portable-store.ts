@@ -10,7 +10,7 @@ import { HISTORY_SQL, NOW_MS, ours, rowsWith, textOf, withSchema, unprepared } f
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
-import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
+import { amendEnded, endByForce, markPruned, nextDueMs, oldest, PRUNED_MS } from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
 import { progressTable } from './progress-table.js';
 import {
@@ -100,6 +100,7 @@ export class PortableStore implements Store {
   readonly postsMany?: boolean = true;
   readonly progress: ProgressStore;
   server: string | undefined;
+  prunedMs: number | undefined;
   readonly #db: SqlDatabase<Dialect>;
   readonly #options: StoreOptions;
   readonly #sql: (typeof DIALECTS)[keyof typeof DIALECTS];
@@ -171,10 +172,12 @@ export class PortableStore implements Store {
             readonly deadline_ms: Big | null;
             readonly now_ms: Big;
             readonly server: Big;
+            readonly created_ms: Big;
+            readonly pruned_ms: Big | null;
           }
         >(
-          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server
-           from ${from} limit ${String(limit)} ${lock}`,
+          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server,
+           created_ms, ${PRUNED_MS} as pruned_ms from ${from} limit ${String(limit)} ${lock}`,
           wanted.flatMap(({ name, version }) => [name, version]),
         ),
       );
@@ -195,6 +198,8 @@ export class PortableStore implements Store {
           attempts: Number(row.attempts) + 1,
           nowMs,
           remainingMs,
+          createdMs: Number(row.created_ms),
+          prunedMs: Number(row.pruned_ms),
         };
         return { ...instanceOf(row), ...claim };
       });
@@ -365,6 +370,10 @@ export class PortableStore implements Store {
     }));
   }
 
+  markPruned(untilMs: number): Promise<void> {
+    return markPruned(this.#db, untilMs);
+  }
+
   prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
     return this.#transaction(async (tx) => {
       const { rows } = await unprepared(tx).query<Pick<InstanceRow, 'id'>>(
@@ -404,13 +413,17 @@ export class PortableStore implements Store {
     );
     if (rowCount === 0) return undefined;
     const rows = rowsWith(
-      await connection.query<{ now_ms: number; server: Big }>(
-        `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
+      await withSchema('tccSagaSchema', () =>
+        connection.query<{ now_ms: number; server: Big; pruned_ms: Big | null }>(
+          `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server,
+           ${lease === undefined ? 'null' : PRUNED_MS} as pruned_ms`,
+        ),
       ),
       'now_ms',
       'server',
     );
     this.server = String(rows[0]?.server);
+    if (lease !== undefined) this.prunedMs = Number(rows[0]?.pruned_ms);
     return Number(rows[0]?.now_ms);
   }
 

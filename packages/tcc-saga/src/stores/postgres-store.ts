@@ -18,7 +18,7 @@ import { storeWithHooks } from './end-hooks.js';
 import { PostgresNews } from './postgres-news.js';
 import { storeAfterWork } from './step-transaction.js';
 import { STORE, STORE_CALL } from './store-statement.js';
-import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
+import { amendEnded, endByForce, markPruned, nextDueMs, oldest } from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
 import { progressTable } from './progress-table.js';
 import { sql } from '../sql.gen.js';
@@ -91,6 +91,7 @@ export class PostgresStore implements Store {
   readonly news: PostgresNews | undefined;
   readonly progress: ProgressStore;
   server: string | undefined;
+  prunedMs: number | undefined;
   readonly #db: SqlDatabase;
   readonly #options: StoreOptions;
 
@@ -177,6 +178,8 @@ export class PostgresStore implements Store {
           readonly fence: number | string;
           readonly now_ms: Numeric;
           readonly remaining_ms: Numeric;
+          readonly created_ms: Numeric;
+          readonly pruned_ms: Numeric | null;
           readonly server: string;
         }
       >(
@@ -192,6 +195,8 @@ export class PostgresStore implements Store {
       fence: Number(row.fence),
       nowMs: Number(row.now_ms),
       remainingMs: Number(row.remaining_ms),
+      createdMs: Number(row.created_ms),
+      prunedMs: Number(row.pruned_ms),
     }));
   }
 
@@ -310,6 +315,10 @@ export class PostgresStore implements Store {
     }));
   }
 
+  markPruned(untilMs: number): Promise<void> {
+    return markPruned(this.#db, untilMs);
+  }
+
   async prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
     return (await this.#db.query(sql.prune, [olderThanMs, limit, ids ?? null])).rowCount;
   }
@@ -320,7 +329,10 @@ export class PostgresStore implements Store {
     statement = BEGIN,
   ): Promise<(number | undefined)[]> {
     const connection = ours(tx ?? this.#db, this.#db);
-    const inserted = insertRows(connection, statement, rows, (server) => (this.server = server));
+    const inserted = insertRows(connection, statement, rows, ({ server, pruned_ms: prunedMs }) => {
+      this.server = server;
+      if (rows.some(({ lease }) => lease !== undefined)) this.prunedMs = Number(prunedMs);
+    });
     return rows.some(({ lease }) => lease === undefined) ? this.#announced(inserted, tx) : inserted;
   }
 
@@ -341,11 +353,18 @@ function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' |
   return { id, definition, shape, attempts, input, record, mail, mailCount, ...versionAndTurn(row) };
 }
 
+interface InsertedRow {
+  readonly id: string;
+  readonly now_ms: Numeric;
+  readonly server: string;
+  readonly pruned_ms: Numeric | null;
+}
+
 async function insertRows(
   connection: SqlConnection<Dialect>,
   statement: string,
   rows: readonly BeginRow[],
-  onServer: (server: string) => void,
+  onInserted: (row: InsertedRow) => void,
 ): Promise<(number | undefined)[]> {
   const values = [
     rows.map((row) => row.id),
@@ -362,11 +381,9 @@ async function insertRows(
     rows.map((row) => row.deferred),
     rows.map((row) => queueKeyOf(row) ?? null),
   ];
-  const result = await withSchema('tccSagaSchema', () =>
-    connection.query<{ id: string; now_ms: Numeric; server: string }>(statement, values),
-  );
+  const result = await withSchema('tccSagaSchema', () => connection.query<InsertedRow>(statement, values));
   const [first] = rowsWith(result, 'id', 'now_ms', 'server');
-  if (first !== undefined) onServer(first.server);
+  if (first !== undefined) onInserted(result.rows.find((row) => row.pruned_ms !== null) ?? first);
   const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));
   return rows.map(({ id }) => inserted.get(id));
 }

@@ -1,7 +1,7 @@
 import type { Runtime } from '@quorate/runtime';
 import { renewalSchedule, shareIdentity } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
-import type { CallerScope } from '../core/call-identity.js';
+import type { CallerScope } from '../core/call.js';
 
 /**
  * The durable state of an instance: a `TccRecord` or a `SagaRecord`. Stores look only at status and reason; the others are
@@ -14,6 +14,8 @@ export interface InstanceRecord {
   readonly headers?: Readonly<Record<string, string>>;
   /** The service and schema that began it. The ids of children and of later runs are unique without them. */
   readonly scope?: CallerScope;
+  /** Set if its id may have been used before: see `coordinator/incarnation.ts`. Null until its first claim. */
+  readonly prunedMs?: number | null;
   /** Left out if there are none. A row with labels is inserted by `beginIn`. */
   readonly labels?: Readonly<Record<string, string>>;
 }
@@ -53,6 +55,10 @@ export interface ClaimedInstance {
   readonly state?: string;
   /** The server that granted the claim: see `HISTORY_SQL`. */
   readonly server?: string | undefined;
+  /** The time at which it began, in the database's clock. */
+  readonly createdMs?: number;
+  /** The time of `markPruned`, as the claim saw it. Only needed while the record's own is null. */
+  readonly prunedMs?: number | undefined;
   /** The time of the claim, in the database's clock. */
   readonly nowMs: number;
   /** Milliseconds until the deadline, by the database's clock; negative once it has passed. */
@@ -169,7 +175,7 @@ export const NEW_MAIL: Error = /* @__PURE__ */ new Error('a message has overtake
 /** An instance as it stands in the database. */
 export interface StoredInstance extends Omit<
   ClaimedInstance,
-  'fence' | 'nowMs' | 'remainingMs' | 'state' | 'server'
+  'fence' | 'nowMs' | 'remainingMs' | 'state' | 'server' | 'prunedMs'
 > {
   readonly error: string | undefined;
   readonly owner: string | undefined;
@@ -265,6 +271,8 @@ export interface News {
 export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction> {
   /** The server that answered the last insert. */
   readonly server?: string | undefined;
+  /** The time of `markPruned`, as the last insert with a lease saw it. */
+  readonly prunedMs?: number | undefined;
   /** Set if the server limits a statement or a document. A page is longer than this only if it holds a single step. */
   readonly maxPageCharacters?: number;
   /** Whether `post` with `NO_LIMIT` takes several messages at once, one on each line. */
@@ -335,6 +343,8 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   find(filter: InstanceFilter, connection?: Connection): Promise<StoredInstance[]>;
   /** Deletes up to `limit` instances that ended longer ago, and returns how many. With `ids`, only these. */
   prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number>;
+  /** Notes that instances which ended up to this time are about to be deleted. The stored time only rises. */
+  markPruned?(untilMs: number): Promise<void>;
   /** The instances that ended longer ago, in the order of their ends, from a position on. */
   oldest(olderThanMs: number, from: OldPosition, limit: number): Promise<OldInstance[]>;
   /** The milliseconds until an instance of these definitions can be claimed, or `Infinity`. */

@@ -84,36 +84,36 @@ export function testDistinctCalls(guarded: Guarded): void {
     expect(await call('compensate', SHOP, 'the receipt')).toBe('ran');
   });
 
-  it.each([
-    [undefined, 'attempt 1'],
-    ['shop', 'CALL_CONFLICT'],
-  ])('answers a later attempt with another input, of the service %s, with %s', async (service, answer) => {
-    const answers: unknown[] = [];
-    const order = defineSaga('order', (s) =>
-      s.step('charge', {
-        retry: { minMs: 1, maxMs: 1 },
-        async run(call) {
-          answers.push(
-            await guarded({ ...call, input: { at: call.attempt } }, `attempt ${String(call.attempt)}`).then(
-              ({ result }) => result,
-              errorCode,
-            ),
-          );
-          if (answers.length < 2) throw new Error('the answer was lost');
-        },
-        pivot: true,
-      }),
-    );
-    await using coordinator = createCoordinator({
-      db: memoryStore(),
-      service,
-      definitions: [order],
-      onError: () => undefined,
-    });
-    await coordinator.start();
-    await coordinator.begin(order, { input: undefined });
-    await expect.poll(() => answers, { timeout: 30_000 }).toEqual(['attempt 1', answer]);
-  });
+  it.each([undefined, 'shop'])(
+    'answers a later attempt with another input, of the service %s, with the first result',
+    async (service) => {
+      const answers: unknown[] = [];
+      const order = defineSaga('order', (s) =>
+        s.step('charge', {
+          retry: { minMs: 1, maxMs: 1 },
+          async run(call) {
+            answers.push(
+              await guarded({ ...call, input: { at: call.attempt } }, `attempt ${String(call.attempt)}`).then(
+                ({ result }) => result,
+                errorCode,
+              ),
+            );
+            if (answers.length < 2) throw new Error('the answer was lost');
+          },
+          pivot: true,
+        }),
+      );
+      await using coordinator = createCoordinator({
+        db: memoryStore(),
+        service,
+        definitions: [order],
+        onError: () => undefined,
+      });
+      await coordinator.start();
+      await coordinator.begin(order, { input: undefined });
+      await expect.poll(() => answers, { timeout: 30_000 }).toEqual(['attempt 1', 'attempt 1']);
+    },
+  );
 
   it('lets a namesake with another input neither get the result nor undo the work', async () => {
     const call = newKey();
@@ -133,16 +133,63 @@ export function testDistinctCalls(guarded: Guarded): void {
     expect(await call('compensate', later, 'the receipt')).toBe('ran');
   });
 
-  it.each([SHOP, undefined])(
-    'lets no unnamed caller undo the call that it conflicted with',
-    async (first) => {
+  it.each([SHOP, undefined])('lets the first input count for a call that names no caller', async (first) => {
+    const call = newKey();
+    await call('run', first, 'at 1');
+    expect(await call('run', undefined, 'at 2')).toBe('call 0');
+    expect(await call('compensate', undefined, 'at 3')).toBe('ran');
+  });
+
+  it('lets no unnamed caller undo a call whose key several callers have', async () => {
+    const call = newKey();
+    for (const who of CALLERS) await call('run', who, 1);
+    expect(await call('compensate', undefined, 1)).toBe('CALL_CONFLICT');
+    expect(await call('compensate', SHOP, 1)).toBe('ran');
+  });
+
+  const FIRST: Who = { ...SHOP, begunMs: 10 };
+  const RESTORED: Who = { ...SHOP, begunMs: 30, prunedMs: 9 };
+  const NEXT: Who = { ...SHOP, begunMs: 30, prunedMs: 20, digest: 'y' };
+
+  it('takes a saga that a restore has lost for the same one, and gives it no success that was undone', async () => {
+    const call = newKey();
+    await call('run', FIRST, 1);
+    expect(await call('run', RESTORED, 1)).toBe('call 0');
+    expect(await call('compensate', RESTORED, 1)).toBe('ran');
+    expect(await call('run', RESTORED, 1)).toBe('BARRIER_SUSPENDED');
+  });
+
+  it.each([
+    ['run', 'compensate'],
+    ['try', 'confirm'],
+    ['try', 'cancel'],
+  ] as const)(
+    'runs the %s and the %s of a new incarnation once, however many copies arrive together',
+    async (...ops) => {
       const call = newKey();
-      await call('run', first, 'Ada');
-      expect(await call('run', undefined, 'Bob')).toBe('CALL_CONFLICT');
-      expect(await call('compensate', undefined, 'Bob')).toBe('CALL_CONFLICT');
-      expect(await call('compensate', first, 'Ada')).toBe('ran');
+      for (const op of ops) await call(op, FIRST, 1);
+      for (const op of ops) {
+        const answers = await Promise.all([0, 1, 2].map(() => call(op, NEXT, 2)));
+        expect(answers.filter((answer) => answer === 'ran')).toHaveLength(1);
+        expect(await call(op, FIRST, 1)).toBe('CALL_CONFLICT');
+      }
     },
   );
+
+  it('lets a new incarnation undo its own run only, whichever of its calls comes first', async () => {
+    for (const ops of [
+      ['compensate', 'run'],
+      ['run', 'compensate'],
+    ] as const) {
+      const call = newKey();
+      await call('run', FIRST, 1);
+      const answers = await Promise.all(ops.map((op) => call(op, NEXT, 1)));
+      expect([
+        ['ran', 'ran'],
+        ['BARRIER_SUSPENDED', 'skipped'],
+      ]).toContainEqual(answers.sort());
+    }
+  });
 }
 
 /** Guards with a participant that `make` builds from its operations. */

@@ -28,6 +28,7 @@ import {
   serveParticipant,
   transportHandler,
   transportParticipant,
+  twoPhaseMessage,
 } from '@quorate/tcc-saga';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import Database from 'better-sqlite3';
@@ -212,27 +213,40 @@ describe('a participant without a contract', () => {
     },
   );
 
-  it('warns once of such attempts', async () => {
+  it('warns once when two coordinators without a name have begun one saga', async () => {
     const warnings: string[] = [];
     const hear = ({ message }: Error): void => void warnings.push(message);
     process.on('warning', hear);
     onTestFinished(() => void process.off('warning', hear));
-    const stock = await remote();
-    const twice: Work = async (call) => {
-      await stock({ ...call, input: `at ${String(effects.push('attempt'))}` });
-      if (effects.length < 4) throw new Error('the answer was lost');
-    };
-    await (await begun(KINDS.function(twice, 'stamped'), 'lamp')).wait('1001');
-    expect(warnings).toEqual([expect.stringMatching(/^CALL_IN_DOUBT.*"1001" of "stamped".*option service/)]);
+    const order = KINDS.function(await remote(), 'twice');
+    for (let times = 0; times < 3; times++) await (await begun(order, 'lamp')).wait('1001');
+    expect(warnings).toEqual([expect.stringMatching(/^CALL_IN_DOUBT.*"1001" of "twice".*option service/)]);
   });
 
   it.each([
     ['shop', undefined],
     [undefined, 'shop'],
-  ])('refuses the second of two equal sagas of the services %s and %s', async (first, second) => {
+  ])('runs two equal sagas of the services %s and %s', async (first, second) => {
     const order = KINDS.function(await remote());
     await (await begun(order, 'lamp', first)).wait('1001');
-    await reaches(await begun(order, 'lamp', second), CONFLICT);
+    await reaches(await begun(order, 'lamp', second), { result: 'receipt 2' });
+  });
+
+  it('is stuck when a step calls two hosts that share a database and a path', async () => {
+    const [one, other] = [await remote(), await remote()];
+    await reaches(
+      await begun(
+        KINDS.function(async (call) => [await one(call), await other(call)]),
+        'lamp',
+      ),
+      CONFLICT,
+    );
+  });
+
+  it('answers a repetition with a new timestamp that names no caller', async () => {
+    const stock = await remote();
+    const order = KINDS.function(changing((call) => stock({ ...call, caller: undefined })));
+    await reaches(await begun(order, 'lamp'), { result: 'receipt 1' });
   });
 
   it("takes a copy of the step's context for a repetition", async () => {
@@ -241,16 +255,12 @@ describe('a participant without a contract', () => {
     await reaches(await begun(twice, 'lamp'), { result: ['receipt 1', 'receipt 1'] });
   });
 
-  it('absorbs a saga without a service that is begun again, unless its call differs', async () => {
+  it('absorbs a saga without a service that is begun again, whatever its call has now', async () => {
     const stock = await remote();
-    const order = (input: string) =>
-      begun(
-        KINDS.function((call) => stock({ ...call, input })),
-        'order 1001',
-      );
-    await reaches(await order('lamp'), { status: 'completed' });
-    await reaches(await order('lamp'), { result: 'receipt 1' });
-    await reaches(await order('desk'), CONFLICT);
+    for (const input of ['at 1', 'at 1', 'at 2']) {
+      const order = KINDS.function((call) => stock({ ...call, input }));
+      await reaches(await begun(order, 'order 1001'), { result: 'receipt 1' });
+    }
   });
 
   it("refuses a second line that comes through the step's own client", async () => {
@@ -299,28 +309,82 @@ describe('a participant with a contract', () => {
     expect(effects).toEqual(['run', 'run']);
   });
 
-  it('refuses an input that has changed', async () => {
-    await reaches(await begun(KINDS.function(changing(served())), 'lamp'), CONFLICT);
+  it.each(Object.entries(KINDS))('lets the first input of a %s count', async (_, define) => {
+    await (await begun(define(changing(served())), 'lamp', 'shop')).wait('1001');
+    expect(effects.filter((op) => op !== 'confirm')).toHaveLength(1);
   });
 
-  it.each([undefined, 'shop'])(
-    'refuses an equal saga without a service after that of %s',
-    async (service) => {
-      const order = KINDS.function(served());
-      await (await begun(order, 'lamp', service)).wait('1001');
-      await reaches(await begun(order, 'lamp'), CONFLICT);
-    },
-  );
+  it('absorbs a saga without a service that is begun again', async () => {
+    const order = KINDS.function(served());
+    for (let times = 0; times < 2; times++)
+      await reaches(await begun(order, 'lamp'), { status: 'completed' });
+    expect(effects).toEqual(['run']);
+  });
 
-  it('lets an equal TCC without a service cancel nothing', async () => {
+  it('lets a TCC with the id of another one, and another input, cancel nothing', async () => {
     const order = KINDS.tcc(served());
     await (await begun(order, 'lamp')).wait('1001');
-    const second = await begun(order, 'lamp');
+    const second = await begun(order, 'desk');
     await reaches(second, { branches: { stock: { tryError: CONFLICT.error } } });
     await second.cancel('1001');
-    await reaches(second, { branches: { stock: { secondError: CONFLICT.error } } });
+    await reaches(second, { status: 'cancelled' });
     expect(effects).toEqual(['try', 'confirm']);
   });
+});
+
+describe('a participant of another team', () => {
+  const foreign = async (answer: (body: Record<string, unknown>) => number) =>
+    httpParticipant<string>(
+      await listen(
+        express().use(express.json(), (request, response) => {
+          response.status(answer(request.body as Record<string, unknown>)).json({});
+        }),
+      ),
+    );
+
+  it.each([400, 422])('gets its call without the field caller after it has answered %i', async (status) => {
+    const stock = await foreign((body) =>
+      'caller' in body ? status : (effects.push(String(body['op'])), 200),
+    );
+    await reaches(await begun(KINDS.function(stock), 'lamp', 'shop'), { status: 'completed' });
+    expect(effects).toEqual(['run']);
+  });
+
+  it('gets one call for each line, although they have no numbers', async () => {
+    const bodies: unknown[] = [];
+    const stock = await foreign(({ input, seq }) => (bodies.push([input, seq]), 200));
+    const order = KINDS.function(async (call) => {
+      for (const input of ['lamp', 'desk']) await stock({ ...call, input });
+    });
+    await reaches(await begun(order, ''), { status: 'completed' });
+    expect(bodies).toEqual([
+      ['lamp', undefined],
+      ['desk', undefined],
+    ]);
+  });
+});
+
+it('delivers no message again whose id the sender still knows, although its saga was pruned', async () => {
+  const message = twoPhaseMessage<string, 'sqlite'>('paid', { db, deliver: { stock: newStock() } });
+  const coordinator = createCoordinator({ db: memoryStore(), definitions: [message.definition] });
+  onTestFinished(() => coordinator.close());
+  await coordinator.start();
+  for (let times = 0; times < 2; times++) {
+    await message.send(coordinator, { id: '1001', input: 'lamp' }, () => effects.push('work'));
+    await coordinator.wait('1001');
+    await expect.poll(() => coordinator.prune({ olderThanMs: 1 })).toBe(1);
+  }
+  expect(effects).toEqual(['work', 'run lamp']);
+});
+
+it("undoes a new incarnation's run although pruning has left the compensation of the old one", async () => {
+  const stock = newStock();
+  const callAt = (op: 'run' | 'compensate', begunMs: number) =>
+    stock({ ...callOf('lamp'), op, caller: { id: '1', saga: 'order', begunMs, prunedMs: begunMs - 1 } });
+  for (const op of ['run', 'compensate'] as const) await callAt(op, 10);
+  await db.query("delete from tx_barrier where op = 'run'");
+  for (const op of ['run', 'run', 'compensate', 'compensate'] as const) await callAt(op, 20);
+  expect(effects).toEqual(['run lamp', 'compensate lamp', 'run lamp', 'compensate lamp']);
 });
 
 it('lets a TCC cancel none of the lines that a conflict kept from being tried', async () => {
@@ -415,7 +479,7 @@ it('says where it looked for its table', async () => {
 describe('a participant that is down', () => {
   const spared = { steps: { stock: { attempts: 0, spared: { op: 'run' } } } };
 
-  it.each([429, 502, 503, 504])(
+  it.each([401, 404, 405, 429, 502, 503, 504])(
     'costs no attempt for the status %i, and gets its Retry-After',
     async (status) => {
       const url = await listen((_, response) => response.writeHead(status, { 'retry-after': '600' }).end());

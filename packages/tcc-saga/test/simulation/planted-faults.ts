@@ -1,6 +1,7 @@
-// Faults that `npm run test:planted-faults -- tcc` puts into a copy of the sources. The generator of spellings has to find each.
+// Faults that `npm run test:planted-faults -- tcc` puts into a copy of the sources. The generator of spellings has to find each, or that of calls.
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import type * as calls from '../fuzz/call-trial.js';
 import type * as trial from '../fuzz/spelling-trial.js';
 
 export const faults = [
@@ -18,10 +19,70 @@ export const faults = [
     replace: 'return { mail: undefined };',
     found: /"mark checked".* not as \{"status":"compensated"/,
   },
+  {
+    what: 'a call of a saga with the id of a pruned one counts as a repetition',
+    file: 'coordinator/pruning.ts',
+    find: 'await store.markPruned?.(last.endedMs);',
+    replace: 'await store.markPruned?.(0);',
+    found: /without the effect|a good order was turned back/,
+    ofCalls: true,
+  },
+  {
+    what: 'a call of a saga that a restore has lost counts as new',
+    file: 'core/call-identity.ts',
+    find: 'firstMs < begunMs && firstMs <= prunedMs',
+    replace: 'firstMs < begunMs',
+    found: /took effect twice/,
+    ofCalls: true,
+  },
+  {
+    what: 'a call of a second contract on a database gets the rows of the first',
+    file: 'participant/serve.ts',
+    find: 'terms: { contract: contract.name }',
+    replace: "terms: { contract: 'any' }",
+    found: /without the effect stock both|the saga is (?:stuck|trying|cancelling)/,
+    ofCalls: true,
+  },
+  {
+    what: 'a call is undone with the input that is computed later',
+    file: 'participant/serve.ts',
+    find: 'first?.accepted',
+    replace: 'undefined',
+    found: /differs from its effect/,
+    ofCalls: true,
+  },
+  {
+    what: 'a call that was dropped from a list is not undone',
+    file: 'core/call-identity.ts',
+    find: 'list.count < firstList.count',
+    replace: 'false',
+    found: /compensated, but stock lines . ended with its effect/,
+    ofCalls: true,
+  },
+  {
+    what: 'a call whose input does not fit is stored as refused',
+    file: 'participant/participant.ts',
+    find: 'error instanceof InputMismatch && onRefused === undefined',
+    replace: 'false',
+    found: /the saga is running/,
+    ofCalls: true,
+  },
+  {
+    what: 'a call that was undone answers with success',
+    file: 'participant/guard.ts',
+    find: 'return undo !== undefined &&',
+    replace: 'return false &&',
+    found: /the saga is (?:completed|confirmed), but|got a second/,
+    ofCalls: true,
+  },
 ];
 
-export async function run(_core: unknown, seed: number, _fault: unknown, folder: string): Promise<void> {
-  const { href } = pathToFileURL(join(folder, 'test/fuzz/spelling-trial.ts'));
-  const failure = await ((await import(href)) as typeof trial).misspellingOf(seed);
+export async function run(_core: unknown, seed: number, fault: object, folder: string): Promise<void> {
+  const load = (file: string): Promise<unknown> =>
+    import(pathToFileURL(join(folder, 'test/fuzz', file)).href);
+  const failure =
+    'ofCalls' in fault
+      ? await ((await load('call-trial.ts')) as typeof calls).wrongCallOf(seed)
+      : await ((await load('spelling-trial.ts')) as typeof trial).misspellingOf(seed);
   if (failure !== undefined) throw new Error(failure);
 }

@@ -1,0 +1,96 @@
+/** The facts by which a call is known. `call-identity.ts` has the rule that compares them. */
+
+/** The place in which a saga's id is unique. It is stored when the saga begins, so renaming a service changes no call. */
+export interface CallerScope {
+  readonly service?: string;
+  readonly schema?: string;
+  /** Without a service: a digest that stands for the coordinator that began the saga. */
+  readonly begunBy?: string;
+}
+
+/** The inputs of a step that makes one call for each. */
+export interface CallList {
+  readonly count: number;
+  /** The inputs as JSON, or their digest if they are large. A barrier only compares this text. */
+  readonly inputs?: string;
+}
+
+/** The saga that makes a call. The coordinator fills it in: pass it on unchanged. */
+export interface Caller extends CallerScope {
+  /** The id of the saga. A call with another `gid` does not count as this saga's. */
+  readonly id: string;
+  /** The name of its definition. */
+  readonly saga: string;
+  /** The time at which the saga began, in the clock of its database. */
+  readonly begunMs?: number;
+  /** The latest end among the sagas that its database had pruned by then, in the same clock. */
+  readonly prunedMs?: number;
+  /** A digest of the saga's input. */
+  readonly digest?: string;
+  /** Set in the first call of `each`. */
+  readonly list?: CallList;
+  /** The number of other calls that this attempt has made before with the same gid, branch and seq. */
+  readonly position?: number;
+  /** A digest of the path or channel that was called. */
+  readonly route?: string;
+  /** A digest of the host or node that was called. */
+  readonly host?: string;
+  /** A digest of the input with which this attempt has first used the gid, branch and seq at this participant. */
+  readonly firstInput?: string;
+  /** Set if another call of this saga is known to have the same key, as in a cancel whose try ended in a conflict. */
+  readonly hadConflict?: boolean;
+}
+
+/** The facts that a row keeps of its first call. */
+export interface Stamp {
+  readonly caller?: Omit<Caller, 'id'>;
+  /** The name of the contract that the participant serves. */
+  readonly contract?: string;
+  /** A digest of the call's input. */
+  readonly input?: string;
+  /** Set once a different call has come to this row. */
+  readonly contested?: true;
+}
+
+/** The stamp of a row, and the time at which the row was written, in the participant's clock. */
+export interface Row extends Stamp {
+  readonly writtenMs?: number | undefined;
+}
+
+/** A call that must not run. `list` is the one with which its step began, if the call has another. */
+export interface Conflict {
+  readonly conflict: string;
+  readonly list?: CallList;
+}
+
+/** A call, compared with the first one of its key. */
+export type Match = 'same call' | 'other caller' | 'new incarnation' | 'nothing to undo' | Conflict;
+
+/** The same call by the rule, although it may have been meant as another. */
+export interface Doubt {
+  readonly doubt: string;
+}
+
+/** The cure for several calls in one step. */
+export const NUMBER_THE_CALLS =
+  'give each call of a step its own seq; to repeat one call on purpose, pass seq: 0';
+/** The cure for equal ids. */
+export const NAME_THE_SERVICES =
+  'give each service its own name in the option service, and each saga its own id';
+
+/** Whether both sides have a fact, and it differs. */
+export function areDifferent(one: unknown, other: unknown): boolean {
+  return one !== undefined && other !== undefined && one !== other;
+}
+
+/** Whether both callers have this fact, and it differs. */
+export function differIn(one: Stamp, other: Stamp, fact: keyof Omit<Caller, 'id'>): boolean {
+  return areDifferent(one.caller?.[fact], other.caller?.[fact]);
+}
+
+/** The answer to a saga that has the names and the id of another one, but not its input. It must neither get nor undo that one's work. */
+export function toNamesake(isUndo: boolean): Match {
+  return isUndo
+    ? 'nothing to undo'
+    : { conflict: `a saga with the same name and id, but another input, came first; ${NAME_THE_SERVICES}` };
+}

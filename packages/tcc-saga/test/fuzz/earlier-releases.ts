@@ -1,0 +1,46 @@
+// The package as earlier releases had it, bundled from git.
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import type * as current from '@quorate/tcc-saga';
+import { build } from 'esbuild';
+
+export type Kit = typeof current;
+/** Release 4 has no contracts. */
+export type Releases = Readonly<Record<4 | 5, Kit>>;
+
+const root = join(import.meta.dirname, '../../../..');
+
+export async function earlierReleases(): Promise<Releases> {
+  return { 4: await kitOf('7fedafb1'), 5: await kitOf('cfa8f814') };
+}
+
+async function kitOf(commit: string): Promise<Kit> {
+  const tree = mkdtempSync(join(tmpdir(), 'quorate-release-'));
+  try {
+    const packages = ['runtime', 'sql', 'tcc-saga'].map((name) => `packages/${name}`);
+    execFileSync('git', ['archive', '-o', join(tree, 'tar'), commit, ...packages], { cwd: root });
+    execFileSync('tar', ['xf', 'tar'], { cwd: tree });
+    mkdirSync(join(tree, 'node_modules/@quorate'), { recursive: true });
+    for (const name of readdirSync(join(tree, 'packages')))
+      symlinkSync(join(tree, 'packages', name), join(tree, 'node_modules/@quorate', name));
+    const outfile = join(tree, 'kit.mjs');
+    await build({
+      entryPoints: [join(tree, 'packages/tcc-saga/src/index.ts')],
+      outfile,
+      bundle: true,
+      platform: 'node',
+      format: 'esm',
+      target: 'node20',
+      conditions: ['@quorate/source'],
+      nodePaths: [join(root, 'node_modules')],
+      tsconfigRaw: {},
+      logLevel: 'error',
+    });
+    return (await import(pathToFileURL(outfile).href)) as Kit;
+  } finally {
+    rmSync(tree, { recursive: true });
+  }
+}
