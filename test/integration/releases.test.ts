@@ -60,7 +60,7 @@ test.for([
   mongoServiceStore,
   ...mongodbStores,
   ...storesOf().filter(({ name }) =>
-    ['replica-restored-log', 'replica-pruned-origin', 'saga-state-mongodb', 'schedules-mongodb'].includes(
+    ['replica-restored-log', 'replica-pruned-origin', 'saga-state-mongodb', 'schedules-mongodb', 'call-incarnations-mongodb'].includes(
       name,
     ),
   ),

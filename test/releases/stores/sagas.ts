@@ -261,7 +261,6 @@ const incarnations = (kind: Database): Store => ({
   name: `call-incarnations-${kind}`,
   since: 6,
   serverTimes: true,
-  goldenOnly: kind === 'mongodb',
   async write(site) {
     const { coordinator, order } = await openCalls(site, kind, ['lamp é', 'desk']);
     await coordinator.begin(order, { id: 'pruned', input: false });

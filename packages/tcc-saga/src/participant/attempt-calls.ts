@@ -48,7 +48,7 @@ interface Attempt {
   readonly byKey: Map<string, Map<unknown, Made>>;
   count: number;
   /** The keys of the calls that have failed. */
-  readonly failed: Set<string>;
+  failed?: Set<string>;
 }
 
 /** Attempts by their `caller`, of which each has its own object, and by the errors of their calls. */
@@ -77,7 +77,7 @@ export async function sendDistinct<T>(
 ): Promise<T> {
   if (call.caller === undefined || callerOption(call) === undefined)
     return send(call.caller, { position: 0 });
-  const attempt = attempts.get(call.caller) ?? { byKey: new Map(), count: 0, failed: new Set() };
+  const attempt: Attempt = attempts.get(call.caller) ?? { byKey: new Map(), count: 0 };
   attempts.set(call.caller, attempt);
   const key = JSON.stringify([namespace, call.branch, call.op, call.seq ?? 0]);
   const made = callsWithKey(attempt, key);
@@ -105,7 +105,7 @@ export async function sendDistinct<T>(
     return result;
   }
   const position = made.size;
-  const isFirst = localCallers.has(call.caller) && !attempt.failed.has(key) && input !== undefined;
+  const isFirst = localCallers.has(call.caller) && attempt.failed?.has(key) !== true && input !== undefined;
   const list = call[LIST_OF_EACH];
   const caller = { ...call.caller, ...(isFirst && { position, firstInput: input }), ...(list && { list }) };
   made.set(barrier, { call, caller, input, participant, position });
@@ -122,7 +122,7 @@ async function counted<T>(attempt: Attempt, key: string, send: () => Promise<T>)
   try {
     return await send();
   } catch (error) {
-    attempt.failed.add(key);
+    (attempt.failed ??= new Set()).add(key);
     if (isObject(error)) attempts.set(error, attempt);
     throw error;
   }
