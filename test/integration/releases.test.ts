@@ -60,9 +60,13 @@ test.for([
   mongoServiceStore,
   ...mongodbStores,
   ...storesOf().filter(({ name }) =>
-    ['replica-restored-log', 'replica-pruned-origin', 'saga-state-mongodb', 'schedules-mongodb', 'call-incarnations-mongodb'].includes(
-      name,
-    ),
+    [
+      'replica-restored-log',
+      'replica-pruned-origin',
+      'saga-state-mongodb',
+      'schedules-mongodb',
+      'call-incarnations-mongodb',
+    ].includes(name),
   ),
 ])('$name is written, restored elsewhere and read', async (store) => {
   const options = { redisUrl: redis.url };

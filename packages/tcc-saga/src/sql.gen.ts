@@ -164,7 +164,7 @@ from unnest(
 ) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred, limit_key)
 on conflict do nothing
 returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {history} as server,
-  case when lease_owner is not null then (select max(until_ms) from saga_instance_pruned)::float8 end as pruned_ms`,
+  {pruned}::float8 as pruned_ms`,
   'claim': `-- statement_timestamp() and not clock_timestamp(): only a stable function can bound the scan of the index.
 with due as materialized (
   select s.id
@@ -189,7 +189,7 @@ where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
   s.fence, s.attempts, s.mail, s.mail_count, s.queued, {history} as server,
   (extract(epoch from s.created_at) * 1000)::float8 as created_ms,
-  (select max(until_ms) from saga_instance_pruned)::float8 as pruned_ms,
+  {pruned}::float8 as pruned_ms,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
   (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms`,
   'find-begun': `select id, definition

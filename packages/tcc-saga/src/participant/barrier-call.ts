@@ -66,7 +66,7 @@ export function listOption(name: string, list: unknown): CallList {
       inputs,
       `a text of at most ${String(MAX_LIST_BYTES)} bytes`,
     );
-  return { count: integerOption(`${name}.count`, count as number), ...(inputs !== undefined && { inputs }) };
+  return { count: integerOption(`${name}.count`, count), ...(inputs !== undefined && { inputs }) };
 }
 
 /** The facts by which a call is compared with the first one of its key. */

@@ -28,7 +28,7 @@ export async function runEach<Input, Output>(
     return await run(inputs, listOf(inputs));
   } catch (error) {
     const first = firstListIn(error);
-    const kept = inputsIn<Input>(first);
+    const kept = inputsIn(first) as Input[] | undefined;
     if (first === undefined || kept === undefined) throw error;
     return run(kept, first);
   }
@@ -54,7 +54,7 @@ export async function compensateEach<Input, Output>(
   } catch (error) {
     const first = firstListIn(error);
     if (first === undefined) throw error;
-    const kept = inputsIn<Input>(first) ?? inputs;
+    const kept = (inputsIn(first) as Input[] | undefined) ?? inputs;
     await undoDownTo(Math.max(1, inputs.length), first.count, kept);
     await undoDownTo(0, 1, kept);
   }
@@ -74,6 +74,6 @@ function firstListIn(error: unknown): CallList | undefined {
   return conflict instanceof OtherListError ? conflict.list : undefined;
 }
 
-function inputsIn<Input>(list: CallList | undefined): Input[] | undefined {
-  return list?.inputs?.startsWith('[') === true ? (codec.parse(list.inputs) as Input[]) : undefined;
+function inputsIn(list: CallList | undefined): unknown[] | undefined {
+  return list?.inputs?.startsWith('[') === true ? (codec.parse(list.inputs) as unknown[]) : undefined;
 }

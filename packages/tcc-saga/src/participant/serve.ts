@@ -23,7 +23,7 @@ import type { SagaDatabase, Session } from '../saga-database.js';
 import { codec, isObject } from '../values.js';
 import { sendDistinct } from './attempt-calls.js';
 import type { ParticipantContract } from './contract.js';
-import { isRefusal } from './error-kinds.js';
+import { isRefusal, OtherListError } from './error-kinds.js';
 import { type Answer, failureAnswer } from './failure-answers.js';
 import { acceptedOf, inputFor, withInput } from './first-input.js';
 import {
@@ -184,6 +184,7 @@ export function serveParticipant<Sent, Input, Result, Output, Tx>(
 
 /** Whether an error is the work's considered answer, and says nothing about its health. */
 function isAnswer(op: BarrierOp, error: unknown): boolean {
+  if (error instanceof OtherListError) return true;
   if (error instanceof RetryAfterError) return !error.usesAttempt;
   return undoOf(op) !== undefined && isRefusal(error, false);
 }

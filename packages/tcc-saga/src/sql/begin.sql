@@ -16,4 +16,4 @@ from unnest(
 ) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred, limit_key)
 on conflict do nothing
 returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {history} as server,
-  case when lease_owner is not null then (select max(until_ms) from saga_instance_pruned)::float8 end as pruned_ms
+  {pruned}::float8 as pruned_ms

@@ -22,6 +22,6 @@ where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
   s.fence, s.attempts, s.mail, s.mail_count, s.queued, {history} as server,
   (extract(epoch from s.created_at) * 1000)::float8 as created_ms,
-  (select max(until_ms) from saga_instance_pruned)::float8 as pruned_ms,
+  {pruned}::float8 as pruned_ms,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
   (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms

@@ -1,4 +1,5 @@
 /** Rare statements on rows that no run holds. They are the same in all databases, up to the names of the columns for times. */
+import { errorCode } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
 import { NOW_MS, textOf, withSchema, unprepared } from '@quorate/sql/internal';
 import {
@@ -86,8 +87,18 @@ export async function oldest(
   }));
 }
 
-/** The time of `Store.markPruned`, or null. */
-export const PRUNED_MS = '(select max(until_ms) from saga_instance_pruned)';
+/**
+ * Runs a statement with the expression for the time of `Store.markPruned`. Until its table is migrated, `prune` deletes nothing,
+ * and the statement runs again with null.
+ */
+export async function withPrunedMs<T>(run: (prunedMs: string) => Promise<T>): Promise<T> {
+  try {
+    return await run('(select max(until_ms) from saga_instance_pruned)');
+  } catch (error) {
+    if (errorCode(error) !== 'SCHEMA_MISSING') throw error;
+    return run('null');
+  }
+}
 
 /** `Store.markPruned` in a database. */
 export async function markPruned(db: SqlDatabase<Dialect>, untilMs: number): Promise<void> {

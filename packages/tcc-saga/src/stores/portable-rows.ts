@@ -18,6 +18,16 @@ export interface InstanceRow {
   readonly queued: number | bigint | null;
 }
 
+export interface ClaimedRow extends InstanceRow {
+  readonly fence: number | string;
+  readonly limit_ms: number | string;
+  readonly deadline_ms: number | string | null;
+  readonly now_ms: number | string;
+  readonly server: number | string;
+  readonly created_ms: number | string;
+  readonly pruned_ms: number | string | null;
+}
+
 export const COLUMNS =
   'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count, queued';
 

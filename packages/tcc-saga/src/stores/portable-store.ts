@@ -5,15 +5,17 @@ import {
   type SqlConnection,
   type SqlDatabase,
   type TransactionOptions,
+  type SqlResult,
 } from '@quorate/sql';
 import { HISTORY_SQL, NOW_MS, ours, rowsWith, textOf, withSchema, unprepared } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
-import { amendEnded, endByForce, markPruned, nextDueMs, oldest, PRUNED_MS } from './housekeeping.js';
+import { amendEnded, endByForce, markPruned, nextDueMs, oldest, withPrunedMs } from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
 import { progressTable } from './progress-table.js';
 import {
+  type ClaimedRow,
   COLUMNS,
   IN_PAGES,
   inOrder,
@@ -37,6 +39,7 @@ import {
   labelTexts,
   type Limits,
   MAX_MESSAGES,
+  needsPrunedMs,
   type OldInstance,
   type OldPosition,
   type ProgressStore,
@@ -164,21 +167,13 @@ export class PortableStore implements Store {
         : `(select id as due_id from saga_instance where ${due} and (${known}) order by next_run_ms limit ${String(limit + SPARE_CANDIDATES)})
            as candidate straight_join saga_instance force index (primary) on id = due_id where ${due}`;
     return this.#transaction(async (tx) => {
-      const { rows } = await withSchema('tccSagaSchema', () =>
-        unprepared(tx).query<
-          InstanceRow & {
-            readonly fence: Big;
-            readonly limit_ms: Big;
-            readonly deadline_ms: Big | null;
-            readonly now_ms: Big;
-            readonly server: Big;
-            readonly created_ms: Big;
-            readonly pruned_ms: Big | null;
-          }
-        >(
-          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server,
-           created_ms, ${PRUNED_MS} as pruned_ms from ${from} limit ${String(limit)} ${lock}`,
-          wanted.flatMap(({ name, version }) => [name, version]),
+      const { rows } = await withPrunedMs((pruned) =>
+        withSchema('tccSagaSchema', () =>
+          unprepared(tx).query<ClaimedRow>(
+            `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server,
+             created_ms, ${pruned} as pruned_ms from ${from} limit ${String(limit)} ${lock}`,
+            wanted.flatMap(({ name, version }) => [name, version]),
+          ),
         ),
       );
       if (rows.length === 0) return [];
@@ -412,18 +407,15 @@ export class PortableStore implements Store {
       ),
     );
     if (rowCount === 0) return undefined;
-    const rows = rowsWith(
-      await withSchema('tccSagaSchema', () =>
-        connection.query<{ now_ms: number; server: Big; pruned_ms: Big | null }>(
-          `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server,
-           ${lease === undefined ? 'null' : PRUNED_MS} as pruned_ms`,
+    const read = (pruned: string): Promise<SqlResult<Pick<ClaimedRow, 'now_ms' | 'server' | 'pruned_ms'>>> =>
+      withSchema('tccSagaSchema', () =>
+        connection.query(
+          `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server, ${pruned} as pruned_ms`,
         ),
-      ),
-      'now_ms',
-      'server',
-    );
+      );
+    const rows = rowsWith(await (needsPrunedMs(row) ? withPrunedMs(read) : read('null')), 'now_ms', 'server');
     this.server = String(rows[0]?.server);
-    if (lease !== undefined) this.prunedMs = Number(rows[0]?.pruned_ms);
+    if (needsPrunedMs(row)) this.prunedMs = Number(rows[0]?.pruned_ms);
     return Number(rows[0]?.now_ms);
   }
 

@@ -18,7 +18,7 @@ import { storeWithHooks } from './end-hooks.js';
 import { PostgresNews } from './postgres-news.js';
 import { storeAfterWork } from './step-transaction.js';
 import { STORE, STORE_CALL } from './store-statement.js';
-import { amendEnded, endByForce, markPruned, nextDueMs, oldest } from './housekeeping.js';
+import { amendEnded, endByForce, markPruned, nextDueMs, oldest, withPrunedMs } from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
 import { progressTable } from './progress-table.js';
 import { sql } from '../sql.gen.js';
@@ -34,6 +34,7 @@ import {
   labelTexts,
   type Limits,
   MAX_MESSAGES,
+  needsPrunedMs,
   type OldInstance,
   type OldPosition,
   type ProgressStore,
@@ -80,6 +81,15 @@ interface InstanceRow {
   readonly queued: Numeric | null;
 }
 
+interface ClaimedRow extends InstanceRow {
+  readonly fence: Numeric;
+  readonly now_ms: Numeric;
+  readonly remaining_ms: Numeric;
+  readonly created_ms: Numeric;
+  readonly pruned_ms: Numeric | null;
+  readonly server: string;
+}
+
 /** The table `saga_instance` in PostgreSQL. Calls of one moment share a statement, and with it a commit. */
 export class PostgresStore implements Store {
   readonly postsMany?: boolean = true;
@@ -104,7 +114,8 @@ export class PostgresStore implements Store {
     this.news = listener && new PostgresNews(db, options.runtime, listener);
     this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(undefined, rows), BATCHES);
     const atOnce = coalesce(
-      (rows: readonly BeginRow[]) => this.#insert(undefined, rows, BEGIN_AT_ONCE),
+      (rows: readonly BeginRow[]) =>
+        readingPruned(rows, (pruned) => this.#insert(undefined, rows, BEGIN_AT_ONCE, pruned)),
       BATCHES,
     );
     // The answer to a batch names only ids, so it cannot say which of two rows with one id went in.
@@ -142,7 +153,11 @@ export class PostgresStore implements Store {
   }
 
   beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
-    return insertWithLabels(this.#db, connection, row, async (tx) => (await this.#insert(tx, [row]))[0]);
+    return readingPruned([row], (pruned) =>
+      insertWithLabels(this.#db, connection, row, async (tx) => {
+        return (await this.#insert(tx, [row], BEGIN, pruned))[0];
+      }),
+    );
   }
 
   async findBegun(
@@ -172,20 +187,10 @@ export class PostgresStore implements Store {
     retries: boolean,
   ): Promise<ClaimedInstance[]> {
     const wanted = inBothFormats(definitions);
-    const { rows } = await withSchema('tccSagaSchema', () =>
-      this.#db.query<
-        InstanceRow & {
-          readonly fence: number | string;
-          readonly now_ms: Numeric;
-          readonly remaining_ms: Numeric;
-          readonly created_ms: Numeric;
-          readonly pruned_ms: Numeric | null;
-          readonly server: string;
-        }
-      >(
-        CLAIM,
-        [owner, wanted.map((one) => one.name), wanted.map((one) => one.version), limit, leaseMs, retries],
-        { urgent: true },
+    const values = [owner, wanted.map((one) => one.name), wanted.map((one) => one.version), limit, leaseMs];
+    const { rows } = await withPrunedMs((pruned) =>
+      withSchema('tccSagaSchema', () =>
+        this.#db.query<ClaimedRow>(CLAIM.replace('{pruned}', pruned), [...values, retries], { urgent: true }),
       ),
     );
     return rows.map((row) => ({
@@ -327,11 +332,13 @@ export class PostgresStore implements Store {
     tx: SqlConnection<Dialect> | undefined,
     rows: readonly BeginRow[],
     statement = BEGIN,
+    pruned = 'null',
   ): Promise<(number | undefined)[]> {
     const connection = ours(tx ?? this.#db, this.#db);
-    const inserted = insertRows(connection, statement, rows, ({ server, pruned_ms: prunedMs }) => {
+    const text = statement.replace('{pruned}', pruned);
+    const inserted = insertRows(connection, text, rows, ({ server, pruned_ms: prunedMs }) => {
       this.server = server;
-      if (rows.some(({ lease }) => lease !== undefined)) this.prunedMs = Number(prunedMs);
+      if (rows.some(needsPrunedMs)) this.prunedMs = Number(prunedMs);
     });
     return rows.some(({ lease }) => lease === undefined) ? this.#announced(inserted, tx) : inserted;
   }
@@ -343,6 +350,11 @@ export class PostgresStore implements Store {
     if (tx === undefined) await announced;
     return result;
   }
+}
+
+/** A row that needs it has a lease, so its insert is in no transaction of a caller's, and can be repeated. */
+function readingPruned<T>(rows: readonly BeginRow[], insert: (prunedMs: string) => Promise<T>): Promise<T> {
+  return rows.some(needsPrunedMs) ? withPrunedMs(insert) : insert('null');
 }
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
@@ -383,7 +395,7 @@ async function insertRows(
   ];
   const result = await withSchema('tccSagaSchema', () => connection.query<InsertedRow>(statement, values));
   const [first] = rowsWith(result, 'id', 'now_ms', 'server');
-  if (first !== undefined) onInserted(result.rows.find((row) => row.pruned_ms !== null) ?? first);
+  if (first !== undefined) onInserted(first);
   const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));
   return rows.map(({ id }) => inserted.get(id));
 }

@@ -271,7 +271,7 @@ export interface News {
 export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction> {
   /** The server that answered the last insert. */
   readonly server?: string | undefined;
-  /** The time of `markPruned`, as the last insert with a lease saw it. */
+  /** The time of `markPruned`, as the last insert saw it that `needsPrunedMs`. */
   readonly prunedMs?: number | undefined;
   /** Set if the server limits a statement or a document. A page is longer than this only if it holds a single step. */
   readonly maxPageCharacters?: number;
@@ -396,6 +396,11 @@ function pagedVersion(version: number): number {
 /** The key under which a new row joins the queue of its definition. One with a delay joins when it is due. */
 export function queueKeyOf({ record, delayMs }: BeginRow): string | undefined {
   return delayMs > 0 ? undefined : (record as { readonly key?: string }).key;
+}
+
+/** Whether the insert of this row must read `Store.prunedMs`, because it is also the first claim. */
+export function needsPrunedMs({ record, lease }: BeginRow): boolean {
+  return lease !== undefined && record.prunedMs === null;
 }
 
 /** Labels as an index holds them. */

@@ -1,5 +1,6 @@
 // The tests of calls with a contract that each database must pass, as the coordinator's and as the participant's.
 import { randomId, sleep, systemRuntime } from '@quorate/runtime';
+import type { SqlDatabase } from '@quorate/sql';
 import {
   type AnyDefinition,
   BranchRefused,
@@ -12,7 +13,6 @@ import {
   defineSaga,
   defineTcc,
   saga,
-  type ServedParticipant,
   serveParticipant,
 } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished, vi } from 'vitest';
@@ -28,11 +28,11 @@ export function testCalls(database: () => unknown): void {
     const act = (_: unknown, call: BranchRequest): string =>
       `${name} ${String(effects.push([call.op, call.input]))}`;
     const errors: Error[] = [];
-    const served = serveParticipant(database() as never, contract as never, {
+    const served = serveParticipant(database() as SqlDatabase, contract, {
       ...{ run: act, compensate: act, try: act, confirm: act, cancel: act },
       secret: false,
       onError: (error) => errors.push(error),
-    }) as ServedParticipant<unknown, string>;
+    });
     return { contract, served, client: contract.via(served.perform), effects, errors };
   }
 
@@ -145,12 +145,13 @@ export function testCalls(database: () => unknown): void {
   it.each([[[]], [['b']], [['c', 'b']], [['x', 'a', 'b', 'c']]])(
     'undoes the whole first list when the code has the list %j',
     async (later) => {
-      const { client, effects } = serve('stock', z.string());
+      const { client, effects, errors } = serve('stock', z.string());
       const at = contexts();
       await client.each(['a', 'b', 'c']).run(at('run'));
       await client.each(later).compensate(at('compensate'));
       const undone = effects.slice(3).map((effect) => effect.join(' '));
       expect(undone.sort()).toEqual(['compensate a', 'compensate b', 'compensate c']);
+      expect(errors).toEqual([]);
     },
   );
 
@@ -211,11 +212,11 @@ export function testCalls(database: () => unknown): void {
       if (calls++ === 0) throw new BranchRefused('sold out');
       return 'reserved';
     };
-    const { perform } = serveParticipant(database() as never, contract as never, {
+    const { perform } = serveParticipant(database() as SqlDatabase, contract, {
       secret: false,
       run,
       compensate: 'none',
-    }) as ServedParticipant<unknown, string>;
+    });
     const step = contract.via(perform).step('lamp');
     const at = contexts();
     await expect(step.run(at('run'))).rejects.toThrow('sold out');
