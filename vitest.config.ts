@@ -2,7 +2,7 @@ import { availableParallelism } from 'node:os';
 import { defaultServerConditions } from 'vite';
 import { defineConfig } from 'vitest/config';
 import { InTurns } from './test/sequencer.js';
-import { filesOf, SIMULATION_ENV } from './test/tiers.js';
+import { filesOf, SIMULATION_ENV } from './test/test-files.js';
 
 // Sources are read through a private export condition: a test needs no build. Node does not know the condition `module`, behind
 // which packages such as @opentelemetry/api keep code that only bundlers can load.

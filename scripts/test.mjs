@@ -1,4 +1,4 @@
-// Runs one tier of the tests: `quick` for `npm test`, `slow` for `npm run test:slow`. test/tiers.ts says which files each has.
+// Runs one tier of the tests: `quick` for `npm test`, `slow` for `npm run test:slow`. The first line of a file names its tier.
 // `npm test` with arguments, such as a folder or `--changed`, chooses among all tests, with all their seeds.
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';

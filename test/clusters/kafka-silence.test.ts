@@ -1,3 +1,4 @@
+// @tier night
 // Kafka's rows of the silence matrix on Kafka itself, with each client and group protocol, and with real accounts.
 import { kafkaBroker } from '@quorate/brokers/kafka';
 import { afterAll, describe, it, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @tier slow
 // `quorate({ broker })` on every broker and every database.
 import { freshDatabase, isolated, service } from '@quorate/testing';
 import Database from 'better-sqlite3';

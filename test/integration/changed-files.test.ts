@@ -1,3 +1,4 @@
+// @tier slow
 // Holds `npm test -- --changed` against the imports that a bundler finds in this repository.
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';

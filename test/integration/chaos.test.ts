@@ -1,3 +1,4 @@
+// @tier slow
 import { expect, test } from 'vitest';
 import { Programs } from '../chaos/bundle.js';
 import { runChaos } from '../chaos/run.js';

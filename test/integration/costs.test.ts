@@ -1,3 +1,4 @@
+// @tier slow
 // The costs that docs/reference/limits.md states, as counts.
 import { existsSync } from 'node:fs';
 import { countedRedis, elementsVisited, service } from '@quorate/testing';

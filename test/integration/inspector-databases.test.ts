@@ -1,3 +1,4 @@
+// @tier slow
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';

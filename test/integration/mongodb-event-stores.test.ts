@@ -1,3 +1,4 @@
+// @tier slow
 import { afterAll } from 'vitest';
 import { describeStores } from '../../packages/outbox/test/stores/kit.js';
 import { type TestDatabase, testDatabase } from '../../packages/mongodb/test/integration/server.js';

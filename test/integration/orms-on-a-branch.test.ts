@@ -1,3 +1,4 @@
+// @tier slow
 // Each ORM on a branch of `atomic`, beside a second database, with the toolkit's own writes in the same transaction.
 import { PrismaPg } from '@prisma/adapter-pg';
 import {

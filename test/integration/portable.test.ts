@@ -1,3 +1,4 @@
+// @tier slow
 import { join } from 'node:path';
 import { chromiumPath } from '@quorate/testing';
 import { chromium } from 'playwright-core';

@@ -1,3 +1,4 @@
+// @tier slow
 // Prisma's transactions, with extensions and over pools that parse values in their own way. docs/sql/drivers.md has the table.
 import { PrismaPg } from '@prisma/adapter-pg';
 import { inSchema } from '@quorate/sql';

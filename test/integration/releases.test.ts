@@ -1,3 +1,4 @@
+// @tier slow
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isolated } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 // The conformance kit of the saga store: the rules that a coordinator relies on, held against every kind of database.
 import { mongoDatabase } from '@quorate/mongodb';
 import { systemRuntime } from '@quorate/runtime';

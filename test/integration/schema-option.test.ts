@@ -1,3 +1,4 @@
+// @tier slow
 // The option `schema`: every set of migrations, and the store on each, in two schemas of one database.
 import { createLocks } from '@quorate/distributed-lock';
 import {

@@ -1,3 +1,4 @@
+// @tier slow
 import { readFileSync } from 'node:fs';
 import type { Dialect, MigrationSet } from '@quorate/sql';
 import { expect, test } from 'vitest';

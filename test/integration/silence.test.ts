@@ -1,3 +1,4 @@
+// @tier slow
 // Takes every long-running part, with every backend, through the silent days. `SILENCE=tcc-saga` runs one file of rows.
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @tier slow
 // A server or a driver may keep each distinct statement that has parameters, so their number must not follow the load.
 import { setImmediate } from 'node:timers/promises';
 import { memoryBackend } from '@quorate/distributed-lock/memory';

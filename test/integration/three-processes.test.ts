@@ -1,3 +1,4 @@
+// @tier slow
 // Runs the program of docs/replication-adapters/three-processes.md as printed, and does what the page tells its reader to do.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

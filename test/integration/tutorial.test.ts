@@ -1,3 +1,4 @@
+// @tier slow
 // Runs the files of docs/tutorial.md as printed, and does what the page tells its reader to do.
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,3 +1,4 @@
+// @tier slow
 // The type checker covers the source alone. Tests of types are checked here: files that use `expectTypeOf` as a whole,
 // and elsewhere each `ts-expect-error`.
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

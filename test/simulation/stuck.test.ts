@@ -1,3 +1,4 @@
+// @tier slow
 // The matrix's second table, as far as it runs in virtual time. `npm run test:silent-servers` prints it.
 import { afterAll, it } from 'vitest';
 import type { Timings } from '../silence/days.js';

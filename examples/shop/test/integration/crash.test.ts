@@ -1,3 +1,4 @@
+// @tier slow
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { deadline, systemRuntime } from '@quorate/runtime';

@@ -1,3 +1,4 @@
+// @tier slow
 import { claimPorts, freePorts, service } from '@quorate/testing';
 import pg from 'pg';
 import { beforeAll, describe, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @tier slow
 import { once } from 'node:events';
 import { type IncomingMessage, request as httpRequest } from 'node:http';
 import { pgDatabase } from '@quorate/sql/pg';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createTransactionManager, sqlDecisions } from '@quorate/atomic-commit';
 import { main } from '@quorate/atomic-commit/cli';
 import { mysqlDatabase } from '@quorate/sql/mysql2';

@@ -1,3 +1,4 @@
+// @tier slow
 // PostgreSQL while its operators work on it (seen with version 15).
 import { createTransactionManager, OutcomeUnknownError, sqlDecisions } from '@quorate/atomic-commit';
 import { freshDatabase, isolated, TWO_PHASE } from '@quorate/testing';

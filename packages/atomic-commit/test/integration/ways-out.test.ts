@@ -1,3 +1,4 @@
+// @tier slow
 // Whatever the work does and whichever statement fails, every branch ends, and all commit or none. `SEEDS` sets the runs.
 import {
   createTransactionManager,

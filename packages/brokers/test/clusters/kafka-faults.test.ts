@@ -1,3 +1,4 @@
+// @tier night
 // Three nodes fail under load. All clients go through each fault together.
 import type { Instance } from '@quorate/testing';
 import { afterAll, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @tier night
 // The broker kit on Kafka itself. A cluster loses its nodes in kafka-faults.test.ts, for all clients at once.
 import { conformance } from '@quorate/brokers/conformance';
 import { kafkaBroker } from '@quorate/brokers/kafka';

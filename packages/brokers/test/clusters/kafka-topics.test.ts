@@ -1,3 +1,4 @@
+// @tier night
 // Changes of topics, records of other producers, frozen processes and refused accounts, on three nodes under load.
 import { fork } from 'node:child_process';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @tier slow
 // Longer by hand: CHAOS_SEED=7 CHAOS_KEYS=20000 npx vitest run packages/brokers/test/integration/chaos.test.ts
 // The seed decides the faults; the servers' timing still differs from run to run.
 import {

@@ -1,3 +1,4 @@
+// @tier slow
 // A bystander that also takes the topic makes a server confirm a dead letter whose own group is gone.
 import type { Broker } from '@quorate/brokers';
 import { rabbitmqBroker } from '@quorate/brokers/rabbitmq';

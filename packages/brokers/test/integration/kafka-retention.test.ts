@@ -1,3 +1,4 @@
+// @tier slow
 // The mock cluster keeps 5 MB of a partition.
 import { kafkaBroker } from '@quorate/brokers/kafka';
 import { deferred, describeError, type Runtime, systemRuntime } from '@quorate/runtime';

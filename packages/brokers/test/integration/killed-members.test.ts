@@ -1,3 +1,4 @@
+// @tier slow
 import { fork } from 'node:child_process';
 import { join } from 'node:path';
 import { compiled, service, startRedisCluster } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 // MQTT servers as people run them: with watchers, replicas and limits.
 import type { Broker } from '@quorate/brokers';
 import { mqttBroker, type MqttBrokerOptions } from '@quorate/brokers/mqtt';

@@ -1,3 +1,4 @@
+// @tier slow
 import { conformance } from '@quorate/brokers/conformance';
 import { natsBroker } from '@quorate/brokers/nats';
 import { jetstream, type JetStreamManager } from '@nats-io/jetstream';

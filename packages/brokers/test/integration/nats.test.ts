@@ -1,3 +1,4 @@
+// @tier slow
 import { Socket } from 'node:net';
 import { type JetStream, natsBroker } from '@quorate/brokers/nats';
 import { jetstream } from '@nats-io/jetstream';

@@ -1,3 +1,4 @@
+// @tier slow
 // From an outbox over RabbitMQ into an inbox, with one connection cut at a chosen point. chaos.test.ts cuts at random.
 import type { ReceivedMessage } from '@quorate/brokers';
 import { rabbitmqBroker } from '@quorate/brokers/rabbitmq';

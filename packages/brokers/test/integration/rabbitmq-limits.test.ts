@@ -1,3 +1,4 @@
+// @tier slow
 import type { Broker } from '@quorate/brokers';
 import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/brokers/rabbitmq';
 import { service } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 import { conformance } from '@quorate/brokers/conformance';
 import { redisBroker } from '@quorate/brokers/redis';
 import { startRedisCluster, startRedisSentinel } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 import { conformance } from '@quorate/brokers/conformance';
 import { sqsBroker } from '@quorate/brokers/sqs';
 import { service } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 // The SQS broker where SQS and SNS differ from other brokers. Answers that the emulator never gives come from a middleware.
 import { fork } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks } from '@quorate/distributed-lock';
 import { once, runCoordinator } from '@quorate/distributed-lock/cron';
 import { memoryLockSpace } from '@quorate/distributed-lock/memory';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks, type LockBackend } from '@quorate/distributed-lock';
 import { lockConformance } from '@quorate/distributed-lock/conformance';
 import {

@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks } from '@quorate/distributed-lock';
 import { lockConformance } from '@quorate/distributed-lock/conformance';
 import { redisBackend, redisCapabilities } from '@quorate/distributed-lock/redis';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks, type Locks } from '@quorate/distributed-lock';
 import { checkLockHistory, LockHistory } from '@quorate/distributed-lock/conformance';
 import { redisBackend, redisCapabilities } from '@quorate/distributed-lock/redis';

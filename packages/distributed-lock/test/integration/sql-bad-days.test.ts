@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks } from '@quorate/distributed-lock';
 import * as mysql from '@quorate/distributed-lock/mysql';
 import { updateWithVersion } from '@quorate/distributed-lock/optimistic';

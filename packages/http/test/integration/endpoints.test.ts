@@ -1,3 +1,4 @@
+// @tier slow
 // Real relays on SQLite, in virtual time. The injected dialler makes streams in memory, so nothing is connected to.
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';

@@ -1,3 +1,4 @@
+// @tier slow
 import { deferred } from '@quorate/runtime';
 import { type Dialect, inSchema, migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { kyselyTransaction } from '@quorate/sql/kysely';

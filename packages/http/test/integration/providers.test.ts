@@ -1,3 +1,4 @@
+// @tier slow
 // The providers' own packages sign. None of them makes a request.
 import { sign } from '@octokit/webhooks-methods';
 import { systemRuntime } from '@quorate/runtime';

@@ -1,3 +1,4 @@
+// @tier slow
 // Bun is the program in the variable BUN, or comes from conda-forge. Deno runs only if the variable DENO names it.
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,3 +1,4 @@
+// @tier slow
 // Every connection here goes to a server of the test. The injected dialler ignores the address that it is given, so that holds
 // even if the guard fails, and the injected resolver asks nobody.
 import { createSocket } from 'node:dgram';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createInspector, type Panel } from '@quorate/inspector';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';

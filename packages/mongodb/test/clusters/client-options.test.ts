@@ -1,3 +1,4 @@
+// @tier night
 import { test } from 'vitest';
 import { CLIENT_OPTIONS, tour } from '../client-options.js';
 

@@ -1,3 +1,4 @@
+// @tier night
 import { mongoDatabase } from '@quorate/mongodb';
 import { createOutbox, createRelay, createScheduler, createSessionInbox } from '@quorate/outbox';
 import { deferred } from '@quorate/runtime';

@@ -1,3 +1,4 @@
+// @tier night
 import { createLocks } from '@quorate/distributed-lock';
 import { createOutbox, createRelay } from '@quorate/outbox';
 import { deferred, retry, sleep, systemRuntime } from '@quorate/runtime';

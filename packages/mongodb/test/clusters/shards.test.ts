@@ -1,3 +1,4 @@
+// @tier night
 import { createLocks } from '@quorate/distributed-lock';
 import { createCoordinator, defineSaga, type SagaContext, surveySagas } from '@quorate/tcc-saga';
 import { type MongoCluster, startMongoCluster } from '@quorate/testing';

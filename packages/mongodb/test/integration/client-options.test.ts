@@ -1,3 +1,4 @@
+// @tier slow
 import { test } from 'vitest';
 import { CLIENT_OPTIONS, tour } from '../client-options.js';
 

@@ -1,3 +1,4 @@
+// @tier slow
 import { createOutbox, findMessages } from '@quorate/outbox';
 import { deferred } from '@quorate/runtime';
 import type { ClientSession } from 'mongodb';

@@ -1,3 +1,4 @@
+// @tier slow
 import { deferred, retry, systemRuntime } from '@quorate/runtime';
 import { isOutage } from '@quorate/runtime/internal';
 import { cuttingRelay, isolated } from '@quorate/testing';

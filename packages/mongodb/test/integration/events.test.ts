@@ -1,3 +1,4 @@
+// @tier slow
 // What is particular to events on MongoDB. test/integration/mongodb-event-stores.test.ts has the rules of all databases.
 import { mongoDatabase } from '@quorate/mongodb';
 import {

@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks, type Locks, StaleFenceError } from '@quorate/distributed-lock';
 import { lockConformance } from '@quorate/distributed-lock/conformance';
 import { leaseRowsCapabilities } from '@quorate/distributed-lock/optimistic';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createSessionInbox } from '@quorate/outbox';
 import { createCoordinator, defineSaga, participant, saga, type SagaContext } from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks } from '@quorate/distributed-lock';
 import { systemRuntime } from '@quorate/runtime';
 import {

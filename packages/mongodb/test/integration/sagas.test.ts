@@ -1,3 +1,4 @@
+// @tier slow
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import {

@@ -1,3 +1,4 @@
+// @tier slow
 import { createRelay, outboxEvents, type RelaySettledEvent } from '@quorate/outbox-and-event-sync';
 import { main } from '@quorate/outbox-and-event-sync/cli';
 import { freshDatabase } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 // A process that dies is played by a relay or member that is cut off at once, and whose handlers never return.
 import { jetstream } from '@nats-io/jetstream';
 import { connect as connectNats } from '@nats-io/transport-node';

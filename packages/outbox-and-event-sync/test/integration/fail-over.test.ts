@@ -1,3 +1,4 @@
+// @tier slow
 // A fail-over, as a client sees it: the last commits are gone, and the server has another identity.
 import { deferred, errorCode } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';

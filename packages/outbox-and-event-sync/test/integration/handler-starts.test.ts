@@ -1,3 +1,4 @@
+// @tier slow
 // The moment at which a handler begins: what it needs then, and what it costs if it cannot.
 import { randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase } from '@quorate/sql';

@@ -1,3 +1,4 @@
+// @tier slow
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { createOutbox, createOutboxSlot, inboxSchema } from '@quorate/outbox';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createHash } from 'node:crypto';
 import { isLockTimeout, type SqlTransaction, type Dialect } from '@quorate/sql';
 import fc from 'fast-check';

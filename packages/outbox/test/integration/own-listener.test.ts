@@ -1,3 +1,4 @@
+// @tier slow
 import { createOutbox, createRelay, type Message, outboxSchema } from '@quorate/outbox';
 import { inSchema, migrate } from '@quorate/sql';
 import { pgDatabase, pgEvents, pgTransaction } from '@quorate/sql/pg';

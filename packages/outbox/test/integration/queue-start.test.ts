@@ -1,3 +1,4 @@
+// @tier slow
 import { createRelay, type Message, outboxEvents, type RelaySettledEvent } from '@quorate/outbox';
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';

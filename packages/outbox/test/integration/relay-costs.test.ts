@@ -1,3 +1,4 @@
+// @tier slow
 import { createOutbox, createRelay, type OutgoingMessage, type RelayOptions } from '@quorate/outbox';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { mysqlDatabase } from '@quorate/sql/mysql2';

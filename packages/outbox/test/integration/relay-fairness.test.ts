@@ -1,3 +1,4 @@
+// @tier slow
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { describe, expect, it } from 'vitest';
 import { useRelaysOn } from './relay-fixture.js';

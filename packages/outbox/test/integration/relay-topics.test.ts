@@ -1,3 +1,4 @@
+// @tier slow
 import { type Message, outboxEvents, type RelaySettledEvent } from '@quorate/outbox';
 import { abortable } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';

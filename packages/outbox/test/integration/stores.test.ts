@@ -1,3 +1,4 @@
+// @tier slow
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { afterAll } from 'vitest';
 import { describeStores } from '../stores/kit.js';

@@ -1,3 +1,4 @@
+// @tier slow
 // The statements behind the options of topics, in each dialect. The rules are tested in virtual time, in ../topic-options.test.ts.
 import { discardDead, RetryAfterError, type TopicMessage } from '@quorate/outbox';
 import { systemRuntime } from '@quorate/runtime';

@@ -1,3 +1,4 @@
+// @tier slow
 import { freshDatabase } from '@quorate/testing';
 import Database from 'better-sqlite3';
 import { createPool } from 'mysql2/promise';

@@ -1,3 +1,4 @@
+// @tier slow
 import { freshDatabase } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';

@@ -1,3 +1,4 @@
+// @tier slow
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { compiled } from '@quorate/testing';

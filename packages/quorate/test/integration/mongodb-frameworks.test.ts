@@ -1,3 +1,4 @@
+// @tier slow
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { freshDatabase } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 // The costs of many schedules on PostgreSQL, as counts. SCHEDULES=100000 runs the sizes of the manual, and prints the counts.
 import { freshDatabase } from '@quorate/testing';
 import pg from 'pg';

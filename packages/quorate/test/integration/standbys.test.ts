@@ -1,3 +1,4 @@
+// @tier slow
 // Servers as people run them: with a standby, after an upgrade, with roles for tenants, or with a binary log.
 import { isolated, startStandby } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createSqlLog, sqlLogSchema } from '@quorate/durable-log/sql';
 import { main } from '@quorate/replicated-log/cli';
 import { migrate, type SqlDatabase } from '@quorate/sql';

@@ -1,3 +1,4 @@
+// @tier slow
 import { type PrimaryReplicated, replicate, ReplicationError } from '@quorate/replication-adapters';
 import { redisStore } from '@quorate/replication-adapters/redis';
 import { sqlStore } from '@quorate/replication-adapters/sql';

@@ -1,3 +1,4 @@
+// @tier slow
 import { followPostgres, type PostgresTarget } from '@quorate/replication-adapters/pg';
 import type { PgChange } from '@quorate/sql/pg-changes';
 import { isolated } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 import { followPostgres } from '@quorate/replication-adapters/pg';
 import { redisTarget } from '@quorate/replication-adapters/redis';
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';

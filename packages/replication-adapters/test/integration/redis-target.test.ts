@@ -1,3 +1,4 @@
+// @tier slow
 import { followPostgres, type FollowPostgresOptions } from '@quorate/replication-adapters/pg';
 import { redisTarget } from '@quorate/replication-adapters/redis';
 import { isolated } from '@quorate/testing';

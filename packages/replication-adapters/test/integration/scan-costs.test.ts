@@ -1,3 +1,4 @@
+// @tier slow
 // The servers count what they read for a page and for an expiry, at two sizes.
 import { type ReplicaStore, replicate } from '@quorate/replication-adapters';
 import { redisStore } from '@quorate/replication-adapters/redis';

@@ -1,3 +1,4 @@
+// @tier slow
 import { testSeeds } from '@quorate/simulator';
 import { expect, it } from 'vitest';
 import { KINDS } from '../fuzz/backup-group.js';

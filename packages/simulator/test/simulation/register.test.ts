@@ -1,3 +1,4 @@
+// @tier slow
 import { checkSeeds, runSeed, runSeeds, ViolationError } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { type RegisterBug, registerScenario } from './register.js';

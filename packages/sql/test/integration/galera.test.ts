@@ -1,3 +1,4 @@
+// @tier slow
 import { existsSync } from 'node:fs';
 import { QuorateError } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';

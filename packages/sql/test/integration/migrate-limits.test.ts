@@ -1,3 +1,4 @@
+// @tier slow
 import { migrate, printGrants, printMigrations, type SqlDatabase } from '@quorate/sql';
 import { engineNamed } from '@quorate/sql/internal';
 import { mysqlDatabase } from '@quorate/sql/mysql2';

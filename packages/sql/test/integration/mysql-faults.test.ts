@@ -1,3 +1,4 @@
+// @tier slow
 import { connect, createServer, type Socket } from 'node:net';
 import { migrate } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';

@@ -1,3 +1,4 @@
+// @tier slow
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { type PgChangeBatch, pgChanges, type PgChangesOptions, UNCHANGED } from '@quorate/sql/pg-changes';
 import { isolated, startPostgres } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 import { adoptTransaction, migrate } from '@quorate/sql';
 import { sqlConnection } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';

@@ -1,3 +1,4 @@
+// @tier slow
 // Connections beside pools as people make them, and what else we ask of their server.
 import { once } from 'node:events';
 import { type AddressInfo, createServer, Socket } from 'node:net';

@@ -1,3 +1,4 @@
+// @tier slow
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, workLimits, workTransaction } from '@quorate/sql/internal';

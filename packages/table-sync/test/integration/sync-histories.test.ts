@@ -1,3 +1,4 @@
+// @tier slow
 // Real servers whose history changes. The simulation tries many more orders of the same faults.
 import { sqlTable, sqlTables, synchronize, type SyncTarget } from '@quorate/table-sync';
 import { deferred } from '@quorate/runtime';

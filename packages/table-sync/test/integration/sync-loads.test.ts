@@ -1,3 +1,4 @@
+// @tier slow
 // The ways of a load into a copy: as the source's text, as rows, and behind `remoteTarget`. And what must not cause one.
 import {
   type Exchange,

@@ -1,3 +1,4 @@
+// @tier slow
 // Copies through migrations: single tables are loaded again and merged, while the others stream.
 import {
   type ChangeBatch,

@@ -1,3 +1,4 @@
+// @tier slow
 // Copies that compare themselves with their source, and get past writes that they refuse.
 import { QuorateError, sleep, systemRuntime } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';

@@ -1,3 +1,4 @@
+// @tier slow
 // Tables as applications have them: keys of several columns or none, foreign and unique keys, columns that come and go.
 import { pgChangesSource, reconcile, sqlTable, sqlTables, synchronize } from '@quorate/table-sync';
 import { main } from '@quorate/table-sync/cli';

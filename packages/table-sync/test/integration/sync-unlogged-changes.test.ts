@@ -1,3 +1,4 @@
+// @tier slow
 // What the log does not carry: rewritten tables, partitions, labels of enums, generated columns, and an order for rows in a cycle.
 import { sqlTable, sqlTables } from '@quorate/table-sync';
 import { main } from '@quorate/table-sync/cli';

@@ -1,3 +1,4 @@
+// @tier slow
 // Every common type, with its edge values and random ones, along every way. The servers compare.
 import {
   pgChangesSource,

@@ -1,3 +1,4 @@
+// @tier slow
 // Sagas whose writes meet other sessions of a real database.
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import {

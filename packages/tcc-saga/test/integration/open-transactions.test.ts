@@ -1,3 +1,4 @@
+// @tier slow
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';

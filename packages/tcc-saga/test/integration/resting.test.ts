@@ -1,3 +1,4 @@
+// @tier slow
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { inSchema, migrate } from '@quorate/sql';
 import { boundedDatabase, hintsOf } from '@quorate/sql/internal';

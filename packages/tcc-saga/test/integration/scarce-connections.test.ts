@@ -1,3 +1,4 @@
+// @tier slow
 import { type Runtime, sleep, systemRuntime } from '@quorate/runtime';
 import { workLimits, workTransaction } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';

@@ -1,3 +1,4 @@
+// @tier slow
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { createCoordinator } from '@quorate/tcc-saga';
 import { afterAll, beforeAll, describe, onTestFinished } from 'vitest';

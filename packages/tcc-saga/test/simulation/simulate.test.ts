@@ -1,3 +1,4 @@
+// @tier slow
 import { BranchRefused, saga, type SagaOutcome, tccSagaEvents } from '@quorate/tcc-saga';
 import { simulateSaga, type WorldSetup } from '@quorate/tcc-saga/simulate';
 import { expect, it } from 'vitest';

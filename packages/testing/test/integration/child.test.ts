@@ -1,3 +1,4 @@
+// @tier slow
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';

@@ -1,3 +1,4 @@
+// @tier slow
 // A counter that misses a scan would let every test of costs pass.
 import { existsSync } from 'node:fs';
 import { systemRuntime } from '@quorate/runtime';

@@ -1,3 +1,4 @@
+// @tier slow
 import { claimPorts, freePorts } from '@quorate/testing';
 import { expect, it } from 'vitest';
 

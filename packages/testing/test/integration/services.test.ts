@@ -1,3 +1,4 @@
+// @tier slow
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { freshDatabase, isolated, service, type ServiceName, startPostgres } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { isolated, service } from '@quorate/testing';
 import {
