@@ -1,13 +1,15 @@
 import { availableParallelism } from 'node:os';
 import { defaultServerConditions } from 'vite';
 import { defineConfig } from 'vitest/config';
+import { prebuilt } from './test/prebuilt.js';
 import { InTurns } from './test/sequencer.js';
-import { filesOf, SIMULATION_ENV } from './test/test-files.js';
+import { BREAK_ALL, filesOf, SIMULATION_ENV } from './test/test-files.js';
 
 // Sources are read through a private export condition: a test needs no build. Node does not know the condition `module`, behind
 // which packages such as @opentelemetry/api keep code that only bundlers can load.
 const conditions = ['@quorate/source', ...defaultServerConditions.filter((one) => one !== 'module')];
 const sources = {
+  plugins: [prebuilt()],
   resolve: { conditions },
   ssr: { resolve: { conditions } },
   // Vitest loads the global set-up in an environment of its own.
@@ -33,15 +35,14 @@ export default defineConfig({
     // Half of all files wait for servers and processes most of the time, and the others use the cores meanwhile.
     maxWorkers: 2 * availableParallelism(),
     sequence: { sequencer: InTurns },
-    // A change of these can break any test.
-    forceRerunTriggers: ['**/package.json', '**/package-lock.json', '**/vitest.config.ts'],
+    forceRerunTriggers: BREAK_ALL.map((name) => `**/${name}`),
     reporters: ['default', './scripts/vitest-summary.mjs'],
     projects: [
       {
         ...sources,
         test: {
           name: 'unit',
-          setupFiles: ['test/property-seed.ts'],
+          setupFiles: ['test/before-each-file.ts', 'test/between-files.ts', 'test/property-seed.ts'],
           include: filesOf('unit'),
           pool: 'threads',
           isolate: false,
@@ -53,6 +54,7 @@ export default defineConfig({
         test: {
           name: 'simulation',
           include: filesOf('simulation'),
+          setupFiles: ['test/before-each-file.ts', 'test/between-files.ts'],
           env: SIMULATION_ENV,
           pool: 'threads',
           isolate: false,
@@ -67,7 +69,7 @@ export default defineConfig({
           name: 'integration',
           include: filesOf('integration'),
           globalSetup: ['packages/testing/src/global-setup.ts'],
-          setupFiles: ['packages/testing/src/end-with-run.ts', 'test/property-seed.ts'],
+          setupFiles: ['test/before-each-file.ts', 'packages/testing/src/end-with-run.ts', 'test/property-seed.ts'],
           pool: 'forks',
           ...withoutServers,
           ...limits,
@@ -78,7 +80,7 @@ export default defineConfig({
         test: {
           name: 'silence',
           include: filesOf('silence'),
-          setupFiles: ['packages/testing/src/end-with-run.ts'],
+          setupFiles: ['test/before-each-file.ts', 'packages/testing/src/end-with-run.ts'],
           pool: 'forks',
           sequence: { groupOrder: 1 },
           ...withoutServers,

@@ -14,7 +14,7 @@ const ALL_TYPE_TESTS = 'test/integration/types.test.ts';
 const END = /\w\/\*$|\.[a-z]{2,4}$/;
 
 /** Vitest's hook: returns the files that git reports as changed, and the tests that they can break. */
-function findChangedFiles({ root, changedSince }) {
+export function findChangedFiles({ root, changedSince }) {
   const changed = [
     ...git(root, 'diff', '--name-only', '--relative', 'HEAD'),
     ...git(root, 'ls-files', '--others', '--exclude-standard'),
@@ -40,6 +40,11 @@ export function testSelector(root) {
   ];
 }
 
+/** The test files that may load a third-party package, directly or through others. */
+export function testsUsing(root, name) {
+  return testSelector(root)(git(root, 'grep', '-lF', '--untracked', `'${name}'`));
+}
+
 function testsAbove(files, ...graphs) {
   const affected = new Set(files);
   for (const file of affected)
@@ -58,6 +63,7 @@ function usersOf(root, files) {
   const typeUsers = new Map(files.map((file) => [file, new Set()]));
   const entries = new Map();
   const privates = new Map();
+  const endings = new Map();
   const workspaces = [];
   for (const file of files.filter((one) => /^(?:packages|examples)\/[^/]+\/package\.json$/.test(one))) {
     const { name, exports = {}, imports = {} } = JSON.parse(readFileSync(join(root, file), 'utf8'));
@@ -90,8 +96,15 @@ function usersOf(root, files) {
     // A path that is built from parts, or relative to another folder: its end is searched for in the whole workspace.
     const end = name.replaceAll(/\$\{[^}]*\}/g, '*').replace(/^(?:\.\.?\/)+/, '');
     if (!END.test(end) || /[^\w@./*-]/.test(end)) return;
-    const pattern = new RegExp(`(?:^|/)${end.replaceAll('.', '\\.').replaceAll('*', '[^/]*')}$`);
-    for (const one of files) if (one.startsWith(workspace) && pattern.test(one)) yield one;
+    if (!endings.has(end)) {
+      const pattern = new RegExp(`(?:^|/)${end.replaceAll('.', '\\.').replaceAll('*', '[^/]*')}$`);
+      const last = end.slice(end.lastIndexOf('*') + 1);
+      endings.set(
+        end,
+        files.filter((one) => one.endsWith(last) && pattern.test(one)),
+      );
+    }
+    yield* endings.get(end).filter((one) => one.startsWith(workspace));
   }
 
   for (const file of files) {

@@ -2,8 +2,8 @@
 // .npmrc keeps npm from running the scripts of dependencies, so SQLite is built here; with `--no-sqlite` it is not.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, join, relative } from 'node:path';
+import { hasSqlite } from './has-sqlite.mjs';
 
 const root = join(import.meta.dirname, '..');
 const [major, minor] = process.versions.node.split('.').map(Number);
@@ -48,16 +48,6 @@ function installed() {
       return false;
   }
   return true;
-}
-
-/** Whether the native part of better-sqlite3 is there, and made for this version of Node. */
-function hasSqlite() {
-  try {
-    createRequire(import.meta.url)('better-sqlite3/build/Release/better_sqlite3.node');
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** Points node-gyp at the headers beside the running Node, if it has them. Otherwise node-gyp downloads them. */

@@ -1,6 +1,6 @@
 /** Files that take longer than this are listed, the slowest first. */
 const LONG_S = 10;
-const NAMED = 15;
+const NAMED = 25;
 
 // Ends a run with a list of the slowest files, and one plain line that any tool can read.
 export default class SummaryReporter {

@@ -1,4 +1,5 @@
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
+import { waitsForSqlite } from './sqlite-pending.js';
 
 /** The longest files, the longest first. Without the times of an earlier run, vitest would go by size, and start some of them last. */
 const LONGEST: readonly string[] = [
@@ -12,6 +13,7 @@ const LONGEST: readonly string[] = [
   'distributed-lock/test/integration/etcd',
   'integration/brokers',
   'integration/lease-rows',
+  'integration/pglite-conformance',
   'integration/client-settings',
   'integration/browser',
   'integration/sync-reloads',
@@ -32,7 +34,9 @@ export class InTurns extends BaseSequencer {
     const of = (name: string): TestSpecification[] => sorted.filter(({ project }) => project.name === name);
     const simulations = of('simulation');
     const inTurns = of('integration').flatMap((file) => [file, ...simulations.splice(0, 1)]);
-    return [...new Set([...inTurns, ...simulations, ...sorted])];
+    const all = [...new Set([...inTurns, ...simulations, ...sorted])];
+    const waiting = new Set(all.filter(({ moduleId }) => waitsForSqlite(moduleId)));
+    return [...all.filter((file) => !waiting.has(file)), ...waiting];
   }
 }
 

@@ -4,7 +4,8 @@
  * few of them there, and with all in the slow tier.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { join, sep } from 'node:path';
+import { basename, join, sep } from 'node:path';
+import { findChangedFiles } from '../scripts/changed-files.mjs';
 
 export type Project = 'unit' | 'simulation' | 'integration' | 'silence';
 type Tier = (typeof TIERS)[number];
@@ -20,9 +21,21 @@ const chosen = process.env['TEST_TIER'] ? tierNamed(process.env['TEST_TIER'], 'T
 export const SIMULATION_ENV =
   chosen === 'quick' && process.env['SEEDS'] === undefined ? { SEEDS: FEW_SEEDS } : {};
 
+/** A change of a file with one of these names can break any test. */
+export const BREAK_ALL = ['package.json', 'package-lock.json', 'vitest.config.ts'];
+
+const affected = affectedSince(process.env['TEST_CHANGED_SINCE']);
+
 /** The files of a project in the chosen tier, from the root. */
 export function filesOf(project: Project): string[] {
-  return testFiles().filter((file) => projectOf(file) === project && isChosen(file));
+  return testFiles().filter((file) => projectOf(file) === project && (affected?.has(file) ?? true) && isChosen(file));
+}
+
+/** The files that `--changed` chooses; `undefined` for all. */
+function affectedSince(changedSince: string | undefined): Set<string> | undefined {
+  if (changedSince === undefined) return undefined;
+  const files = findChangedFiles({ root, changedSince });
+  return files.some((file) => BREAK_ALL.includes(basename(file))) ? undefined : new Set(files);
 }
 
 function testFiles(): string[] {
