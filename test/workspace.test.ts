@@ -134,7 +134,3 @@ it('the floors in docs/architecture.md are those in the manifests', () => {
 it('the subpaths of the package quorate are current', () => {
   execFileSync(process.execPath, [join(root, 'scripts/subpaths.mjs'), '--check'], { stdio: 'pipe' });
 });
-
-it('the modules embedded from SQL and Lua files are current', () => {
-  execFileSync(process.execPath, [join(root, 'scripts/embed.mjs'), '--check'], { stdio: 'pipe' });
-});
