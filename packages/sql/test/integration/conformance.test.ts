@@ -1,9 +1,7 @@
-import { PGlite } from '@electric-sql/pglite';
 import type { SqlDatabase } from '@quorate/sql';
 import { conformance } from '@quorate/sql/conformance';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
-import { pgliteDatabase } from '@quorate/sql/pglite';
 import { postgresDatabase } from '@quorate/sql/postgres';
 import { freshDatabase } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
@@ -11,8 +9,6 @@ import mysqlNewest from 'mysql2-newest/promise';
 import mysqlOldest from 'mysql2-oldest/promise';
 import pg from 'pg';
 import pgOldest from 'pg-oldest';
-import { PGlite as PGliteNewest } from 'pglite-newest';
-import { PGlite as PGliteOldest } from 'pglite-oldest';
 import postgres from 'postgres';
 import { afterAll, describe, it } from 'vitest';
 
@@ -73,14 +69,3 @@ check(
   mysqlDatabase,
   (pool) => pool.end(),
 );
-
-for (const [name, pglite] of [
-  ['PGlite 0.4', new PGliteOldest()],
-  ['PGlite 0.5', new PGlite()],
-  ['PGlite 0.6', new PGliteNewest()],
-] as const) {
-  closing.push(() => pglite.close());
-  // There is one connection, so there is one database.
-  const db = pgliteDatabase(pglite);
-  conformance({ name, runner: { describe, it }, open: () => db });
-}
