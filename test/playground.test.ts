@@ -1,3 +1,4 @@
+// @tier slow
 import { seededRandom } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
 import { Cluster, IDS, MAX_STEPS } from '../docs/.vitepress/playground/cluster.js';

@@ -1,3 +1,4 @@
+// @tier slow
 import { lockConformance } from '@quorate/distributed-lock/conformance';
 import { replicatedLogCapabilities } from '@quorate/distributed-lock/replicated-log';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createHash } from 'node:crypto';
 import { createKetama, decodeKetama } from '@quorate/hash-ring/ketama';
 import { describe, expect, it } from 'vitest';

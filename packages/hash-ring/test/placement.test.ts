@@ -1,3 +1,4 @@
+// @tier slow
 import { DuplicateNodeError, type NodeSpec, UnknownNodeError } from '@quorate/hash-ring';
 import { InvalidOptionError, QuorateError } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';

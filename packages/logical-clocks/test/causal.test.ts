@@ -1,3 +1,4 @@
+// @tier slow
 import fc from 'fast-check';
 import { InvalidOptionError, seededRandom } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createOutbox, createRelay, type OutgoingMessage, type RelayOptions } from '@quorate/outbox';
 import { deferred, sleep } from '@quorate/runtime';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createPaxos, paxosCodec } from '@quorate/paxos-core';
 import { conformance } from '@quorate/replicated-log/conformance';
 import { describe, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @tier slow
 import { PGlite } from '@electric-sql/pglite';
 import Database from 'better-sqlite3';
 import { defineSaga, saga } from 'quorate';

@@ -1,3 +1,4 @@
+// @tier slow
 import { memoryStore, type MultiPrimaryReplicated } from '@quorate/replication-adapters';
 import { backup, restore, verifyBackup } from '@quorate/replication-adapters/backup';
 import { errorCode, sleep } from '@quorate/runtime';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createRing } from '@quorate/hash-ring';
 import { type MemberChange, memoryStore } from '@quorate/replication-adapters';
 import { backup } from '@quorate/replication-adapters/backup';

@@ -1,3 +1,4 @@
+// @tier slow
 import { gzipSync } from 'node:zlib';
 import {
   type Change,

@@ -1,3 +1,4 @@
+// @tier slow
 import { conformance } from '@quorate/replicated-log/conformance';
 import { createZab, zabCodec } from '@quorate/zab-core';
 import { describe, it } from 'vitest';

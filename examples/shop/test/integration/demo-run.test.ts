@@ -1,3 +1,4 @@
+// @tier slow
 import { claimPorts } from '@quorate/testing';
 import { describe, expect, it } from 'vitest';
 import { SERVICES } from '../../src/lib/names.js';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createTransactionManager, type Participant, sqlDecisions } from '@quorate/atomic-commit';
 import { logDecisions } from '@quorate/atomic-commit/durable-log';
 import { createMemoryLog } from '@quorate/durable-log';

@@ -1,3 +1,4 @@
+// @tier slow
 // Round trips of publishing and receiving, counted at the calls of the client. The clock stands still, so no lease is renewed.
 import type { Broker, BrokerOptions } from '@quorate/brokers';
 import { mqttBroker } from '@quorate/brokers/mqtt';

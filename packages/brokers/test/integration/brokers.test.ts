@@ -1,3 +1,4 @@
+// @tier slow
 import { conformance } from '@quorate/brokers/conformance';
 import { freshDatabase, isolated, service, type ServiceName } from '@quorate/testing';
 import { describe, it, vi } from 'vitest';

@@ -1,3 +1,4 @@
+// @tier slow
 import { bullmqPublisher } from '@quorate/brokers/bullmq';
 import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox';
 import { deferred } from '@quorate/runtime';

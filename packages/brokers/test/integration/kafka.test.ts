@@ -1,3 +1,4 @@
+// @tier slow
 // With KafkaJS; `npm run test:kafka-clients` runs the same with the other clients.
 import type { Socket } from 'node:net';
 import type { ReceivedMessage } from '@quorate/brokers';

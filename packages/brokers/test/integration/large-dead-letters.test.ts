@@ -1,3 +1,4 @@
+// @tier slow
 import type { Broker, ReceivedMessage } from '@quorate/brokers';
 import { natsBroker } from '@quorate/brokers/nats';
 import { jetstream } from '@nats-io/jetstream';

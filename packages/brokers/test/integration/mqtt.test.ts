@@ -1,3 +1,4 @@
+// @tier slow
 import type { Broker, ReceivedMessage } from '@quorate/brokers';
 import { mqttBroker, type MqttBrokerOptions } from '@quorate/brokers/mqtt';
 import type { Message } from '@quorate/outbox';

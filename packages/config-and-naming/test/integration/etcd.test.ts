@@ -1,3 +1,4 @@
+// @tier slow
 import { type Backend, openConfig, openNaming } from '@quorate/config-and-naming';
 import { backendConformance } from '@quorate/config-and-naming/conformance';
 import { etcdBackend } from '@quorate/config-and-naming/etcd';

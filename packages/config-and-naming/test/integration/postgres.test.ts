@@ -1,3 +1,4 @@
+// @tier slow
 import { backendConformance } from '@quorate/config-and-naming/conformance';
 import { configSchema, postgresBackend } from '@quorate/config-and-naming/postgres';
 import { migrate } from '@quorate/sql';

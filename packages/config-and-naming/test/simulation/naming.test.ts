@@ -1,3 +1,4 @@
+// @tier slow
 import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, it } from 'vitest';
 import { scenarios } from './naming.scenario.js';

@@ -1,3 +1,4 @@
+// @tier slow
 import { type ClaimRequest, createLocks, LockLostError, type Locks } from '@quorate/distributed-lock';
 import { checkLockHistory, lockConformance, LockHistory } from '@quorate/distributed-lock/conformance';
 import { etcdBackend, type EtcdBackendOptions, etcdCapabilities } from '@quorate/distributed-lock/etcd';

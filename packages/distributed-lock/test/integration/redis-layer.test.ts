@@ -1,3 +1,4 @@
+// @tier slow
 // The Redis layer of `runtime` is tested here, because this package has every family of clients.
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { glideView, openRedis, redisScript } from '@quorate/runtime/internal/redis';

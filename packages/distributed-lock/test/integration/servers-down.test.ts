@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks, LockBackendError, type Locks } from '@quorate/distributed-lock';
 import { leaseRowBackend, sessionLockBackend } from '@quorate/distributed-lock/postgres';
 import { redisBackend } from '@quorate/distributed-lock/redis';

@@ -1,3 +1,4 @@
+// @tier slow
 import { runSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { checkLocks } from './check-locks.js';

@@ -1,3 +1,4 @@
+// @tier slow
 import { DeadlineError } from '@quorate/runtime';
 import { migrate, type SqlDatabase, UnknownOutcomeError } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createOutbox, createRelay, type Message, outboxEvents, type RelayErrorEvent } from '@quorate/outbox';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import { isolated, service } from '@quorate/testing';

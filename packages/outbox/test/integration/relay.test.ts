@@ -1,3 +1,4 @@
+// @tier slow
 import { spawnSync } from 'node:child_process';
 import {
   createRelay,

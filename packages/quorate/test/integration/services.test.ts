@@ -1,3 +1,4 @@
+// @tier slow
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { freshDatabase } from '@quorate/testing';

@@ -1,3 +1,4 @@
+// @tier slow
 import { freshDatabase } from '@quorate/testing';
 import pg from 'pg';
 import { quorate } from 'quorate';

@@ -1,3 +1,4 @@
+// @tier slow
 import type { ReplicaStore } from '@quorate/replication-adapters';
 import { redisStore } from '@quorate/replication-adapters/redis';
 import { storeConformance } from '@quorate/replication-adapters/conformance';

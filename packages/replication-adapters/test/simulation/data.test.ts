@@ -1,3 +1,4 @@
+// @tier slow
 import type { Replicated } from '@quorate/replication-adapters';
 import { checkSeeds, runSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';

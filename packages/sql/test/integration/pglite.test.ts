@@ -1,3 +1,4 @@
+// @tier slow
 import { PGlite } from '@electric-sql/pglite';
 import { TransactionAbortedError } from '@quorate/sql';
 import { pgliteDatabase } from '@quorate/sql/pglite';

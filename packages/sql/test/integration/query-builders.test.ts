@@ -1,3 +1,4 @@
+// @tier slow
 import { EntitySchema as MikroSchema, MikroORM } from '@mikro-orm/postgresql';
 import type { SqlTransaction } from '@quorate/sql';
 import { drizzleTransaction } from '@quorate/sql/drizzle';

@@ -1,3 +1,4 @@
+// @tier slow
 import { InvalidOptionError, seededRandom } from '@quorate/runtime';
 import { type IsolationLevel, migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';

@@ -1,3 +1,4 @@
+// @tier slow
 import { DeadlineError, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {

@@ -1,3 +1,4 @@
+// @tier slow
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import {

@@ -1,3 +1,4 @@
+// @tier slow
 // The database goes back while a run lives on, as in a fail-over to a standby that lagged.
 import { deferred, errorCode } from '@quorate/runtime';
 import type { SqlDatabase, SqlTransaction } from '@quorate/sql';

@@ -1,3 +1,4 @@
+// @tier slow
 import { errorCode } from '@quorate/runtime';
 import { barrier, type BarrierOp } from '@quorate/tcc-saga';
 import { redisBarrier, type RedisScriptClient } from '@quorate/tcc-saga/redis';

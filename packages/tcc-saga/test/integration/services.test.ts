@@ -1,3 +1,4 @@
+// @tier slow
 // Sagas of several services that call one participant over HTTP, with default options.
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';

@@ -1,3 +1,4 @@
+// @tier slow
 import { NonRetryableError, RetryAfterError } from '@quorate/runtime';
 import {
   type AnyDefinition,

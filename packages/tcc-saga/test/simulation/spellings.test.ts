@@ -1,3 +1,4 @@
+// @tier slow
 import { seededRandom } from '@quorate/runtime';
 import { testSeeds } from '@quorate/simulator';
 import type { StatefulContext, WaitForOptions } from '@quorate/tcc-saga';

@@ -1,3 +1,4 @@
+// @tier slow
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { setImmediate } from 'node:timers/promises';
 import { connect } from '@nats-io/transport-node';

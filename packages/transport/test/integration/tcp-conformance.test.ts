@@ -1,3 +1,4 @@
+// @tier slow
 import { describe, it } from 'vitest';
 import { systemRuntime } from '@quorate/runtime';
 import { LIMIT_MS } from '../networks.js';

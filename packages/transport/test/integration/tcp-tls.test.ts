@@ -1,3 +1,4 @@
+// @tier slow
 import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';

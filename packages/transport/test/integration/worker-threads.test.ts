@@ -1,3 +1,4 @@
+// @tier slow
 import { once } from 'node:events';
 import { MessageChannel, Worker } from 'node:worker_threads';
 import { createTransport, type PeerEvent, type Transport } from '@quorate/transport';
