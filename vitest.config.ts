@@ -69,7 +69,11 @@ export default defineConfig({
           name: 'integration',
           include: filesOf('integration'),
           globalSetup: ['packages/testing/src/global-setup.ts'],
-          setupFiles: ['test/before-each-file.ts', 'packages/testing/src/end-with-run.ts', 'test/property-seed.ts'],
+          setupFiles: [
+            'test/before-each-file.ts',
+            'packages/testing/src/end-with-run.ts',
+            'test/property-seed.ts',
+          ],
           pool: 'forks',
           ...withoutServers,
           ...limits,

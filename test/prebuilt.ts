@@ -55,7 +55,8 @@ async function update(): Promise<void> {
   const wanted = new Set(sources.map(compiledOf));
   for (const name of names) install(name);
   for (const name of readdirSync(outdir).filter((one) => one !== 'node_modules')) {
-    for (const file of filesIn(join(outdir, name, 'src'), '.js')) if (!wanted.has(file)) rmSync(file, { force: true });
+    for (const file of filesIn(join(outdir, name, 'src'), '.js'))
+      if (!wanted.has(file)) rmSync(file, { force: true });
   }
   const recipe = version + readFileSync(join(root, 'test/prebuilt.ts'), 'utf8');
   await Promise.all(

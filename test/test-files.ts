@@ -28,7 +28,9 @@ const affected = affectedSince(process.env['TEST_CHANGED_SINCE']);
 
 /** The files of a project in the chosen tier, from the root. */
 export function filesOf(project: Project): string[] {
-  return testFiles().filter((file) => projectOf(file) === project && (affected?.has(file) ?? true) && isChosen(file));
+  return testFiles().filter(
+    (file) => projectOf(file) === project && (affected?.has(file) ?? true) && isChosen(file),
+  );
 }
 
 /** The files that `--changed` chooses; `undefined` for all. */

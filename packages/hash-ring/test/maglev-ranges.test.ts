@@ -15,8 +15,7 @@ it('Maglev has the ends of its ranges where its slots end, also in tables whose 
     for (let slot = 0; slot < tableSize; slot += Math.ceil(tableSize / 5000)) check(slot);
     check(tableSize - 1);
     // Where quotients of doubles are one off.
-    if (tableSize > 2 ** 23)
-      for (const slot of [9_349_800, 11_206_653, 13_063_506, 14_920_359]) check(slot);
+    if (tableSize > 2 ** 23) for (const slot of [9_349_800, 11_206_653, 13_063_506, 14_920_359]) check(slot);
     expect(ends.at(-1)).toBe(2 ** 32 - 1);
   }
 });

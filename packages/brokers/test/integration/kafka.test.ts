@@ -1,4 +1,3 @@
-// @tier slow
 // With KafkaJS; `npm run test:kafka-clients` runs the same with the other clients.
 import type { Socket } from 'node:net';
 import type { ReceivedMessage } from '@quorate/brokers';
