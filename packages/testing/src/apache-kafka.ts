@@ -61,13 +61,8 @@ export interface KafkaCluster extends AsyncDisposable {
 /** Starts Apache Kafka. Where Java 17 or the jars cannot be had, it says so and starts the mock cluster. */
 export async function startKafka(options: KafkaOptions = {}): Promise<KafkaCluster> {
   const { nodes: size = 1, accounts } = options;
-  let java: string[];
-  try {
-    java = await javaArguments();
-  } catch (error) {
-    console.error(
-      `[services] using librdkafka's mock cluster, since Kafka needs Java 17 and Maven: ${describeError(error)}`,
-    );
+  const java = await javaArguments();
+  if (java === undefined) {
     const tool = (): Promise<string> =>
       Promise.reject(new QuorateError('SERVICE_UNAVAILABLE', 'the mock cluster has no tools'));
     return { ...clusterOf([await isolated('kafka')]), isMock: true, saslBrokers: [], tool };
@@ -120,10 +115,22 @@ export async function startKafka(options: KafkaOptions = {}): Promise<KafkaClust
   return { ...cluster, isMock: false, saslBrokers, tool };
 }
 
-async function javaArguments(): Promise<string[]> {
-  const { stdout } = await run('java', ['--version']);
-  if (Number(/\d+/.exec(stdout)?.[0]) < 17) throw new Error(`this is ${stdout}`);
-  return [...JVM_FLAGS, '-cp', await mavenClassPath(ARTIFACTS)];
+/** Whether {@link startKafka} starts Apache Kafka and not the mock. The first call on a machine fetches the jars. */
+export async function hasApacheKafka(): Promise<boolean> {
+  return (await javaArguments()) !== undefined;
+}
+
+async function javaArguments(): Promise<string[] | undefined> {
+  try {
+    const { stdout } = await run('java', ['--version']);
+    if (Number(/\d+/.exec(stdout)?.[0]) < 17) throw new Error(`this is ${stdout}`);
+    return [...JVM_FLAGS, '-cp', await mavenClassPath(ARTIFACTS)];
+  } catch (error) {
+    console.error(
+      `[services] using librdkafka's mock cluster, since Kafka needs Java 17 and Maven: ${describeError(error)}`,
+    );
+    return undefined;
+  }
 }
 
 function clusterOf(nodes: readonly Instance[]): Pick<KafkaCluster, 'nodes' | 'brokers'> & AsyncDisposable {

@@ -1,4 +1,4 @@
-export { type KafkaCluster, type KafkaOptions, startKafka } from './apache-kafka.js';
+export { hasApacheKafka, type KafkaCluster, type KafkaOptions, startKafka } from './apache-kafka.js';
 export { isolated, service } from './api.js';
 export { chromiumPath } from './chromium-path.js';
 export { compiled } from './compiled.js';

@@ -1,5 +1,4 @@
-// The client under test: KafkaJS, or the one that `npm run test:kafka-clients` names.
-import type { EventEmitter } from 'node:events';
+// The client under test: KafkaJS, or the one that `npm run test:kafka` names.
 import { createRequire } from 'node:module';
 import { connect, type Socket } from 'node:net';
 import {
@@ -16,7 +15,7 @@ import { leaderLast } from './kafka-leader.js';
 /** By default KafkaJS gives a connection one second. */
 export const CONFIG = { logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
 
-const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
+const load = createRequire(`${process.env['KAFKA_CLIENTS'] ?? ''}/`);
 
 /** Makes a client of `@platformatic/kafka` get along with the mock cluster of librdkafka 2.0.2. It has no options for that. */
 function fitToMockCluster(client: object): void {
@@ -37,8 +36,8 @@ function fitToMockCluster(client: object): void {
   );
 }
 
-/** Each client adds its sockets to the list. A plain proxy could not cut them: clients go to the address that the server names. */
 const clients = {
+  /** Adds its sockets to the list. A plain proxy could not cut them: clients go to the address that the server names. */
   kafkajs(brokers: string[], sockets: Socket[]): KafkaClient {
     const socketFactory: ISocketFactory = ({ host, port, onConnect }) => {
       const socket = connect({ host, port, noDelay: true }, onConnect);
@@ -53,25 +52,21 @@ const clients = {
         kafka.consumer({ ...config, partitionAssigners: (config.partitionAssigners ?? []).map(leaderLast) }),
     });
   },
-  platformatic(brokers: string[], sockets: Socket[]): KafkaClient {
-    type Client = new (options: object) => EventEmitter;
+  platformatic(brokers: string[]): KafkaClient {
+    type Client = new (options: object) => object;
     const { Producer, Consumer } = load('@platformatic/kafka') as Record<'Producer' | 'Consumer', Client>;
-    const watched = (Base: Client): Client =>
+    const fitted = (Base: Client): Client =>
       class extends Base {
         constructor(options: object) {
           super(options);
           fitToMockCluster(this);
-          this.on('client:broker:connect', (event: { connection: { socket: Socket } }) =>
-            sockets.push(event.connection.socket),
-          );
         }
       };
     return platformaticClient(
-      { Producer: watched(Producer), Consumer: watched(Consumer) },
+      { Producer: fitted(Producer), Consumer: fitted(Consumer) },
       { clientId: 'tests', bootstrapBrokers: brokers, autocreateTopics: true },
     );
   },
-  /** Its sockets are in native code, so only `kafkaProxy` can cut them. */
   confluent(brokers: string[]): KafkaClient {
     const { KafkaJS } = load('@confluentinc/kafka-javascript') as {
       KafkaJS: { Kafka: new (config: object) => KafkaFactory };

@@ -50,7 +50,6 @@ export async function kafkaProxy(hooks: ProduceHooks = {}) {
   };
   return {
     brokers: [`${HOST}:${port}`],
-    cut,
     /** A line for each record that the cluster has, in a format of `kcat`. */
     async stored(topic: string, format: string): Promise<string[]> {
       const flags = [

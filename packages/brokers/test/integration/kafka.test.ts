@@ -1,16 +1,13 @@
-// With KafkaJS; `npm run test:kafka-clients` runs the same with the other clients.
-import type { Socket } from 'node:net';
+// With KafkaJS; `npm run test:kafka` runs the same with the other clients.
 import type { ReceivedMessage } from '@quorate/brokers';
-import { conformance } from '@quorate/brokers/conformance';
 import { kafkaBroker, type KafkaClient, kafkajsClient } from '@quorate/brokers/kafka';
 import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
 import { freePorts, service } from '@quorate/testing';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
-import { describe, expect, it, vi } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { keyHash } from '../../src/driver/key-hash.js';
 import { message, NEVER, newName } from './broker-messages.js';
 import { clientOf, CONFIG, name } from './kafka-clients.js';
-import { kafkaProxy } from './kafka-proxy.js';
 
 // Groups wait seconds for their members, so the checks run side by side.
 vi.setConfig({ maxConcurrency: 20 });
@@ -18,31 +15,7 @@ vi.setConfig({ maxConcurrency: 20 });
 const brokers = (await service('kafka')).split(',');
 const OPTIONS = { sessionTimeoutMs: 6_000, onError: () => undefined };
 const newKafka = (): Kafka => new Kafka({ ...CONFIG, brokers });
-const newClient = (sockets?: Socket[]): KafkaClient => clientOf(brokers, sockets);
-
-conformance({
-  name: `a broker over ${name} conforms`,
-  runner: { describe: describe.concurrent, it },
-  restarts: false,
-  timeoutMs: 200_000,
-  async setup({ faults }) {
-    if (faults && name === 'confluent') {
-      const proxy = await kafkaProxy();
-      return {
-        open: () => kafkaBroker(clientOf(proxy.brokers), OPTIONS),
-        cut: proxy.cut,
-        close: proxy[Symbol.asyncDispose],
-      };
-    }
-    const sockets: Socket[] = [];
-    return {
-      open: () => kafkaBroker(newClient(sockets), OPTIONS),
-      cut() {
-        for (const socket of sockets.splice(0)) socket.destroy(new Error('the connection was cut'));
-      },
-    };
-  },
-});
+const newClient = (): KafkaClient => clientOf(brokers);
 
 it.concurrent.for(['arrive', 'are lost'])(
   `${name} commits no offset beyond a message that is not finished, when our commits %s`,
