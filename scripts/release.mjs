@@ -12,6 +12,5 @@ const npx = (...args) => run('npx', '--no-install', ...args);
 
 run('npm', 'run', '--silent', 'check:api', '--', '--internal');
 npx('turbo', 'run', 'build', '--output-logs=errors-only');
-if (process.argv.includes('--dry-run'))
-  run(process.execPath, '--conditions=@quorate/source', '--import', 'tsx', 'scripts/check-packages.mjs');
+if (process.argv.includes('--dry-run')) run('npm', 'run', '--silent', 'check:packages');
 else npx('changeset', 'publish');

@@ -1,39 +1,88 @@
-// Runs the broker kit, the fault cases, the silence matrix and event-sync on Kafka itself, with all three clients:
-// `npm run test:kafka [-- arguments of vitest]`.
+// Tests the Kafka broker with all three clients: `npm run test:kafka -- [part of a file's name] [options of vitest]`.
+// The kit, the fault cases, the silence matrix and event-sync run on Apache Kafka. The tests that need the mock cluster run there.
+//
 // Two clients are not in this workspace: `@platformatic/kafka` needs Node 22, and Confluent's downloads or compiles a native module.
 // `KAFKA_CLIENTS` names a folder that has them already, and `KAFKA_VARIANT` is a pattern of the clients and protocols to run.
-import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { inProject, newProject, nodeOf } from './installs/project.mjs';
+import { root } from './packed.mjs';
 
-const dependencies = { '@platformatic/kafka': '2.15.0', '@confluentinc/kafka-javascript': '1.11.1' };
+const CLIENTS = {
+  platformatic: '@platformatic/kafka@2.15.0',
+  confluent: '@confluentinc/kafka-javascript@1.11.1',
+};
+const KIT = 'packages/brokers/test/integration/kafka-kit.test.ts';
 
-if (Number.parseInt(process.versions.node) < 22)
-  throw new Error('@platformatic/kafka needs Node 22 or newer');
+const options = process.argv.slice(2);
+const part = options[0]?.startsWith('-') === false ? options.shift() : '';
+const testsIn = (folder) =>
+  readdirSync(join(root, folder))
+    .filter((name) => /^kafka.*\.test\.ts$/.test(name))
+    .map((name) => `${folder}/${name}`);
+const isChosen = (file) => file.includes(part);
+const onKafka = [KIT, ...['packages/brokers/test/clusters', 'test/clusters'].flatMap(testsIn)].filter(
+  isChosen,
+);
+const onMock = testsIn('packages/brokers/test/integration').filter((file) => file !== KIT && isChosen(file));
+
+const pattern = new RegExp(process.env.KAFKA_VARIANT ?? '');
 const given = process.env.KAFKA_CLIENTS;
-const folder = given ?? mkdtempSync(join(tmpdir(), 'quorate-kafka-'));
-try {
-  if (given === undefined) {
-    const allowScripts = { '@confluentinc/kafka-javascript': true };
-    writeFileSync(join(folder, 'package.json'), JSON.stringify({ dependencies, allowScripts }));
-    execFileSync('npm', ['install', '--ignore-scripts=false', '--loglevel=error'], {
-      cwd: folder,
-      stdio: 'inherit',
-    });
+const folder = given ?? newProject({ allowScripts: { '@confluentinc/kafka-javascript': true } });
+const outcomes = new Map();
+
+/** The further clients. KafkaJS runs on the mock cluster in CI already. */
+const clients = [];
+const variants = ['kafkajs'].filter((one) => pattern.test(one));
+for (const [client, spec] of Object.entries(CLIENTS)) {
+  const own = [`${client}-classic`, `${client}-consumer`].filter((one) => pattern.test(one));
+  if (own.length === 0 || !(given !== undefined || (await installs(spec)))) continue;
+  clients.push(client);
+  variants.push(...own);
+}
+
+const isTooOld = clients.length > 0 && Number.parseInt(process.versions.node) < 22;
+const node = isTooOld ? (await nodeOf(24)).node : process.execPath;
+if (variants.length > 0)
+  await test(`${variants.join(', ')} on Apache Kafka`, onKafka, {
+    KAFKA_VARIANT: `^(${variants.join('|')})$`,
+  });
+for (const client of clients) await test(`${client} on the mock cluster`, onMock, { KAFKA_CLIENT: client });
+
+if (outcomes.size === 0) outcomes.set("no test matches the file's name and KAFKA_VARIANT", false);
+for (const [what, hasPassed] of outcomes) console.log(`${hasPassed ? 'ok  ' : 'FAIL'}  ${what}`);
+process.exitCode = [...outcomes.values()].every(Boolean) ? 0 : 1;
+
+/** A client that cannot be installed fails the run, but does not keep the others from their tests. */
+async function installs(spec) {
+  try {
+    await inProject(folder, ['npm', 'install', '--ignore-scripts=false', '--loglevel=error', spec]);
+    return true;
+  } catch (error) {
+    console.error(error.message);
+    outcomes.set(`npm installs ${spec}`, false);
+    return false;
   }
-  const wanted = process.argv.length > 2 ? process.argv.slice(2) : ['test/clusters/kafka-'];
-  execFileSync(process.execPath, ['node_modules/vitest/vitest.mjs', 'run', '--maxWorkers=1', ...wanted], {
-    cwd: join(import.meta.dirname, '..'),
-    // Confluent's clients wait for the server on threads of the pool.
+}
+
+async function test(what, files, env) {
+  if (files.length === 0) return;
+  const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--maxWorkers=1', ...files, ...options];
+  const child = spawn(node, vitest, {
+    cwd: root,
+    stdio: 'inherit',
     env: {
       ...process.env,
+      ...env,
+      TEST_TIER: 'night',
       KAFKA_CLIENTS: folder,
+      // Confluent's clients wait for the server on threads of the pool.
       UV_THREADPOOL_SIZE: '128',
       KAFKAJS_NO_PARTITIONER_WARNING: '1',
     },
-    stdio: 'inherit',
   });
-} finally {
-  if (given === undefined) rmSync(folder, { recursive: true, force: true });
+  const [status] = await once(child, 'exit');
+  outcomes.set(what, status === 0);
 }

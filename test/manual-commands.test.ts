@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 
 const root = join(import.meta.dirname, '..');
 
-// `npm run check:manual-commands` runs the commands.
+// `npm run test:installs -- manual-commands` runs the commands.
 it('the manual has npx run no program that the package quorate lacks, which npx would fetch from the registry', () => {
   const pages = [
     'README.md',

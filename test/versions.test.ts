@@ -1,4 +1,4 @@
-// The ranges between our packages decide what a change releases. `npm run check:registry` rehearses such releases.
+// The ranges between our packages decide what a change releases. `npm run test:installs -- registry` rehearses such releases.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { QuorateInstrumentation } from '@quorate/opentelemetry';

@@ -15,8 +15,8 @@ import {
 import type { Row } from '../silence/row.js';
 import { tableOf } from '../silence/table.js';
 
-const { SILENCE: chosen = '', npm_lifecycle_event: script } = process.env;
-const isWhole = script === 'test:silent-servers';
+const { SILENCE: chosen = '', TEST_TIER: tier } = process.env;
+const isWhole = tier === 'night';
 const results = new Map<string, Timings>();
 const refusals = new Map<string, Timings>();
 const all: Row[] = [];

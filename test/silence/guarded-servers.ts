@@ -179,5 +179,5 @@ async function kafka(): Promise<Guarded> {
   };
 }
 
-/** Their rows run only in `npm run test:silent-servers`. */
+/** Their rows run only in `npm run test:night -- silence`. */
 export const GUARDED = { nats, mqtt, etcd, rabbitmq, kafka };

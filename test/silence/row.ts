@@ -33,7 +33,7 @@ export interface Row {
    * through them.
    */
   readonly withoutRefusals?: string;
-  /** Runs only in `npm run test:silent-servers`. For rows that take more than 40 s or a lot of CPU. */
+  /** Runs only in `npm run test:night -- silence`. For rows that take more than 40 s or a lot of CPU. */
   readonly slow?: boolean;
 }
 

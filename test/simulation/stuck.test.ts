@@ -1,5 +1,5 @@
 // @tier slow
-// The matrix's second table, as far as it runs in virtual time. `npm run test:silent-servers` prints it.
+// The matrix's second table, as far as it runs in virtual time. `npm run test:night -- silence` prints it.
 import { afterAll, it } from 'vitest';
 import type { Timings } from '../silence/days.js';
 import { type StuckRow, throughStuckDay } from '../silence/stuck-days.js';
@@ -25,6 +25,5 @@ for (const row of rows)
   });
 
 afterAll(() => {
-  if (process.env['npm_lifecycle_event'] === 'test:silent-servers')
-    console.log(tableOf(results, ['told the truth', 'back']));
+  if (process.env['TEST_TIER'] === 'night') console.log(tableOf(results, ['told the truth', 'back']));
 });

@@ -2,7 +2,7 @@
 import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { published, root } from '../packed.mjs';
-import { freshFolder, inProject } from '../stacks/project.mjs';
+import { freshFolder, inProject } from './project.mjs';
 
 /** Copies the files that git knows and the builds. */
 export async function copyWorkspace() {

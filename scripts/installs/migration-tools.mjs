@@ -1,5 +1,5 @@
 // Runs each ORM's migration tool against a database with our tables, with and without the setting of
-// docs/sql/migration-tools.md: `npm run check:migration-tools`. With a pattern, such as `Prisma.*sqlite`, it runs those cases alone.
+// docs/sql/migration-tools.md.
 import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,7 +7,8 @@ import { openDatabase } from '@quorate/sql/internal/open-database';
 import { freshDatabase } from '@quorate/testing';
 import { main } from 'quorate/cli';
 import { root } from '../packed.mjs';
-import { freshFolder, inProject, install } from './project.mjs';
+import { row } from './matrix.mjs';
+import { inProject, install, newProject } from './project.mjs';
 
 /** Prisma 7 downloads its schema engine from outside npm. Version 6 has one in WebAssembly, for PostgreSQL and SQLite. */
 const TOOLS = [
@@ -58,12 +59,10 @@ const OBJECTS = {
 };
 
 const project = process.env.MIGRATION_TOOLS ?? (await installTools());
-cpSync(join(import.meta.dirname, 'migration-tools'), project, { recursive: true });
-const chosen = new RegExp(process.argv[2] ?? '');
+cpSync(join(import.meta.dirname, 'programs/migration-tools'), project, { recursive: true });
 
 async function installTools() {
-  const folder = freshFolder();
-  writeFileSync(join(folder, 'package.json'), '{ "private": true, "type": "module" }');
+  const folder = newProject({ type: 'module' });
   await install(folder, ...TOOLS);
   // This driver needs its install script, so the workspace's copy is linked.
   await install(folder, '--legacy-peer-deps', join(root, 'node_modules/better-sqlite3'));
@@ -81,9 +80,12 @@ async function quorate(...args) {
   return lines.join('\n');
 }
 
-/** Gives `work` an empty database and a folder, and prints whether it passed. */
-async function check(name, dialect, work) {
-  if (!chosen.test(name)) return;
+/** A row whose `work` gets an empty database and a folder. */
+function check(name, dialect, work) {
+  return row(name, () => withDatabase(dialect, work));
+}
+
+async function withDatabase(dialect, work) {
   const folder = mkdtempSync(join(project, 'case-'));
   const file = join(folder, 'data.db');
   if (dialect === 'sqlite') writeFileSync(file, '');
@@ -92,7 +94,7 @@ async function check(name, dialect, work) {
   const { database: db, close } = await openDatabase(url, {});
   const env = {
     OWN_SERVERS: server === undefined ? '' : new URL(url).host,
-    NODE_OPTIONS: `--import ${import.meta.resolve('./own-servers.mjs')}`,
+    NODE_OPTIONS: `--import ${import.meta.resolve('./programs/own-servers.mjs')}`,
   };
   const tool = (command, options) =>
     inProject(
@@ -108,10 +110,6 @@ async function check(name, dialect, work) {
   const objects = async () => (await db.query(OBJECTS[dialect])).rows.map((row) => row.name).sort();
   try {
     await work({ db, url, folder, tool, objects });
-    console.log(`ok    ${name}`);
-  } catch (error) {
-    process.exitCode = 1;
-    console.log(`FAIL  ${name}\n${error.message.replace(/^Command failed.*\n/, '')}`);
   } finally {
     await close();
     await server?.drop();

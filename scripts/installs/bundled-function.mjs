@@ -1,4 +1,4 @@
-// Bundles and runs examples/stacks/bundled-function from the tarball, behind PgBouncer: `npm run test:bundled-function`.
+// Bundles and runs examples/stacks/bundled-function from the tarball, behind PgBouncer.
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,19 +1,17 @@
-// Rehearses a release on a registry that this script starts on loopback: `npm run check:registry`. It sets the versions in a copy
+// Rehearses a release on a registry that this script starts on loopback. It sets the versions in a copy
 // of the workspace, publishes, and installs each package alone with npm and pnpm. Then it releases a patch and mixes the versions.
 //
-//   npm run check:registry -- --serve     only publishes, and keeps the registry running until Ctrl+C
+//   npm run test:installs -- registry --serve     only publishes, and keeps the registry running until Ctrl+C
 import assert from 'node:assert/strict';
-import { once, setMaxListeners } from 'node:events';
-import { existsSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
 import { build } from '../bundle.mjs';
-import { bytesIn, OWN_MAX_KB } from '../install-sizes.mjs';
-import { manifestOf, root } from '../packed.mjs';
-import { environmentOf, snippetsOf, toCommonJs, toModule } from '../snippets.mjs';
-import { inProject } from '../stacks/project.mjs';
-import { startRegistry } from './loopback.mjs';
+import { manifestOf } from '../packed.mjs';
+import { startRegistry } from './loopback-registry.mjs';
+import { check, row } from './matrix.mjs';
+import { inProject, runSnippet, snippetsIn } from './project.mjs';
+import { bytesIn, OWN_MAX_KB } from './sizes.mjs';
 import { copyWorkspace } from './workspace-copy.mjs';
 
 const MANAGERS = ['npm', 'pnpm'];
@@ -21,9 +19,6 @@ const OPTIONAL = ['nestjs', 'opentelemetry'];
 const SQL = '@quorate/sql';
 const PG = `pg@${manifestOf('sql').devDependencies.pg}`;
 
-const { values } = parseArgs({ options: { serve: { type: 'boolean' } } });
-// Each temporary folder has a listener that removes it.
-setMaxListeners(0, process);
 build();
 const workspace = await copyWorkspace();
 const locked = workspace.locked();
@@ -38,33 +33,24 @@ const specOf = (name) => registry.specOf(release.get(name));
 try {
   for (const { folder } of release.values()) await registry.publish(folder);
   console.log(`ok    ${release.size} packages are published`);
-  if (values.serve) {
+  if (process.argv.includes('--serve')) {
     console.log(`In a project:\n  echo '${registry.scope}' >> .npmrc\n  npm install ${specOf('quorate')}`);
-    await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);
+    // Only a signal ends this.
+    await new Promise(() => undefined);
   } else {
     await installEachAlone();
     await installBesideQuorate();
-    await mixVersions();
+    await row('versions are mixed', mixVersions);
   }
 } finally {
   registry.close();
-}
-
-async function check(what, work) {
-  try {
-    await work();
-    console.log(`ok    ${what}`);
-  } catch (error) {
-    process.exitCode = 1;
-    console.log(`FAIL  ${what}\n${error.message}`);
-  }
 }
 
 async function installEachAlone() {
   const sizes = {};
   for (const { name, version, bin = {} } of release.values()) {
     for (const manager of MANAGERS) {
-      await check(`${manager} installs ${name} alone`, async () => {
+      await row(`${manager} installs ${name} alone`, async () => {
         const { folder, add } = registry.project(manager);
         await add(specOf(name));
         for (const file of ['LICENSE', 'README.md', 'CHANGELOG.md'])
@@ -83,14 +69,16 @@ async function installEachAlone() {
   console.table(sizes);
   for (const [folder, maxKb] of Object.entries(OWN_MAX_KB)) {
     const { name } = manifestOf(folder);
-    await check(`${name} installs at most ${maxKb} kB`, () => assert.ok(sizes[name].installedKb <= maxKb));
+    // A package has no size if its install failed or was not chosen.
+    if (name in sizes)
+      await check(`${name} installs at most ${maxKb} kB`, () => assert.ok(sizes[name].installedKb <= maxKb));
   }
 }
 
 /** `quorate` leaves out the packages that would bring a framework along. Their subpaths work once they are installed. */
 async function installBesideQuorate() {
   for (const manager of MANAGERS) {
-    await check(`${manager}: quorate finds the packages that are installed beside it`, async () => {
+    await row(`${manager}: quorate finds the packages that are installed beside it`, async () => {
       const { folder, add } = registry.project(manager);
       await add(specOf('quorate'), ...OPTIONAL.map((name) => specOf(`@quorate/${name}`)));
       for (const subpath of OPTIONAL.map((name) => `quorate/${name}`))
@@ -125,13 +113,16 @@ async function mixVersions() {
       await update(singles);
       for (const name of ['outbox', 'tcc-saga']) {
         assert.equal(sqlVersionOf(singles, `@quorate/${name}`), patch.version);
-        await runProgram(singles, firstSnippetOf(name));
+        await runSnippet(singles.folder, snippetsIn(`packages/${name}`)[0]);
       }
     });
     await check(`${manager}: quorate runs on a database from another version of sql`, async () => {
       await update(whole);
       assert.equal(sqlVersionOf(whole, 'quorate'), release.get(SQL).version);
-      await runProgram(whole, readFileSync(join(import.meta.dirname, 'two-versions.mjs'), 'utf8'));
+      await runSnippet(
+        whole.folder,
+        readFileSync(join(import.meta.dirname, 'programs/two-versions.mjs'), 'utf8'),
+      );
     });
   }
   await releaseOf(SQL, 'minor');
@@ -150,19 +141,4 @@ async function releaseOf(name, type) {
 function sqlVersionOf({ folder }, name) {
   const require = createRequire(realpathSync(join(folder, 'node_modules', name, 'package.json')));
   return require(`${SQL}/package.json`).version;
-}
-
-function firstSnippetOf(name) {
-  return snippetsOf(readFileSync(join(root, 'packages', name, 'README.md'), 'utf8'))[0].code;
-}
-
-async function runProgram({ folder }, code) {
-  for (const [file, program] of [
-    ['program.mjs', toModule(code)],
-    ['program.cjs', toCommonJs(code)],
-  ]) {
-    writeFileSync(join(folder, file), program);
-    const output = await inProject(folder, [process.execPath, file], await environmentOf(program));
-    assert.notEqual(output.trim(), '', `${file} printed nothing`);
-  }
 }

@@ -1,7 +1,7 @@
 // The size of an install of each package, with the packages and libraries that it brings along.
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { manifestOf, root } from './packed.mjs';
+import { manifestOf, root } from '../packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
 const MAX_INSTALL_KB = 6_500;

@@ -1,15 +1,16 @@
-// Runs each `npx quorate …` of the manual against the tarball: `npm run check:manual-commands`.
+// Runs each `npx quorate …` of the manual against the tarball.
 //
 // Addresses are replaced by servers of this script. A command may fail for want of the manual's files, tables or keys. It must not
 // be refused: as an unknown program or command, for its flags, or because a module is missing from the tarball.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { freshDatabase, isolated } from '@quorate/testing';
 import { pages, root } from '../../docs/.vitepress/pages.mjs';
-import { freshFolder, inProject, install, tarball, userEnv } from './project.mjs';
+import { row } from './matrix.mjs';
+import { inProject, install, newProject, tarball, userEnv } from './project.mjs';
 
 /** A command that still runs after this time, such as `inspect`, has taken its arguments. */
 const ENDLESS_MS = 30_000;
@@ -26,8 +27,7 @@ function commandsOf(markdown) {
   return [...whole, ...named];
 }
 
-const project = freshFolder();
-writeFileSync(join(project, 'package.json'), '{ "private": true, "type": "module" }');
+const project = newProject({ type: 'module' });
 await install(project, await tarball(), 'pg@8', 'mysql2@3', 'ioredis@6');
 // This driver needs its install script, so the workspace's copy is linked.
 await install(project, join(root, 'node_modules/better-sqlite3'));
@@ -45,7 +45,7 @@ const env = {
   QUORATE_CONFIG_URL: `http://${standIn}`,
   QUORATE_CONFIG_TOKEN: 'ada.token',
   OWN_SERVERS: [standIn, ...[postgres, redis, mysql].map(({ url }) => new URL(url).host)].join(','),
-  NODE_OPTIONS: `--import ${import.meta.resolve('./own-servers.mjs')}`,
+  NODE_OPTIONS: `--import ${import.meta.resolve('./programs/own-servers.mjs')}`,
 };
 const PLACES = { postgres: postgres.url, mysql: mysql.url, redis: redis.url, s3: join(project, 'backups') };
 
@@ -72,29 +72,21 @@ async function tryCommand(command) {
   let output = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (output += text));
   const [code] = await once(child, 'close');
-  return {
-    code,
-    output,
-    isRefused:
-      (code === 2 && !LACKS_SCENARIO.test(output)) ||
-      REFUSED.test(output) ||
-      (code !== 0 && args.includes('--help')),
-  };
+  const isRefused =
+    (code === 2 && !LACKS_SCENARIO.test(output)) ||
+    REFUSED.test(output) ||
+    (code !== 0 && args.includes('--help'));
+  const outcome = `${code ?? 'ended by this check'}: ${output.trim().split('\n')[0]}`;
+  if (isRefused) throw new Error(outcome);
+  if (code !== 0) console.log(`      ${outcome}`);
 }
 
 try {
   await inProject(project, ['npx', '--offline', '--no', 'quorate', 'migrate'], {
     DATABASE_URL: postgres.url,
   });
-  for (const command of new Set(pages.flatMap((page) => commandsOf(readFileSync(root + page, 'utf8'))))) {
-    const { code, output, isRefused } = await tryCommand(command).catch((error) => ({
-      output: error.message,
-      isRefused: true,
-    }));
-    console.log(`${isRefused ? 'FAIL' : 'ok  '}  ${command} (${code ?? 'ended by this check'})`);
-    if (isRefused || code === 1) console.log(`      ${output.trim().split('\n')[0]}`);
-    if (isRefused) process.exitCode = 1;
-  }
+  for (const command of new Set(pages.flatMap((page) => commandsOf(readFileSync(root + page, 'utf8')))))
+    await row(command, () => tryCommand(command));
 } finally {
   config.close();
   await Promise.all([postgres.stop(), redis.stop(), mysql.drop()]);

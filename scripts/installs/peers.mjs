@@ -1,13 +1,14 @@
-// Installs the tarballs beside the oldest supported and the newest published version of every peer: `npm run check:peers`.
+// Installs the tarballs beside the oldest supported and the newest published version of every peer.
 // It fails when a peer has a new major version that our ranges leave out, because npm then refuses to install us.
 //
 // The suite runs one major version of some peers. A small program runs the oldest and the newest of these, on Node 22.
-import { copyFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { service } from '@quorate/testing';
 import semver from 'semver';
-import { manifestOf, published, root, run, versionOf } from '../packed.mjs';
-import { freshFolder, inProject, install, tarball } from './project.mjs';
+import { manifestOf, published, run, versionOf } from '../packed.mjs';
+import { row } from './matrix.mjs';
+import { inProject, install, newProject, nodeOf, singleTarballs, tarball } from './project.mjs';
 
 const RUN = ['better-sqlite3', 'ioredis', 'pg', 'undici'];
 /** It needs a newer `@openfeature/core` than the oldest SDK does, so the two cannot share a project. */
@@ -19,23 +20,9 @@ for (const [name, range] of published().flatMap((one) =>
 ))
   if (!name.startsWith('@quorate/')) ranges.set(name, new Set(ranges.get(name)).add(range));
 
-const bundle = await tarball();
-const singles = (
-  await run(process.execPath, [join(root, 'scripts/pack.mjs'), '--single', '--to', freshFolder()])
-).stdout
-  .trim()
-  .split('\n');
-const tools = newProject();
-const nodePackage = `node-${process.platform}-${process.arch}`;
-await install(tools, `${nodePackage}@22`);
-const node = join(tools, 'node_modules', nodePackage, 'bin/node');
-const nodeVersion = (await run(node, ['--version'])).stdout.trim();
+const { node, version: nodeVersion } = await nodeOf(22);
 
-function newProject() {
-  const folder = freshFolder();
-  writeFileSync(join(folder, 'package.json'), '{ "private": true, "type": "module" }');
-  return folder;
-}
+for (const age of ['oldest', 'newest']) await row(`the ${age} peers`, () => tryPeers(age));
 
 async function versionAt(age, name) {
   const wanted = [...ranges.get(name)];
@@ -53,7 +40,8 @@ async function versionAt(age, name) {
   return `${name}@${version}`;
 }
 
-for (const age of ['oldest', 'newest']) {
+async function tryPeers(age) {
+  const [bundle, singles] = [await tarball(), await singleTarballs()];
   const peers = new Map();
   for (const name of ranges.keys()) peers.set(name, await versionAt(age, name));
   console.log(`${age}: ${[...peers.values()].join(', ')}`);
@@ -73,7 +61,7 @@ for (const age of ['oldest', 'newest']) {
 
   const project = newProject();
   await install(project, bundle, ...RUN.map((name) => peers.get(name)));
-  copyFileSync(join(import.meta.dirname, 'peers-program.mjs'), join(project, 'program.mjs'));
+  copyFileSync(join(import.meta.dirname, 'programs/peers.mjs'), join(project, 'program.mjs'));
   // Before version 13 the driver of SQLite has to be compiled, and the suite runs that version.
   const withSqlite = age === 'newest' ? ['--sqlite'] : [];
   process.stdout.write(

@@ -8,14 +8,14 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { run } from '../packed.mjs';
-import { freshFolder, inProject, install } from '../stacks/project.mjs';
+import { inProject, install, newProject } from './project.mjs';
 
 /** Versions that run on Node 20. */
 const TOOLS = ['verdaccio@6.8.0', 'pnpm@10.34.9'];
 
 /** Installs Verdaccio and pnpm into a temporary folder, and starts the registry on a free port. */
 export async function startRegistry() {
-  const home = emptyProject();
+  const home = newProject();
   await install(home, '--prefer-offline', ...TOOLS);
   const { runServer } = createRequire(join(home, 'package.json'))('verdaccio');
   const config = join(home, 'verdaccio.yaml');
@@ -81,7 +81,7 @@ export async function startRegistry() {
 
     /** An empty project, and a function that adds packages to it with `npm` or `pnpm`. */
     project(manager) {
-      const folder = emptyProject();
+      const folder = newProject();
       const lines = [scope, 'ignore-scripts=true', 'audit=false', 'fund=false', 'update-notifier=false'];
       writeFileSync(join(folder, '.npmrc'), lines.join('\n'));
       return { folder, add: (...specs) => inProject(folder, [...managers[manager], 'add', ...specs]) };
@@ -92,10 +92,4 @@ export async function startRegistry() {
       server.closeAllConnections();
     },
   };
-}
-
-function emptyProject() {
-  const folder = freshFolder();
-  writeFileSync(join(folder, 'package.json'), '{ "name": "service", "private": true }\n');
-  return folder;
 }

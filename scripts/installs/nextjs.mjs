@@ -1,4 +1,4 @@
-// Builds and runs examples/stacks/nextjs-prisma from the tarball: `npm run test:nextjs`. It installs Next.js and Prisma.
+// Builds and runs examples/stacks/nextjs-prisma from the tarball. It installs Next.js and Prisma.
 /* global fetch, TextDecoderStream */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';

@@ -1,0 +1,71 @@
+// Installs the toolkit into empty projects in every way that the README offers, runs the README's snippets in each, and prints the
+// times. The install from git takes the last commit.
+import assert from 'node:assert/strict';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { root } from '../packed.mjs';
+import { row } from './matrix.mjs';
+import {
+  compileEntries,
+  inProject,
+  newProject,
+  runSnippet,
+  singleTarballs,
+  snippetsIn,
+  tarball,
+} from './project.mjs';
+
+const INSTALL = {
+  npm: ['npm', 'install', '--no-audit', '--no-fund', '--prefer-offline'],
+  // The last major version that runs on Node 20.
+  pnpm: ['npx', '--yes', 'pnpm@10', 'add'],
+};
+const { devDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+const clients = ['pg', 'ioredis'].map((name) => `${name}@${devDependencies[name]}`);
+
+await row('npm installs the git URL', async () => {
+  const project = await install('npm', [`git+${pathToFileURL(root).href}`]);
+  // A later install must leave what lies inside the package alone.
+  await inProject(project, INSTALL.npm);
+  await useBundle(project);
+});
+
+for (const manager of Object.keys(INSTALL)) {
+  await row(`${manager} installs the tarball`, async () =>
+    useBundle(await install(manager, [await tarball()])),
+  );
+  await row(`${manager} installs inspector and lock`, async () => {
+    const project = await install(manager, await singleTarballs('runtime', 'distributed-lock', 'inspector'));
+    await inProject(project, [process.execPath, '--eval', "require('@quorate/inspector/locks')"]);
+  });
+  for (const [what, names] of [
+    ['five', ['runtime', 'sql', 'distributed-lock', 'outbox', 'inspector']],
+    ['all', []],
+  ])
+    await row(`${manager} installs ${what} single tarballs`, async () => {
+      const project = await install(manager, await singleTarballs(...names));
+      for (const name of ['distributed-lock', 'outbox'])
+        await runSnippet(project, snippetsIn(`packages/${name}`)[0]);
+    });
+}
+
+/** Installs into a new, empty project, and returns its folder. */
+async function install(manager, specs) {
+  const [project, started] = [newProject(), process.uptime()];
+  await inProject(project, [...INSTALL[manager], ...specs, ...clients]);
+  console.log(`      the install took ${Math.round(process.uptime() - started)} s`);
+  assert.ok(!existsSync(join(project, 'node_modules/better-sqlite3')), 'the install brought SQLite');
+  return project;
+}
+
+/** The snippets run, the command answers, and the root entry has types that need no other package's. */
+async function useBundle(project) {
+  for (const code of snippetsIn('.')) await runSnippet(project, code);
+  await inProject(project, ['node_modules/.bin/quorate', '--version']);
+  const entries = readdirSync(join(project, 'node_modules/quorate/dist/subpaths'))
+    // The API of OpenTelemetry and the driver of MongoDB are the only peers that a root entry needs.
+    .filter((file) => file.endsWith('.js') && !['opentelemetry.js', 'mongodb.js'].includes(file))
+    .map((file) => `quorate/${file.slice(0, -'.js'.length)}`);
+  await compileEntries(project, ['quorate', ...entries]);
+}

@@ -1,0 +1,128 @@
+// The runner of `npm run test:night`, with shell commands as jobs.
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, it } from 'vitest';
+import { nightlyJobs } from '../night/jobs.js';
+import { type Job, type NightOptions, runNight } from '../night/runner.js';
+import { tableOf } from '../night/table.js';
+
+const root = join(import.meta.dirname, '../..');
+const logs = mkdtempSync(join(tmpdir(), 'quorate-night-'));
+afterAll(() => rmSync(logs, { recursive: true }));
+
+const night = (jobs: Job[], options: Partial<NightOptions> = {}) =>
+  runNight(jobs, {
+    budgetMs: 240_000,
+    graceMs: 1_000,
+    firstSeed: 500,
+    logs,
+    signal: new AbortController().signal,
+    onResult: () => undefined,
+    ...options,
+  });
+const endsOf = async (jobs: Job[], options?: Partial<NightOptions>) =>
+  (await night(jobs, options)).map(({ end }) => end);
+const textOf = (file: string) => (existsSync(join(logs, file)) ? readFileSync(join(logs, file), 'utf8') : '');
+const countIn = (output: string) => Number(/ran (\d+)/.exec(output)?.[1]);
+
+function isRunning(pid: string): boolean {
+  try {
+    return !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'));
+  } catch {
+    return false;
+  }
+}
+
+it.concurrent('goes on after a failure, and ends with a table of all jobs', async ({ expect }) => {
+  const results = await night([
+    { name: 'breaks', lane: 'a', command: 'echo the reason; exit 3' },
+    { name: 'silent', lane: 'a', round: () => 'true', ran: countIn },
+    { name: 'none', lane: 'a', round: () => 'echo ran 0', ran: countIn },
+    { name: 'works', lane: 'a', command: 'true' },
+  ]);
+  const rows = tableOf(results, 500).split('\n');
+  expect(rows.slice(1).map((row) => row.split(/ {2,}/).toSpliced(2, 1))).toEqual([
+    ['breaks', 'FAILED', 'echo the reason; exit 3'],
+    ['silent', 'RAN NO SEED', '0', 'true'],
+    ['none', 'RAN NO SEED', '0', 'echo ran 0'],
+    ['works', 'passed'],
+  ]);
+  expect(textOf('breaks.log')).toContain('\nthe reason\n');
+});
+
+it.concurrent('runs lanes side by side', async ({ expect }) => {
+  const meets = (name: string, other: string) => ({
+    name,
+    lane: name,
+    command: `touch ${logs}/${name}; until [ -e ${logs}/${other} ]; do sleep 0.1; done`,
+  });
+  expect(await endsOf([meets('left', 'right'), meets('right', 'left')])).toEqual(['passed', 'passed']);
+});
+
+it.concurrent('gives each round new seeds, and names the round that failed', async ({ expect }) => {
+  const round = (seed: number, count: number) => `echo ran ${count} && [ ${seed} -lt 530 ]`;
+  const results = await night([
+    { name: 'seeds', lane: 'a', round, ran: countIn, largestRound: 20 },
+    { name: 'multiples', lane: 'b', round, ran: countIn, largestRound: 2, seedsPerMultiple: 10 },
+  ]);
+  expect(results).toMatchObject([
+    { end: 'failed', count: 1 + 10 + 20, command: round(531, 20) },
+    { end: 'failed', count: 1 + 2, command: round(530, 2) },
+  ]);
+});
+
+it.concurrent('stops taking seeds when the share of a job is used', async ({ expect }) => {
+  const round = (_: number, count: number) => `sleep 0.1; echo ran ${count}`;
+  // The share is about two seconds, while the limit is two minutes away.
+  const [result] = await night([
+    { name: 'small-share', lane: 'a', round, ran: countIn, largestRound: 1 },
+    { name: 'large-share', lane: 'a', round: () => 'false', ran: countIn, weight: 100 },
+  ]);
+  expect(result).toMatchObject({
+    end: 'passed',
+    count: textOf('small-share.log').match(/^ran 1$/gm)?.length,
+  });
+});
+
+it.concurrent('stops a job at its limit', async ({ expect }) => {
+  const hangs = { name: 'hangs', lane: 'a', command: 'sleep 600' };
+  expect(await endsOf([hangs], { budgetMs: 1_000 })).toEqual(['out of time']);
+});
+
+it.runIf(process.platform === 'linux').concurrent('leaves no process behind', async ({ expect }) => {
+  const stubborn = (name: string) => `sh -c 'trap "" TERM; echo $$ > ${logs}/${name}; exec sleep 600'`;
+  const pidOf = (name: string) => textOf(name).trim();
+  const interrupt = new AbortController();
+  const ends = endsOf(
+    [
+      {
+        name: 'forgets',
+        lane: 'a',
+        command: `${stubborn('child')} & until [ -s ${logs}/child ]; do sleep 0.1; done`,
+      },
+      { name: 'detaches', lane: 'a', command: `setsid ${stubborn('server')} & wait` },
+      { name: 'later', lane: 'a', command: 'true' },
+    ],
+    { signal: interrupt.signal },
+  );
+  try {
+    await expect.poll(() => pidOf('server')).not.toBe('');
+    expect(isRunning(pidOf('server'))).toBe(true);
+  } finally {
+    interrupt.abort();
+  }
+  expect(await ends).toEqual(['passed', 'interrupted', 'not run']);
+  await expect.poll(() => ['child', 'server'].map(pidOf).filter(isRunning)).toEqual([]);
+});
+
+it('the nightly jobs name scripts and files that exist', ({ expect }) => {
+  const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const jobs = nightlyJobs(120);
+  expect(jobs.map(({ name }) => name)).toContain('simulations/raft-core');
+  for (const command of jobs.map((job) => ('command' in job ? job.command : job.round(1, 1)))) {
+    expect(Object.keys(scripts)).toContain(/npm (?:run )?(\S+)/.exec(command)?.[1]);
+    for (const path of command.split(' ').filter((word) => word.includes('/')))
+      expect(existsSync(join(root, path)), path).toBe(true);
+  }
+});

@@ -1,0 +1,94 @@
+/**
+ * The nightly jobs, in lanes for two cores.
+ *
+ * - Each soak has a lane of its own, because it mostly waits.
+ * - The lane `servers` has the jobs that run in real time. They would starve each other, so they take turns, the longest first.
+ * - The lane `virtual` has the jobs that run in virtual time, which load cannot disturb. Each uses one core.
+ */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { FixedJob, Job, SeededJob } from './runner.js';
+
+const LONGEST_SOAK_MINUTES = 60;
+/** The scenarios of consensus are the dearest, so CI runs few of their seeds. */
+const WITH_CONSENSUS = ['raft-core', 'paxos-core', 'zab-core', 'distributed-lock', 'replication-adapters'];
+/** More than any test usually takes. */
+const SEEDS_PER_MULTIPLE = 100_000;
+const packages = join(import.meta.dirname, '../../packages');
+
+const ON_SERVERS = {
+  'installs/stacks': 'npm run test:installs -- nextjs bundled-function manual-commands migration-tools',
+  examples: 'TEST_TIER=night npm test -- examples/',
+  'installs/registry': 'npm run test:installs -- registry',
+  'kafka/tests': 'npm run test:kafka',
+  'installs/peers': 'npm run test:installs -- peers',
+  'mongodb/clusters': 'TEST_TIER=night npm test -- --maxWorkers=1 packages/mongodb/test/clusters/',
+  silence: 'TEST_TIER=night npm test -- test/integration/silence.test.ts test/simulation/stuck.test.ts',
+};
+
+export function nightlyJobs(budgetMinutes: number): Job[] {
+  const soakMinutes = Math.min(LONGEST_SOAK_MINUTES, budgetMinutes / 2);
+  return [
+    ...['postgres', 'mysql', 'mongodb'].map((database): FixedJob => ({
+      name: `soak/${database}`,
+      lane: `soak/${database}`,
+      command: `npm run soak -- --database ${database} --minutes ${soakMinutes}`,
+    })),
+
+    ...Object.entries(ON_SERVERS).map(([name, command]): FixedJob => ({ name, lane: 'servers', command })),
+    {
+      name: 'mongodb/sagas',
+      lane: 'servers',
+      round: (seed, runs) =>
+        `npm run fuzz -- sagas --database mongodb --lanes 4 --seed ${seed} --runs ${runs}`,
+      ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
+    },
+    {
+      name: 'kafka/chaos',
+      lane: 'servers',
+      round: (seed, runs) => `npm run chaos -- --services --broker kafka --seed ${seed} --runs ${runs}`,
+      ran: (output) => output.match(/^seed \d+ on kafka passed$/gm)?.length ?? 0,
+    },
+
+    { name: 'planted-faults', lane: 'virtual', command: 'npm run test:planted-faults' },
+    {
+      // fast-check takes one seed for all cases of a property.
+      name: 'properties',
+      lane: 'virtual',
+      weight: 2,
+      largestRound: 1,
+      round: (seed) => `SEED=${seed} npm test -- --maxWorkers=1 --project unit`,
+      ran: ifTestsPassed,
+    },
+    ...readdirSync(packages).filter(hasSeededSimulations).map(simulationsOf),
+    {
+      name: 'topics',
+      lane: 'virtual',
+      round: (seed, runs) => `npm run fuzz -- topics --seed ${seed} --runs ${runs}`,
+      ran: (output) => Number(/^(\d+) runs from seed/m.exec(output)?.[1]),
+    },
+  ];
+}
+
+/** Rounds are multiples of the usual seeds, since some tests demand that their seeds have met every kind of fault. */
+function simulationsOf(name: string): SeededJob {
+  return {
+    name: `simulations/${name}`,
+    lane: 'virtual',
+    weight: WITH_CONSENSUS.includes(name) ? 4 : 1,
+    seedsPerMultiple: SEEDS_PER_MULTIPLE,
+    round: (seed, times) =>
+      `SEED=${seed} SEEDS=${times}x npm run test:slow -- --maxWorkers=1 packages/${name}/test/simulation/`,
+    ran: ifTestsPassed,
+  };
+}
+
+function hasSeededSimulations(name: string): boolean {
+  const folder = join(packages, name, 'test/simulation');
+  const files = existsSync(folder) ? readdirSync(folder).filter((file) => file.endsWith('.ts')) : [];
+  return files.some((file) => readFileSync(join(folder, file), 'utf8').includes('testSeeds('));
+}
+
+function ifTestsPassed(output: string, count: number): number {
+  return /^[1-9]\d* passed, 0 failed/m.test(output) ? count : 0;
+}
