@@ -12,14 +12,25 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  gates:
-    name: Node ${{ matrix.node }}
+  # The steps of .ci/run, each on a machine of its own.
+  tests:
+    name: ${{ matrix.run }} on Node ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
         node: [20, 22, 24]
+        run:
+          - npm run check
+          - npm run demo
+          - TEST_TIER=quick npm test -- --shard=1/2
+          - TEST_TIER=quick npm test -- --shard=2/2
+        include:
+          - { node: 24, run: npm run test:slow -- --shard=1/4 }
+          - { node: 24, run: npm run test:slow -- --shard=2/4 }
+          - { node: 24, run: npm run test:slow -- --shard=3/4 }
+          - { node: 24, run: npm run test:slow -- --shard=4/4 }
     # Debian and root: the tests install the servers that they need, as on a fresh machine. PostgreSQL wants more shared
     # memory than a container gets. A machine that vanishes is one whose packets are dropped.
     container:
@@ -27,15 +38,23 @@ jobs:
       options: --shm-size=1g --init --cap-add=NET_ADMIN
     steps:
       - uses: actions/checkout@v4
+        with:
+          # Some checks run the code of earlier releases.
+          fetch-depth: 0
+      # The checkout belongs to another user than the container's.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends iptables chromium
+      - name: Java, for Apache Kafka
+        if: contains(matrix.run, 'test:slow')
+        run: apt-get install -y --no-install-recommends default-jre-headless maven
+      # MongoDB and the emulator of SQS come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
       - uses: actions/cache@v4
         with:
           path: ~/.npm
           key: npm-${{ matrix.node }}-${{ hashFiles('package-lock.json') }}
           restore-keys: npm-${{ matrix.node }}-
-      - run: bash .ci/run
-      - name: The demo
-        run: npm run demo
+      - run: ${{ matrix.run }}
 
   # Where nothing else is said, the tests of the mysql dialect run on MariaDB. Those that kill or restart a server do so here
   # too: they start one of their own.
