@@ -9,7 +9,7 @@
 // Without it, within a minute of processor time in
 // calls of `run(core, seed, fault, folder)`, exported by the list: it runs one seed of a simulation with the exports or the folder of the copy,
 // and throws or rejects if it finds a fault.
-import { spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import {
   cpSync,
   existsSync,
@@ -22,6 +22,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
 
 /** Seeds and processor time, so that a busy machine finds the same faults as an idle one. */
 const LIMIT_SEEDS = 500;
@@ -44,26 +45,26 @@ async function report(wanted) {
     console.error(`no package called ${wanted[0]} has planted faults`);
     return 2;
   }
+  const copy = copyPackages(cores);
   let missed = 0;
   for (const core of cores) {
     console.log(core);
     const { faults } = await import(pathToFileURL(listOf(core)).href);
     for (const [at, fault] of faults.entries()) {
       if (wanted[1] !== undefined && !fault.what.includes(wanted[1])) continue;
-      const copy = plant(core, fault);
+      const restore = plant(copy, core, fault);
       const self = fileURLToPath(import.meta.url);
       const begin = process.hrtime.bigint();
-      const { stdout, stderr } = spawnSync(
+      const { stdout, stderr } = await promisify(execFile)(
         process.execPath,
         [...process.execArgv, self, '--search', core, String(at), copy],
         {
-          encoding: 'utf8',
           timeout: HANG_MS,
           killSignal: 'SIGKILL',
         },
-      );
+      ).catch((error) => error);
       const seconds = (Number((process.hrtime.bigint() - begin) / 1_000_000n) / 1_000).toFixed(1);
-      rmSync(join(copy, '..', '..'), { recursive: true });
+      restore();
       const isFound = fault.found.test(stdout);
       if (!isFound) missed++;
       console.log(`  ${isFound ? 'found ' : 'MISSED'} ${fault.what}, after ${seconds} s`);
@@ -110,27 +111,32 @@ function tell(seed, error) {
 }
 
 /**
- * Copies all packages and puts the fault into one of them. They lie in a `node_modules` folder, so that they import each
- * other, and everything else from the workspace.
+ * Copies all packages into a `node_modules` folder, so that they import each other, and everything else from the workspace. All faults
+ * share one copy: tsx caches a compiled file by its path, and would compile a new copy from the start.
  */
-function plant(core, { what, package: changed = core, file, find, replace }) {
+function copyPackages(cores) {
   const root = mkdtempSync(join(packages, '..', '.planted-'));
+  process.once('exit', () => rmSync(root, { recursive: true }));
+  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
   const copy = join(root, 'node_modules', '@quorate');
   for (const name of readdirSync(packages)) {
     if (!existsSync(join(packages, name, 'src'))) continue;
     mkdirSync(join(copy, name), { recursive: true });
-    for (const part of ['package.json', 'src', ...(name === core ? ['test'] : [])])
+    for (const part of ['package.json', 'src', ...(cores.includes(name) ? ['test'] : [])])
       cpSync(join(packages, name, part), join(copy, name, part), { recursive: true });
   }
+  return copy;
+}
+
+/** Puts a fault into the copy, and returns the function that takes it out again. */
+function plant(copy, core, { what, package: changed = core, file, find, replace }) {
   const path = join(copy, changed, 'src', file);
   const source = readFileSync(path, 'utf8');
-  if (source.split(find).length !== 2) {
-    rmSync(root, { recursive: true });
+  if (source.split(find).length !== 2)
     throw new Error(`${what}: ${file} does not have this exactly once: ${find}`);
-  }
   writeFileSync(
     path,
     source.replace(find, () => replace),
   );
-  return copy;
+  return () => writeFileSync(path, source);
 }
