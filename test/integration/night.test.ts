@@ -13,7 +13,7 @@ afterAll(() => rmSync(logs, { recursive: true }));
 
 const night = (jobs: Job[], options: Partial<NightOptions> = {}) =>
   runNight(jobs, {
-    budgetMs: 240_000,
+    budgetMs: 1_200_000,
     graceMs: 1_000,
     firstSeed: 500,
     logs,
@@ -28,7 +28,7 @@ const countIn = (output: string) => Number(/ran (\d+)/.exec(output)?.[1]);
 
 function isRunning(pid: string): boolean {
   try {
-    return !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'));
+    return !readFileSync(`/proc/${pid}/stat`, 'utf8').includes(') Z ');
   } catch {
     return false;
   }
@@ -74,10 +74,10 @@ it.concurrent('gives each round new seeds, and names the round that failed', asy
 
 it.concurrent('stops taking seeds when the share of a job is used', async ({ expect }) => {
   const round = (_: number, count: number) => `sleep 0.1; echo ran ${count}`;
-  // The share is about two seconds, while the limit is two minutes away.
+  // The share is about two seconds, while the limit is ten minutes away.
   const [result] = await night([
     { name: 'small-share', lane: 'a', round, ran: countIn, largestRound: 1 },
-    { name: 'large-share', lane: 'a', round: () => 'false', ran: countIn, weight: 100 },
+    { name: 'large-share', lane: 'a', round: () => 'false', ran: countIn, weight: 500 },
   ]);
   expect(result).toMatchObject({
     end: 'passed',
