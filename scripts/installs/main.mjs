@@ -1,5 +1,5 @@
 // Installs the packages into fresh projects, as users do: `npm run test:installs -- [subject …] [--only PATTERN]`.
-// Each subject is a file beside this one, and `--only` chooses among its rows. A failure does not stop the other rows or subjects.
+// Each subject is a file beside this one, and `--only` chooses among their rows. A failure does not stop the other rows or subjects.
 import { parseArgs } from 'node:util';
 import { check, chooseRows, tally } from './matrix.mjs';
 
@@ -23,7 +23,7 @@ const { values, positionals } = parseArgs({
 });
 const unknown = positionals.find((name) => !Object.hasOwn(SUBJECTS, name));
 if (unknown !== undefined) refuse(`${unknown} is none of ${Object.keys(SUBJECTS).join(', ')}`);
-if (values.only !== undefined && positionals.length !== 1) refuse('--only needs one subject');
+if (values.only !== undefined && positionals.length === 0) refuse('--only needs a subject');
 
 chooseRows(new RegExp(values.only ?? ''));
 for (const name of positionals.length > 0 ? positionals : Object.keys(SUBJECTS)) {
