@@ -9,5 +9,6 @@ export {
   partialPartition,
 } from './partial-partition.js';
 export { historyScenario } from './history-scenario.js';
+export { operatorScenario } from './operator-scenario.js';
 export type { Draw, Protocol, ProtocolRun } from './protocol.js';
 export { consensusScenario, type Plan } from './scenario.js';

@@ -73,6 +73,15 @@ export function lostLog(id: NodeId): ReplicatedLogError {
   return new ReplicatedLogError('LOST_LOG', message, { definite: true });
 }
 
+/** The trouble of an empty node that was started as a founder, and has met a cluster that exists. */
+export function lateFounder(id: NodeId): ReplicatedLogError {
+  const message =
+    `${JSON.stringify(id)} was started on an empty storage with a list of voters, but its peers have a cluster already, which ` +
+    'it may only join. Start it with joining(), and add it with changeMembership() at the leader. If that cluster has lost ' +
+    'its majority, see recoverLog()';
+  return new ReplicatedLogError('LOST_LOG', message, { definite: true });
+}
+
 /** The trouble of a node that has met a member of another cluster. */
 export function foreignPeer(id: NodeId, peer: NodeId): ReplicatedLogError {
   const message =

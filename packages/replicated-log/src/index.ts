@@ -23,6 +23,7 @@ export {
   type RefusedEvent,
   type TroubleEvent,
 } from './events.js';
+export { founding, joining } from './first-membership.js';
 export { startNode } from './node/start-node.js';
 export type { NodeOptions } from './node/options.js';
 export type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from './replicated-log.js';

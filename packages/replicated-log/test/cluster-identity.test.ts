@@ -5,9 +5,11 @@ import {
   decodeRecord,
   encodeGreeting,
   encodeRecord,
+  type Greeting,
   NO_RECORD,
 } from '../src/core/cluster-format.js';
 import { type CanElect, ClusterIdentity } from '../src/core/cluster-identity.js';
+import { founding } from '../src/first-membership.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
@@ -77,6 +79,42 @@ it.each([
   expect(emptied.identity.admits('a', status)).toBe(follows);
 });
 
+describe('an empty founder', () => {
+  const mark = { term: 1, commit: 5 };
+  const named = { names: ['x'], isSettled: false, isLost: false, term: 1, last: 5, leads: [], mark, remembered: undefined };
+  const meeting = (greeting: Partial<Greeting>, last = 0) => {
+    const { identity, status } = member('c');
+    const own = { ...status, commit: 0, last };
+    identity.meet('a', { ...named, ...greeting }, own);
+    return { identity, own, admits: identity.admits('a', own) };
+  };
+
+  it('takes part at once in a cluster that began with its name on the list', () => {
+    expect(meeting({})).toMatchObject({ admits: true, identity: { isLate: false } });
+  });
+
+  it.each([
+    ['has settled', { isSettled: true }],
+    ['does not list it', { isUnlisted: true }],
+  ] as const)('talks neither to a cluster that %s nor to other empty nodes', (_, greeting) => {
+    const { identity, own, admits } = meeting(greeting);
+    identity.meet('b', { ...named, names: [], last: 0 }, own);
+    expect([identity.isLate, identity.record.names, admits, identity.admits('b', own)]).toEqual([true, [], false, false]);
+  });
+
+  it('never mixes entries of its own with those of such a cluster', () => {
+    expect(meeting({ isSettled: true, isUnlisted: true }, 1).admits).toBe(false);
+    const { identity, own } = meeting({ isSettled: true });
+    identity.meet('a', { ...named, isSettled: true, leads: ['a'] }, { ...own, last: 1 });
+    expect(identity.strangers).toEqual(['a']);
+  });
+
+  it('needs a valid list', () => {
+    expect(founding(['a'])).toEqual({ voters: ['a'], learners: [] });
+    for (const voters of [[], ['a', 'a'], 'abc', undefined]) expect(() => founding(voters as never)).toThrow(/INVALID_OPTION: voters/);
+  });
+});
+
 describe('version 1', () => {
   const identity = { names: ['x'], isSettled: true, isLost: false };
   const mark = { term: 3, commit: 300 };
@@ -97,5 +135,7 @@ describe('version 1', () => {
     const golden = '0101010178040901016103ac020103ac02';
     expect(hex(encodeGreeting(greeting))).toBe(golden);
     expect(decodeGreeting(Buffer.from(golden, 'hex'))).toEqual(greeting);
+    expect(hex(encodeGreeting({ ...greeting, isUnlisted: true }))).toBe(`${golden}01`);
+    expect(decodeGreeting(Buffer.from(`${golden}01ff`, 'hex'))).toEqual({ ...greeting, isUnlisted: true });
   });
 });

@@ -1,4 +1,4 @@
-import { consensusScenario, historyScenario, type Protocol } from '@quorate/consensus-simulation';
+import { consensusScenario, historyScenario, operatorScenario, type Protocol } from '@quorate/consensus-simulation';
 import {
   createPaxos,
   paxosCodec,
@@ -44,6 +44,7 @@ export function stackScenarios(create: typeof createPaxos): Scenario[] {
     consensusScenario(paxos(create, 3), { name: 'paxos-elections', nodes: 3, focus: 'elections' }),
     consensusScenario(paxos(create), { name: 'paxos-snapshots', nodes: 5, founders: 3, focus: 'snapshots' }),
     historyScenario(paxos(create), { name: 'paxos-history', nodes: 3 }),
+    operatorScenario(paxos(create), { name: 'paxos-operator' }),
   ];
 }
 

@@ -21,7 +21,7 @@ describe('the whole stack with paxos under faults', () => {
   it.each(scenarios.map((scenario) => [scenario.name, scenario] as const))('%s', async (name, scenario) => {
     const reports = await checkSeeds(
       scenario,
-      testSeeds(/elections|history/.test(name) ? LONG_SEEDS : SEEDS),
+      testSeeds(/elections|history|operator/.test(name) ? LONG_SEEDS : SEEDS),
     );
     for (const from of PINNED[name] ?? []) reports.push(...(await checkSeeds(scenario, { from, count: 1 })));
     expect(reports.flatMap(({ undecided }) => undecided)).toEqual([]);

@@ -102,4 +102,13 @@ export const faults: readonly PlantedFault[] = [
     replace: 'if (true || this.#isRefilled',
     found: /does not have|answers nothing/,
   },
+  {
+    what: 'empty nodes with a list of voters take over a cluster',
+    scenario: 'raft-operator',
+    package: 'replicated-log',
+    file: 'core/cluster-identity.ts',
+    find: 'if (this.#comesLate(greeting, status)) {',
+    replace: 'if (false) {',
+    found: /leads without the log|does not have/,
+  },
 ];

@@ -1,4 +1,4 @@
-import { consensusScenario, historyScenario, type Protocol } from '@quorate/consensus-simulation';
+import { consensusScenario, historyScenario, operatorScenario, type Protocol } from '@quorate/consensus-simulation';
 import { createRaft, raftCodec, type RaftMessage, type RaftStatus } from '@quorate/raft-core';
 import type { Scenario } from '@quorate/simulator';
 
@@ -40,6 +40,7 @@ export function stackScenarios(create: typeof createRaft): Scenario[] {
     consensusScenario(protocol, { name: 'raft-witness', nodes: 4, founders: 3, witnesses: ['n3'] }),
     historyScenario(protocol, { name: 'raft-history-3', nodes: 3 }),
     historyScenario(protocol, { name: 'raft-history-5', nodes: 5 }),
+    operatorScenario(protocol, { name: 'raft-operator' }),
   ];
 }
 

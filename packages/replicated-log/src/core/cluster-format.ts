@@ -36,6 +36,8 @@ export interface Greeting extends Identity {
   readonly mark: Mark;
   /** The receiver's mark, if the sender knows it as a member of its cluster. */
   readonly remembered: Mark | undefined;
+  /** Set if the sender's committed membership does not have the receiver. Release 1.0.0 never sets it. */
+  readonly isUnlisted?: true;
 }
 
 /** The record of a new storage, and of one that an earlier release wrote. */
@@ -46,6 +48,7 @@ export const RECOVERED = 'recovered-';
 
 const MAGIC = new TextEncoder().encode('QUORCLU');
 const VERSION = 1;
+const UNLISTED = 1;
 const MAX_ITEMS = 65_536;
 
 /** The bytes that go before the core's hard state. None without a record, so that earlier releases can read the state. */
@@ -76,6 +79,7 @@ export function encodeGreeting(greeting: Greeting): Uint8Array {
   writer.varint(mark.term).varint(mark.commit);
   if (remembered === undefined) writer.u8(0);
   else writer.u8(1).varint(remembered.term).varint(remembered.commit);
+  if (greeting.isUnlisted) writer.u8(UNLISTED);
   return writer.finish();
 }
 
@@ -89,6 +93,7 @@ export function decodeGreeting(bytes: Uint8Array): Greeting {
     leads: readList(reader, () => readId(reader)),
     mark: readMark(reader),
     remembered: reader.u8() === 0 ? undefined : readMark(reader),
+    ...(reader.remaining > 0 && (reader.u8() & UNLISTED) !== 0 && { isUnlisted: true }),
   };
 }
 

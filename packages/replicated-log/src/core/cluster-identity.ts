@@ -14,6 +14,9 @@
  *
  * A lost member talks to nobody but that leader, so it helps no candidate to win that lacks what it once acknowledged.
  * The reasoning is that of recovery in B. Liskov and J. Cowling, "Viewstamped Replication Revisited" (2012), section 4.3.
+ *
+ * An empty node that was started as a founder is late if it meets a cluster that was founded without it. Its list of voters
+ * is then worthless, so it counts as lost too: with another such node it could elect a leader that has nothing.
  */
 import type { NodeId } from '@quorate/transport';
 import type { ConsensusCore, CoreStatus } from '../contract.js';
@@ -35,6 +38,8 @@ export class ClusterIdentity {
   record: ClusterRecord;
   /** The mark of this member's own storage. */
   mark: Mark = { term: 0, commit: 0 };
+  /** Whether this run was started as a founder of a cluster that exists. */
+  isLate = false;
   readonly peers = new Map<NodeId, Peer>();
   /** Whether the storage was empty when this run began. */
   readonly #isNew: boolean;
@@ -48,10 +53,13 @@ export class ClusterIdentity {
     this.#canElect = canElect;
   }
 
-  greeting(to: NodeId, { id, leader, term, last, membership }: CoreStatus): Greeting {
+  greeting(to: NodeId, status: CoreStatus): Greeting {
+    const { id, leader, term, commit, last, membership } = status;
     const { names, isSettled, isLost, marks } = this.record;
     const leads = leader === id ? membership.voters : [];
-    return { names, isSettled, isLost, term, last, leads, mark: this.mark, remembered: marks.get(to) };
+    const greeting = { names, isSettled, isLost, term, last, leads, mark: this.mark, remembered: marks.get(to) };
+    const isUnlisted = commit > 0 && membership.voters.length > 0 && !othersOf(status).includes(to);
+    return isUnlisted ? { ...greeting, isUnlisted } : greeting;
   }
 
   /** Judges a peer by its greeting, and this member by what the peer remembers. */
@@ -63,9 +71,12 @@ export class ClusterIdentity {
     this.peers.set(peer, greeting);
     if (greeting.names.length === 0) return;
     if (this.#isBehind(greeting.remembered, status)) this.#change({ isLost: true });
-    const { names, isSettled, isLost } = this.record;
-    // An emptied member cannot know its cluster, and leaves the choice to a majority.
-    if (isLost && names.length === 0 && !this.#isLeader(greeting, status.id)) return;
+    if (this.#comesLate(greeting, status)) {
+      this.isLate = true;
+      this.#change({ isLost: true });
+    }
+    const { names, isSettled } = this.record;
+    if (names.length === 0 && !this.#takesName(greeting, status)) return;
     const added = greeting.names.filter((name) => !names.includes(name));
     if (added.length > 0) this.#change({ names: [...names, ...added].sort() });
     if (greeting.isSettled && !isSettled) this.#change({ isSettled: true });
@@ -130,8 +141,23 @@ export class ClusterIdentity {
     if (greeting.names.length === 0 || sharesName(greeting, record)) return false;
     const wasKnown = greeting.remembered !== undefined;
     // Entries without a name, where there was one, come from elsewhere.
-    if (record.names.length === 0) return wasKnown && last > 0;
+    if (record.names.length === 0) return (wasKnown || record.isLost) && last > 0;
     return wasKnown || record.marks.has(peer) || record.isSettled || greeting.isSettled;
+  }
+
+  /** A cluster settles only after each of its founders has stored the name. */
+  #comesLate({ isSettled, isUnlisted }: Greeting, { id, last, membership }: CoreStatus): boolean {
+    if (last > 0 || this.record.isLost || !membership.voters.includes(id)) return false;
+    return isUnlisted === true || (isSettled && this.record.names.length === 0);
+  }
+
+  /** Whether this member, which has no name yet, belongs to the cluster of the sender. */
+  #takesName(greeting: Greeting, { id, last }: CoreStatus): boolean {
+    const isUnlisted = greeting.isUnlisted === true;
+    // An emptied member cannot know its cluster, and leaves the choice to a majority.
+    if (this.record.isLost) return !isUnlisted && this.#isLeader(greeting, id);
+    // A node that the cluster does not list has its entries from elsewhere.
+    return last === 0 || !(isUnlisted && greeting.isSettled);
   }
 
   #isKin(known: Peer | undefined): boolean {

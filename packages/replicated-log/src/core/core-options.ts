@@ -14,8 +14,8 @@ export interface CoreOptions extends CoreLimits {
   /** This node. */
   readonly id: NodeId;
   /**
-   * The first membership, the same on every node that starts with the cluster. A node that joins later starts with no
-   * voter (`{ voters: [], learners: [] }`) and learns the membership from the leader. Ignored if `recovered` holds one.
+   * The first membership: `founding(voters)`, the same on every node that starts with the cluster, or `joining()` on a node
+   * that comes later and learns the membership from the leader. Ignored if `recovered` holds one.
    * Danger: a node that is started alone begins a log of its own. Add others to it with `changeMembership`; do not
    * start them with a list that names it.
    */

@@ -10,7 +10,7 @@ import {
   RECOVERED,
 } from '../core/cluster-format.js';
 import { type CanElect, ClusterIdentity } from '../core/cluster-identity.js';
-import { foreignLog, foreignPeer, lostLog, type ReplicatedLogError } from '../errors.js';
+import { foreignLog, foreignPeer, lateFounder, lostLog, type ReplicatedLogError } from '../errors.js';
 import type { NodeStatus } from '../replicated-log.js';
 import type { HardState } from './hard-state.js';
 import type { CheckedNodeOptions } from './options.js';
@@ -222,8 +222,8 @@ export class ClusterGuard {
   #report(status: CoreStatus): void {
     const { troubles } = this.#host;
     const { id, last, lostUpTo = 0 } = status;
-    const { strangers, record } = this.#identity;
-    if (record.isLost || lostUpTo > last) troubles.lasts('lost-log', () => lostLog(id));
+    const { strangers, record, isLate } = this.#identity;
+    if (record.isLost || lostUpTo > last) troubles.lasts('lost-log', () => (isLate ? lateFounder(id) : lostLog(id)));
     else troubles.over('lost-log');
     for (const peer of strangers) troubles.lasts('foreign-log', () => foreignPeer(id, peer), peer);
     for (const { kind, peer = '' } of troubles.all) {

@@ -10,8 +10,8 @@ export interface Trouble {
   /**
    * - `take-snapshot`: the state could not be written; the log grows until it can
    * - `send-snapshot`: `peer` is far behind, and the snapshot did not reach it
-   * - `lost-log`: this node's storage was emptied or set back; it does not vote until it is refilled, and the error says
-   *   how to go on
+   * - `lost-log`: this node's storage was emptied or set back, or it was to found a cluster that exists; it does not vote
+   *   until it is refilled, and the error says how to go on
    * - `foreign-log`: `peer` and this node have the logs of different clusters, and ignore each other
    * - `clock`: this node's wall clock disagrees with those of a majority, whose time it uses instead
    * - `quorums`: `peer` was started with other quorum sizes or weights; restart the wrong one with those of the others
@@ -26,7 +26,7 @@ export interface Trouble {
 const FAILED: Readonly<Record<Trouble['kind'], string>> = {
   'take-snapshot': 'could not write a snapshot; its log grows until it can',
   'send-snapshot': 'could not send its snapshot to a peer that is far behind, and tries again',
-  'lost-log': 'lost entries that it had acknowledged',
+  'lost-log': 'lacks entries of its cluster, and does not vote',
   'foreign-log': 'has met a peer whose log is of another cluster than its own',
   clock: 'has a wall clock that disagrees with most others, and uses their time',
   quorums: 'was started with other quorum sizes or weights than a peer',

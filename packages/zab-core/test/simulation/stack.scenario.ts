@@ -1,4 +1,4 @@
-import { consensusScenario, historyScenario } from '@quorate/consensus-simulation';
+import { consensusScenario, historyScenario, operatorScenario } from '@quorate/consensus-simulation';
 import type { Scenario } from '@quorate/simulator';
 import { createZab } from '@quorate/zab-core';
 import { zabProtocol } from './protocol.js';
@@ -14,6 +14,7 @@ export function stackScenarios(create: typeof createZab): Scenario[] {
     consensusScenario(protocol, { name: 'zab-snapshots', nodes: 5, founders: 3, focus: 'snapshots' }),
     // It takes any one node away and expects progress, which a node with half of all weight would prevent.
     historyScenario(zabProtocol(create, { weights: false }), { name: 'zab-history', nodes: 3 }),
+    operatorScenario(zabProtocol(create, { weights: false }), { name: 'zab-operator' }),
   ];
 }
 
