@@ -115,6 +115,11 @@ export interface DecisionLog {
   announce?(id: string): Promise<void>;
   /** Stores `outcome` unless one is stored, and resolves with the stored one once it is durable. May be repeated. */
   decide(decision: Decision, outcome: Outcome, options?: CallOptions): Promise<Outcome>;
+  /**
+   * Only for a log whose processes can decide differently: rejects unless all of them are known to commit. It is asked when
+   * a participant has not confirmed its commit.
+   */
+  confirmCommit?(id: string, options?: CallOptions): Promise<void>;
   /** The stored outcome of a transaction. */
   find(id: string, options?: CallOptions): Promise<Outcome | undefined>;
   /** Decisions to commit, of transactions whose names begin with `prefix`, that were not completed. */

@@ -46,6 +46,9 @@ export class AbandonedError extends AtomicCommitError {
 /**
  * The decision could not be stored in time, or its answer was lost. The transaction will end the same way everywhere, but
  * it is not known yet which. Ask `outcome(id)` later, and do not repeat the work before. Code `OUTCOME_UNKNOWN`.
+ *
+ * With three-phase commit it also means that a participant and a member were both silent. If that was a partition, the
+ * participants may have ended differently.
  */
 export class OutcomeUnknownError extends AtomicCommitError {
   static override readonly brand: string = '@quorate/atomic-commit#OutcomeUnknownError';

@@ -21,6 +21,7 @@ import {
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { HealthTracker } from '@quorate/runtime/internal';
 import type { NodeId, Transport } from '@quorate/transport';
+import { MemberCalls } from './member-calls.js';
 import {
   type Answers,
   follow,
@@ -38,8 +39,9 @@ export interface ThreePhaseOptions extends ErrorReportOptions {
   /** Keeps the state of this member, such as `createFileLog({ directory })`. The caller closes it. */
   readonly storage: LogStorage;
   /**
-   * A member that does not answer for this long is taken for dead, in milliseconds. This is the bound of the protocol's
-   * assumption: choose it above any delay of the network and any pause of a process.
+   * A member that does not answer for this long is taken for dead, in milliseconds, even if its connection ended earlier.
+   * This is the bound of the protocol's assumption: choose it above any delay of the network and any pause of a process.
+   * Danger: after a crash of a member, no transaction commits for this long.
    * @defaultValue 5000
    */
   readonly timeoutMs?: number;
@@ -93,7 +95,7 @@ class Member implements ThreePhaseDecisions {
   readonly #health: HealthTracker;
   readonly #transport: Transport;
   readonly #members: readonly NodeId[];
-  readonly #timeoutMs: number;
+  readonly #calls: MemberCalls;
   readonly #stored: DecisionLog;
   /** Transactions that are uncertain here. A crash forgets them. */
   readonly #uncertain = new Set<string>();
@@ -106,7 +108,7 @@ class Member implements ThreePhaseDecisions {
     const report = errorReporter(transport.runtime, options);
     this.#transport = transport;
     this.#members = members;
-    this.#timeoutMs = timeoutMs;
+    this.#calls = new MemberCalls(transport, CHANNEL, members, timeoutMs);
     this.#stored = logDecisions(storage);
     // The protocol goes on without silent members, so they never stall it.
     this.#health = new HealthTracker(transport.runtime, {
@@ -115,7 +117,8 @@ class Member implements ThreePhaseDecisions {
         report(error, `three-phase commit at ${transport.self} is degraded`);
       },
     });
-    const stop = transport.respond(CHANNEL, async ({ body }) => {
+    const stop = transport.respond(CHANNEL, async ({ from, body }) => {
+      this.#calls.heard(from);
       const reader = new ByteReader(body);
       if (reader.u8() !== VERSION) reader.fail('a message of an unknown version', 0);
       const message = MESSAGES[reader.u8()] ?? reader.fail('an unknown message', 1);
@@ -129,6 +132,7 @@ class Member implements ThreePhaseDecisions {
     });
     this.close = () => {
       stop();
+      this.#calls.close();
       this.#health.stopped();
       this.#isClosed = true;
     };
@@ -179,6 +183,14 @@ class Member implements ThreePhaseDecisions {
     return step.value;
   }
 
+  async confirmCommit(id: string): Promise<void> {
+    const states = await this.#tell('state', { id, receipts: {} });
+    const others = this.#members.filter((_, at) => states[at] !== 'committed' && states[at] !== 'pre-committed');
+    if (others.length === 0) return;
+    const message = `${others.join(', ')} did not confirm the commit of ${id}, and may have rolled a branch back; check the participants`;
+    throw new AtomicCommitError('MEMBERS_MISSING', message);
+  }
+
   async find(id: string): Promise<Outcome | undefined> {
     return this.#stored.find(id);
   }
@@ -221,13 +233,8 @@ class Member implements ThreePhaseDecisions {
     const body = writer.finish();
     return this.#members.map(async (member) => {
       if (member === this.#transport.self) return this.#receive(message, decision);
-      try {
-        const answer = await this.#transport.request(member, CHANNEL, body, { timeoutMs: this.#timeoutMs });
-        return STATES[answer[0] ?? -1] ?? 'silent';
-      } catch {
-        // Within the assumption, a member that gives no answer is dead.
-        return 'silent';
-      }
+      const answer = await this.#calls.ask(member, body);
+      return STATES[answer?.[0] ?? -1] ?? 'silent';
     });
   }
 

@@ -113,6 +113,19 @@ export class GlobalTransaction {
     if (broken.length > 0) throw new HeuristicOutcomeError(this.id, broken);
     if ([...ends.values()].includes(undefined)) this.records.remember(this.#decision());
     else this.records.followed(this.id);
+    if ([...ends.values()].some((end) => end !== 'done')) await this.#confirmCommit();
+  }
+
+  /** A branch that is left to recovery, or was ended by it, commits only if every process has the same decision. */
+  async #confirmCommit(): Promise<void> {
+    const { decisions } = this.coordinator.options;
+    const confirm = decisions.confirmCommit?.bind(decisions);
+    if (confirm === undefined) return;
+    try {
+      await this.coordinator.call(`confirming the commit of ${this.id}`, (call) => confirm(this.id, call));
+    } catch (error) {
+      throw new OutcomeUnknownError(this.id, error);
+    }
   }
 
   async #vote(name: string): Promise<Vote> {
