@@ -140,7 +140,7 @@ async function checkCluster(connection: SqlConnection): Promise<void> {
  * server, with `LockBackendError`. Locks are lost at their next renewal when their server becomes read-only.
  */
 export function namedLockBackend(db: SqlDatabase, options: NamedLocksOptions = {}): LockBackend {
-  reportUnknownOptions('namedLockBackend', options, ['scope', 'timeoutMs', 'runtime']);
+  reportUnknownOptions('namedLockBackend', options, ['scope', 'timeoutMs', 'graceMs', 'runtime']);
   const scope = identifierOption('scope', options.scope ?? 'quorate-lock');
   const kind = {
     name: 'named-locks',

@@ -22,6 +22,8 @@ export interface SessionOperation {
   readonly report?: BackendCall['report'];
 }
 
+const PING: SessionOperation = { kind: 'ping', id: '' };
+
 /** How one kind of server handles sessions. */
 export interface SessionDialect {
   /** Marks the session with the token. Resolves with the mark that was there before, if any. */
@@ -65,6 +67,7 @@ export class PinnedSession {
   readonly #runtime: Runtime;
   readonly #deadlines: Deadlines;
   readonly #timeoutMs: number;
+  readonly #graceMs: number;
   readonly #token: string;
   readonly #onLost: (cause: unknown) => void;
   #open: OpenSession | undefined;
@@ -75,7 +78,7 @@ export class PinnedSession {
   constructor(
     db: SqlDatabase,
     dialect: SessionDialect,
-    { runtime, timeoutMs }: { readonly runtime: Runtime; readonly timeoutMs: number },
+    { runtime, timeoutMs, graceMs }: { readonly runtime: Runtime; readonly timeoutMs: number; readonly graceMs: number },
     token: string,
     onLost: (cause: unknown) => void,
   ) {
@@ -84,6 +87,7 @@ export class PinnedSession {
     this.#runtime = runtime;
     this.#deadlines = new Deadlines(runtime);
     this.#timeoutMs = timeoutMs;
+    this.#graceMs = graceMs;
     this.#token = token;
     this.#onLost = onLost;
   }
@@ -120,6 +124,12 @@ export class PinnedSession {
       if (leaseMs > open.idleMs) {
         await this.#answer(open, this.#dialect.endWhenIdle(connection, leaseMs));
         open.idleMs = leaseMs;
+      }
+      open.locksFromMs ??= this.#runtime.monotonic() + this.#graceMs;
+      if (this.#runtime.monotonic() < open.locksFromMs) {
+        // The session holds nothing yet, so there is nothing to unlock. The ping keeps it from ending as idle.
+        await this.#answer(open, this.#dialect.perform(connection, this.#token, [PING]));
+        return operations.map(({ kind }) => (kind === 'ping' ? 1 : 0));
       }
       // Any statement shows that the session lives. A ping is sent only where nothing else is.
       const locking = operations.filter(({ kind }) => kind !== 'ping');
@@ -274,6 +284,8 @@ interface OpenSession {
   readonly connection: Deferred<SqlConnection>;
   /** The connection, once it is there. */
   ready?: SqlConnection;
+  /** The monotonic time at which the grace period of the session ends. */
+  locksFromMs?: number;
   /** Ends the waits for answers. */
   readonly waits: Set<(error: Error) => void>;
   /** Resolving it returns the connection to the pool. */

@@ -149,7 +149,7 @@ function numbers({ rows }: SqlResult<Result>): (number | undefined)[] {
  * and frees nothing in a statement that does not find its mark.
  */
 export function sessionLockBackend(db: SqlDatabase, options: SessionLocksOptions = {}): LockBackend {
-  reportUnknownOptions('sessionLockBackend', options, ['timeoutMs', 'runtime']);
+  reportUnknownOptions('sessionLockBackend', options, ['timeoutMs', 'graceMs', 'runtime']);
   const kind = {
     name: 'session-locks',
     dialect: 'postgres',

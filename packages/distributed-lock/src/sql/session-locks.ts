@@ -24,6 +24,13 @@ export interface SessionLocksOptions {
    * @defaultValue 10_000
    */
   readonly timeoutMs?: number;
+  /**
+   * A new session takes no lock for this many milliseconds. A server that restarts forgets its locks, while a holder that is
+   * cut off goes on until its lease ends. With the longest `leaseMs` of all processes here, the two never overlap. Danger:
+   * every lock seems taken for this long after the start, an outage, or an idle time of one lease.
+   * @defaultValue 0
+   */
+  readonly graceMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -76,13 +83,14 @@ export class SessionLocks implements LockBackend {
     const { runtime = systemRuntime } = options;
     const given = databaseOption('db', db, kind.dialect);
     const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
+    const graceMs = numberOption('graceMs', options.graceMs ?? 0);
     this.name = kind.name;
     this.capabilities = kind.capabilities;
     this.#kind = { ...kind, lockId: (key) => kind.lockId(lockKeyOf(given, key)) };
     this.#session = new PinnedSession(
       ours(given),
       kind.session,
-      { runtime, timeoutMs },
+      { runtime, timeoutMs, graceMs },
       randomId(runtime),
       (cause) => this.#lose(cause),
     );
