@@ -2,6 +2,8 @@
 import { webcrypto } from 'node:crypto';
 import {
   BasicConstraintsExtension,
+  ExtendedKeyUsage,
+  ExtendedKeyUsageExtension,
   type JsonGeneralName,
   PemConverter,
   SubjectAlternativeNameExtension,
@@ -29,15 +31,19 @@ export class Authority {
     this.#keys = keys;
   }
 
-  static async create(name: string): Promise<Authority> {
+  /** A root, or with an `issuer` an intermediate authority. */
+  static async create(name: string, { issuer, notAfter = VALID.notAfter }: { issuer?: Authority; notAfter?: Date } = {}): Promise<Authority> {
     const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
-    const certificate = await X509CertificateGenerator.createSelfSigned(
+    const certificate = await X509CertificateGenerator.create(
       {
         serialNumber: '01',
-        name: `CN=${name}`,
+        subject: `CN=${name}`,
+        issuer: issuer === undefined ? `CN=${name}` : issuer.#certificate.subject,
         ...VALID,
+        notAfter,
         signingAlgorithm: ALGORITHM,
-        keys,
+        publicKey: keys.publicKey,
+        signingKey: (issuer === undefined ? keys : issuer.#keys).privateKey,
         extensions: [new BasicConstraintsExtension(true, undefined, true)],
       },
       webcrypto,
@@ -60,7 +66,12 @@ export class Authority {
     return this.#issue(names, { ...VALID, notAfter: new Date('2021-01-01T00:00:00Z') });
   }
 
-  async #issue(names: JsonGeneralName[], valid: typeof VALID): Promise<Identity> {
+  /** A certificate that only a server may show. */
+  issueForServer(...names: JsonGeneralName[]): Promise<Identity> {
+    return this.#issue(names, VALID, [new ExtendedKeyUsageExtension([ExtendedKeyUsage.serverAuth])]);
+  }
+
+  async #issue(names: JsonGeneralName[], valid: typeof VALID, uses: ExtendedKeyUsageExtension[] = []): Promise<Identity> {
     const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
     this.#serial++;
     const certificate = await X509CertificateGenerator.create(
@@ -72,7 +83,7 @@ export class Authority {
         signingAlgorithm: ALGORITHM,
         publicKey: keys.publicKey,
         signingKey: this.#keys.privateKey,
-        extensions: names.length > 0 ? [new SubjectAlternativeNameExtension(names)] : [],
+        extensions: names.length > 0 ? [new SubjectAlternativeNameExtension(names), ...uses] : uses,
       },
       webcrypto,
     );

@@ -1,18 +1,20 @@
 /** Explains why a TCP link has no session with a peer: in its health, to `onError`, and on the event channels. */
-import { describeError, errorReporter, type ErrorReporter, type Health } from '@quorate/runtime';
+import { describeError, errorReporter, type ErrorReporter, type Health, InvalidOptionError } from '@quorate/runtime';
 import { isError } from '@quorate/runtime/internal';
 import { TransportError, type TransportErrorCode } from '@quorate/transport';
 import type { NodeId } from '../contract.js';
 import type { RefusalCode } from '../core/handshake-messages.js';
 import { LinkProblems } from '../link-problems.js';
 import { CertificateExpiry } from './certificate.js';
+import { chainOf, credentialsFault } from './credentials.js';
 import { tcpEvents } from './events.js';
 import type { HandshakeFailure } from './handshake.js';
-import type { PeerAddress, TcpSettings } from './options.js';
+import type { PeerAddress, TcpSettings, TcpTlsOptions } from './options.js';
 
 /** Peers start and restart one by one, so a peer that is merely unreachable is reported only after this long. */
 const UNREACHABLE_REPORT_MS = 30_000;
 const OWN_CERTIFICATE = Symbol('own certificate');
+const SELF_CHECK = Symbol('self-check');
 
 const CREDENTIALS = 'check the option auth on both nodes';
 const ADDRESS = 'check its address in peers';
@@ -31,7 +33,7 @@ const LASTING: Partial<Record<RefusalCode, readonly [TransportErrorCode, cure: s
 export class TcpDiagnosis {
   readonly #settings: TcpSettings;
   readonly #report: ErrorReporter;
-  readonly #problems: LinkProblems<NodeId | typeof OWN_CERTIFICATE>;
+  readonly #problems: LinkProblems<NodeId | typeof OWN_CERTIFICATE | typeof SELF_CHECK>;
   #expiry: CertificateExpiry | undefined;
   #isStarted = false;
 
@@ -51,13 +53,23 @@ export class TcpDiagnosis {
     this.#expiry?.stop();
   }
 
-  /** Watches another certificate from now on. Throws `InvalidOptionError`, and changes nothing, if it has expired. */
-  useCertificate(cert: string | Uint8Array): void {
-    const expiry = new CertificateExpiry(this.#settings.runtime, cert);
+  /** Checks other credentials, and watches them from now on. Throws `InvalidOptionError`, and changes nothing, if it refuses them. */
+  useCredentials(tls: TcpTlsOptions): void {
+    const { runtime, self } = this.#settings;
+    const expiry = new CertificateExpiry(runtime, chainOf(tls));
+    const refuses = tls.selfCheck === 'refuse';
+    // Before the start there is nothing to foretell: the first handshakes bring the verdict of the peers themselves.
+    const fault = refuses || this.#isStarted ? credentialsFault(tls, self, runtime.now()) : undefined;
+    if (refuses && fault !== undefined)
+      throw new InvalidOptionError('auth.tls.cert', fault, 'a certificate that this node would accept from a peer');
     this.#expiry?.stop();
     this.#expiry = expiry;
     this.#problems.solved(OWN_CERTIFICATE);
+    this.#problems.solved(SELF_CHECK);
     if (this.#isStarted) this.start();
+    if (fault === undefined) return;
+    const message = `a peer with this node's settings would refuse its new certificate at the next connection: ${fault}; pass a right one to setTls`;
+    this.#problems.failed(SELF_CHECK, new TransportError('UNAUTHENTICATED', message, { definite: true }));
   }
 
   /** A handshake failed, in either direction. Anybody can cause that, so it alone says nothing about this node's health. */
@@ -90,6 +102,12 @@ export class TcpDiagnosis {
       details,
     );
     this.#problems.failed(peer, error, lasting === undefined ? UNREACHABLE_REPORT_MS : 0);
+  }
+
+  /** A peer has accepted this node's credentials. */
+  connected(peer: NodeId): void {
+    this.#problems.solved(SELF_CHECK);
+    this.solved(peer);
   }
 
   /** There is a session with the peer, or it is no longer wanted. */

@@ -130,7 +130,7 @@ class SocketLink implements TcpLink, SessionOwner {
     this.#diagnosis = new TcpDiagnosis(settings);
     if (auth.mode === 'mtls') {
       this.#tls = secureContext(auth.tls);
-      this.#diagnosis.useCertificate(auth.tls.cert);
+      this.#diagnosis.useCredentials(auth.tls);
     }
     this.capabilities = {
       maxPayload: settings.maxPayload,
@@ -263,13 +263,14 @@ class SocketLink implements TcpLink, SessionOwner {
       'passphrase',
       'minVersion',
       'verifyNodeId',
+      'selfCheck',
     ]);
     if (this.#tls === undefined) {
       throw new InvalidOptionError('auth', 'no TLS', '{ tls } for a link whose certificate is replaced');
     }
     const auth = authSettings({ tls });
     const context = secureContext(tls);
-    this.#diagnosis.useCertificate(tls.cert);
+    this.#diagnosis.useCredentials(tls);
     this.#tls = context;
     this.#auth = auth;
     this.#acceptor.setTls(this.#tls);
@@ -426,7 +427,7 @@ class SocketLink implements TcpLink, SessionOwner {
     }
     peer.retry?.cancel();
     cancelDial(peer);
-    this.#diagnosis.solved(remote.id);
+    this.#diagnosis.connected(remote.id);
     const number = ++this.#sessions;
     peer.session = new TcpSession(this, socket, decoder, {
       peer: remote,

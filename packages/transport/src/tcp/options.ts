@@ -46,6 +46,13 @@ export interface TcpTlsOptions {
    * @defaultValue the certificate must have `claimed`, compared exactly, as a DNS name or as a URI
    */
   readonly verifyNodeId?: (names: readonly string[], claimed: NodeId) => boolean;
+  /**
+   * What happens to a certificate that this node would not accept from a peer, by its own `ca` and `verifyNodeId`. With
+   * `report`, `setTls` takes it, calls `onError`, and the link is `degraded` until a peer accepts it. With `refuse`,
+   * `createTcpLink` and `setTls` throw `InvalidOptionError`; choose that if all nodes have the same settings.
+   * @defaultValue 'report'
+   */
+  readonly selfCheck?: 'report' | 'refuse';
 }
 
 /** A secret that all nodes of a cluster share: at least 16 bytes, preferably random. */
@@ -155,7 +162,7 @@ export interface TcpLink extends Link, AsyncDisposable {
   /**
    * Replaces the certificate, key, authorities and `verifyNodeId`, as when a certificate is renewed. Existing
    * connections stay. Only with `auth: { tls }`. Throws `InvalidOptionError` and changes nothing if OpenSSL rejects the
-   * options, or the certificate has expired.
+   * options, or the certificate has expired. See also `selfCheck`.
    */
   setTls(tls: TcpTlsOptions): void;
 }
@@ -303,6 +310,7 @@ export function authSettings(auth: TcpAuth): TcpAuthSettings {
       if (missing) throw new InvalidOptionError(`auth.tls.${part}`, undefined, 'PEM text');
     }
     choiceOption('auth.tls.minVersion', tls.minVersion ?? 'TLSv1.3', ['TLSv1.2', 'TLSv1.3']);
+    choiceOption('auth.tls.selfCheck', tls.selfCheck ?? 'report', ['report', 'refuse']);
     return {
       mode: 'mtls',
       tls,

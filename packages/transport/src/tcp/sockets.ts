@@ -160,13 +160,17 @@ export function secureContext(tls: TcpTlsOptions): SecureContextOptions {
   return options;
 }
 
+/** The PEM text of each certificate in a file. */
+export function certificateBlocks(text: string): string[] {
+  return text.split(/(?=-----BEGIN )/).filter((block) => CERTIFICATE.test(block));
+}
+
 /** Refuses a file that is cut off or damaged. OpenSSL would stop reading there without an error. */
 function checkWhole(option: string, text: string): void {
   const refusal = (found: string): Error =>
     new InvalidOptionError(option, found, 'whole certificates; read the file again once it is written');
   if (/(?:^|\n)-{1,5}(?:B[A-Z0-9 ]*-{0,4})?$/.test(text)) throw refusal('text that ends within a marker');
-  const blocks = text.split(/(?=-----BEGIN )/).filter((block) => CERTIFICATE.test(block));
-  for (const [index, block] of blocks.entries())
+  for (const [index, block] of certificateBlocks(text).entries())
     try {
       new X509Certificate(block);
     } catch {
