@@ -1,10 +1,12 @@
-import { abortable, InvalidOptionError, linkSignals, numberOption, sleep } from '@quorate/runtime';
+import { abortable, functionOption, InvalidOptionError, linkSignals, numberOption, sleep } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Shared } from './backend-call.js';
 import type { LockStatus } from './contract.js';
 import { LockClosedError, LockUnsupportedError } from './errors.js';
+import { type Candidate, keepLeading } from './leadership.js';
 import type { Lease } from './lease.js';
 import { type AcquireOptions, keyOption } from './options.js';
+import type { Work } from './using.js';
 
 /** Options for watching an election. */
 export interface ElectionOptions {
@@ -36,7 +38,16 @@ export interface Election extends AsyncDisposable {
    * leads or campaigns throws `InvalidOptionError`.
    */
   campaign(options?: AcquireOptions): Promise<Lease>;
-  /** Gives the leadership up, or the campaign. Resolves with `none` if there was neither. */
+  /**
+   * Runs `work` whenever this process leads, and campaigns again after a loss or an outage. The signal of `work` aborts when
+   * the leadership ends, and the next campaign waits until `work` has returned. If `work` returns earlier, this process goes on
+   * leading. If it throws, the error goes to `onError`, and this process resigns and campaigns again.
+   *
+   * Resolves once `options.signal` has aborted, `resign` was called or the locks are closed, and `work` has returned. After
+   * `options.signal` the lock is kept until then. Rejects only for invalid options and unsupported operations.
+   */
+  lead(work: Work<Lease, unknown>, options?: { readonly signal?: AbortSignal }): Promise<void>;
+  /** Gives the leadership up, or the campaign, and ends `lead`. Resolves with `none` if there was neither. */
   resign(): Promise<'released' | 'lost' | 'none'>;
   /**
    * Yields the leader, now and whenever it changes; `undefined` for nobody. It sees states, and may miss a leader who led for
@@ -50,6 +61,7 @@ export interface Election extends AsyncDisposable {
 interface ElectionLocks {
   acquire(key: string, options: AcquireOptions): Promise<Lease>;
   inspect(key: string, options: { readonly signal?: AbortSignal }): Promise<LockStatus>;
+  readonly keepDuring: Candidate['keepDuring'];
 }
 
 /** See `Locks.election`. */
@@ -63,15 +75,44 @@ export function createElection(
   const everyMs = numberOption('observeEveryMs', options.observeEveryMs ?? settings.leaseMs / 3, { min: 1 });
   let leadership: Lease | undefined;
   let campaign: { readonly stop: AbortController; readonly done: Promise<Lease> } | undefined;
+  /** Ends the call of `lead`, while there is one. */
+  let leading: AbortController | undefined;
 
   const current = (): Lease | undefined => (leadership?.held === true ? leadership : undefined);
   const resign = async (): Promise<'released' | 'lost' | 'none'> => {
+    leading?.abort(new Error('resigned'));
     campaign?.stop.abort(new Error('resigned'));
     await campaign?.done.catch(() => undefined);
-    const leading = leadership;
+    const lease = leadership;
     leadership = undefined;
-    return leading === undefined ? 'none' : leading.release();
+    return lease === undefined ? 'none' : lease.release();
   };
+
+  function assertIdle(): void {
+    if (campaign === undefined && leading === undefined && current() === undefined) return;
+    throw new InvalidOptionError('campaign', key, 'one at a time: this election is campaigning or leading');
+  }
+
+  async function stand(acquire: AcquireOptions): Promise<Lease> {
+      if (closing.isCancelled) throw new LockClosedError(key);
+      const stop = new AbortController();
+      const linked = linkSignals(acquire.signal, stop.signal);
+      const former = leadership;
+      const claim = async (): Promise<Lease> => {
+        // The backend may still hold a lock that was lost here, which would keep everybody out.
+        await former?.release().catch(() => undefined);
+        return locks.acquire(key, { overdueMs: Infinity, ...acquire, signal: linked.signal });
+      };
+      const done = claim();
+      campaign = { stop, done };
+      try {
+        leadership = await done;
+        return leadership;
+      } finally {
+        campaign = undefined;
+        linked[Symbol.dispose]();
+      }
+  }
 
   async function* observe(
     options: { readonly signal?: AbortSignal } = {},
@@ -104,29 +145,20 @@ export function createElection(
       return current();
     },
     async campaign(acquire = {}) {
-      if (campaign !== undefined || current() !== undefined)
-        throw new InvalidOptionError(
-          'campaign',
-          key,
-          'one at a time: this election is campaigning or leading',
-        );
-      if (closing.isCancelled) throw new LockClosedError(key);
-      const stop = new AbortController();
-      const linked = linkSignals(acquire.signal, stop.signal);
-      const former = leadership;
-      const claim = async (): Promise<Lease> => {
-        // The backend may still hold a lock that was lost here, which would keep everybody out.
-        await former?.release().catch(() => undefined);
-        return locks.acquire(key, { overdueMs: Infinity, ...acquire, signal: linked.signal });
-      };
-      const done = claim();
-      campaign = { stop, done };
+      assertIdle();
+      return stand(acquire);
+    },
+    async lead(work, options = {}) {
+      reportUnknownOptions('Election.lead', options, ['signal']);
+      functionOption('work', work);
+      assertIdle();
+      leading = new AbortController();
+      using ended = linkSignals(options.signal, leading.signal, closing.signal);
+      const { signal } = ended;
       try {
-        leadership = await done;
-        return leadership;
+        await keepLeading({ key, settings, signal, campaign: () => stand({ signal }), keepDuring: locks.keepDuring }, work);
       } finally {
-        campaign = undefined;
-        linked[Symbol.dispose]();
+        leading = undefined;
       }
     },
     resign,

@@ -230,7 +230,12 @@ class LocksOverBackend implements Locks {
 
   election(key: string, options: ElectionOptions = {}): Election {
     reportUnknownOptions('Locks.election', options, ['observeEveryMs']);
-    return createElection(this, this.#shared, key, options);
+    const locks = {
+      acquire: (name: string, how: AcquireOptions) => this.acquire(name, how),
+      inspect: (name: string, how: { readonly signal?: AbortSignal }) => this.inspect(name, how),
+      keepDuring: this.#keepDuring.bind(this),
+    };
+    return createElection(locks, this.#shared, key, options);
   }
 
   async inspect(key: string, options: { readonly signal?: AbortSignal } = {}): Promise<LockStatus> {
