@@ -206,6 +206,7 @@ describe('a replicated log on raft', () => {
       .log(leader)
       .changeMembership({ voters: [leader, stays, gone, 'mistyped'], learners: [] }, { timeoutMs: 1_000 });
     await expect(c.settled(change)).rejects.toMatchObject({ code: 'UNREACHABLE', definite: true });
+    expect(c.log(leader).status().membership.learners).toEqual([]);
     await c.settled(c.log(leader).propose(text('x')));
     await c.settled(c.log(leader).changeMembership({ voters: [leader, stays], learners: [] }));
     await c.settled(c.log(leader).propose(text('y')));

@@ -109,6 +109,8 @@ export function otherQuorumsThan(id: NodeId, peer: NodeId): ReplicatedLogError {
 /** The error for a core's refusal. */
 export function refusal(reason: RefusalReason, leader?: NodeId, detail?: string): ReplicatedLogError {
   const code = reason.replaceAll('-', '_').toUpperCase() as ReplicatedLogErrorCode;
-  const message = detail === undefined ? MESSAGES[reason] : `${MESSAGES[reason]}: ${detail}`;
+  const isElsewhere = reason === 'not-leader' && leader !== undefined;
+  const what = isElsewhere ? `this node does not lead; call the leader, ${JSON.stringify(leader)}` : MESSAGES[reason];
+  const message = detail === undefined ? what : `${what}: ${detail}`;
   return new ReplicatedLogError(code, message, { definite: reason !== 'unknown-outcome', leader });
 }

@@ -90,6 +90,10 @@ export interface ReplicatedLog<R, Q, A, S extends CoreStatus = CoreStatus> exten
    * Changes the members; call it at the leader. Resolves when the change, including the joint configuration on the way
    * to it, is complete and a majority of the new voters knows that. Removed nodes can be switched off then.
    * Over TCP, members learn each other's addresses; it rejects with `UNREACHABLE` if a new voter cannot connect to the others.
+   *
+   * A new voter that runs first copies the log as a learner. Without a `timeoutMs` in `options`, the call waits for as long
+   * as that makes progress. If it rejects with `TIMEOUT`, the node stays a learner and goes on copying: call again. After other
+   * refusals the learner is removed again, or else the error is not `definite`.
    */
   changeMembership(next: Membership, options?: CallOptions): Promise<Membership>;
   /**

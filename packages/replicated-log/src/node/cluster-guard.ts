@@ -112,6 +112,22 @@ export class ClusterGuard {
     return false;
   }
 
+  isConnected(peer: NodeId): boolean {
+    return this.#contacts.has(peer);
+  }
+
+  /** The commit index that a peer has last told. */
+  commitOf(peer: NodeId): number {
+    const known = this.#identity.peers.get(peer);
+    return typeof known === 'object' ? known.mark.commit : 0;
+  }
+
+  /** Whether a peer has told that it may not vote yet. */
+  isLost(peer: NodeId): boolean {
+    const known = this.#identity.peers.get(peer);
+    return typeof known === 'object' && known.isLost;
+  }
+
   tick(status: CoreStatus): void {
     const { peers } = this.#identity;
     const isRound = ++this.#ticks % ROUND_TICKS === 0;

@@ -1,43 +1,135 @@
 // Follows a change of membership through its configurations (Ongaro's dissertation, 4.2.1 and 4.3):
 //
-//   new voters join as learners ──▶ joint configuration ──▶ new configuration ──▶ a majority knows: the call resolves
+//   new voters join as learners ──▶ they catch up ──▶ joint configuration ──▶ new configuration ──▶ a majority knows
 import { deadline, type Runtime, sleep } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
-import type { Membership, ProposalId } from '../contract.js';
+import type { CoreStatus, Membership, ProposalId } from '../contract.js';
+import { membershipFault } from '../core/membership.js';
 import { majority } from '../core/quorum.js';
-import { ReplicatedLogError } from '../errors.js';
+import { refusal, ReplicatedLogError } from '../errors.js';
+import type { CallOptions } from '../replicated-log.js';
+import type { ClusterGuard } from './cluster-guard.js';
 import { PendingCalls } from './pending-calls.js';
+
+/** The node as a change of membership sees it. */
+export interface ChangeHost {
+  readonly runtime: Runtime;
+  readonly tickMs: number;
+  readonly timeoutMs: number;
+  readonly guard: ClusterGuard;
+  readonly stopped: AbortSignal;
+  status(): CoreStatus;
+  /** Asks the core for a membership, and resolves once this node has applied it. */
+  commit(membership: Membership): Promise<Membership>;
+  /** Whether a snapshot is on its way to the peer. */
+  isCopying(peer: NodeId): boolean;
+}
+
+/** A round in which a node copies the log is the last if it takes no more ticks, or leaves no more entries, than these. */
+const LAST_ROUND_TICKS = 10;
+const LAST_ROUND_ENTRIES = 100;
+const MAX_ROUNDS = 10;
+
+/** See `ReplicatedLog.changeMembership`. */
+export async function changeMembership(host: ChangeHost, next: Membership, options: CallOptions): Promise<Membership> {
+  const { id, leader, membership: before } = host.status();
+  const staged = leader === id ? catchUpMembership(before, next) : undefined;
+  if (staged !== undefined) await host.commit(staged);
+  let result: Membership;
+  try {
+    // A node that does not run may still be added first and started later, if the core finds a majority without it.
+    const running = newVoters(before, next).filter((voter) => host.guard.isConnected(voter));
+    if (leader === id && running.length > 0) await untilCaughtUp(host, running, options);
+    result = await host.commit(next);
+  } catch (error) {
+    if (staged === undefined || !(error instanceof ReplicatedLogError) || !error.definite) throw error;
+    // After a timeout the learners go on copying, so that the next call does not begin again.
+    if (error.code !== 'TIMEOUT' && (await takeBack(host, staged, before))) throw error;
+    throw withLearners(error, staged.learners.filter((learner) => !before.learners.includes(learner)));
+  }
+  await untilMajorityKnows(host, result, options);
+  return result;
+}
 
 /**
  * The membership to pass through on the way to `next`, if any. New voters get the log first: one that cannot vote yet could
  * cost the majority, and without a majority the change cannot be undone.
  */
-export function catchUpMembership(current: Membership, next: Membership): Membership | undefined {
+function catchUpMembership(current: Membership, next: Membership): Membership | undefined {
   const { voters, outgoing, learners, witnesses = [] } = current;
-  const present = [...voters, ...learners];
-  const joining = next.voters.filter((id) => !present.includes(id) && next.witnesses?.includes(id) !== true);
-  if (outgoing !== undefined || joining.length === 0) return undefined;
+  const joining = newVoters(current, next).filter((id) => !learners.includes(id));
+  if (outgoing !== undefined || joining.length === 0 || membershipFault(next) !== undefined) return undefined;
   return { voters, learners: [...learners, ...joining], ...(witnesses.length > 0 && { witnesses }) };
 }
 
-/** The limits of {@link untilMajorityKnows}. */
-export interface Confirmation {
-  readonly runtime: Runtime;
-  readonly tickMs: number;
-  readonly timeoutMs: number;
-  readonly signal: AbortSignal | undefined;
-  readonly stopped: AbortSignal;
+/** Witnesses are left out: they need no commands, and cannot be learners. */
+function newVoters({ voters, outgoing = [] }: Membership, next: Membership): NodeId[] {
+  const exempt = [...voters, ...outgoing, ...(next.witnesses ?? [])];
+  return next.voters.filter((id) => !exempt.includes(id));
+}
+
+/**
+ * Waits in rounds, each until the nodes have what was committed when it began. The caller's `timeoutMs` limits the whole
+ * wait. The node's own only limits the time without progress, because a large state takes as long as it takes.
+ */
+async function untilCaughtUp(host: ChangeHost, nodes: readonly NodeId[], options: CallOptions): Promise<void> {
+  const { runtime, tickMs, guard } = host;
+  let endsAt = runtime.monotonic() + (options.timeoutMs ?? host.timeoutMs);
+  let copied = 0;
+  for (let round = 0; round < MAX_ROUNDS; round++) {
+    const { commit } = host.status();
+    const isBehind = (node: NodeId): boolean => !guard.checkCommit(node, commit) || guard.isLost(node);
+    let ticks = 0;
+    for (; nodes.filter(isBehind).length > 0; ticks++) {
+      const sum = nodes.reduce((total, node) => total + Math.min(commit, guard.commitOf(node)), 0);
+      const moves = sum > copied || nodes.some((node) => host.isCopying(node));
+      copied = Math.max(copied, sum);
+      if (moves && options.timeoutMs === undefined) endsAt = runtime.monotonic() + host.timeoutMs;
+      if (runtime.monotonic() >= endsAt) throw notCaughtUp(nodes.filter(isBehind));
+      await sleep(runtime, tickMs, { signal: options.signal }).catch((cause: unknown) => {
+        throw new ReplicatedLogError('ABORTED', 'the change of membership was aborted', { definite: true, cause });
+      });
+      if (host.stopped.aborted) throw refusal('closed');
+      const { id, leader = id } = host.status();
+      if (leader !== id) throw refusal('not-leader', leader);
+    }
+    if (ticks <= LAST_ROUND_TICKS || host.status().commit - commit <= LAST_ROUND_ENTRIES) return;
+  }
+  throw notCaughtUp(nodes);
+}
+
+function notCaughtUp(nodes: readonly NodeId[]): ReplicatedLogError {
+  const message = `${nodes.join(', ')} did not catch up with the log in time, so the voters are unchanged; look at their health, and call again`;
+  return new ReplicatedLogError('TIMEOUT', message, { definite: true });
+}
+
+/** Removes the learners of a refused change, unless the members have changed meanwhile. Resolves with whether it did. */
+async function takeBack(host: ChangeHost, staged: Membership, before: Membership): Promise<boolean> {
+  const { id, leader, membership } = host.status();
+  const listed = ({ voters, learners, outgoing = [] }: Membership): string =>
+    JSON.stringify([voters, learners, outgoing].map((list) => [...list].sort()));
+  if (leader !== id || listed(membership) !== listed(staged)) return false;
+  return host.commit(before).then(
+    () => true,
+    () => false,
+  );
+}
+
+function withLearners(cause: ReplicatedLogError, learners: readonly NodeId[]): ReplicatedLogError {
+  const { code, message, leader } = cause;
+  const left = `${learners.join(', ')} may still be among the learners: repeat the change, or remove them`;
+  return new ReplicatedLogError(code, `${message.replace(`${code}: `, '')}. ${left}`, { definite: false, leader, cause });
 }
 
 /**
  * Waits until a majority of the new voters knows that a change is committed. At first only the leader knows. If it were
  * switched off then, the others would still need a majority of the old voters, which may be switched off too.
  */
-export async function untilMajorityKnows(
-  { voters }: Membership,
-  knows: (voter: NodeId) => boolean,
-  { runtime, tickMs, timeoutMs, signal, stopped }: Confirmation,
-): Promise<void> {
+async function untilMajorityKnows(host: ChangeHost, { voters }: Membership, options: CallOptions): Promise<void> {
+  const { runtime, tickMs, guard, stopped } = host;
+  const { timeoutMs = host.timeoutMs, signal } = options;
+  const { id, applied } = host.status();
+  const knows = (voter: NodeId): boolean => voter === id || guard.checkCommit(voter, applied);
   using limit = deadline(runtime, timeoutMs, { signal, what: 'the change of membership' });
   try {
     while (voters.filter(knows).length < majority(voters.length)) {

@@ -11,7 +11,7 @@ import { nodeEvents } from '../events.js';
 import { HandOver } from './hand-over.js';
 import type { HardState } from './hard-state.js';
 import { Messenger } from './messenger.js';
-import { catchUpMembership, PendingChanges, untilMajorityKnows } from './membership-changes.js';
+import { type ChangeHost, changeMembership, PendingChanges } from './membership-changes.js';
 import type { CheckedNodeOptions, NodeOptions } from './options.js';
 import { NodeHealth } from './node-health.js';
 import { PendingCalls } from './pending-calls.js';
@@ -245,15 +245,15 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     reportUnknownOptions('ReplicatedLog.changeMembership', options, ['timeoutMs', 'signal']);
     if (this.#core.status().leader === this.id && this.#messenger.needsIntroduction(next))
       await this.#messenger.introduce(next, options);
-    const { leader, membership } = this.#core.status();
-    const before = catchUpMembership(membership, next);
-    if (leader === this.id && before !== undefined) await this.#change(before, options);
-    const result = await this.#change(next, options);
-    const { applied } = this.#replica;
-    const knows = (id: NodeId): boolean => id === this.id || this.#guard.checkCommit(id, applied);
-    const { timeoutMs = this.#options.timeoutMs, signal } = options;
-    await untilMajorityKnows(result, knows, { ...this.#options, timeoutMs, signal, stopped: this.stopped });
-    return result;
+    const host: ChangeHost = {
+      ...this.#options,
+      guard: this.#guard,
+      stopped: this.stopped,
+      status: () => this.#core.status(),
+      commit: (membership) => this.#change(membership, options),
+      isCopying: (peer) => this.#snapshots.isUnderWay(peer),
+    };
+    return changeMembership(host, next, options);
   }
 
   #change(next: Membership, options: CallOptions): Promise<Membership> {

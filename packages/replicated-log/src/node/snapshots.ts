@@ -87,6 +87,12 @@ export class Snapshots<M> {
     );
   }
 
+  /** Whether a snapshot is on its way to the peer, and the last one did not fail. */
+  isUnderWay(to: NodeId): boolean {
+    const hasFailed = this.#host.troubles.all.some(({ kind, peer }) => kind === 'send-snapshot' && peer === to);
+    return this.#sending.has(to) && !hasFailed;
+  }
+
   /** Ends the troubles of transfers that nobody asks for any more. */
   tick(): void {
     for (const [peer, ticks] of this.#idleTicks) {
