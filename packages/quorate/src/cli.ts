@@ -68,7 +68,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
       (await import('@quorate/config-and-naming/cli')).namingMain(args, as('naming', output)),
   },
   log: {
-    summary: 'Recovers a replicated log that has lost its majority.',
+    summary: 'Inspects a replicated log, and recovers one that has lost its majority.',
     run: async (args, output) => (await import('@quorate/replicated-log/cli')).main(args, as('log', output)),
   },
   replica: {

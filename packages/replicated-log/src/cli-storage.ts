@@ -8,34 +8,36 @@ import { readdir } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { withoutChanges } from './cli-files.js';
 
-/** The storages that a command reads from and writes to. */
+/** The storage that a command reads. */
 export interface CliStorages {
   readonly from: LogStorage;
-  readonly into: LogStorage;
+  /** Another storage of the same kind, to write to. */
+  into(place: string): LogStorage;
   close(): Promise<void>;
 }
 
-/** Opens the file logs of two directories. Only the second may be new. */
-export async function openDirectories(directory: string, into: string): Promise<CliStorages> {
+/** Opens the file log of a directory, and changes none of its files. */
+export async function openDirectory(directory: string): Promise<CliStorages> {
   // Opening a directory without a log would create one there.
   const files = await readdir(directory);
   if (!files.some((file) => file.endsWith('.wal')))
     throw new InvalidOptionError('--directory', directory, "the directory of a member's file log");
   return {
-    from: createFileLog({ directory }),
-    into: createFileLog({ directory: into }),
+    from: createFileLog({ directory, fileSystem: withoutChanges }),
+    into: (place) => createFileLog({ directory: place }),
     close: () => Promise.resolve(),
   };
 }
 
-/** Opens two logs of one database, with the client package that the user's project has. */
-export async function openDatabaseLogs(url: string, log: string, into: string): Promise<CliStorages> {
+/** Opens a log of a database, with the client package that the user's project has. */
+export async function openDatabaseLog(url: string, log: string): Promise<CliStorages> {
   const { createSqlLog } = await import('@quorate/durable-log/sql');
   const { database, close } = await connect(url);
   return {
     from: createSqlLog({ database, name: log }),
-    into: createSqlLog({ database, name: into }),
+    into: (name) => createSqlLog({ database, name }),
     close,
   };
 }

@@ -199,4 +199,5 @@ export async function logs(site: Site, answers: Answers): Promise<void> {
   await answers.run(onConsole(quorate), `quorate replay ${recording}`);
   const places = `--directory ${answers.placeholder('old', directory)} --into ${answers.placeholder('new', into)}`;
   await answers.run(log, `quorate-log recover ${places} --id a --others-never-return`);
+  await answers.run(log, 'quorate-log inspect --directory <old>');
 }

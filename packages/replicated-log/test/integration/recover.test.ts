@@ -47,6 +47,9 @@ describe('quorate-log recover', () => {
       expect(await main(['recover', '--url', server.url, ...args], output), lines.join('\n')).toBe(0);
       expect(JSON.parse(lines.join(''))).toMatchObject({ id: 'a', last: 1 });
       expect(await lastOf(database, 'new')).toBe(1);
+      lines.length = 0;
+      expect(await main(['inspect', '--url', server.url, '--log', 'old', '--json'], output)).toBe(0);
+      expect(JSON.parse(lines.join(''))).toEqual({ lastTerm: 1, last: 1 });
       await close();
       await server.drop();
     },
