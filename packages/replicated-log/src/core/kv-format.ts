@@ -143,7 +143,7 @@ export function* decodeKvItems(bytes: Uint8Array): Generator<[string, KvItem], v
     const key = reader.string(MAX_KEY_BYTES);
     const version = reader.varint();
     const expiresAtMs = reader.varint();
-    const value = Uint8Array.from(reader.bytes());
+    const value = new Uint8Array(reader.bytes());
     yield [key, expiresAtMs === 0 ? { value, version } : { value, version, expiresAtMs }];
   }
 }

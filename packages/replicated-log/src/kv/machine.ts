@@ -1,6 +1,6 @@
 import type { AppliedCommand, ResultCodec, StateMachine } from '@quorate/replicated-log';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { compareUtf8, SortedSet } from '@quorate/runtime/internal';
+import { SortedSet } from '@quorate/runtime/internal';
 import { ChunkReader } from '../chunks.js';
 import {
   decodeKvCommand,
@@ -17,10 +17,12 @@ import {
 import { later } from '../core/replicated-time.js';
 import { type KvEvent, KvFeed } from './feed.js';
 import { KvHistory, type KvPlace, type KvRecent } from './history.js';
+import { KeyOrder } from './key-order.js';
 
 /** A query to a {@link KvMachine}. */
 export type KvQuery =
   | { readonly type: 'get'; readonly key: string }
+  /** The first keys that begin with `prefix`. The cost does not grow with the store. */
   | {
       readonly type: 'list';
       readonly prefix: string;
@@ -44,6 +46,16 @@ export interface KvChangesAnswer extends KvAnswer {
   readonly recent?: KvRecent;
 }
 
+/** The time at which a key expires, unless it was written again. */
+interface Expiry {
+  readonly atMs: number;
+  readonly key: string;
+  /** Keys with the same time expire in the order in which they were noted. */
+  readonly order: number;
+}
+
+const noExpiries = (): SortedSet<Expiry> => new SortedSet((a, b) => a.atMs - b.atMs || a.order - b.order);
+
 const VERSION = 1;
 const BLOCK_ITEMS = 256;
 const BLOCK_BYTES = 1_048_576;
@@ -56,12 +68,11 @@ const MAX_BLOCK_BYTES = 1_073_741_824;
 export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
   readonly results: ResultCodec<KvResult> = { encode: encodeKvResult, decode: decodeKvResult };
   #items = new Map<string, KvItem>();
-  /** Times at which keys expire, the next one first; entries of keys that were written again are skipped. */
-  #expiring: { readonly atMs: number; readonly key: string }[] = [];
+  #keys = new KeyOrder();
+  #expiring = noExpiries();
+  #expiries = 0;
   readonly #feed = new KvFeed();
   readonly #history = new KvHistory();
-  /** The keys in order, from the first query of a range on. */
-  #sorted: SortedSet<string> | undefined;
 
   /** Throws `MalformedBytesError` for bytes that are not a key-value write. */
   check(command: Uint8Array): void {
@@ -82,21 +93,24 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
   }
 
   advance(timeMs: number): void {
-    let due = 0;
-    for (; (this.#expiring[due]?.atMs ?? Number.POSITIVE_INFINITY) <= timeMs; due++) {
-      const { atMs, key } = this.#expiring[due] as { atMs: number; key: string };
+    if ((this.nextTimeMs() ?? Number.POSITIVE_INFINITY) > timeMs) return;
+    for (
+      let due = this.#expiring.first;
+      due !== undefined && due.atMs <= timeMs;
+      due = this.#expiring.first
+    ) {
+      this.#expiring.delete(due);
+      const { atMs, key } = due;
       const item = this.#items.get(key);
       if (item?.expiresAtMs !== atMs) continue;
       this.#remove(key);
       this.#history.expired(key, item, atMs);
     }
-    if (due === 0) return;
-    this.#expiring.splice(0, due);
     this.#history.notify();
   }
 
   nextTimeMs(): number | undefined {
-    return this.#expiring[0]?.atMs;
+    return this.#expiring.first?.atMs;
   }
 
   query(query: KvQuery): KvAnswer {
@@ -105,14 +119,13 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
       return item === undefined ? [] : [[query.key, item]];
     }
     if (query.type === 'get-many') return this.#itemsOf(query.keys);
-    if (query.type === 'range') return this.#itemsOf(this.#sortedKeys().from(query.from, query.limit));
+    if (query.type === 'range') return this.#itemsOf(this.#keys.range(query.from, query.limit));
     if (query.type === 'changes')
       return Object.assign([], { recent: this.#history.after(query.after, query.limit) });
-    const { prefix, after, limit } = query;
-    return [...this.#items]
-      .filter(([key]) => key.startsWith(prefix) && (after === undefined || key > after))
-      .sort(([one], [other]) => (one < other ? -1 : 1))
-      .slice(0, limit);
+    const { prefix, after } = query;
+    // A caller without types may have left the limit out.
+    const { limit = Number.POSITIVE_INFINITY }: { readonly limit?: number } = query;
+    return this.#itemsOf(this.#keys.list(prefix, after, Math.floor(limit)));
   }
 
   /**
@@ -124,13 +137,10 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
   }
 
   async *snapshot(): AsyncGenerator<Uint8Array, void, undefined> {
-    const items = [...this.#items];
+    const items = this.#freeze();
     yield new ByteWriter(1).u8(VERSION).finish();
-    for (let from = 0, to = 0; from < items.length; from = to) {
-      // Blocks are limited by size too: each is read as a whole, and large values could make one too big to restore.
-      for (let bytes = 0; to < items.length && to - from < BLOCK_ITEMS && bytes < BLOCK_BYTES; to++)
-        bytes += items[to]?.[1].value.length ?? 0;
-      const block = encodeKvItems(items.slice(from, to));
+    for (const page of items) {
+      const block = encodeKvItems(page);
       yield new ByteWriter(4).u32(block.length).finish();
       yield await Promise.resolve(block);
     }
@@ -141,22 +151,24 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
     const reader = new ChunkReader(chunks);
     const version = new ByteReader(await reader.take(1));
     if (version.u8() !== VERSION) version.fail('a key-value store of an unknown version', 0);
-    const items = new Map<string, KvItem>();
+    // Everything is built block by block, so that the end of a restore has no work that grows with the state.
+    const [items, keys, expiring] = [new Map<string, KvItem>(), new KeyOrder(), noExpiries()];
     for (;;) {
       const size = new ByteReader(await reader.take(4));
       const bytes = size.u32();
       if (bytes === 0) break;
       if (bytes > MAX_BLOCK_BYTES) size.fail(`a block of ${String(bytes)} bytes`, 0);
-      for (const [key, item] of decodeKvItems(await reader.take(bytes))) items.set(key, item);
+      for (const [key, item] of decodeKvItems(await reader.take(bytes))) {
+        items.set(key, item);
+        keys.add(key);
+        if (item.expiresAtMs !== undefined)
+          expiring.add({ atMs: item.expiresAtMs, key, order: this.#expiries++ });
+      }
     }
     this.#items = items;
-    this.#sorted = undefined;
+    this.#keys = keys;
+    this.#expiring = expiring;
     this.#history.clear();
-    this.#expiring = [];
-    for (const [key, { expiresAtMs }] of items) {
-      if (expiresAtMs !== undefined) this.#expiring.push({ atMs: expiresAtMs, key });
-    }
-    this.#expiring.sort((one, other) => one.atMs - other.atMs);
     this.#feed.publish({ type: 'reset' });
   }
 
@@ -167,16 +179,14 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
     });
   }
 
-  #sortedKeys(): SortedSet<string> {
-    if (this.#sorted !== undefined) return this.#sorted;
-    const sorted = new SortedSet(compareUtf8);
-    for (const key of this.#items.keys()) sorted.add(key);
-    return (this.#sorted = sorted);
+  /** The present items in pages. Items never change, so this only copies references, which V8 does in bulk. */
+  #freeze(): Iterable<KvAnswer> {
+    return pagesOf([...this.#items.keys()], [...this.#items.values()]);
   }
 
   #remove(key: string): void {
     this.#items.delete(key);
-    this.#sorted?.delete(key);
+    this.#keys.delete(key);
     this.#feed.publish({ type: 'delete', key });
   }
 
@@ -213,22 +223,25 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
         ? { value, version: index }
         : { value, version: index, expiresAtMs: later(timeMs, ttlMs) };
     this.#items.set(key, item);
-    if (version === 0) this.#sorted?.add(key);
+    if (version === 0) this.#keys.add(key);
     this.#history.written(key, item);
-    if (item.expiresAtMs !== undefined) this.#expire(item.expiresAtMs, key);
+    if (item.expiresAtMs !== undefined)
+      this.#expiring.add({ atMs: item.expiresAtMs, key, order: this.#expiries++ });
     this.#feed.publish({ type: 'put', key, item });
     return { applied: true, version: index };
   }
+}
 
-  /** With equal times to live, the usual case, the key goes to the end. The search is for the other cases. */
-  #expire(atMs: number, key: string): void {
-    let [low, high] = [0, this.#expiring.length];
-    if ((this.#expiring[high - 1]?.atMs ?? 0) <= atMs) low = high;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#expiring[middle]?.atMs ?? 0) <= atMs) low = middle + 1;
-      else high = middle;
-    }
-    this.#expiring.splice(low, 0, { atMs, key });
+/** Pages are limited by size too: a block of a snapshot is read as a whole, and large values could make one too big to restore. */
+function* pagesOf(keys: readonly string[], items: readonly KvItem[]): Generator<KvAnswer, void, undefined> {
+  let page: KvAnswer[number][] = [];
+  let bytes = 0;
+  for (const [at, item] of items.entries()) {
+    page.push([keys[at] ?? '', item]);
+    bytes += item.value.length;
+    if (page.length < BLOCK_ITEMS && bytes < BLOCK_BYTES) continue;
+    yield page;
+    [page, bytes] = [[], 0];
   }
+  if (page.length > 0) yield page;
 }
