@@ -24,11 +24,11 @@ const HISTORY = 500;
 /** The store. Times are in milliseconds, of one clock. */
 export class RevisionStore {
   #revision = 0;
-  #entries = new Map<string, StoredEntry>();
-  #keys = new SortedKeys();
-  #history: Change[] = [];
+  readonly #entries = new Map<string, StoredEntry>();
+  readonly #keys = new SortedKeys();
+  readonly #history: Change[] = [];
   /** Keys by the time of their end, the next one first. Entries of keys that were renewed are skipped. */
-  #expiring: { readonly atMs: number; readonly key: string }[] = [];
+  readonly #expiring: { readonly atMs: number; readonly key: string }[] = [];
 
   get revision(): number {
     return this.#revision;
@@ -129,14 +129,15 @@ export class RevisionStore {
     return { revision: this.#revision, entries: [...this.#entries.values()] };
   }
 
+  /** Adds a part of a snapshot to a new store. */
   load(revision: number, entries: readonly StoredEntry[]): void {
     this.#revision = revision;
-    this.#entries = new Map(entries.map((entry) => [entry.key, entry]));
-    this.#keys = new SortedKeys(this.#entries.keys());
-    this.#history = [];
-    this.#expiring = [];
-    for (const { key, expiresAtMs } of entries)
+    for (const entry of entries) {
+      const { key, expiresAtMs } = entry;
+      this.#entries.set(key, entry);
+      this.#keys.add(key);
       if (expiresAtMs !== undefined) this.#expiring.push({ atMs: expiresAtMs, key });
+    }
     this.#expiring.sort((one, other) => one.atMs - other.atMs);
   }
 

@@ -1,6 +1,6 @@
 import type { PublishResult, Snapshot, WatchEvent } from '@quorate/config-and-naming';
 import type { AppliedCommand, StateMachine } from '@quorate/replicated-log';
-import { decodeCommand, decodeState, encode } from '../../core/log-format.js';
+import { decodeCommand, encodeState, StateReader } from '../../core/log-format.js';
 import { RevisionStore } from '../../core/revision-store.js';
 import { Bell } from '../watch-changes.js';
 
@@ -12,14 +12,12 @@ export interface ConfigQuery {
   readonly prefix: string;
 }
 
-const CHUNK_BYTES = 262_144;
-
 /**
  * The state machine behind configuration and registrations in a replicated log. Create one for each node, pass it to
  * `startNode`, and then both to `logBackend`. Entries expire by replicated time.
  */
 export class ConfigMachine implements StateMachine<ConfigResult, ConfigQuery, Snapshot> {
-  readonly #store = new RevisionStore();
+  #store = new RevisionStore();
   #restores = 0;
   /** Rings after every change. */
   readonly bell: Bell = new Bell();
@@ -67,16 +65,18 @@ export class ConfigMachine implements StateMachine<ConfigResult, ConfigQuery, Sn
   }
 
   async *snapshot(): AsyncGenerator<Uint8Array, void, undefined> {
-    const bytes = encode(this.#store.dump());
-    for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
-      yield await Promise.resolve(bytes.subarray(at, at + CHUNK_BYTES));
+    for (const piece of encodeState(this.#store.dump())) yield await Promise.resolve(piece);
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const pieces: Uint8Array[] = [];
-    for await (const chunk of chunks) pieces.push(chunk);
-    const { revision, entries } = decodeState(Buffer.concat(pieces));
-    this.#store.load(revision, entries);
+    const [store, reader] = [new RevisionStore(), new StateReader()];
+    for await (const chunk of chunks) {
+      const part = reader.push(chunk);
+      if (part !== undefined) store.load(part.revision, part.entries);
+    }
+    const { revision, entries } = reader.end();
+    store.load(revision, entries);
+    this.#store = store;
     this.#restores++;
     this.bell.ring();
   }
