@@ -185,7 +185,9 @@ class Member implements ThreePhaseDecisions {
 
   async confirmCommit(id: string): Promise<void> {
     const states = await this.#tell('state', { id, receipts: {} });
-    const others = this.#members.filter((_, at) => states[at] !== 'committed' && states[at] !== 'pre-committed');
+    const others = this.#members.filter(
+      (_, at) => states[at] !== 'committed' && states[at] !== 'pre-committed',
+    );
     if (others.length === 0) return;
     const message = `${others.join(', ')} did not confirm the commit of ${id}, and may have rolled a branch back; check the participants`;
     throw new AtomicCommitError('MEMBERS_MISSING', message);

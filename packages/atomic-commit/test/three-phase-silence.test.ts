@@ -15,7 +15,10 @@ async function pair(timeoutMs: number) {
     const transport = createTransport(network.link(id), { runtime });
     await transport.start();
     const storage = createMemoryLog();
-    return { transport, log: threePhaseDecisions({ transport, members: ['a', 'b'], storage, timeoutMs, onError }) };
+    return {
+      transport,
+      log: threePhaseDecisions({ transport, members: ['a', 'b'], storage, timeoutMs, onError }),
+    };
   };
   const [a, b] = [await member('a'), await member('b')];
   await runtime.advance(100);
@@ -66,7 +69,8 @@ describe('a member of three-phase commit', () => {
 });
 
 function participant(name: string, confirms: boolean): Participant<undefined> {
-  const finish = () => (confirms ? Promise.resolve('done' as const) : Promise.reject(new Error('out of reach')));
+  const finish = () =>
+    confirms ? Promise.resolve('done' as const) : Promise.reject(new Error('out of reach'));
   const branch = {
     tx: undefined,
     hasChanges: () => Promise.resolve(true),
@@ -81,7 +85,12 @@ function participant(name: string, confirms: boolean): Participant<undefined> {
 it.each([
   ['resolves without a member if every participant has committed', false, true, 'done'],
   ['resolves without a participant if every member has the decision', true, false, 'done'],
-  ['rejects if a silent member may have rolled back at a silent participant', false, false, 'OUTCOME_UNKNOWN'],
+  [
+    'rejects if a silent member may have rolled back at a silent participant',
+    false,
+    false,
+    'OUTCOME_UNKNOWN',
+  ],
 ])('atomic() %s', async (_, memberAnswers, participantAnswers, expected) => {
   const { runtime, network, a: decisions, timed } = await pair(1_000);
   const participants = [participant('one', true), participant('two', participantAnswers)];

@@ -52,7 +52,9 @@ describe('bytes in the log', () => {
     for (const size of [37, 50_000]) {
       const restored = new ConfigMachine();
       const parse = vi.spyOn(JSON, 'parse');
-      const cut = Array.from({ length: Math.ceil(whole.length / size) }, (_, at) => whole.subarray(at * size, (at + 1) * size));
+      const cut = Array.from({ length: Math.ceil(whole.length / size) }, (_, at) =>
+        whole.subarray(at * size, (at + 1) * size),
+      );
       await restored.restore(Readable.from(cut));
       const longest = Math.max(...parse.mock.calls.map(([text]) => text.length));
       parse.mockRestore();

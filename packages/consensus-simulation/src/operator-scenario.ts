@@ -85,27 +85,42 @@ class Run<M, S extends CoreStatus> {
     await this.#make(mistake, survivor, backups);
     simulation.invariant('takeover', () => this.#usurper());
     this.#isWriting = true;
-    nemesis(simulation, { durationMs: FAULTS_MS, faults: ['pause', 'partition', 'isolate', 'clog', 'reset'] });
+    nemesis(simulation, {
+      durationMs: FAULTS_MS,
+      faults: ['pause', 'partition', 'isolate', 'clog', 'reset'],
+    });
     await simulation.runFor(FAULTS_MS);
     simulation.heal();
 
     if (mistake !== 'wrong lists') await this.#recover(survivor);
     this.#mistaken = [];
-    const voters = [...(mistake === 'wrong lists' ? this.#draw(FOUNDERS, [survivor]) : [survivor]), ...NEWCOMERS];
+    const voters = [
+      ...(mistake === 'wrong lists' ? this.#draw(FOUNDERS, [survivor]) : [survivor]),
+      ...NEWCOMERS,
+    ];
     await this.#changeTo(voters);
     await this.#writes();
     this.#isWriting = false;
     await this.#until(() => voters.every((id) => this.#isWhole(id)));
   }
 
-  async #make(mistake: (typeof MISTAKES)[number], survivor: string, backups: ReadonlyMap<string, Journal>): Promise<void> {
+  async #make(
+    mistake: (typeof MISTAKES)[number],
+    survivor: string,
+    backups: ReadonlyMap<string, Journal>,
+  ): Promise<void> {
     const lost = mistake === 'wrong lists' ? [] : FOUNDERS.filter((id) => id !== survivor);
     for (const id of lost) this.#stop(id);
     if (this.#draw(true, false)) this.#start(survivor, this.#diskOf(survivor), founding(FOUNDERS));
     const pair = mistake.startsWith('old') ? lost : NEWCOMERS;
     const apart = this.simulation.network.partition(pair.map((id) => [id]));
     for (const id of pair) {
-      const lists = [[survivor, ...pair], [survivor, id], [...FOUNDERS, id], [...FOUNDERS, ...pair]];
+      const lists = [
+        [survivor, ...pair],
+        [survivor, id],
+        [...FOUNDERS, id],
+        [...FOUNDERS, ...pair],
+      ];
       const voters = mistake === 'wrong lists' ? this.#draw(...lists) : [survivor, ...pair];
       this.#start(id, mistake === 'old directories' ? (backups.get(id) ?? []) : [], founding(voters));
     }

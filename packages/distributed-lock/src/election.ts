@@ -1,4 +1,11 @@
-import { abortable, functionOption, InvalidOptionError, linkSignals, numberOption, sleep } from '@quorate/runtime';
+import {
+  abortable,
+  functionOption,
+  InvalidOptionError,
+  linkSignals,
+  numberOption,
+  sleep,
+} from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Shared } from './backend-call.js';
 import type { LockStatus } from './contract.js';
@@ -94,24 +101,24 @@ export function createElection(
   }
 
   async function stand(acquire: AcquireOptions): Promise<Lease> {
-      if (closing.isCancelled) throw new LockClosedError(key);
-      const stop = new AbortController();
-      const linked = linkSignals(acquire.signal, stop.signal);
-      const former = leadership;
-      const claim = async (): Promise<Lease> => {
-        // The backend may still hold a lock that was lost here, which would keep everybody out.
-        await former?.release().catch(() => undefined);
-        return locks.acquire(key, { overdueMs: Infinity, ...acquire, signal: linked.signal });
-      };
-      const done = claim();
-      campaign = { stop, done };
-      try {
-        leadership = await done;
-        return leadership;
-      } finally {
-        campaign = undefined;
-        linked[Symbol.dispose]();
-      }
+    if (closing.isCancelled) throw new LockClosedError(key);
+    const stop = new AbortController();
+    const linked = linkSignals(acquire.signal, stop.signal);
+    const former = leadership;
+    const claim = async (): Promise<Lease> => {
+      // The backend may still hold a lock that was lost here, which would keep everybody out.
+      await former?.release().catch(() => undefined);
+      return locks.acquire(key, { overdueMs: Infinity, ...acquire, signal: linked.signal });
+    };
+    const done = claim();
+    campaign = { stop, done };
+    try {
+      leadership = await done;
+      return leadership;
+    } finally {
+      campaign = undefined;
+      linked[Symbol.dispose]();
+    }
   }
 
   async function* observe(
@@ -156,7 +163,10 @@ export function createElection(
       using ended = linkSignals(options.signal, leading.signal, closing.signal);
       const { signal } = ended;
       try {
-        await keepLeading({ key, settings, signal, campaign: () => stand({ signal }), keepDuring: locks.keepDuring }, work);
+        await keepLeading(
+          { key, settings, signal, campaign: () => stand({ signal }), keepDuring: locks.keepDuring },
+          work,
+        );
       } finally {
         leading = undefined;
       }

@@ -1,6 +1,6 @@
 /** The loop of `Election.lead`: campaign, work, and campaign again. */
-import { backoffDelayMs, deferred, InvalidOptionError, linkSignals, onAbort, sleep } from '@quorate/runtime';
-import { describeValue, isError } from '@quorate/runtime/internal';
+import { deferred, InvalidOptionError, linkSignals, onAbort, sleep } from '@quorate/runtime';
+import { backoffDelayMs, describeValue, isError } from '@quorate/runtime/internal';
 import { LockUnsupportedError } from './errors.js';
 import type { Lease } from './lease.js';
 import type { Settings } from './options.js';
@@ -25,13 +25,14 @@ export async function keepLeading(candidate: Candidate, work: Work<Lease, unknow
   let isInOutage = false;
   for (let failures = 0; !isOver();) {
     try {
-      await using lease = await candidate.campaign();
+      const lease = await candidate.campaign();
       isInOutage = false;
       const hasFailed = await runTerm(candidate, lease, work);
       failures = hasFailed ? failures + 1 : 1;
     } catch (error) {
       if (error instanceof InvalidOptionError || error instanceof LockUnsupportedError) throw error;
-      if (!isInOutage && !isOver()) report(error, `the campaign for ${describeValue(key)} failed, and is tried again`);
+      if (!isInOutage && !isOver())
+        report(error, `the campaign for ${describeValue(key)} failed, and is tried again`);
       isInOutage = true;
       failures++;
     }
@@ -40,8 +41,9 @@ export async function keepLeading(candidate: Candidate, work: Work<Lease, unknow
   }
 }
 
-/** Runs the work, and waits for the end of the leadership. Resolves with whether the work failed. */
-async function runTerm(candidate: Candidate, lease: Lease, work: Work<Lease, unknown>): Promise<boolean> {
+/** Runs the work, waits for the end of the leadership, and releases the lease. Resolves with whether the work failed. */
+async function runTerm(candidate: Candidate, won: Lease, work: Work<Lease, unknown>): Promise<boolean> {
+  await using lease = won;
   using term = linkSignals(lease.signal, candidate.signal);
   const { signal } = term;
   // After a pause of the process, the lease may be over although its signal has not aborted yet.
@@ -49,13 +51,18 @@ async function runTerm(candidate: Candidate, lease: Lease, work: Work<Lease, unk
   const over = deferred();
   onAbort(signal, () => over.resolve());
   try {
-    await candidate.keepDuring(lease, async () => void (await work(signal, lease)));
+    await candidate.keepDuring(lease, async () => {
+      await work(signal, lease);
+    });
     await over.promise;
     return false;
   } catch (error) {
-    const isAbort = signal.reason !== undefined && (error === signal.reason || (isError(error) && error.cause === signal.reason));
+    const isAbort =
+      signal.reason !== undefined &&
+      (error === signal.reason || (isError(error) && error.cause === signal.reason));
     term.abort(error);
-    if (!isAbort) candidate.settings.report(error, `the work of the leader of ${describeValue(candidate.key)} failed`);
+    if (!isAbort)
+      candidate.settings.report(error, `the work of the leader of ${describeValue(candidate.key)} failed`);
     return !isAbort;
   }
 }

@@ -11,7 +11,8 @@ function world() {
   const candidate = (name: string) => {
     const inner = space.backend();
     const line = { isDown: false };
-    const via = <T>(call: () => Promise<T>): Promise<T> => (line.isDown ? Promise.reject(new Error('refused')) : call());
+    const via = <T>(call: () => Promise<T>): Promise<T> =>
+      line.isDown ? Promise.reject(new Error('refused')) : call();
     const backend: LockBackend = {
       ...inner,
       claim: (...args) => via(() => inner.claim(...args)),
@@ -19,7 +20,11 @@ function world() {
       release: (...args) => via(() => inner.release(...args)),
     };
     const errors: string[] = [];
-    const locks = createLocks(backend, { runtime, leaseMs: 3_000, onError: ({ message }) => errors.push(message) });
+    const locks = createLocks(backend, {
+      runtime,
+      leaseMs: 3_000,
+      onError: ({ message }) => errors.push(message),
+    });
     /** Leads until the signal aborts, and then needs `stopMs` to stop. */
     const work = (stopMs: number) => async (signal: AbortSignal) => {
       events.push(`${name} leads`);
@@ -87,7 +92,11 @@ describe('lead', () => {
     });
     void b.election.lead(b.work(0));
     await runtime.advance(5_000);
-    expect([events, a.errors, signals[0]?.aborted]).toEqual([['b leads'], [expect.stringContaining('a bug')], true]);
+    expect([events, a.errors, signals[0]?.aborted]).toEqual([
+      ['b leads'],
+      [expect.stringContaining('a bug')],
+      true,
+    ]);
     await b.election.resign();
     await runtime.advance(100);
     expect(signals).toHaveLength(2);

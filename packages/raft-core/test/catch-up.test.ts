@@ -14,7 +14,9 @@ async function slowToCopy(as: string) {
   });
   const leader = c.log(await c.elected());
   const kv = createKvClient(leader);
-  const puts = Array.from({ length: 200 }, (_, at) => kv.put(String(at), 'x'.repeat(100), { timeoutMs: 60_000 }));
+  const puts = Array.from({ length: 200 }, (_, at) =>
+    kv.put(String(at), 'x'.repeat(100), { timeoutMs: 60_000 }),
+  );
   await c.settled(Promise.all(puts));
   if (as === 'a snapshot') await c.settled(leader.snapshot());
   const fresh = await c.up('d');

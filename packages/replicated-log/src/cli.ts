@@ -25,7 +25,11 @@ const inspect: CliCommand = {
       const { first, last, snapshot, state } = await storage.load();
       const [entry] = last < first ? [] : await storage.read(last, last + 1, 1);
       const { names } = decodeRecord(state).record;
-      return { lastTerm: entry?.term ?? snapshot?.term ?? 0, last, ...(names.length > 0 && { cluster: names[0] }) };
+      return {
+        lastTerm: entry?.term ?? snapshot?.term ?? 0,
+        last,
+        ...(names.length > 0 && { cluster: names[0] }),
+      };
     } finally {
       await storages.close();
     }
@@ -68,8 +72,7 @@ const recover: CliCommand = {
 function open(values: Readonly<Record<string, string>>): Promise<CliStorages> {
   const { directory, log, url = directory === undefined ? process.env['DATABASE_URL'] : undefined } = values;
   if (url === undefined && directory !== undefined) return openDirectory(directory);
-  if (url !== undefined && directory === undefined && log !== undefined)
-    return openDatabaseLog(url, log);
+  if (url !== undefined && directory === undefined && log !== undefined) return openDatabaseLog(url, log);
   throw new InvalidOptionError('--directory', directory, 'given, or else --url together with --log');
 }
 

@@ -110,7 +110,9 @@ export function otherQuorumsThan(id: NodeId, peer: NodeId): ReplicatedLogError {
 export function refusal(reason: RefusalReason, leader?: NodeId, detail?: string): ReplicatedLogError {
   const code = reason.replaceAll('-', '_').toUpperCase() as ReplicatedLogErrorCode;
   const isElsewhere = reason === 'not-leader' && leader !== undefined;
-  const what = isElsewhere ? `this node does not lead; call the leader, ${JSON.stringify(leader)}` : MESSAGES[reason];
+  const what = isElsewhere
+    ? `this node does not lead; call the leader, ${JSON.stringify(leader)}`
+    : MESSAGES[reason];
   const message = detail === undefined ? what : `${what}: ${detail}`;
   return new ReplicatedLogError(code, message, { definite: reason !== 'unknown-outcome', leader });
 }

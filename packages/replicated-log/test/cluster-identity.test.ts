@@ -81,7 +81,16 @@ it.each([
 
 describe('an empty founder', () => {
   const mark = { term: 1, commit: 5 };
-  const named = { names: ['x'], isSettled: false, isLost: false, term: 1, last: 5, leads: [], mark, remembered: undefined };
+  const named = {
+    names: ['x'],
+    isSettled: false,
+    isLost: false,
+    term: 1,
+    last: 5,
+    leads: [],
+    mark,
+    remembered: undefined,
+  };
   const meeting = (greeting: Partial<Greeting>, last = 0) => {
     const { identity, status } = member('c');
     const own = { ...status, commit: 0, last };
@@ -99,7 +108,12 @@ describe('an empty founder', () => {
   ] as const)('talks neither to a cluster that %s nor to other empty nodes', (_, greeting) => {
     const { identity, own, admits } = meeting(greeting);
     identity.meet('b', { ...named, names: [], last: 0 }, own);
-    expect([identity.isLate, identity.record.names, admits, identity.admits('b', own)]).toEqual([true, [], false, false]);
+    expect([identity.isLate, identity.record.names, admits, identity.admits('b', own)]).toEqual([
+      true,
+      [],
+      false,
+      false,
+    ]);
   });
 
   it('never mixes entries of its own with those of such a cluster', () => {
@@ -111,7 +125,8 @@ describe('an empty founder', () => {
 
   it('needs a valid list', () => {
     expect(founding(['a'])).toEqual({ voters: ['a'], learners: [] });
-    for (const voters of [[], ['a', 'a'], 'abc', undefined]) expect(() => founding(voters as never)).toThrow(/INVALID_OPTION: voters/);
+    for (const voters of [[], ['a', 'a'], 'abc', undefined])
+      expect(() => founding(voters as never)).toThrow(/INVALID_OPTION: voters/);
   });
 });
 

@@ -32,7 +32,10 @@ export class Authority {
   }
 
   /** A root, or with an `issuer` an intermediate authority. */
-  static async create(name: string, { issuer, notAfter = VALID.notAfter }: { issuer?: Authority; notAfter?: Date } = {}): Promise<Authority> {
+  static async create(
+    name: string,
+    { issuer, notAfter = VALID.notAfter }: { issuer?: Authority; notAfter?: Date } = {},
+  ): Promise<Authority> {
     const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
     const certificate = await X509CertificateGenerator.create(
       {
@@ -71,7 +74,11 @@ export class Authority {
     return this.#issue(names, VALID, [new ExtendedKeyUsageExtension([ExtendedKeyUsage.serverAuth])]);
   }
 
-  async #issue(names: JsonGeneralName[], valid: typeof VALID, uses: ExtendedKeyUsageExtension[] = []): Promise<Identity> {
+  async #issue(
+    names: JsonGeneralName[],
+    valid: typeof VALID,
+    uses: ExtendedKeyUsageExtension[] = [],
+  ): Promise<Identity> {
     const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
     this.#serial++;
     const certificate = await X509CertificateGenerator.create(

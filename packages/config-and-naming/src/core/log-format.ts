@@ -81,6 +81,8 @@ export class StateReader {
   }
 
   #decode(...pieces: Uint8Array[]): ConfigState {
-    return decodeJson(Buffer.concat(this.#head === undefined ? pieces : [this.#head, ...pieces])) as ConfigState;
+    return decodeJson(
+      Buffer.concat(this.#head === undefined ? pieces : [this.#head, ...pieces]),
+    ) as ConfigState;
   }
 }

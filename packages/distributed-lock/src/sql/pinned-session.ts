@@ -78,7 +78,11 @@ export class PinnedSession {
   constructor(
     db: SqlDatabase,
     dialect: SessionDialect,
-    { runtime, timeoutMs, graceMs }: { readonly runtime: Runtime; readonly timeoutMs: number; readonly graceMs: number },
+    {
+      runtime,
+      timeoutMs,
+      graceMs,
+    }: { readonly runtime: Runtime; readonly timeoutMs: number; readonly graceMs: number },
     token: string,
     onLost: (cause: unknown) => void,
   ) {

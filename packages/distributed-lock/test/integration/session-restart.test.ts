@@ -38,7 +38,10 @@ test.concurrent.for([
     const relay = await mute(server.port);
     const open = (url: string, graceMs: number) => {
       const client = clientOf(url);
-      const locks = createLocks(backend(client.db, { graceMs }), { leaseMs: LEASE_MS, onError: () => undefined });
+      const locks = createLocks(backend(client.db, { graceMs }), {
+        leaseMs: LEASE_MS,
+        onError: () => undefined,
+      });
       onTestFinished(async () => {
         relay.close();
         await locks.close({ drainMs: 0 });

@@ -1,4 +1,9 @@
-import { consensusScenario, historyScenario, operatorScenario, type Protocol } from '@quorate/consensus-simulation';
+import {
+  consensusScenario,
+  historyScenario,
+  operatorScenario,
+  type Protocol,
+} from '@quorate/consensus-simulation';
 import {
   createPaxos,
   paxosCodec,

@@ -1,4 +1,9 @@
-import { consensusScenario, historyScenario, operatorScenario, type Protocol } from '@quorate/consensus-simulation';
+import {
+  consensusScenario,
+  historyScenario,
+  operatorScenario,
+  type Protocol,
+} from '@quorate/consensus-simulation';
 import { createRaft, raftCodec, type RaftMessage, type RaftStatus } from '@quorate/raft-core';
 import type { Scenario } from '@quorate/simulator';
 

@@ -57,7 +57,16 @@ export class ClusterIdentity {
     const { id, leader, term, commit, last, membership } = status;
     const { names, isSettled, isLost, marks } = this.record;
     const leads = leader === id ? membership.voters : [];
-    const greeting = { names, isSettled, isLost, term, last, leads, mark: this.mark, remembered: marks.get(to) };
+    const greeting = {
+      names,
+      isSettled,
+      isLost,
+      term,
+      last,
+      leads,
+      mark: this.mark,
+      remembered: marks.get(to),
+    };
     const isUnlisted = commit > 0 && membership.voters.length > 0 && !othersOf(status).includes(to);
     return isUnlisted ? { ...greeting, isUnlisted } : greeting;
   }
@@ -156,7 +165,7 @@ export class ClusterIdentity {
     const isUnlisted = greeting.isUnlisted === true;
     // An emptied member cannot know its cluster, and leaves the choice to a majority.
     if (this.record.isLost) return !isUnlisted && this.#isLeader(greeting, id);
-    // A node that the cluster does not list has its entries from elsewhere.
+    // A node that a settled cluster does not list has its entries from elsewhere.
     return last === 0 || !(isUnlisted && greeting.isSettled);
   }
 

@@ -131,10 +131,9 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
     if (query.type === 'all') return Object.assign([], { pages: this.#freeze() });
     if (query.type === 'changes')
       return Object.assign([], { recent: this.#history.after(query.after, query.limit) });
-    const { prefix, after } = query;
     // A caller without types may have left the limit out.
-    const { limit = Number.POSITIVE_INFINITY }: { readonly limit?: number } = query;
-    return this.#itemsOf(this.#keys.list(prefix, after, Math.floor(limit)));
+    const limit = (query.limit as number | undefined) ?? Number.POSITIVE_INFINITY;
+    return this.#itemsOf(this.#keys.list(query.prefix, query.after, Math.floor(limit)));
   }
 
   /**

@@ -239,7 +239,8 @@ export class ClusterGuard {
     const { troubles } = this.#host;
     const { id, last, lostUpTo = 0 } = status;
     const { strangers, record, isLate } = this.#identity;
-    if (record.isLost || lostUpTo > last) troubles.lasts('lost-log', () => (isLate ? lateFounder(id) : lostLog(id)));
+    if (record.isLost || lostUpTo > last)
+      troubles.lasts('lost-log', () => (isLate ? lateFounder(id) : lostLog(id)));
     else troubles.over('lost-log');
     for (const peer of strangers) troubles.lasts('foreign-log', () => foreignPeer(id, peer), peer);
     for (const { kind, peer = '' } of troubles.all) {

@@ -31,7 +31,11 @@ const LAST_ROUND_ENTRIES = 100;
 const MAX_ROUNDS = 10;
 
 /** See `ReplicatedLog.changeMembership`. */
-export async function changeMembership(host: ChangeHost, next: Membership, options: CallOptions): Promise<Membership> {
+export async function changeMembership(
+  host: ChangeHost,
+  next: Membership,
+  options: CallOptions,
+): Promise<Membership> {
   const { id, leader, membership: before } = host.status();
   const staged = leader === id ? catchUpMembership(before, next) : undefined;
   if (staged !== undefined) await host.commit(staged);
@@ -45,7 +49,10 @@ export async function changeMembership(host: ChangeHost, next: Membership, optio
     if (staged === undefined || !(error instanceof ReplicatedLogError) || !error.definite) throw error;
     // After a timeout the learners go on copying, so that the next call does not begin again.
     if (error.code !== 'TIMEOUT' && (await takeBack(host, staged, before))) throw error;
-    throw withLearners(error, staged.learners.filter((learner) => !before.learners.includes(learner)));
+    throw withLearners(
+      error,
+      staged.learners.filter((learner) => !before.learners.includes(learner)),
+    );
   }
   await untilMajorityKnows(host, result, options);
   return result;
@@ -72,7 +79,11 @@ function newVoters({ voters, outgoing = [] }: Membership, next: Membership): Nod
  * Waits in rounds, each until the nodes have what was committed when it began. The caller's `timeoutMs` limits the whole
  * wait. The node's own only limits the time without progress, because a large state takes as long as it takes.
  */
-async function untilCaughtUp(host: ChangeHost, nodes: readonly NodeId[], options: CallOptions): Promise<void> {
+async function untilCaughtUp(
+  host: ChangeHost,
+  nodes: readonly NodeId[],
+  options: CallOptions,
+): Promise<void> {
   const { runtime, tickMs, guard } = host;
   let endsAt = runtime.monotonic() + (options.timeoutMs ?? host.timeoutMs);
   let copied = 0;
@@ -87,7 +98,10 @@ async function untilCaughtUp(host: ChangeHost, nodes: readonly NodeId[], options
       if (moves && options.timeoutMs === undefined) endsAt = runtime.monotonic() + host.timeoutMs;
       if (runtime.monotonic() >= endsAt) throw notCaughtUp(nodes.filter(isBehind));
       await sleep(runtime, tickMs, { signal: options.signal }).catch((cause: unknown) => {
-        throw new ReplicatedLogError('ABORTED', 'the change of membership was aborted', { definite: true, cause });
+        throw new ReplicatedLogError('ABORTED', 'the change of membership was aborted', {
+          definite: true,
+          cause,
+        });
       });
       if (host.stopped.aborted) throw refusal('closed');
       const { id, leader = id } = host.status();
@@ -118,14 +132,22 @@ async function takeBack(host: ChangeHost, staged: Membership, before: Membership
 function withLearners(cause: ReplicatedLogError, learners: readonly NodeId[]): ReplicatedLogError {
   const { code, message, leader } = cause;
   const left = `${learners.join(', ')} may still be among the learners: repeat the change, or remove them`;
-  return new ReplicatedLogError(code, `${message.replace(`${code}: `, '')}. ${left}`, { definite: false, leader, cause });
+  return new ReplicatedLogError(code, `${message.replace(`${code}: `, '')}. ${left}`, {
+    definite: false,
+    leader,
+    cause,
+  });
 }
 
 /**
  * Waits until a majority of the new voters knows that a change is committed. At first only the leader knows. If it were
  * switched off then, the others would still need a majority of the old voters, which may be switched off too.
  */
-async function untilMajorityKnows(host: ChangeHost, { voters }: Membership, options: CallOptions): Promise<void> {
+async function untilMajorityKnows(
+  host: ChangeHost,
+  { voters }: Membership,
+  options: CallOptions,
+): Promise<void> {
   const { runtime, tickMs, guard, stopped } = host;
   const { timeoutMs = host.timeoutMs, signal } = options;
   const { id, applied } = host.status();

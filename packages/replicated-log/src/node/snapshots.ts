@@ -89,7 +89,9 @@ export class Snapshots<M> {
 
   /** Whether a snapshot is on its way to the peer, and the last one did not fail. */
   isUnderWay(to: NodeId): boolean {
-    const hasFailed = this.#host.troubles.all.some(({ kind, peer }) => kind === 'send-snapshot' && peer === to);
+    const hasFailed = this.#host.troubles.all.some(
+      ({ kind, peer }) => kind === 'send-snapshot' && peer === to,
+    );
     return this.#sending.has(to) && !hasFailed;
   }
 

@@ -12,7 +12,9 @@ async function run(...args: string[]): Promise<string> {
 }
 
 const filesOf = (directory: string) =>
-  Object.fromEntries(readdirSync(directory).map((name) => [name, readFileSync(join(directory, name), 'hex')]));
+  Object.fromEntries(
+    readdirSync(directory).map((name) => [name, readFileSync(join(directory, name), 'hex')]),
+  );
 
 it.each(['closed', 'killed'])('inspect and recover change no file of a node that was %s', async (how) => {
   const folder = mkdtempSync(join(tmpdir(), 'log-files-'));
@@ -21,7 +23,12 @@ it.each(['closed', 'killed'])('inspect and recover change no file of a node that
   const log = createFileLog({ directory: live, segmentBytes: 4_096 });
   await log.load();
   for (let index = 1; index <= 30; index++) {
-    const entry = { index, term: index < 30 ? 1 : 4, kind: 'command' as const, data: new Uint8Array(300).fill(index) };
+    const entry = {
+      index,
+      term: index < 30 ? 1 : 4,
+      kind: 'command' as const,
+      data: new Uint8Array(300).fill(index),
+    };
     await log.write({ entries: [entry] }, { sync: true });
   }
   expect(await run('inspect', '--directory', live)).toContain('STORAGE_LOCKED');

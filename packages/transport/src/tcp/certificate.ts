@@ -25,7 +25,10 @@ export class CertificateExpiry {
     const [own] = chain;
     const earliest = chain.reduce((one, other) => (endOf(other) < endOf(one) ? other : one));
     const { validFrom, subject } = earliest;
-    this.#name = earliest === own ? "this node's certificate" : `the authority ${JSON.stringify(subject)} of this node's certificate`;
+    this.#name =
+      earliest === own
+        ? "this node's certificate"
+        : `the authority ${JSON.stringify(subject)} of this node's certificate`;
     this.#runtime = runtime;
     this.#endsAtMs = endOf(earliest);
     this.#end = new Date(this.#endsAtMs).toISOString();

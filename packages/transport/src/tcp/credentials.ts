@@ -50,10 +50,16 @@ export function credentialsFault(tls: TcpTlsOptions, self: NodeId, nowMs: number
     if (missing !== undefined) return `${name} does not allow ${missing} use`;
   }
   const names = subjectNames(own.subjectAltName);
-  return isNamed(tls, names, self) ? undefined : `it is for [${names.join(', ')}], not for ${JSON.stringify(self)}`;
+  return isNamed(tls, names, self)
+    ? undefined
+    : `it is for [${names.join(', ')}], not for ${JSON.stringify(self)}`;
 }
 
-function isNamed({ verifyNodeId = namesNode }: TcpTlsOptions, names: readonly string[], self: NodeId): boolean {
+function isNamed(
+  { verifyNodeId = namesNode }: TcpTlsOptions,
+  names: readonly string[],
+  self: NodeId,
+): boolean {
   try {
     return verifyNodeId(names, self);
   } catch {

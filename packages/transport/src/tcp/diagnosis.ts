@@ -1,5 +1,11 @@
 /** Explains why a TCP link has no session with a peer: in its health, to `onError`, and on the event channels. */
-import { describeError, errorReporter, type ErrorReporter, type Health, InvalidOptionError } from '@quorate/runtime';
+import {
+  describeError,
+  errorReporter,
+  type ErrorReporter,
+  type Health,
+  InvalidOptionError,
+} from '@quorate/runtime';
 import { isError } from '@quorate/runtime/internal';
 import { TransportError, type TransportErrorCode } from '@quorate/transport';
 import type { NodeId } from '../contract.js';
@@ -61,7 +67,11 @@ export class TcpDiagnosis {
     // Before the start there is nothing to foretell: the first handshakes bring the verdict of the peers themselves.
     const fault = refuses || this.#isStarted ? credentialsFault(tls, self, runtime.now()) : undefined;
     if (refuses && fault !== undefined)
-      throw new InvalidOptionError('auth.tls.cert', fault, 'a certificate that this node would accept from a peer');
+      throw new InvalidOptionError(
+        'auth.tls.cert',
+        fault,
+        'a certificate that this node would accept from a peer',
+      );
     this.#expiry?.stop();
     this.#expiry = expiry;
     this.#problems.solved(OWN_CERTIFICATE);
