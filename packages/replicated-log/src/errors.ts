@@ -21,7 +21,7 @@ export type ReplicatedLogErrorCode =
   | 'MESSAGE_TOO_LARGE'
   | 'INVALID_SNAPSHOT'
   | 'NO_STATE'
-  /** The storage was emptied or set back. Hand leadership to another member, which refills it, or replace the node. */
+  /** The storage was emptied or set back, or was to found a cluster that exists. Let a new leader refill it, or replace the node. */
   | 'LOST_LOG'
   /** The storage belongs to another cluster than those of its peers. Start the node on its own storage, or replace it. */
   | 'FOREIGN_LOG'
