@@ -1,4 +1,4 @@
-import { type KvAllAnswer, type KvQuery, KvMachine, kvTransaction } from '@quorate/replicated-log/kv';
+import { type KvQuery, KvMachine, kvTransaction } from '@quorate/replicated-log/kv';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
@@ -94,13 +94,6 @@ it('lists by UTF-16 and ranges by UTF-8 what a plain set has', () => {
       expect(keysOf({ type: 'range', from: prefix, limit })).toEqual(ranged.slice(0, limit));
     }),
   );
-});
-
-it('answers `all` with the keys of that moment, in pages', () => {
-  const machine = filled(1_000);
-  const { pages = [] }: KvAllAnswer = machine.query({ type: 'all' });
-  apply(machine, [{ type: 'delete', key: 'item/999' }]);
-  expect([...pages].map(({ length }) => length)).toEqual([256, 256, 256, 232]);
 });
 
 it('lists every key of a long prefix', () => {

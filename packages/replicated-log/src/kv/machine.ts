@@ -34,8 +34,6 @@ export type KvQuery =
   | { readonly type: 'get-many'; readonly keys: readonly string[] }
   /** The first keys from `from` on, in the order of their bytes in UTF-8. The cost does not grow with the store. */
   | { readonly type: 'range'; readonly from: string; readonly limit: number }
-  /** The whole state of this moment, as a {@link KvAllAnswer}. */
-  | { readonly type: 'all' }
   /** About `limit` changes behind a place, as a {@link KvChangesAnswer}. */
   | { readonly type: 'changes'; readonly after?: KvPlace; readonly limit: number };
 
@@ -46,12 +44,6 @@ export type KvAnswer = readonly (readonly [key: string, item: KvItem])[];
 export interface KvChangesAnswer extends KvAnswer {
   /** The changes that were asked for. */
   readonly recent?: KvRecent;
-}
-
-/** The answer to the query `all`, which has its keys in pages, so that a reader can let the event loop turn between them. */
-export interface KvAllAnswer extends KvAnswer {
-  /** In no particular order. Later writes do not show in them. They can be read once. */
-  readonly pages?: Iterable<KvAnswer>;
 }
 
 /** The time at which a key expires, unless it was written again. */
@@ -128,7 +120,6 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
     }
     if (query.type === 'get-many') return this.#itemsOf(query.keys);
     if (query.type === 'range') return this.#itemsOf(this.#keys.range(query.from, query.limit));
-    if (query.type === 'all') return Object.assign([], { pages: this.#freeze() });
     if (query.type === 'changes')
       return Object.assign([], { recent: this.#history.after(query.after, query.limit) });
     // A caller without types may have left the limit out.
