@@ -67,6 +67,12 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       round: (seed, runs) => `npm run fuzz -- topics --seed ${seed} --runs ${runs}`,
       ran: (output) => Number(/^(\d+) runs from seed/m.exec(output)?.[1]),
     },
+    {
+      name: 'calls',
+      lane: 'virtual',
+      round: (seed, runs) => `npm run fuzz -- calls --seed ${seed} --runs ${runs}`,
+      ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
+    },
   ];
 }
 
