@@ -71,7 +71,7 @@ function mistakeIn(op: BarrierOp, call: Stamp, first: Stamp): Match | undefined 
     if (isUndo(op) ? list.count < firstList.count : list.inputs !== firstList.inputs)
       return {
         conflict:
-          'its step began with another list; a list of more than 16 KiB must be the same at every attempt',
+          'its step began with another list, which the caller takes over; only a list of more than 16 KiB must be the same at every attempt',
         list: firstList,
       };
 

@@ -35,15 +35,13 @@ export async function runEach<Input, Output>(
 }
 
 /**
- * Undoes the calls, the last one first. Even an empty list makes one call, to learn of an earlier list, unless the step is known to
- * have made none. A call whose input is not known here gets it from the barrier.
+ * Undoes the calls, the last one first. Even an empty list makes one call, because an earlier attempt may have had
+ * another. A call whose input is not known here gets it from the barrier.
  */
 export async function compensateEach<Input, Output>(
   inputs: readonly Input[],
   send: SendOne<Input, Output>,
-  hasMadeNone: boolean,
 ): Promise<Output[]> {
-  if (inputs.length === 0 && hasMadeNone) return [];
   const outputs: Output[] = [];
   const undoDownTo = async (end: number, count: number, all: readonly Input[]): Promise<void> => {
     for (let index = count - 1; index >= end; index--) outputs.push(await send(all[index] as Input, index));

@@ -141,9 +141,7 @@ function clientOf<Input, Output>(perform: Participant<Input, Output>): Participa
           context.progress?.();
           return output;
         };
-        if (context.op === 'run') return runEach([...pick(context)], sendOne);
-        const { output } = context as { readonly output?: unknown };
-        return compensateEach([...pick(context)], sendOne, Array.isArray(output) && output.length === 0);
+        return (context.op === 'run' ? runEach : compensateEach)([...pick(context)], sendOne);
       };
       return { run: callAll, compensate: callAll };
     },

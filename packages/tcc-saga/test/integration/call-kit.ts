@@ -155,6 +155,20 @@ export function testCalls(database: () => unknown): void {
     },
   );
 
+  it('undoes the first list after a later attempt has ended with an empty one', async () => {
+    const { client, effects } = serve('stock', z.string());
+    const at = contexts();
+    await client.each(['a', 'b']).run(at('run'));
+    const output = await client.each([]).run(at('run'));
+    await client.each([]).compensate(Object.assign(at('compensate'), { output }));
+    expect(effects.map((effect) => effect.join(' '))).toEqual([
+      'run a',
+      'run b',
+      'compensate b',
+      'compensate a',
+    ]);
+  });
+
   it('finishes the first list when a later attempt has another', async () => {
     const { contract, served, client, effects } = serve('stock');
     const at = contexts();
