@@ -95,7 +95,7 @@ class Episode {
   readonly #service: 'shop' | 'club';
   readonly #id: string;
   readonly #earlier: 4 | 5 | undefined;
-  readonly #isRefused: boolean;
+  #isRefused: boolean;
   readonly #lists: string[][];
   readonly #deployed = { fee: 490, path: '/v1', servedPath: '/v1' };
   readonly #backups: { sagas?: () => void; participants?: () => void } = {};
@@ -242,6 +242,9 @@ class Episode {
         // Nobody could undo a request that is still on its way and that the coordinator has forgotten.
         trial.late = [];
         backups.sagas?.();
+        // The business may decide otherwise when the saga runs again. If a call was undone already, the saga must still turn back.
+        this.#mayTurn ||= this.#isRefused;
+        this.#isRefused = false;
       },
       'restore of the participants': () => {
         // A confirm whose try is lost runs all the same, which the ledger cannot judge.
