@@ -5,7 +5,7 @@ import type { SagaOp, StepRecord, StepResult } from '../core/saga.js';
 import type { StepLimits } from '../definition/step.js';
 import { inputOf } from '../values.js';
 import { isOfOneAmongSeveral } from '../participant/attempt-calls.js';
-import { cameAfterUndo, conflictIn, isRefusal } from '../participant/error-kinds.js';
+import { cameAfterUndo, conflictIn, InputMismatch, isRefusal } from '../participant/error-kinds.js';
 import { retryTerms } from './retry-policy.js';
 import type { Run } from './run.js';
 
@@ -56,7 +56,9 @@ export function resultOfError(
   if (!refused && !run.isStopped())
     run.host.failures.attempt({ id: run.id, definition, branch: name, op, attempt, error }, goesOn);
   const stack = refused ? undefined : stackTraceOf(error);
-  const isPartial = refused && (isOfOneAmongSeveral(error) || cameAfterUndo(error));
+  // A mismatch is not stored, so only a compensation keeps a late copy of the call from running on another replica.
+  const isPartial =
+    refused && (isOfOneAmongSeveral(error) || cameAfterUndo(error) || error instanceof InputMismatch);
   return {
     outcome: refused ? 'refused' : 'failed',
     error: describeError(error),

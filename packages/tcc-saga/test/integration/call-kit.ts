@@ -219,6 +219,32 @@ export function testCalls(database: () => unknown): void {
     expect(replica.effects).toEqual([['run', 'courier']]);
   });
 
+  it.each([
+    ['function saga', (to: Client) => defineSaga(newId(), (s) => s.step('ship', to.step('courier')))],
+    ['declared saga', (to: Client) => saga(newId()).step('ship', to.step('courier'))],
+  ])('lets no late copy of a call run after its %s was refused for a mismatch', async (_, define) => {
+    const [old, next] = [serve('shipping', z.enum(['post'])), serve('shipping', z.enum(['courier']))];
+    const calls: BranchRequest[] = [];
+    const order = define(old.contract.via((call) => (calls.push(call), old.served.perform(call))));
+    const coordinator = coordinate(order);
+    await coordinator.start();
+    const { id } = await coordinator.begin(order as never, { input: null as never });
+    expect(await coordinator.wait(id)).toMatchObject({ status: 'compensated', reason: 'refused' });
+    const { gid, branch, op, input, caller } = calls[0] ?? expect.unreachable();
+    const late = { gid, branch, op, input, outputs: {}, caller: caller && { ...caller } };
+    await expect(next.served.perform(late)).rejects.toThrow('BARRIER_SUSPENDED');
+    expect([old.effects, next.effects]).toEqual([[], []]);
+  });
+
+  it('turns a saga back whose pivot has no compensation and is refused for a mismatch', async () => {
+    const { client } = serve('bank', z.number());
+    const order = defineSaga(newId(), (s) => s.step('charge', { run: client.step('ten').run, pivot: true }));
+    const coordinator = coordinate(order);
+    await coordinator.start();
+    const { id } = await coordinator.begin(order, { input: undefined });
+    expect(await coordinator.wait(id)).toMatchObject({ status: 'compensated', reason: 'refused' });
+  });
+
   it("keeps the user's own refusal, also after the compensation", async () => {
     const { contract } = serve('stock');
     let calls = 0;
