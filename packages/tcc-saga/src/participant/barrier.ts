@@ -158,5 +158,8 @@ async function readFirst(
     'stamp',
   );
   const [row] = rows;
-  return row && { ...row, writtenMs: Number(row.written_ms) };
+  if (row === undefined) return undefined;
+  // A spread would lose the columns that the client has renamed.
+  const { reason, result, stamp } = row;
+  return { reason, result, stamp, writtenMs: Number(row.written_ms) };
 }
