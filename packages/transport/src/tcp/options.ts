@@ -47,7 +47,7 @@ export interface TcpTlsOptions {
    */
   readonly verifyNodeId?: (names: readonly string[], claimed: NodeId) => boolean;
   /**
-   * What happens to a certificate that this node would not accept from a peer, by its own `ca` and `verifyNodeId`. With
+   * The response to a certificate that this node would not accept from a peer, by its own `ca` and `verifyNodeId`. With
    * `report`, `setTls` takes it, calls `onError`, and the link is `degraded` until a peer accepts it. With `refuse`,
    * `createTcpLink` and `setTls` throw `InvalidOptionError`; choose that if all nodes have the same settings.
    * @defaultValue 'report'
