@@ -63,7 +63,7 @@ class Trial {
   readonly kind: 'function' | 'declared' | 'tcc';
   readonly story: string[] = [];
   /** Copies of requests that are still on their way. */
-  late: (() => Promise<unknown>)[] = [];
+  late: { readonly id: string; readonly isOfUpgrade: boolean; deliver(): Promise<unknown> }[] = [];
 
   constructor(
     seed: number,
@@ -185,7 +185,8 @@ class Episode {
 
     const fault = this.#faultsLeft > 0 && trial.random() < 0.3 ? this.#drawFault() : undefined;
     if (fault !== undefined) trial.tell(fault, `at the ${op} of ${branch} ${String(seq)}`);
-    if (fault === 'late copy' || fault === 'late request') trial.late.push(deliver);
+    if (fault === 'late copy' || fault === 'late request')
+      trial.late.push({ id: this.#id, isOfUpgrade: this.#earlier !== undefined, deliver });
     if (fault === 'late request') throw lost;
     this.#requests++;
     try {
@@ -262,7 +263,7 @@ class Episode {
   async #deliverLate(): Promise<void> {
     this.#isLateDue = false;
     const all = this.#trial.late.splice(0);
-    for (const deliver of all) await deliver();
+    for (const request of all) await request.deliver();
     // Some come once more, in a later episode.
     this.#trial.late.push(...all.filter(() => this.#trial.random() < 0.5));
   }
@@ -277,6 +278,8 @@ class Episode {
     if (this.#status() === undefined) return;
     await using client = kit.createCoordinator({ db: services[this.#service].db, runtime });
     this.#trial.tell('id used again');
+    // Earlier releases know no incarnations, so the manual allows this only once their last request has arrived.
+    this.#trial.late = this.#trial.late.filter(({ id, isOfUpgrade }) => !isOfUpgrade || id !== this.#id);
     await client.prune({ olderThanMs: 60_000 });
   }
 
