@@ -2,6 +2,7 @@
 export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './scheduling/bounded-waits.js';
 export { FairShare, type FairShareOptions, type Slot } from './scheduling/fair-share.js';
+export { type HeldSlot, localConcurrencyOption, Slots } from './scheduling/slots.js';
 export { Quarantine } from './scheduling/quarantine.js';
 export { SerialQueue } from './scheduling/serial-queue.js';
 export { worstHealth } from './health/health.js';
