@@ -18,7 +18,7 @@ import { Hints, HINTS, type HintSource, REST_MS, SHARED_LISTENER } from './hints
 import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
-import { asEnclosing, leavingOneFree, RUNS_USER_CODE } from './pool-share.js';
+import { PoolShare, RUNS_USER_CODE } from './pool-share.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
@@ -194,7 +194,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   readonly #connection: SqlConnection<Dialect>;
   readonly #urgent: SessionSource;
   readonly #hints: Hints | undefined;
-  readonly #forUserCode: SessionSource;
+  readonly #share: PoolShare;
   #isPinging = false;
 
   constructor(
@@ -210,7 +210,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       });
     };
     this.watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence };
-    this.#forUserCode = leavingOneFree(driver, runtime);
+    this.#share = new PoolShare(driver, runtime);
     this.#urgent = driver.openSpare === undefined ? driver : new UrgentSource(driver, this.watchdog);
     if (driver.dialect === 'postgres' && !driver.single)
       this.#hints = new Hints(
@@ -232,10 +232,11 @@ class PooledDatabase implements SqlDatabase<Dialect> {
 
   query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
     reportUnknownOptions('SqlDatabase.query', options, ['signal', 'timeoutMs', 'urgent']);
-    if (options?.signal === undefined && options?.timeoutMs === undefined && options?.urgent !== true)
-      return this.#connection.query<Row>(text, values);
-    const source = options.urgent === true ? this.#urgent : this.driver;
-    return runStatement(source, this.watchdog, { text, values }, options) as Promise<SqlResult<Row>>;
+    const isBare =
+      options?.signal === undefined && options?.timeoutMs === undefined && options?.urgent !== true;
+    if (isBare && !this.#share.hasLentLast) return this.#connection.query<Row>(text, values);
+    const source = options?.urgent === true ? this.#urgent : this.#share.plain;
+    return runStatement(source, this.watchdog, { text, values }, options ?? {}) as Promise<SqlResult<Row>>;
   }
 
   transaction<T>(
@@ -251,15 +252,11 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       'idleTimeoutMs',
       'urgent',
     ]);
-    const runsUserCode = RUNS_USER_CODE in options;
-    const source = runsUserCode ? this.#forUserCode : this.driver;
-    return runTransaction(
-      options.urgent === true ? this.#urgent : source,
-      this.watchdog,
-      runsUserCode ? asEnclosing(this.driver, work) : work,
-      options,
-      this.#hints,
-    );
+    const [source, run] =
+      RUNS_USER_CODE in options
+        ? this.#share.around(work)
+        : [options.urgent === true ? this.#urgent : this.#share.plain, work];
+    return runTransaction(source, this.watchdog, run, options, this.#hints);
   }
 
   session<T>(
@@ -267,12 +264,8 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     options: SessionOptions = {},
   ): Promise<T> {
     reportUnknownOptions('SqlDatabase.session', options, ['signal', 'statementTimeoutMs', 'onLost']);
-    return runSession(
-      RUNS_USER_CODE in options ? this.#forUserCode : this.driver,
-      this.watchdog,
-      work,
-      options,
-    );
+    const source = RUNS_USER_CODE in options ? this.#share.around(work)[0] : this.#share.plain;
+    return runSession(source, this.watchdog, work, options);
   }
 }
 

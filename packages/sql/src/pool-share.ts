@@ -3,37 +3,47 @@
  * its transaction. If such transactions held every connection, each would wait for the others until its deadline.
  *
  * The code may also begin another such transaction, as when a step calls a participant. That one is nested: it goes ahead of the
- * outer ones. If every transaction with a place waits for a nested one, the first of those takes the pool's last connection.
+ * outer ones. If every transaction with a place waits for a nested one, the first of those takes the pool's last connection. If they
+ * then all wait still, the pool is jammed, and the latest waiter fails.
  *
- * A call through a server does not show as nested. So while all places are taken and none has become free for a while, the waiters
- * pass through one extra place. It is on a spare connection, where the driver has one.
+ * Every place is a connection that the user's pool has given out. A spare connection may have other rights.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { abortable, deferred, type Runtime, type Timer } from '@quorate/runtime';
+import {
+  abortable,
+  DeadlineError,
+  type Deferred,
+  deferred,
+  type Runtime,
+  type Timer,
+} from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from './contract.js';
+import { SqlError } from './errors.js';
 import type { Session, SessionSource } from './session.js';
 
 /** A member of the options of a transaction or session, so that it passes the wrappers of a database. */
 export const RUNS_USER_CODE = Symbol.for('@quorate/sql#runsUserCode');
 
-/** A smaller pool is not shared out: one such transaction inside another would never begin. */
+/** A smaller pool has no connection to leave free. */
 const LEAST_SIZE = 3;
 
-/** The wait until the extra place opens. Without a spare connection it is the pool's last one, which is lent only reluctantly. */
-const STALL_MS = { withSpare: 1_000, without: 5_000 };
+/** A jam fails after this long. Work that began a call without awaiting it has the time to end. */
+const JAM_MS = 3_000;
 
-interface Turn {
-  readonly wake: () => void;
-  /** The transactions on the same pool inside whose work it began. An earlier copy of this package leaves them out. */
-  readonly within?: readonly Enclosing[];
-  place?: 'usual' | 'extra';
+/** A transaction around the user's code. It is open while it has a connection and its work runs. */
+interface Enclosing {
+  readonly places: Places;
+  isOpen: boolean;
 }
 
-/** A transaction whose work runs, or has run. */
-interface Enclosing {
-  readonly pool: object;
-  isOpen: boolean;
+interface Waiter {
+  readonly admitted: Deferred<void>;
+  /** The transactions on the same pool inside whose work it began. */
+  readonly within: readonly Enclosing[];
+  /** Other calls only wait until the pool has a connection that is no place. */
+  readonly needsPlace: boolean;
+  hasPlace: boolean;
 }
 
 const enclosing = /* @__PURE__ */ processWide(
@@ -46,148 +56,165 @@ function openEnclosing(): Enclosing[] {
 }
 
 /** The places of one pool. */
-class Share {
-  readonly #size: () => number | undefined;
+class Places {
+  readonly #poolSize: () => number | undefined;
   readonly #runtime: Runtime;
-  readonly #stallMs: number;
-  /** In the order of arrival. */
-  readonly #waiters = new Set<Turn>();
-  /** The waiters that are nested. */
-  readonly #nested = new Set<Turn>();
-  readonly #taken = { usual: 0, extra: 0 };
-  /** Set from the first wait until a usual place becomes free. */
-  #stall: { readonly timer: Timer; isLong: boolean } | undefined;
+  /** Each in the order of arrival. */
+  readonly #outer = new Set<Waiter>();
+  readonly #nested = new Set<Waiter>();
+  #taken = 0;
+  #jam: Timer | undefined;
 
-  constructor(source: SessionSource, runtime: Runtime) {
-    this.#size = () => source.pool?.size();
+  constructor(poolSize: () => number | undefined, runtime: Runtime) {
+    this.#poolSize = poolSize;
     this.#runtime = runtime;
-    this.#stallMs = source.openSpare === undefined ? STALL_MS.without : STALL_MS.withSpare;
   }
 
-  join(turn: Turn): void {
-    this.#waiters.add(turn);
-    if ((turn.within?.length ?? 0) > 0) this.#nested.add(turn);
+  /** Whether a nested transaction has the connection that is otherwise left free. */
+  get hasLentLast(): boolean {
+    return this.#taken >= LEAST_SIZE && this.#taken >= this.#size();
+  }
+
+  /** Waits for its turn, and returns the function that ends it. */
+  async enter(needsPlace: boolean, signal: AbortSignal | undefined): Promise<() => void> {
+    const within = openEnclosing().filter(({ places }) => places === this);
+    const waiter: Waiter = { admitted: deferred(), within, needsPlace, hasPlace: false };
+    const queue = within.length > 0 ? this.#nested : this.#outer;
+    const leave = (): void => {
+      queue.delete(waiter);
+      if (waiter.hasPlace) this.#taken--;
+      waiter.hasPlace = false;
+      this.#admit();
+    };
+    if (!needsPlace && within.length === 0) return leave;
+    queue.add(waiter);
     this.#admit();
-  }
-
-  leave(turn: Turn): void {
-    this.#nested.delete(turn);
-    if (turn.place === undefined) this.#waiters.delete(turn);
-    else this.#taken[turn.place]--;
-    if (turn.place === 'usual') {
-      this.#stall?.timer.cancel();
-      this.#stall = undefined;
+    try {
+      if (queue.has(waiter)) await abortable(waiter.admitted.promise, signal);
+      return leave;
+    } catch (error) {
+      leave();
+      if (!(error instanceof DeadlineError)) throw error;
+      throw new DeadlineError(error.timeoutMs, 'waiting for a connection', this.#advice());
     }
-    this.#admit();
+  }
+
+  #size(): number {
+    const size = this.#poolSize() ?? 0;
+    return size > 0 ? size : Infinity;
   }
 
   #admit(): void {
-    const size = this.#size() ?? 0;
-    const hasRoom = (): boolean => size < LEAST_SIZE || this.#taken.usual < size - 1;
-    for (const turn of this.#nested) {
-      if (!hasRoom() && !this.#allWaitForNested()) break;
-      this.#give(turn, 'usual');
+    const size = this.#size();
+    const usual = size < LEAST_SIZE ? size : size - 1;
+    for (const waiter of this.#nested)
+      if (!waiter.needsPlace && this.#taken < size) this.#give(waiter, this.#nested);
+    for (const waiter of this.#nested) {
+      if (this.#taken >= size || (this.#taken >= usual && !this.#allWait())) break;
+      this.#give(waiter, this.#nested);
     }
-    for (const turn of this.#waiters) {
-      if (hasRoom()) this.#give(turn, 'usual');
-      else if (this.#stall?.isLong === true && this.#taken.extra === 0) this.#give(turn, 'extra');
-      else break;
+    for (const waiter of this.#outer) {
+      if (this.#taken >= usual) break;
+      this.#give(waiter, this.#outer);
     }
-    if (this.#waiters.size > 0 && this.#stall === undefined) this.#watchStall();
+    this.#watchJam(this.#taken >= size && this.#allWait());
   }
 
-  #allWaitForNested(): boolean {
-    const waiting = [...this.#nested].flatMap(({ within = [] }) => within.filter(({ isOpen }) => isOpen));
-    return new Set(waiting).size >= this.#taken.usual + this.#taken.extra;
+  /** Whether the work of every transaction with a place has a call that waits here. */
+  #allWait(): boolean {
+    const waiting = [...this.#nested].flatMap(({ within }) => within.filter(({ isOpen }) => isOpen));
+    return new Set(waiting).size >= this.#taken;
   }
 
-  #give(turn: Turn, place: 'usual' | 'extra'): void {
-    turn.place = place;
-    this.#nested.delete(turn);
-    this.#waiters.delete(turn);
-    this.#taken[place]++;
-    turn.wake();
+  #give(waiter: Waiter, queue: Set<Waiter>): void {
+    queue.delete(waiter);
+    waiter.hasPlace = waiter.needsPlace;
+    if (waiter.hasPlace) this.#taken++;
+    waiter.admitted.resolve();
   }
 
-  #watchStall(): void {
-    const timer = this.#runtime.setTimer(
-      this.#stallMs,
-      () => {
-        this.#stall = { timer, isLong: true };
-        this.#admit();
-      },
-      { keepAlive: false },
+  #watchJam(isJammed: boolean): void {
+    if (!isJammed) {
+      this.#jam?.cancel();
+      this.#jam = undefined;
+      return;
+    }
+    this.#jam ??= this.#runtime.setTimer(JAM_MS, () => {
+      this.#jam = undefined;
+      const message = `every open transaction waits for a further connection: ${this.#advice()}`;
+      if (this.#allWait()) [...this.#nested].at(-1)?.admitted.reject(new SqlError('POOL_JAMMED', message));
+    });
+  }
+
+  #advice(): string {
+    return (
+      `the pool has a size of ${String(this.#size())}, and the transactions of handlers, steps and requests hold ` +
+      `${String(this.#taken)} of its connections; enlarge the pool, or run fewer of them at a time`
     );
-    this.#stall = { timer, isLong: false };
   }
 }
 
-const shares = /* @__PURE__ */ processWide('sql#poolShares', () => new WeakMap<object, Share>());
+const placesOfPools = /* @__PURE__ */ processWide('sql#poolPlaces', () => new WeakMap<object, Places>());
 
-/** The connections of `source` but one. All databases on one pool count together. */
-export function leavingOneFree(source: SessionSource, runtime: Runtime): SessionSource {
-  const { dialect, pool } = source;
-  if (pool === undefined) return source;
-  const share = shares.get(pool.client) ?? new Share(source, runtime);
-  shares.set(pool.client, share);
-  return {
-    dialect,
-    async acquire(signal) {
-      const admitted = deferred();
-      const within = openEnclosing().filter((one) => one.pool === pool.client);
-      const turn: Turn = { wake: admitted.resolve, within };
-      share.join(turn);
+/** The ways in which one database gets connections of its pool. All databases on one pool count together. */
+export class PoolShare {
+  /** For calls that are not around the user's code. They take no place, but one that such code makes can be part of a jam. */
+  readonly plain: SessionSource;
+  readonly #source: SessionSource;
+  readonly #places: Places | undefined;
+
+  constructor(source: SessionSource, runtime: Runtime) {
+    const { dialect, pool } = source;
+    this.#source = this.plain = source;
+    if (pool === undefined) return;
+    const places = placesOfPools.get(pool.client) ?? new Places(() => pool.size(), runtime);
+    placesOfPools.set(pool.client, places);
+    this.#places = places;
+    this.plain = {
+      dialect,
+      acquire: (signal) =>
+        places.hasLentLast
+          ? places.enter(false, signal).then(() => source.acquire(signal))
+          : source.acquire(signal),
+    };
+  }
+
+  /** Whether even a single statement must go through {@link plain}. */
+  get hasLentLast(): boolean {
+    return this.#places?.hasLentLast === true;
+  }
+
+  /** The source and the work of one transaction or session around the user's code. Those that `work` begins are nested. */
+  around<Tx, T>(work: (tx: Tx) => Promise<T>): [SessionSource, (tx: Tx) => Promise<T>] {
+    const [source, places] = [this.#source, this.#places];
+    if (places === undefined) return [source, work];
+    let latest: Enclosing | undefined;
+    const acquire = async (signal: AbortSignal | undefined): Promise<Session> => {
+      const leave = await places.enter(true, signal);
       try {
-        if (turn.place === undefined) await abortable(admitted.promise, signal);
-        const spare = turn.place === 'extra' ? await spareSession(source, signal) : undefined;
-        return withCleanUp(spare ?? (await source.acquire(signal)), () => share.leave(turn));
+        const session = await source.acquire(signal);
+        const release = (broken?: Error): void => {
+          if (latest !== undefined) latest.isOpen = false;
+          session.release(broken);
+          leave();
+        };
+        return { ...session, release };
       } catch (error) {
-        share.leave(turn);
+        leave();
         throw error;
       }
-    },
-  };
-}
-
-/** The work of a transaction on `source`. While it runs, the transactions that it begins on the same pool are nested. */
-export function asEnclosing<Tx, T>(
-  { pool }: SessionSource,
-  work: (tx: Tx) => Promise<T>,
-): (tx: Tx) => Promise<T> {
-  if (pool === undefined) return work;
-  return async (tx) => {
-    const own = { pool: pool.client, isOpen: true };
-    try {
-      return await enclosing.run([...openEnclosing(), own], work, tx);
-    } finally {
-      own.isOpen = false;
-    }
-  };
-}
-
-/** A connection beside the pool; undefined if the driver has none, or the server refuses it. */
-async function spareSession(
-  source: SessionSource,
-  signal = new AbortController().signal,
-): Promise<Session | undefined> {
-  const spare = source.openSpare?.(true);
-  if (spare === undefined) return undefined;
-  const close = (): void => void spare.close().catch(() => undefined);
-  try {
-    return withCleanUp(await spare.acquire(signal), close);
-  } catch {
-    close();
-    signal.throwIfAborted();
-    return undefined;
+    };
+    const enclosed = async (tx: Tx): Promise<T> => {
+      const own: Enclosing = { places, isOpen: true };
+      latest = own;
+      try {
+        return await enclosing.run([...openEnclosing(), own], work, tx);
+      } finally {
+        own.isOpen = false;
+      }
+    };
+    return [{ dialect: source.dialect, acquire }, enclosed];
   }
-}
-
-function withCleanUp(session: Session, cleanUp: () => void): Session {
-  const release = (broken?: Error): void => {
-    session.release(broken);
-    cleanUp();
-  };
-  return { ...session, release };
 }
 
 /** Waits for a connection as long as a transaction around the user's code would, and gives it back. */

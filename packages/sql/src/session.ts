@@ -41,7 +41,10 @@ export interface SessionSource {
    * and steps leave one connection free.
    */
   readonly pool?: { readonly client: object; size(): number | undefined };
-  /** Opens a small second pool with the same settings, for urgent calls. Undefined unless the first pool is open, and full or `evenWithRoom`. */
+  /**
+   * Opens a small second pool with the same settings, for urgent calls. Undefined unless the first pool is open and full. The toolkit
+   * never passes `evenWithRoom`.
+   */
   openSpare?(evenWithRoom?: boolean): SparePool | undefined;
 }
 

@@ -9,16 +9,13 @@ interface CorePool<Pool> extends Pick<EventEmitter, 'listeners' | 'on'> {
   promise(): Pool & { end(): Promise<void> };
 }
 
-/** A small pool with the settings of `pool`; undefined unless `pool` is open, and full or `evenWithRoom`. */
-export function sparePoolOf<Pool extends object>(
-  pool: Pool,
-  evenWithRoom: boolean,
-): (Pool & { end(): Promise<void> }) | undefined {
+/** A small pool with the settings of `pool`; undefined unless `pool` is open and full. */
+export function sparePoolOf<Pool extends object>(pool: Pool): (Pool & { end(): Promise<void> }) | undefined {
   const core = (pool as { readonly pool?: CorePool<Pool> }).pool;
   if (core?._closed !== false) return undefined;
   const { connectionLimit, connectionConfig } = core.config;
   const hasRoom = connectionLimit === 0 || (core._allConnections?.length ?? 0) < connectionLimit;
-  if (hasRoom && !evenWithRoom) return undefined;
+  if (hasRoom) return undefined;
   const config = {
     ...core.config,
     // A pool writes itself into these settings.

@@ -97,7 +97,7 @@ export function mysqlDatabase(
       idleCount: () => idleCountOf(given),
       ...(!single && {
         pool: sharedPoolOf(given),
-        openSpare: (evenWithRoom = false) => openSpare(given, runtime, evenWithRoom),
+        openSpare: () => openSpare(given, runtime),
       }),
     },
     options,
@@ -273,10 +273,10 @@ async function borrow(pool: MysqlPool, signal: AbortSignal | undefined, runtime:
   });
 }
 
-function openSpare(pool: MysqlPool, runtime: Runtime, evenWithRoom: boolean): SparePool | undefined {
+function openSpare(pool: MysqlPool, runtime: Runtime): SparePool | undefined {
   // Each call of `promise()` makes another wrapper of the same pool.
   return sharedSpare((pool as { readonly pool?: object }).pool ?? pool, () => {
-    const spare = sparePoolOf(pool, evenWithRoom);
+    const spare = sparePoolOf(pool);
     return spare && { acquire: (signal) => borrow(spare, signal, runtime), close: () => spare.end() };
   });
 }

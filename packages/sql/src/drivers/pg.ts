@@ -73,7 +73,7 @@ export function pgDatabase(client: PgPool | PgClient, given: PgDatabaseOptions =
       acquire: single ? () => Promise.resolve(endingSession(client)) : (signal) => borrow(client, signal),
       ...(!single && { pool: { client, size: () => sizeBesideListeners(client) } }),
       idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
-      ...(!single && { openSpare: (evenWithRoom = false) => openSpare(client, extraPool, evenWithRoom) }),
+      ...(!single && { openSpare: () => openSpare(client, extraPool) }),
       ...(!single && { [SHARED_LISTENER]: sharedListener(client, extraPool) }),
     },
     options,
@@ -154,17 +154,13 @@ async function borrow(
 /** Behind a pooler in session mode, a spare connection may hold a server connection for which the user's pool waits. */
 const SPARE_LIFETIME_SECONDS = 5;
 
-function openSpare(
-  pool: PgPool,
-  extraPool: PgPool | undefined,
-  evenWithRoom: boolean,
-): SparePool | undefined {
+function openSpare(pool: PgPool, extraPool: PgPool | undefined): SparePool | undefined {
   if (extraPool !== undefined)
     return {
       acquire: (signal) => borrow(extraPool, signal, connectProven(extraPool)),
       close: () => Promise.resolve(),
     };
-  if (!isCopyable(pool) || (!evenWithRoom && pool.totalCount < pool.options.max)) return undefined;
+  if (!isCopyable(pool) || pool.totalCount < pool.options.max) return undefined;
   return sharedSpare(pool, () => {
     const spare = copyPool(pool, { max: SPARE_CONNECTIONS, maxLifetimeSeconds: SPARE_LIFETIME_SECONDS });
     return { acquire: (signal) => borrow(spare, signal, connectProven(spare)), close: () => spare.end() };

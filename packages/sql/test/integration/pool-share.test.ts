@@ -44,9 +44,9 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
   }
 
   it.each([
-    ['quick', 1, 2],
-    ['slow', 4_000, name === 'postgres' ? 2 : 3],
-  ])('%s work can read through the pool beside its transaction', async (_, lastsMs, atOnce) => {
+    ['quick', 1],
+    ['slow', 20_000],
+  ])('%s work can read through the pool beside its transaction', async (_, lastsMs) => {
     const { runtime, database } = await stage();
     const mayRead = deferred();
     let [inside, most] = [0, 0];
@@ -64,30 +64,59 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
     const impatient = workTransaction(database(), workLimits(1), work).catch((error: unknown) => error);
     await runtime.advance(lastsMs);
     expect(await impatient).toMatchObject({ name: 'DeadlineError' });
-    await expect.poll(() => inside, PATIENT).toBe(atOnce);
+    // A further transaction would have begun within these round trips.
+    for (let trip = 0; trip < 20; trip++) await database().query('select 1');
     mayRead.resolve();
     await Promise.all(all);
-    expect(most).toBe(atOnce);
+    expect(most).toBe(2);
   });
 
-  it('work on all connections but one can wait for further work that does not show as nested', async () => {
+  it("work that does not show as nested waits until its deadline, and the error names the pool's size", async () => {
     const { runtime, database } = await stage();
     const mayCall = deferred();
     let inside = 0;
-    const call = () => detached(() => workTransaction(database(), limits, () => Promise.resolve(1)));
-    const outer = async (): Promise<number> => {
+    const outer = async (): Promise<unknown> => {
       inside++;
       await mayCall.promise;
-      return (await call()) + (await call());
+      return detached(() => workTransaction(database(), workLimits(2_000), () => Promise.resolve(1)));
     };
-    const all = [1, 2].map(() => workTransaction(database(), limits, outer));
+    const all = Promise.allSettled([1, 2].map(() => workTransaction(database(), limits, outer)));
     await expect.poll(() => inside, PATIENT).toBe(2);
     mayCall.resolve();
-    await runtime.advance(5_000);
-    expect(await Promise.all(all)).toEqual([2, 2]);
+    await runtime.advance(2_000);
+    expect((await all)[0]).toMatchObject({
+      reason: { name: 'DeadlineError', message: expect.stringContaining('the pool has a size of 3') },
+    });
   });
 
-  // The clock stands still in the following tests, so the extra place never opens.
+  it.each<[string, (db: SqlDatabase) => Promise<unknown>]>([
+    ['a nested transaction', (db) => workTransaction(db, limits, () => Promise.resolve())],
+    ['a statement', (db) => db.query('select 1')],
+    ['a plain transaction', (db) => db.transaction(() => Promise.resolve())],
+  ])('%s that jams the pool fails after three seconds, and the others go on', async (_, call) => {
+    const { runtime, database } = await stage();
+    const [mayCall, isJammed] = [deferred(), deferred()];
+    let inside = 0;
+    const nested = (): Promise<unknown> => {
+      isJammed.resolve();
+      return call(database());
+    };
+    const outer = async (): Promise<unknown> => {
+      inside++;
+      await mayCall.promise;
+      return workTransaction(database(), limits, nested);
+    };
+    const all = Promise.allSettled([1, 2].map(() => workTransaction(database(), limits, outer)));
+    await expect.poll(() => inside, PATIENT).toBe(2);
+    mayCall.resolve();
+    await isJammed.promise;
+    await runtime.advance(3_000);
+    expect((await all).toSorted((a, b) => a.status.localeCompare(b.status))).toMatchObject([
+      { status: 'fulfilled' },
+      { reason: { code: 'POOL_JAMMED', message: expect.stringContaining('the pool has a size of 3') } },
+    ]);
+  });
+
   it.each([2, 12])('%i transactions run nested ones without a pause', async (count) => {
     const { database } = await stage();
     const call = () => workTransaction(database(), limits, () => Promise.resolve(1));
@@ -119,4 +148,43 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
     });
     expect(await Promise.all([reader, caller])).toEqual([1, 1]);
   });
+});
+
+it("the user's code has the role of the user's pool, however busy that is", async () => {
+  const fresh = await freshDatabase('postgres');
+  const extraPool = new pg.Pool({ connectionString: fresh.url });
+  const pool = new pg.Pool({ connectionString: fresh.url, max: 3, options: '-c role=pg_monitor' });
+  onTestFinished(() => Promise.all([pool.end(), extraPool.end()]).then(() => fresh.drop()));
+  const runtime = createVirtualRuntime();
+  const db = pgDatabase(pool, { runtime, extraPool });
+  const mayEnd = deferred();
+  const roles: unknown[] = [];
+  const all = [false, false, false, true, true].map((urgent) =>
+    workTransaction(db, { ...limits, urgent }, async (tx) => {
+      roles.push((await tx.query('select current_user as role')).rows[0]?.role);
+      await mayEnd.promise;
+    }),
+  );
+  await expect.poll(() => roles.length, PATIENT).toBe(2);
+  await runtime.advance(9_000);
+  expect(extraPool.totalCount).toBe(0);
+  mayEnd.resolve();
+  await Promise.all(all);
+  expect(roles).toEqual(all.map(() => 'pg_monitor'));
+});
+
+it('a nested transaction on a pool of one fails after three seconds', async () => {
+  const fresh = await freshDatabase('postgres');
+  const pool = new pg.Pool({ connectionString: fresh.url, max: 1 });
+  onTestFinished(() => pool.end().then(() => fresh.drop()));
+  const runtime = createVirtualRuntime();
+  const db = pgDatabase(pool, { runtime });
+  const hasCalled = deferred();
+  const outer = workTransaction(db, limits, () => {
+    hasCalled.resolve();
+    return workTransaction(db, limits, () => Promise.resolve());
+  }).catch((error: unknown) => error);
+  await hasCalled.promise;
+  await runtime.advance(3_000);
+  expect(await outer).toMatchObject({ code: 'POOL_JAMMED', message: expect.stringContaining('size of 1') });
 });
