@@ -1,16 +1,18 @@
 // @tier slow
 // `quorate({ broker })` on every broker and every database.
 import { freshDatabase, isolated, service } from '@quorate/testing';
+import { connect as connectAmqp } from 'amqplib';
 import Database from 'better-sqlite3';
 import { MongoClient } from 'mongodb';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
-import { type Quorate, quorate, type QuorateOptions } from 'quorate';
-import { memoryBroker } from 'quorate/brokers';
+import { NonRetryableError, type Quorate, quorate, type QuorateOptions } from 'quorate';
+import { type Broker, memoryBroker } from 'quorate/brokers';
+import { rabbitmqBroker } from 'quorate/brokers/rabbitmq';
 import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { mongoDatabase } from 'quorate/mongodb';
 import { listDead } from 'quorate/outbox';
-import { randomId, systemRuntime } from 'quorate/runtime';
+import { randomId, sleep, systemRuntime } from 'quorate/runtime';
 import { expect, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
 import { type BrokerName, BROKERS } from '../chaos/services/brokers.js';
@@ -94,6 +96,161 @@ it.each(Object.keys(BROKERS) as BrokerName[])(
     await expect.poll(() => got.length, SOON).toBeGreaterThan(1);
     await stock.drain();
     expect(got.map((one) => JSON.stringify(one)).sort()).toEqual(['{"n":1}', '{"n":2}']);
+  },
+);
+
+/** Removes what a service needs to receive a topic, with the server's own tools where the adapter has no way. */
+async function sabotage(
+  name: BrokerName,
+  url: string,
+  broker: Broker,
+  group: string,
+  topic: string,
+): Promise<void> {
+  if (name !== 'rabbitmq') return broker.group(group).remove([topic], { force: true });
+  const connection = await connectAmqp(url);
+  await (await connection.createChannel()).unbindQueue(group, 'quorate.events', topic);
+  await connection.close();
+}
+
+it.each(['rabbitmq', 'mqtt', 'nats', 'redis', 'postgres'] as const)(
+  'two environments stay apart on %s, while one drops, restores and retires a topic',
+  { timeout: 240_000 },
+  async (name) => {
+    const url = await serverOf(name);
+    const run = randomId(systemRuntime).slice(0, 8);
+    const [service, price, cart] = [`stock-${run}`, `price.${run}`, `cart.${run}`];
+    const brokerIn = async (namespace?: string) => {
+      const { broker, end } = await BROKERS[name].open(url, { ...QUIET, namespace });
+      onTestFinished(async () => {
+        await broker.close().then(end);
+      });
+      return broker;
+    };
+    const [broker, plain, operator] = [
+      await brokerIn('staging'),
+      await brokerIn(),
+      await brokerIn('staging'),
+    ];
+    const got: Record<string, unknown[]> = { production: [], price: [], cart: [] };
+    const noting = (list: string) => (_: unknown, message: { payload: unknown }) =>
+      got[list]?.push(message.payload);
+    const db = new Database(':memory:');
+    const older = { db, broker, service, subscribes: { [price]: noting('price') } };
+    const newer = {
+      ...older,
+      subscribes: { ...older.subscribes, [cart]: [{ name: 'mail', handle: noting('cart') }] },
+    };
+    await open({ broker: plain, service, subscribes: { [price]: noting('production') } });
+    await publish(await open({ broker: plain, service: 'orders', publishes: [price] }), price, ['real']);
+    const orders = await open({ broker, service: 'orders', publishes: [price, cart] });
+    await (await open(newer)).close();
+
+    const rolledBack = await open(older);
+    const carts = Array.from({ length: 300 }, (_, at) => at);
+    await publish(orders, cart, carts);
+    await expect.poll(() => orders.outbox.status(orders.db), SOON).toMatchObject({ pending: 0 });
+    await publish(orders, price, [1]);
+    await expect.poll(() => got, SOON).toEqual({ production: ['real'], price: [1], cart: [] });
+    if (broker.capabilities.mixedTopics === false)
+      expect(await rolledBack.outbox.status(rolledBack.db)).toMatchObject({
+        unhandledTopics: [`${cart}@${service}/*`],
+      });
+    await rolledBack.close();
+
+    await publish(orders, cart, ['last']);
+    const again = await open(newer);
+    await expect.poll(() => got['cart'], SOON).toEqual([...carts, 'last']);
+    await expect(operator.group(service).remove([cart])).rejects.toThrow('GROUP_IN_USE');
+    await again.close();
+
+    await open(older);
+    await operator.group(service).remove([cart]);
+    // Redis keeps the messages of a topic without groups.
+    if (name !== 'redis') {
+      const message = { id: '1', topic: cart, key: 'k', payload: 1, headers: {}, createdAt: 0 };
+      const outcomes = await operator.publish(
+        [{ ...message, attempts: 0, partition: 0, seq: 0 }],
+        new AbortController().signal,
+      );
+      expect(outcomes).toMatchObject([{ failed: { code: 'NO_SUBSCRIBER' } }]);
+    }
+    await publish(orders, price, [2]);
+    await expect.poll(() => got['price'], SOON).toEqual([1, 2]);
+
+    // On MQTT, a session can be changed only by taking it from its member, who subscribes when it returns.
+    if (name === 'mqtt') return;
+    await sabotage(name, url, plain, `staging.${service}`, `staging.${price}`);
+    // A publisher on NATS knows of the loss within a second.
+    await sleep(systemRuntime, 1_100);
+    await publish(orders, price, [3]);
+    await expect.poll(() => got, SOON).toMatchObject({ production: ['real'], price: [1, 2, 3] });
+  },
+);
+
+it('a service is refused on RabbitMQ while another environment has its queue, but may move to another exchange', async () => {
+  const [url, run] = [await serverOf('rabbitmq'), randomId(systemRuntime)];
+  const start = (exchange: string, db: Database.Database) => {
+    const broker = rabbitmqBroker(() => connectAmqp(url), { exchange: `${exchange}-${run}` });
+    onTestFinished(() => broker.close());
+    return open({ db, broker, service: run, subscribes: { price: () => undefined } });
+  };
+  const db = new Database(':memory:');
+  await start('staging', db);
+  await expect(start('production', new Database(':memory:'))).rejects.toThrow(/GROUP_TAKEN.*namespace/);
+  await expect(start('renamed', db)).resolves.toBeDefined();
+});
+
+it.each(['postgres', 'mysql', 'mongodb'] as const)(
+  'on %s, blocked keys take no room in the backlog, and two services share the database',
+  { timeout: 240_000 },
+  async (kind) => {
+    const { url } = await freshDatabase(kind);
+    const client =
+      kind === 'mongodb'
+        ? await MongoClient.connect(url)
+        : kind === 'mysql'
+          ? createPool(url)
+          : new pg.Pool({ connectionString: url });
+    onTestFinished(() => (client instanceof MongoClient ? client.close() : client.end()));
+    const db = (client instanceof MongoClient ? mongoDatabase(client.db()) : client) as never;
+    const broker = memoryBroker();
+    // Only then does a service look for events that were set aside.
+    const shared = {
+      db,
+      broker: { ...broker, capabilities: { ...broker.capabilities, mixedTopics: false } },
+      maxBacklog: 2,
+      start: false,
+    };
+    const got: string[] = [];
+    const subscriberOf =
+      (name: string) =>
+      (_: unknown, { key, payload }: { key: string; payload: unknown }) => {
+        if (key === 'lamp') throw new NonRetryableError('no');
+        got.push(`${name} ${String(payload)}`);
+      };
+    const stock = await open({
+      ...shared,
+      service: 'stock',
+      publishes: ['price'],
+      subscribes: { price: subscriberOf('stock') },
+    });
+    const search = await open({
+      ...shared,
+      service: 'search',
+      subscribes: { price: subscriberOf('search') },
+    });
+    await publish(stock, 'price', [1, 2, 3, 4, 5]);
+    await stock.drain();
+    await stock.db.transaction((tx) =>
+      stock.outbox.publish(tx, { topic: 'price', payload: 6, dedupeKey: 'desk' }),
+    );
+    await stock.drain();
+    await search.drain();
+    expect([got, await stock.outbox.status(stock.db)]).toMatchObject([
+      ['stock 6', 'search 6'],
+      { pending: 8, dead: 2 },
+    ]);
   },
 );
 

@@ -155,6 +155,8 @@ export interface LeaseRecords {
   readonly leaseMs: number;
   /** The record of a name. Asks the server nothing. */
   readonly open: (name: string) => LeaseRecord;
+  /** The name that a topic has in the records, if that is not its own. */
+  readonly storedTopic?: (topic: string) => string;
 }
 
 /** A text that the members of a group share, for their notes on crashes. It is empty at first. Calls do not overlap. */
@@ -216,6 +218,15 @@ export interface BrokerDriver {
   readonly redrive?: (record: BrokerRecord, group: string) => Promise<void>;
   /** Undoes `declare`, and drops the messages of the topics that wait for the group. Repeating it changes nothing. */
   readonly remove?: (topics: readonly string[], group: string) => Promise<void>;
+  /**
+   * Called before a service subscribes, with a random name of its database. Returns the function to call when it has left. For
+   * a server whose groups can be reached from another environment: rejects with `GROUP_TAKEN` while one of those has the group.
+   */
+  readonly attend?: (
+    topics: readonly string[],
+    group: string,
+    database: string,
+  ) => Promise<() => Promise<void>>;
   /** Closes what the driver has opened, and nothing that it was given. */
   readonly close: () => Promise<void>;
 }

@@ -7,8 +7,11 @@ import { describeValue } from '@quorate/runtime/internal';
  * - `BROKER_UNAVAILABLE`: it cannot be reached, or the connection was lost. The message may have been stored.
  * - `BROKER_REFUSED`: it answered that it does not take the message, such as a queue that is full.
  * - `NO_SUBSCRIBER`: no group would get the message. Subscribe or `declare` first.
- * - `TOPIC_NOT_SUBSCRIBED`: a member got a topic that its group has and it has not. Give all members the same topics.
+ * - `TOPIC_NOT_SUBSCRIBED`: a member got a topic that its group has and it has not. Give all members the same topics, or retire
+ *   the topic.
+ * - `TOPIC_NOT_PUBLISHED`: an event stays in its service, where no local handler waits for it. Add its topic to `publishes`.
  * - `GROUP_TOPICS_DIFFER`: this broker has one queue for a group. Subscribe once with all topics, or use a group for each.
+ * - `GROUP_TAKEN`: a service of the same name in another environment receives from the group. Give each its own `namespace`.
  * - `GROUP_IN_USE`: the group cannot be removed while it has a member, in any process. Close that first.
  * - `GROUP_NOT_FOUND`: the broker has no such group, or not with that topic. Check both names.
  * - `GROUP_REMOVED`: a member has found its group gone, with the messages that waited for it, and has declared it again.

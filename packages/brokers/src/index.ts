@@ -26,6 +26,7 @@ export { TopicLeases } from './groups/topic-leases.js';
 export { type BrokerLink, createBrokerLink, type LinkedRelayOptions } from './link/broker-link.js';
 export type {
   BrokerLinkOptions,
+  NamedSubscriber,
   SessionBrokerLinkOptions,
   Subscriber,
   SubscriberOptions,

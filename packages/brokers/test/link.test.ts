@@ -15,7 +15,7 @@ import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { fromEnvelope } from '../src/driver/envelope.js';
 import { readRecord, UNUSABLE_HEADER } from '../src/link/formats.js';
-import { receivedRow } from '../src/link/routes.js';
+import { arrivalOf } from '../src/link/routes.js';
 import { fromBody } from '../src/sqs/messages.js';
 
 async function open(broker: Broker, options: Partial<BrokerLinkOptions> = {}) {
@@ -83,7 +83,7 @@ it('leaves a payload that is too large for the tables among the dead letters of 
 
 it('finds a decoded payload unusable that JSON cannot hold', () => {
   const message = { id: '1', topic: 'price', key: 'k', payload: { cents: 1n }, headers: {}, createdAt: 0 };
-  expect(() => receivedRow({ ...message, attempts: 0 })).toThrow('MALFORMED_MESSAGE');
+  expect(() => arrivalOf({ ...message, attempts: 0 })).toThrow('MALFORMED_MESSAGE');
 });
 
 it('sends a backlog in few requests, while local handlers keep to the concurrency', async () => {

@@ -62,7 +62,7 @@ export {
   type SessionOutboxOptions,
 } from './publish/outbox.js';
 export { type PayloadSchema, type PayloadSchemas, withOlderShape } from './messages/payload-schema.js';
-export { findPublished, replayPublished } from './admin/published-messages.js';
+export { findPublished, type ReplayOptions, replayPublished } from './admin/published-messages.js';
 export type { AsJson, KeepingValues, Kept } from './messages/json-values.js';
 export { topicAdmin } from './admin/topic-admin.js';
 export type { TopicAdmin } from './relay/stores/paused-topics.js';

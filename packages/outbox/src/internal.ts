@@ -15,6 +15,7 @@ export {
 export { neverBegan } from './inbox/work-not-begun.js';
 export { KEPT_RUNS, parseJob } from './jobs/job-format.js';
 export type { JobStore } from './store-contracts/job-store.js';
+export { SEQUENCE_HEADER } from './messages/key-gaps.js';
 export { headersOf, stringsOf } from './messages/headers.js';
 export { type ParsedPayload, parsePayload, payloadIn, stringifyPayload } from './messages/payload-json.js';
 export { checkPayload, readPayload, schemasOption } from './messages/payload-schema.js';
@@ -50,10 +51,18 @@ export {
 export type { ChangeFeed, KeyHead, ParkedKeyStore, RelayStores } from './store-contracts/relay-stores.js';
 export type { DedupeRow, DedupeStore, QueuedKey } from './store-contracts/dedupe-store.js';
 export { throwUnreadFailure, watchOutcomes } from './messages/unread-failures.js';
-export { hashKey } from './messages/message.js';
+export { DEDUPE_HEADER, hashKey } from './messages/message.js';
 export { type MessageTable, messageTable } from './publish/message-table.js';
-export { ROUTE_HEADER } from './messages/route.js';
-export { ROUTE_ROW, type RoutingOptions } from './publish/outbox.js';
+export {
+  GROUP_HEADER,
+  OPTIONS_HEADER,
+  optionsHeader,
+  outgoingTopic,
+  ROUTE_HEADER,
+  type SentOptions,
+  sentOptionsOf,
+} from './messages/route.js';
+export { IDS_IN, ROUTE_ROW, type RoutingOptions } from './publish/outbox.js';
 export { checkedHandlers, handlerEntries } from './relay/options/checked-handlers.js';
 export { CALL_WEIGHT } from './relay/options/topic-options.js';
 export { ON_PEERS } from './relay/options/peer-check.js';

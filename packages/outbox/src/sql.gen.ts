@@ -34,6 +34,30 @@ replace into outbox_dead
 select \`partition\`, seq, id, priority, key_hash, topic, \`key\`, payload, headers, ?, ?, created_at, {now}
 from outbox_message
 where seq = ?`,
+  'count-topics.plain': `-- Parameters: topics. Counts their messages that meet a condition, up to a limit.
+select count(*) as n from (
+  select 1 as one from outbox_partition as p
+  cross join (select -1 as priority union all select 0 union all select 1) as l
+  {join} outbox_message as m {by_key}
+  where m.\`partition\` = p.\`partition\` and m.priority = l.priority and m.topic in ({topics}) and {condition}
+  limit {most}
+) as counted`,
+  'count-topics.postgres': `-- Parameter: topics. Counts their messages that meet a condition, up to a limit.
+select count(*)::integer as n from (
+  select from unnest($1::text[]) as t (topic)
+  cross join outbox_partition as p
+  cross join unnest(array[1, 0, -1]) as l (priority)
+  cross join lateral (
+    select from outbox_message as m
+    where m.partition * 3 + m.priority = p.partition * 3 + l.priority
+      and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C" > left(t.topic, 255) || chr(1)
+      and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C" < left(t.topic, 255) || chr(2)
+      and {condition}
+    order by (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C"
+    limit {most}
+  ) as found
+  limit {most}
+) as counted`,
   'deliver-due.plain': `-- The messages join the end of their keys' queues, in the order in which they became due.
 insert into outbox_message (\`partition\`, priority, key_hash, id, topic, \`key\`, payload, headers, created_at)
 select \`partition\`, priority, key_hash, id, topic, \`key\`, payload, headers, created_at

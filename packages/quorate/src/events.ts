@@ -115,7 +115,7 @@ function linkOf<Events extends object>(
     publishes,
     maxBacklog,
     format,
-    subscribes: observed<Subscribers<Events>>('subscribes', subscribes ?? {}, onHandled),
+    subscribes: observedSubscribers(subscribes ?? {}, onHandled),
     inbox: () => inbox(service),
   });
 }
@@ -144,6 +144,24 @@ function observed<Handlers>(option: string, handlers: Handlers, onHandled: () =>
     return [topic, { ...given, handle }];
   });
   return Object.fromEntries(entries) as Handlers;
+}
+
+/** The same for subscribers, of which a topic may have a list. */
+function observedSubscribers<Events extends object>(
+  subscribes: Subscribers<Events>,
+  onHandled: () => unknown,
+): Subscribers<Events> {
+  // The link refuses it.
+  if (typeof subscribes !== 'object' || Array.isArray(subscribes)) return subscribes;
+  const entries = Object.entries(subscribes as Record<string, unknown>).flatMap(
+    ([topic, given]): [string, unknown][] => {
+      const own = typeof given === 'function' ? (given.bind(subscribes) as unknown) : given;
+      if (!Array.isArray(own)) return Object.entries(observed('subscribes', { [topic]: own }, onHandled));
+      const list = observed(`subscribes.${topic}`, Object.fromEntries<unknown>(own.entries()), onHandled);
+      return [[topic, Object.values(list)]];
+    },
+  );
+  return Object.fromEntries(entries) as Subscribers<Events>;
 }
 
 /** Makes a relay. An error names the option of a topic as the caller wrote it: `events.mail.concurrency`. */

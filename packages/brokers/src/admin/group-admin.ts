@@ -1,11 +1,10 @@
 import type { Topics } from '@quorate/outbox';
-import { parsePayload } from '@quorate/outbox/internal';
+import { GROUP_HEADER, parsePayload } from '@quorate/outbox/internal';
 import { booleanOption, identifierOption, integerOption, optionNames } from '@quorate/runtime';
 import type { BrokerDriver, BrokerRecord, GroupTopics } from '../contract.js';
 import { BrokerError } from '../errors.js';
 import { topicInUse } from '../groups/member-marks.js';
 import { topicsOption } from '../subscription/subscribe-options.js';
-import { REDRIVEN_HEADER } from '../subscription/redriven.js';
 
 /** A message that a group has given up. */
 export interface DeadLetter {
@@ -206,7 +205,7 @@ export function groupAdmin<T extends object>(
       eachLetter(filter, Number.POSITIVE_INFINITY, async (record, remove) => {
         if (['part', 'payload', 'origin'].some((name) => VERDICT + name in record.headers)) return false;
         const own = Object.entries(record.headers).filter(([name]) => !name.startsWith(VERDICT));
-        const headers = { ...Object.fromEntries(own), [REDRIVEN_HEADER]: group };
+        const headers = { ...Object.fromEntries(own), [GROUP_HEADER]: group };
         await (driver.redrive ?? publishAgain)({ ...record, headers }, group);
         await remove();
         return true;

@@ -26,10 +26,13 @@ import { batched, type BatchHandler, type BatchOptions } from '../subscription/b
 import type { BrokerCapabilities, BrokerDriver, BrokerRecord, GroupTopics } from '../contract.js';
 import { BrokerError } from '../errors.js';
 import { type GroupAdmin, groupAdmin, KnownGroups } from '../admin/group-admin.js';
+import { namespaced } from '../driver/namespace.js';
 import { sizeOf } from '../driver/record-size.js';
 import {
   type ConsumerHandler,
+  DATABASE_NAME,
   isOrdered,
+  type StoringOptions,
   type SubscribeOptions,
   subscribeSettings,
   topicsOption,
@@ -45,6 +48,12 @@ export interface BrokerOptions extends ErrorReportOptions {
    * @defaultValue 10_000; 25_000 on Kafka, whose clients first retry by themselves
    */
   readonly timeoutMs?: number;
+  /**
+   * Keeps an environment apart from others on the same server: its topics and groups are `<namespace>.<name>` there. Up to 32
+   * letters, digits, `-` and `_`. Messages that wait under the names without it stay where they are.
+   * @defaultValue none
+   */
+  readonly namespace?: string | undefined;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -120,9 +129,10 @@ const LAST_MOMENT_MS = 100;
 
 /** A broker over a driver. Adapters call it; users call the function of their adapter, such as `rabbitmqBroker`. */
 export function createBroker<T extends object = Topics>(
-  driver: BrokerDriver,
+  given: BrokerDriver,
   options: BrokerOptions = {},
 ): Broker<T> {
+  const driver = namespaced(given, options.namespace);
   const { runtime = systemRuntime } = options;
   const report = errorReporter(runtime, options);
   const subscriptions = new Set<GroupSubscription>();
@@ -193,12 +203,16 @@ export function createBroker<T extends object = Topics>(
       const member = { group: settings.group, topics: names };
       if (driver.capabilities.mixedTopics === false) checkSameTopics(driver, members, member);
       members.add(member);
+      let leave: (() => Promise<void>) | undefined;
       const forget = (): void => {
+        void leave?.();
         subscriptions.delete(subscription);
         members.delete(member);
       };
       const subscription = new GroupSubscription(driver, names, settings, runtime, report, forget);
       try {
+        const database = (subscribeOptions as StoringOptions)[DATABASE_NAME];
+        if (database !== undefined) leave = await driver.attend?.(names, settings.group, database);
         await driver.declare(names, settings.group, settings.ordered);
         known.add(group, names);
         // The group of this name keeps them until somebody subscribes as it.

@@ -83,7 +83,7 @@ export const groupCommands: Readonly<Record<string, CliCommand>> = {
   ),
   retire: command(
     'Removes a group of consumers from topics, and drops the messages that wait for it.\n' +
-      'Refuses while it has members. Its dead letters stay.',
+      'Refuses while a member subscribes to them. Its dead letters stay.',
     {
       group,
       topics: { value: 'A,B', required: true, help: 'the topics that it is to leave' },

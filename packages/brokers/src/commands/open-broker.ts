@@ -20,6 +20,7 @@ export const BROKER_OPTIONS: Readonly<Record<string, CliOption>> = {
     help: 'postgres://…, redis://…, nats://…, amqp://…, or a module that exports your `broker`',
   },
   prefix: { value: 'NAME', help: "the broker's prefix on Redis, stream on NATS or exchange on RabbitMQ" },
+  namespace: { value: 'NAME', help: "the broker's namespace, if --broker is a URL" },
   schema: DATABASE_OPTIONS.schema,
 };
 
@@ -48,17 +49,20 @@ const opened = (broker: Broker, closeClient?: () => unknown): Opened => ({
 export async function openBroker({
   broker: url = '',
   prefix,
+  namespace,
   schema,
 }: Readonly<Record<string, string>>): Promise<Opened> {
   const scheme = /^([a-z][\w+.-]*):\/\//i.exec(url)?.[1]?.toLowerCase();
   switch (scheme) {
     case undefined:
+      if (namespace !== undefined)
+        throw new InvalidOptionError('--namespace', namespace, 'left out, because the module chooses it');
       return opened(await exportedBy(url));
     case 'postgres':
     case 'postgresql': {
       const { postgresBroker } = await import('@quorate/brokers/postgres');
       const { database, close } = await openDatabase(url, { schema });
-      return opened(postgresBroker(database as SqlDatabase), close);
+      return opened(postgresBroker(database as SqlDatabase, { namespace }), close);
     }
     case 'redis':
     case 'rediss': {
@@ -66,7 +70,7 @@ export async function openBroker({
       const { default: Redis } = await clientOf('ioredis');
       // The broker opens connections like this one, and never uses it.
       const client = new Redis(url, { lazyConnect: true });
-      return opened(redisBroker(client, prefix === undefined ? {} : { prefix }), () => {
+      return opened(redisBroker(client, { namespace, ...(prefix !== undefined && { prefix }) }), () => {
         client.disconnect();
       });
     }
@@ -74,14 +78,19 @@ export async function openBroker({
       const { natsBroker } = await import('@quorate/brokers/nats');
       const { jetstream } = await clientOf('@nats-io/jetstream');
       const connection = await (await clientOf('@nats-io/transport-node')).connect(natsOptions(new URL(url)));
-      const broker = natsBroker(jetstream(connection), prefix === undefined ? {} : { stream: prefix });
+      const broker = natsBroker(jetstream(connection), {
+        namespace,
+        ...(prefix !== undefined && { stream: prefix }),
+      });
       return opened(broker, () => connection.close());
     }
     case 'amqp':
     case 'amqps': {
       const { rabbitmqBroker } = await import('@quorate/brokers/rabbitmq');
       const { connect } = await clientOf('amqplib');
-      return opened(rabbitmqBroker(() => connect(url), prefix === undefined ? {} : { exchange: prefix }));
+      return opened(
+        rabbitmqBroker(() => connect(url), { namespace, ...(prefix !== undefined && { exchange: prefix }) }),
+      );
     }
     default:
       // The URL may hold a password, so the message only has its scheme.

@@ -26,11 +26,12 @@ export function crashRecord(driver: BrokerDriver, group: string): CrashRecord | 
 
 /** The first of the topics that a member of the group was heard for within its lease. */
 export async function topicInUse(
-  { open }: LeaseRecords,
+  { open, storedTopic = (topic) => topic }: LeaseRecords,
   group: string,
   topics: readonly string[],
 ): Promise<string | undefined> {
-  const [leased] = leasedTopics(await open(group).read(), topics);
+  const stored = await open(group).read();
+  const leased = topics.find((topic) => leasedTopics(stored, [storedTopic(topic)]).length > 0);
   if (leased !== undefined) return leased;
   for (const topic of topics) if ((await open(markName(group, topic)).read()) !== '') return topic;
   return undefined;

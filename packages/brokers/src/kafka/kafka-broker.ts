@@ -27,6 +27,7 @@ import { codecsOption, type KafkaCodec } from './codecs.js';
 import { KafkaConsumer } from './consumer.js';
 import { clientFailure, isTooLarge, isUnknownTopic } from './failures.js';
 import { bytesOf, toKafka } from './records.js';
+import { inNamespace } from '../driver/namespace.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
 
@@ -87,6 +88,7 @@ export function kafkaBroker<T extends object = Topics>(
     sessionTimeoutMs: true,
     codecs: true,
     timestampIdsFrom: true,
+    namespace: true,
     timeoutMs: true,
     runtime: true,
     onError: true,
@@ -102,7 +104,12 @@ export function kafkaBroker<T extends object = Topics>(
     );
 
   const format = {
-    codecs: codecsOption(options.codecs),
+    codecs: new Map(
+      [...codecsOption(options.codecs)].map(([topic, codec]) => [
+        inNamespace(options.namespace, topic),
+        codec,
+      ]),
+    ),
     timestampIdsFrom:
       options.timestampIdsFrom === undefined
         ? Infinity

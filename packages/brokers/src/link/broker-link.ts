@@ -7,12 +7,9 @@
  * A received event is a row of the outbox like any other, so the relay's retries, limits and dead letters hold for it.
  */
 import {
-  createInbox,
   createOutbox,
   createRelay,
-  createSessionInbox,
   type EventDatabase,
-  type Inbox,
   type KeepingValues,
   type Outbox,
   type OutboxOptions,
@@ -27,15 +24,21 @@ import {
   checkedHandlers,
   handlerEntries,
   hasStores,
-  messageTable,
+  IDS_IN,
   ROUTE_ROW,
   type RoutingOptions,
+  type StoredRow,
 } from '@quorate/outbox/internal';
 import { InvalidOptionError } from '@quorate/runtime';
-import { linkedHandlers, type LinkStore } from './handlers.js';
+import { Arrivals } from './arrivals.js';
+import { Causes } from './causes.js';
+import { linkedHandlers } from './handlers.js';
 import { type BrokerLinkOptions, linkSettings, type SessionBrokerLinkOptions } from './link-options.js';
 import { linkedRelay } from './linked-relay.js';
-import { publishedRows } from './routes.js';
+import { Queues } from './queues.js';
+import { copiedRow, outgoingRow } from './routes.js';
+import { linkStore } from './store.js';
+import { TopicChecks } from './topic-checks.js';
 
 /** Options of {@link BrokerLink.createRelay}: those of `createRelay`. */
 export interface LinkedRelayOptions<T extends object = Topics> extends Omit<RelayOptions, 'db' | 'publish'> {
@@ -69,27 +72,28 @@ export function createBrokerLink(
   // The parts are joined with the types of SQL; the overloads give users the true ones.
   const options = given as BrokerLinkOptions;
   const settings = linkSettings(options);
-  const { service, schemas, publishes, runtime, reporting } = settings;
+  const { service, schemas, publishes, subscribes, runtime, reporting } = settings;
   const { db } = options;
-  const table = messageTable(db, runtime);
   const place = hasStores(given.db) ? { db: given.db } : { schema: db.quorateSchema };
-  const consumer = { consumer: service, ...reporting };
-  const own =
-    place.db === undefined
-      ? createInbox({ ...consumer, ...place })
-      : (createSessionInbox({ ...consumer, db: place.db }) as unknown as Inbox);
-  const once: LinkStore['once'] = (mark, signal, work) =>
-    // A result would be stored for duplicates, and nobody reads it.
-    (options.inbox?.() ?? own).transaction(
-      db,
-      mark,
-      async (tx) => {
-        await work(tx);
-      },
-      { signal },
-    );
+  const store = linkStore(options, settings);
+  const queues = new Queues(settings, store);
+  const arrivals = new Arrivals(settings, store, queues);
+  const causes = new Causes(service, store);
+  const checks = new TopicChecks(settings, queues);
   /** The published topics that have no local handler. A process whose relay never works cannot know of any. */
   let knownSentOnly: ReadonlySet<string> = new Set();
+
+  /** Decides the routes of an event that this service publishes. */
+  function route(row: StoredRow): StoredRow[] {
+    const { topic } = row;
+    if (!publishes.has(topic)) {
+      checks.publishedLocally(topic);
+      return [row];
+    }
+    const sent = outgoingRow(row, service);
+    const isSentOnly = knownSentOnly.has(topic) || subscribes.has(topic);
+    return isSentOnly ? [sent] : [sent, copiedRow(row, queues.local(topic), service)];
+  }
 
   return {
     createOutbox(outboxOptions: OutboxOptions = {}) {
@@ -99,10 +103,7 @@ export function createBrokerLink(
           outboxOptions.slot,
           'left out, because events reach the broker through the tables',
         );
-      const routing: RoutingOptions = {
-        [ROUTE_ROW]: (row) =>
-          publishes.has(row.topic) ? publishedRows(row, service, !knownSentOnly.has(row.topic)) : [row],
-      };
+      const routing: RoutingOptions = { [ROUTE_ROW]: route, [IDS_IN]: (tx) => causes.idsIn(tx) };
       return createOutbox({
         runtime,
         ...reporting,
@@ -114,10 +115,20 @@ export function createBrokerLink(
     },
     createRelay({ publish = {}, ...relayOptions } = {}) {
       const local = new Map(handlerEntries<TopicOptions>('publish', checkedHandlers(publish, schemas, db)));
-      const handlers = linkedHandlers(settings, { table, once }, local);
+      const handlers = { ...linkedHandlers(settings, { store, queues, arrivals, causes, checks }, local) };
       const relay = createRelay({ runtime, ...reporting, ...relayOptions, db, publish: handlers });
       const sentOnly = new Set([...publishes].filter((topic) => !local.has(topic)));
-      return linkedRelay(settings, { relay, table, sentOnly, onWork: () => void (knownSentOnly = sentOnly) });
+      async function prepare(signal?: AbortSignal): Promise<void> {
+        await queues.claim(signal);
+        knownSentOnly = sentOnly;
+        // The relay looks its handlers up at each use.
+        for (const topic of queues.takenByOthers) {
+          if (!Object.hasOwn(handlers, topic)) continue;
+          handlers[queues.local(topic)] = handlers[topic];
+          Reflect.deleteProperty(handlers, topic);
+        }
+      }
+      return linkedRelay(settings, { relay, queues, arrivals, sentOnly, prepare });
     },
   };
 }

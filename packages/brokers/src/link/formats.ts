@@ -1,6 +1,13 @@
 /** Events as services in other languages send and expect them: plain JSON, and CloudEvents 1.0. */
 import { toCloudEvent } from '@quorate/outbox';
-import { headersOf, parsePayload, payloadIn, stringifyPayload, stringsOf } from '@quorate/outbox/internal';
+import {
+  GROUP_HEADER,
+  headersOf,
+  parsePayload,
+  payloadIn,
+  stringifyPayload,
+  stringsOf,
+} from '@quorate/outbox/internal';
 import { describeError, randomId, type Runtime } from '@quorate/runtime';
 import type { BrokerRecord } from '../contract.js';
 import { asStored, CLOUD_EVENT_TYPE, FORMAT_HEADER, foreignBodyOf } from '../driver/envelope.js';
@@ -15,7 +22,7 @@ type Attributes = Readonly<Record<string, string>>;
 
 /** The message with a whole CloudEvent as its payload. */
 export function asCloudEvent(message: AnyMessage, service: string): AnyMessage {
-  const event = toCloudEvent(message, encodeURIComponent(service));
+  const event = toCloudEvent(message, encodeURIComponent(message.headers[SOURCE_HEADER] ?? service));
   // The names of attributes allow only small letters and digits, so all headers share one.
   const attributes = {
     ...event,
@@ -24,7 +31,8 @@ export function asCloudEvent(message: AnyMessage, service: string): AnyMessage {
     quorateheaders: JSON.stringify(message.headers),
   };
   const payloadJson = `${JSON.stringify(attributes).slice(0, -1)},"data":${stringifyPayload(message)}}`;
-  const headers = { [FORMAT_HEADER]: 'cloudevents', 'content-type': CLOUD_EVENT_TYPE };
+  const group = stringsOf({ [GROUP_HEADER]: message.headers[GROUP_HEADER] });
+  const headers = { ...group, [FORMAT_HEADER]: 'cloudevents', 'content-type': CLOUD_EVENT_TYPE };
   return { ...message, headers, payload: JSON.parse(payloadJson) as unknown, payloadJson };
 }
 

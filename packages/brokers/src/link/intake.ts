@@ -6,7 +6,8 @@
  *
  * Waits are in real time, because a broker does not follow the clock of a test.
  */
-import { type MessageTable, neverBegan, type StoredRow } from '@quorate/outbox/internal';
+import type { TableRelay } from '@quorate/outbox';
+import { neverBegan } from '@quorate/outbox/internal';
 import {
   errorCode,
   type Health,
@@ -16,20 +17,20 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import {
-  CLOSE_GRACE_MS,
-  describeValue,
-  HealthTracker,
-  isOutage,
-  settleWithin,
-} from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, HealthTracker, isOutage, settleWithin } from '@quorate/runtime/internal';
 import { BrokerError, UnusableMessageError } from '../errors.js';
-import { READ_RECORD, type ReceivedMessage, type StoringOptions } from '../subscription/subscribe-options.js';
+import {
+  DATABASE_NAME,
+  READ_RECORD,
+  type ReceivedMessage,
+  type StoringOptions,
+} from '../subscription/subscribe-options.js';
 import type { BatchOptions } from '../subscription/batches.js';
 import type { Subscription } from '../subscription/subscription.js';
+import type { Arrivals } from './arrivals.js';
 import { readRecord } from './formats.js';
 import type { LinkSettings } from './link-options.js';
-import { receivedRow } from './routes.js';
+import { type Arrival, arrivalOf } from './routes.js';
 
 const MAX_BATCH = 250;
 /** The largest payload that all databases take, and the most that is stored in one transaction. */
@@ -51,8 +52,8 @@ export class Intake {
   stored = 0;
   readonly #settings: LinkSettings;
   readonly #topics: readonly string[];
-  readonly #table: MessageTable;
-  readonly #onStored: () => void;
+  readonly #arrivals: Arrivals;
+  readonly #relay: Pick<TableRelay, 'topics' | 'wake'>;
   readonly #health: HealthTracker;
   readonly #closing = new AbortController();
   #subscription: Promise<Subscription> | undefined;
@@ -60,11 +61,11 @@ export class Intake {
   #room = 0;
   #storeFailure: { readonly error: unknown } | undefined;
 
-  constructor(settings: LinkSettings, table: MessageTable, onStored: () => void) {
+  constructor(settings: LinkSettings, arrivals: Arrivals, relay: Pick<TableRelay, 'topics' | 'wake'>) {
     this.#settings = settings;
     this.#topics = [...settings.subscribes.keys()];
-    this.#table = table;
-    this.#onStored = onStored;
+    this.#arrivals = arrivals;
+    this.#relay = relay;
     this.#health = new HealthTracker(settings.runtime);
   }
 
@@ -94,7 +95,7 @@ export class Intake {
       (error: unknown) => {
         if (
           error instanceof InvalidOptionError ||
-          ['BROKER_CLOSED', 'GROUP_TOPICS_DIFFER'].includes(errorCode(error) ?? '')
+          ['BROKER_CLOSED', 'GROUP_TOPICS_DIFFER', 'GROUP_TAKEN'].includes(errorCode(error) ?? '')
         )
           throw error;
       },
@@ -147,6 +148,7 @@ export class Intake {
       maxBatch: MAX_BATCH,
       retry: { attempts: Infinity },
       overdueMs: Infinity,
+      [DATABASE_NAME]: this.#arrivals.databaseName,
       [READ_RECORD]: (record) => readRecord(record, this.#topics, runtime),
     };
     return (this.#subscription ??= broker
@@ -159,10 +161,10 @@ export class Intake {
 
   /** Waits out an outage of the database. After any other failure the subscription halves the batch, to find a message at fault. */
   async #receive(messages: readonly ReceivedMessage[], signal: AbortSignal): Promise<void> {
-    const rows = messages.map((message) => this.#storable(receivedRow(message)));
+    const rest = messages.map(storable);
     using open = linkSignals(signal, this.#closing.signal);
-    while (rows.length > 0) {
-      const count = await retry(systemRuntime, () => this.#storeSome(rows, open.signal), {
+    while (rest.length > 0) {
+      const count = await retry(systemRuntime, () => this.#storeSome(rest, open.signal), {
         attempts: Infinity,
         maxMs: 2_000,
         signal: open.signal,
@@ -170,40 +172,24 @@ export class Intake {
         onRetry: (error) =>
           this.#settings.report(error, 'storing received events failed, and will be repeated'),
       });
-      rows.splice(0, count);
+      rest.splice(0, count);
     }
   }
 
-  /** A message that is refused here becomes a dead letter on the broker. */
-  #storable(row: StoredRow): StoredRow {
-    if (!this.#topics.includes(row.topic))
-      throw new UnusableMessageError(
-        'TOPIC_NOT_SUBSCRIBED',
-        `${describeValue(row.topic)} has no subscriber; name each topic in full`,
-      );
-    const bytes = Buffer.byteLength(row.payload);
-    if (bytes > MAX_BYTES)
-      throw new UnusableMessageError(
-        'MESSAGE_TOO_LARGE',
-        `a subscriber takes at most ${MAX_BYTES} bytes, and this payload has ${bytes}; store it elsewhere and publish where it is`,
-      );
-    return row;
-  }
-
-  /** Stores the first rows, as far as there is room, and returns their number. */
-  async #storeSome(rows: readonly StoredRow[], signal: AbortSignal): Promise<number> {
+  /** Stores the first events, as far as there is room, and returns their number. */
+  async #storeSome(events: readonly Arrival[], signal: AbortSignal): Promise<number> {
     try {
       await this.#waitForRoom(signal);
       let bytes = 0;
-      const some = rows
+      const some = events
         .slice(0, this.#room)
         .filter(({ payload }) => (bytes += Buffer.byteLength(payload)) <= MAX_BYTES);
       this.#room -= some.length;
-      await this.#table.store(some, signal);
+      await this.#arrivals.store(some, signal);
       this.stored += some.length;
       this.#storeFailure = undefined;
       this.#health.regains('database');
-      this.#onStored();
+      this.#relay.wake();
       return some.length;
     } catch (error) {
       this.#storeFailure = signal.aborted ? undefined : { error };
@@ -219,7 +205,7 @@ export class Intake {
     const debt = this.#health.owes('room', FULL_FOR_MS, () => {
       const error = new BrokerError(
         'BACKLOG_FULL',
-        `${maxBacklog} received events wait in the outbox; redrive its dead letters, resume its paused topics, or raise maxBacklog`,
+        `${maxBacklog} received events wait in the outbox; resume its paused topics, look for subscribers that hang, or raise maxBacklog`,
       );
       report(error, `further events wait on ${broker.name}`);
       return error;
@@ -233,10 +219,8 @@ export class Intake {
   }
 
   async #countRoom(signal: AbortSignal): Promise<number> {
-    return Math.min(
-      RECOUNT_AFTER,
-      this.#settings.maxBacklog - (await this.#table.count(this.#topics, signal)),
-    );
+    const backlog = await this.#arrivals.backlog(await this.#relay.topics.paused(), signal);
+    return Math.min(RECOUNT_AFTER, this.#settings.maxBacklog - backlog);
   }
 
   /** Undefined on a broker that cannot count. */
@@ -250,4 +234,16 @@ export class Intake {
         return undefined;
       });
   }
+}
+
+/** A message that is refused here becomes a dead letter on the broker. */
+function storable(message: ReceivedMessage): Arrival {
+  const event = arrivalOf(message);
+  const bytes = Buffer.byteLength(event.payload);
+  if (bytes > MAX_BYTES)
+    throw new UnusableMessageError(
+      'MESSAGE_TOO_LARGE',
+      `a subscriber takes at most ${MAX_BYTES} bytes, and this payload has ${bytes}; store it elsewhere and publish where it is`,
+    );
+  return event;
 }

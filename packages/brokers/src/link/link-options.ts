@@ -45,9 +45,23 @@ export interface SubscriberOptions<
   readonly handle: Subscriber<K, P, Tx>;
 }
 
-/** A subscriber for each topic. */
+/** One of several subscribers of a topic. Each has its own transactions, limits, retries and dead letters. */
+export interface NamedSubscriber<
+  K extends string = string,
+  P = unknown,
+  Tx = SqlTransaction<Dialect>,
+> extends SubscriberOptions<K, P, Tx> {
+  /**
+   * Up to 64 letters, digits, `.`, `_` and `-`. Its events wait under this name, so a new name is a new subscriber.
+   * @defaultValue 'default', which is also the name of a topic's only subscriber
+   */
+  readonly name?: string;
+}
+
+/** A subscriber for each topic, or a list of them. */
 export type Subscribers<T extends object = Topics, Tx = SqlTransaction<Dialect>> = {
-  readonly [K in keyof T & string]?: Subscriber<K, T[K], Tx> | SubscriberOptions<K, T[K], Tx>;
+  readonly [K in keyof T & string]?:
+    Subscriber<K, T[K], Tx> | SubscriberOptions<K, T[K], Tx> | readonly NamedSubscriber<K, T[K], Tx>[];
 };
 
 /** Options of {@link createBrokerLink}. */
@@ -68,8 +82,8 @@ export interface BrokerLinkOptions<T extends object = Topics> extends ErrorRepor
   /** The topics that come from the broker. */
   readonly subscribes?: Subscribers<NoInfer<T>> | undefined;
   /**
-   * The most received events that wait in the service's tables. The broker keeps the rest. Where several replicas receive, as on
-   * Kafka and SQS, each further one may add a thousand.
+   * The most received events that wait in the service's tables and could run now. The broker keeps the rest. Where several
+   * replicas receive, as on Kafka and SQS, each further one may add a thousand.
    * @defaultValue 10_000
    */
   readonly maxBacklog?: number | undefined;
@@ -106,7 +120,8 @@ export interface LinkSettings {
   readonly broker: Broker;
   readonly schemas: PayloadSchemas | undefined;
   readonly publishes: ReadonlySet<string>;
-  readonly subscribes: ReadonlyMap<string, SubscriberOptions>;
+  /** The subscribers of each topic, by their names. */
+  readonly subscribes: ReadonlyMap<string, ReadonlyMap<string, SubscriberOptions>>;
   readonly maxBacklog: number;
   readonly format: 'json' | 'cloudevents';
   readonly runtime: Runtime;
@@ -114,6 +129,11 @@ export interface LinkSettings {
   readonly report: ErrorReporter;
 }
 
+/** The name of a subscriber that was given none. */
+export const DEFAULT_SUBSCRIBER = 'default';
+
+/** Matches a topic with a word that is a wildcard on some broker. */
+const WILDCARD = /(?:^|[./:])[*#>+](?:$|[./:])|\*$/;
 /** Leaves room for the suffixes of a topic's copy and of a group's dead letters. */
 const MAX_NAME_BYTES = 240;
 
@@ -138,7 +158,7 @@ export function linkSettings(options: BrokerLinkOptions): LinkSettings {
   if (typeof (broker as Partial<Broker> | undefined)?.subscribeBatch !== 'function')
     throw new InvalidOptionError('broker', typeof broker, 'a broker, such as the result of rabbitmqBroker()');
   if (!Array.isArray(publishes)) throw new InvalidOptionError('publishes', publishes, 'an array of topics');
-  const subscribers = handlerEntries<SubscriberOptions>('subscribes', subscribes);
+  const subscribers = subscribersOption(subscribes);
   if (publishes.length + subscribers.length === 0)
     throw new InvalidOptionError(
       'publishes',
@@ -157,6 +177,13 @@ export function linkSettings(options: BrokerLinkOptions): LinkSettings {
       );
     return topic;
   };
+  for (const [topic] of subscribers)
+    if (WILDCARD.test(topic) && !publishes.includes(topic))
+      throw new InvalidOptionError(
+        `subscribes.${topic}`,
+        topic,
+        'a topic without wildcards; name each topic in full',
+      );
   if (options.inbox !== undefined) functionOption('inbox', options.inbox);
   return {
     service: nameOption('service', options.service),
@@ -170,6 +197,33 @@ export function linkSettings(options: BrokerLinkOptions): LinkSettings {
     reporting: { onError, logger },
     report: errorReporter(runtime, options),
   };
+}
+
+function subscribersOption(given: unknown): [topic: string, subscribers: Map<string, SubscriberOptions>][] {
+  if (typeof given !== 'object' || given === null || Array.isArray(given))
+    throw new InvalidOptionError('subscribes', given, 'an object with a handler for each topic');
+  return Object.entries(given as Record<string, unknown>).map(([topic, one]) => {
+    if (Array.isArray(one)) return [topic, subscriberList(`subscribes.${topic}`, one)];
+    const own = typeof one === 'function' ? (one.bind(given) as unknown) : one;
+    const entries = handlerEntries<SubscriberOptions>('subscribes', { [topic]: own });
+    return [topic, new Map(entries.map(([, options]) => [DEFAULT_SUBSCRIBER, options]))];
+  });
+}
+
+function subscriberList(option: string, list: readonly unknown[]): Map<string, SubscriberOptions> {
+  if (list.length === 0) throw new InvalidOptionError(option, list, 'a list of at least one subscriber');
+  const subscribers = new Map<string, SubscriberOptions>();
+  const entries = handlerEntries<NamedSubscriber>(option, Object.fromEntries(list.entries()));
+  for (const [at, { name = DEFAULT_SUBSCRIBER, ...options }] of entries) {
+    if (typeof name !== 'string' || !/^[\w.-]{1,64}$/.test(name) || subscribers.has(name))
+      throw new InvalidOptionError(
+        `${option}.${at}.name`,
+        name,
+        'up to 64 letters, digits, ".", "_" and "-", and different from the other names of the topic',
+      );
+    subscribers.set(name, options);
+  }
+  return subscribers;
 }
 
 function nameOption(option: string, given: unknown): string {

@@ -1,36 +1,60 @@
 /** A relay whose start, drain, health and close include the broker. */
 import type { TableRelay, TopicAdmin } from '@quorate/outbox';
-import type { MessageTable } from '@quorate/outbox/internal';
+import { outgoingTopic } from '@quorate/outbox/internal';
 import type { DrainOptions, DrainResult, Health } from '@quorate/runtime';
 import { type DrainLimit, drainOption, limitedDrain, worstHealth } from '@quorate/runtime/internal';
+import type { Arrivals } from './arrivals.js';
 import { Intake } from './intake.js';
 import type { LinkSettings } from './link-options.js';
-import { outgoingTopic } from './routes.js';
+import type { Queues } from './queues.js';
 
 /** The parts of a linked relay. */
 export interface RelayParts {
   readonly relay: TableRelay;
-  readonly table: MessageTable;
+  readonly queues: Queues;
+  readonly arrivals: Arrivals;
   /** The published topics without a local handler. */
   readonly sentOnly: ReadonlySet<string>;
-  /** Called when the relay begins to work. */
-  readonly onWork: () => void;
+  /** Awaited before the relay works. */
+  readonly prepare: (signal?: AbortSignal) => Promise<void>;
 }
 
 /** Joins a relay and the intake. */
 export function linkedRelay(
   settings: LinkSettings,
-  { relay, table, sentOnly, onWork }: RelayParts,
+  { relay, queues, arrivals, sentOnly, prepare }: RelayParts,
 ): TableRelay {
   const { runtime, broker, subscribes } = settings;
   const newIntake = (): Intake | undefined =>
-    subscribes.size === 0 ? undefined : new Intake(settings, table, () => relay.wake());
+    subscribes.size === 0 ? undefined : new Intake(settings, arrivals, relay);
   /** The intake of a relay that was started. Otherwise each drain has its own. */
   let running: Intake | undefined;
 
+  const isOpen = (): boolean => !['closing', 'closed'].includes(relay.status().state);
+
+  /** The queues that a name stands for. Where sending is all that happens to a topic, it stands for the sending. */
+  function queuesOf(name: string): string[] {
+    const subscribers = subscribes.get(name);
+    if (subscribers !== undefined) return [...subscribers.keys()].map((one) => queues.of(name, one));
+    return [sentOnly.has(name) ? outgoingTopic(name) : queues.local(name)];
+  }
+
+  const topics: TopicAdmin = {
+    async pause(topic) {
+      await queues.claim();
+      for (const queue of queuesOf(topic)) await relay.topics.pause(queue);
+    },
+    async resume(topic) {
+      await queues.claim();
+      for (const queue of new Set([queues.local(topic), ...queuesOf(topic)]))
+        await relay.topics.resume(queue);
+    },
+    paused: () => relay.topics.paused(),
+  };
+
   /** Returns the milliseconds until more is due. */
   async function drain(limit: DrainLimit | undefined): Promise<number> {
-    onWork();
+    if (isOpen()) await prepare();
     const intake = running ?? newIntake();
     let seen = 0;
     let hasMore: boolean;
@@ -55,14 +79,14 @@ export function linkedRelay(
   };
 
   return {
-    topics: linkedTopics(relay.topics, (topic) => sentOnly.has(topic) && !subscribes.has(topic)),
+    topics,
     async start(options) {
       // The relay itself refuses a second start.
       if (relay.status().state !== 'new') return relay.start(options);
-      onWork();
       try {
+        await prepare(options?.signal);
         // The relay comes last, so that no handler runs before the caller goes on.
-        await (running ??= newIntake())?.start();
+        if (isOpen()) await (running ??= newIntake())?.start();
         await relay.start(options);
       } catch (error) {
         await close();
@@ -91,16 +115,4 @@ export function linkedRelay(
 /** A service still takes requests while its broker is down, so it must stay in its load balancer. */
 function atWorstDegraded({ status, sinceMs, lastError }: Health): Health {
   return { status: status === 'stalled' ? 'degraded' : status, sinceMs, lastError };
-}
-
-/** Where sending is all that happens to a topic, pausing the topic pauses the sending. */
-function linkedTopics(topics: TopicAdmin, isSentOnly: (topic: string) => boolean): TopicAdmin {
-  const stored = (topic: string): string => (isSentOnly(topic) ? outgoingTopic(topic) : topic);
-  return {
-    pause: (topic) => topics.pause(stored(topic)),
-    async resume(topic) {
-      for (const name of new Set([topic, stored(topic)])) await topics.resume(name);
-    },
-    paused: () => topics.paused(),
-  };
 }

@@ -1,55 +1,100 @@
 /**
- * The rows of the outbox by which events leave and enter a service. Each has its own attempts, dead letters and order.
+ * The rows of the outbox by which events leave and enter a service. The functions here write a row's route and owner into it,
+ * and `readRow` alone reads them. `queues.ts` has the names under which the rows wait.
  *
- *     topic       header `quorate-route`    the relay
- *     T@broker    none                      sends it to the broker as T
- *     T           copied                    calls the local handler, if there is one
- *     T           none                      first writes the row T@broker: a trigger or another outbox has published it
- *     T           received <createdAt>      calls the subscriber, in a transaction with the inbox's mark
+ *     route        the relay
+ *     outgoing     sends it to the broker
+ *     copied       calls the local handler, if there is one
+ *     received     calls its subscriber, in a transaction with the inbox's mark
+ *     none         first writes the outgoing row: a trigger or another outbox has published it
+ *
+ * The header `quorate-route` is `<route> <createdAt> <JSON of the other facts>`. Release 1.0.0 writes and reads only the first two.
  */
 import { createHash } from 'node:crypto';
 import type { TopicMessage } from '@quorate/outbox';
 import {
+  DEDUPE_HEADER,
+  GROUP_HEADER,
   hashKey,
+  headersOf,
   historyOf,
+  OPTIONS_HEADER,
+  optionsHeader,
+  outgoingTopic,
   ROUTE_HEADER,
+  type SentOptions,
+  sentOptionsOf,
   setHistory,
   type StoredRow,
   stringifyPayload,
+  stringsOf,
 } from '@quorate/outbox/internal';
 import { isIdentifier } from '@quorate/runtime/internal';
+import type { BrokerRecord } from '../contract.js';
 import type { ReceivedMessage } from '../subscription/subscribe-options.js';
 import { UnusableMessageError } from '../errors.js';
 
 /** A message of any topic. */
 export type AnyMessage = TopicMessage<string, unknown>;
 
+/** An event from the broker, with its payload as JSON. */
+export interface Arrival extends BrokerRecord {
+  readonly options: SentOptions;
+}
+
+/** The service and the subscriber that a received event is stored for, and the name under which it waits. */
+export interface Owner {
+  readonly service: string;
+  readonly subscriber: string;
+  readonly queue: string;
+}
+
+/** A row as the relay hands it over, taken apart. */
+export interface ReadRow {
+  /** `copied`, `received`, or the empty text. */
+  readonly route: string;
+  /** Missing in the rows of release 1.0.0, and in those without a route. */
+  readonly service: string | undefined;
+  readonly options: SentOptions;
+  /** The event as it was published. */
+  readonly message: AnyMessage;
+}
+
 /** Names the service that has published an event. */
 export const SOURCE_HEADER = 'quorate-source';
 
-/** The topic under which the events of `topic` wait for the broker. */
-export function outgoingTopic(topic: string): string {
-  return `${topic}@broker`;
+/** The row that takes a published event to the broker. */
+export function outgoingRow(row: StoredRow, service: string): StoredRow {
+  const { id, priority, dedupeKey, occurrence } = row;
+  return withHeaders(row, outgoingTopic(row.topic), {
+    [SOURCE_HEADER]: service,
+    [OPTIONS_HEADER]: optionsHeader(id, { priority, replaces: dedupeKey !== undefined, occurrence }),
+    // Only a replay is for one group, not an event that has copied its headers.
+    [GROUP_HEADER]: undefined,
+  });
 }
 
-/** The rows for an event that goes to the broker. */
-export function publishedRows(row: StoredRow, service: string, mayHaveHandler: boolean): StoredRow[] {
-  const headers = JSON.parse(row.headers) as object;
-  const withHeader = (name: string, value: string): string => JSON.stringify({ ...headers, [name]: value });
-  const outgoing = { ...row, topic: outgoingTopic(row.topic), headers: withHeader(SOURCE_HEADER, service) };
-  return mayHaveHandler ? [outgoing, { ...row, headers: withHeader(ROUTE_HEADER, 'copied') }] : [outgoing];
+/** The row that takes the same event to the local handler. */
+export function copiedRow(row: StoredRow, queue: string, service: string): StoredRow {
+  return withHeaders(row, queue, { [ROUTE_HEADER]: `copied 0 ${JSON.stringify({ service })}` });
 }
 
-/** The row for the broker of an event that was published without one. */
-export function outgoingRow(message: AnyMessage): StoredRow {
-  return rowOf({ ...message, topic: outgoingTopic(message.topic) });
+function withHeaders(row: StoredRow, queue: string, more: Record<string, string | undefined>): StoredRow {
+  return {
+    ...row,
+    topic: queue,
+    headers: JSON.stringify({ ...(JSON.parse(row.headers) as object), ...more }),
+  };
 }
 
-/** The row for an event from the broker. */
-export function receivedRow(message: ReceivedMessage): StoredRow {
-  const headers = { ...message.headers, [ROUTE_HEADER]: `received ${message.createdAt}` };
+/** Throws for a payload that the tables cannot hold. */
+export function arrivalOf(
+  message: ReceivedMessage,
+  options = sentOptionsOf(message.id, message.headers),
+): Arrival {
+  const { id, topic, key, headers, createdAt } = message;
   try {
-    return rowOf({ ...message, headers });
+    return { id, topic, key, payload: stringifyPayload(message), headers, createdAt, options };
   } catch (cause) {
     throw new UnusableMessageError(
       'MALFORMED_MESSAGE',
@@ -59,43 +104,77 @@ export function receivedRow(message: ReceivedMessage): StoredRow {
   }
 }
 
-function rowOf(message: ReceivedMessage): StoredRow {
-  const { id, topic, key, headers } = message;
-  return {
+/** The row that takes an event from the broker to one subscriber. With `replaces`, it replaces pending ones of the same source. */
+export function receivedRow(
+  event: Arrival,
+  { service, subscriber, queue }: Owner,
+  replaces: boolean,
+): StoredRow {
+  const { id, topic, headers, options } = event;
+  const dedupeKey = replaces ? headers[DEDUPE_HEADER] : undefined;
+  const ownKey = dedupeKey && JSON.stringify([headers[SOURCE_HEADER], dedupeKey]);
+  const facts = { service, subscriber, ...(queue !== topic && { id }), dedupeKey };
+  const row = rowOf({
+    ...event,
+    id: queue === topic ? id : rowIdOf(id, queue),
+    topic: queue,
+    headers: {
+      ...headers,
+      ...(ownKey && { [DEDUPE_HEADER]: ownKey }),
+      ...stringsOf({ [OPTIONS_HEADER]: optionsHeader(id, options) }),
+      [ROUTE_HEADER]: `received ${event.createdAt} ${JSON.stringify(facts)}`,
+    },
+  });
+  return { ...row, priority: options.priority ?? 0, dedupeKey: ownKey };
+}
+
+/** Commands name a dead letter by its id, so the rows of one event have different ones. */
+function rowIdOf(id: string, queue: string): string {
+  return asIdentifier(`${id}/${queue}`);
+}
+
+/** A row with the same content. It needs no lock, because only one relay or intake at a time writes the rows of its key. */
+export function rowOf({ id, topic, key, payload, headers }: BrokerRecord): StoredRow {
+  const rest = { ordered: false, priority: 0, deliverAt: undefined };
+  return { id, topic, key, keyHash: hashKey(key), payload, headers: JSON.stringify(headers), ...rest };
+}
+
+/** Reads a row from one of the queues of `topic`. */
+export function readRow(stored: AnyMessage, topic: string): ReadRow {
+  const { [ROUTE_HEADER]: header = '', [OPTIONS_HEADER]: sent = '', ...headers } = { ...stored.headers };
+  const [route = '', createdAt, ...json] = header.split(' ');
+  const { service, id: eventId, dedupeKey } = headersOf(json.join(' ') || undefined);
+  // A replay has given the row a new id, which is then that of a new event.
+  const id = eventId !== undefined && stored.id === rowIdOf(eventId, stored.topic) ? eventId : stored.id;
+  const message = changed(stored, {
     id,
     topic,
-    key,
-    keyHash: hashKey(key),
-    ordered: key !== id,
-    payload: stringifyPayload(message),
-    headers: JSON.stringify(headers),
-    priority: 0,
-    deliverAt: undefined,
-  };
+    headers: dedupeKey === undefined ? headers : { ...headers, [DEDUPE_HEADER]: dedupeKey },
+    createdAt: Number(createdAt) || stored.createdAt,
+  });
+  return { route, service, options: sentOptionsOf(id, sent ? { [OPTIONS_HEADER]: sent } : {}), message };
 }
 
-/** The route of a stored message, and the message as it was published. */
-export function routeOf(stored: AnyMessage): { readonly route: string; readonly message: AnyMessage } {
-  const { [ROUTE_HEADER]: header = '', ...headers } = { ...stored.headers };
-  const [route = '', createdAt] = header.split(' ');
-  return { route, message: changed(stored, { headers, createdAt: Number(createdAt) || stored.createdAt }) };
-}
-
-/** The message under the id of its mark in the inbox. Two services or topics may choose the same id, such as an order's number. */
+/** The id of an event's mark in the inbox. Two services or topics may choose the same id, such as an order's number. */
 export function markOf(
-  message: AnyMessage,
-  scope: string | number = message.headers[SOURCE_HEADER] ?? '',
-): AnyMessage {
-  return changed(message, { id: asIdentifier(JSON.stringify([message.id, message.topic, scope])) });
+  { id, topic }: Pick<AnyMessage, 'id' | 'topic'>,
+  ...scope: readonly unknown[]
+): string {
+  return asIdentifier(JSON.stringify([id, topic, ...scope]));
 }
 
 /** The text itself if the tables can hold it as an id or key, or else its hash. */
 export function asIdentifier(text: string): string {
-  return isIdentifier(text) ? text : createHash('sha256').update(text, 'utf16le').digest('hex');
+  return isIdentifier(text) ? text : hashOf(text);
+}
+
+/** SHA-256, in hexadecimal. */
+export function hashOf(text: string): string {
+  return createHash('sha256').update(text, 'utf16le').digest('hex');
 }
 
 /** A copy by which an inbox still knows the server that the message was read from. */
-function changed(message: AnyMessage, changes: Partial<AnyMessage>): AnyMessage {
+export function changed(message: AnyMessage, changes: Partial<AnyMessage>): AnyMessage {
   const copy = { ...message, ...changes };
   setHistory(copy, historyOf(message));
   return copy;

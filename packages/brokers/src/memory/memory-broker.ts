@@ -29,7 +29,7 @@ interface Group {
  * process is.
  */
 export function memoryBroker<T extends object = Topics>(options: BrokerOptions = {}): Broker<T> {
-  reportUnknownOptions('memoryBroker', options, ['timeoutMs', 'runtime', 'onError', 'logger']);
+  reportUnknownOptions('memoryBroker', options, ['namespace', 'timeoutMs', 'runtime', 'onError', 'logger']);
   return createBroker<T>(new MemoryDriver(), options);
 }
 

@@ -121,6 +121,7 @@ export function mqttBroker<T extends object = Topics>(
     maxBytes: true,
     leaseMs: true,
     awaitSave: true,
+    namespace: true,
     timeoutMs: true,
     runtime: true,
     onError: true,
@@ -203,24 +204,61 @@ class MqttDriver implements BrokerDriver {
   readonly declare: BrokerDriver['declare'] = async (topics, group, ordered) => {
     const session = this.#session(group, ordered);
     const publisher = await this.#publishing();
-    const declareOnce = async (): Promise<void> => {
+    await this.#despiteTakeovers(publisher, async () => {
       // Connecting to a session that is in use would interrupt its holder.
       if (await this.#presence.isHeld(publisher, topics.map(session.markerOf))) return;
-      const line = await this.#open({ session: session.id, receiveMaximum: 1 });
-      try {
-        await line.subscribe(topics.map(session.filterOf));
-      } finally {
-        await line.close();
-      }
-    };
-    // Replicas that start together take the session from each other. Not every server gives that as its reason.
-    await retry(this.runtime, declareOnce, {
+      await this.#inSession(session.id, (line) => line.subscribe(topics.map(session.filterOf)));
+    });
+  };
+
+  /** Interrupts a member with other topics for a moment. MQTT cannot drop the messages that wait, so the members still get those. */
+  async remove(topics: readonly string[], group: string): Promise<void> {
+    if (this.settings.member !== undefined)
+      throw new BrokerError(
+        'BROKER_UNSUPPORTED',
+        'MQTT does not list the sessions of members with names; to remove an ordered group, leave out the option member',
+      );
+    const session = this.#session(group, true);
+    const publisher = await this.#publishing();
+    await this.#despiteTakeovers(publisher, async () => {
+      for (const topic of topics)
+        if (await this.#presence.isHeld(publisher, [session.markerOf(topic)]))
+          throw new BrokerError(
+            'GROUP_IN_USE',
+            `group ${JSON.stringify(group)} has a member for ${JSON.stringify(topic)}; stop it first`,
+          );
+      await this.#inSession(session.id, async (line) => {
+        if (line.connack.sessionPresent === false) {
+          // Connecting has made the session. A clean start ends it again.
+          await (await this.#open({ clientId: session.id, receiveMaximum: 1 })).close();
+          throw new BrokerError(
+            'GROUP_NOT_FOUND',
+            `MQTT has no group ${JSON.stringify(group)}; check its name`,
+          );
+        }
+        for (const topic of topics) await line.ignore(session.filterOf(topic));
+      });
+    });
+  }
+
+  async #inSession(session: string, work: (line: Line) => Promise<void>): Promise<void> {
+    const line = await this.#open({ session, receiveMaximum: 1 });
+    try {
+      await work(line);
+    } finally {
+      await line.close();
+    }
+  }
+
+  /** Replicas that start together take the session from each other. Not every server gives that as its reason. */
+  #despiteTakeovers(publisher: Line, attempt: () => Promise<void>): Promise<void> {
+    return retry(this.runtime, attempt, {
       attempts: 12,
       minMs: 20,
       maxMs: 500,
       retryable: (error) => this.#lines.has(publisher) && isInterruption(error),
     });
-  };
+  }
 
   readonly consume: BrokerDriver['consume'] = (request) => {
     const { leaseMs, member } = this.settings;

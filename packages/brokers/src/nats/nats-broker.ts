@@ -86,6 +86,7 @@ export function natsBroker<T extends object = Topics>(
     stream: true,
     leaseMs: true,
     replicas: true,
+    namespace: true,
     timeoutMs: true,
     runtime: true,
     onError: true,

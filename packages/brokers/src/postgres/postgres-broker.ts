@@ -135,6 +135,7 @@ export function postgresBroker<T extends object = Topics>(
     listener: true,
     pollMs: true,
     leaseMs: true,
+    namespace: true,
     timeoutMs: true,
     runtime: true,
     onError: true,

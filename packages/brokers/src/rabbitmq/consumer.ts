@@ -9,9 +9,16 @@ import {
   sleep,
 } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
-import { type AmqpMessage, failureOf, type Line } from './line.js';
+import { type AmqpBrokerChannel, type AmqpMessage, failureOf, type Line } from './line.js';
 import { toRecord } from './records.js';
 import { ReturnsSorter } from './returns.js';
+
+/** The queue of a group. */
+interface GroupQueue {
+  /** Opens a line, and declares the queue with its bindings. */
+  readonly open: () => Promise<Line>;
+  readonly bind: (channel: AmqpBrokerChannel) => Promise<void>;
+}
 
 /** Receives from the queue of a group, on one line after the other. */
 export class RabbitmqConsumer implements DriverConsumer {
@@ -22,7 +29,7 @@ export class RabbitmqConsumer implements DriverConsumer {
   #tag = '';
 
   constructor(
-    readonly open: () => Promise<Line>,
+    readonly queue: GroupQueue,
     readonly request: ConsumeRequest,
     readonly runtime: Runtime,
     readonly timeoutMs: number,
@@ -54,7 +61,7 @@ export class RabbitmqConsumer implements DriverConsumer {
   /** Receives on one line, until it is lost or falls silent. A stop leaves it open for the last acknowledgements. */
   async #receive({ stopping, progress }: Turn): Promise<number> {
     await this.#line?.close();
-    const line = (this.#line = await this.open());
+    const line = (this.#line = await this.queue.open());
     const { channel, lost, answer } = line;
     const { maxInFlight, group, deliver } = this.request;
     const pass = (message: AmqpMessage): void => {
@@ -82,8 +89,8 @@ export class RabbitmqConsumer implements DriverConsumer {
     for (;;) {
       progress();
       await sleep(this.runtime, this.timeoutMs / 3, { signal: open.signal });
-      // A ping: the client's own heartbeats notice silence only after two minutes by default.
-      await abortable(answer(channel.prefetch(maxInFlight)), open.signal);
+      // RabbitMQ does not tell when a binding is deleted. This is also a ping: the client's own heartbeats take two minutes by default.
+      await abortable(answer(this.queue.bind(channel)), open.signal);
     }
   }
 

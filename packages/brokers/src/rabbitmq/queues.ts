@@ -35,13 +35,14 @@ export class Queues {
     return (await this.#onLine((line) => countsOf(line, queue))) !== undefined;
   }
 
-  /** Removes bindings of a queue that has no consumer. */
+  /** Removes bindings of a queue. */
   async unbind(
     queue: string,
     bindings: readonly (readonly [exchange: string, key: string, matching: object])[],
+    { allowsConsumers }: { readonly allowsConsumers: boolean },
   ): Promise<void> {
     await this.#onLine(async (line) => {
-      await this.#whenUnused(line, queue, POLLS / 3);
+      if (!allowsConsumers) await this.#whenUnused(line, queue, POLLS / 3);
       if (line.channel.unbindQueue === undefined) throw unsupported('unbindQueue');
       for (const binding of bindings) await line.answer(line.channel.unbindQueue(queue, ...binding));
     });

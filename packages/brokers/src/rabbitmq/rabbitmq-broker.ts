@@ -45,6 +45,7 @@ import {
 import { RabbitmqNotes, watchingFirst } from './notes.js';
 import { Queues } from './queues.js';
 import { propertiesOf } from './records.js';
+import { Roster } from './roster.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { widening } from '../driver/window.js';
 
@@ -117,6 +118,7 @@ export function rabbitmqBroker<T extends object = Topics>(
     queueArguments: true,
     withoutSubscriber: true,
     leaseMs: true,
+    namespace: true,
     timeoutMs: true,
     runtime: true,
     onError: true,
@@ -153,6 +155,7 @@ class RabbitmqDriver implements BrokerDriver {
   readonly #underWay = new Set<Promise<unknown>>();
   readonly #deadlines: Deadlines;
   readonly #queues: Queues;
+  readonly #roster: Roster;
   #publisher: Promise<Line> | undefined;
 
   constructor(
@@ -162,6 +165,7 @@ class RabbitmqDriver implements BrokerDriver {
   ) {
     this.#deadlines = new Deadlines(runtime);
     this.#queues = new Queues(() => openLine(connect, this.#deadlines, layout.timeoutMs), runtime);
+    this.#roster = new Roster(this.#queues.open, layout.exchange, runtime);
     // A wider window brings the messages again, and so does sorting them, which would use up a limit of deliveries.
     const mayWiden = layout.queueType === 'classic' || !('x-delivery-limit' in layout.queueArguments);
     this.capabilities = {
@@ -253,7 +257,7 @@ class RabbitmqDriver implements BrokerDriver {
     group: string,
     ordered: boolean,
   ): Promise<void> {
-    const { exchange, queueType, queueArguments } = this.layout;
+    const { queueType, queueArguments } = this.layout;
     const isLimited = 'x-max-length' in queueArguments || 'x-max-length-bytes' in queueArguments;
     try {
       await channel.assertQueue(group, {
@@ -280,6 +284,11 @@ class RabbitmqDriver implements BrokerDriver {
         { cause },
       );
     }
+    await this.#bind(channel, topics, group);
+  }
+
+  async #bind(channel: AmqpBrokerChannel, topics: readonly string[], group: string): Promise<void> {
+    const { exchange } = this.layout;
     const source = this.#source();
     try {
       if (source !== exchange) {
@@ -316,9 +325,10 @@ class RabbitmqDriver implements BrokerDriver {
       }
       return line;
     };
+    const bind = (channel: AmqpBrokerChannel): Promise<void> => this.#bind(channel, topics, group);
     const { queueType, timeoutMs } = this.layout;
     const join = async (one: ConsumeRequest, widen?: () => boolean): Promise<RabbitmqConsumer> => {
-      const consumer = new RabbitmqConsumer(open, one, this.runtime, timeoutMs, widen);
+      const consumer = new RabbitmqConsumer({ open, bind }, one, this.runtime, timeoutMs, widen);
       await consumer.start();
       return consumer;
     };
@@ -326,6 +336,8 @@ class RabbitmqDriver implements BrokerDriver {
       ? join(request)
       : widening(join, request, this.runtime, { takesAllReturns: queueType === 'quorum' }));
   };
+
+  readonly attend: NonNullable<BrokerDriver['attend']> = (...args) => this.#roster.attend(...args);
 
   readonly crashRecord: NonNullable<BrokerDriver['crashRecord']> = (group, keepMs) =>
     new RabbitmqNotes(this.#queues.open, `${group}.crashes`, keepMs, this.runtime);
@@ -382,13 +394,19 @@ class RabbitmqDriver implements BrokerDriver {
     await line.answer(this.#send(line, record, group));
   };
 
-  /** Leaves the queue: AMQP does not tell whether it has other bindings. */
+  /** Leaves the queue: AMQP does not tell whether it has other bindings. A running service sets the remaining messages aside. */
   async remove(topics: readonly string[], group: string): Promise<void> {
-    this.#checkBrowsable();
-    await this.#queues.unbind(
-      group,
-      topics.map((topic) => [this.#source(), topic, this.#matching(topic)]),
-    );
+    const used = await this.#roster.topicsInUse(topics, group);
+    if (used?.[0] !== undefined)
+      throw new BrokerError(
+        'GROUP_IN_USE',
+        `a replica of ${JSON.stringify(group)} subscribes to ${JSON.stringify(used[0])}; deploy a release without that topic first`,
+      );
+    const isRunning = used !== undefined;
+    if (!isRunning) this.#checkBrowsable();
+    const bindings = topics.map((topic) => [this.#source(), topic, this.#matching(topic)] as const);
+    await this.#queues.unbind(group, bindings, { allowsConsumers: isRunning });
+    if (isRunning) return;
     for await (const { record, remove } of this.#queues.browse(group))
       if (topics.some((topic) => topic === record.topic || this.covers(topic, record.topic))) await remove();
   }
@@ -403,7 +421,7 @@ class RabbitmqDriver implements BrokerDriver {
 
   readonly close = async (): Promise<void> => {
     // A channel that closes stores its last messages without confirming them.
-    await Promise.allSettled(this.#underWay);
+    await Promise.allSettled([...this.#underWay, this.#roster.close()]);
     const line = await this.#publisher?.catch(() => undefined);
     await line?.close();
   };

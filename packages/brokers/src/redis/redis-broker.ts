@@ -63,6 +63,7 @@ export function redisBroker<T extends object = Topics>(
   optionNames('options', options, {
     prefix: true,
     leaseMs: true,
+    namespace: true,
     timeoutMs: true,
     runtime: true,
     onError: true,

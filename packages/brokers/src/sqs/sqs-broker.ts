@@ -84,6 +84,7 @@ export function sqsBroker<T extends object = Topics>(
     names: true,
     leaseMs: true,
     longPollMs: true,
+    namespace: true,
     timeoutMs: true,
     runtime: true,
     onError: true,

@@ -85,10 +85,14 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
 /** Names the option of a subscription that only stores its messages. Registered, because a broker may come from another bundle. */
 export const READ_RECORD = Symbol.for('@quorate/brokers#readRecord');
 
-/** That option. No code of the user runs in such a subscription, so it has no spans and no notes on crashes. */
+/** Names its option with the random name of the database that it stores them in. */
+export const DATABASE_NAME = Symbol.for('@quorate/brokers#databaseName');
+
+/** Those options. No code of the user runs in such a subscription, so it has no spans and no notes on crashes. It takes every topic that arrives. */
 export interface StoringOptions {
   /** Replaces each record as it arrives. Must not throw. */
   readonly [READ_RECORD]?: (record: BrokerRecord) => BrokerRecord;
+  readonly [DATABASE_NAME]?: string | undefined;
 }
 
 /** Options with every default in place. */

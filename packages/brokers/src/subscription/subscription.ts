@@ -184,7 +184,7 @@ export class GroupSubscription implements Subscription {
     const [driver, runtime, refuse] = [this.#driver, this.#runtime, this.#accept.bind(this)];
     const { mailboxes, leases, capabilities } = driver;
     const consume = (one: ConsumeRequest): Promise<DriverConsumer> =>
-      capabilities.mixedTopics === false
+      capabilities.mixedTopics === false && this.#settings.readRecord === undefined
         ? new SharedQueueConsumer(driver, one, { runtime, attempts, growth, refuse }).start()
         : driver.consume(one);
     const dispatch = { runtime, consume, maxBytes: capabilities.maxBytes, drained: this.#ending.signal };

@@ -10,7 +10,19 @@ import { type AdminStore, type DeadPlace, MAX_COUNTED, type PublishedChoice } fr
 import type { Document } from 'mongodb';
 import { AS_STORED, withKeptValues } from './kept-values.js';
 import { NOT_LEASED } from './key-leases.js';
-import { BLOCKS, BY, EXISTS, type MessageDocument, NEVER, NOW, OUTBOX, PARTITIONS } from './layout.js';
+import {
+  BLOCKS,
+  BY,
+  endOfTopic,
+  EXISTS,
+  lineOf,
+  type MessageDocument,
+  NEVER,
+  NOW,
+  OUTBOX,
+  PARTITIONS,
+  RANKS,
+} from './layout.js';
 import { LeaseDocument } from './lease-document.js';
 import type { Statements } from './statements.js';
 
@@ -78,6 +90,15 @@ export function adminStore(statements: Statements): AdminStore {
       ]);
       return counted?.n ?? 0;
     },
+    async countReady(topics) {
+      let count = 0;
+      for (const topic of topics) count += await countReady(statements, topic);
+      return count;
+    },
+    async hasPending(topic) {
+      const first = [{ $match: queuedIn(topic) }, { $limit: 1 }, { $project: { _id: 1 } }];
+      return (await statements.aggregate(WHAT, BY.key, first)).length > 0;
+    },
     findMessages: (options) => findMessages(statements, options),
     listDead: (topic, after, limit) => listDead(statements, topic, after, limit),
     redrive: async (ids) => {
@@ -135,6 +156,29 @@ export function adminStore(statements: Statements): AdminStore {
       }
     },
   };
+}
+
+/** Matches the queued messages of a topic in the index of keys. */
+function queuedIn(topic: string): Document {
+  return {
+    partition: { $in: Array.from({ length: PARTITIONS }, (_, partition) => partition) },
+    rank: { $in: RANKS },
+    line: { $gt: lineOf(topic, ''), $lt: endOfTopic(topic) },
+  };
+}
+
+/** A key does not count while one of its messages, queued or dead, has an `until`. */
+async function countReady(statements: Statements, topic: string): Promise<number> {
+  const blocks = [{ $match: { topic, until: EXISTS } }, { $project: { line: 1, blocks: { $literal: 1 } } }];
+  const [counted] = await statements.aggregate<{ n: number }>(WHAT, BY.key, [
+    { $match: queuedIn(topic) },
+    { $project: { _id: 0, line: 1 } },
+    { $unionWith: { coll: OUTBOX, pipeline: blocks } },
+    { $group: { _id: '$line', n: { $sum: 1 }, blocks: { $sum: '$blocks' } } },
+    { $match: { blocks: 0 } },
+    { $group: { _id: null, n: { $sum: '$n' } } },
+  ]);
+  return counted?.n ?? 0;
 }
 
 async function status(statements: Statements, leases: LeaseDocument): Promise<OutboxStatus> {

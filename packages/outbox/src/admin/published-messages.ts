@@ -1,5 +1,6 @@
 // Messages that a relay with `keepPublishedMs` has published. They have a table of their own, so the outbox stays small.
 import {
+  booleanOption,
   identifierOption,
   integerOption,
   InvalidOptionError,
@@ -13,6 +14,15 @@ import { connectionOption, databaseOption, ours, withSchema } from '@quorate/sql
 import { insertMessages } from '../publish/insert-messages.js';
 import { SEQUENCE_HEADER } from '../messages/key-gaps.js';
 import { hashKey, timeOption, uuid7 } from '../messages/message.js';
+import {
+  GROUP_HEADER,
+  isOutgoing,
+  OPTIONS_HEADER,
+  optionsHeader,
+  outgoingTopic,
+  REPLAY_HEADER,
+  sentOptionsOf,
+} from '../messages/route.js';
 import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
 import type { StoredRow } from '../store-contracts/publish-store.js';
 import type { EventDatabase } from '../database/event-database.js';
@@ -25,7 +35,6 @@ interface Columns
     Readonly<Record<'id' | 'topic' | 'key' | 'payload' | 'headers', string | Uint8Array>>,
     Readonly<Record<'seq' | 'priority' | 'created_at' | 'published_at', number | string>> {}
 
-const REPLAY_HEADER = 'replay-of';
 /** Small, because producers of the same keys wait for each page. */
 const REPLAY_PAGE = 100;
 
@@ -55,10 +64,29 @@ export async function findPublished(
   return (await readPage(connection, choice, most)).map(messageOf);
 }
 
+/** Options of {@link replayPublished}. */
+export interface ReplayOptions extends PublishedFilter {
+  /**
+   * Sends the events that went to the broker again, for these services alone. No local handler runs.
+   * @defaultValue all services
+   */
+  readonly services?: readonly string[] | undefined;
+  /**
+   * Keeps the ids, so that a message takes effect only where no inbox has its mark.
+   * @defaultValue false
+   */
+  readonly keepIds?: boolean | undefined;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
 /**
  * Puts kept messages into the outbox again, and returns how many. They join the end of their keys' queues in their old order.
- * Each gets a new id, so that it **takes effect again in every inbox**, and has the old one in the header `replay-of`. Earlier
- * replays are left out, unless `id` names one.
+ * Unless `keepIds` is set, each gets a new id, so that it **takes effect again in every inbox**, or in those of `services`. The old
+ * id is in the header `replay-of`. Earlier replays are left out, unless `id` names one.
+ *
+ * If no message was kept for a local handler of `topic`, the events that were sent to the broker are replayed, and without
+ * `services` they keep their ids.
  *
  * Commits 100 messages at a time: after an error some may be replayed, and another call replays those again.
  *
@@ -66,32 +94,54 @@ export async function findPublished(
  */
 export async function replayPublished(
   db: SqlDatabase<Dialect> | EventDatabase,
-  options: PublishedFilter & { readonly runtime?: Runtime },
+  options: ReplayOptions,
 ): Promise<number> {
-  reportUnknownOptions('replayPublished', options, [
+  const names = [
     'id',
     'topic',
     'key',
     'content',
     'since',
     'until',
+    'services',
+    'keepIds',
     'runtime',
-  ]);
-  const { runtime = systemRuntime, ...filter } = options;
+  ] as const;
+  reportUnknownOptions('replayPublished', options, names);
+  const { runtime = systemRuntime, services, keepIds, ...filter } = options;
   const choice = choiceOf(filter);
-  const pages = hasStores(db)
-    ? storesOf(db).admin.publishedPages(choice, REPLAY_PAGE)
-    : pagesInSql(databaseOption('db', db, ...DIALECTS), choice);
-  let replayed = 0;
-  for await (const page of pages) {
-    const copies = page
-      .filter((row) => filter.id !== undefined || !(REPLAY_HEADER in headersOf(row)))
-      .map((row) => copyOf(row, uuid7(runtime)));
-    if (hasStores(db)) await db.transaction((tx) => storesOf(db).publish.insert(tx, copies, true));
-    else await db.transaction((tx) => insertMessages(ours(tx), copies, true));
-    replayed += copies.length;
+  const groups = services === undefined ? [undefined] : servicesOption(services);
+  if (keepIds !== undefined) booleanOption('keepIds', keepIds);
+
+  async function replay(topic: string | undefined, keepsIds: boolean): Promise<number> {
+    const pages = hasStores(db)
+      ? storesOf(db).admin.publishedPages({ ...choice, topic }, REPLAY_PAGE)
+      : pagesInSql(databaseOption('db', db, ...DIALECTS), { ...choice, topic });
+    let replayed = 0;
+    for await (const page of pages) {
+      const chosen = page
+        .filter((row) => filter.id !== undefined || !(REPLAY_HEADER in headersOf(row)))
+        .filter((row) => services === undefined || isOutgoing(row.topic));
+      const copies = chosen.flatMap((row) =>
+        groups.map((group) => copyOf(row, keepsIds ? row.id : uuid7(runtime), group)),
+      );
+      if (hasStores(db)) await db.transaction((tx) => storesOf(db).publish.insert(tx, copies, true));
+      else await db.transaction((tx) => insertMessages(ours(tx), copies, true));
+      replayed += chosen.length;
+    }
+    return replayed;
   }
-  return replayed;
+
+  const { topic } = choice;
+  if (topic === undefined || isOutgoing(topic)) return replay(topic, keepIds ?? false);
+  const local = services === undefined ? await replay(topic, keepIds ?? false) : 0;
+  return local > 0 ? local : replay(outgoingTopic(topic), keepIds ?? services === undefined);
+}
+
+function servicesOption(services: readonly string[]): string[] {
+  if (!Array.isArray(services) || services.length === 0)
+    throw new InvalidOptionError('services', services, 'an array with the name of at least one service');
+  return [...new Set(services.map((name, at) => identifierOption(`services[${at}]`, name)))];
 }
 
 async function* pagesInSql(db: SqlDatabase<Dialect>, choice: PublishedChoice): AsyncIterable<KeptRow[]> {
@@ -168,17 +218,23 @@ function messageOf(row: Columns): PublishedMessage {
   };
 }
 
-function copyOf(row: KeptRow, id: string): StoredRow {
-  const ordered = row.key !== row.id;
-  const key = ordered ? row.key : id;
+/** A replay replaces no pending message, which may be newer. */
+function copyOf(row: KeptRow, id: string, group: string | undefined): StoredRow {
+  const headers = headersOf(row);
+  const options = { ...sentOptionsOf(row.id, headers), replaces: false };
   return {
     ...row,
     id,
-    key,
-    keyHash: hashKey(key),
-    ordered,
-    // Its old number would look like a gap to an inbox that has not seen the series.
-    headers: JSON.stringify({ ...headersOf(row), [SEQUENCE_HEADER]: undefined, [REPLAY_HEADER]: row.id }),
+    keyHash: hashKey(row.key),
+    ordered: true,
+    headers: JSON.stringify({
+      ...headers,
+      // Its old number would look like a gap to an inbox that has not seen the series.
+      [SEQUENCE_HEADER]: undefined,
+      [OPTIONS_HEADER]: optionsHeader(id, options),
+      [GROUP_HEADER]: group,
+      [REPLAY_HEADER]: row.id,
+    }),
     deliverAt: undefined,
   };
 }

@@ -114,16 +114,31 @@ const replay: CliCommand = {
   summary:
     'Tries all failed messages again now, as after an outage: dead ones, and those that wait for an attempt.\n' +
     'With --published, publishes kept messages again under new ids; all filters but --topic need it.',
-  options: { ...database, ...filters, id: { value: 'ID', help: 'only this message' } },
+  options: {
+    ...database,
+    ...filters,
+    id: { value: 'ID', help: 'only this message' },
+    services: {
+      value: 'A,B',
+      help: 'sends the events that went to the broker again, for these services alone',
+    },
+    'keep-ids': { help: 'keeps the ids, so that a service skips the events that it has had' },
+  },
   run: (values) =>
     withOutbox(values, async (db) => {
       if (values['published'] !== undefined) {
         const filter = publishedFilter(values);
         if (Object.values(filter).every((value) => value === undefined))
           throw new InvalidOptionError('--published', true, 'used with a filter, such as --since or --id');
-        return { replayed: await replayPublished(db, filter) };
+        const services = values['services']?.split(',');
+        const keepIds = values['keep-ids'] === undefined ? undefined : true;
+        return { replayed: await replayPublished(db, { ...filter, services, keepIds }) };
       }
-      refuse(values, ['id', 'key', 'content', 'since', 'until'], 'used with --published');
+      refuse(
+        values,
+        ['id', 'key', 'content', 'since', 'until', 'services', 'keep-ids'],
+        'used with --published',
+      );
       const wanted = values['topic'] === undefined ? {} : { topic: values['topic'] };
       let replayed = await endBackoff(db, values['topic']);
       let page = await listDead(db, wanted);

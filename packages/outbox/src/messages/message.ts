@@ -62,7 +62,7 @@ export type OutgoingMessage<T extends object = Topics> = {
     readonly maxDelayMs?: number | undefined;
     /**
      * Identifies the message forever: an inbox lets each id take effect once. 1 to 255 bytes.
-     * @defaultValue a UUID of version 7
+     * @defaultValue a UUID of version 7; in the transaction of a subscriber, one that follows from the event that it handles
      */
     readonly id?: string | undefined;
     /**
@@ -125,6 +125,8 @@ export interface MessageRow {
   /** The end of its debounce, in milliseconds since the Unix epoch. */
   readonly latestAt?: number | undefined;
   readonly onceForMs?: number | undefined;
+  /** With `onceForMs`: the id that it would have had if the user had given none. */
+  readonly occurrence?: string | undefined;
 }
 
 /** The header that carries a message's dedupe key. */
@@ -134,18 +136,23 @@ export const DEDUPE_NONCE_HEADER = 'dedupe-nonce';
 
 const PRIORITIES: Readonly<Record<Priority, number>> = { high: 1, normal: 0, low: -1 };
 
-/** Checks a message and writes it as the table holds it, with `commonHeaders` below its own. Throws an error that names `at`. */
+/**
+ * Checks a message and writes it as the table holds it, with `commonHeaders` below its own. Throws an error that names `at`.
+ * `nextId` makes the ids that are not to be random.
+ */
 export function toRow(
   message: OutgoingMessage,
   at: string,
   runtime: Pick<Runtime, 'now' | 'randomBytes'>,
   bounds: MessageBounds,
   commonHeaders: Readonly<Record<string, string>> = {},
+  nextId?: (topic: string) => string,
 ): MessageRow {
   if (typeof message !== 'object' || (message as unknown) === null)
     throw new InvalidOptionError(at, message, 'a message: { topic, payload, key?, headers?, id? }');
   const topic = identifierOption(`${at}.topic`, message.topic);
-  const id = message.id === undefined ? uuid7(runtime) : identifierOption(`${at}.id`, message.id);
+  const newId = (): string => nextId?.(topic) ?? uuid7(runtime);
+  const id = message.id === undefined ? newId() : identifierOption(`${at}.id`, message.id);
   const key = message.key === undefined ? id : identifierOption(`${at}.key`, message.key);
   const payload = toJson(`${at}.payload`, message.payload, bounds.maxPayloadBytes);
   const loss = findLoss(message.payload);
@@ -159,7 +166,8 @@ export function toRow(
       ...commonHeaders,
       ...checkHeaders(`${at}.headers`, message.headers ?? {}),
       ...(dedupeKey !== undefined && { [DEDUPE_HEADER]: dedupeKey }),
-      ...(dedupeKey !== undefined && message.id !== undefined && { [DEDUPE_NONCE_HEADER]: uuid7(runtime) }),
+      ...(dedupeKey !== undefined &&
+        (message.id ?? nextId) !== undefined && { [DEDUPE_NONCE_HEADER]: uuid7(runtime) }),
     },
     bounds.maxHeaderBytes,
   );
@@ -177,6 +185,7 @@ export function toRow(
     dedupeKey,
     latestAt: endOfDebounce(message, at, runtime),
     onceForMs: onceOption(message, at),
+    occurrence: message.onceForMs === undefined ? undefined : newId(),
   };
 }
 

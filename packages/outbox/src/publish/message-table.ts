@@ -1,10 +1,11 @@
 /** The waiting messages of any kind of database, for a link to a broker. Its rows are checked and in order already. */
 import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { boundedDatabase, databaseOption, ours, workLimits } from '@quorate/sql/internal';
+import { boundedDatabase, databaseOption, ours, unprepared, workLimits } from '@quorate/sql/internal';
 import type { EventDatabase } from '../database/event-database.js';
-import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
+import { DIALECTS, quotedFor, runPlain, textOf } from '../database/plain-sql.js';
 import { inboxTransaction } from '../inbox/work-not-begun.js';
+import { sql } from '../sql.gen.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import type { StoredRow } from '../store-contracts/publish-store.js';
 import { insertMessages } from './insert-messages.js';
@@ -14,9 +15,16 @@ export interface MessageTable {
   insert(tx: unknown, rows: readonly StoredRow[]): Promise<void>;
   /** Inserts in a transaction of its own. */
   store(rows: readonly StoredRow[], signal: AbortSignal): Promise<void>;
-  /** Counts the messages of the topics that are neither scheduled nor dead. Reads the whole outbox. */
+  /** Counts the messages of the topics that have not failed, and whose keys are not blocked. It may stop at `most`. */
+  countReady(topics: readonly string[], most: number, signal: AbortSignal): Promise<number>;
+  /** Whether a topic has messages that are neither scheduled nor dead. */
+  hasPending(topic: string, signal: AbortSignal): Promise<boolean>;
+  /** Counts all that are neither scheduled nor dead, and reads the whole outbox. Kept for `@quorate/brokers` 1.0.0. */
   count(topics: readonly string[], signal: AbortSignal): Promise<number>;
 }
+
+const READY = `m.last_error is null and not exists (select 1 from outbox_key_block as b
+  where b.\`partition\` = m.\`partition\` and b.topic = m.topic and b.\`key\` = m.\`key\`)`;
 
 /** The table of a database. */
 export function messageTable(db: SqlDatabase<Dialect> | EventDatabase, runtime: Runtime): MessageTable {
@@ -25,6 +33,8 @@ export function messageTable(db: SqlDatabase<Dialect> | EventDatabase, runtime: 
     return {
       insert: (tx, rows) => publish.insert(publish.transactionOf(tx), rows, false),
       store: (rows, signal) => db.transaction((tx) => publish.insert(tx, rows, false), { signal }),
+      countReady: (topics, most) => admin.countReady?.(topics, most) ?? admin.countPending(topics),
+      hasPending: async (topic) => admin.hasPending?.(topic) ?? (await admin.countPending([topic])) > 0,
       count: (topics) => admin.countPending(topics),
     };
   }
@@ -35,6 +45,10 @@ export function messageTable(db: SqlDatabase<Dialect> | EventDatabase, runtime: 
   return {
     insert,
     store: (rows, signal) => inboxTransaction(db, { ...limits, signal }, (tx) => insert(tx, rows)),
+    countReady: (topics, most, signal) =>
+      countIn(boundedDatabase(db, { ...limits, signal }), topics, READY, most),
+    hasPending: async (topic, signal) =>
+      (await countIn(boundedDatabase(db, { ...limits, signal }), [topic], '1 = 1', 1)) > 0,
     async count(topics, signal) {
       const { rows } = await runPlain<{ topic: string | Uint8Array; n: unknown }>(
         boundedDatabase(db, { ...limits, signal }),
@@ -43,4 +57,33 @@ export function messageTable(db: SqlDatabase<Dialect> | EventDatabase, runtime: 
       return rows.reduce((sum, { topic, n }) => sum + (topics.includes(textOf(topic)) ? Number(n) : 0), 0);
     },
   };
+}
+
+/** Reads along the index of keys, so the messages of other topics cost nothing. */
+async function countIn(
+  db: SqlDatabase<Dialect>,
+  topics: readonly string[],
+  condition: string,
+  most: number,
+): Promise<number> {
+  if (topics.length === 0) return 0;
+  const isMysql = db.dialect === 'mysql';
+  const parts: Readonly<Record<string, string>> = {
+    condition,
+    most: String(most),
+    topics: topics.map(() => '?').join(),
+    join: isMysql ? 'straight_join' : 'cross join',
+    by_key: isMysql ? 'force index (outbox_message_key)' : 'indexed by outbox_message_key',
+  };
+  const text = quotedFor(
+    db,
+    sql[db.dialect === 'postgres' ? 'count-topics.postgres' : 'count-topics.plain'].replace(
+      /\{(\w+)\}/g,
+      (_, name: string) => parts[name] ?? '',
+    ),
+  );
+  const { rows } = await (db.dialect === 'postgres'
+    ? unprepared(db).query<{ n: unknown }>(text, [topics])
+    : runPlain<{ n: unknown }>(unprepared(db), text, topics));
+  return Number(rows[0]?.n);
 }

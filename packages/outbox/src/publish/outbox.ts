@@ -142,9 +142,14 @@ export interface Outbox<
 /** Names the option by which a link to a broker chooses the rows of a message. */
 export const ROUTE_ROW = Symbol.for('@quorate/outbox#routeRow');
 
-/** That option. */
+/** Names the option by which it chooses the ids of the messages that are published in a transaction. */
+export const IDS_IN = Symbol.for('@quorate/outbox#idsIn');
+
+/** Those options. */
 export interface RoutingOptions {
   readonly [ROUTE_ROW]?: (row: StoredRow) => StoredRow[];
+  /** Resolves with nothing where ids are random. */
+  readonly [IDS_IN]?: (tx: unknown) => Promise<((topic: string) => string) | undefined>;
 }
 
 /** The most messages of one call: it bounds the statement that goes over the wire. */
@@ -179,7 +184,7 @@ export function createOutbox(
     logger: true,
   });
   const { schemas, headers, onPublish } = options;
-  const route = (options as RoutingOptions)[ROUTE_ROW];
+  const { [ROUTE_ROW]: route, [IDS_IN]: idsIn } = options as RoutingOptions;
   if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
   const report = errorReporter(runtime, options);
@@ -210,7 +215,11 @@ export function createOutbox(
     }),
   };
   const insert = async (tx: unknown, rows: readonly StoredRow[], inCommitOrder: boolean): Promise<void> => {
-    await store.insert(tx, route === undefined ? rows : rows.flatMap(route), inCommitOrder);
+    let routed = route === undefined ? rows : rows.flatMap(route);
+    // Each route has its own debounce.
+    if (routed.some(({ latestAt }) => latestAt !== undefined))
+      routed = await limitDebounces(async (hash) => store.debounceEnd?.(tx, hash), routed);
+    await store.insert(tx, routed, inCommitOrder);
     onPublish?.();
   };
   const templates: MessageTemplates = {
@@ -240,10 +249,11 @@ export function createOutbox(
         () => sendSpan(topics),
         async () => {
           const common = { ...traceHeaders(), ...headers?.() };
+          const nextId = idsIn && (await idsIn(given));
           let rows: StoredRow[] = [];
           for (const [index, message] of list.entries()) {
             const at = many ? `messages[${String(index)}]` : 'message';
-            let row: StoredRow = toRow(message, at, ids, bounds, common);
+            let row: StoredRow = toRow(message, at, ids, bounds, common, nextId);
             const kept = store.keep(message.payload);
             if (kept !== undefined) row = { ...row, kept };
             checkFields(message);
@@ -255,8 +265,6 @@ export function createOutbox(
           const givenIds = rows.map(({ id }) => id);
           if (rows.some(({ onceForMs }) => onceForMs !== undefined))
             rows = await withoutRepeats(store, tx, rows, runtime);
-          if (rows.some(({ latestAt }) => latestAt !== undefined))
-            rows = await limitDebounces(async (hash) => store.debounceEnd?.(tx, hash), rows);
           if (numbered) rows = await numberMessages((...args) => store.count(tx, ...args), rows, runtime);
           await insert(tx, rows, order === 'commit');
           return givenIds;

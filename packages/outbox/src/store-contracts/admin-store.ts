@@ -35,6 +35,10 @@ export interface AdminStore {
   countMessages(withinMs: number | undefined): Promise<MessageCount[]>;
   /** Counts the messages of the topics that are neither scheduled nor dead. */
   countPending(topics: readonly string[]): Promise<number>;
+  /** Counts the messages of the topics that have not failed, and whose keys are not blocked. It may stop at `most`. */
+  countReady?(topics: readonly string[], most: number): Promise<number>;
+  /** Whether a topic has messages that are neither scheduled nor dead. */
+  hasPending?(topic: string): Promise<boolean>;
   findMessages(options: FindMessagesOptions & { readonly limit: number }): Promise<FoundMessage[]>;
   listDead(topic: string | undefined, after: DeadPlace, limit: number): Promise<DeadMessage[]>;
   redrive(ids: readonly string[]): Promise<number>;

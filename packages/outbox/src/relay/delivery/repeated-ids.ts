@@ -1,6 +1,6 @@
 import type { ErrorReporter } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import { isReceived } from '../../messages/route.js';
+import { isReceived, REPLAY_HEADER } from '../../messages/route.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
 
 /** Warns of an id that occurs twice in the messages of one key, because other job queues would run it once. */
@@ -8,7 +8,7 @@ export function reportRepeatedId<T extends object>(call: readonly Fetched<T>[], 
   if (call.length < 2) return;
   const seen = new Set<string>();
   for (const { message, topic, isReplaced } of call) {
-    if (isReplaced) continue;
+    if (isReplaced || REPLAY_HEADER in { ...message.headers }) continue;
     if (seen.has(message.id) && !isReceived(message)) {
       report(
         `the handler gets ${describeValue(message.id)} each time; to handle it once, publish it with onceForMs`,

@@ -1,0 +1,59 @@
+/**
+ * Gives the events that a subscriber publishes ids that follow from the event that it handles. If the subscriber runs again, as
+ * after a restore of its database, it publishes the same ids, and the services after it drop them as duplicates.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { hashOf } from './routes.js';
+import type { LinkStore } from './store.js';
+
+/** One call of a subscriber. */
+interface Cause {
+  readonly tx: unknown;
+  /** The id of the mark that `tx` has written. */
+  readonly mark: string;
+  /** The number of ids that each topic has got. */
+  readonly counts: Map<string, number>;
+  hasEnded: boolean;
+}
+
+/** The subscribers of one service that are running. */
+export class Causes {
+  readonly #current = new AsyncLocalStorage<Cause>();
+  readonly #service: string;
+  readonly #store: LinkStore;
+
+  constructor(service: string, store: LinkStore) {
+    this.#service = service;
+    this.#store = store;
+  }
+
+  /** Calls a subscriber. */
+  async run(tx: unknown, mark: string, work: () => unknown): Promise<void> {
+    const cause: Cause = { tx, mark, counts: new Map(), hasEnded: false };
+    try {
+      await this.#current.run(cause, work);
+    } finally {
+      cause.hasEnded = true;
+    }
+  }
+
+  /**
+   * The source of ids, if `tx` is the transaction of the running subscriber. A savepoint or an ORM's wrapper is another object, but
+   * sees the mark, which has not committed yet. Another transaction commits by itself, once for each attempt, and gets random ids.
+   */
+  async idsIn(tx: unknown): Promise<((topic: string) => string) | undefined> {
+    const cause = this.#current.getStore();
+    if (cause === undefined || cause.hasEnded) return undefined;
+    if (tx !== cause.tx && !(await this.#store.sees(tx, cause.mark))) return undefined;
+    return (topic) => {
+      const count = cause.counts.get(topic) ?? 0;
+      cause.counts.set(topic, count + 1);
+      return uuid8(hashOf(JSON.stringify([this.#service, cause.mark, topic, count])));
+    };
+  }
+}
+
+/** RFC 9562, section 5.8. */
+function uuid8(hex: string): string {
+  return hex.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');
+}

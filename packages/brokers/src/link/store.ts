@@ -1,0 +1,57 @@
+/** The service's database, as the link uses it. */
+import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox';
+import { hasStores, type MessageTable, messageTable } from '@quorate/outbox/internal';
+import type { Dialect, SqlTransaction } from '@quorate/sql';
+import type { BrokerLinkOptions, LinkSettings } from './link-options.js';
+import type { AnyMessage } from './routes.js';
+
+/** The outbox and the inbox. */
+export interface LinkStore {
+  readonly table: MessageTable;
+  /** Runs `work` in a transaction, unless the service's inbox has the mark. */
+  readonly once: (
+    mark: AnyMessage | string,
+    signal: AbortSignal,
+    work: (tx: SqlTransaction<Dialect>, inbox: Inbox) => unknown,
+  ) => Promise<unknown>;
+  /** Whether a transaction sees a mark of the service's inbox. Always false on MongoDB, where the session tells. */
+  readonly sees: (tx: unknown, mark: string) => Promise<boolean>;
+  /** Stores `value` under a name that all services of the database share, unless there is one. Returns the one that is stored. */
+  readonly agree: (name: string, value: string, signal?: AbortSignal) => Promise<string>;
+}
+
+/** The consumer whose marks are the values of `agree`. Nothing prunes it. */
+const NAMES = 'quorate:names';
+
+/** The store of a link. */
+export function linkStore(
+  { db, inbox }: BrokerLinkOptions,
+  { service, runtime, reporting }: LinkSettings,
+): LinkStore {
+  const table = messageTable(db, runtime);
+  const given: unknown = db;
+  const inboxOf = (consumer: string): Inbox =>
+    hasStores(given)
+      ? (createSessionInbox({ consumer, ...reporting, db: given }) as unknown as Inbox)
+      : createInbox({ consumer, ...reporting, schema: db.quorateSchema });
+  const [own, names] = [inboxOf(service), inboxOf(NAMES)];
+  return {
+    table,
+    once(mark, signal, work) {
+      const marks = inbox?.() ?? own;
+      // A result would be stored for duplicates, and nobody reads it.
+      return marks.transaction(
+        db,
+        mark,
+        async (tx) => {
+          await work(tx, marks);
+        },
+        { signal },
+      );
+    },
+    sees: async (tx, mark) =>
+      !hasStores(given) && (inbox?.() ?? own).has(tx as SqlTransaction<Dialect>, mark),
+    agree: async (name, value, signal) =>
+      (await names.transaction(db, name, () => value, signal && { signal })).result,
+  };
+}
