@@ -14,7 +14,6 @@ async function expiry(waitMs: (nowMs: number) => number): Promise<{ atMs: number
       seen.looks++;
       return sleep(runtime, waitMs(runtime.monotonic() - startMs), { signal });
     },
-    () => undefined,
   );
   queue.setTimer(10_000, () => {
     seen.atMs = runtime.monotonic() - startMs;
@@ -41,35 +40,10 @@ it('a quick attempt costs no look at the pool', async () => {
   const queue = new PoolQueue(
     runtime,
     () => Promise.resolve(calls.push('look')),
-    () => undefined,
   );
   const timer = queue.setTimer(10_000, () => calls.push('expired'));
   await runtime.advance(400);
   timer.cancel();
   await runtime.advance(60_000);
   expect(calls).toEqual([]);
-});
-
-it('a long queue leaves no room for slow work, and the room then doubles with each short wait', async () => {
-  const runtime = createVirtualRuntime();
-  const waitsMs = [5_000];
-  let wakes = 0;
-  const queue = new PoolQueue(
-    runtime,
-    () => sleep(runtime, waitsMs.pop() ?? 100),
-    () => wakes++,
-  );
-  const timer = queue.setTimer(10_000, () => undefined);
-  const rooms = [];
-  for (const stepMs of [400, 500, 4_650, 100, 600]) {
-    await runtime.advance(stepMs);
-    queue.take();
-    rooms.push(queue.room);
-  }
-  timer.cancel();
-  expect({ rooms, wakes, last: queue.room }).toEqual({
-    rooms: [Infinity, 0, 7, 15, 31],
-    wakes: 1,
-    last: Infinity,
-  });
 });

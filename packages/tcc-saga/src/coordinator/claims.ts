@@ -1,45 +1,99 @@
-/** Divides a worker's free slots between definitions, so that the backlog of one cannot keep the others waiting. */
-import type { FairShare } from '@quorate/runtime/internal';
+/**
+ * Divides a worker's free slots between definitions, so that the backlog of one cannot keep the others waiting. A worker claims only
+ * what has a slot: it keeps the slots from before a claim is sent until its answer has come.
+ */
+import type { Slots } from '@quorate/runtime/internal';
 
-/** Claims up to `limit` instances of these definitions, and returns how many. Without `retries`, only those never tried. */
-export type Claim = (names: readonly string[], limit: number, retries: boolean) => Promise<number>;
+/** Claims up to `limit` instances of these definitions, and returns how many. */
+export type Claim = (names: readonly string[], limit: number) => Promise<number>;
 
-/** The order in which definitions claim. */
+/** The order in which definitions claim, and how much. */
 export class FairClaims {
-  readonly #slots: FairShare;
-  readonly #crowd: number;
-  readonly #room: (name: string) => number;
+  readonly #slots: Slots;
+  readonly #isOpen: () => boolean;
+  /** Slots kept for claims in flight, and for inserts in flight that come with a lease. */
+  readonly #reserved = new Map<string, number>();
+  #reservedInAll = 0;
+  /** The definitions that the last poll left out for want of a slot. */
+  #full: ReadonlySet<string> = new Set();
   /** Of definitions with equally many runs, these have had their turn. */
   readonly #served = new Set<string>();
 
-  /** `room` is the number of instances of a definition that may be claimed now. */
-  constructor(slots: FairShare, concurrency: number, room: (name: string) => number) {
+  /** `isOpen` says whether the worker takes up instances at all. */
+  constructor(slots: Slots, isOpen: () => boolean) {
     this.#slots = slots;
-    this.#crowd = 8 * concurrency;
-    this.#room = room;
+    this.#isOpen = isOpen;
   }
 
-  /** Claims until no definition has both room and something due. Returns whether one was left out for want of room. */
-  async claimDue(names: readonly string[], claim: Claim): Promise<boolean> {
+  /** Whether a claim or an insert is in flight. */
+  get hasReserved(): boolean {
+    return this.#reservedInAll > 0;
+  }
+
+  /** The definitions that may have instances due for which the last poll had no slot. */
+  get full(): ReadonlySet<string> {
+    return this.#full;
+  }
+
+  /** Whether one of those has a slot again. */
+  get mayGoOn(): boolean {
+    return this.#full.size > 0 && [...this.#full].some((name) => this.room(name) > 0);
+  }
+
+  /** The number of instances of a definition that may be claimed now. */
+  room(name: string): number {
+    if (!this.#isOpen()) return 0;
+    const own = this.#slots.sizeOf(name) - this.#slots.running(name) - (this.#reserved.get(name) ?? 0);
+    return Math.min(own, this.#slots.free - this.#reservedInAll);
+  }
+
+  /** Keeps `count` slots that any of these definitions may get. A negative count gives them back. */
+  reserve(names: readonly string[], count: number): void {
+    this.#reservedInAll += count;
+    for (const name of names) this.#reserved.set(name, (this.#reserved.get(name) ?? 0) + count);
+  }
+
+  /** Claims up to `most` instances, until no definition has both room and something due. Returns how many. */
+  async claimDue(names: readonly string[], most: number, claim: Claim): Promise<number> {
     const open = new Set(names);
-    // Most polls find little, and need one query. It leaves half of the room to instances that begin meanwhile.
-    const half = Math.floor(Math.min(...names.map(this.#room)) / 2);
-    const isOrdinary = names.length > 0 && half > 0 && !names.some((name) => this.#isCrowded(name));
-    if (isOrdinary && (await claim(names, half, true)) < half) return false;
-    for (;;) {
-      const ready = [...open].filter((name) => this.#room(name) > 0);
-      const first = this.#slots.next(ready);
-      if (first === undefined) return open.size > 0;
-      const group = this.#nextGroup(ready, this.#slots.running(first));
-      const limit = Math.ceil(this.#room(first) / ready.length);
-      const found = await claim(group, limit, !this.#isCrowded(first));
+    const filled: string[] = [];
+    let count = 0;
+    const ask = async (group: readonly string[], room: number): Promise<boolean> => {
+      const limit = Math.min(room, most - count);
+      const found = await claim(group, limit);
+      count += found;
       if (found < limit) for (const name of group) open.delete(name);
+      return found === room;
+    };
+    // Most polls find little, and need one query. It leaves half of the room to instances that begin meanwhile.
+    const all = names.filter((name) => this.room(name) > 0);
+    const half = Math.floor(this.#roomOf(all) / 2);
+    if (all.length > 0 && half > 0 && !this.mayGoOn) await ask(all, half);
+    while (count < most) {
+      const ready = [...open].filter((name) => this.room(name) > 0);
+      const first = this.#slots.next(ready);
+      if (first === undefined) break;
+      const group = this.#nextGroup(ready, this.#slots.running(first));
+      const room = this.#roomOf(group);
+      const share = Math.min(room, Math.ceil((this.#slots.free - this.#reservedInAll) / ready.length));
+      // Slots that it frees meanwhile are left to the next poll, which asks for the other definitions too.
+      if ((await ask(group, share)) && share === room && group.length === 1) {
+        for (const name of group) open.delete(name);
+        filled.push(...group);
+      }
     }
+    this.#full = new Set([...filled, ...[...open].filter((name) => this.room(name) <= 0)]);
+    return count;
   }
 
   /** An instance of this definition was taken up. */
   served(name: string): void {
     this.#served.add(name);
+  }
+
+  /** One query may find all its instances in any one of its definitions. */
+  #roomOf(names: readonly string[]): number {
+    return Math.min(...names.map((name) => this.room(name)));
   }
 
   /** The definitions with the fewest runs, which share one query. */
@@ -49,10 +103,5 @@ export class FairClaims {
     if (waiting.length > 0) return waiting;
     for (const name of equals) this.#served.delete(name);
     return equals;
-  }
-
-  /** While many instances of a definition hang, its new ones go before those that hung already. */
-  #isCrowded(name: string): boolean {
-    return this.#slots.running(name) >= this.#crowd;
   }
 }

@@ -62,10 +62,9 @@ export interface CoordinatorOptions extends ErrorReportOptions {
    */
   readonly timeoutMs?: number;
   /**
-   * The number of instances in work at a time; the others wait in the database, and each definition gets a fair share. One that
-   * takes longer than a second goes on and frees its slot, up to 16 times this number for each definition. So a healthy
-   * definition starts within a second, however many instances of others hang.
-   * @defaultValue 64
+   * The most instances in work at a time in this coordinator, of all definitions together; the others wait in the database. Free
+   * slots go to the definition that holds the fewest. It is also the default of each definition's `localConcurrency`.
+   * @defaultValue no total, and 64 for each definition
    */
   readonly concurrency?: number;
   /**
@@ -307,6 +306,12 @@ export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposab
    * @throws TccSagaError with the code `SAGA_NOT_ENDED` if it is in progress, or is a TCC
    */
   rerun(id: string, step: string, options?: Pick<MessageOptions, 'by'>): Promise<BeginResult>;
+  /**
+   * Changes the `localConcurrency` of the definition with this name, in this coordinator only. Instances that run go on, and no
+   * further one begins until they are fewer than the new number. The option `concurrency` still bounds all definitions together.
+   * @throws InvalidOptionError for a name that is not registered, or a number that is no integer from 1 to 10_000
+   */
+  setLocalConcurrency(name: string, localConcurrency: number): void;
   /** A hint that something may be due: looks now rather than at the next poll. */
   wake(): void;
   /**

@@ -14,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, limitedDrain, reportUnknownOptions, sleepAfterOption } from '@quorate/runtime/internal';
+import { drainOption, limitedDrain, localConcurrencyOption, reportUnknownOptions, sleepAfterOption } from '@quorate/runtime/internal';
 import type { Dialect, PruneOptions, SqlTransaction } from '@quorate/sql';
 import { pruneInBatches } from '@quorate/sql/internal';
 import type {
@@ -66,6 +66,7 @@ import {
   type StoreOptions,
 } from '../stores/store.js';
 import { RateLimits } from './rate-limits.js';
+import { STOP_CLAIMING } from './stop-claiming.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
@@ -88,6 +89,8 @@ class TccCoordinator implements Coordinator {
   readonly #store: Store;
   readonly #runtime: Runtime;
   readonly #definitions = new Map<string, AnyDefinition>();
+  /** The newest version of each definition, by name. */
+  readonly #newest = new Map<string, AnyDefinition>();
   readonly [LATER] = laterBegins(this, this.#definitions, () => this.#headers());
   readonly #leaseMs: number;
   readonly #pagedSteps: boolean;
@@ -158,8 +161,10 @@ class TccCoordinator implements Coordinator {
       restsWhenIdle: (options.pollMs ?? options.sleepAfterMs) === undefined,
       rateLimits: this.#rateLimits,
       oldSnapshots: backend.oldSnapshots?.(this.#abandon.signal, report),
-      poolQueue: new PoolQueue(this.#runtime, backend.joinQueue, wake),
-      concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
+      poolQueue: new PoolQueue(this.#runtime, backend.joinQueue),
+      concurrency: options.concurrency == null ? undefined : localConcurrencyOption('concurrency', options.concurrency),
+      report,
+      newestOf: (name) => this.#newest.get(name),
       stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
       restoreContext: options.restoreContext && functionOption('restoreContext', options.restoreContext),
       definitions: () => [...this.#definitions.values()],
@@ -200,7 +205,18 @@ class TccCoordinator implements Coordinator {
       throw new InvalidOptionError('definitions', key, 'of different names or versions');
     }
     this.#definitions.set(key, definition);
+    if (definition.version > (this.#newest.get(definition.name)?.version ?? -1)) this.#newest.set(definition.name, definition);
     return definition;
+  }
+
+  setLocalConcurrency(name: string, localConcurrency: number): void {
+    if (!this.#newest.has(name))
+      throw new InvalidOptionError('name', name, 'the name of a definition that is registered at this coordinator');
+    this.#worker.resize(name, localConcurrency);
+  }
+
+  [STOP_CLAIMING](): void {
+    this.#worker.stopClaiming();
   }
 
   async begin<Definition extends AnyDefinition>(

@@ -4,6 +4,7 @@
  * - `idle` between two writes, while renewals keep the lease;
  * - `writing` while a write is in flight, which renews the lease itself;
  * - `in hook` while a write with a hook is in flight. It waits for a connection like any other work, so it needs renewals.
+ *   So does a pause or an end that waits for a call that keeps the saga's place; see `run-slot.ts`.
  */
 import { describeError, QuorateError, retry, sleep } from '@quorate/runtime';
 import { backoffDelayMs, detached } from '@quorate/runtime/internal';
@@ -22,6 +23,7 @@ import {
   type StoreRow,
 } from '../stores/store.js';
 import type { RunDriver, RunEnd, RunHost } from './run-host.js';
+import type { RunSlot } from './run-slot.js';
 
 /** The result of a write: its effect, or why it has none. After `stopped` the run does nothing more. */
 export type Saved = Stored | 'stopped' | 'hook-failed';
@@ -35,6 +37,7 @@ export interface WritingRun {
   readonly host: RunHost;
   readonly instance: ClaimedInstance;
   readonly driver: RunDriver;
+  readonly slot: RunSlot;
   readonly stopSignal: AbortSignal;
   instanceError: string | undefined;
   written(sentAt: number): void;
@@ -65,6 +68,7 @@ export class FencedWriter {
 
   /** Writes the state, in one transaction with `hook` if there is one. A run whose fence has moved on is lost. */
   async save(row: StoreRow, hook: EndHook | undefined): Promise<Saved> {
+    if (row.why !== 'decision' && this.#run.slot.keepsPlace && !(await this.#callsHaveEnded())) return 'stopped';
     this.#state = hook === undefined ? 'writing' : 'in hook';
     const result =
       hook === undefined ? await this.#saveAlone(row) : await detached(() => this.#saveWith(row, hook));
@@ -154,6 +158,15 @@ export class FencedWriter {
       // The lease runs out by itself.
       this.#run.report('release', error);
     }
+  }
+
+  /** Keeps the lease until the calls that hold the saga's place have returned. Resolves with false if the run stops first. */
+  async #callsHaveEnded(): Promise<boolean> {
+    const { slot, stopSignal } = this.#run;
+    this.#state = 'in hook';
+    while (slot.keepsPlace && !stopSignal.aborted) await slot.nextChange(stopSignal).catch(() => undefined);
+    this.#state = 'idle';
+    return !stopSignal.aborted;
   }
 
   /**

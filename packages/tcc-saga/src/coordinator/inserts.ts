@@ -56,7 +56,7 @@ export async function insert(
   } finally {
     const { server, prunedMs } = host.store;
     const claimed = nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server, prunedMs };
-    if (lease !== undefined) await host.worker.unreserve(claimed, sentAt);
+    if (lease !== undefined) await host.worker.unreserve(row.definition, claimed, sentAt);
     else if (claimed !== undefined && startsHere) host.worker.wake();
     host.worker.stayAwake();
   }

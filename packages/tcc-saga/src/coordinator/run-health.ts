@@ -54,7 +54,7 @@ export class RunHealth {
       return new TccSagaError(
         'SAGA_HANGS',
         `${saga} has neither run a step nor stored anything for ${String(OVERDUE_MS)} ms. Look for a hook or a function that ` +
-          'awaits something outside its steps, and for an open transaction that has locked its row',
+          'awaits something outside its steps, for a step that runs on after its time limit, and for an open transaction that has locked its row',
       );
     });
   }

@@ -3,6 +3,7 @@ import type { RestoreContext, Runtime } from '@quorate/runtime';
 import type { Quarantine } from '@quorate/runtime/internal';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import type { Failures } from './failures.js';
+import type { Pauses } from './pauses.js';
 import type { RateLimits } from './rate-limits.js';
 import type { PoolQueue } from './pool-queue.js';
 import type { Survivors } from './survivors.js';
@@ -15,6 +16,7 @@ export interface RunHost {
   readonly failures: Failures;
   readonly rateLimits: RateLimits;
   readonly poolQueue: PoolQueue;
+  readonly pauses: Pauses;
   readonly quarantine: Quarantine;
   readonly survivors: Survivors;
   readonly owner: string;

@@ -8,6 +8,8 @@ import { AttemptLimit, type AttemptTerms, lateAttempt } from './attempt-limit.js
 import { spanOf } from './headers.js';
 import type { ClaimedInstance } from '../stores/store.js';
 import { FencedWriter } from './fenced-writer.js';
+import { lostInPause } from './pauses.js';
+import type { OpenCall, RunSlot } from './run-slot.js';
 import type { RunDriver, RunEnd, RunHost } from './run-host.js';
 import { StepProgress } from './step-progress.js';
 
@@ -24,6 +26,7 @@ export class Run {
   readonly writer: FencedWriter;
   readonly host: RunHost;
   readonly instance: ClaimedInstance;
+  readonly slot: RunSlot;
   /** Aborts when this run may not go on. */
   readonly #stopped = new AbortController();
   /** The attempts in flight, each with the function that ends the wait for it. */
@@ -39,6 +42,8 @@ export class Run {
   #halted = false;
   #hasEnded = false;
   #lease: Lease;
+  /** Set while the lease is out after a pause of the process, and a renewal may still win it back. */
+  #doubt: Timer | undefined;
   #deadlineTimer: Timer | undefined;
   /** Open while no attempt is in flight. */
   #progress: Debt;
@@ -51,10 +56,12 @@ export class Run {
     host: RunHost,
     instance: ClaimedInstance,
     claimedAt: number,
+    slot: RunSlot,
     driverOf: (run: Run) => RunDriver,
   ) {
     this.host = host;
     this.instance = instance;
+    this.slot = slot;
     this.id = instance.id;
     this.fence = instance.fence;
     this.#claimedAt = claimedAt;
@@ -85,6 +92,8 @@ export class Run {
   /** The lease was renewed by a request that was sent at `sentAt`. */
   renewed(sentAt: number): void {
     this.#lease.renewed(sentAt);
+    // The fence held, so nobody has taken the instance while the lease was out.
+    if (!this.#lease.isHeld() && !this.#halted) this.#lease = this.#hold(sentAt);
   }
 
   /** Stops at once, and gives the instance back with all that is known of it. Never rejects. */
@@ -99,6 +108,8 @@ export class Run {
     if (this.#stopped.signal.aborted) return;
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
+    if (this.#doubt !== undefined && this.#attempts.size > 0)
+      this.report('renew', lostInPause(this.instance.definition, this.host.leaseMs));
     this.#stop(new LeaseLostError(this.id));
   }
 
@@ -132,6 +143,7 @@ export class Run {
     this.#progress.settled();
     this.#stepProgress?.close();
     this.#lease.release();
+    this.#doubt?.cancel();
     this.#deadlineTimer?.cancel();
     this.#outcome.resolve(end);
     this.driver.onEnd?.();
@@ -164,6 +176,8 @@ export class Run {
     { timeoutMs, hasConnection = false }: AttemptTerms,
     call: (signal: AbortSignal, progress: () => void) => Promise<T>,
   ): Promise<T> {
+    const open = { key: `${op} ${branch}` };
+    if (!this.#halted && !this.slot.admits(open.key)) await this.#waitForSlot(open.key);
     // After a pause of the process, the lease may be over although its timer has not run yet.
     if (!this.#lease.isHeld()) this.lose();
     this.#stopped.signal.throwIfAborted();
@@ -172,6 +186,7 @@ export class Run {
     const abandon = (reason: Error): void => {
       answer.reject(reason);
       controller.abort(reason);
+      this.slot.abandon(open);
     };
     const timer = new AttemptLimit(hasConnection ? this.host.runtime : this.host.poolQueue, timeoutMs, () => {
       abandon(lateAttempt(this.id, op, branch, timeoutMs));
@@ -189,9 +204,9 @@ export class Run {
     this.hasInvoked = true;
     this.point('invoking', branch, op);
     try {
-      this.inContext(op, branch, () => call(controller.signal, progress)).then(answer.resolve, answer.reject);
+      this.inContext(op, branch, () => call(controller.signal, progress), open).then(answer.resolve, answer.reject);
       const result = await answer.promise;
-      this.host.failures.runs.succeeded(this.instance.definition, `${op} ${branch}`);
+      this.host.failures.runs.succeeded(this.instance.definition, open.key);
       return result;
     } finally {
       timer.cancel();
@@ -203,18 +218,30 @@ export class Run {
     }
   }
 
+  /** Waits, outside of any time limit, until a step may be repeated beside an earlier call that has not returned. */
+  async #waitForSlot(key: string): Promise<void> {
+    const controller = new AbortController();
+    this.#attempts.set(controller, (reason) => controller.abort(reason));
+    try {
+      do await this.slot.nextChange(controller.signal);
+      while (!this.slot.admits(key));
+    } finally {
+      this.#attempts.delete(controller);
+    }
+  }
+
   /** Aborts the signals of the attempts in flight, but not the wait for them. */
   interrupt(why: string): void {
     const reason = new QuorateError('ATTEMPT_ABANDONED', `saga ${this.id} ${why}`);
     for (const controller of this.#attempts.keys()) controller.abort(reason);
   }
 
-  /** Calls the user's code within a span, and in the context that the instance's headers stand for. */
-  inContext<T>(op: BarrierOp | 'end', branch: string | undefined, call: () => Promise<T>): Promise<T> {
+  /** Calls the user's code within a span, in the context that the instance's headers stand for, and in this run's slot. */
+  inContext<T>(op: BarrierOp | 'end', branch: string | undefined, call: () => Promise<T>, open: OpenCall = { key: op }): Promise<T> {
     const { instance, host } = this;
     return withSpan(
       () => spanOf(instance, op, branch),
-      () => inRestoredContext(host.restoreContext, instance.record.headers ?? {}, call),
+      () => this.slot.during(open, () => inRestoredContext(host.restoreContext, instance.record.headers ?? {}, call)),
     );
   }
 
@@ -228,9 +255,7 @@ export class Run {
   written(sentAt: number): void {
     this.#progress.progressed();
     this.host.changed(this.instance);
-    if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
-    // The fence held, so nobody has taken the instance while the lease was out.
-    else if (!this.#halted) this.#lease = this.#hold(sentAt);
+    this.renewed(sentAt);
   }
 
   /** Aborts the operations in flight, and no longer waits for them. */
@@ -242,9 +267,16 @@ export class Run {
   #hold(sentAtMs: number): Lease {
     const { runtime, leaseMs } = this.host;
     const lease = new Lease({ runtime, what: 'the lease of a saga', leaseMs, sentAtMs });
-    lease.signal.addEventListener('abort', () => {
+    this.#doubt?.cancel();
+    this.#doubt = undefined;
+    const giveUp = (): void => {
       // Whether a write in flight still counts is decided by its fence.
       if (this.writer.state === 'idle') this.lose();
+    };
+    lease.signal.addEventListener('abort', () => {
+      const askMs = this.host.pauses.askMs();
+      if (askMs === 0) giveUp();
+      else this.#doubt = runtime.setTimer(askMs, giveUp);
     });
     return lease;
   }

@@ -1,9 +1,8 @@
-import { abortable, type Deferred, deferred, errorCode, type Health } from '@quorate/runtime';
+import { abortable, type Deferred, deferred, errorCode, type ErrorReporter, type Health } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
   detached,
   type DrainLimit,
-  FairShare,
   HealthTracker,
   IdleClock,
   type Loop,
@@ -11,6 +10,7 @@ import {
   renewalSchedule,
   SerialQueue,
   settleWithin,
+  Slots,
   startLoop,
   type Turn,
   worstHealth,
@@ -24,55 +24,67 @@ import { isFunctionSaga } from '../function/define.js';
 import { FunctionRun } from './function-run.js';
 import { Journal } from './journal.js';
 import { withIncarnation } from './incarnation.js';
+import { Pauses } from './pauses.js';
 import { Run } from './run.js';
 import type { RunDriver, RunHost } from './run-host.js';
+import { RunSlot } from './run-slot.js';
 import { SagaRun } from './saga-run.js';
 import type { ClaimedInstance, News } from '../stores/store.js';
 import { Survivors } from './survivors.js';
 import { TccRun } from './tcc-run.js';
 
 /** The parts and settings of a worker, all checked. */
-export interface WorkerOptions extends Omit<RunHost, 'quarantine' | 'survivors'> {
+export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | 'survivors'> {
   readonly pollMs: number;
   readonly sleepAfterMs: number;
   /** Whether it may poll less often while it is idle and the store notifies it. */
   readonly restsWhenIdle: boolean;
   readonly timeoutMs: number;
-  readonly concurrency: number;
+  /** The most instances of all definitions together, if the user gave a number. */
+  readonly concurrency: number | undefined;
+  readonly report: ErrorReporter;
+  /** The newest version of a definition, which sets the number of slots for all of them. */
+  readonly newestOf: (name: string) => AnyDefinition | undefined;
   readonly oldSnapshots: OldSnapshots | undefined;
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
 }
 
 /** The first delay before the worker polls for the commit of an enlisted begin; it doubles up to the poll interval. */
 const EXPECT_MS = 10;
+/** The slots of a definition, unless an option sets them. */
+const DEFAULT_SLOTS = 64;
+/** The time that a worker leaves to others between two parts of a burst, unless a run ends earlier. */
+const BURST_PAUSE_MS = 50;
 
 /**
  * Claims instances that are due, holds their leases and runs them.
  *
- * One loop claims as many as there are slots, a fair share for each definition. Then it sleeps until the next poll, or until it
- * is woken: an instance may be due. Another loop renews all leases with one request.
+ * One loop claims as many as each definition has free slots. Then it sleeps until the next poll, or until it is woken: an instance
+ * may be due. Another loop renews all leases with one request.
+ *
+ * Where a notification wakes all workers together, the quickest would take a whole burst. So a poll there claims at most twice as many
+ * as the one before.
  */
 export class Worker {
   readonly #options: WorkerOptions & RunHost;
   readonly #runs = new Map<string, Run>();
-  readonly #slots: FairShare;
+  readonly #slots: Slots;
   readonly #claims: FairClaims;
   readonly #notStarted: HealthTracker;
   readonly #idleClock: IdleClock;
   #firstPoll = optionalWait();
   /** Whether `#firstPoll` found no tables, so that another start asks again. */
   #lackedTables = false;
-  /** Slots kept for claims in flight, and for inserts in flight that come with a lease. */
-  #reserved = 0;
   #draining = false;
   readonly #drains = new SerialQueue();
   #closing = false;
   #polls: Loop | undefined;
   #renewals: Loop | undefined;
-  /** Whether the last poll stopped for want of a slot. */
-  #full = false;
+  /** The most instances that the next poll claims, where workers are notified. */
+  #burstPart = 1;
+  #pausesInBurst = false;
   #expectMs = Infinity;
-  /** Resolves when a slot is freed next. */
+  /** Resolves when a run or a call ends next, or a slot is freed. */
   #freed: Deferred<void> | undefined;
 
   constructor(options: WorkerOptions) {
@@ -80,11 +92,19 @@ export class Worker {
     const quarantine = new Quarantine(runtime, () => {
       this.#roomMade();
     });
-    this.#options = { ...options, quarantine, survivors: new Survivors(options.store, runtime) };
-    this.#slots = new FairShare(runtime, { limit: concurrency }, () => {
-      this.#roomMade();
+    const pauses = new Pauses(runtime, options.leaseMs);
+    this.#options = { ...options, pauses, quarantine, survivors: new Survivors(options.store, runtime) };
+    this.#slots = new Slots(runtime, {
+      sizeOf: (name) => options.newestOf(name)?.localConcurrency ?? concurrency ?? DEFAULT_SLOTS,
+      total: concurrency,
+      onFree: () => {
+        this.#roomMade();
+      },
+      report: (error) => {
+        options.report(error, 'sagas wait for a slot');
+      },
     });
-    this.#claims = new FairClaims(this.#slots, concurrency, (name) => this.#room(name));
+    this.#claims = new FairClaims(this.#slots, () => quarantine.isOpen && this.isWorking());
     this.#idleClock = new IdleClock(runtime, options.sleepAfterMs);
     this.#notStarted = new HealthTracker(runtime);
     this.#notStarted.stopped();
@@ -117,8 +137,13 @@ export class Worker {
           asked.resolve();
           return store.news.restMs;
         }
-        const claimed = await this.#claimDue(turn);
+        const most = store.news === undefined ? Infinity : this.#burstPart;
+        const claimed = await this.#claimDue(most, turn);
         asked.resolve();
+        // A worker that is merely out of slots is still within its burst.
+        if (claimed === most || this.#claims.full.size === 0) this.#burstPart = Math.max(1, 2 * claimed);
+        this.#pausesInBurst = claimed === most;
+        if (this.#pausesInBurst) return Math.min(BURST_PAUSE_MS, pollMs);
         // More may have become due meanwhile.
         if (claimed > 0) return 0;
         const delayMs = Math.min(this.#expectMs, pollMs);
@@ -144,11 +169,13 @@ export class Worker {
       while (limit?.stop.aborted !== true) {
         // The quarantine opens a moment after its last suspect has ended, and nothing is claimed until then.
         const wasIdle = this.#isIdle() && this.#options.quarantine.isOpen;
-        const claimed = await this.#claimDue();
+        const claimed = await this.#claimDue(Infinity);
         if (!this.isWorking()) throw new CoordinatorClosedError('drain');
-        if (wasIdle && claimed === 0 && this.#isIdle()) return;
-        if (!this.#isIdle() || !this.#options.quarantine.isOpen)
-          await abortable((this.#freed ??= deferred()).promise, limit?.stop).catch(() => undefined);
+        const freed = this.#nextChange();
+        const isDone = wasIdle && claimed === 0 && this.#isIdle();
+        if (isDone && !(await this.#lacksSlots())) return;
+        if (isDone || !this.#isIdle() || !this.#options.quarantine.isOpen)
+          await abortable(freed, limit?.stop).catch(() => undefined);
       }
       // A worker that was started keeps its runs.
       if (this.#polls === undefined) await this.#windDown(limit.cutOff);
@@ -156,6 +183,13 @@ export class Worker {
       this.#draining = false;
       this.#stopUnusedRenewals();
     }
+  }
+
+  /** Whether an instance is due while calls that nobody waits for hold its slots. */
+  async #lacksSlots(): Promise<boolean> {
+    const { store, definitions } = this.#options;
+    const full = definitions().filter(({ name }) => this.#claims.full.has(name));
+    return full.length > 0 && (await store.nextDueMs(full)) <= 0;
   }
 
   /** Lets runs go on until `cutOff`, and hands the rest over. */
@@ -179,6 +213,7 @@ export class Worker {
     return worstHealth(
       polls.health(),
       this.#renewals?.health(),
+      this.#slots.health(),
       failures.runs.health(),
       oldSnapshots?.health(),
     );
@@ -210,14 +245,14 @@ export class Worker {
 
   /** Keeps a slot for an instance that is being inserted with a lease; false when there is none, or others wait for it. */
   reserve(name: string): boolean {
-    if (this.#polls === undefined || this.#closing || this.#full || this.#room(name) <= 0) return false;
-    this.#reserved++;
+    if (this.#polls === undefined || this.#claims.full.has(name) || this.#claims.room(name) <= 0) return false;
+    this.#claims.reserve([name], 1);
     return true;
   }
 
   /** Gives a reserved slot back: to the instance itself, when it was inserted. `sentAt` is from before the insert. */
-  async unreserve(instance: ClaimedInstance | undefined, sentAt: number): Promise<void> {
-    await this.#takeUp(instance === undefined ? [] : [instance], 1, sentAt);
+  async unreserve(name: string, instance: ClaimedInstance | undefined, sentAt: number): Promise<void> {
+    await this.#takeUp(instance === undefined ? [] : [instance], [name], 1, sentAt);
     this.#roomMade();
   }
 
@@ -240,10 +275,21 @@ export class Worker {
     this.#polls?.wake();
   }
 
+  /** Changes the number of slots of a definition. */
+  resize(name: string, size: number): void {
+    this.#slots.resize(name, size);
+  }
+
+  /** Takes up no more instances. Those that run go on. */
+  stopClaiming(): void {
+    this.#closing = true;
+    this.#changed();
+  }
+
   /** Lets runs go on for `drainMs`, and hands the rest over. Resolves with whether the store answered in time. */
   async close(drainMs: number, alsoAwaited: () => Promise<void>): Promise<boolean> {
     const { runtime, store } = this.#options;
-    this.#closing = true;
+    this.stopClaiming();
     this.#options.failures.runs.close();
     this.#options.oldSnapshots?.close();
     this.#firstPoll.resolve();
@@ -279,51 +325,53 @@ export class Worker {
     );
   }
 
-  #room(name: string): number {
-    if (!this.#options.quarantine.isOpen) return 0;
-    const inPool = this.#slots.congested(name) ? this.#options.poolQueue.room : Infinity;
-    return this.isWorking() ? Math.min(this.#slots.freeFor(name), inPool) - this.#reserved : 0;
-  }
-
   #isIdle(): boolean {
-    return this.#runs.size + this.#reserved === 0;
+    return this.#runs.size === 0 && !this.#claims.hasReserved;
   }
 
   async #idle(): Promise<void> {
-    while (!this.#isIdle()) await (this.#freed ??= deferred()).promise;
+    while (!this.#isIdle()) await this.#nextChange();
+  }
+
+  #nextChange(): Promise<void> {
+    return (this.#freed ??= deferred()).promise;
+  }
+
+  #changed(): void {
+    this.#freed?.resolve();
+    this.#freed = undefined;
   }
 
   #roomMade(): void {
-    if (this.#full) this.wake();
-    this.#freed?.resolve();
-    this.#freed = undefined;
+    if (this.#pausesInBurst || this.#claims.mayGoOn) this.wake();
+    this.#changed();
     this.#stopUnusedRenewals();
   }
 
-  /** Claims due instances as long as there are slots, and returns how many. */
-  async #claimDue(turn?: Turn): Promise<number> {
+  /** Claims up to `most` due instances as long as there are slots, and returns how many. */
+  async #claimDue(most: number, turn?: Turn): Promise<number> {
     const { store, runtime, owner, leaseMs } = this.#options;
     const definitions = this.#options.definitions();
     const names = [...new Set(definitions.map(({ name }) => name))];
-    let count = 0;
+    // After a pause of the process, it would claim what it still runs.
+    if (this.#options.pauses.askMs() > 0) await this.#renew([...this.#runs.values()].filter((run) => !run.isStopped()));
     void this.#options.survivors.post();
     if (definitions.some(isLimited)) await this.#admit(definitions.filter(isLimited), turn);
-    this.#full = await this.#claims.claimDue(names, async (group, limit, retries) => {
+    const count = await this.#claims.claimDue(names, most, async (group, limit) => {
       const wanted = definitions.filter(({ name }) => group.includes(name));
       const sentAt = runtime.monotonic();
       let claimed: readonly ClaimedInstance[] = [];
-      this.#reserved += limit;
+      this.#claims.reserve(group, limit);
       try {
-        claimed = await abortable(store.claim(owner, wanted, limit, leaseMs, retries), turn?.signal);
+        claimed = await abortable(store.claim(owner, wanted, limit, leaseMs, true), turn?.signal);
         turn?.progress();
       } finally {
-        await this.#takeUp(claimed, limit, sentAt);
+        await this.#takeUp(claimed, group, limit, sentAt);
       }
-      count += claimed.length;
       return claimed.length;
     });
     // A slot that was freed while the loop was on its way out woke nobody.
-    if (this.#full && names.every((name) => this.#room(name) > 0)) this.wake();
+    if (this.#claims.mayGoOn) this.wake();
     return count;
   }
 
@@ -342,7 +390,7 @@ export class Worker {
   }
 
   /** Runs claimed instances in the slots that were `reserved` for them. A worker that closes gives them back untouched. */
-  async #takeUp(claimed: readonly ClaimedInstance[], reserved: number, sentAt: number): Promise<void> {
+  async #takeUp(claimed: readonly ClaimedInstance[], names: readonly string[], reserved: number, sentAt: number): Promise<void> {
     const { store, failures } = this.#options;
     if (!this.#closing) for (const instance of claimed) detached(() => this.#adopt(instance, sentAt));
     else if (claimed.length > 0)
@@ -350,9 +398,8 @@ export class Worker {
         // The leases run out by themselves.
         failures.error('release', error);
       });
-    this.#reserved -= reserved;
-    this.#freed?.resolve();
-    this.#freed = undefined;
+    this.#claims.reserve(names, -reserved);
+    this.#changed();
   }
 
   #adopt(instance: ClaimedInstance, sentAt: number): void {
@@ -361,11 +408,10 @@ export class Worker {
     if (definition === undefined) return;
     // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
     this.#runs.get(instance.id)?.lose();
-    const run = new Run(this.#options, withIncarnation(instance), sentAt, (one) => driverOf(definition, one));
+    const slot = this.#slotFor(definition);
+    const run = new Run(this.#options, withIncarnation(instance), sentAt, slot, (one) => driverOf(definition, one));
     this.#runs.set(instance.id, run);
     this.#claims.served(definition.name);
-    if (this.#slots.congested(definition.name)) this.#options.poolQueue.take();
-    const slot = this.#slots.take(definition.name);
     void run.finished.then((end) => {
       if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
       this.stayAwake();
@@ -374,15 +420,28 @@ export class Worker {
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
       // It has joined the queue, or made room.
       if (isLimited(definition) && (end.how === 'ended' || instance.queued !== false)) this.wake();
-      slot.leave();
+      slot.runEnded();
+      this.#roomMade();
     });
     // A claim that had to wait, as for a connection, has used up a part of its lease.
     if (this.#options.runtime.monotonic() - sentAt > this.#options.leaseMs / 3) this.#renewals?.wake();
     run.driver.start();
   }
 
+  #slotFor(definition: AnyDefinition): RunSlot {
+    return new RunSlot({
+      runtime: this.#options.runtime,
+      isLimited: isLimited(definition),
+      take: () => this.#slots.take(definition.name),
+      hasRoom: () => this.#claims.room(definition.name) > 0,
+      nextChange: () => this.#nextChange(),
+      changed: () => this.#changed(),
+    });
+  }
+
   #startRenewals(): Loop {
-    const { runtime, leaseMs, failures } = this.#options;
+    const { runtime, leaseMs, failures, pauses } = this.#options;
+    pauses.expectRenewal(runtime.monotonic() + leaseMs / 3);
     return startLoop({
       ...renewalSchedule(leaseMs),
       runtime,
@@ -393,7 +452,9 @@ export class Worker {
       },
       turn: async () => {
         const dueAt = runtime.monotonic() + leaseMs / 3;
+        pauses.expectRenewal(Infinity);
         await this.#renew([...this.#runs.values()].filter((run) => run.needsRenewal));
+        pauses.expectRenewal(Math.max(dueAt, runtime.monotonic()));
         return dueAt - runtime.monotonic();
       },
     });
@@ -404,6 +465,7 @@ export class Worker {
     if (this.#polls !== undefined || this.#draining || !this.#isIdle()) return;
     void this.#renewals?.stop(Infinity);
     this.#renewals = undefined;
+    this.#options.pauses.expectRenewal(Infinity);
   }
 
   async #renew(held: readonly Run[]): Promise<void> {

@@ -13,6 +13,7 @@ import type { Caller } from '../core/call.js';
 import type { CancelReason, TccOp } from '../core/tcc.js';
 import type { FunctionSagaOutcome } from '../function/contract.js';
 import type { AnySaga, SagaOutcome } from './saga.js';
+import { slotsOption } from './slots-option.js';
 import { MAX_MS } from '../stores/store.js';
 
 /** The context in which an operation of a branch is called. */
@@ -84,6 +85,11 @@ export interface TccOptions<Input, Outputs extends object, Tx = SqlTransaction> 
    * for a saga that begins in a transaction of yours from the moment at which a coordinator first finds it committed.
    */
   readonly deadlineMs: number;
+  /**
+   * The most of its instances in work at a time in each process; the others wait in the database. The newest version sets it for all.
+   * @defaultValue the coordinator's `concurrency` if that is given, and else 64
+   */
+  readonly localConcurrency?: number | undefined;
   /**
    * How long one attempt at one operation may take, in milliseconds, before it counts as failed.
    * @defaultValue 10_000
@@ -176,6 +182,7 @@ export function defineTcc<
     name: true,
     version: true,
     deadlineMs: true,
+    localConcurrency: true,
     timeoutMs: true,
     retry: true,
     branches: true,
@@ -212,6 +219,7 @@ export function defineTcc<
     version: integerOption('version', options.version ?? 1, { max: 2 ** 31 - 1 }),
     deadlineMs: numberOption('deadlineMs', options.deadlineMs, { min: 1, max: MAX_MS }),
     timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: MAX_MS }),
+    ...slotsOption(options),
     retry,
     branchNames,
   });

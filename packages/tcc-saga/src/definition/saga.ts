@@ -19,6 +19,7 @@ import {
   type StepOptions,
   type WaitForOptions,
 } from './step.js';
+import { slotsOption } from './slots-option.js';
 import { MAX_MS } from '../stores/store.js';
 
 /** A saga at its end, as hooks and waiters see it. */
@@ -51,6 +52,11 @@ export interface SagaOptions {
    * @defaultValue no limit
    */
   readonly deadlineMs?: number;
+  /**
+   * The most of its instances in work at a time in each process; the others wait in the database. The newest version sets it for all.
+   * @defaultValue the coordinator's `concurrency` if that is given, and else 64
+   */
+  readonly localConcurrency?: number | undefined;
 }
 
 type Hook<Input, Outputs, Tx = SqlTransaction> = (tx: Tx, saga: SagaOutcome<Input, Outputs>) => unknown;
@@ -90,6 +96,7 @@ export interface AnySaga {
   readonly name: string;
   readonly version: number;
   readonly deadlineMs: number;
+  readonly localConcurrency?: number | undefined;
   readonly steps: readonly SagaStep[];
   /** The graph of its steps in one line, to notice a definition that changed without a new version. */
   readonly shape: string;
@@ -185,11 +192,12 @@ export function saga<Input = unknown, Tx = SqlTransaction>(
   name: string,
   options: SagaOptions = {},
 ): SagaDefinition<Input, object, Tx> {
-  optionNames('options', options, { version: true, deadlineMs: true });
+  optionNames('options', options, { version: true, deadlineMs: true, localConcurrency: true });
   return new Definition({
     name: identifierOption('name', name),
     version: integerOption('version', options.version ?? 1, { max: 2 ** 31 - 1 }),
     deadlineMs: numberOption('deadlineMs', options.deadlineMs ?? MAX_MS, { min: 1, max: MAX_MS }),
+    ...slotsOption(options),
     steps: [],
     ends: [],
     hooks: {},
@@ -209,6 +217,7 @@ class Definition implements AnySaga {
   readonly name: string;
   readonly version: number;
   readonly deadlineMs: number;
+  readonly localConcurrency: number | undefined;
   readonly steps: readonly SagaStep[];
   readonly hooks: AnySaga['hooks'];
   readonly shape: string;
@@ -222,6 +231,7 @@ class Definition implements AnySaga {
     this.name = parts.name;
     this.version = parts.version;
     this.deadlineMs = parts.deadlineMs;
+    this.localConcurrency = parts.localConcurrency;
     this.steps = parts.steps;
     this.hooks = parts.hooks;
     this.shape = shapeOf(parts.steps);

@@ -34,11 +34,12 @@ export function defineSaga<
   const { limit, onCompleted, onCompensated, ...common } = optionNames('options', options, {
     version: true,
     deadlineMs: true,
+    localConcurrency: true,
     limit: true,
     onCompleted: true,
     onCompensated: true,
   });
-  const { version, deadlineMs } = saga(name, common);
+  const { version, deadlineMs, localConcurrency } = saga(name, common);
   const hooks = {
     ...(onCompleted !== undefined && { completed: functionOption('onCompleted', onCompleted) }),
     ...(onCompensated !== undefined && { compensated: functionOption('onCompensated', onCompensated) }),
@@ -47,6 +48,7 @@ export function defineSaga<
     name,
     version,
     deadlineMs,
+    localConcurrency,
     steps: [],
     shape: FUNCTION_SHAPE,
     hooks: hooks as AnySaga['hooks'],

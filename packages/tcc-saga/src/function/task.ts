@@ -65,6 +65,7 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
   } = optionNames('options', options as TaskOptions<unknown, unknown>, {
     version: true,
     deadlineMs: true,
+    localConcurrency: true,
     limit: true,
     onCompleted: true,
     onCompensated: true,
