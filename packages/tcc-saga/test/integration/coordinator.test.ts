@@ -653,7 +653,8 @@ describe('neighbours', () => {
   it('go on while the participants of many others hang', async () => {
     const stuck = noting({ 'confirm a': () => new Promise(() => undefined) });
     const healthy = noting();
-    const coordinator = started([stuck.definition, healthy.definition], { concurrency: 4 });
+    const coordinator = started([stuck.definition, healthy.definition]);
+    coordinator.setLocalConcurrency(stuck.definition.name, 4);
     for (let n = 0; n < 12; n++) await coordinator.begin(stuck.definition, { input: null });
     const { id } = await coordinator.begin(healthy.definition, { input: null });
     await expect(coordinator.wait(id)).resolves.toMatchObject({ status: 'confirmed' });

@@ -66,7 +66,7 @@ describe('a healthy definition', () => {
   it.each([
     ['1,000 sagas that hang', 1, 1_000, Infinity],
     ['five definitions that hang', 5, 300, Infinity],
-    ['a backlog of sagas that never count as slow', 1, 1_000, 900],
+    ['a backlog of sagas that take 900 ms', 1, 1_000, 900],
   ])('starts within a second beside %s', async (_, kinds, count, takesMs) => {
     const run = () => (takesMs === Infinity ? hang() : sleep(runtime, takesMs));
     const busy: AnySaga[] = Array.from({ length: kinds }, (_, n) =>
@@ -167,7 +167,6 @@ it('drains what is due without a start, and leaves what is not', async () => {
   for (let n = 0; n < 10; n++) await client.begin(quick, { input: null });
   await client.begin(waiting, { id: 'it', input: null });
   const drained = Promise.all([coordinator.drain(), coordinator.drain()]);
-  // Longer than a slot is kept: the rest is claimed meanwhile.
   await after(5_000);
   slow.resolve();
   await drained;
