@@ -2,6 +2,7 @@
 //
 // `--generator spellings` writes each program as source text in three spellings, which must all come to one known end.
 // `--generator timings` draws programs whose way depends on timing, and adds deployments and prunes. By default a seed runs both.
+// `--generator limits` draws limits, and steps that are slow, hang or ignore their signal. It runs in memory, where it is part of the default.
 // No seed begins after `--minutes`.
 //
 // `--database postgres|mysql|sqlite|mongodb` runs them in real time, `--lanes` of them side by side; a seed then fixes the program, but not
@@ -9,6 +10,7 @@
 import { parseArgs } from 'node:util';
 import { choiceOption, integerOption, numberOption, systemRuntime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { brokenLimitOf } from './limit-trial.js';
 import { type Conditions, failureOf } from './saga-trial.js';
 import { misspellingOf } from './spelling-trial.js';
 import { databaseLane, type Lanes } from './worlds.js';
@@ -35,16 +37,18 @@ const database = choiceOption('--database', values.database, [
   'sqlite',
   'mongodb',
 ]);
-const generator = choiceOption('--generator', values.generator, ['both', 'spellings', 'timings']);
+const generator = choiceOption('--generator', values.generator, ['both', 'spellings', 'timings', 'limits']);
+if (generator === 'limits') choiceOption('--database', database, ['memory']);
 const untilMs = systemRuntime.monotonic() + 60_000 * numberOption('--minutes', Number(values.minutes));
+const draws = (name: string): boolean => generator === 'both' || generator === name;
 let [next, failures] = [first, 0];
 
 async function work(conditions: Conditions): Promise<void> {
   while (next < first + runs && failures < 3 && systemRuntime.monotonic() < untilMs) {
     const seed = next++;
-    let failure = generator === 'timings' ? undefined : await misspellingOf(seed, conditions);
-    if (generator !== 'spellings')
-      failure ??= await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
+    let failure = draws('spellings') ? await misspellingOf(seed, conditions) : undefined;
+    if (draws('timings')) failure ??= await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
+    if (draws('limits') && database === 'memory') failure ??= await brokenLimitOf(seed);
     if (failure !== undefined) console.error(failure);
     failures += Number(failure !== undefined);
     if ((seed + 1 - first) % 250 === 0) console.log(`at seed ${String(seed)}`);
