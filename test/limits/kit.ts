@@ -113,7 +113,10 @@ export const RULES: Record<Rule, readonly [title: string, (trial: Trial, row: Ro
       const worker = await trial.start({ queues: { a: { timeoutMs: 200 } }, concurrency: 2 });
       await trial.site.add('a', range(4));
       await trial.staysAt(() => trial.begun.filter(({ signal }) => signal.aborted).length, 2);
-      await trial.until(() => (worker.health().lastError as { code?: string } | undefined)?.code, 'SLOTS_BLOCKED');
+      await trial.until(
+        () => (worker.health().lastError as { code?: string } | undefined)?.code,
+        'SLOTS_BLOCKED',
+      );
       expect(worker.health().status).not.toBe('working');
       trial.letGo();
       await trial.until(() => new Set(trial.begun.map(({ id }) => id)).size, 4);

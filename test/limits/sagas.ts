@@ -41,7 +41,13 @@ function rowOf(define: Define, exempt: Row['exempt'] = {}): Row {
           definitions = Object.entries(queues).map(([name, queue]) =>
             define(name, queue, ({ input, signal }) => work(name, input as number, signal)),
           );
-          const coordinator = createCoordinator({ db, runtime, definitions, onError: () => undefined, ...total });
+          const coordinator = createCoordinator({
+            db,
+            runtime,
+            definitions,
+            onError: () => undefined,
+            ...total,
+          });
           void coordinator.start();
           return {
             health: () => coordinator.health(),
@@ -65,7 +71,8 @@ export const SAGA_ROWS: Record<string, Row> = {
     defineSaga(name, (s) => s.step('work', { run, ...timeOf(queue) }), limitsOf(queue)),
   ),
   'declared sagas': rowOf(
-    (name, queue, run) => saga(name, limitsOf(queue)).step('work', { run, compensate: 'none', ...timeOf(queue) }),
+    (name, queue, run) =>
+      saga(name, limitsOf(queue)).step('work', { run, compensate: 'none', ...timeOf(queue) }),
     NO_LIMIT,
   ),
   'TCC transactions': rowOf(

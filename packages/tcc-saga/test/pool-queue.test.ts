@@ -8,13 +8,10 @@ async function expiry(waitMs: (nowMs: number) => number): Promise<{ atMs: number
   const runtime = createVirtualRuntime();
   const startMs = runtime.monotonic();
   const seen = { atMs: NaN, looks: 0 };
-  const queue = new PoolQueue(
-    runtime,
-    (signal) => {
-      seen.looks++;
-      return sleep(runtime, waitMs(runtime.monotonic() - startMs), { signal });
-    },
-  );
+  const queue = new PoolQueue(runtime, (signal) => {
+    seen.looks++;
+    return sleep(runtime, waitMs(runtime.monotonic() - startMs), { signal });
+  });
   queue.setTimer(10_000, () => {
     seen.atMs = runtime.monotonic() - startMs;
   });
@@ -37,10 +34,7 @@ it('a queue that never moves ends an attempt after ten times its limit', async (
 it('a quick attempt costs no look at the pool', async () => {
   const runtime = createVirtualRuntime();
   const calls: string[] = [];
-  const queue = new PoolQueue(
-    runtime,
-    () => Promise.resolve(calls.push('look')),
-  );
+  const queue = new PoolQueue(runtime, () => Promise.resolve(calls.push('look')));
   const timer = queue.setTimer(10_000, () => calls.push('expired'));
   await runtime.advance(400);
   timer.cancel();

@@ -14,7 +14,13 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, limitedDrain, localConcurrencyOption, reportUnknownOptions, sleepAfterOption } from '@quorate/runtime/internal';
+import {
+  drainOption,
+  limitedDrain,
+  localConcurrencyOption,
+  reportUnknownOptions,
+  sleepAfterOption,
+} from '@quorate/runtime/internal';
 import type { Dialect, PruneOptions, SqlTransaction } from '@quorate/sql';
 import { pruneInBatches } from '@quorate/sql/internal';
 import type {
@@ -162,7 +168,8 @@ class TccCoordinator implements Coordinator {
       rateLimits: this.#rateLimits,
       oldSnapshots: backend.oldSnapshots?.(this.#abandon.signal, report),
       poolQueue: new PoolQueue(this.#runtime, backend.joinQueue),
-      concurrency: options.concurrency == null ? undefined : localConcurrencyOption('concurrency', options.concurrency),
+      concurrency:
+        options.concurrency == null ? undefined : localConcurrencyOption('concurrency', options.concurrency),
       report,
       newestOf: (name) => this.#newest.get(name),
       stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
@@ -205,13 +212,18 @@ class TccCoordinator implements Coordinator {
       throw new InvalidOptionError('definitions', key, 'of different names or versions');
     }
     this.#definitions.set(key, definition);
-    if (definition.version > (this.#newest.get(definition.name)?.version ?? -1)) this.#newest.set(definition.name, definition);
+    if (definition.version > (this.#newest.get(definition.name)?.version ?? -1))
+      this.#newest.set(definition.name, definition);
     return definition;
   }
 
   setLocalConcurrency(name: string, localConcurrency: number): void {
     if (!this.#newest.has(name))
-      throw new InvalidOptionError('name', name, 'the name of a definition that is registered at this coordinator');
+      throw new InvalidOptionError(
+        'name',
+        name,
+        'the name of a definition that is registered at this coordinator',
+      );
     this.#worker.resize(name, localConcurrency);
   }
 

@@ -68,7 +68,8 @@ export class FencedWriter {
 
   /** Writes the state, in one transaction with `hook` if there is one. A run whose fence has moved on is lost. */
   async save(row: StoreRow, hook: EndHook | undefined): Promise<Saved> {
-    if (row.why !== 'decision' && this.#run.slot.keepsPlace && !(await this.#callsHaveEnded())) return 'stopped';
+    if (row.why !== 'decision' && this.#run.slot.keepsPlace && !(await this.#callsHaveEnded()))
+      return 'stopped';
     this.#state = hook === undefined ? 'writing' : 'in hook';
     const result =
       hook === undefined ? await this.#saveAlone(row) : await detached(() => this.#saveWith(row, hook));

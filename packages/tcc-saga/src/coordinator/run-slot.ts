@@ -100,7 +100,10 @@ export class RunSlot {
 
   #releaseUnused(): void {
     if (!this.#hasRunEnded && this.#held.length === 1) return;
-    const needed = Math.max(this.#hasRunEnded ? 0 : 1, ...[...this.#calls].map(({ key }) => this.#copiesOf(key)));
+    const needed = Math.max(
+      this.#hasRunEnded ? 0 : 1,
+      ...[...this.#calls].map(({ key }) => this.#copiesOf(key)),
+    );
     while (this.#held.length > needed) this.#held.pop()?.release();
   }
 }

@@ -204,7 +204,10 @@ export class Run {
     this.hasInvoked = true;
     this.point('invoking', branch, op);
     try {
-      this.inContext(op, branch, () => call(controller.signal, progress), open).then(answer.resolve, answer.reject);
+      this.inContext(op, branch, () => call(controller.signal, progress), open).then(
+        answer.resolve,
+        answer.reject,
+      );
       const result = await answer.promise;
       this.host.failures.runs.succeeded(this.instance.definition, open.key);
       return result;
@@ -237,11 +240,19 @@ export class Run {
   }
 
   /** Calls the user's code within a span, in the context that the instance's headers stand for, and in this run's slot. */
-  inContext<T>(op: BarrierOp | 'end', branch: string | undefined, call: () => Promise<T>, open: OpenCall = { key: op }): Promise<T> {
+  inContext<T>(
+    op: BarrierOp | 'end',
+    branch: string | undefined,
+    call: () => Promise<T>,
+    open: OpenCall = { key: op },
+  ): Promise<T> {
     const { instance, host } = this;
     return withSpan(
       () => spanOf(instance, op, branch),
-      () => this.slot.during(open, () => inRestoredContext(host.restoreContext, instance.record.headers ?? {}, call)),
+      () =>
+        this.slot.during(open, () =>
+          inRestoredContext(host.restoreContext, instance.record.headers ?? {}, call),
+        ),
     );
   }
 

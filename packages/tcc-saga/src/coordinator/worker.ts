@@ -1,4 +1,11 @@
-import { abortable, type Deferred, deferred, errorCode, type ErrorReporter, type Health } from '@quorate/runtime';
+import {
+  abortable,
+  type Deferred,
+  deferred,
+  errorCode,
+  type ErrorReporter,
+  type Health,
+} from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
   detached,
@@ -7,7 +14,6 @@ import {
   IdleClock,
   type Loop,
   Quarantine,
-  renewalSchedule,
   SerialQueue,
   settleWithin,
   Slots,
@@ -25,6 +31,7 @@ import { FunctionRun } from './function-run.js';
 import { Journal } from './journal.js';
 import { withIncarnation } from './incarnation.js';
 import { Pauses } from './pauses.js';
+import { renew, startRenewals } from './renewals.js';
 import { Run } from './run.js';
 import type { RunDriver, RunHost } from './run-host.js';
 import { RunSlot } from './run-slot.js';
@@ -117,7 +124,7 @@ export class Worker {
     this.#lackedTables = false;
     // A poll answers only the starts that came before it.
     let asked = this.#firstPoll;
-    this.#renewals ??= this.#startRenewals();
+    this.#renewals ??= startRenewals(this.#options, this.#runs);
     this.#polls ??= startLoop({
       runtime,
       what: 'claiming sagas',
@@ -163,7 +170,7 @@ export class Worker {
 
   async #drain(limit: DrainLimit | undefined): Promise<void> {
     if (this.#closing) throw new CoordinatorClosedError('drain');
-    this.#renewals ??= this.#startRenewals();
+    this.#renewals ??= startRenewals(this.#options, this.#runs);
     this.#draining = true;
     try {
       while (limit?.stop.aborted !== true) {
@@ -236,7 +243,7 @@ export class Worker {
       this.wake();
       return;
     }
-    await detached(() => this.#renew([run])).catch((error: unknown) => {
+    await detached(() => renew(this.#options, [run])).catch((error: unknown) => {
       this.#options.failures.error('renew', error);
     });
     // It paused meanwhile, and the message has made it due.
@@ -245,7 +252,8 @@ export class Worker {
 
   /** Keeps a slot for an instance that is being inserted with a lease; false when there is none, or others wait for it. */
   reserve(name: string): boolean {
-    if (this.#polls === undefined || this.#claims.full.has(name) || this.#claims.room(name) <= 0) return false;
+    if (this.#polls === undefined || this.#claims.full.has(name) || this.#claims.room(name) <= 0)
+      return false;
     this.#claims.reserve([name], 1);
     return true;
   }
@@ -354,7 +362,11 @@ export class Worker {
     const definitions = this.#options.definitions();
     const names = [...new Set(definitions.map(({ name }) => name))];
     // After a pause of the process, it would claim what it still runs.
-    if (this.#options.pauses.askMs() > 0) await this.#renew([...this.#runs.values()].filter((run) => !run.isStopped()));
+    if (this.#options.pauses.askMs() > 0)
+      await renew(
+        this.#options,
+        [...this.#runs.values()].filter((run) => !run.isStopped()),
+      );
     void this.#options.survivors.post();
     if (definitions.some(isLimited)) await this.#admit(definitions.filter(isLimited), turn);
     const count = await this.#claims.claimDue(names, most, async (group, limit) => {
@@ -390,7 +402,12 @@ export class Worker {
   }
 
   /** Runs claimed instances in the slots that were `reserved` for them. A worker that closes gives them back untouched. */
-  async #takeUp(claimed: readonly ClaimedInstance[], names: readonly string[], reserved: number, sentAt: number): Promise<void> {
+  async #takeUp(
+    claimed: readonly ClaimedInstance[],
+    names: readonly string[],
+    reserved: number,
+    sentAt: number,
+  ): Promise<void> {
     const { store, failures } = this.#options;
     if (!this.#closing) for (const instance of claimed) detached(() => this.#adopt(instance, sentAt));
     else if (claimed.length > 0)
@@ -409,7 +426,9 @@ export class Worker {
     // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
     this.#runs.get(instance.id)?.lose();
     const slot = this.#slotFor(definition);
-    const run = new Run(this.#options, withIncarnation(instance), sentAt, slot, (one) => driverOf(definition, one));
+    const run = new Run(this.#options, withIncarnation(instance), sentAt, slot, (one) =>
+      driverOf(definition, one),
+    );
     this.#runs.set(instance.id, run);
     this.#claims.served(definition.name);
     void run.finished.then((end) => {
@@ -439,47 +458,12 @@ export class Worker {
     });
   }
 
-  #startRenewals(): Loop {
-    const { runtime, leaseMs, failures, pauses } = this.#options;
-    pauses.expectRenewal(runtime.monotonic() + leaseMs / 3);
-    return startLoop({
-      ...renewalSchedule(leaseMs),
-      runtime,
-      what: 'renewing the leases of sagas',
-      // Each run watches its own lease, and stops when it runs out.
-      report: (error) => {
-        failures.error('renew', error);
-      },
-      turn: async () => {
-        const dueAt = runtime.monotonic() + leaseMs / 3;
-        pauses.expectRenewal(Infinity);
-        await this.#renew([...this.#runs.values()].filter((run) => run.needsRenewal));
-        pauses.expectRenewal(Math.max(dueAt, runtime.monotonic()));
-        return dueAt - runtime.monotonic();
-      },
-    });
-  }
-
   /** A worker that only drains must not keep the process alive afterwards. */
   #stopUnusedRenewals(): void {
     if (this.#polls !== undefined || this.#draining || !this.#isIdle()) return;
     void this.#renewals?.stop(Infinity);
     this.#renewals = undefined;
     this.#options.pauses.expectRenewal(Infinity);
-  }
-
-  async #renew(held: readonly Run[]): Promise<void> {
-    const { runtime, store, leaseMs } = this.#options;
-    if (held.length === 0) return;
-    const sentAt = runtime.monotonic();
-    const runs = new Map(held.map((run) => [run.id, run]));
-    for (const { id, renewed, lost, mail } of await store.renew(held, leaseMs)) {
-      const run = runs.get(id);
-      if (renewed) run?.renewed(sentAt);
-      if (mail !== undefined && run?.renewable === true) run.driver.receive(mail);
-      // A run that ended meanwhile did not lose its lease.
-      else if (lost && run?.renewable === true) void run.writer.refused();
-    }
   }
 }
 

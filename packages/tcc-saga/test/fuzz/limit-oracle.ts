@@ -64,13 +64,22 @@ export class LimitOracle {
     const { local, total, perKey } = this.#promised.get(call.definition) ?? {};
     this.#running.add(call);
     const check = (what: string, limit: number | undefined, ...same: (keyof Call)[]): void => {
-      const count = [...this.#running].filter((one) => same.every((field) => one[field] === call[field])).length;
+      const count = [...this.#running].filter((one) =>
+        same.every((field) => one[field] === call[field]),
+      ).length;
       if (count > (limit ?? Infinity))
-        this.violations.push(`${String(count)} calls under ${what} of ${String(limit)}: ${JSON.stringify(call)}`);
+        this.violations.push(
+          `${String(count)} calls under ${what} of ${String(limit)}: ${JSON.stringify(call)}`,
+        );
     };
     const sizes = [local ?? concurrency ?? 64, ...(resized.get(call.definition) ?? [])];
     // A saga that was claimed before the number was lowered goes on, also with its next attempt.
-    check('a localConcurrency', isFirst && !this.#isResizing ? sizes.at(-1) : Math.max(...sizes), 'process', 'definition');
+    check(
+      'a localConcurrency',
+      isFirst && !this.#isResizing ? sizes.at(-1) : Math.max(...sizes),
+      'process',
+      'definition',
+    );
     check('a concurrency', concurrency, 'process');
     check('a shared total', total, 'definition');
     check('a limit for each key', perKey, 'definition', 'key');

@@ -13,7 +13,15 @@ import {
 } from '@quorate/tcc-saga';
 import { LimitOracle, type Promised } from './limit-oracle.js';
 
-const BEHAVIOURS = ['quick', 'quick', 'fails', 'slow', 'ignores its signal', 'awaits its signal', 'hangs'] as const;
+const BEHAVIOURS = [
+  'quick',
+  'quick',
+  'fails',
+  'slow',
+  'ignores its signal',
+  'awaits its signal',
+  'hangs',
+] as const;
 /** Longer than a claim or a write takes. What a process had claimed before a change begins within this time. */
 const IN_FLIGHT_MS = 100;
 
@@ -79,7 +87,10 @@ export async function brokenLimitOf(seed: number): Promise<string | undefined> {
     const definitions = plans.map((plan) =>
       define(plan, async ({ gid: id, input, signal }) => {
         if (!isAlive) return never;
-        const end = oracle.began({ process: number, definition: plan.name, id, key: String(input) }, !seen.has(id));
+        const end = oracle.began(
+          { process: number, definition: plan.name, id, key: String(input) },
+          !seen.has(id),
+        );
         seen.add(id);
         return behave(signal).finally(end);
       }),
@@ -101,8 +112,8 @@ export async function brokenLimitOf(seed: number): Promise<string | undefined> {
 
   const processes = Array.from({ length: upTo(3) }, start);
   for (let turn = 0; turn < 12; turn++) {
-    const [one, at] = [oneOf(processes), upTo(plans.length) - 1];
-    const definition = one.definitions[at] as AnyDefinition;
+    const one = oneOf(processes);
+    const definition = oneOf(one.definitions);
     const action = oneOf(['begin', 'begin', 'begin', 'begin', 'cancel', 'resize', 'close', 'kill'] as const);
     if (action === 'begin') {
       for (let count = oneOf([1, 3, 8]); count > 0; count--)
@@ -135,9 +146,13 @@ export async function brokenLimitOf(seed: number): Promise<string | undefined> {
   isCured = true;
   cured.resolve();
   const reader = createCoordinator({ db: store, runtime });
-  const unfinished = async (): Promise<string[]> => (await reader.list({ unfinished: true })).map(({ id }) => id);
+  const unfinished = async (): Promise<string[]> =>
+    (await reader.list({ unfinished: true })).map(({ id }) => id);
   for (let round = 0; round < 20 && (await unfinished()).length > 0; round++) await runtime.advance(10_000);
-  const faults = [...oracle.violations.slice(0, 3), ...(await unfinished()).map((id) => `saga ${id} never ended`)];
+  const faults = [
+    ...oracle.violations.slice(0, 3),
+    ...(await unfinished()).map((id) => `saga ${id} never ended`),
+  ];
   for (const one of processes) one.exit();
   await runtime.advance(2_000);
   if (faults.length === 0) return undefined;

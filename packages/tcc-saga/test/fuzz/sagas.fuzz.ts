@@ -47,7 +47,8 @@ async function work(conditions: Conditions): Promise<void> {
   while (next < first + runs && failures < 3 && systemRuntime.monotonic() < untilMs) {
     const seed = next++;
     let failure = draws('spellings') ? await misspellingOf(seed, conditions) : undefined;
-    if (draws('timings')) failure ??= await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
+    if (draws('timings'))
+      failure ??= await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
     if (draws('limits') && database === 'memory') failure ??= await brokenLimitOf(seed);
     if (failure !== undefined) console.error(failure);
     failures += Number(failure !== undefined);

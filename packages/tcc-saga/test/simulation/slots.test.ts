@@ -9,7 +9,11 @@ const AT_ONCE = { minMs: 0, maxMs: 0 };
 
 it('a step that is repeated beside its overdue call takes a further slot', async () => {
   let calls = 0;
-  const task = defineTask('sync', () => (calls++, hang()), { timeoutMs: 100, retry: AT_ONCE, localConcurrency: 3 });
+  const task = defineTask('sync', () => (calls++, hang()), {
+    timeoutMs: 100,
+    retry: AT_ONCE,
+    localConcurrency: 3,
+  });
   const { runtime, start, errors } = fleet(task);
   await start().begin(task, { input: null });
   await runtime.advance(60_000);
@@ -17,25 +21,31 @@ it('a step that is repeated beside its overdue call takes a further slot', async
   expect(errors.map(({ cause }) => cause)).toContainEqual(expect.objectContaining({ code: 'SLOTS_BLOCKED' }));
 });
 
-it.each([1, 3])('a limited task with %i attempts keeps its place for longer than a lease', async (attempts) => {
-  const begunMs: number[] = [];
-  const run = (): Promise<void> => (begunMs.push(runtime.monotonic()), sleep(runtime, 40_000));
-  const task = defineTask('sync', run, { timeoutMs: 100, retry: { attempts }, limit: { total: 1 } });
-  const { runtime, start, client, after } = fleet(task);
-  for (const id of ['first', 'it']) await client.begin(task, { id, input: null });
-  start();
-  start();
-  expect((await after(300_000)).status).toBe('compensated');
-  expect(begunMs).toHaveLength(2 * attempts);
-  for (const [at, ms] of begunMs.slice(1).entries()) expect(ms - (begunMs[at] ?? 0)).toBeGreaterThanOrEqual(40_000);
-});
+it.each([1, 3])(
+  'a limited task with %i attempts keeps its place for longer than a lease',
+  async (attempts) => {
+    const begunMs: number[] = [];
+    const run = (): Promise<void> => (begunMs.push(runtime.monotonic()), sleep(runtime, 40_000));
+    const task = defineTask('sync', run, { timeoutMs: 100, retry: { attempts }, limit: { total: 1 } });
+    const { runtime, start, client, after } = fleet(task);
+    for (const id of ['first', 'it']) await client.begin(task, { id, input: null });
+    start();
+    start();
+    expect((await after(300_000)).status).toBe('compensated');
+    expect(begunMs).toHaveLength(2 * attempts);
+    for (const [at, ms] of begunMs.slice(1).entries())
+      expect(ms - (begunMs[at] ?? 0)).toBeGreaterThanOrEqual(40_000);
+  },
+);
 
 it('a call that ends when its signal aborts does not count as blocking', async () => {
   const task = defineTask('sync', (_, { signal }) => sleep(runtime, 9_000, { signal }), { timeoutMs: 100 });
   const { runtime, start, errors } = fleet(task);
   await start({ concurrency: 1 }).begin(task, { input: null });
   await runtime.advance(9_000);
-  expect(new Set(errors.map(({ cause }) => (cause as { code: string }).code))).toEqual(new Set(['DEADLINE_EXCEEDED']));
+  expect(new Set(errors.map(({ cause }) => (cause as { code: string }).code))).toEqual(
+    new Set(['DEADLINE_EXCEEDED']),
+  );
 });
 
 it('a parent needs no slot while it waits for its child', async () => {
@@ -80,9 +90,13 @@ it('refuses a number of slots that cannot be, and an unknown name', () => {
 describe('a task that blocks the event loop past its lease', () => {
   async function stage(lastsMs = 30_000) {
     const signals: AbortSignal[] = [];
-    const task = defineTask('render', (_, { signal }) => (signals.push(signal), sleep(world.runtime, lastsMs)), {
-      retry: { attempts: 1 },
-    });
+    const task = defineTask(
+      'render',
+      (_, { signal }) => (signals.push(signal), sleep(world.runtime, lastsMs)),
+      {
+        retry: { attempts: 1 },
+      },
+    );
     const world = fleet(task);
     const runtime = blockingRuntime(world.runtime);
     let isCut = false;
