@@ -61,6 +61,7 @@ export interface DriverOptions {
   readonly signal: AbortSignal;
   readonly maxTimeMS: number;
   readonly session?: ClientSession;
+  readonly readPreference?: 'primary';
 }
 
 /** The settings that the toolkit's statements rely on, whatever the client's defaults are. */
@@ -164,7 +165,10 @@ export class Handle {
     const send = (): Promise<T> =>
       withDeadline(this.runtime, { timeoutMs, what, signal }, (bounded) => {
         const options = { signal: bounded, maxTimeMS };
-        return transaction?.whileOpen(bounded, (session) => work({ ...options, session })) ?? work(options);
+        // The read preference of a user's transaction would replace that of our collections.
+        const within = (session: ClientSession): Promise<T> =>
+          work({ ...options, session, readPreference: 'primary' });
+        return transaction?.whileOpen(bounded, within) ?? work(options);
       });
     return transaction?.inTurn(send) ?? send();
   }

@@ -98,8 +98,8 @@ interface Stage {
 export async function tour(options: MongoClientOptions): Promise<void> {
   await using site = await testDatabase(options, { timeoutMs: 120_000 });
   const { client, database: db } = site;
-  // The driver and the server refuse a transaction with the weakest settings of a client.
-  const legal = { readPreference: 'primary', readConcern: { level: 'local' } } as const;
+  // The server refuses a transaction with the weakest settings of a client.
+  const legal = { readConcern: { level: 'local' } } as const;
   const theirs = client.writeConcern?.w === 0 ? { ...legal, writeConcern: { w: 1 } } : legal;
   const ways: Record<string, Stage['transact']> = {
     theirs: (work) => client.withSession((session) => session.withTransaction(work, theirs)),

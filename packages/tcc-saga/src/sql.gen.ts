@@ -187,7 +187,9 @@ set lease_owner = $1,
 from due
 where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
-  s.fence, s.attempts, s.mail, s.mail_count, s.queued, {history} as server,
+  s.fence, s.attempts, s.mail_count, s.queued, {history} as server,
+  -- See \`SHORT_MAIL_BYTES\`.
+  case when s.shape = '' or octet_length(s.mail) <= 4096 then s.mail else '' end as mail,
   (extract(epoch from s.created_at) * 1000)::float8 as created_ms,
   {pruned}::float8 as pruned_ms,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
@@ -198,7 +200,7 @@ where id = $1 or (definition = $2 and dedupe_key = $3)
 order by id = $1 desc
 limit 1`,
   'find': `select id, definition, version, shape, status, reason, input::text as input, state::text as state, error, attempts,
-  lease_owner, dedupe_key, mail, mail_count, queued,
+  lease_owner, dedupe_key, case when strpos(mail, $9::text) > 0 then mail else '' end as mail, mail_count, queued,
   (extract(epoch from created_at) * 1000)::float8 as created_ms,
   (extract(epoch from deadline_at) * 1000)::float8 as deadline_ms,
   (extract(epoch from next_run_at) * 1000)::float8 as next_run_ms,
@@ -270,7 +272,8 @@ with held as materialized (
 )
 select u.id, (renewed.id is not null)::int as renewed,
   (s.fence is distinct from u.fence or s.ended_at is not null)::int as lost,
-  case when s.fence = u.fence and s.mail_count > u.mail_count then s.mail end as mail
+  case when s.fence = u.fence and s.mail_count > u.mail_count
+    then array_to_string((string_to_array(s.mail, chr(10)))[u.mail_count + 1:], chr(10)) end as mail
 from unnest($1::text[], $2::bigint[], $4::integer[]) as u (id, fence, mail_count)
 left join saga_instance s on s.id = u.id
 left join renewed on renewed.id = u.id`,

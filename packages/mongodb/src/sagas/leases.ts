@@ -1,9 +1,12 @@
 // Claims, renewals and releases. None of them waits for a saga that an open transaction has written.
 import {
+  afterBlanks,
   type ClaimedInstance,
   type HeldInstance,
   inBothFormats,
+  mailOf,
   msUntilDue,
+  NO_LIMIT,
   type Renewal,
   renewalTimeoutMs,
   type Versioned,
@@ -12,6 +15,7 @@ import type { ClientSession, Document } from 'mongodb';
 import { literal, NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
 import { instanceOf, one, type SagaDocument, several, type Timed } from './documents.js';
+import { messages, SHORT_MAIL } from './mail.js';
 import { prunedMs } from './pruned.js';
 
 /** A claim looks at so many more sagas than it wants, since other coordinators may be claiming the first ones. */
@@ -70,7 +74,7 @@ async function take(
 ): Promise<ClaimedInstance[]> {
   const due = await access.read<Timed>(session, '_id_', [
     { $match: { ...several(ids), open: true, ...IS_DUE, ...(!wanted.retries && { attempts: 0 }) } },
-    { $set: { nowMs: NOW_MS } },
+    { $set: { nowMs: NOW_MS, ...(access.options.readsLongMail === true && { mail: SHORT_MAIL }) } },
     { $sort: { nextRunMs: 1 } },
   ]);
   const [first] = due;
@@ -117,7 +121,8 @@ export async function renew(all: Access, held: readonly HeldInstance[], leaseMs:
       const isOurs = saga?.fence === fence && saga.open === true;
       // Without an owner it was paused meanwhile, and keeps its time.
       const renewed = isOurs && saga.owner !== undefined;
-      const mail = renewed && saga.mailCount > mailCount ? await mailOf(access, session, id) : undefined;
+      const mail =
+        renewed && saga.mailCount > mailCount ? await unreadMail(access, session, id, mailCount) : undefined;
       renewals.push({ id, renewed, lost: !isOurs, mail });
     }
     const ours = renewals.filter(({ renewed }) => renewed).map(({ id }) => id);
@@ -131,9 +136,13 @@ export async function renew(all: Access, held: readonly HeldInstance[], leaseMs:
   );
 }
 
-async function mailOf(access: Access, session: ClientSession, id: string): Promise<string | undefined> {
-  return (await access.run(session, (o) => access.sagas.findOne(one(id), { ...o, projection: { mail: 1 } })))
-    ?.mail;
+async function unreadMail(
+  access: Access,
+  session: ClientSession,
+  id: string,
+  known: number,
+): Promise<string> {
+  return afterBlanks(known, mailOf(await messages(access, session, { id, from: known, to: NO_LIMIT })));
 }
 
 /** `Store.release`. */

@@ -31,6 +31,7 @@ export async function find(
   filter: InstanceFilter,
 ): Promise<StoredInstance[]> {
   const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished = false, text, limit } = filter;
+  const { mailIf = '' } = filter;
   if (session === undefined) await access.catchUp();
   const tests = [
     ...(statuses === undefined ? [] : [{ $in: [SHOWN_STATUS, literal(statuses)] }]),
@@ -52,7 +53,9 @@ export async function find(
     ...(text === undefined ? [] : [{ $match: await withText(access, session, text) }]),
     { $sort: { createdMs: 1, _id: 1 } },
     { $limit: Math.max(1, limit) },
-    { $set: { nowMs: NOW_MS } },
+    {
+      $set: { nowMs: NOW_MS, mail: { $cond: [mailIf !== false && contains('$mail', mailIf), '$mail', ''] } },
+    },
   ]);
   return found.slice(0, limit).map(storedInstanceOf);
 }

@@ -7,8 +7,9 @@ import { literal, literals, NOW_MS } from '../expressions.js';
 import type { Access } from './access.js';
 import { admit } from './admission.js';
 import { begin, findBegun } from './begins.js';
-import { one, type PageDocument, pagesOf } from './documents.js';
+import { one, type PageDocument, pagesOf, type SagaDocument, several } from './documents.js';
 import { claim, nextDueMs, release, renew, reopen } from './leases.js';
+import { cutMail, messages } from './mail.js';
 import { progressStore } from './progress.js';
 import { markPruned, prunedMs } from './pruned.js';
 import { find, oldest, prune } from './queries.js';
@@ -60,6 +61,13 @@ export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
     async pages(id, count, from = 0) {
       const pipeline = [{ $match: pagesOf(id, from, count) }, { $sort: { _id: 1 } }];
       return (await access.read<PageDocument>(undefined, '_id_', pipeline)).map(({ steps }) => steps);
+    },
+    messages: (range, session) => messages(access, session, range),
+    cutMail: (...call) => cutMail(access, ...call),
+    async mailCounts(ids) {
+      const pipeline = [{ $match: several(ids) }, { $project: { mailCount: 1 } }];
+      const found = await access.read<Pick<SagaDocument, '_id' | 'mailCount'>>(undefined, '_id_', pipeline);
+      return new Map(found.map(({ _id, mailCount }) => [_id, mailCount]));
     },
     async nudge(session, id) {
       // A count and not a flag: an update that changes nothing would not conflict with a claim that clears the flag meanwhile.

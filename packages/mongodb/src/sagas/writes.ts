@@ -7,12 +7,14 @@
 import { RetryAfterError } from '@quorate/outbox';
 import { QuorateError } from '@quorate/runtime';
 import {
+  afterBlanks,
   type CheckedRow,
   type EndHook,
   type HeldInstance,
   RolledBack,
   type RowWork,
   type Stored,
+  yieldsToCancel,
 } from '@quorate/tcc-saga/internal';
 import type { ClientSession, Document } from 'mongodb';
 import { isAborted, isTransient, isWriteConflict } from '../errors.js';
@@ -20,6 +22,7 @@ import { contains, literals, NOW_MS, nowPlus } from '../expressions.js';
 import { endedByWork } from '../transaction.js';
 import { type Access, failingOnConflict } from './access.js';
 import { one, several } from './documents.js';
+import { mailBetween } from './mail.js';
 
 const SPARED_PAUSE_MS = 1_000;
 const LOCKED: Stored = { mail: undefined, locked: true };
@@ -129,18 +132,18 @@ async function write(
     if ((await access.run(session, (o) => access.sagas.findOne(reopened, { ...o, ...options }))) !== null)
       return undefined;
   }
-  const projection = { mail: { $cond: [{ $gt: ['$mailCount', mailCount] }, '$mail', '$$REMOVE'] } };
+  const projection = {
+    mail: { $cond: [{ $gt: ['$mailCount', mailCount] }, mailBetween(mailCount), '$$REMOVE'] },
+  };
   const found: { mail?: string } | null = await access.run(session, (o) =>
     access.sagas.findOneAndUpdate(conditionOf(row), [{ $set: changesOf(row) }], { ...o, projection }),
   );
   if (found === null) {
-    if (row.record.status !== 'completed') return undefined;
+    if (!yieldsToCancel(row)) return undefined;
     // New messages may be the reason.
     const withNews = { ...one(id), fence, open: true, mailCount: { $gt: mailCount } } as const;
-    const news = await access.run(session, (o) =>
-      access.sagas.findOne(withNews, { ...o, projection: { mail: 1 } }),
-    );
-    return news === null ? undefined : { mail: news.mail, locked: true };
+    const news = await access.run(session, (o) => access.sagas.findOne(withNews, { ...o, projection }));
+    return news === null ? undefined : { mail: afterBlanks(mailCount, news.mail), locked: true };
   }
   if (page !== undefined)
     for (const [at, steps] of [page.text, ...morePages].entries()) {
@@ -149,11 +152,12 @@ async function write(
         access.pages.updateOne(place, { $set: { steps } }, { ...o, upsert: true }),
       );
     }
-  return { mail: found.mail };
+  return { mail: found.mail === undefined ? undefined : afterBlanks(mailCount, found.mail) };
 }
 
-/** The saga still has all that the writer remembers, and no cancellation that would keep it from completing. */
-function conditionOf({ id, fence, record, mailCount, basis }: CheckedRow): Document {
+/** The saga still has all that the writer remembers, and no cancellation to which this write yields. */
+function conditionOf(row: CheckedRow): Document {
+  const { id, fence, mailCount, basis } = row;
   const { owner, confirmed, unanswered, lastMessage } = basis;
   const known = unanswered === undefined ? [confirmed] : [confirmed, unanswered];
   const isCancelled = { $and: [{ $gt: ['$mailCount', mailCount] }, contains('$mail', '"cancel"')] };
@@ -162,7 +166,7 @@ function conditionOf({ id, fence, record, mailCount, basis }: CheckedRow): Docum
     ...{ fence, open: true, owner, mailCount: { $gte: mailCount } },
     $or: known.map(({ status, state }) => ({ status, state })),
     $expr: {
-      $and: [contains('$mail', lastMessage), record.status === 'completed' ? { $not: [isCancelled] } : true],
+      $and: [contains('$mail', lastMessage), yieldsToCancel(row) ? { $not: [isCancelled] } : true],
     },
   };
 }

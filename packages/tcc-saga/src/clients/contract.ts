@@ -65,14 +65,14 @@ export interface SagaClient<Definition = AnyDefinition> {
   read(id: string): Promise<SnapshotOf<Definition> | undefined>;
   /**
    * Yields the saga now and whenever it has changed, until it has ended. It may skip snapshots, but never the last one. It notices
-   * the writes of this process at once, and others after about `pollMs`. After its first reading it outlasts an outage of the database.
+   * the writes of this process at once, and most others after about `pollMs`. After its first reading it outlasts an outage of the database.
    * @throws SagaNotFoundError if there is no such saga
    */
   watch(id: string, options?: WatchOptions): AsyncGenerator<SnapshotOf<Definition>, void>;
   /**
    * Sends a signal for `s.receive`, and resolves with the reply once that is stored. It also fails as {@link Coordinator.signal} does.
    * @throws RequestRefusedError if the saga refuses
-   * @throws TccSagaError with the code `NO_REPLY` if the saga ends without replying
+   * @throws TccSagaError with the code `NO_REPLY` if the saga ends without replying, or takes the request with `s.waitFor`
    * @throws DeadlineError after `timeoutMs`; repeat the call with the same `dedupeKey`
    */
   request<Name extends keyof SignalsOf<Definition> & string>(
@@ -117,8 +117,8 @@ export interface TaskClient<
    */
   result(id: string, options?: WaitOptions): Promise<Result>;
   /**
-   * Cancels the task: no further attempt begins, and the `signal` of a running one aborts, in another process within a third of
-   * `leaseMs`. The task is `cancelled` when that attempt has returned.
+   * Cancels the task: no further attempt begins, and the `signal` of a running one aborts. If that attempt returns before its `signal`
+   * has aborted, or never used its `signal`, the work is done and the task is `completed`. Otherwise it is `cancelled`.
    * @throws SagaNotFoundError if there is no such task, or it has ended
    */
   cancel(id: string, options?: MessageOptions<Tx>): Promise<void>;

@@ -12,16 +12,16 @@ import { describeValue } from '@quorate/runtime/internal';
 import { checkSignal } from '../coordinator/message-checks.js';
 import { signalKey } from '../coordinator/messages.js';
 import type { Observers } from '../coordinator/observers.js';
+import { FIRST_POLL_MS } from '../coordinator/waiters.js';
 import type { SagaRecord, StepRecord } from '../core/saga.js';
 import { RequestRefusedError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import { FUNCTION_SHAPE } from '../function/define.js';
-import { readMail, storedSignal } from '../stores/mail.js';
+import { readMessage, type StoredMessage, storedSignal } from '../stores/mail.js';
+import { pageCount } from '../stores/pages.js';
 import { MAX_MS, type StoredInstance } from '../stores/store.js';
 import { outputOf } from '../values.js';
 import type { RequestOptions } from './contract.js';
 import { checkDefinition } from './snapshots.js';
-
-const FIRST_POLL_MS = 16;
 
 /** A request, and the definition that its sender expects. */
 export interface SentRequest {
@@ -29,6 +29,15 @@ export interface SentRequest {
   readonly id: string;
   readonly name: string;
   readonly payload: unknown;
+}
+
+/** The run that has a request, and the first of its messages and pages that can concern the request. */
+interface Place {
+  readonly run: string;
+  readonly message: number;
+  readonly page: number;
+  /** Set if an earlier run has passed the request on. */
+  readonly wasPassedOn?: true;
 }
 
 /** `SagaClient.request`. */
@@ -59,18 +68,22 @@ export async function request(
     if (found.shape !== FUNCTION_SHAPE)
       throw new InvalidOptionError('id', id, 'that of a saga of defineSaga(), because no other can reply');
   };
+  let place: Place | undefined;
   const posted = observers.post(id, content, by, (found) => {
     check(found);
     checkSignal(found, name, undefined);
+    place = { run: found.id, message: found.mailCount, page: pageCount(found.record) };
   });
-  let run = await abortable(posted, limit.signal);
+  // A repeat was not stored, and may have its reply anywhere.
+  if ((await abortable(posted, limit.signal)) === undefined) place = undefined;
 
   const look = async (): Promise<StepRecord['reply']> => {
-    const found = await (run === undefined ? observers.latestRun(id) : observers.run(run));
+    const found = await (place === undefined ? observers.latestRun(id) : observers.run(place.run));
     if (found === undefined) throw new SagaNotFoundError(id, 'was deleted, and its reply with it');
     check(found);
-    const { reply, elsewhere } = await replyIn(observers, found, key, sent);
-    run = elsewhere ?? found.id;
+    place ??= startOf(found.id);
+    const { reply, elsewhere } = await replyIn(observers, found, place, { ...sent, key });
+    place = elsewhere ?? place;
     return elsewhere === undefined ? reply : look();
   };
   const reply = await observers.until(id, look, limit.signal, FIRST_POLL_MS);
@@ -82,31 +95,47 @@ export async function request(
 async function replyIn(
   observers: Observers,
   found: StoredInstance,
-  key: string,
-  { id, name }: SentRequest,
-): Promise<{ readonly reply?: StepRecord['reply']; readonly elsewhere?: string }> {
+  place: Place,
+  { id, name, key }: SentRequest & { readonly key: string },
+): Promise<{ readonly reply?: StepRecord['reply']; readonly elsewhere?: Place }> {
   const noReply = (why: string): Error =>
     new TccSagaError(
       'NO_REPLY',
       `saga ${describeValue(id)} gives no reply to ${describeValue(name)}: ${why}`,
     );
-  const mail = readMail(found.mail);
-  const { earlierKeys = [], repliedIn = {} } = mail[0] ?? {};
-  if (repliedIn[key] !== undefined) return { elsewhere: repliedIn[key] };
+  const { status, read = 0, continuedAs } = found.record as SagaRecord;
+  const waits = read > place.message ? Object.values(await observers.stepsOf(found, place.page)) : [];
+  // In a backlog, only the messages that the run has taken so far can have a reply.
+  const isInBacklog = place.wasPassedOn === true && found.endedMs === undefined;
+  const end = isInBacklog ? Math.max(0, ...waits.map(({ message = -1 }) => message + 1)) : found.mailCount;
+  const lines = await observers.messagesOf(found, place.message, end);
+  const at = lines.findIndex((line) => line.includes(key) && hasKey(readMessage(line), key));
+  const { earlierKeys = [], repliedIn = {} } = at < 0 ? {} : readMessage(lines[at] ?? '');
+  if (repliedIn[key] !== undefined) return { elsewhere: startOf(repliedIn[key]) };
   const unanswered =
     'the run that took the request has ended; take it with s.receive, and call reply or refuse';
   if (earlierKeys.includes(key)) throw noReply(unanswered);
-  const at = mail.findIndex((message) => (message.key ?? message.ticket) === key);
-  if (at < 0) throw noReply('it no longer has the request, as after a fail-over; send it again');
+  if (at < 0 && !isInBacklog && continuedAs === undefined)
+    throw noReply('it no longer has the request, as after a fail-over; send it again');
 
-  const { status, read = 0, continuedAs } = found.record as SagaRecord;
-  const steps = at < read ? Object.values(await observers.stepsOf(found)) : [];
-  const wait = steps.find(({ message }) => message === at);
+  const wait = at < 0 ? undefined : waits.find(({ message }) => message === place.message + at);
+  if (wait?.noReply === true && wait.reply === undefined)
+    throw noReply(
+      'it took the request with s.waitFor, as a plain signal; send it with signal, or take it with s.receive',
+    );
   if (wait?.reply !== undefined || found.endedMs === undefined) return { reply: wait?.reply };
   if (continuedAs === undefined)
     throw noReply(
       `it ended as ${status} ${wait === undefined ? 'before' : 'after'} it took the request; read its state`,
     );
   if (wait !== undefined) throw noReply(unanswered);
-  return { elsewhere: continuedAs };
+  return { elsewhere: { ...startOf(continuedAs), wasPassedOn: true } };
+}
+
+function startOf(run: string): Place {
+  return { run, message: 0, page: 0 };
+}
+
+function hasKey({ key, ticket, earlierKeys }: StoredMessage, wanted: string): boolean {
+  return (key ?? ticket) === wanted || earlierKeys?.includes(wanted) === true;
 }

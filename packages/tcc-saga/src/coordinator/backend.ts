@@ -1,9 +1,11 @@
 /** The parts of a coordinator that depend on its kind of database. */
-import type { ErrorReporter } from '@quorate/runtime';
+import { type ErrorReporter, systemRuntime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import {
   boundedDatabase,
+  channelOf,
   databaseOption,
+  hintsOf,
   joinPoolQueue,
   type LimitStore,
   OldSnapshots,
@@ -18,12 +20,15 @@ import { PostgresStore } from '../stores/postgres-store.js';
 import { storesOf } from '../stores/saga-stores.js';
 import type { Store, StoreOptions } from '../stores/store.js';
 import type { JoinQueue } from './pool-queue.js';
+import type { HintChannel } from './notifications.js';
 
 /** A database, as a coordinator uses it. A `signal` gives up the statements in flight. */
 export interface Backend {
   readonly store: (signal?: AbortSignal) => Store;
   /** Throws unless a caller's `tx` is a transaction that the store takes. */
   readonly checkTransaction: (tx: unknown) => unknown;
+  /** Without a channel, processes learn of each other's writes by polling. */
+  readonly channel?: HintChannel | undefined;
   /** Without buckets, nothing is limited. */
   readonly buckets?: (signal: AbortSignal) => LimitStore;
   /** Without a survey, the coordinator's `list` answers. */
@@ -54,8 +59,11 @@ function sqlBackend(db: SqlDatabase<Dialect>, options: StoreOptions): Backend {
     db.dialect === 'postgres'
       ? new PostgresStore(bounded(signal) as SqlDatabase, options)
       : new PortableStore(bounded(signal), options);
+  // Notifications arrive in real time.
+  const hints = options.runtime === systemRuntime ? hintsOf(db) : undefined;
   return {
     store,
+    channel: hints && { hints, name: channelOf(db, 'quorate_saga_news') },
     checkTransaction: (tx) => transactionOption('tx', tx as never, db.dialect),
     buckets: (signal) => sqlLimitStore(bounded(signal)),
     survey: () => tableSurvey(db, store(), timeoutMs),

@@ -46,6 +46,7 @@ export async function lookAtChildren(
     } else if (isUnwanted(name)) {
       await cancelChild(host.store, child, parent, host.runtime.now());
       host.wake();
+      if (child.record.reason === undefined) host.notifications.mail(child.id);
     }
   }
   return { ends: ends.sort((a, b) => a.atMs - b.atMs), missing };

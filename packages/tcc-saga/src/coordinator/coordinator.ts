@@ -43,6 +43,8 @@ import { LATER, laterBegins } from './later-begins.js';
 import { listInstances } from './listing.js';
 import { rerunRow } from './rerun-row.js';
 import { forceEnd, postMessage, signalKey } from './messages.js';
+import { MailWatch } from './mail-watch.js';
+import { Notifications } from './notifications.js';
 import { OBSERVERS, Observers } from './observers.js';
 import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './option-names.js';
 import { pruner } from './pruning.js';
@@ -103,6 +105,8 @@ class TccCoordinator implements Coordinator {
   readonly #headers: () => unknown;
   readonly #scope: ReturnType<typeof scopeOption>;
   readonly #waiters: Waiters;
+  readonly #notifications: Notifications;
+  readonly #mailWatch: MailWatch;
   readonly #worker: Worker;
   readonly #inserts: InsertHost;
   readonly #rateLimits: RateLimits;
@@ -128,6 +132,7 @@ class TccCoordinator implements Coordinator {
       hooksPerCommit: integerOption('hooksPerCommit', options.hooksPerCommit ?? 1, { min: 1, max: 256 }),
       timeoutMs,
       idleTimeoutMs: Math.max(this.#leaseMs, 1_000),
+      readsLongMail: true,
     };
     const backend = (this.#backend = backendOf(options.db, limits));
     this.#scope = scopeOption(options, this.owner, this.#runtime);
@@ -141,7 +146,10 @@ class TccCoordinator implements Coordinator {
       this.#leaseMs,
       report,
     );
+    const mayListen = (options.pollMs ?? options.sleepAfterMs) === undefined;
+    this.#notifications = new Notifications(backend.channel, this.#runtime, mayListen);
     const background = {
+      notifications: this.#notifications,
       store: backend.store(this.#abandon.signal),
       runtime: this.#runtime,
       failures: new Failures(this.owner, report, this.#runtime),
@@ -150,6 +158,7 @@ class TccCoordinator implements Coordinator {
     };
     this.#waiters = new Waiters({
       ...background,
+      isHeldHere: (id) => this.#worker.holds(id),
       runsHere: (found) => this.#worker.isWorking() && this.#definitionOf(found) !== undefined,
     });
     this[OBSERVERS] = new Observers({ ...background, store: this.#store, post: this.#post.bind(this) });
@@ -164,7 +173,7 @@ class TccCoordinator implements Coordinator {
       ...host,
       ...background,
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
-      restsWhenIdle: (options.pollMs ?? options.sleepAfterMs) === undefined,
+      restsWhenIdle: mayListen,
       rateLimits: this.#rateLimits,
       oldSnapshots: backend.oldSnapshots?.(this.#abandon.signal, report),
       poolQueue: new PoolQueue(this.#runtime, backend.joinQueue),
@@ -176,16 +185,31 @@ class TccCoordinator implements Coordinator {
       restoreContext: options.restoreContext && functionOption('restoreContext', options.restoreContext),
       definitions: () => [...this.#definitions.values()],
       wake,
-      changed: (instance) => this[OBSERVERS].changed(instance),
+      changed: (instance) => {
+        this[OBSERVERS].changed(instance);
+        this.#mailWatch.start();
+      },
       onEnded: (id, outcome) => {
         this.#waiters.notify(id, outcome);
+        this.#notifications.changed(id);
       },
     });
-    this.#inserts = { ...host, store: this.#store, runtime: this.#runtime, worker: this.#worker };
+    this.#mailWatch = new MailWatch({
+      ...background,
+      leaseMs: this.#leaseMs,
+      runs: () => this.#worker.runs(),
+      deliver: (id) => this.#worker.deliver(id),
+    });
+    this.#inserts = { ...host, ...background, store: this.#store, worker: this.#worker };
   }
 
   start(): PromiseLike<void> {
     this.#refuseWhenClosed('start');
+    this.#notifications.serve({
+      wake: () => this.#worker.wake(),
+      expect: () => this.#worker.expect(),
+      onMail: (hasMail) => this.#mailWatch.notified(hasMail),
+    });
     return this.#worker.start();
   }
 
@@ -297,7 +321,7 @@ class TccCoordinator implements Coordinator {
       id,
       signal: (name, ...[payload, options]) => this.#signal(id, name, payload, options, check),
       wait: async (options) => {
-        check((await this.#store.find({ ids: [id], limit: 1 }))[0]);
+        check((await this.#store.find({ ids: [id], limit: 1, mailIf: false }))[0]);
         return this.wait<Definition>(id, options);
       },
     };
@@ -345,6 +369,8 @@ class TccCoordinator implements Coordinator {
   async forceEnd(id: string, options: ForceEndOptions): Promise<void> {
     const ended = await forceEnd(this.#store, this.#runtime, identifierOption('id', id), options);
     void this.#worker.deliver(ended);
+    this.#notifications.mail(ended);
+    this.#notifications.changed(id, ended);
   }
 
   async rerun(id: string, step: string, options: Pick<MessageOptions, 'by'> = {}): Promise<BeginResult> {
@@ -377,7 +403,7 @@ class TccCoordinator implements Coordinator {
 
   async #close(drainMs: number): Promise<void> {
     const answered = await this.#worker.close(drainMs, async () => {
-      await Promise.all([this.#waiters.stopPolls(), this.#rateLimits.close()]);
+      await Promise.all([this.#waiters.stopPolls(), this.#notifications.close(), this.#rateLimits.close()]);
     });
     this.#waiters.close();
     this[OBSERVERS].close();
@@ -418,8 +444,10 @@ class TccCoordinator implements Coordinator {
     const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
     const run = await postMessage(this.#store, tx, id, message, check);
     if (run === undefined) return undefined;
-    if (tx === undefined) void this.#worker.deliver(run);
+    if (tx === undefined && this.#mailWatch.notified((held) => held === run) > 0) return run;
+    if (tx === undefined) this.#worker.wake();
     else this.#worker.expect();
+    this.#notifications.mail(run, tx);
     return run;
   }
 

@@ -4,7 +4,8 @@ import * as core from '../core/function.js';
 import { NEVER_MS, type SagaRecord, without } from '../core/saga.js';
 import * as mistakes from '../function/mistakes.js';
 import { type EndHook, NEW_MAIL } from '../stores/store.js';
-import { beginNextRun, noteRecentRun } from './children.js';
+import { noteRecentRun } from './children.js';
+import { beginNextRun } from './next-run.js';
 import type { FunctionMachine } from './function-machine.js';
 import { park } from './parked-replays.js';
 import type { Journal } from './journal.js';
@@ -33,8 +34,12 @@ export class FunctionExit {
   async rest(move: Extract<core.Move, { type: 'pause' | 'stick' | 'end' }>): Promise<'new mail' | undefined> {
     const saga = this.#saga;
     const { end } = saga.replay;
+    // Only the end of a saga that completes is refused after a cancellation, so other ends carry no replies.
+    if (move.type === 'end' && move.status === 'compensated' && saga.outgoing.hasReplies)
+      await this.#writer.write('decision');
     saga.record = { ...without(saga.record, 'halfDone'), ...('steps' in move && { halfDone: move.steps }) };
-    if (core.openChildren(saga).length > 0) park(this.#run.host, this.#run.id, saga.replay);
+    if (core.openChildren(saga).length > 0 || saga.waits.wantsSignal())
+      park(this.#run.host, this.#run.id, saga.replay);
     if (move.type === 'pause') await this.#writer.write('retry', move.untilMs);
     else if (move.type === 'stick') await this.#stickFor(move);
     else if (move.status === 'compensated' || end === undefined || 'error' in end)
@@ -79,7 +84,7 @@ export class FunctionExit {
     if (next === undefined) return this.stick(this.#saga.whyHalted());
     if (firstRun !== this.#run.id) await noteRecentRun(this.#run.host.store, firstRun, this.#run.id);
     await this.#finish({ status: 'completed', continuedAs: next.id }, (tx) =>
-      beginNextRun(this.#run.host.store, tx, this.#run.id, next, this.#saga.waits.taken, steps),
+      beginNextRun(this.#journal, tx, next, this.#saga.waits.taken, steps),
     );
     if (this.#run.instanceError === undefined) announce(this.#run, next);
   }
@@ -93,8 +98,17 @@ export class FunctionExit {
     const hasFailed = (await written) === 'hook-failed';
     if (hasFailed && this.#journal.mail.length > row.mailCount) return 'new mail';
     if (hasFailed) await this.#writer.write('retry', this.#journal.retryAtMs());
-    else if (record.parent !== undefined) this.#run.host.wake();
+    else this.#announceEnd(record);
     return undefined;
+  }
+
+  /** The coordinator notifies the callers of every run that ends. Those of its loop, and its parent, learn of it here. */
+  #announceEnd({ firstRun, parent }: SagaRecord): void {
+    const { host } = this.#run;
+    if (firstRun !== undefined) host.notifications.changed(firstRun);
+    if (parent === undefined) return;
+    host.wake();
+    host.notifications.mail(parent);
   }
 
   /** The work in the transaction that ends the saga. Its row is locked by then, so no signal can follow the last look at the mail. */

@@ -2,6 +2,7 @@
  * A function saga in memory: its function, its steps and its mail. It hands the function its outcomes, and makes the moves that need
  * no input or output. `core/function.ts` names its states, and `function-run.ts` drives it.
  */
+import { backoffDelayMs } from '@quorate/runtime/internal';
 import * as core from '../core/function.js';
 import {
   type SagaClaim,
@@ -20,8 +21,9 @@ import { callbacksDone, Replay } from '../function/replay.js';
 import { inputOf } from '../values.js';
 import { type Answer, Arrivals } from './arrivals.js';
 import type { ChildEnd } from './child-steps.js';
-import { resultOfChild } from './children.js';
+import { hasFailed, resultOfChild } from './children.js';
 import { thrownOf } from './failures.js';
+import { Outgoing } from './outgoing.js';
 import { unpark } from './parked-replays.js';
 import type { Journal } from './journal.js';
 import type { Run } from './run.js';
@@ -33,12 +35,13 @@ const FULL_CHARACTERS = 1_000_000;
 
 /** See the top of this file. */
 export class FunctionMachine implements core.FunctionState {
-  /** All of the durable state except the steps. */
+  /** All of the durable state except the steps, and the state that the function publishes. */
   record: SagaRecord;
   readonly table: StepTable;
   readonly replay: Replay;
   readonly waits: Waits;
   readonly arrivals: Arrivals;
+  readonly outgoing: Outgoing;
   readonly inFlight: Map<string, StepAttempt> = new Map<string, StepAttempt>();
   /** A mistake that keeps the saga from going forward, besides those that the replay finds. */
   problem: Error | undefined;
@@ -48,6 +51,7 @@ export class FunctionMachine implements core.FunctionState {
   #unwritten = 0;
   /** Whether the function has got all stored outcomes, and no others. */
   #isInStep = false;
+  #isCancelled = false;
 
   constructor(journal: Journal, stored: SagaRecord, claim: SagaClaim) {
     const { run, mail } = journal;
@@ -55,11 +59,15 @@ export class FunctionMachine implements core.FunctionState {
     const start = { id: run.id, input: inputOf(run.instance), seed, reseeds, startedMs };
     this.#run = run;
     this.#journal = journal;
-    this.record = { ...without(stored, 'reason'), startedMs, steps: {} };
+    this.record = { ...without(stored, 'reason', 'published'), startedMs, steps: {} };
     this.table = new StepTable(stored);
     this.replay = unpark(run.host, start, this.table) ?? new Replay(start);
     this.waits = new Waits(this.table, this.replay.asked, mail, journal.payloadOf.bind(journal));
     this.arrivals = new Arrivals(run.instance.nowMs);
+    // The function of a saga that has to turn back still gets outcomes, but what it says then tells of steps that will be undone.
+    this.outgoing = new Outgoing(this.table, stored.published, () =>
+      this.#isInStep && this.table.reason === undefined ? this.replay.publications : undefined,
+    );
     if (claim.late) this.table.wantTurn('deadline');
     this.follow(mail.slice(stored.read ?? 0).flatMap(({ order }) => order ?? []));
   }
@@ -80,10 +88,7 @@ export class FunctionMachine implements core.FunctionState {
   /** Whether it has decided something that is not stored yet. */
   get hasChanges(): boolean {
     if (this.table.changed.size > 0 || this.table.turned !== (this.record.turned === true)) return true;
-    return (
-      this.#newReplies().length > 0 ||
-      JSON.stringify(this.#published()) !== JSON.stringify(this.record.published)
-    );
+    return this.outgoing.hasChanges;
   }
 
   /** Whether it has to be stored before it takes another result. */
@@ -94,9 +99,8 @@ export class FunctionMachine implements core.FunctionState {
   whyHalted(): Error | string | undefined {
     const { halted, repeatsUndone } = this.record;
     const isRisky = repeatsUndone === true && this.replay.repeatsUuid;
-    return (
-      halted ?? this.replay.mistake ?? this.problem ?? (isRisky ? mistakes.rerunRepeatsUuid() : undefined)
-    );
+    const mistake = this.replay.mistake && mistakes.untilDeployed(this.replay.mistake);
+    return halted ?? mistake ?? this.problem ?? (isRisky ? mistakes.rerunRepeatsUuid() : undefined);
   }
 
   asked(name: string): Asked {
@@ -107,6 +111,7 @@ export class FunctionMachine implements core.FunctionState {
 
   follow(orders: readonly SagaOrder[]): void {
     for (const order of orders) {
+      this.#isCancelled ||= order.type === 'cancel';
       if (order.type === 'retry') this.record = without(this.record, 'halted', 'repeatsUndone');
       if (order.type === 'skip' && this.record.halfDone?.includes(order.step) === true)
         this.table.amend([order.step], { state: 'compensated' });
@@ -165,12 +170,14 @@ export class FunctionMachine implements core.FunctionState {
   }
 
   nextMove(nowMs: number): core.Move {
-    const { retryMs, childrenMs } = this.arrivals;
-    const hasNewChild = core.openChildren(this).some(([, { child }]) => child === undefined);
+    const { retryMs, childrenMs, knownMs } = this.arrivals;
+    // A child is due to begin, or to be cancelled unless the last poll has done that.
+    const dueOf = ([, { child, dueMs = childrenMs, untilMs = Infinity }]: [string, StepRecord]): number =>
+      child === undefined ? dueMs : untilMs > knownMs ? untilMs : Infinity;
     return core.nextMove(this, {
       nowMs,
       waitsMs: Math.max(this.waits.dueMs(), retryMs ?? 0),
-      childrenMs: retryMs ?? (hasNewChild ? childrenMs : Infinity),
+      childrenMs: retryMs ?? Math.min(...core.openChildren(this).map(dueOf)),
     });
   }
 
@@ -179,15 +186,15 @@ export class FunctionMachine implements core.FunctionState {
     if (this.table.turned) this.record = { ...this.record, turned: true };
     this.#unwritten = 0;
     this.waits.keepTimeOuts();
-    this.#keepPublications();
+    if (this.#isCancelled && !this.table.isPastPivot) this.outgoing.withdraw();
+    this.outgoing.keep();
     return this.#recordWith({ status, steps: this.table.takeChanges() });
   }
 
   /** The record for the last write. The machine stays as it is, for the case that the end is not stored. */
   recordAtEnd(end: Partial<SagaRecord>): SagaRecord {
-    const steps = { ...this.table.stepsAtEnd(), ...Object.fromEntries(this.#newReplies()) };
-    const published = this.#published();
-    return this.#recordWith({ ...end, steps, ...(published && { published }) });
+    const steps = { ...this.table.stepsAtEnd(), ...Object.fromEntries(this.outgoing.newReplies()) };
+    return this.#recordWith({ ...end, steps });
   }
 
   /** See `Waits.takeBackTimeOut`. The function may have published something after the time-out, which must not be stored. */
@@ -197,35 +204,11 @@ export class FunctionMachine implements core.FunctionState {
     return isTakenBack;
   }
 
-  /** The function of a saga that has to turn back still gets outcomes, but what it says then tells of steps that will be undone. */
-  #mayPublish(): boolean {
-    return this.#isInStep && this.table.reason === undefined;
-  }
-
-  /** Takes the state and the replies into the next write. */
-  #keepPublications(): void {
-    const published = this.#published();
-    if (published !== undefined) this.record = { ...this.record, published };
-    for (const [name, step] of this.#newReplies()) this.table.set(name, step);
-  }
-
-  #published(): SagaRecord['published'] {
-    return (this.#mayPublish() ? this.replay.publications.state : undefined) ?? this.record.published;
-  }
-
-  /** The waits with the replies that are not stored yet. A stored reply stays, even if newer code would give another. */
-  #newReplies(): [string, StepRecord][] {
-    return [...(this.#mayPublish() ? this.replay.publications.replies : [])].flatMap(
-      ([name, reply]): [string, StepRecord][] => {
-        const step = this.table.steps.get(name);
-        return step === undefined || step.reply !== undefined ? [] : [[name, { ...step, reply }]];
-      },
-    );
-  }
-
   #recordWith(fields: Partial<SagaRecord>): SagaRecord {
     const { reason, turned } = this.table;
-    const record = { ...this.record, ...fields, read: this.#journal.mail.length };
+    const published = this.outgoing.state;
+    const read = this.#journal.mail.length;
+    const record = { ...this.record, ...(published && { published }), ...fields, read };
     return { ...record, ...(reason !== undefined && { reason }), ...(turned && { turned }) };
   }
 
@@ -237,7 +220,7 @@ export class FunctionMachine implements core.FunctionState {
       this.problem = mistakes.failedAfterPivot(end.error);
       return;
     }
-    this.#keepPublications();
+    this.outgoing.keep();
     this.table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
     this.record = { ...this.record, ...thrownOf(end.error) };
     this.arrivals.childrenMs = 0;
@@ -301,12 +284,23 @@ export class FunctionMachine implements core.FunctionState {
   }
 
   #takeEnd({ name, child }: ChildEnd): void {
-    if (this.table.steps.get(name)?.state !== 'running') return;
+    const step = this.table.steps.get(name);
+    if (step?.state !== 'running') return;
     const { isAbandoned, request } = this.asked(name);
-    const [result, nowMs] = [resultOfChild(child), this.#run.nowMs()];
+    const [attempt, isLate] = [(step.attempts ?? 0) + 1, (step.untilMs ?? Infinity) <= this.arrivals.knownMs];
+    const [result, nowMs] = [resultOfChild(child, isLate), this.#run.nowMs()];
+    const mayRepeat =
+      !isAbandoned && this.table.reason === undefined && attempt < (request.child?.attempts ?? 1);
     this.#run.writer.dependOnEnd(child.id);
     if (isAbandoned && result.outcome === 'succeeded' && request.compensate !== undefined)
       this.table.completedTooLate(name, result, nowMs);
+    else if (mayRepeat && 'error' in result && hasFailed(child, isLate))
+      this.table.repeatChild(
+        name,
+        result.error,
+        backoffDelayMs(this.#run.host.runtime, attempt, request.retry),
+        nowMs,
+      );
     else this.table.returned(name, 'run', result, request, nowMs);
     this.#weigh(this.table.steps.get(name));
   }

@@ -122,8 +122,11 @@ export class FunctionRun implements SagaDriver {
   async #poll(): Promise<void> {
     const [saga, sinceMs] = [this.#saga, this.#run.nowMs()];
     saga.arrivals.polling(sinceMs);
-    const unwanted = core.unwantedChildren(saga);
-    if (unwanted.size > 0 && saga.hasChanges) await this.#writer.write('decision');
+    const unwanted = core.unwantedChildren(saga, sinceMs);
+    // Replies do not share the transaction that begins children: see `FunctionWriter.write`.
+    const hasNewChild = core.openChildren(saga).some(([, { child }]) => child === undefined);
+    if (unwanted.size > 0 ? saga.hasChanges : hasNewChild && saga.outgoing.hasReplies)
+      await this.#writer.write('decision');
     try {
       if (saga.waits.wantsSignal()) await this.#journal.readMail();
       const cancels = (name: string): boolean => unwanted.has(name) && !this.#run.isStopped();

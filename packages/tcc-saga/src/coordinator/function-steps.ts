@@ -2,7 +2,7 @@
 import type { SqlTransaction } from '@quorate/sql';
 import * as core from '../core/function.js';
 import { NEVER_MS, type StepResult } from '../core/saga.js';
-import { attemptAt, stepContext } from '../function/step-context.js';
+import { attemptAt, STANDS, stepContext } from '../function/step-context.js';
 import { storedOutput } from '../values.js';
 import type { FunctionMachine } from './function-machine.js';
 import type { Run } from './run.js';
@@ -83,6 +83,7 @@ export class FunctionSteps {
       return {
         outcome: 'succeeded',
         ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
+        ...(STANDS in context && { stands: true }),
       };
     };
     const terms = { ...limits, hasConnection: tx !== undefined };

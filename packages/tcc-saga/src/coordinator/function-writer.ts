@@ -5,6 +5,7 @@
  * - `committing` while only the database knows whether a step's transaction has happened. A hand-over then writes nothing.
  */
 import type { SqlTransaction } from '@quorate/sql';
+import type { SagaRecord } from '../core/saga.js';
 import type { StoreRow } from '../stores/store.js';
 import type { FunctionMachine } from './function-machine.js';
 import type { Journal } from './journal.js';
@@ -23,10 +24,23 @@ export class FunctionWriter {
     this.#saga = saga;
   }
 
+  /** The store refuses a write with replies if a cancellation may have come. Then the saga reads its mail, and writes again. */
   async write(why: 'decision' | 'retry', untilMs = 0, status?: 'stuck'): Promise<void> {
-    if (this.#run.isStopped()) return;
-    const record = this.#saga.takeChanges(status);
-    await (this.#run.writer.last = this.#journal.write(this.#journal.row(why, record, untilMs), record));
+    for (let dueMs = untilMs; !this.#run.isStopped(); dueMs = 0) {
+      const record = this.#saga.takeChanges(status);
+      const row = this.#row(why, record, dueMs);
+      const written = this.#journal.write(row, record).then((result) => {
+        if (typeof result !== 'object') return result;
+        // Callers know a loop by the id of its first run.
+        if (this.#saga.outgoing.hasReplies)
+          this.#run.host.notifications.changed(record.firstRun ?? row.id, row.id);
+        this.#saga.outgoing.stored();
+        return result;
+      });
+      this.#run.writer.last = written;
+      if ((await written) !== 'hook-failed') return;
+      await this.#journal.refreshMail();
+    }
   }
 
   /** Commits `work` together with the change of these steps that it returns. If it rejects, they have not changed. */
@@ -58,6 +72,7 @@ export class FunctionWriter {
       });
     if (sent === undefined || result === 'stopped') return;
     this.#state = 'working';
+    this.#saga.outgoing.stored();
     this.#journal.decided(sent.row, result.mail);
   }
 
@@ -65,6 +80,12 @@ export class FunctionWriter {
     if (this.#state !== 'working') return undefined;
     this.#saga.takeAnswers();
     this.#saga.table.handOver(this.#saga.inFlight.keys());
-    return this.#journal.row('retry', this.#saga.takeChanges(), 0);
+    return this.#row('retry', this.#saga.takeChanges(), 0);
+  }
+
+  #row(why: StoreRow['why'], record: SagaRecord, untilMs: number): StoreRow {
+    const row = this.#journal.row(why, record, untilMs);
+    const { outgoing, table } = this.#saga;
+    return outgoing.hasReplies && !table.isPastPivot ? { ...row, unlessCancelled: true } : row;
   }
 }

@@ -9,7 +9,7 @@ import type { RunHost } from './run-host.js';
 /** The parts of a coordinator that an insert needs. */
 export interface InsertHost extends Pick<
   RunHost,
-  'store' | 'runtime' | 'owner' | 'leaseMs' | 'definitionOf' | 'begun'
+  'store' | 'runtime' | 'owner' | 'leaseMs' | 'definitionOf' | 'begun' | 'notifications'
 > {
   readonly worker: Worker;
 }
@@ -58,6 +58,7 @@ export async function insert(
     const claimed = nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server, prunedMs };
     if (lease !== undefined) await host.worker.unreserve(row.definition, claimed, sentAt);
     else if (claimed !== undefined && startsHere) host.worker.wake();
+    if (lease === undefined && claimed !== undefined && row.delayMs === 0) host.notifications.due();
     host.worker.stayAwake();
   }
 }
@@ -71,6 +72,7 @@ async function enlist(
   if (created) {
     host.begun(row);
     host.worker.expect();
+    if (row.delayMs === 0) host.notifications.due(tx);
   }
   return created;
 }

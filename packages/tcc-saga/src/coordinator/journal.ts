@@ -5,9 +5,11 @@ import { isSagaOver, NEVER_MS, type SagaClaim, type SagaOrder, type SagaRecord }
 import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import type { AnySaga } from '../definition/saga.js';
 import { DefinitionMismatchError } from '../errors.js';
-import { markOfLast, messageOf, readMail, type StoredMessage } from '../stores/mail.js';
-import { hasPages, joinPages, pagedRecord, Pager, rememberingReader, withSteps } from '../stores/pages.js';
-import { type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
+import { markOfLast, messageOf, readMail, readMessage, type StoredMessage } from '../stores/mail.js';
+import { joinPages, pageCount, pagedRecord, Pager, withSteps } from '../stores/pages.js';
+import { readMessages, remembered } from '../stores/remembered.js';
+import { linesOf } from '../stores/mail-lines.js';
+import { type EndHook, isPaged, NO_LIMIT, type StoreRow, UNSTORABLE } from '../stores/store.js';
 import { type StoredOutput, storedOutput } from '../values.js';
 import type { StuckEvent } from '../events.js';
 import { afterReopening } from './history.js';
@@ -59,13 +61,19 @@ export class Journal implements RunDriver {
 
   start(): void {
     this.run.point('claimed');
-    if (hasPages(this.run.instance.record)) void this.#load();
-    else this.#start(joinPages(this.run.instance.record) as SagaRecord);
+    const { record, mailCount } = this.run.instance;
+    if (pageCount(record) > 0 || this.mail.length < mailCount) void this.#load();
+    else this.#start(joinPages(record) as SagaRecord);
   }
 
   receive(mail: string): void {
+    this.#receive(linesOf(mail), 0);
+  }
+
+  /** Takes the messages from position `from` on. */
+  #receive(lines: readonly string[], from: number): void {
     // The answer to a renewal may be older than what a write has told since.
-    const news = readMail(mail).slice(this.mail.length);
+    const news = lines.slice(this.mail.length - from).map(readMessage);
     if (news.length === 0) return;
     this.mail.push(...news);
     this.#driver?.onMail(news.flatMap((message) => message.order ?? []));
@@ -195,8 +203,13 @@ export class Journal implements RunDriver {
 
   /** Reads the messages that have come in. */
   async readMail(tx?: SqlTransaction): Promise<void> {
-    const [own] = await this.run.host.store.find({ ids: [this.run.id], limit: 1 }, tx);
-    if (own !== undefined) this.receive(own.mail);
+    const from = this.mail.length;
+    this.#receive(await this.unreadMail(tx), from);
+  }
+
+  /** The lines of the messages that this run does not know yet. */
+  unreadMail(tx?: SqlTransaction): Promise<string[]> {
+    return readMessages(this.run.host.store, { id: this.run.id, from: this.mail.length, to: NO_LIMIT }, tx);
   }
 
   /** Like `readMail`, but it tries until it succeeds or the run stops. Never rejects. */
@@ -205,8 +218,13 @@ export class Journal implements RunDriver {
   }
 
   async #load(): Promise<void> {
-    const { store } = this.run.host;
-    const loaded = await this.#retryRead(() => withSteps(store, this.run.instance, rememberingReader(store)));
+    const [{ store }, { instance }] = [this.run.host, this.run];
+    const { pages, mail } = remembered(store);
+    const loaded = await this.#retryRead(async () => {
+      if (this.mail.length < instance.mailCount)
+        this.#receive(await mail.read(instance, instance.mailCount), 0);
+      return withSteps(store, instance, (_, count) => pages.read(instance, count));
+    });
     if (loaded !== undefined && !this.run.isStopped()) this.#start(loaded.record as SagaRecord);
   }
 

@@ -39,7 +39,9 @@ export async function postMessage(
   const limit = isSignal ? MAX_MESSAGES : NO_LIMIT;
   if (check === undefined && (await store.post(tx, id, JSON.stringify(message), limit))) return id;
   for (let tried: string | undefined; ;) {
-    const found = (await latestRuns(store, [tried ?? id], tx)).get(tried ?? id);
+    const found = (await latestRuns(store, [tried ?? id], { tx, mailIf: message.key ?? false })).get(
+      tried ?? id,
+    );
     if (found === undefined) throw new SagaNotFoundError(id);
     if (message.key !== undefined && keysIn(readMail(found.mail)).includes(message.key)) {
       await store.confirm?.(tx);

@@ -1,16 +1,18 @@
 /**
  * The calls of this process that watch a saga or wait for its reply. They poll at the same moments, so they share their statements.
- * A write of this process wakes them at once.
+ * A write of this process wakes them at once, and so does a notification.
  */
 import { abortable, type Deferred, deferred, type Runtime } from '@quorate/runtime';
 import { coalesce, detached } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../core/saga.js';
 import { CoordinatorClosedError, TccSagaError } from '../errors.js';
 import type { StoredMessage } from '../stores/mail.js';
-import { rememberingReader, withSteps } from '../stores/pages.js';
+import { withSteps } from '../stores/pages.js';
+import { remembered } from '../stores/remembered.js';
 import type { ClaimedInstance, Store, StoredInstance } from '../stores/store.js';
 import { latestRuns } from './children.js';
 import type { Failures } from './failures.js';
+import type { Notifications } from './notifications.js';
 
 /** Under this key a coordinator has its observers, also for another copy of this module. */
 export const OBSERVERS: unique symbol = Symbol.for('quorate.saga.observers');
@@ -20,6 +22,7 @@ export interface ObserversOptions {
   readonly store: Store;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly notifications: Notifications;
   readonly pollMs: number;
   /** Stores a message. Returns the id of the run that has it; undefined for a repeat. */
   readonly post: (
@@ -35,32 +38,43 @@ type Reader<T> = (id: string) => Promise<T | undefined>;
 /** See the top of this file. */
 export class Observers {
   readonly runtime: Runtime;
-  /** Reads the run with just this id, the latest run of its loop, and the progress of a run. */
+  /** Reads the run with just this id, the latest run of its loop, and the progress of a run. A run comes without its mail. */
   readonly run: Reader<StoredInstance>;
   readonly latestRun: Reader<StoredInstance>;
   readonly progress: Reader<string>;
   readonly #options: ObserversOptions;
   readonly #sleepers = new Map<string, Set<Deferred<void>>>();
   readonly #posts = new Set<Promise<unknown>>();
-  readonly #steps = new WeakMap<StoredInstance, Promise<StoredInstance>>();
+  readonly #steps = new WeakMap<StoredInstance, Map<number, Promise<StoredInstance>>>();
   #isClosed = false;
 
   constructor(options: ObserversOptions) {
     const { store, runtime } = (this.#options = options);
     this.runtime = runtime;
     this.run = batched(
-      async (ids) => new Map((await store.find({ ids, limit: ids.length })).map((one) => [one.id, one])),
+      async (ids) =>
+        new Map((await store.find({ ids, limit: ids.length, mailIf: false })).map((one) => [one.id, one])),
     );
-    this.latestRun = batched((ids) => latestRuns(store, ids));
+    this.latestRun = batched((ids) => latestRuns(store, ids, { mailIf: false }));
     this.progress = batched(async (ids) => store.progress?.read(ids));
   }
 
-  /** All steps of a run that was read. */
-  async stepsOf(found: StoredInstance): Promise<SagaRecord['steps']> {
+  /** The steps of a run that was read, without those that were last stored before the page `from`. */
+  async stepsOf(found: StoredInstance, from = 0): Promise<SagaRecord['steps']> {
     const { store } = this.#options;
-    const whole = this.#steps.get(found) ?? withSteps(store, found, rememberingReader(store));
-    this.#steps.set(found, whole);
+    const read = async (_: string, count: number): Promise<string[]> => [
+      ...Array<string>(Math.min(from, count)).fill('[]'),
+      ...(await remembered(store).pages.read(found, count, from)),
+    ];
+    const known = this.#steps.get(found) ?? new Map<number, Promise<StoredInstance>>();
+    const whole = known.get(from) ?? withSteps(store, found, read);
+    this.#steps.set(found, known.set(from, whole));
     return ((await whole).record as SagaRecord).steps;
+  }
+
+  /** The lines of the messages of a run that was read, from `from` up to but not including `to`. */
+  messagesOf(found: StoredInstance, from: number, to: number): Promise<readonly string[]> {
+    return remembered(this.#options.store).mail.read(found, to, from);
   }
 
   /** Stores a message. */
@@ -86,7 +100,7 @@ export class Observers {
     signal: AbortSignal | undefined,
     firstMs = Infinity,
   ): Promise<T> {
-    const { pollMs, failures } = this.#options;
+    const { pollMs, failures, notifications } = this.#options;
     const failed = (error: unknown): undefined => {
       if (error instanceof TccSagaError) throw error;
       if (!this.#isClosed) failures.error('wait', error, id);
@@ -97,11 +111,14 @@ export class Observers {
       // Registered before the look, so that a write in between is not missed.
       const [woken, sleepers] = [deferred(), this.#sleepers.get(id) ?? new Set<Deferred<void>>()];
       this.#sleepers.set(id, sleepers.add(woken));
+      const unwatch = notifications.watch(id, woken.resolve);
       try {
         const found = await abortable(look().catch(failed), signal);
         if (found !== undefined) return found;
+        notifications.listen();
         await this.#sleep(woken, Math.min(pauseMs, pollMs), signal);
       } finally {
+        unwatch();
         sleepers.delete(woken);
         if (sleepers.size === 0) this.#sleepers.delete(id);
       }

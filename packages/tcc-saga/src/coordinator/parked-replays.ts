@@ -1,5 +1,5 @@
 /**
- * The functions of long sagas that wait for their children. The end of each child wakes its parent, and a replay from the start each
+ * The functions of long sagas that wait for children or signals. Each of those wakes its saga, and a replay from the start each
  * time would cost the square of their number. A parked function gets only the outcomes that are new, also if other coordinators had
  * the saga in between. With 600 children, five at a time, the function maps 600 items instead of 37,000.
  */
@@ -19,6 +19,7 @@ interface Lot {
   weight: number;
 }
 
+const ignore = (): void => undefined;
 const lots = new WeakMap<RunHost, Lot>();
 
 /** Keeps the function of a saga that pauses, if that is worth it. */
@@ -30,6 +31,8 @@ export function park(host: RunHost, id: string, replay: Replay): void {
   const weight = replay.weight();
   if (weight > MAX_WEIGHT) return;
   lot.weight += weight;
+  // The run that has ended, with its mail, must not stay in memory with the function.
+  replay.onOutside = ignore;
   lot.parked.set(id, { replay, weight, atMs: host.runtime.monotonic() });
 }
 

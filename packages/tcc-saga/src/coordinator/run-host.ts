@@ -4,6 +4,7 @@ import type { Quarantine } from '@quorate/runtime/internal';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import type { Failures } from './failures.js';
 import type { Pauses } from './pauses.js';
+import type { Notifications } from './notifications.js';
 import type { RateLimits } from './rate-limits.js';
 import type { PoolQueue } from './pool-queue.js';
 import type { Survivors } from './survivors.js';
@@ -14,6 +15,7 @@ export interface RunHost {
   readonly store: Store;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly notifications: Notifications;
   readonly rateLimits: RateLimits;
   readonly poolQueue: PoolQueue;
   readonly pauses: Pauses;

@@ -13,8 +13,9 @@ export async function beginChildren(run: Run, saga: FunctionMachine, writer: Fun
   const rows = new Map<string, BeginRow>();
   for (const [name, step] of core.openChildren(saga)) {
     const { child } = saga.asked(name).request;
-    if (step.child !== undefined || child === undefined) continue;
-    const row = await rowOfSuccessor(run, saga, `child ${name}`, child.definition, {
+    if (step.child !== undefined || child === undefined || (step.dueMs ?? 0) > run.nowMs()) continue;
+    const what = step.failedChild === undefined ? `child ${name}` : `child after ${step.failedChild}`;
+    const row = await rowOfSuccessor(run, saga, what, child.definition, {
       input: child.input,
       parent: run.id,
     });
@@ -25,14 +26,19 @@ export async function beginChildren(run: Run, saga: FunctionMachine, writer: Fun
   const committed = writer.commitWith([...rows.keys()], undefined, async (tx) => {
     for (const row of rows.values()) await run.host.store.beginIn(tx, row);
     return () => {
-      for (const [name, row] of rows) saga.table.amend([name], { child: row.id });
+      for (const [name, row] of rows) {
+        const timeoutMs = saga.asked(name).request.child?.timeoutMs;
+        const limit = timeoutMs !== undefined && { untilMs: run.nowMs() + timeoutMs };
+        saga.table.amend([name], { child: row.id, ...limit });
+      }
     };
   });
   run.writer.last = committed.catch(() => undefined);
   await committed;
   for (const row of rows.values()) announce(run, row);
+  run.host.notifications.due();
   // One that has lost its race already is cancelled now.
-  if (core.unwantedChildren(saga).size > 0) saga.arrivals.childrenMs = 0;
+  if (core.unwantedChildren(saga, run.nowMs()).size > 0) saga.arrivals.childrenMs = 0;
 }
 
 /** The row of a child or of the next run; undefined if there is a problem with it. */

@@ -7,10 +7,11 @@ import {
   type Runtime,
   type Timer,
 } from '@quorate/runtime';
-import { type Loop, startLoop } from '@quorate/runtime/internal';
+import { coalesce, detached, type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Outcome } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import type { Failures } from './failures.js';
+import type { Notifications } from './notifications.js';
 import { endOf } from '../operations/instance.js';
 import { withSteps } from '../stores/pages.js';
 import type { Store, StoredInstance } from '../stores/store.js';
@@ -20,8 +21,10 @@ export interface WaitersOptions {
   readonly store: Store;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly notifications: Notifications;
   readonly pollMs: number;
   readonly timeoutMs: number;
+  readonly isHeldHere: (id: string) => boolean;
   /** Whether this process would take the instance up. */
   readonly runsHere: (instance: StoredInstance) => boolean;
 }
@@ -29,10 +32,30 @@ export interface WaitersOptions {
 /** An instance that is due for this long, and for three polls, seems to have no coordinator. */
 const UNCLAIMED_MS = 5_000;
 
+/** The first pause of a caller that is not notified. The pauses double up to `pollMs`. */
+export const FIRST_POLL_MS = 16;
+
+/** The calls that wait for one instance. */
+interface Entry {
+  readonly calls: Set<Deferred<Outcome>>;
+  readonly unwatch: () => void;
+  /** The next of the short pauses. */
+  soon?: Timer;
+  warned: boolean;
+}
+
 /** The calls of this process that wait for the end of an instance. One query polls for all of them. */
 export class Waiters {
   readonly #options: WaitersOptions;
-  readonly #waiting = new Map<string, { readonly calls: Set<Deferred<Outcome>>; warned: boolean }>();
+  readonly #waiting = new Map<string, Entry>();
+  /** Polls outside of the regular turns, which report a failure of the database. */
+  readonly #pollNow = coalesce(
+    async (ids: readonly string[]) => {
+      await detached(() => this.#poll([...new Set(ids)])).catch(() => undefined);
+      return ids;
+    },
+    { maxItems: 500 },
+  );
   /** Starts the polls. Most waits end before it, and a loop costs far more than a timer. */
   #firstPoll: Timer | undefined;
   /** Runs while somebody waits. Like the timer, it keeps the process alive. */
@@ -50,7 +73,11 @@ export class Waiters {
     const call = deferred<Outcome>();
     // A caller that has given up does not handle the rejection on closing.
     call.promise.catch(() => undefined);
-    const entry = this.#waiting.get(id) ?? { calls: new Set(), warned: false };
+    const entry = this.#waiting.get(id) ?? {
+      calls: new Set(),
+      unwatch: this.#options.notifications.watch(id, () => void this.#pollNow(id)),
+      warned: false,
+    };
     entry.calls.add(call);
     this.#waiting.set(id, entry);
     const { runtime, pollMs } = this.#options;
@@ -66,7 +93,11 @@ export class Waiters {
     } finally {
       limit?.[Symbol.dispose]();
       entry.calls.delete(call);
-      if (entry.calls.size === 0) this.#waiting.delete(id);
+      if (entry.calls.size === 0) {
+        this.#waiting.delete(id);
+        entry.unwatch();
+        entry.soon?.cancel();
+      }
       if (this.#waiting.size === 0) void this.stopPolls();
     }
   }
@@ -80,7 +111,10 @@ export class Waiters {
       if (errorCode(error) === 'DEADLINE_EXCEEDED') this.#options.failures.error('wait', error, id);
       else this.#reject(id, error);
     }
-    return this.#waiting.has(id);
+    const entry = this.#waiting.get(id);
+    if (entry === undefined) return false;
+    if (entry.soon === undefined) this.#pollSoon(id, entry, FIRST_POLL_MS);
+    return true;
   }
 
   /** Resolves the waits for an instance that has ended, each with a copy of its own. */
@@ -105,6 +139,19 @@ export class Waiters {
     for (const call of this.#waiting.get(id)?.calls ?? []) call.reject(error);
   }
 
+  /** Pauses until a multiple of `pauseMs`, so that many callers share a statement. */
+  #pollSoon(id: string, entry: Entry, pauseMs: number): void {
+    const { runtime, pollMs, notifications, isHeldHere } = this.#options;
+    if (pauseMs >= pollMs || notifications.isListening) return;
+    const nowMs = runtime.monotonic();
+    entry.soon = runtime.setTimer((Math.round(nowMs / pauseMs) + 1) * pauseMs - nowMs, () => {
+      if (isHeldHere(id)) return;
+      notifications.listen();
+      void this.#pollNow(id);
+      this.#pollSoon(id, entry, 2 * pauseMs);
+    });
+  }
+
   #startPolls(): Loop {
     const { runtime, pollMs, timeoutMs, failures } = this.#options;
     return startLoop({
@@ -120,7 +167,7 @@ export class Waiters {
   }
 
   async #poll(ids: readonly string[]): Promise<void> {
-    const found = await this.#options.store.find({ ids, limit: ids.length });
+    const found = await this.#options.store.find({ ids, limit: ids.length, mailIf: '"forced"' });
     const missing = new Set(ids);
     for (const instance of found) {
       missing.delete(instance.id);

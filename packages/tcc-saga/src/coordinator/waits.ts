@@ -44,7 +44,11 @@ export class Waits {
     this.#asked = asked;
     this.#mail = mail;
     this.#accept = accept;
-    for (const { message } of table.steps.values()) if (message !== undefined) this.taken.add(message);
+    for (const { state, message, ignored = [] } of table.steps.values()) {
+      if (message !== undefined) this.taken.add(message);
+      // A wait that is still open sees its signals again, because a deployment may have corrected its `parse`.
+      if (state !== 'running') for (const at of ignored) this.taken.add(at);
+    }
   }
 
   /** Stores the intent of a wait, drops one that lost a race, or takes it up again. */
@@ -119,16 +123,28 @@ export class Waits {
       const { name, request } = taker.asked;
       const payload = this.#accept(message, name, request.signal?.parse);
       this.taken.add(at);
-      if (payload === undefined) continue;
+      if (payload === undefined) {
+        this.#ignore(name, at);
+        continue;
+      }
       // An earlier look must not get a later signal.
       this.#emptyLooks.delete(taker.asked.given);
-      return { taker, outcome: { ...payload, message: at } };
+      const noReply = request.received === undefined && (message.key ?? message.ticket) !== undefined;
+      return { taker, outcome: { ...payload, message: at, ...(noReply && { noReply }) } };
     }
     return undefined;
   }
 
+  /** Stores that a wait has refused a signal, so that no later wait or run gets it. */
+  #ignore(wait: string, at: number): void {
+    const ignored = this.#table.steps.get(wait)?.ignored ?? [];
+    if (!ignored.includes(at)) this.#table.amend([wait], { ignored: [...ignored, at] });
+  }
+
   #end({ asked, step }: Wait, outcome: Partial<StepRecord>, nowMs: number): true {
-    this.#table.set(asked.name, { ...step, state: 'done', endedMs: nowMs, ...outcome });
+    const ignored = this.#table.steps.get(asked.name)?.ignored;
+    const ended = { ...step, ...(ignored && { ignored }), endedMs: nowMs, ...outcome };
+    this.#table.set(asked.name, { ...ended, state: 'done' });
     return true;
   }
 

@@ -236,6 +236,11 @@ export class Worker {
     return this.#runs.has(id);
   }
 
+  /** The instances that this process works on. */
+  runs(): Run[] {
+    return [...this.#runs.values()];
+  }
+
   /** A message was posted: a run of this process need not wait for its next renewal to learn of it. */
   async deliver(id: string): Promise<void> {
     const run = this.#runs.get(id);

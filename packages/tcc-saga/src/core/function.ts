@@ -25,6 +25,7 @@
  *
  * After N. J. Smith, "Notes on structured concurrency" (2018): the function is the nursery of all that it starts.
  */
+import { failureCount } from './failed-attempts.js';
 import { NEVER_MS, type StepRecord } from './saga.js';
 import { isWait, type StepTable } from './step-table.js';
 
@@ -39,7 +40,7 @@ export type Phase = 'forward' | 'joining' | 'halted' | 'stopping' | 'undoing';
  *
  * - `wanted`: the branch goes on.
  * - `cancelled`: the branch has lost a race. The step gets no further attempt.
- * - `finishing`: the same for a step that cannot be undone. It may be part of a `finally` block, so it runs to its end.
+ * - `finishing`: the same for a step that cannot be undone. It may be part of a `finally` block, so it still gets its first attempt.
  * - `stopped`: a sibling of the branch has failed the function. The step gets no further attempt, unless a pivot succeeds.
  * - `cleanup`: the branch asked for it after it was cancelled or stopped.
  */
@@ -150,16 +151,29 @@ export function cleansUp(state: FunctionState): boolean {
   return state.hasThrown && state.mistake === 'none' && mustTurn(state);
 }
 
-/** The children to cancel. */
-export function unwantedChildren(state: FunctionState): Set<string> {
+/** The children to cancel at this time. */
+export function unwantedChildren(state: FunctionState, nowMs: number): Set<string> {
   const isAll = mustTurn(state);
-  const begun = openChildren(state).filter(([, { child }]) => child !== undefined);
-  return new Set(begun.map(([name]) => name).filter((name) => isAll || state.asked(name).isAbandoned));
+  const isUnwanted = ([name, { child, untilMs = Infinity }]: [string, StepRecord]): boolean =>
+    child !== undefined && (isAll || untilMs <= nowMs || state.asked(name).isAbandoned);
+  const unwanted = openChildren(state).filter(isUnwanted);
+  return new Set(unwanted.map(([name]) => name));
 }
 
 /**
- * The steps that get no further attempt. After the pivot a step is repeated until it succeeds, even if it loses a race. Two kinds have
- * only their own attempts: a step whose branch was cancelled, and one from before the pivot that the function has returned without.
+ * Whether a step has failed, and has lost `s.race` as a single call. It gets no further attempt unless the function waits for it again.
+ * The pivot, and a step that the function has waited for after the pivot, are repeated all the same.
+ */
+function isSuspended(state: FunctionState, [name, step]: [string, StepRecord]): boolean {
+  if (step.state !== 'running' || failureCount(step, 'run') === 0) return false;
+  if (step.child !== undefined || step.pivot === true || step.unstorable === true) return false;
+  const { isAbandoned, awaitedIn } = state.asked(name);
+  return isAbandoned && (!state.table.isPastPivot || awaitedIn <= state.table.pivotSeq);
+}
+
+/**
+ * The steps to give up: those of a branch that was cancelled, and the suspended ones once the function has returned. After the pivot,
+ * any other step from before the pivot that the function has returned without has only its own attempts.
  */
 export function unneededSteps(state: FunctionState): string[] {
   const { table, inFlight, leftovers } = state;
@@ -169,6 +183,8 @@ export function unneededSteps(state: FunctionState): string[] {
       return false;
     const { fate, awaitedIn, request } = state.asked(name);
     if (fate === 'cancelled' || fate === 'stopped') return true;
+    if (fate === 'finishing' && failureCount(step, 'run') > 0) return true;
+    if (leftovers !== undefined && isSuspended(state, [name, step])) return true;
     const isLoser = fate === 'finishing' || (leftovers !== undefined && awaitedIn <= table.pivotSeq);
     return (
       table.isPastPivot && isLoser && (step.unstorable === true || (step.attempts ?? 0) >= request.attempts)
@@ -204,7 +220,8 @@ export function openChildren(state: FunctionState): [string, StepRecord][] {
   const mayBegin = isGoing(state);
   return state.table
     .openSteps()
-    .filter(([, step]) => isChild(step) && (step.child !== undefined || mayBegin));
+    .filter(([, step]) => isChild(step) && (step.child !== undefined || mayBegin))
+    .filter((entry) => !isSuspended(state, entry));
 }
 
 /** The steps to invoke, now or after their pause. */
@@ -215,7 +232,7 @@ export function stepsToInvoke(state: FunctionState): [string, StepRecord][] {
     return table.entries(name === undefined ? [] : [name]);
   }
   const open = isGoing(state)
-    ? table.openSteps()
+    ? table.openSteps().filter((entry) => !isSuspended(state, entry))
     : mistake === 'none'
       ? [...inDoubt(state), ...cleanUps(state)]
       : [];

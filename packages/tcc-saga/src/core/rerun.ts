@@ -57,7 +57,7 @@ export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun, seed: strin
   const kept = before.slice(0, before.findLastIndex(([, step]) => isPast(step)) + 1);
   const steps = kept.map(([name, step]): [string, StepRecord] => [
     name,
-    { ...without(step, 'message'), inherited: true },
+    { ...without(step, 'message', 'ignored'), inherited: true },
   ]);
   const rest = without(
     ended,

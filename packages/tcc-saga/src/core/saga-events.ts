@@ -14,7 +14,13 @@ export interface RetryTerms {
 
 /** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits, `throttled` that it never began. */
 export type StepResult =
-  | { readonly outcome: 'succeeded' | 'skipped'; readonly output?: unknown; readonly types?: unknown }
+  | {
+      readonly outcome: 'succeeded' | 'skipped';
+      readonly output?: unknown;
+      readonly types?: unknown;
+      /** See `StepRecord.stands`. */
+      readonly stands?: true;
+    }
   | { readonly outcome: 'unstorable'; readonly error: string }
   | (RetryTerms & {
       readonly outcome: 'refused' | 'failed';

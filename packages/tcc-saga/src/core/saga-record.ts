@@ -62,7 +62,7 @@ export interface StepRecord {
   readonly watchedBy?: readonly number[];
   /** The time of the next attempt, in the database's clock. */
   readonly dueMs?: number;
-  /** For a step that waits: the time at which the wait ends by itself. */
+  /** For a step that waits: the time at which the wait ends by itself. For a child: the time at which it is cancelled. */
   readonly untilMs?: number;
   readonly output?: unknown;
   /** Notes on the types in a stored `output`. Never set in what the coordinator returns. */
@@ -104,8 +104,16 @@ export interface StepRecord {
   readonly message?: number;
   /** In a function saga: the answer to the request that it took, as JSON with notes on its types, or the reason of a refusal. */
   readonly reply?: { readonly output?: unknown; readonly types?: unknown; readonly refusal?: string };
+  /** In a function saga: the positions among the saga's messages of the signals that its `parse` has refused. */
+  readonly ignored?: readonly number[];
+  /** In a function saga: set if it cannot answer the signal that it took, whose sender may be waiting. */
+  readonly noReply?: true;
+  /** In a task: set if its work is done, so that a cancellation or the deadline comes too late. */
+  readonly stands?: true;
   /** The id of its child saga, once that has begun. */
   readonly child?: string;
+  /** The id of the child saga of its last failed attempt. */
+  readonly failedChild?: string;
 }
 
 /** The origin of a rerun: the id of the saga that it repeats, the step that was named, and who asked. */

@@ -7,7 +7,7 @@
  *
  * It is changed in place and keeps its open steps apart, so that an event costs the same however long the history is.
  */
-import { flaggedIfPersistent, isFinalFailure, withoutGivingUp } from './failed-attempts.js';
+import { afterFailure, flaggedIfPersistent, isFinalFailure, withoutGivingUp } from './failed-attempts.js';
 import {
   afterCompensation,
   afterRun,
@@ -91,12 +91,21 @@ export class StepTable {
     const insist = answer.outcome === 'refused' && this.isPastPivot && known.via !== 'child';
     const heard: StepResult = insist ? { ...answer, outcome: 'failed' } : answer;
     const result = isFinalPivot(known) && !this.isPastPivot ? withoutGivingUp(heard) : heard;
-    const ran = { ...traitsOf(known), ...afterRun(known, result, nowMs) };
+    const stands = result.outcome === 'succeeded' && result.stands === true && { stands: result.stands };
+    const ran = { ...traitsOf(known), ...afterRun(known, result, nowMs), ...stands };
     const next = this.isPastPivot ? flaggedIfPersistent(ran, result) : ran;
     // A transaction that did not commit had no effect.
     const step = known.via === 'transaction' ? without(next, 'unsure') : next;
     this.set(name, result.outcome === 'refused' ? { ...step, failure: 'refused' } : step);
     this.giveUpIfExhausted(name, isFinalFailure(result) ? { ...limits, attempts: 0 } : limits, nowMs);
+  }
+
+  /** A child has failed and undone itself. Another one begins after `retryMs`. */
+  repeatChild(name: string, error: string, retryMs: number, nowMs: number): void {
+    const known = this.#steps.get(name);
+    if (known?.child === undefined) return;
+    const failure = afterFailure(known, 'run', { error, retryMs }, nowMs);
+    this.set(name, { ...without(known, 'child', 'untilMs'), ...failure, error, failedChild: known.child });
   }
 
   /** A child has completed after it lost a race. It is undone first, and the function then gets a refusal, as if it had been cancelled. */
@@ -139,7 +148,7 @@ export class StepTable {
     const [size, count] = [this.#steps.size, this.settled.length];
     return () => {
       for (const [name, step] of this.entries(this.settled.splice(count))) {
-        const open = without(step, 'seq', 'endedMs', 'timedOut', 'message', 'output', 'types');
+        const open = without(step, 'seq', 'endedMs', 'timedOut', 'message', 'noReply', 'output', 'types');
         this.set(name, { ...open, state: 'running' });
       }
       for (const name of [...this.#steps.keys()].slice(size))
@@ -176,7 +185,8 @@ export class StepTable {
 
   giveUpIfExhausted(name: string, limits: Attempts, nowMs: number): void {
     const step = this.#steps.get(name);
-    if (step?.state !== 'running' || (step.attempts ?? 0) < limits.attempts) return;
+    if (step?.state !== 'running' || step.child !== undefined || (step.attempts ?? 0) < limits.attempts)
+      return;
     if (!this.isPastPivot && !isFinalPivot(step)) this.giveUp(name, nowMs);
   }
 
@@ -269,7 +279,7 @@ export class StepTable {
     else this.open.delete(name);
     if (step.state === 'stuck') this.stuck.add(name);
     else this.stuck.delete(name);
-    if (step.pivot !== true || !isPast(step) || step.dropped === true || this.turned) return;
+    if ((step.pivot ?? step.stands) !== true || !isPast(step) || step.dropped === true || this.turned) return;
     this.isPastPivot = true;
     this.pivotSeq = step.seq ?? 0;
     this.reason = undefined;

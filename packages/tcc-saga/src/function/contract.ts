@@ -1,7 +1,13 @@
 /** A saga that is written as an async function, as its author sees it. */
 import type { SqlTransaction } from '@quorate/sql';
 import type { AnySaga, SagaOptions, SagaOutcome } from '../definition/saga.js';
-import type { CompensationContext, StepContext, StepOptions, WaitForOptions } from '../definition/step.js';
+import type {
+  CompensationContext,
+  StepContext,
+  StepOptions,
+  StepRetryOptions,
+  WaitForOptions,
+} from '../definition/step.js';
 
 type Outputs = Readonly<Record<string, unknown>>;
 
@@ -48,6 +54,16 @@ export interface TransactionStepOptions<Input, Output, Tx = SqlTransaction> exte
 export interface ChildOptions<Input, ChildInput, Result> extends Omit<StepSettings, 'pivot'> {
   /** The input of the child. */
   readonly input: ChildInput;
+  /**
+   * Cancels a child that has not ended so many milliseconds after it began. It also limits each attempt at `compensate`.
+   * @defaultValue no limit for the child, and 10_000 for `compensate`
+   */
+  readonly timeoutMs?: number;
+  /**
+   * With `attempts`, a new child follows one that has failed or run out of time. None follows a refusal, or a cancellation by a person.
+   * @defaultValue one attempt
+   */
+  readonly retry?: StepRetryOptions;
   /**
    * Undoes a child that has completed; `output` is its result. It runs when the parent is compensated, and when the child has lost a
    * race. A child that is still running is cancelled, and undoes itself.
@@ -129,7 +145,8 @@ export interface SagaContext<Input = unknown, Signals extends object = AnySignal
   ): Promise<PayloadOf<Signals, Name, Payload>>;
   /**
    * Settles like the first of its entrants. A wait that loses takes no signal, unless it is awaited again. A child that loses is
-   * cancelled, or undone by its `compensate` if it completes all the same. A step that loses runs to its end.
+   * cancelled, or undone by its `compensate` if it completes all the same. A step that loses finishes the attempt in flight,
+   * and gets no further one unless it is awaited again or comes after the pivot.
    */
   race<Entrants extends Readonly<Record<string, PromiseLike<unknown>>>>(
     entrants: Entrants,
@@ -180,7 +197,7 @@ export type ReplyOf<Declared> = Declared extends (payload: never) => infer Reply
 export interface ReceivedRequest<Payload = unknown, Reply = unknown> {
   /** The value that was sent. Nothing has checked it. */
   readonly payload: Payload;
-  /** Resolves the sender's call with at most 64 KiB of JSON, once the saga's next write has stored it. */
+  /** Resolves the sender's call with at most 64 KiB of JSON, once the saga's next write has stored it. Every replay must give it again. */
   readonly reply: (value: Reply) => void;
   /** Rejects the sender's call with `RequestRefusedError`, which has the first 2000 characters of the reason. The saga goes on. */
   readonly refuse: (reason: string) => void;

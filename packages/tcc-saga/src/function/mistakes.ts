@@ -10,6 +10,11 @@ export function notDeterministic(id: string, difference: string): Error {
   );
 }
 
+/** Adds the way on to a mistake that only a deployment corrects. */
+export function untilDeployed(mistake: Error): string {
+  return `${describeError(mistake)}; after you deploy the correction, the saga goes on by itself, or at once with retry`;
+}
+
 export function failedAfterPivot(cause: unknown): Error {
   return new TccSagaError(
     'FAILED_AFTER_PIVOT',

@@ -3,8 +3,9 @@
  * again. Nobody sees them before the write that also holds those outcomes.
  */
 import { InvalidOptionError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import type { StepRecord } from '../core/saga.js';
-import { type StoredOutput, storedOutput } from '../values.js';
+import { isObject, type StoredOutput, storedOutput } from '../values.js';
 import type { ReceivedRequest } from './contract.js';
 
 const MAX_BYTES = 65_536;
@@ -32,6 +33,14 @@ export class Publications {
     });
   }
 
+  /** How the function contradicts an answer that a caller may have got, if it does. A refusal may change its words. */
+  contradiction(wait: string, told: Reply): string | undefined {
+    const now = this.replies.get(wait);
+    const isSameKind = now !== undefined && (now.refusal === undefined) === (told.refusal === undefined);
+    if (isSameKind && repeats(now.output, told.output)) return undefined;
+    return `the request ${describeValue(wait)} got ${describeReply(told)}, and would now get ${describeReply(now)}`;
+  }
+
   /** The request that this wait has taken. */
   received(wait: string, payload: unknown): ReceivedRequest {
     const what = `the reply to ${wait}`;
@@ -46,6 +55,20 @@ export class Publications {
       refuse: (reason) => answer(() => ({ refusal: reasonOption(reason) })),
     };
   }
+}
+
+/** Whether a JSON value says all that an earlier one said. An object may have gained fields. */
+function repeats(now: unknown, told: unknown): boolean {
+  if (Array.isArray(told))
+    return Array.isArray(now) && now.length === told.length && told.every((one, at) => repeats(now[at], one));
+  if (!isObject(told)) return now === told;
+  return isObject(now) && Object.entries(told).every(([name, one]) => repeats(now[name], one));
+}
+
+function describeReply(reply: Reply | undefined): string {
+  if (reply === undefined) return 'no answer';
+  if (reply.refusal !== undefined) return 'a refusal';
+  return `the reply ${reply.output === undefined ? 'undefined' : JSON.stringify(reply.output).slice(0, 200)}`;
 }
 
 /** A reason often quotes the caller's payload, so a long one is cut and is no mistake. */

@@ -261,6 +261,18 @@ export class Replay {
       const difference = step.seq === undefined ? this.#difference(name, step, steps) : undefined;
       if (difference !== undefined) return difference;
     }
+    return this.#contradiction(steps);
+  }
+
+  /** The first stored answer that the function no longer gives. A rerun owes nothing to the callers of the saga that it repeats. */
+  #contradiction(steps: ReadonlyMap<string, StepRecord>): string | undefined {
+    for (const [name, { reply, inherited }] of steps) {
+      if (reply === undefined || inherited === true) continue;
+      // The mistake explains an answer that is missing.
+      if (this.mistake !== undefined && !this.publications.replies.has(name)) continue;
+      const contradiction = this.publications.contradiction(name, reply);
+      if (contradiction !== undefined) return contradiction;
+    }
     return undefined;
   }
 

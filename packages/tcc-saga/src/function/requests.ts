@@ -37,7 +37,13 @@ export interface Request extends StepLimits {
   readonly received?: (wait: string, payload: unknown) => unknown;
   /** For the wait at the end of a race: the branches that have to be undone first. */
   readonly undoes?: readonly { readonly steps: readonly { readonly name: string }[] }[];
-  readonly child?: { readonly definition: FunctionSaga; readonly input: unknown };
+  /** A child has no time limit and one attempt, unless its options say otherwise. Its compensation has the defaults of a step. */
+  readonly child?: {
+    readonly definition: FunctionSaga;
+    readonly input: unknown;
+    readonly timeoutMs: number | undefined;
+    readonly attempts: number;
+  };
 }
 
 const MAX_NAME_BYTES = 200;
@@ -95,7 +101,12 @@ export function childRequest(
     ...stepLimits(name, options),
     traits: { kind: compensate === undefined ? 'plain' : 'compensable', via: 'child' },
     compensate,
-    child: { definition, input: copyOf(`${name}.input`, options.input) },
+    child: {
+      definition,
+      input: copyOf(`${name}.input`, options.input),
+      timeoutMs: options.timeoutMs,
+      attempts: options.retry?.attempts ?? 1,
+    },
   };
 }
 

@@ -8,6 +8,9 @@ import { inputOf, outputOf } from '../values.js';
 import type { Asked } from './asked.js';
 import type { Request } from './requests.js';
 
+/** A run sets this member of its context to make its success final: see `StepRecord.stands`. */
+export const STANDS: unique symbol = Symbol.for('quorate.saga.stands');
+
 /** The next attempt at a step: at its run, or once that is over at its compensation. */
 export function attemptAt(
   table: StepTable,

@@ -5,6 +5,7 @@ import { setProgress } from '../definition/progress.js';
 import { type StepContext, stepLimits } from '../definition/step.js';
 import type { FunctionSaga, FunctionSagaOptions, FunctionStepOptions } from './contract.js';
 import { defineSaga } from './define.js';
+import { STANDS } from './step-context.js';
 
 /** The name of a task's step. */
 export const TASK_STEP = 'run';
@@ -77,12 +78,20 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
     timeoutMs,
     ...(retry !== undefined && { retry }),
     ...(rateLimit !== undefined && { rateLimit }),
-    run: (context) =>
-      run(context.input as Input, {
+    async run(context) {
+      const taken: { signal?: AbortSignal } = {};
+      const result = await run(context.input as Input, {
         ...context,
         id: context.gid,
         setProgress: (value) => setProgress(context, value),
-      }),
+        get signal() {
+          return (taken.signal = context.signal);
+        },
+      });
+      // A function that was asked to stop may have returned early. Any other has done its work.
+      if (taken.signal?.aborted !== true) Object.assign(context, { [STANDS]: true });
+      return result;
+    },
   };
   // A wrong option is refused now, and does not leave each task stuck.
   stepLimits(name, step);

@@ -15,7 +15,8 @@ with held as materialized (
 )
 select u.id, (renewed.id is not null)::int as renewed,
   (s.fence is distinct from u.fence or s.ended_at is not null)::int as lost,
-  case when s.fence = u.fence and s.mail_count > u.mail_count then s.mail end as mail
+  case when s.fence = u.fence and s.mail_count > u.mail_count
+    then array_to_string((string_to_array(s.mail, chr(10)))[u.mail_count + 1:], chr(10)) end as mail
 from unnest($1::text[], $2::bigint[], $4::integer[]) as u (id, fence, mail_count)
 left join saga_instance s on s.id = u.id
 left join renewed on renewed.id = u.id

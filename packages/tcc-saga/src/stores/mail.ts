@@ -1,6 +1,7 @@
 import type { Survivor } from '../core/lost-leases.js';
 import { type SagaOrder, without } from '../core/saga.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
+import { linesOf } from './mail-lines.js';
 
 /** A message to a saga from outside. They are kept in its row, and so are its audit trail. */
 export interface SagaMessage {
@@ -39,10 +40,12 @@ export interface StoredMessage extends SagaMessage {
 
 /** Messages as stored: one line of JSON each. */
 export function readMail(mail: string): StoredMessage[] {
-  return mail
-    .split('\n')
-    .filter((line) => line !== '')
-    .map((line) => JSON.parse(line) as StoredMessage);
+  return linesOf(mail).map(readMessage);
+}
+
+/** One line of the mail. */
+export function readMessage(line: string): StoredMessage {
+  return JSON.parse(line) as StoredMessage;
 }
 
 /** The dedupe keys that this mail knows, the oldest first. */

@@ -2,6 +2,8 @@ import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
 import { reportUnknownOptions, shareIdentity } from '@quorate/runtime/internal';
 import { chooseAdmitted } from './admission.js';
+import { holds, read, type Row, setMail } from './memory-rows.js';
+import { linesOf, type MailRange, SHORT_MAIL_BYTES } from './mail-lines.js';
 import {
   type BeginRow,
   type CheckedRow,
@@ -19,7 +21,6 @@ import {
   type OldPosition,
   type ProgressStore,
   queueKeyOf,
-  recordOf,
   type Renewal,
   shownStatus,
   stateOf,
@@ -28,38 +29,8 @@ import {
   type StoredInstance,
   type StoreRow,
   type Versioned,
+  yieldsToCancel,
 } from './store.js';
-
-interface Row {
-  readonly id: string;
-  readonly definition: string;
-  readonly version: number;
-  readonly shape: string;
-  readonly input: string;
-  readonly dedupeKey: string | undefined;
-  readonly limitMs: number;
-  readonly createdMs: number;
-  deadlineMs: number | undefined;
-  status: string;
-  reason: string | null;
-  state: string;
-  error: string | undefined;
-  attempts: number;
-  fence: number;
-  owner: string | undefined;
-  nextRunMs: number;
-  endedMs: number | undefined;
-  mail: string;
-  mailCount: number;
-  readonly pages: string[];
-  readonly labels: readonly string[];
-  progress?: { readonly fence: number; readonly steps: string };
-  nudged?: boolean;
-  queued?: boolean;
-  queueKey?: string;
-  /** The number of its admission among those of the store. */
-  admission?: number;
-}
 
 /**
  * A store in the memory of this process, for tests: `createCoordinator({ db: memoryStore() })`. Several coordinators can share one.
@@ -276,7 +247,8 @@ export class MemoryStore implements Store {
       row.nextRunMs = nowMs + leaseMs;
       row.deadlineMs ??= nowMs + row.limitMs;
       const times = { createdMs: row.createdMs, prunedMs: this.prunedMs, nowMs };
-      return { ...read(row), ...times, fence: row.fence, remainingMs: row.deadlineMs - nowMs };
+      const mail = row.shape === '' || row.mail.length <= SHORT_MAIL_BYTES ? row.mail : '';
+      return { ...read(row), ...times, mail, fence: row.fence, remainingMs: row.deadlineMs - nowMs };
     });
   }
 
@@ -322,6 +294,35 @@ export class MemoryStore implements Store {
     return Promise.resolve(true);
   }
 
+  /** @internal */
+  messages(range: MailRange): Promise<string[]> {
+    return Promise.resolve(this.#lines(range));
+  }
+
+  /** @internal */
+  copyMail(_tx: unknown, range: MailRange, toId: string): Promise<void> {
+    const row = this.#rows.get(toId);
+    if (row !== undefined) setMail(row, [...linesOf(row.mail), ...this.#lines(range)]);
+    return Promise.resolve();
+  }
+
+  /** @internal */
+  cutMail(_tx: unknown, kept: MailRange, before: readonly string[], after: readonly string[]): Promise<void> {
+    const row = this.#rows.get(kept.id);
+    if (row !== undefined) setMail(row, [...before, ...this.#lines(kept), ...after]);
+    return Promise.resolve();
+  }
+
+  #lines({ id, from, to }: MailRange): string[] {
+    const row = this.#rows.get(id);
+    return row === undefined || row.mailCount <= from ? [] : linesOf(row.mail).slice(from, to);
+  }
+
+  /** @internal */
+  mailCounts(ids: readonly string[]): Promise<ReadonlyMap<string, number>> {
+    return Promise.resolve(new Map(ids.map((id) => [id, this.#rows.get(id)?.mailCount ?? 0])));
+  }
+
   find(filter: InstanceFilter): Promise<StoredInstance[]> {
     const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished, text, limit } = filter;
     const before = this.#runtime.now() - (olderThanMs ?? -Infinity);
@@ -337,7 +338,11 @@ export class MemoryStore implements Store {
         (row) => text === undefined || [row.input, row.state, ...row.pages].some((one) => one.includes(text)),
       )
       .slice(0, limit);
-    return Promise.resolve(found.map((row) => ({ ...row, ...read(row), nowMs: this.#runtime.now() })));
+    const { mailIf = '' } = filter;
+    const mailIn = ({ mail }: Row): string => (mailIf !== false && mail.includes(mailIf) ? mail : '');
+    return Promise.resolve(
+      found.map((row) => ({ ...row, ...read(row), mail: mailIn(row), nowMs: this.#runtime.now() })),
+    );
   }
 
   /** @internal */
@@ -422,7 +427,7 @@ export class MemoryStore implements Store {
     if (change.basis !== undefined && !holds(change.basis, row)) return undefined;
     const nowMs = this.#runtime.now();
     const news = row.mailCount > change.mailCount;
-    if (news && change.record.status === 'completed' && row.mail.includes('"cancel"'))
+    if (news && yieldsToCancel(change) && row.mail.includes('"cancel"'))
       return { mail: row.mail, locked: true };
     row.status = change.record.status;
     row.reason = change.record.reason ?? null;
@@ -436,20 +441,6 @@ export class MemoryStore implements Store {
     if (change.why === 'end') row.endedMs = nowMs;
     return { mail: news ? row.mail : undefined };
   }
-}
-
-function holds({ owner, confirmed, unanswered, lastMessage }: CheckedRow['basis'], row: Row): boolean {
-  const isKnown = [confirmed, unanswered].some(
-    (one) => one?.status === row.status && one.state === row.state,
-  );
-  return isKnown && row.owner === owner && row.mail.includes(lastMessage);
-}
-
-function read(row: Row): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
-  const { id, definition, version, shape, attempts, mail, mailCount, queued } = row;
-  const input = JSON.parse(row.input) as unknown;
-  const record = recordOf(row.status, row.reason, row.state);
-  return { id, definition, version, shape, attempts, input, record, mail, mailCount, queued };
 }
 
 /** The last admission of each store. */

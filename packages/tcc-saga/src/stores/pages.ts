@@ -25,9 +25,9 @@ export function pagedRecord({ steps, ...rest }: SagaRecord): InstanceRecord {
   return record;
 }
 
-/** Whether some steps of this record are not in its row. */
-export function hasPages(record: InstanceRecord): boolean {
-  return isPaged(record) && (record as PagedRecord).pages > 0;
+/** The number of pages with the steps of this record that are not in its row. */
+export function pageCount(record: InstanceRecord): number {
+  return isPaged(record) ? (record as PagedRecord).pages : 0;
 }
 
 /** The record with all of its steps, given its pages. One in another format stays as it is. */
@@ -41,43 +41,6 @@ export function joinPages(record: InstanceRecord, texts: readonly string[] = [])
 
 type PageReader = (id: string, count: number) => Promise<readonly string[]>;
 
-/** The most characters of pages that one coordinator remembers. */
-const REMEMBERED_CHARACTERS = 8_000_000;
-const readers = new WeakMap<Store, PageReader>();
-
-/**
- * Reads only the pages that were appended since this store's last reading, so a parent that wakes for each child does not read its
- * whole history each time. It reads the last known page again, whose times differ if the database has another history by now.
- */
-export function rememberingReader(store: Store): PageReader {
-  const remembered = new Map<string, readonly string[]>();
-  const sizeOf = (texts: readonly string[] = []): number => texts.reduce((sum, text) => sum + text.length, 0);
-  let size = 0;
-  const forget = (id: string): void => {
-    size -= sizeOf(remembered.get(id));
-    remembered.delete(id);
-  };
-  const read: PageReader = async (id, count) => {
-    const known = remembered.get(id)?.slice(0, count) ?? [];
-    const from = Math.max(0, known.length - 1);
-    const rest = await store.pages(id, count, from);
-    const texts =
-      from === 0 || rest[0] === known[from]
-        ? [...known.slice(0, from), ...rest]
-        : await store.pages(id, count);
-    forget(id);
-    remembered.set(id, texts);
-    size += sizeOf(texts);
-    for (const oldest of remembered.keys()) {
-      if (size <= REMEMBERED_CHARACTERS) break;
-      forget(oldest);
-    }
-    return texts;
-  };
-  if (!readers.has(store)) readers.set(store, read);
-  return readers.get(store) ?? read;
-}
-
 /** The instance with all of its steps. It needs a query only if it has pages. `read` is the way to get those. */
 export async function withSteps<Found extends { readonly id: string; readonly record: InstanceRecord }>(
   store: Pick<Store, 'pages'>,
@@ -85,8 +48,8 @@ export async function withSteps<Found extends { readonly id: string; readonly re
   read: PageReader = (id, count) => store.pages(id, count),
 ): Promise<Found> {
   const { id, record } = found;
-  if (!hasPages(record)) return { ...found, record: joinPages(record) };
-  const { pages } = record as PagedRecord;
+  const pages = pageCount(record);
+  if (pages === 0) return { ...found, record: joinPages(record) };
   const texts = await read(id, pages);
   if (texts.length < pages)
     throw new TccSagaError(

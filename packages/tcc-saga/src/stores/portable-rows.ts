@@ -1,7 +1,7 @@
 /** The rows of `saga_instance` as MySQL, MariaDB and SQLite give them, and the parts of statements over them. */
-import type { Dialect, SqlConnection } from '@quorate/sql';
 import { textOf } from '@quorate/sql/internal';
-import { type CheckedRow, type ClaimedInstance, recordOf, UNSTORABLE, versionAndTurn } from './store.js';
+import { SHORT_MAIL_BYTES } from './mail-lines.js';
+import { type ClaimedInstance, recordOf, UNSTORABLE, versionAndTurn } from './store.js';
 
 export interface InstanceRow {
   readonly id: string | Uint8Array;
@@ -28,8 +28,14 @@ export interface ClaimedRow extends InstanceRow {
   readonly pruned_ms: number | string | null;
 }
 
-export const COLUMNS =
-  'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count, queued';
+/** The columns of an {@link InstanceRow}. The mail is left out unless the condition holds. */
+export function columnsWithMailIf(condition: string): string {
+  return `id, definition, version, shape, status, reason, input, state, attempts, mail_count, queued,
+    case when ${condition} then mail else '' end as mail`;
+}
+
+/** The columns of a claim. */
+export const COLUMNS: string = columnsWithMailIf(`shape = '' or length(mail) <= ${String(SHORT_MAIL_BYTES)}`);
 
 export const IN_PAGES =
   'exists (select 1 from saga_instance_page p where p.id = saga_instance.id and instr(p.steps, ?) > 0)';
@@ -46,18 +52,6 @@ export async function inOrder<Row extends { readonly id: string }, Result>(
   const results: Result[] = [];
   for (const { row, at } of order) results[at] = await work(row);
   return results;
-}
-
-/** All messages, if there are more than the writer knows. */
-export async function unreadMail(
-  connection: SqlConnection<Dialect>,
-  row: CheckedRow,
-): Promise<string | undefined> {
-  const { rows } = await connection.query<{ mail: string }>(
-    'select mail from saga_instance where id = ? and fence = ? and ended_ms is null and mail_count > ?',
-    [row.id, row.fence, row.mailCount],
-  );
-  return rows[0]?.mail;
 }
 
 export function marks(values: readonly unknown[]): string {

@@ -13,20 +13,21 @@ import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
 import { amendEnded, endByForce, markPruned, nextDueMs, oldest, withPrunedMs } from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
+import { copyMail, cutMail, mailCounts, messages, unreadMail } from './mail-column.js';
 import { progressTable } from './progress-table.js';
 import {
   type ClaimedRow,
   COLUMNS,
+  columnsWithMailIf,
   IN_PAGES,
   inOrder,
   instanceOf,
   type InstanceRow,
   marks,
   SHOWN_STATUS,
-  unreadMail,
 } from './portable-rows.js';
 import { aroundStalls, awaitKey, findBegun, seesKey } from './portable-repeats.js';
-import { updateOf, writeAlone } from './portable-update.js';
+import { writeAlone, writeRow } from './portable-update.js';
 import {
   type BeginRow,
   type CheckedRow,
@@ -73,7 +74,6 @@ const DIALECTS = {
     insert: 'insert ignore',
     append: 'concat(mail, ?)',
     spared: `concat('{"spared":true,', substr(state, 2))`,
-    replacePage: 'on duplicate key update steps = values(steps)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
   },
@@ -82,7 +82,6 @@ const DIALECTS = {
     insert: 'insert or ignore',
     append: 'mail || ?',
     spared: `'{"spared":true,' || substr(state, 2)`,
-    replacePage: 'on conflict (id, page) do update set steps = excluded.steps',
     lock: '',
   },
 } as const;
@@ -209,22 +208,23 @@ export class PortableStore implements Store {
           fence: Big;
           lease_owner: string | null;
           ended_ms: Big | null;
-          mail: string;
           mail_count: number;
         }>(
-          `select id, fence, lease_owner, ended_ms, mail, mail_count from saga_instance
+          `select id, fence, lease_owner, ended_ms, mail_count from saga_instance
          where id in (${marks(held)}) ${this.#sql.lock}`,
           held.map(({ id }) => id),
         );
         const found = new Map(rows.map((row) => [textOf(row.id), row]));
-        const renewals = held.map(({ id, fence, mailCount }) => {
+        const renewals: Renewal[] = [];
+        for (const { id, fence, mailCount } of held) {
           const row = found.get(id);
           const isOurs = row !== undefined && Number(row.fence) === fence && row.ended_ms === null;
           // Without an owner it was paused meanwhile, and keeps its time.
           const renewed = isOurs && row.lease_owner !== null;
-          const mail = renewed && row.mail_count > mailCount ? row.mail : undefined;
-          return { id, renewed, lost: row !== undefined && !isOurs, mail };
-        });
+          const mail =
+            renewed && row.mail_count > mailCount ? await unreadMail(tx, id, mailCount) : undefined;
+          renewals.push({ id, renewed, lost: row !== undefined && !isOurs, mail });
+        }
         const ours = renewals.filter(({ renewed }) => renewed);
         if (ours.length > 0)
           await unprepared(tx).query(
@@ -279,6 +279,12 @@ export class PortableStore implements Store {
     return rowCount > 0;
   }
 
+  readonly mailCounts: Required<Store>['mailCounts'] = (ids) => mailCounts(this.#db, ids);
+  readonly messages: Required<Store>['messages'] = (range, tx) =>
+    messages(ours(tx ?? this.#db, this.#db), range);
+  readonly copyMail: Required<Store>['copyMail'] = (tx, ...rest) => copyMail(ours(tx, this.#db), ...rest);
+  readonly cutMail: Required<Store>['cutMail'] = (tx, ...rest) => cutMail(ours(tx, this.#db), ...rest);
+
   admit(definition: string, limits: Limits): Promise<void> {
     return admit(this.#db, definition, limits);
   }
@@ -318,7 +324,8 @@ export class PortableStore implements Store {
   async find(filter: InstanceFilter, tx?: SqlConnection<Dialect>): Promise<StoredInstance[]> {
     const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished, text, limit } = filter;
     const conditions: string[] = ['1 = 1'];
-    const values: unknown[] = [];
+    const values: unknown[] = typeof filter.mailIf === 'string' ? [filter.mailIf] : [];
+    const withMail = values.length > 0 ? 'instr(mail, ?) > 0' : String(filter.mailIf ?? true);
     const add = (condition: string, ...given: readonly unknown[]): void => {
       conditions.push(condition);
       values.push(...given);
@@ -347,7 +354,7 @@ export class PortableStore implements Store {
           readonly now_ms: Big;
         }
       >(
-        `select ${COLUMNS}, error, lease_owner, dedupe_key, created_ms, deadline_ms, next_run_ms, ended_ms,
+        `select ${columnsWithMailIf(withMail)}, error, lease_owner, dedupe_key, created_ms, deadline_ms, next_run_ms, ended_ms,
          ${this.#sql.now} as now_ms from saga_instance where ${conditions.join(' and ')} order by created_ms, id limit ${String(limit)} ${lock}`,
         values,
       ),
@@ -422,7 +429,7 @@ export class PortableStore implements Store {
   async #writeAll(tx: SqlConnection<Dialect>, rows: readonly CheckedRow[]): Promise<(Stored | undefined)[]> {
     const locked = await this.#lockedByOthers(tx, rows);
     return inOrder(rows, async (row) =>
-      locked.has(row.id) ? { mail: undefined, locked: true } : this.#write(tx, row),
+      locked.has(row.id) ? { mail: undefined, locked: true } : writeRow(tx, row),
     );
   }
 
@@ -446,32 +453,6 @@ export class PortableStore implements Store {
     const others = ids.filter((id) => !ours.has(id));
     // A row that is gone is not locked.
     return others.length === 0 ? new Set() : select(others, '');
-  }
-
-  async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
-    const { page, morePages = [] } = row;
-    const update = async (mail: 'known' | 'new'): Promise<boolean> => {
-      const { text, values } = updateOf(connection.dialect, row, mail);
-      return (
-        (await connection.query(`update saga_instance ${text} and id = ?`, [...values, row.id])).rowCount > 0
-      );
-    };
-    // An update returns no rows here. So the usual write requires that no message has come, and only the others read the mail.
-    let mail: string | undefined;
-    if (!(await update('known'))) {
-      mail = await unreadMail(connection, row);
-      if (mail === undefined) return undefined;
-      if (!(await update('new')))
-        return row.record.status === 'completed' ? { mail, locked: true } : undefined;
-    }
-    // A write that got no answer may have left a page of this number.
-    if (page !== undefined)
-      for (const [at, text] of [page.text, ...morePages].entries())
-        await connection.query(
-          `insert into saga_instance_page (id, page, steps) values (?, ?, ?) ${this.#sql.replacePage}`,
-          [row.id, page.at + at, text],
-        );
-    return { mail };
   }
 
   /** Runs a statement for each row, in one transaction. */

@@ -1,11 +1,12 @@
 /** The statement that stores the progress of an instance in MySQL, MariaDB and SQLite. */
-import type { Dialect, SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { NOW_MS } from '@quorate/sql/internal';
+import { unreadMail } from './mail-column.js';
 import { basisCondition } from './portable-basis.js';
-import type { CheckedRow } from './store.js';
+import { type CheckedRow, type Stored, yieldsToCancel } from './store.js';
 
 /** The `set` and `where` clauses, with the checks of the fence and of the server's history. The caller selects the row. */
-export function updateOf(
+function updateOf(
   dialect: Dialect,
   row: CheckedRow,
   mail: 'known' | 'new',
@@ -13,7 +14,7 @@ export function updateOf(
   const now = NOW_MS[dialect];
   const { why, record, queueKey } = row;
   const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
-  const unlessCancelled = record.status === 'completed' ? `and instr(mail, '"cancel"') = 0` : '';
+  const unlessCancelled = yieldsToCancel(row) ? `and instr(mail, '"cancel"') = 0` : '';
   const basis = basisCondition(dialect, row);
   return {
     text: `set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
@@ -50,4 +51,41 @@ export async function writeAlone(db: SqlDatabase<Dialect>, rows: readonly Checke
     urgent: true,
   });
   return rowCount > 0;
+}
+
+/** Stores a row and its pages, in a transaction that has locked it. */
+export async function writeRow(
+  connection: SqlConnection<Dialect>,
+  row: CheckedRow,
+): Promise<Stored | undefined> {
+  const { page, morePages = [] } = row;
+  const update = async (mail: 'known' | 'new'): Promise<boolean> => {
+    const { text, values } = updateOf(connection.dialect, row, mail);
+    return (
+      (await connection.query(`update saga_instance ${text} and id = ?`, [...values, row.id])).rowCount > 0
+    );
+  };
+  // An update returns no rows here. So the usual write requires that no message has come, and only the others read the mail.
+  let mail: string | undefined;
+  if (!(await update('known'))) {
+    const { rows } = await connection.query(
+      'select 1 as found from saga_instance where id = ? and fence = ? and ended_ms is null and mail_count > ?',
+      [row.id, row.fence, row.mailCount],
+    );
+    if (rows.length === 0) return undefined;
+    mail = await unreadMail(connection, row.id, row.mailCount);
+    if (!(await update('new'))) return yieldsToCancel(row) ? { mail, locked: true } : undefined;
+  }
+  const replacePage =
+    connection.dialect === 'mysql'
+      ? 'on duplicate key update steps = values(steps)'
+      : 'on conflict (id, page) do update set steps = excluded.steps';
+  // A write that got no answer may have left a page of this number.
+  if (page !== undefined)
+    for (const [at, text] of [page.text, ...morePages].entries())
+      await connection.query(
+        `insert into saga_instance_page (id, page, steps) values (?, ?, ?) ${replacePage}`,
+        [row.id, page.at + at, text],
+      );
+  return { mail };
 }

@@ -17,11 +17,13 @@ import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { PostgresNews } from './postgres-news.js';
 import { storeAfterWork } from './step-transaction.js';
-import { STORE, STORE_CALL } from './store-statement.js';
+import { STORE, STORE_CALL, STORE_UNLESS_CANCELLED } from './store-statement.js';
 import { amendEnded, endByForce, markPruned, nextDueMs, oldest, withPrunedMs } from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
+import { copyMail, cutMail, mailCounts, messages } from './mail-column.js';
 import { progressTable } from './progress-table.js';
 import { sql } from '../sql.gen.js';
+import { afterBlanks } from './mail-lines.js';
 import {
   type BeginRow,
   type CheckedRow,
@@ -49,6 +51,7 @@ import {
   type StoreOptions,
   versionAndTurn,
   versionColumn,
+  yieldsToCancel,
 } from './store.js';
 
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
@@ -141,8 +144,14 @@ export class PostgresStore implements Store {
         (await ifMigrated(() => storeRows(urgent, rows, STORE_CALL))) ?? storeRows(urgent, rows),
       BATCHES,
     );
+    const storeUnlessCancelled = coalesce(
+      (rows: readonly CheckedRow[]) => storeRows(urgent, rows, STORE_UNLESS_CANCELLED),
+      BATCHES,
+    );
     this.store = async (row) => {
-      const stored = await store(row);
+      const write = row.unlessCancelled === true ? storeUnlessCancelled : store;
+      // A cancellation that commits after the statement's snapshot refuses the write, and only the next statement can show it.
+      const stored = (await write(row)) ?? (yieldsToCancel(row) ? await write(row) : undefined);
       // Coordinators that rest find a longer pause before it ends. The run must end before anybody claims it again.
       if (row.why === 'retry' && row.delayMs < REST_MS) void this.news?.announce();
       return stored;
@@ -216,11 +225,12 @@ export class PostgresStore implements Store {
       [held.map((one) => one.id), held.map((one) => one.fence), leaseMs, held.map((one) => one.mailCount)],
       { timeoutMs: renewalTimeoutMs(this.#options, leaseMs), urgent: true },
     );
+    const known = new Map(held.map((one) => [one.id, one.mailCount]));
     return rows.map(({ id, renewed, lost, mail }) => ({
       id,
       renewed: Number(renewed) === 1,
       lost: Number(lost) === 1,
-      mail: mail ?? undefined,
+      mail: mail === null ? undefined : afterBlanks(known.get(id) ?? 0, mail),
     }));
   }
 
@@ -244,6 +254,12 @@ export class PostgresStore implements Store {
     const posted = ours(connection ?? this.#db, this.#db).query(sql.post, values);
     return (await this.#announced(posted, connection)).rows.length > 0;
   }
+
+  readonly mailCounts: Required<Store>['mailCounts'] = (ids) => mailCounts(this.#db, ids);
+  readonly messages: Required<Store>['messages'] = (range, tx) =>
+    messages(ours(tx ?? this.#db, this.#db), range);
+  readonly copyMail: Required<Store>['copyMail'] = (tx, ...rest) => copyMail(ours(tx, this.#db), ...rest);
+  readonly cutMail: Required<Store>['cutMail'] = (tx, ...rest) => cutMail(ours(tx, this.#db), ...rest);
 
   admit(definition: string, limits: Limits): Promise<void> {
     return admit(this.#db, definition, limits);
@@ -278,7 +294,7 @@ export class PostgresStore implements Store {
     connection: SqlConnection<Dialect> = this.#db,
   ): Promise<StoredInstance[]> {
     const labels = labelTexts(filter.labels);
-    const conditions = labels.map((_, at) => `and ${hasLabel(`$${at + 9}`)}\n`).join('');
+    const conditions = labels.map((_, at) => `and ${hasLabel(`$${at + 10}`)}\n`).join('');
     const own = ours(connection, this.#db);
     const { rows } = await withSchema('tccSagaSchema', () =>
       (labels.length === 0 ? own : unprepared(own)).query<
@@ -303,6 +319,7 @@ export class PostgresStore implements Store {
           filter.unfinished === true,
           filter.text ?? null,
           filter.limit,
+          filter.mailIf === false ? null : (filter.mailIf ?? ''),
           ...labels,
         ],
       ),
@@ -433,11 +450,11 @@ async function storeRows(
     rows.map(({ basis }) => (basis.ended.length === 0 ? null : JSON.stringify(basis.ended))),
     rows.map(({ basis }) => basis.server ?? null),
   ]);
-  const stored = new Map(
-    result.rows.map((row) => [
-      Number(row.at),
-      { mail: row.mail ?? undefined, ...(Number(row.locked) === 1 && { locked: true as const }) },
-    ]),
-  );
-  return rows.map((_, at) => stored.get(at + 1));
+  const answers = new Map(result.rows.map((row) => [Number(row.at), row]));
+  return rows.map(({ mailCount }, at) => {
+    const answer = answers.get(at + 1);
+    if (answer === undefined) return undefined;
+    const mail = answer.mail === null ? undefined : afterBlanks(mailCount, answer.mail);
+    return { mail, ...(Number(answer.locked) === 1 && { locked: true }) };
+  });
 }

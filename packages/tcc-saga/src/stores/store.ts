@@ -2,6 +2,7 @@ import type { Runtime } from '@quorate/runtime';
 import { renewalSchedule, shareIdentity } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 import type { CallerScope } from '../core/call.js';
+import type { MailRange } from './mail-lines.js';
 
 /**
  * The durable state of an instance: a `TccRecord` or a `SagaRecord`. Stores look only at status and reason; the others are
@@ -63,7 +64,7 @@ export interface ClaimedInstance {
   readonly nowMs: number;
   /** Milliseconds until the deadline, by the database's clock; negative once it has passed. */
   readonly remainingMs: number;
-  /** The messages from outside, and their number. */
+  /** The messages from outside, and their number. A claim may leave out a saga's mail that is longer than `SHORT_MAIL_BYTES`. */
   readonly mail: string;
   readonly mailCount: number;
   /** For a definition with a limit: whether it waits for its turn, or has it. Undefined until it has joined the queue. */
@@ -94,6 +95,8 @@ export interface StoreRow {
   readonly morePages?: readonly string[];
   /** Makes it join the queue of its definition under this key, which is never empty. */
   readonly queueKey?: string;
+  /** Refuses the write if a cancellation may have come that the writer does not know, as for the status `completed`. */
+  readonly unlessCancelled?: true;
 }
 
 /**
@@ -145,7 +148,7 @@ export class RolledBack extends Error {
 
 /** The effect of a write. */
 export interface Stored {
-  /** All messages from outside, if there are more than the writer knew. */
+  /** The messages from outside, if there are more than the writer knew. Those that it knew may be blank: see `afterBlanks`. */
   readonly mail: string | undefined;
   /** Set if nothing was written, because another transaction has locked the row; with `mail`, because the saga may be cancelled. */
   readonly locked?: true;
@@ -159,6 +162,8 @@ export interface StoreOptions {
   readonly timeoutMs: number;
   /** The server ends a transaction of ours that is idle for this long. */
   readonly idleTimeoutMs: number;
+  /** Whether the coordinator reads the mail that a claim leaves out. One of 1.0.0 does not. */
+  readonly readsLongMail?: boolean;
 }
 
 /** The deadline of a renewal, which leaves time for another on a new connection. */
@@ -236,6 +241,8 @@ export interface InstanceFilter {
   /** Only those that have all of these labels. */
   readonly labels?: Readonly<Record<string, string>>;
   readonly limit: number;
+  /** Selects nothing. It lets the store leave out each mail that lacks this text, or with false every mail. */
+  readonly mailIf?: string | false | undefined;
 }
 
 /** The progress of the steps in flight, as one text for each instance. It is deleted with its instance. */
@@ -339,6 +346,19 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
    * `limit` messages already, by default `MAX_MESSAGES`.
    */
   post(connection: Connection | undefined, id: string, message: string, limit?: number): Promise<boolean>;
+  /** Reads those of these messages that exist, a line each. */
+  messages?(range: MailRange, connection?: Connection): Promise<string[]>;
+  /** Appends these messages, at least one, to the mail of another instance. They do not pass through this process. */
+  copyMail?(tx: Connection, range: MailRange, toId: string): Promise<void>;
+  /** Replaces the mail of an instance that has ended by these of its messages, between the lines `before` and `after`. */
+  cutMail?(
+    tx: Connection,
+    kept: MailRange,
+    before: readonly string[],
+    after: readonly string[],
+  ): Promise<void>;
+  /** The number of messages that each of these instances has. */
+  mailCounts?(ids: readonly string[]): Promise<ReadonlyMap<string, number>>;
   /** The oldest first. In a caller's transaction, it finds what that has begun. */
   find(filter: InstanceFilter, connection?: Connection): Promise<StoredInstance[]>;
   /** Deletes up to `limit` instances that ended longer ago, and returns how many. With `ids`, only these. */
@@ -391,6 +411,11 @@ export function isPaged(record: InstanceRecord): boolean {
  */
 function pagedVersion(version: number): number {
   return -1 - version;
+}
+
+/** Whether a cancellation that the writer does not know keeps this write from taking effect. */
+export function yieldsToCancel({ record, unlessCancelled }: StoreRow): boolean {
+  return record.status === 'completed' || unlessCancelled === true;
 }
 
 /** The key under which a new row joins the queue of its definition. One with a delay joins when it is due. */

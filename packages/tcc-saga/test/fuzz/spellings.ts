@@ -105,8 +105,8 @@ return [main, ...Object.values(children)];\n}`;
         return this.#call('child', `"${name}", children.${name}`, {
           input: 'null',
           compensate,
-          timeoutMs: '60000',
-          retry: RETRY,
+          timeoutMs: DAY,
+          retry: RETRY.replace('attempts: 99', 'attempts: 1'),
         });
       },
       stray: () => this.#beside(block(this.#park(name)), this.#wait(name)),

@@ -1,5 +1,6 @@
 // The tests of state, replies, labels and tasks that each store must pass.
-import { deferred } from '@quorate/runtime';
+import { once } from 'node:events';
+import { deferred, errorCode } from '@quorate/runtime';
 import {
   type Coordinator,
   defineSaga,
@@ -100,6 +101,64 @@ export function testStateAndTasks<Tx>({ open, transaction, rows }: StateSite<Tx>
     const sagas = sagaClient(worker);
     await expect.poll(() => sagas.read('backlog'), SOON).toMatchObject({ state: 'abcdef' });
     expect(await sagas.request('backlog', 'seen', null, { timeoutMs: 120_000 })).toBe('abcdef');
+  });
+
+  it('a long backlog of requests is answered in its order through the runs, which keep no copies of it', async () => {
+    const account = defineSaga('account', async (s, count: number) => {
+      for (let round = 0; round < 20; round++) {
+        const { payload, reply } = await s.receive('add');
+        reply([count++, payload]);
+      }
+      return count < 80 ? s.continueAs(count) : count;
+    });
+    const [worker, client] = [open(), open()];
+    await worker.begin(worker.register(account), { id: 'account', input: 0 });
+    const expected = Array.from(
+      { length: 80 },
+      (_, at) => [at, `${String(at)} '\\?$🧾\n`.padEnd(200, 'é')] as const,
+    );
+    await client.signal('account', 'unwanted');
+    for (const [at, text] of expected) await client.signal('account', 'add', text, { dedupeKey: String(at) });
+    const ask = ([at, text]: (typeof expected)[number]) =>
+      sagaClient(client).request('account', 'add', text, { dedupeKey: String(at), timeoutMs: 120_000 });
+    const some = expected.filter(([at]) => at % 13 === 0);
+    const replies = Promise.all(some.map(ask));
+    await worker.start();
+    expect([await replies, await Promise.all(some.map(ask))]).toEqual([some, some]);
+    await client.wait('account');
+    const runs = await client.list({ definition: 'account' });
+    expect(runs.map(({ messages }) => messages.length)).toEqual([21, 21, 21, 21]);
+  });
+
+  it.each([
+    ['cancel', 'NO_REPLY'],
+    ['signal', 'yours'],
+  ] as const)('a reply that follows a %s from another process gives %s', async (call, expected) => {
+    const [worker, client, id] = [open(), open(), `seat-${call}`];
+    const seat = defineSaga(id, async (s) => {
+      const { reply } = await s.receive('book');
+      const run = () => (call === 'cancel' ? client.cancel(id) : client.signal(id, 'cancel'));
+      await s.step('book', { run, timeoutMs: 120_000 });
+      reply('yours');
+      await s.sleep('board', 1);
+    });
+    await worker.begin(worker.register(seat), { id, input: null });
+    await worker.start();
+    const answer = sagaClient(client).request(id, 'book', null, { timeoutMs: 120_000 });
+    expect(await answer.catch(errorCode)).toBe(expected);
+  });
+
+  it('a task learns of a cancellation from another process long before its lease is renewed', async () => {
+    const [worker, begun] = [open(), deferred()];
+    const task = defineTask('endless', (_: null, { signal }) => {
+      begun.resolve();
+      return once(signal, 'abort').then(() => undefined);
+    });
+    await worker.begin(worker.register(task), { id: 'endless', input: null });
+    await Promise.all([worker.start(), begun.promise]);
+    const tasks = taskClient(open(), task);
+    await tasks.cancel('endless');
+    await expect(tasks.result('endless', { timeoutMs: 60_000 })).rejects.toThrow('TASK_CANCELLED');
   });
 
   it('finds sagas by their exact labels', async () => {
