@@ -1,23 +1,14 @@
-import { type CoreStatus, type ReplicatedLog, startNode } from '@quorate/replicated-log';
-import {
-  createKvClient,
-  type KvAnswer,
-  KvMachine,
-  type KvQuery,
-  type KvResult,
-} from '@quorate/replicated-log/kv';
+import { type CoreStatus, founding } from '@quorate/replicated-log';
+import { createKvClient } from '@quorate/replicated-log/kv';
 import { errorCode, QuorateError, sleep } from '@quorate/runtime';
 import { nemesis, type Scenario, type SimProcess, type Simulation, twoPhases } from '@quorate/simulator';
 import { createTransport, type Transport } from '@quorate/transport';
-import { type Journal, openJournal } from './journal.js';
-import type { Draw, Protocol, ProtocolRun } from './protocol.js';
+import type { Journal } from './journal.js';
+import { KvGroup, type Log, WITHIN_MS } from './kv-group.js';
+import type { Protocol } from './protocol.js';
 
 const KINDS = ['emptied', 'set back', 'swapped', 'swapped for one without a name'] as const;
 const FAULTS_MS = 1_500;
-const WITHIN_MS = 30_000;
-const CALL = { timeoutMs: 300 };
-
-type Log = ReplicatedLog<KvResult, KvQuery, KvAnswer>;
 
 /**
  * One member's log is emptied, set back, or swapped for that of another cluster with the same member names and a higher
@@ -40,60 +31,54 @@ export function historyScenario<M, S extends CoreStatus>(
 
 class Run<M, S extends CoreStatus> {
   readonly #ids: readonly string[];
-  readonly #draw: Draw;
-  readonly #cores: ProtocolRun<M, S>;
-  readonly #logs = new Map<string, Log>();
+  readonly #group: KvGroup<M, S>;
   readonly #withoutGreetings = new Set<string>();
   #disks = new Map<string, Journal>();
   #owner: 'stranger' | 'own' = 'stranger';
-  #acknowledged: string[] = [];
   #victim: string | undefined;
   #isSwapped = false;
   #isCalm = false;
-  #keys = 0;
 
   constructor(
     private readonly simulation: Simulation,
-    private readonly protocol: Protocol<M, S>,
+    protocol: Protocol<M, S>,
     nodes: number,
   ) {
-    const random = simulation.stream('options');
-    this.#draw = <T>(...from: readonly T[]): T => from[Math.floor(random() * from.length)] as T;
     this.#ids = Array.from({ length: nodes }, (_, at) => `n${String(at + 1)}`);
-    this.#cores = protocol.configure(this.#draw, false, false);
+    this.#group = new KvGroup(simulation, protocol, { changesMembers: false });
   }
 
   async run(): Promise<void> {
     const { simulation } = this;
-    const kind = this.#draw(...KINDS);
+    const kind = this.#group.draw(...KINDS);
     for (const id of this.#ids) simulation.node(id, (process) => this.#boot(process));
     if (kind.startsWith('swapped')) {
       await this.#found('stranger', kind === 'swapped');
       for (let term = 0; term < 4; term++) await this.#restart(this.#ids);
     }
     const stranger = this.#disks;
-    await this.#found('own', this.#draw(true, false));
+    await this.#found('own', this.#group.draw(true, false));
     for (const id of [...this.#withoutGreetings]) {
       this.#withoutGreetings.delete(id);
       await this.#restart([id]);
     }
-    await this.#until(() => this.#ids.every((id) => this.#logs.get(id)?.status().cluster !== undefined));
+    await this.#group.named(this.#ids);
     const backups = new Map([...this.#disks].map(([id, journal]) => [id, [...journal]]));
     // Long enough for the members to tell each other that they are past the backups.
     await this.#writes();
     await simulation.runFor(500);
-    if (this.#draw(true, false)) await this.#restart(this.#ids);
+    if (this.#group.draw(true, false)) await this.#restart(this.#ids);
     const replace = (id: string): void => {
       const disks = kind === 'set back' ? backups : stranger;
       simulation.nodes.get(id)?.crash();
       this.#disks.set(id, kind === 'emptied' ? [] : (disks.get(id) ?? []));
-      this.#logs.delete(id);
+      this.#group.logs.delete(id);
       this.#victim = id;
       this.#isSwapped = kind.startsWith('swapped');
       simulation.nodes.get(id)?.start();
     };
-    if (this.#draw(true, false)) await this.#atTheWorstMoment(replace);
-    else simulation.after(this.#draw(0, 300, 900), () => replace(this.#draw(...this.#ids)));
+    if (this.#group.draw(true, false)) await this.#atTheWorstMoment(replace);
+    else simulation.after(this.#group.draw(0, 300, 900), () => replace(this.#group.draw(...this.#ids)));
     const faults = ['crash', 'pause', 'partition', 'isolate', 'clog', 'reset'] as const;
     nemesis(simulation, { durationMs: FAULTS_MS, faults });
     simulation.invariant('identity', () => this.#wrongRole());
@@ -108,7 +93,7 @@ class Run<M, S extends CoreStatus> {
   async #found(owner: 'stranger' | 'own', greets: boolean): Promise<void> {
     for (const node of this.simulation.nodes.values()) node.crash();
     this.#owner = owner;
-    this.#acknowledged = [];
+    this.#group.acknowledged.length = 0;
     this.#disks = new Map(this.#ids.map((id) => [id, []]));
     this.#withoutGreetings.clear();
     if (!greets) for (const id of this.#ids) this.#withoutGreetings.add(id);
@@ -119,7 +104,7 @@ class Run<M, S extends CoreStatus> {
   async #restart(ids: readonly string[]): Promise<void> {
     for (const id of ids) this.simulation.nodes.get(id)?.crash();
     for (const id of ids) {
-      this.#logs.delete(id);
+      this.#group.logs.delete(id);
       this.simulation.nodes.get(id)?.start();
     }
     await this.#writes();
@@ -128,7 +113,7 @@ class Run<M, S extends CoreStatus> {
   /** A bare majority has the last writes. One of it loses them, and the rest is down while the others come back. */
   async #atTheWorstMoment(replace: (id: string) => void): Promise<void> {
     const { simulation } = this;
-    await this.#until(() => this.#leader() !== undefined);
+    await this.#group.until(() => this.#leader() !== undefined);
     const leader = this.#leader()?.id;
     const [victim = '', ...followers] = this.#ids.filter((id) => id !== leader);
     const behind = followers.slice(0, Math.floor(this.#ids.length / 2));
@@ -143,22 +128,17 @@ class Run<M, S extends CoreStatus> {
   }
 
   #writes(): Promise<void> {
-    const wanted = this.#acknowledged.length + 2 * this.#ids.length;
-    return this.#until(() => this.#acknowledged.length >= wanted);
-  }
-
-  async #until(holds: () => boolean): Promise<void> {
-    await this.simulation.runUntil(holds, WITHIN_MS);
+    return this.#group.writes(2 * this.#ids.length);
   }
 
   #leader(): Log | undefined {
-    const running = [...this.#logs.values()].filter(({ id }) => this.simulation.nodes.get(id)?.up);
+    const running = [...this.#group.logs.values()].filter(({ id }) => this.simulation.nodes.get(id)?.up);
     const leaders = running.filter((log) => log.status().leader === log.id);
     return leaders.sort((one, other) => other.status().term - one.status().term)[0];
   }
 
   #wrongRole(): string | undefined {
-    const { id, leader } = this.#logs.get(this.#victim ?? '')?.status() ?? {};
+    const { id, leader } = this.#group.logs.get(this.#victim ?? '')?.status() ?? {};
     return this.#isSwapped && leader !== undefined
       ? `the stranger ${String(id)} has the leader ${leader}`
       : undefined;
@@ -167,38 +147,20 @@ class Run<M, S extends CoreStatus> {
   async #boot({ id, link, runtime }: SimProcess): Promise<void> {
     const transport = createTransport(link, { runtime });
     if (this.#withoutGreetings.has(id)) silenceGreetings(transport);
-    const membership = { voters: this.#ids, learners: [] };
-    const disk = this.#disks.get(id) ?? [];
-    const log = await startNode({
-      core: (recovered, seed) => this.#cores.create({ id, seed, membership, recovered }),
-      codec: this.protocol.codec,
+    const log = await this.#group.start({
+      id,
       transport,
-      storage: await openJournal(disk),
-      stateMachine: new KvMachine(),
-      tickMs: 10,
-      snapshotEntries: this.#draw(8, 10_000),
-      keepEntries: 0,
+      disk: this.#disks.get(id) ?? [],
+      membership: founding(this.#ids),
       onError: (error) => {
         if (errorCode(error) === 'LOST_LOG' && id !== this.#victim)
           this.simulation.fail('identity', `${id} takes its whole log for lost`);
       },
     });
-    await transport.start();
-    this.#logs.set(id, log);
     while (!this.#isCalm) {
-      await this.#act(log).catch(() => undefined);
+      await this.#group.readAndWrite(log, this.#owner);
       await sleep(runtime, runtime.random() * 100);
     }
-  }
-
-  async #act(log: Log): Promise<void> {
-    const kv = createKvClient(log);
-    const known = this.#acknowledged.at(-1);
-    if (known !== undefined && (await kv.get(known, CALL)) === undefined)
-      this.simulation.fail('lost write', `${log.id} does not have ${known}`);
-    const key = `${this.#owner} ${String(++this.#keys)}`;
-    await kv.put(key, 'x', CALL);
-    this.#acknowledged.push(key);
   }
 
   async #converge(): Promise<void> {
@@ -217,7 +179,7 @@ class Run<M, S extends CoreStatus> {
   }
 
   async #compare(): Promise<string | undefined> {
-    for (const [id, log] of this.#logs) {
+    for (const [id, log] of this.#group.logs) {
       const { status, lastError } = log.health();
       const read = (key: string): Promise<string | undefined> =>
         createKvClient(log)
@@ -228,7 +190,7 @@ class Run<M, S extends CoreStatus> {
       // The others cannot tell a stranger without a name from a member that is about to get one.
       if (status !== expected && !(expected === 'degraded' && status === 'working'))
         return `${id} is ${status}: ${String(lastError)}`;
-      for (const key of this.#acknowledged) {
+      for (const key of this.#group.acknowledged) {
         const answer = await read(key);
         if (answer !== (isStranger ? 'FOREIGN_LOG' : 'found'))
           return `${id} answers ${String(answer)} for ${key}`;

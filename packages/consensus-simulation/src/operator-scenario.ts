@@ -1,33 +1,16 @@
-import {
-  type CoreStatus,
-  founding,
-  joining,
-  type Membership,
-  recoverLog,
-  type ReplicatedLog,
-  startNode,
-} from '@quorate/replicated-log';
-import {
-  createKvClient,
-  type KvAnswer,
-  KvMachine,
-  type KvQuery,
-  type KvResult,
-} from '@quorate/replicated-log/kv';
+import { type CoreStatus, founding, joining, type Membership, recoverLog } from '@quorate/replicated-log';
+import { KvMachine } from '@quorate/replicated-log/kv';
 import { sleep } from '@quorate/runtime';
 import { nemesis, type Scenario, type SimProcess, type Simulation } from '@quorate/simulator';
 import { createTransport } from '@quorate/transport';
 import { type Journal, openJournal } from './journal.js';
-import type { Draw, Protocol, ProtocolRun } from './protocol.js';
+import { KvGroup } from './kv-group.js';
+import type { Protocol } from './protocol.js';
 
 const MISTAKES = ['old names', 'new names', 'old directories', 'wrong lists'] as const;
 const FOUNDERS = ['n1', 'n2', 'n3'];
 const NEWCOMERS = ['n4', 'n5'];
 const FAULTS_MS = 800;
-const WITHIN_MS = 30_000;
-const CALL = { timeoutMs: 300 };
-
-type Log = ReplicatedLog<KvResult, KvQuery, KvAnswer>;
 
 /**
  * An operator starts two nodes in a wrong way. Either two of three members are lost, and come back empty under their old
@@ -49,39 +32,33 @@ export function operatorScenario<M, S extends CoreStatus>(
 }
 
 class Run<M, S extends CoreStatus> {
-  readonly #draw: Draw;
-  readonly #cores: ProtocolRun<M, S>;
+  readonly #group: KvGroup<M, S>;
   /** The disk and the first membership of each node that the operator has started. */
   readonly #setups = new Map<string, { readonly disk: Journal; readonly membership: Membership }>();
-  readonly #logs = new Map<string, Log>();
   readonly #machines = new Map<string, KvMachine>();
-  readonly #acknowledged: string[] = [];
   #mistaken: readonly string[] = [];
   #isWriting = true;
-  #keys = 0;
 
   constructor(
     private readonly simulation: Simulation,
-    private readonly protocol: Protocol<M, S>,
+    protocol: Protocol<M, S>,
   ) {
-    const random = simulation.stream('options');
-    this.#draw = <T>(...from: readonly T[]): T => from[Math.floor(random() * from.length)] as T;
-    this.#cores = protocol.configure(this.#draw, true, false);
+    this.#group = new KvGroup(simulation, protocol, { changesMembers: true });
   }
 
   async run(): Promise<void> {
     const { simulation } = this;
     for (const id of [...FOUNDERS, ...NEWCOMERS]) simulation.node(id, (process) => this.#boot(process));
     for (const id of FOUNDERS) this.#start(id, [], founding(FOUNDERS));
-    await this.#until(() => FOUNDERS.every((id) => this.#logs.get(id)?.status().cluster !== undefined));
+    await this.#group.named(FOUNDERS);
     const backups = new Map(FOUNDERS.map((id) => [id, [...this.#diskOf(id)]]));
     await this.#writes();
     // Long enough for every member to have the writes, and to tell the others that it is past its backup.
     this.#isWriting = false;
     await simulation.runFor(700);
 
-    const mistake = this.#draw(...MISTAKES);
-    const survivor = this.#draw(...FOUNDERS);
+    const mistake = this.#group.draw(...MISTAKES);
+    const survivor = this.#group.draw(...FOUNDERS);
     await this.#make(mistake, survivor, backups);
     simulation.invariant('takeover', () => this.#usurper());
     this.#isWriting = true;
@@ -95,13 +72,13 @@ class Run<M, S extends CoreStatus> {
     if (mistake !== 'wrong lists') await this.#recover(survivor);
     this.#mistaken = [];
     const voters = [
-      ...(mistake === 'wrong lists' ? this.#draw(FOUNDERS, [survivor]) : [survivor]),
+      ...(mistake === 'wrong lists' ? this.#group.draw(FOUNDERS, [survivor]) : [survivor]),
       ...NEWCOMERS,
     ];
     await this.#changeTo(voters);
     await this.#writes();
     this.#isWriting = false;
-    await this.#until(() => voters.every((id) => this.#isWhole(id)));
+    await this.#group.until(() => voters.every((id) => this.#isWhole(id)));
   }
 
   async #make(
@@ -111,7 +88,7 @@ class Run<M, S extends CoreStatus> {
   ): Promise<void> {
     const lost = mistake === 'wrong lists' ? [] : FOUNDERS.filter((id) => id !== survivor);
     for (const id of lost) this.#stop(id);
-    if (this.#draw(true, false)) this.#start(survivor, this.#diskOf(survivor), founding(FOUNDERS));
+    if (this.#group.draw(true, false)) this.#start(survivor, this.#diskOf(survivor), founding(FOUNDERS));
     const pair = mistake.startsWith('old') ? lost : NEWCOMERS;
     const apart = this.simulation.network.partition(pair.map((id) => [id]));
     for (const id of pair) {
@@ -121,11 +98,11 @@ class Run<M, S extends CoreStatus> {
         [...FOUNDERS, id],
         [...FOUNDERS, ...pair],
       ];
-      const voters = mistake === 'wrong lists' ? this.#draw(...lists) : [survivor, ...pair];
+      const voters = mistake === 'wrong lists' ? this.#group.draw(...lists) : [survivor, ...pair];
       this.#start(id, mistake === 'old directories' ? (backups.get(id) ?? []) : [], founding(voters));
     }
     this.#mistaken = pair;
-    await this.simulation.runFor(this.#draw(300, 600));
+    await this.simulation.runFor(this.#group.draw(300, 600));
     apart();
   }
 
@@ -136,14 +113,14 @@ class Run<M, S extends CoreStatus> {
     const disk: Journal = [];
     await recoverLog(await openJournal(old), await openJournal(disk), survivor);
     this.#start(survivor, disk, founding([survivor]));
-    for (const id of NEWCOMERS) this.#start(id, [], this.#draw(joining(), founding([survivor, id])));
+    for (const id of NEWCOMERS) this.#start(id, [], this.#group.draw(joining(), founding([survivor, id])));
   }
 
   async #changeTo(voters: readonly string[]): Promise<void> {
     let call: Promise<unknown> | undefined;
     let isDone = false;
-    await this.#until(() => {
-      const leader = [...this.#logs.values()].find((log) => log.status().leader === log.id);
+    await this.#group.until(() => {
+      const leader = [...this.#group.logs.values()].find((log) => log.status().leader === log.id);
       call ??= leader?.changeMembership({ voters, learners: [] }, { timeoutMs: 1_000 }).then(
         () => (isDone = true),
         () => this.simulation.after(50, () => (call = undefined)),
@@ -160,7 +137,7 @@ class Run<M, S extends CoreStatus> {
 
   #stop(id: string): void {
     this.simulation.nodes.get(id)?.crash();
-    this.#logs.delete(id);
+    this.#group.logs.delete(id);
     this.#setups.delete(id);
   }
 
@@ -169,23 +146,18 @@ class Run<M, S extends CoreStatus> {
   }
 
   #writes(): Promise<void> {
-    const wanted = this.#acknowledged.length + this.#draw(4, 12);
-    return this.#until(() => this.#acknowledged.length >= wanted);
-  }
-
-  async #until(holds: () => boolean): Promise<void> {
-    await this.simulation.runUntil(holds, WITHIN_MS);
+    return this.#group.writes(this.#group.draw(4, 12));
   }
 
   #usurper(): string | undefined {
-    const id = this.#mistaken.find((one) => this.#logs.get(one)?.status().leader === one);
+    const id = this.#mistaken.find((one) => this.#group.logs.get(one)?.status().leader === one);
     return id && `${id} leads without the log of its cluster`;
   }
 
   #isWhole(id: string): boolean {
     const machine = this.#machines.get(id);
     const has = (key: string): boolean => machine?.query({ type: 'get', key }).length === 1;
-    return this.#logs.get(id)?.health().status === 'working' && this.#acknowledged.every(has);
+    return this.#group.logs.get(id)?.health().status === 'working' && this.#group.acknowledged.every(has);
   }
 
   async #boot({ id, link, runtime }: SimProcess): Promise<void> {
@@ -193,33 +165,11 @@ class Run<M, S extends CoreStatus> {
     if (setup === undefined) return;
     const transport = createTransport(link, { runtime });
     const stateMachine = new KvMachine();
-    const log = await startNode({
-      core: (recovered, seed) => this.#cores.create({ id, seed, membership: setup.membership, recovered }),
-      codec: this.protocol.codec,
-      transport,
-      storage: await openJournal(setup.disk),
-      stateMachine,
-      tickMs: 10,
-      snapshotEntries: this.#draw(8, 10_000),
-      keepEntries: 0,
-      onError: () => undefined,
-    });
-    await transport.start();
-    this.#logs.set(id, log);
+    const log = await this.#group.start({ id, transport, stateMachine, ...setup });
     this.#machines.set(id, stateMachine);
     for (;;) {
-      if (this.#isWriting) await this.#act(log).catch(() => undefined);
+      if (this.#isWriting) await this.#group.readAndWrite(log);
       await sleep(runtime, runtime.random() * 100);
     }
-  }
-
-  async #act(log: Log): Promise<void> {
-    const kv = createKvClient(log);
-    const known = this.#acknowledged.at(-1);
-    if (known !== undefined && (await kv.get(known, CALL)) === undefined)
-      this.simulation.fail('lost write', `${log.id} does not have ${known}`);
-    const key = `key ${String(++this.#keys)}`;
-    await kv.put(key, 'x', CALL);
-    this.#acknowledged.push(key);
   }
 }
