@@ -46,9 +46,9 @@ export async function changeMembership(
     if (leader === id && running.length > 0) await untilCaughtUp(host, running, options);
     result = await host.commit(next);
   } catch (error) {
-    if (staged === undefined || !(error instanceof ReplicatedLogError) || !error.definite) throw error;
+    if (staged === undefined || !(error instanceof ReplicatedLogError)) throw error;
     // After a timeout the learners go on copying, so that the next call does not begin again.
-    if (error.code !== 'TIMEOUT' && (await takeBack(host, staged, before))) throw error;
+    if (error.definite && error.code !== 'TIMEOUT' && (await takeBack(host, staged, before))) throw error;
     throw withLearners(
       error,
       staged.learners.filter((learner) => !before.learners.includes(learner)),

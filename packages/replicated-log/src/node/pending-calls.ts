@@ -193,7 +193,8 @@ export class PendingCalls<T> {
       return new ReplicatedLogError('ABORTED', message, { definite: !open, cause });
     }
     if (open) {
-      const message = `${this.#what} did not end in time; it may still happen`;
+      const why = refused?.code === 'UNREACHABLE' ? `. It was last refused with ${refused.message}` : '';
+      const message = `${this.#what} did not end in time; it may still happen${why}`;
       return new ReplicatedLogError('UNKNOWN_OUTCOME', message, {
         definite: false,
         cause,
