@@ -15,7 +15,7 @@ const FURTHER = {
   'outbox-and-event-sync': ['brokers', 'members', 'costs'],
   quorate: ['services', 'debezium'],
   'raft-core': ['durable-puts'],
-  'replication-adapters': ['backup'],
+  'replication-adapters': ['backup', 'large-state'],
   'table-sync': ['sync-load', 'sync', 'sync-reload', 'sync-compare'],
 };
 
