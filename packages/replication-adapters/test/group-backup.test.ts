@@ -264,6 +264,8 @@ it.each(['quorum', 'multi-primary', 'causal'])(
 describe.each(['quorum', 'multi-primary', 'causal'])('a position at which no backup ends: %s', (mode) => {
   async function groupWithWrites() {
     const [group, storage] = [await virtualGroup({ mode }), memoryStorage()];
+    // Until the members have met, a write may take longer to reach them than these tests wait.
+    await group.runtime.advance(1_000);
     /** Resolves with the position that `quorate replica status` then shows for a store. */
     const write = async (key: string): Promise<string> => {
       await group.write('a', key, 1);
