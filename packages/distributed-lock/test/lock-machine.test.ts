@@ -4,14 +4,10 @@ import { MalformedBytesError } from '@quorate/runtime/bytes';
 import fc from 'fast-check';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
 import { LeaseObserver } from '../src/core/lease-observer.js';
-import {
-  decodeLockCommand,
-  decodeLocks,
-  encodeLockCommand,
-  type LockCommand,
-} from '../src/core/lock-format.js';
+import { decodeLockCommand, encodeLockCommand, type LockCommand } from '../src/core/lock-format.js';
 
 const LEASE_MS = 100;
 const claim = (owner: string, more: Partial<ClaimRequest> = {}): ClaimRequest => ({
@@ -103,6 +99,36 @@ describe('a lock machine', () => {
     expect(one.machine.query({ key: 'k' }).holders).toMatchObject([{ owner: 'x', mode: 'permits' }]);
   });
 
+  it('writes the state of the moment at which a snapshot began, whatever is applied meanwhile', async () => {
+    const lists = fc.array(commands, { maxLength: 30, size: 'max' });
+    await fc.assert(
+      fc.asyncProperty(lists, lists, async (before, meanwhile) => {
+        const one = new Machine();
+        for (const command of before) one.run(command);
+        const expected = await one.bytes();
+        const chunks: Uint8Array[] = [];
+        for await (const chunk of one.machine.snapshot()) {
+          chunks.push(chunk);
+          for (const command of meanwhile) one.run(command);
+        }
+        expect(Buffer.concat(chunks)).toEqual(expected);
+      }),
+    );
+  });
+
+  it.each([1, 7, 1_023, 5_000])('is restored from chunks of %i bytes', async (size) => {
+    const one = new Machine();
+    for (let at = 0; at < 40; at++)
+      one.claim(String(at).padEnd(255, 'o'), { key: String(at % 9).padEnd(255, 'k') });
+    const bytes = await one.bytes();
+    const chunks = Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) =>
+      bytes.subarray(at * size, (at + 1) * size),
+    );
+    const restored = new Machine();
+    await restored.machine.restore(Readable.from(chunks));
+    expect([...restored.machine.claims()]).toEqual([...one.machine.claims()]);
+  });
+
   it('behaves the same after it was restored from a snapshot', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(commands, { maxLength: 60 }), fc.nat(60), async (list, cut) => {
@@ -178,31 +204,34 @@ describe('the bytes of replicated locks', () => {
     one.claim('x');
     one.claim('y', { mode: 'shared' });
     const samples = [
-      { bytes: await one.bytes(), decode: (bytes: Uint8Array) => void decodeLocks(bytes) },
+      {
+        bytes: await one.bytes(),
+        decode: (bytes: Uint8Array) => new LockMachine().restore(Readable.from([bytes])),
+      },
       {
         bytes: Buffer.from(encodeLockCommand({ type: 'convert', request: claim('x'), order: 7 })),
-        decode: (bytes: Uint8Array) => void decodeLockCommand(bytes),
+        decode: (bytes: Uint8Array) => Promise.resolve(bytes).then(decodeLockCommand),
       },
     ];
     for (const { bytes, decode } of samples) {
-      const judge = (given: Uint8Array): void => {
+      const judge = async (given: Uint8Array): Promise<void> => {
         try {
-          decode(given);
+          await decode(given);
         } catch (error) {
           expect(error).toBeInstanceOf(MalformedBytesError);
         }
       };
       for (let cut = 0; cut < bytes.length; cut++)
-        expect(() => decode(bytes.subarray(0, cut))).toThrow(MalformedBytesError);
-      expect(() => decode(Buffer.concat([bytes, Buffer.of(0)]))).toThrow(MalformedBytesError);
-      fc.assert(
-        fc.property(fc.nat(bytes.length - 1), fc.nat(255), (at, byte) => {
+        await expect(decode(bytes.subarray(0, cut))).rejects.toThrow(MalformedBytesError);
+      await expect(decode(Buffer.concat([bytes, Buffer.of(0)]))).rejects.toThrow(MalformedBytesError);
+      await fc.assert(
+        fc.asyncProperty(fc.nat(bytes.length - 1), fc.nat(255), (at, byte) => {
           const damaged = Buffer.from(bytes);
           damaged[at] = byte;
-          judge(damaged);
+          return judge(damaged);
         }),
       );
-      fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (given) => judge(given)));
+      await fc.assert(fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), (given) => judge(given)));
     }
     const ill: readonly [LockCommand, RegExp][] = [
       [{ type: 'claim', request: claim('x', { permits: 0 }) }, /0 of 1 permits/],

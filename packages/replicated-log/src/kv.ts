@@ -9,4 +9,10 @@ export {
 } from './kv/client.js';
 export type { KvEvent } from './kv/feed.js';
 export type { KvChange, KvPlace, KvRecent } from './kv/history.js';
-export { type KvAnswer, type KvChangesAnswer, KvMachine, type KvQuery } from './kv/machine.js';
+export {
+  type KvAllAnswer,
+  type KvAnswer,
+  type KvChangesAnswer,
+  KvMachine,
+  type KvQuery,
+} from './kv/machine.js';

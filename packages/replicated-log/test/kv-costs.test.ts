@@ -1,4 +1,4 @@
-import { type KvQuery, KvMachine, kvTransaction } from '@quorate/replicated-log/kv';
+import { type KvAllAnswer, type KvQuery, KvMachine, kvTransaction } from '@quorate/replicated-log/kv';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
@@ -56,7 +56,8 @@ describe('a key-value store of 20,000 keys', () => {
   ])('reads about as many keys as it returns for %j, also after a restore', async (query) => {
     const restored = new KvMachine();
     await restored.restore(machine.snapshot());
-    for (const one of [machine, restored]) expect(keysRead(() => one.query(query))).toBeLessThan(30);
+    // Each of up to eleven keys is compared, hashed character by character, and looked up twice.
+    for (const one of [machine, restored]) expect(keysRead(() => one.query(query))).toBeLessThan(11 * 14);
     expect(restored.query(query)).toEqual(machine.query(query));
   });
 
@@ -94,6 +95,13 @@ it('lists by UTF-16 and ranges by UTF-8 what a plain set has', () => {
       expect(keysOf({ type: 'range', from: prefix, limit })).toEqual(ranged.slice(0, limit));
     }),
   );
+});
+
+it('answers `all` with the keys of that moment, in pages', () => {
+  const machine = filled(1_000);
+  const { pages = [] }: KvAllAnswer = machine.query({ type: 'all' });
+  apply(machine, [{ type: 'delete', key: 'item/999' }]);
+  expect([...pages].map(({ length }) => length)).toEqual([256, 256, 256, 232]);
 });
 
 it('lists every key of a long prefix', () => {

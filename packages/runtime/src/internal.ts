@@ -24,7 +24,8 @@ export {
 } from './leases/held-lease.js';
 export { editDistance } from './values/options.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './scheduling/loop.js';
-export { TimeSlice } from './scheduling/time-slice.js';
+export { paced, TimeSlice } from './scheduling/time-slice.js';
+export { LargeMap } from './collections/large-map.js';
 export { SortedKeys } from './collections/sorted-keys.js';
 export {
   describeIssues,

@@ -39,3 +39,4 @@ export { S3_CREDENTIALS, startS3 } from './s3-server.js';
 export { ServiceUnavailableError } from './source.js';
 export { startStandby } from './standby.js';
 export { variants } from './variants.js';
+export { mostStepsPerTurn } from './work-per-turn.js';

@@ -3,7 +3,7 @@
 //
 //   write, expire ──▶ revision + 1 ──▶ entries
 //                                 └──▶ history ──▶ changesAfter(revision), or a resync if that is no longer covered
-import { SortedKeys } from '@quorate/runtime/internal';
+import { LargeMap, popHeap, pushHeap, SortedKeys } from '@quorate/runtime/internal';
 import type { Entry, EntryWrite, PublishResult, RemovedEntry, Snapshot, WatchEvent } from '../contract.js';
 
 /** Everything that one revision changed. */
@@ -18,17 +18,28 @@ export interface StoredEntry extends Entry {
   readonly expiresAtMs?: number | undefined;
 }
 
+/** The end of a key, unless it was renewed. Keys with the same time end in the order in which they were noted. */
+interface Expiry {
+  readonly atMs: number;
+  readonly key: string;
+  readonly order: number;
+}
+
+const isEarlier = (one: Expiry, other: Expiry): boolean =>
+  (one.atMs - other.atMs || one.order - other.order) < 0;
+
 /** The changes that are remembered for watchers that resume. */
 const HISTORY = 500;
 
 /** The store. Times are in milliseconds, of one clock. */
 export class RevisionStore {
   #revision = 0;
-  readonly #entries = new Map<string, StoredEntry>();
+  readonly #entries = new LargeMap<StoredEntry>();
   readonly #keys = new SortedKeys();
   readonly #history: Change[] = [];
-  /** Keys by the time of their end, the next one first. Entries of keys that were renewed are skipped. */
-  readonly #expiring: { readonly atMs: number; readonly key: string }[] = [];
+  /** A heap of keys by the time of their end. Entries of keys that were renewed are skipped. */
+  readonly #expiring: Expiry[] = [];
+  #expiries = 0;
 
   get revision(): number {
     return this.#revision;
@@ -81,15 +92,14 @@ export class RevisionStore {
   /** Removes the entries whose time is over, as one change. Returns whether there were any. */
   expire(nowMs: number): boolean {
     const removed: RemovedEntry[] = [];
-    let due = 0;
-    for (; (this.#expiring[due]?.atMs ?? Number.POSITIVE_INFINITY) <= nowMs; due++) {
-      const { atMs, key } = this.#expiring[due] as { atMs: number; key: string };
+    while (this.earliestExpiryMs <= nowMs) {
+      const { atMs, key } = this.#expiring[0] as Expiry;
+      popHeap(this.#expiring, isEarlier);
       if (this.#entries.get(key)?.expiresAtMs !== atMs) continue;
       this.#entries.delete(key);
       this.#keys.delete(key);
       removed.push({ key, expired: true });
     }
-    this.#expiring.splice(0, due);
     if (removed.length === 0) return false;
     this.#remember({ revision: ++this.#revision, entries: [], removed });
     return true;
@@ -102,9 +112,11 @@ export class RevisionStore {
 
   /** The time at which {@link RevisionStore.expire} may have something to do. */
   nextExpiryMs(): number | undefined {
-    const next = this.#expiring.findIndex(({ atMs, key }) => this.#entries.get(key)?.expiresAtMs === atMs);
-    this.#expiring.splice(0, next < 0 ? this.#expiring.length : next);
-    return this.#expiring[0]?.atMs;
+    for (let next = this.#expiring[0]; next !== undefined; next = this.#expiring[0]) {
+      if (this.#entries.get(next.key)?.expiresAtMs === next.atMs) return next.atMs;
+      popHeap(this.#expiring, isEarlier);
+    }
+    return undefined;
   }
 
   /** The changes after the revision `after`, for a watcher that has seen everything before. */
@@ -126,7 +138,7 @@ export class RevisionStore {
 
   /** The whole state, for a snapshot. Watchers of a restored store resync. */
   dump(): { readonly revision: number; readonly entries: readonly StoredEntry[] } {
-    return { revision: this.#revision, entries: [...this.#entries.values()] };
+    return { revision: this.#revision, entries: this.#entries.values() };
   }
 
   /** Adds a part of a snapshot to a new store. */
@@ -136,9 +148,8 @@ export class RevisionStore {
       const { key, expiresAtMs } = entry;
       this.#entries.set(key, entry);
       this.#keys.add(key);
-      if (expiresAtMs !== undefined) this.#expiring.push({ atMs: expiresAtMs, key });
+      if (expiresAtMs !== undefined) this.#expireAt(expiresAtMs, key);
     }
-    this.#expiring.sort((one, other) => one.atMs - other.atMs);
   }
 
   #remember(change: Change): void {
@@ -147,11 +158,8 @@ export class RevisionStore {
     if (this.#history.length >= 2 * HISTORY) this.#history.splice(0, HISTORY);
   }
 
-  /** With equal times to live, the usual case, the key goes to the end. */
   #expireAt(atMs: number, key: string): void {
-    let at = this.#expiring.length;
-    while (at > 0 && (this.#expiring[at - 1] as { atMs: number }).atMs > atMs) at--;
-    this.#expiring.splice(at, 0, { atMs, key });
+    pushHeap(this.#expiring, { atMs, key, order: this.#expiries++ }, isEarlier);
   }
 }
 

@@ -1,4 +1,4 @@
-import { popHeap, pushHeap } from '@quorate/runtime/internal';
+import { LargeMap, popHeap, pushHeap } from '@quorate/runtime/internal';
 import type { ClaimId } from '../contract.js';
 import type { Lapsed } from './lock-format.js';
 import { claimKey } from './lock-table.js';
@@ -25,7 +25,7 @@ const MIN_SWEEP = 64;
  * machines, only the rate matters.
  */
 export class LeaseObserver {
-  readonly #claims = new Map<string, Observed>();
+  #claims = new LargeMap<Observed>();
   /** The claims by `dueAtMs`, and outdated entries that wait to be swept. */
   #heap: Observed[] = [];
 
@@ -39,7 +39,7 @@ export class LeaseObserver {
     pushHeap(this.#heap, claim, isEarlier);
     if (this.#heap.length < MIN_SWEEP + 2 * this.#claims.size) return;
     // An array in ascending order is a heap.
-    this.#heap = [...this.#claims.values()].sort((one, other) => one.dueAtMs - other.dueAtMs);
+    this.#heap = this.#claims.values().sort((one, other) => one.dueAtMs - other.dueAtMs);
   }
 
   ended({ key, owner }: ClaimId): void {
@@ -51,7 +51,7 @@ export class LeaseObserver {
 
   /** Forgets everything: another state takes its place. */
   clear(): void {
-    this.#claims.clear();
+    this.#claims = new LargeMap();
     this.#heap = [];
   }
 

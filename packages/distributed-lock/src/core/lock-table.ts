@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import { LargeMap } from '@quorate/runtime/internal';
 import type {
   ClaimGrant,
   ClaimId,
@@ -72,7 +73,7 @@ function fits({ holders, permits }: Lock, claim: Claim): boolean {
  * upgrade waits; each fence is given out once, and a later grant has a higher one.
  */
 export class LockTable {
-  readonly #locks = new Map<string, Lock>();
+  readonly #locks = new LargeMap<Lock>();
   #fence = 0;
   #handOvers: HandOver[] = [];
 
@@ -81,8 +82,8 @@ export class LockTable {
     return this.#fence;
   }
 
-  /** The keys that have any state. */
-  keys(): Iterable<string> {
+  /** A copy of the keys that have any state. */
+  keys(): readonly string[] {
     return this.#locks.keys();
   }
 

@@ -2,7 +2,7 @@ import type { LockStatus } from '@quorate/distributed-lock';
 import type { ReplicatedLog } from '@quorate/replicated-log';
 import { InvalidOptionError, type Runtime, systemRuntime, type Timer } from '@quorate/runtime';
 import { LeaseObserver } from '../core/lease-observer.js';
-import { encodeLockCommand, MAX_LAPSED } from '../core/lock-format.js';
+import { encodeLockCommand, type Lapsed, MAX_LAPSED } from '../core/lock-format.js';
 import type { LockMachine, LockQuery, LockResult } from './lock-machine.js';
 
 /** Options of {@link keepLeases}. */
@@ -33,6 +33,8 @@ const MAX_CALL_MS = 10_000;
 const LAPSE_AGAIN_MS = 1_000;
 /** The least time that the leader has to end a lease before another node does. */
 const MIN_GRACE_MS = 200;
+/** How many claims of a restored table are read in one turn of the event loop. */
+const CLAIMS_PER_TURN = 2_000;
 
 /**
  * Ends the expired leases of a {@link LockMachine}. The machine has no clock, so without this the locks of a dead
@@ -68,10 +70,8 @@ class Keeper implements LeaseKeeper {
     this.#runtime = runtime;
     const begin = (): void => {
       this.#observer.clear();
-      const nowMs = runtime.monotonic();
-      for (const claim of machine.claims())
-        this.#observer.prolonged(claim, claim.stamp, claim.leaseMs, nowMs);
-      this.#arm();
+      this.#timer?.cancel();
+      this.#observe(machine.claims()[Symbol.iterator]());
     };
     this.#forget = machine.listen({
       prolonged: (claim, stamp, leaseMs) => {
@@ -93,6 +93,22 @@ class Keeper implements LeaseKeeper {
 
   [Symbol.dispose](): void {
     this.close();
+  }
+
+  /** Reads the claims of the machine. No lease ends meanwhile: a claim that is not read yet may have a longer one. */
+  #observe(claims: Iterator<Lapsed & { readonly leaseMs: number }>): void {
+    const nowMs = this.#runtime.monotonic();
+    for (let count = 0; count < CLAIMS_PER_TURN; count++) {
+      const next = claims.next();
+      if (next.done === true) {
+        this.#timerAtMs = Number.POSITIVE_INFINITY;
+        this.#arm();
+        return;
+      }
+      this.#observer.prolonged(next.value, next.value.stamp, next.value.leaseMs, nowMs);
+    }
+    this.#timerAtMs = Number.NEGATIVE_INFINITY;
+    this.#timer = this.#runtime.setTimer(0, () => this.#observe(claims));
   }
 
   #arm(): void {

@@ -1,12 +1,15 @@
 import type { ClaimGrant, ClaimId, ConvertResult, LockStatus, RenewResult } from '@quorate/distributed-lock';
 import type { AppliedCommand, StateMachine } from '@quorate/replicated-log';
 import { InvalidOptionError } from '@quorate/runtime';
+import { ByteWriter } from '@quorate/runtime/bytes';
+import { LargeMap } from '@quorate/runtime/internal';
 import { claimKey, LockTable } from '../core/lock-table.js';
 import {
   type ClaimMark,
   decodeLockCommand,
   decodeLocks,
-  encodeLocks,
+  encodeLock,
+  encodeLocksHead,
   type LockCommand,
 } from '../core/lock-format.js';
 
@@ -51,12 +54,16 @@ const CHUNK_BYTES = 65_536;
 export class LockMachine implements StateMachine<LockResult, LockQuery, LockStatus> {
   #table = new LockTable();
   /** The marks of every claim in the table. */
-  readonly #marks = new Map<string, ClaimId & ClaimMark>();
+  #marks = new LargeMap<ClaimId & ClaimMark>();
+  /** For each snapshot in progress: the earlier bytes of the keys that have changed since it began. Weak, as it may be abandoned. */
+  readonly #snapshots = new Set<WeakRef<Map<string, Uint8Array>>>();
   readonly #listeners = new Set<LockListener>();
 
   apply(commands: readonly AppliedCommand[]): readonly LockResult[] {
     return commands.map(({ data, index }) => {
-      const result = this.#run(decodeLockCommand(data), index);
+      const command = decodeLockCommand(data);
+      if (this.#snapshots.size > 0) this.#preserve(command);
+      const result = this.#run(command, index);
       for (const { key, owner, grant } of this.#table.takeHandOvers())
         for (const listener of this.#listeners) listener.granted?.({ key, owner }, grant);
       return result;
@@ -68,27 +75,38 @@ export class LockMachine implements StateMachine<LockResult, LockQuery, LockStat
   }
 
   async *snapshot(): AsyncGenerator<Uint8Array, void, undefined> {
-    const bytes = encodeLocks({
-      table: {
-        fence: this.#table.fence,
-        locks: [...this.#table.keys()].map((key) => ({ key, ...this.#table.dump(key) })),
-      },
-      mark: (key, owner) => this.#marks.get(claimKey(key, owner)) ?? { stamp: 0, order: 0 },
-    });
-    for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
-      yield await Promise.resolve(bytes.subarray(at, at + CHUNK_BYTES));
+    const [table, marks, keys] = [this.#table, this.#marks, this.#table.keys()];
+    const earlier = new Map<string, Uint8Array>();
+    const snapshot = new WeakRef(earlier);
+    this.#snapshots.add(snapshot);
+    try {
+      yield encodeLocksHead(table.fence, keys.length);
+      let writer = new ByteWriter();
+      for (const key of keys) {
+        const bytes = earlier.get(key);
+        if (bytes === undefined) write(writer, table, marks, key);
+        else writer.raw(bytes);
+        if (writer.length < CHUNK_BYTES) continue;
+        yield await Promise.resolve(writer.finish());
+        writer = new ByteWriter();
+      }
+      if (writer.length > 0) yield writer.finish();
+    } finally {
+      this.#snapshots.delete(snapshot);
+    }
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const pieces: Uint8Array[] = [];
-    for await (const chunk of chunks) pieces.push(chunk);
-    const { table, marks } = decodeLocks(Buffer.concat(pieces));
-    this.#table = new LockTable();
+    const [table, marks] = [new LockTable(), new LargeMap<ClaimId & ClaimMark>()];
+    const fence = await decodeLocks(chunks, (lock) => {
+      table.load(lock.key, lock, 0);
+      for (const mark of lock.marks) marks.set(claimKey(mark.key, mark.owner), mark);
+    });
     // Fences go on even where nobody holds anything.
-    this.#table.load('', { holders: [], queue: [] }, table.fence);
-    for (const { key, ...state } of table.locks) this.#table.load(key, state, table.fence);
-    this.#marks.clear();
-    for (const mark of marks) this.#marks.set(claimKey(mark.key, mark.owner), mark);
+    table.load('', { holders: [], queue: [] }, fence);
+    [this.#table, this.#marks] = [table, marks];
+    // The snapshots in progress go on with the old table, which no longer changes.
+    this.#snapshots.clear();
     for (const listener of this.#listeners) listener.replaced?.();
   }
 
@@ -97,8 +115,9 @@ export class LockMachine implements StateMachine<LockResult, LockQuery, LockStat
     for (const key of this.#table.keys()) {
       const { holders, queue } = this.#table.dump(key);
       for (const { owner, expiresAtMs } of [...holders, ...queue]) {
-        const { stamp = 0 } = this.#marks.get(claimKey(key, owner)) ?? {};
-        yield { key, owner, stamp, leaseMs: expiresAtMs - NOW_MS };
+        // The caller may have paused, and the claim may have ended meanwhile.
+        const mark = this.#marks.get(claimKey(key, owner));
+        if (mark !== undefined) yield { key, owner, stamp: mark.stamp, leaseMs: expiresAtMs - NOW_MS };
       }
     }
   }
@@ -107,6 +126,19 @@ export class LockMachine implements StateMachine<LockResult, LockQuery, LockStat
   listen(listener: LockListener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
+  }
+
+  /** Keeps the keys that a command may change for the snapshots in progress. */
+  #preserve(command: LockCommand): void {
+    const claims =
+      'claims' in command ? command.claims : ['claim' in command ? command.claim : command.request];
+    for (const snapshot of this.#snapshots) {
+      const earlier = snapshot.deref();
+      if (earlier === undefined) this.#snapshots.delete(snapshot);
+      for (const { key } of claims)
+        if (earlier?.has(key) === false)
+          earlier.set(key, write(new ByteWriter(), this.#table, this.#marks, key).finish());
+    }
   }
 
   #run(command: LockCommand, index: number): LockResult {
@@ -163,4 +195,18 @@ export class LockMachine implements StateMachine<LockResult, LockQuery, LockStat
     this.#marks.set(id, { key, owner, stamp, order: order ?? this.#marks.get(id)?.order ?? 0 });
     for (const listener of this.#listeners) listener.prolonged?.({ key, owner }, stamp, leaseMs);
   }
+}
+
+function write(
+  writer: ByteWriter,
+  table: LockTable,
+  marks: LargeMap<ClaimId & ClaimMark>,
+  key: string,
+): ByteWriter {
+  return encodeLock(
+    writer,
+    key,
+    table.dump(key),
+    (owner) => marks.get(claimKey(key, owner)) ?? { stamp: 0, order: 0 },
+  );
 }

@@ -105,7 +105,10 @@ function inspectTail(bytes: Buffer, at: number, salt: number, missing: number): 
 /** The byte after the last one that is not zero. */
 function endOfContent(bytes: Buffer, from: number): number {
   let end = bytes.length;
-  while (end - 8 >= from && bytes.readInt32LE(end - 8) === 0 && bytes.readInt32LE(end - 4) === 0) end -= 8;
+  // Most of a new segment is zeros, and comparing blocks is many times as fast as a loop over them.
+  const zeros = new Uint8Array(4_096);
+  while (end - zeros.length >= from && bytes.subarray(end - zeros.length, end).equals(zeros))
+    end -= zeros.length;
   while (end > from && bytes[end - 1] === 0) end--;
   return end;
 }

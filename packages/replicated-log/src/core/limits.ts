@@ -33,8 +33,8 @@ export interface CoreLimits {
   readonly maxCommandBytes?: number;
   /**
    * The most bytes of committed commands that are handed out and not applied yet; one command always fits. Danger: a
-   * slow state machine may use this much memory.
-   * @defaultValue 16 MiB
+   * node applies this much without a turn of the event loop, for example after a restart.
+   * @defaultValue 65_536
    */
   readonly maxApplyingBytes?: number;
   /**
@@ -52,7 +52,7 @@ const DEFAULTS: Required<CoreLimits> = {
   maxInflightBytes: 8 * MIB,
   maxUncommittedBytes: 64 * MIB,
   maxCommandBytes: MIB,
-  maxApplyingBytes: 16 * MIB,
+  maxApplyingBytes: MIB / 16,
   maxPendingReads: 100_000,
 };
 

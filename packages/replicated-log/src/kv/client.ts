@@ -47,7 +47,7 @@ export interface KvClient {
   delete(key: string, options?: CallOptions & KvCondition): Promise<KvResult>;
   /** The value of a key and its version; undefined if the key does not exist. */
   get(key: string, options?: KvReadOptions): Promise<KvItem | undefined>;
-  /** Keys with a prefix, in order. The cost grows with the number of keys in the store. */
+  /** Keys with a prefix, in order. The cost grows with the keys that it returns, not with the store. */
   list(prefix: string, options?: KvListOptions): Promise<KvAnswer>;
 }
 

@@ -1,6 +1,6 @@
 import type { AppliedCommand, ResultCodec, StateMachine } from '@quorate/replicated-log';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { SortedSet } from '@quorate/runtime/internal';
+import { LargeMap, SortedSet } from '@quorate/runtime/internal';
 import { ChunkReader } from '../chunks.js';
 import {
   decodeKvCommand,
@@ -34,6 +34,8 @@ export type KvQuery =
   | { readonly type: 'get-many'; readonly keys: readonly string[] }
   /** The first keys from `from` on, in the order of their bytes in UTF-8. The cost does not grow with the store. */
   | { readonly type: 'range'; readonly from: string; readonly limit: number }
+  /** The whole state of this moment, as a {@link KvAllAnswer}. */
+  | { readonly type: 'all' }
   /** About `limit` changes behind a place, as a {@link KvChangesAnswer}. */
   | { readonly type: 'changes'; readonly after?: KvPlace; readonly limit: number };
 
@@ -44,6 +46,12 @@ export type KvAnswer = readonly (readonly [key: string, item: KvItem])[];
 export interface KvChangesAnswer extends KvAnswer {
   /** The changes that were asked for. */
   readonly recent?: KvRecent;
+}
+
+/** The answer to the query `all`, which has its keys in pages, so that a reader can let the event loop turn between them. */
+export interface KvAllAnswer extends KvAnswer {
+  /** In no particular order. Later writes do not show in them. They can be read once. */
+  readonly pages?: Iterable<KvAnswer>;
 }
 
 /** The time at which a key expires, unless it was written again. */
@@ -67,7 +75,7 @@ const MAX_BLOCK_BYTES = 1_073_741_824;
  */
 export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
   readonly results: ResultCodec<KvResult> = { encode: encodeKvResult, decode: decodeKvResult };
-  #items = new Map<string, KvItem>();
+  #items = new LargeMap<KvItem>();
   #keys = new KeyOrder();
   #expiring = noExpiries();
   #expiries = 0;
@@ -120,6 +128,7 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
     }
     if (query.type === 'get-many') return this.#itemsOf(query.keys);
     if (query.type === 'range') return this.#itemsOf(this.#keys.range(query.from, query.limit));
+    if (query.type === 'all') return Object.assign([], { pages: this.#freeze() });
     if (query.type === 'changes')
       return Object.assign([], { recent: this.#history.after(query.after, query.limit) });
     // A caller without types may have left the limit out.
@@ -151,7 +160,7 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
     const version = new ByteReader(await reader.take(1));
     if (version.u8() !== VERSION) version.fail('a key-value store of an unknown version', 0);
     // Everything is built block by block, so that the end of a restore has no work that grows with the state.
-    const [items, keys, expiring] = [new Map<string, KvItem>(), new KeyOrder(), noExpiries()];
+    const [items, keys, expiring] = [new LargeMap<KvItem>(), new KeyOrder(), noExpiries()];
     for (;;) {
       const size = new ByteReader(await reader.take(4));
       const bytes = size.u32();
@@ -180,7 +189,7 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
 
   /** The present items in pages. Items never change, so this only copies references, which V8 does in bulk. */
   #freeze(): Iterable<KvAnswer> {
-    return pagesOf([...this.#items.keys()], [...this.#items.values()]);
+    return pagesOf(this.#items.keys(), this.#items.values());
   }
 
   #remove(key: string): void {

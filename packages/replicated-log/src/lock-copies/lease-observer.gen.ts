@@ -1,5 +1,5 @@
 // Written by `npm run generate:sql-modules` from packages/distributed-lock/src/core/lease-observer.ts. Edit that file.
-import { popHeap, pushHeap } from '@quorate/runtime/internal';
+import { LargeMap, popHeap, pushHeap } from '@quorate/runtime/internal';
 import type { ClaimId } from './contract.gen.js';
 import type { Lapsed } from './lock-format.gen.js';
 import { claimKey } from './lock-table.gen.js';
@@ -26,7 +26,7 @@ const MIN_SWEEP = 64;
  * machines, only the rate matters.
  */
 export class LeaseObserver {
-  readonly #claims = new Map<string, Observed>();
+  #claims = new LargeMap<Observed>();
   /** The claims by `dueAtMs`, and outdated entries that wait to be swept. */
   #heap: Observed[] = [];
 
@@ -40,7 +40,7 @@ export class LeaseObserver {
     pushHeap(this.#heap, claim, isEarlier);
     if (this.#heap.length < MIN_SWEEP + 2 * this.#claims.size) return;
     // An array in ascending order is a heap.
-    this.#heap = [...this.#claims.values()].sort((one, other) => one.dueAtMs - other.dueAtMs);
+    this.#heap = this.#claims.values().sort((one, other) => one.dueAtMs - other.dueAtMs);
   }
 
   ended({ key, owner }: ClaimId): void {
@@ -52,7 +52,7 @@ export class LeaseObserver {
 
   /** Forgets everything: another state takes its place. */
   clear(): void {
-    this.#claims.clear();
+    this.#claims = new LargeMap();
     this.#heap = [];
   }
 

@@ -35,17 +35,10 @@ export interface ClaimMark {
   readonly order: number;
 }
 
-/** The state of a table, key by key. */
-export interface StoredTable {
-  /** The highest that was given out. */
-  readonly fence: number;
-  readonly locks: readonly (KeyState & { readonly key: string })[];
-}
-
-/** The state of a replicated lock table, as a snapshot has it. */
-export interface StoredLocks {
-  readonly table: StoredTable;
-  readonly mark: (key: string, owner: string) => ClaimMark;
+/** One key of a snapshot. */
+export interface StoredLock extends KeyState {
+  readonly key: string;
+  readonly marks: readonly (ClaimId & ClaimMark)[];
 }
 
 const VERSION = 1;
@@ -55,6 +48,8 @@ const MODES: readonly LockMode[] = ['exclusive', 'shared', 'permits'];
 const WAITS = 4;
 const UPGRADES = 4;
 const MAX_ID_BYTES = 255;
+/** More than a key, a claim and the counts around them take in a snapshot. */
+const MAX_RECORD_BYTES = 1_024;
 /** The longest lease, in milliseconds. */
 export const MAX_LEASE_MS = 2 ** 40;
 /** The most claims in one `lapse`. */
@@ -146,17 +141,24 @@ function decodeLease(reader: ByteReader): number {
   return leaseMs < 1 || leaseMs > MAX_LEASE_MS ? reader.fail(`a lease of ${String(leaseMs)} ms`) : leaseMs;
 }
 
-/** The whole state in one piece. */
-export function encodeLocks({ table, mark }: StoredLocks): Uint8Array {
-  const writer = new ByteWriter(4_096).u8(VERSION).varint(table.fence).varint(table.locks.length);
-  for (const { key, holders, queue } of table.locks) {
-    writer.string(key);
-    for (const claims of [holders, queue]) {
-      writer.varint(claims.length);
-      for (const claim of claims) encodeClaim(writer, claim, mark(key, claim.owner));
-    }
+/** The beginning of a snapshot: the highest fence that was given out, and the number of keys that follow. */
+export function encodeLocksHead(fence: number, keys: number): Uint8Array {
+  return new ByteWriter().u8(VERSION).varint(fence).varint(keys).finish();
+}
+
+/** Appends one key of a snapshot. */
+export function encodeLock(
+  writer: ByteWriter,
+  key: string,
+  { holders, queue }: KeyState,
+  mark: (owner: string) => ClaimMark,
+): ByteWriter {
+  writer.string(key);
+  for (const claims of [holders, queue]) {
+    writer.varint(claims.length);
+    for (const claim of claims) encodeClaim(writer, claim, mark(claim.owner));
   }
-  return writer.finish();
+  return writer;
 }
 
 function encodeClaim(writer: ByteWriter, claim: TableClaim, { stamp, order }: ClaimMark): void {
@@ -166,31 +168,48 @@ function encodeClaim(writer: ByteWriter, claim: TableClaim, { stamp, order }: Cl
   writer.varint(stamp).varint(order);
 }
 
-/** Throws `MalformedBytesError` for anything that {@link encodeLocks} does not write. */
-export function decodeLocks(bytes: Uint8Array): {
-  readonly table: StoredTable;
-  readonly marks: readonly (ClaimId & ClaimMark)[];
-} {
-  const reader = new ByteReader(bytes);
-  if (reader.u8() !== VERSION) reader.fail('locks of an unknown version', 0);
-  const fence = reader.varint();
-  const locks: StoredTable['locks'][number][] = [];
-  const marks: (ClaimId & ClaimMark)[] = [];
-  for (let left = reader.varint(); left > 0; left--) {
-    const key = decodeName(reader, 'key');
-    const claims = (): TableClaim[] => {
-      const found: TableClaim[] = [];
-      for (let more = reader.varint(); more > 0; more--) {
-        const claim = decodeStored(reader, fence);
-        marks.push({ key, owner: claim.owner, stamp: reader.varint(), order: reader.varint() });
-        found.push(claim);
+/**
+ * Reads a snapshot as its chunks arrive, passes each key to `load`, and resolves with the highest fence. Rejects with
+ * `MalformedBytesError` for anything that {@link encodeLocksHead} and {@link encodeLock} do not write.
+ */
+export async function decodeLocks(
+  chunks: AsyncIterable<Uint8Array>,
+  load: (lock: StoredLock) => void,
+): Promise<number> {
+  const source = chunks[Symbol.asyncIterator]();
+  let reader = new ByteReader(new Uint8Array());
+  const fill = async (): Promise<void> => {
+    while (reader.remaining < MAX_RECORD_BYTES) {
+      const next = await source.next();
+      if (next.done === true) return;
+      reader = new ByteReader(Buffer.concat([reader.raw(reader.remaining), next.value]));
+    }
+  };
+  try {
+    await fill();
+    if (reader.u8() !== VERSION) reader.fail('locks of an unknown version', 0);
+    const fence = reader.varint();
+    for (let left = reader.varint(); left > 0; left--) {
+      if (reader.remaining < MAX_RECORD_BYTES) await fill();
+      const key = decodeName(reader, 'key');
+      const [holders, queue]: [TableClaim[], TableClaim[]] = [[], []];
+      const marks: (ClaimId & ClaimMark)[] = [];
+      for (const claims of [holders, queue]) {
+        for (let more = reader.varint(); more > 0; more--) {
+          if (reader.remaining < MAX_RECORD_BYTES) await fill();
+          const claim = decodeStored(reader, fence);
+          marks.push({ key, owner: claim.owner, stamp: reader.varint(), order: reader.varint() });
+          claims.push(claim);
+        }
       }
-      return found;
-    };
-    locks.push({ key, holders: claims(), queue: claims() });
+      load({ key, holders, queue, marks });
+    }
+    await fill();
+    reader.end();
+    return fence;
+  } finally {
+    await source.return?.();
   }
-  reader.end();
-  return { table: { fence, locks }, marks };
 }
 
 function decodeStored(reader: ByteReader, highest: number): TableClaim {

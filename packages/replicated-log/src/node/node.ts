@@ -1,5 +1,5 @@
 import type { Index, LogStorage, StagedSnapshot } from '@quorate/durable-log';
-import { type Health, InvalidOptionError, numberOption, randomId } from '@quorate/runtime';
+import { type Health, InvalidOptionError, numberOption, randomId, sleep } from '@quorate/runtime';
 import { describeValue, drainOption, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { ConsensusCore, CoreStatus, Effects, Membership, ReadLevel, Result } from '../contract.js';
@@ -28,6 +28,8 @@ import { Writer } from './writer.js';
 
 /** Room for the headers that a core and a transport add to one command. */
 const MESSAGE_OVERHEAD_BYTES = 2_048;
+/** How long a node executes effects before it lets the event loop turn. */
+const PUMP_MS = 10;
 
 /** Connects a core to its transport, storage and state machine. */
 export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A, S> {
@@ -60,6 +62,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   #calls = 0;
   readonly #ticker: Ticker;
   #pumpDue = false;
+  #isPaused = false;
   /** Whether the guard is yet to learn what the storage has reached in this tick. */
   #markDue = true;
   #staged: StagedSnapshot | undefined;
@@ -198,6 +201,15 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
 
   get stopped(): AbortSignal {
     return this.#stop.signal;
+  }
+
+  /** Resolves when the state machine has the entries that were known to be committed at the start. */
+  async replayed(): Promise<void> {
+    const { commit } = this.#core.status();
+    // The first pump runs now. A short log needs no other.
+    await Promise.resolve();
+    while ((this.#pumpDue || this.#isPaused) && this.#replica.applied < commit)
+      await sleep(this.#options.runtime, 0);
   }
 
   async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
@@ -393,11 +405,29 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
 
   readonly #pumpNow = (): void => {
     this.#pumpDue = false;
-    this.#pump();
+    if (!this.#isPaused) this.#pump();
   };
 
+  /** Lets timers and sockets have a turn within a long run of committed entries, as after a restart. */
+  #pause(): void {
+    this.#isPaused = true;
+    const resume = (): void => {
+      this.#isPaused = false;
+      this.#pump();
+    };
+    this.#options.runtime.setTimer(0, resume, { keepAlive: true });
+  }
+
   #pump(): void {
-    while (!this.#stop.signal.aborted && this.#core.hasEffects()) this.#execute(this.#core.takeEffects());
+    const { runtime } = this.#options;
+    const endsAt = runtime.monotonic() + PUMP_MS;
+    for (let isFirst = true; !this.#stop.signal.aborted && this.#core.hasEffects(); isFirst = false) {
+      if (!isFirst && runtime.monotonic() > endsAt) {
+        this.#pause();
+        break;
+      }
+      this.#execute(this.#core.takeEffects());
+    }
     if (this.#stop.signal.aborted) return;
     this.#statuses.update();
     const { leader, term, commit } = this.#core.status();

@@ -1,6 +1,6 @@
 import type { Entry, Index, LogStorage, SnapshotMeta, StagedSnapshot } from '@quorate/durable-log';
 import { backoff, errorCode } from '@quorate/runtime';
-import { detached } from '@quorate/runtime/internal';
+import { detached, paced } from '@quorate/runtime/internal';
 import type { ConsensusCore } from '../contract.js';
 import { refusal } from '../errors.js';
 import type { CheckedNodeOptions } from './options.js';
@@ -90,12 +90,12 @@ export class Replica<M, R, Q, A> {
 
   /** The storage has installed a peer's snapshot: the state machine takes it over. */
   async installed(meta: SnapshotMeta): Promise<void> {
-    const { core, machine, storage } = this.#host;
+    const { core, machine, storage, options } = this.#host;
     const snapshot = await storage.openSnapshot();
     if (snapshot?.meta.index !== meta.index) {
       throw new Error('the storage does not have the snapshot that it installed');
     }
-    await machine.restore(snapshot.chunks());
+    await machine.restore(paced(options.runtime, snapshot.chunks()));
     this.#applied = meta.index;
     this.#lastSnapshot = Math.max(this.#lastSnapshot, meta.index);
     this.#bytesSinceSnapshot = 0;
@@ -147,7 +147,8 @@ export class Replica<M, R, Q, A> {
     let staged: StagedSnapshot;
     try {
       // The state is frozen in this turn, so it matches `meta`.
-      staged = await storage.stageSnapshot(meta, machine.snapshot(), { signal: stopped });
+      const chunks = paced(options.runtime, machine.snapshot());
+      staged = await storage.stageSnapshot(meta, chunks, { signal: stopped });
     } catch (error) {
       if (stopped.aborted) throw refusal('closed');
       // The storage still works: there may be room for the log even if there is none for the whole state.

@@ -1,10 +1,13 @@
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import type { Entry, Index, LogStorage } from '@quorate/durable-log';
+import { paced, reportUnknownOptions } from '@quorate/runtime/internal';
 import type { CoreStatus, Recovered } from '../contract.js';
 import { HardState } from './hard-state.js';
 import { LogNode } from './node.js';
 import { checkNodeOptions, type NodeOptions } from './options.js';
 import type { ReplicatedLog } from '../replicated-log.js';
 import { SessionMachine } from '../session-machine.js';
+
+const READ_BYTES = 131_072;
 
 /**
  * Starts a node of a replicated log: loads the storage, restores the state machine, and connects the core to the
@@ -37,20 +40,31 @@ export async function startNode<M, S extends CoreStatus, R, Q, A>(
   const { storage, transport } = options;
   const loaded = await storage.load();
   try {
-    const entries =
-      loaded.last < loaded.first
-        ? []
-        : await storage.read(loaded.first, loaded.last + 1, Number.MAX_SAFE_INTEGER);
+    const entries: Entry[] = [];
+    for await (const page of paced(checked.runtime, pagesOf(storage, loaded.first, loaded.last)))
+      for (const entry of page) entries.push(entry);
     const hardState = new HardState(storage, loaded.state);
     const recovered: Recovered = { loaded: { ...loaded, state: hardState.core }, entries };
     const machine = new SessionMachine(options.stateMachine);
     const snapshot = await storage.openSnapshot();
-    if (snapshot !== undefined) await machine.restore(snapshot.chunks());
+    if (snapshot !== undefined) await machine.restore(paced(checked.runtime, snapshot.chunks()));
     const seed = Math.floor(transport.runtime.random() * 2 ** 48);
     const core = options.core(recovered, seed);
-    return new LogNode(core, machine, options, checked, hardState, loaded.snapshot?.index ?? 0);
+    const node = new LogNode(core, machine, options, checked, hardState, loaded.snapshot?.index ?? 0);
+    await node.replayed();
+    return node;
   } catch (error) {
     await storage.close();
     throw error;
+  }
+}
+
+async function* pagesOf(storage: LogStorage, first: Index, last: Index): AsyncGenerator<readonly Entry[]> {
+  for (let next = first; next <= last;) {
+    const page = await storage.read(next, last + 1, READ_BYTES);
+    if (page.length === 0)
+      throw new Error(`the storage ends at ${String(last)}, and has no entry ${String(next)}`);
+    yield page;
+    next += page.length;
   }
 }

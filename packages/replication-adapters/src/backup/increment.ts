@@ -1,5 +1,6 @@
 /** Finds out whether a store continues a series, and what it has deleted since. Reads indexes, and no values. */
 import type { Entry, ReplicaStore, StoredLog } from '@quorate/replication-adapters';
+import { LargeMap } from '@quorate/runtime/internal';
 import { digestOf, type Point } from '../core/backup-format.js';
 import { notesOf } from '../log/notes.js';
 import { placeOfFile, readIndex, readPoint, type Saved, type Series } from './series.js';
@@ -74,9 +75,9 @@ async function hasAllOf(
   store: ReplicaStore,
   end: number,
 ): Promise<boolean> {
-  const saved = new Set<string>();
+  const saved = new LargeMap<true>();
   for (const file of series.chunks)
-    for (const [, , digest] of (await readIndex(storage, series, file)).entries) saved.add(digest);
+    for (const [, , digest] of (await readIndex(storage, series, file)).entries) saved.set(digest, true);
   for await (const page of pagesTo(store, end))
     if (page.some((entry) => entry.seq <= end && !saved.has(digestOf(entry)))) return false;
   return true;
@@ -107,7 +108,7 @@ export async function goneFrom(
   store: ReplicaStore,
   { end, reaped }: { readonly end: number; readonly reaped: number },
 ): Promise<Map<string, number>> {
-  const [early, late] = [new Map<string, number>(), new Map<string, number>()];
+  const [early, late] = [new LargeMap<number>(), new LargeMap<number>()];
   for (const file of series.chunks) {
     for (const [key, seq, , hasValue] of (await readIndex(storage, series, file)).entries) {
       const places = seq <= reaped ? early : late;
@@ -118,15 +119,17 @@ export async function goneFrom(
   for await (const page of pagesTo(store, end))
     for (const { key, seq } of page)
       for (const places of [early, late]) if (places.get(key) === seq) places.delete(key);
-  return new Map([...early, ...late]);
+  return new Map(
+    [early, late].flatMap((places) => places.keys().map((key) => [key, places.get(key) ?? 0] as const)),
+  );
 }
 
 /** The last entry of each key in a series, unless that is a deletion. */
 export async function savedKeys(
   storage: BackupStorage,
   series: Series,
-): Promise<Map<string, { readonly seq: number; readonly digest: string }>> {
-  const saved = new Map<string, { readonly seq: number; readonly digest: string }>();
+): Promise<LargeMap<{ readonly seq: number; readonly digest: string }>> {
+  const saved = new LargeMap<{ readonly seq: number; readonly digest: string }>();
   for (const file of series.chunks) {
     for (const [key, seq, digest, hasValue] of (await readIndex(storage, series, file)).entries) {
       if (hasValue && key !== '') saved.set(key, { seq, digest });

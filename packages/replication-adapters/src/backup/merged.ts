@@ -2,7 +2,8 @@
  * Backups of the merged copies of a group without a primary. They become a store in memory that continues the last backup:
  * an unchanged key keeps its place, and the others follow. So the files and their checks are those of any store.
  */
-import { type Entry, memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
+import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
+import type { Runtime } from '@quorate/runtime';
 import { digestOf } from '../core/backup-format.js';
 import { chain } from '../core/position.js';
 import { EPOCH } from '../log/disk.js';
@@ -10,6 +11,7 @@ import type { LogNotes } from '../log/notes.js';
 import { NAME_BYTES } from '../support/random-name.js';
 import type { MergedCopies } from './group-source.js';
 import { type Predecessors, savedKeys } from './increment.js';
+import { each, sortedBy, storeOf } from './pacing.js';
 import { unlessCorrupt } from './series.js';
 import type { BackupStorage } from './storage.js';
 
@@ -26,6 +28,7 @@ const markAt = (seq: number): Entry => entryAt(seq, '', new Uint8Array(NAME_BYTE
 /** The merged copies as a store, which continues the latest backup if that was made in the same way. */
 export async function storeOfMerged(
   { values, lineage: group }: MergedCopies,
+  runtime: Runtime,
   storage: BackupStorage,
   { latest: last, lastSeq }: Predecessors,
 ): Promise<ReplicaStore> {
@@ -35,7 +38,7 @@ export async function storeOfMerged(
   const end = saved === undefined ? 1 : (base?.point.seq ?? 1);
   let seq = Math.max(end, lastSeq);
   const entries = [markAt(1)];
-  for (const [key, value] of values) {
+  await each(runtime, values, ([key, value]) => {
     const known = deleted.has(key) ? undefined : saved?.get(key);
     const unchanged = known && known.seq <= end ? entryAt(known.seq, key, value) : undefined;
     entries.push(
@@ -43,16 +46,11 @@ export async function storeOfMerged(
         ? unchanged
         : entryAt((seq += STEP), key, value),
     );
-  }
+  });
   // Gives each backup a position of its own, also one that only deletes.
   entries.push(markAt((seq += STEP)));
   const lineage = { disk: '', began: 'empty', ...group } as const;
   const notes: LogNotes = { commit: seq, compacted: seq, reaped: seq, completeAt: 0, lineage };
-  const store = memoryStore();
-  await store.append(
-    { epoch: EPOCH, notes: JSON.stringify(notes) },
-    0,
-    entries.sort((a, b) => a.seq - b.seq),
-  );
-  return store;
+  const sorted = await sortedBy(runtime, entries, (entry) => entry.seq);
+  return storeOf(runtime, { epoch: EPOCH, notes: JSON.stringify(notes) }, sorted);
 }

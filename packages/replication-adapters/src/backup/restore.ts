@@ -1,4 +1,5 @@
 import { optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { LargeMap, paced } from '@quorate/runtime/internal';
 import { VersionVector } from '@quorate/logical-clocks';
 import { type Entry, memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
 import { boundedStore } from '../stores/bounded-store.js';
@@ -9,6 +10,7 @@ import { randomName } from '../support/random-name.js';
 import { EXTENDED_FORMAT, type LogNotes, notesOf } from '../log/notes.js';
 import type { BackupPoint } from './catalog.js';
 import { fillLog, firstDifference, isLog, keyCountOf, type NodeData } from './consensus.js';
+import { pacedStore } from './pacing.js';
 import { findPlace, type Place } from './place.js';
 import { BackupError, chunksTo } from './series.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage, PAGE_BYTES } from './storage.js';
@@ -79,7 +81,7 @@ async function restoreLog(
 ): ReturnType<typeof restore> {
   const place = await findPlace(storage, options.to);
   checkMode(place, 'log');
-  const scratch = memoryStore();
+  const scratch = pacedStore(memoryStore(), clockOf(options));
   await copy(storage, place, scratch, options);
   await fillLog(
     log,
@@ -143,7 +145,7 @@ async function verify(
   live: BackupSource | undefined,
   options: RestoreOptions,
 ): Promise<VerifiedBackup> {
-  const scratch = memoryStore();
+  const scratch = pacedStore(memoryStore(), systemRuntime);
   const place = await findPlace(storage, undefined);
   const limits = { runtime: systemRuntime, timeoutMs: BACKUP_TIMEOUT_MS, signal: options.signal };
   const { kind, store, log } =
@@ -157,19 +159,20 @@ async function verify(
     );
   }
   const position = formatToken(await copy(storage, place, scratch, options));
-  const keys = new Set<string>();
+  const found = new LargeMap<true>();
   for (let after = 0; ;) {
-    const page = await scratch.read(after, Infinity);
-    for (const { key } of page) if (key !== '') keys.add(key);
+    const page = await scratch.read(after, PAGE_BYTES);
+    for (const { key } of page) if (key !== '') found.set(key, true);
     const end = page.at(-1);
     if (end === undefined) break;
     after = end.seq;
   }
+  const keys = found.keys();
   if (log !== undefined) {
-    const key = await firstDifference(log, place.point, scratch, keys);
+    const key = await firstDifference(log, place.point, scratch, keys, systemRuntime);
     if (key !== undefined)
       throw new BackupError('BACKUP_CORRUPT', `${JSON.stringify(key)} is not what the log has`);
-  } else if (store !== undefined) await compareWithStore(store, place, scratch, keys);
+  } else if (store !== undefined) await compareWithStore(store, place, scratch, found);
   let count = 0;
   for (const key of keys) count += keyCountOf(await scratch.get(key));
   return { series: place.series.id, position, keys: count };
@@ -180,9 +183,9 @@ async function compareWithStore(
   store: ReplicaStore,
   place: Place,
   scratch: ReplicaStore,
-  keys: ReadonlySet<string>,
+  keys: LargeMap<true>,
 ): Promise<void> {
-  for (const key of keys) {
+  for (const key of keys.keys()) {
     const [copied, original] = [await scratch.get(key), await store.get(key)];
     // The key may have been written again, or deleted and forgotten, since the backup.
     if (original === undefined || copied === undefined || original.seq > copied.seq) continue;
@@ -240,7 +243,7 @@ async function copy(
     last = end;
   };
   const deleted = new Map(point.deleted);
-  for await (const chunk of chunksTo(storage, series, point)) {
+  for await (const chunk of paced(clockOf(options), chunksTo(storage, series, point))) {
     signal?.throwIfAborted();
     const entries = chunk.entries.filter((entry) => entry.seq <= seq);
     extended ||= entries.some(hasAttributes);

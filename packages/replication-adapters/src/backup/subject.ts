@@ -16,6 +16,7 @@ import {
 import { type GroupSource, GROUP_SOURCE, isNode } from './group-source.js';
 import type { Predecessors } from './increment.js';
 import { storeOfMerged } from './merged.js';
+import { pacedStore } from './pacing.js';
 import type { BackupStorage } from './storage.js';
 
 /** A node that `replicate` returned, which stands for its whole group; or a node's `store` or `log`. */
@@ -47,24 +48,27 @@ export async function subjectOf(
   }: { readonly runtime: Runtime; readonly timeoutMs: number; readonly signal?: AbortSignal | undefined },
 ): Promise<Subject> {
   const limits = { timeoutMs: Math.min(timeoutMs, GROUP_WAIT_MS), ...(signal && { signal }) };
+  const guarded = (store: ReplicaStore): ReplicaStore =>
+    pacedStore(boundedStore(store, runtime, timeoutMs), runtime);
   const subjectOfLog = async (log: Log, state: LogState): Promise<Subject> => ({
     kind: 'log',
     log: { ...state, recordParent: (parent) => recordParent(log, parent, limits) },
-    store: await storeOfLog(state, runtime.now(), storage, predecessors),
+    store: await storeOfLog(state, runtime, storage, predecessors),
   });
   if (!isNode(source)) {
     const data = source as NodeData;
     if (isLog(data)) {
       await ensureOrigin(data, runtime, () => limits);
-      return subjectOfLog(data, await stateOf(data, limits));
+      return subjectOfLog(data, await stateOf(data, runtime, limits));
     }
-    return { kind: 'store', store: boundedStore(data, runtime, timeoutMs), copyName: data.copyName };
+    return { kind: 'store', store: guarded(data), copyName: data.copyName };
   }
   const found = await source[GROUP_SOURCE](limits);
-  if (found.kind === 'log') return subjectOfLog(found.log, await stateOf(found.log, { level: 'stale' }));
+  if (found.kind === 'log')
+    return subjectOfLog(found.log, await stateOf(found.log, runtime, { level: 'stale' }));
   const { copyName } = found.store;
   if (found.kind === 'merged copies')
-    return { kind: found.kind, store: await storeOfMerged(found, storage, predecessors), copyName };
-  const store = boundedStore(found.store, runtime, timeoutMs);
+    return { kind: found.kind, store: await storeOfMerged(found, runtime, storage, predecessors), copyName };
+  const store = guarded(found.store);
   return { kind: found.kind, store, copyName, confirm: (end) => found.confirm(end) };
 }

@@ -1,3 +1,4 @@
+import { LargeMap } from '@quorate/runtime/internal';
 import { StaleWriterError } from '../errors.js';
 import type { Entry, ReplicaStore, StoredHead, StoredLog } from '../store.js';
 
@@ -12,7 +13,7 @@ export function memoryStore(): ReplicaStore {
 class MemoryStore implements ReplicaStore {
   #head: StoredHead = { epoch: 0, notes: '' };
   #entries: Entry[] = [];
-  readonly #newest = new Map<string, Entry>();
+  #newest = new LargeMap<Entry>();
 
   load(): Promise<StoredLog> {
     return Promise.resolve({ ...this.#head, last: this.#entries.at(-1) });
@@ -78,7 +79,7 @@ class MemoryStore implements ReplicaStore {
 
   #replace(entries: Entry[]): void {
     this.#entries = entries;
-    this.#newest.clear();
+    this.#newest = new LargeMap();
     for (const entry of entries) this.#newest.set(entry.key, entry);
   }
 

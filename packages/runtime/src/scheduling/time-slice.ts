@@ -29,10 +29,32 @@ export class TimeSlice {
     return undefined;
   }
 
+  /** Waits if the event loop is due a turn. The work that follows is always part of a slice. */
+  async pause(): Promise<void> {
+    for (let due = this.pauseIfDue(); due !== undefined; due = this.pauseIfDue()) await due;
+  }
+
   /** Ends the present slice and its pause, and leaves no timer behind. */
   readonly end = (): void => {
     this.#current?.timer.cancel();
     this.#current?.ended.resolve();
     this.#current = undefined;
   };
+}
+
+/** The same items. The event loop gets a turn between two of them whenever making and using them has taken a time slice. */
+export async function* paced<T>(
+  runtime: Runtime,
+  items: AsyncIterable<T> | Iterable<T>,
+): AsyncGenerator<T, void, undefined> {
+  const slice = new TimeSlice(runtime);
+  try {
+    await slice.pause();
+    for await (const item of items) {
+      yield item;
+      await slice.pause();
+    }
+  } finally {
+    slice.end();
+  }
 }
