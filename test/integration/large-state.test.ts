@@ -1,7 +1,7 @@
 // @tier slow
 // A node with a large state lets the event loop turn while it snapshots, restarts, is backed up and is restored. Everything is in
 // memory, so no turn comes from waiting for a disk.
-import { setImmediate, setTimeout } from 'node:timers/promises';
+import { setImmediate } from 'node:timers/promises';
 import { ConfigMachine, logBackend } from '@quorate/config-and-naming/replicated-log';
 import { LockMachine, replicatedLockSpace } from '@quorate/distributed-lock/replicated-log';
 import { createMemoryLog, createMemoryMedium, type MemoryMedium } from '@quorate/durable-log';
@@ -10,6 +10,7 @@ import { founding, startNode, type StateMachine } from '@quorate/replicated-log'
 import { createKvClient, KvMachine, kvTransaction } from '@quorate/replicated-log/kv';
 import { replicate } from '@quorate/replication-adapters';
 import { backup, type BackupStorage, restore, verifyBackup } from '@quorate/replication-adapters/backup';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { mostStepsPerTurn } from '@quorate/testing';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { expect, it, onTestFinished } from 'vitest';
@@ -99,7 +100,7 @@ it('snapshots and loads a table of locks in turns, and ends its leases afterward
   const machine = new LockMachine();
   await inTurns('a start', async () => {
     replicatedLockSpace({ log: await start(machine, medium), machine });
-    while (machine.query({ key: keyOf(KEYS - 1) }).holders.length > 0) await setTimeout(10);
+    while (machine.query({ key: keyOf(KEYS - 1) }).holders.length > 0) await sleep(systemRuntime, 10);
   });
   expect([...machine.claims()].length).toBe(KEYS - 1);
 });

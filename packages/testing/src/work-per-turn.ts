@@ -42,8 +42,10 @@ export async function mostStepsPerTurn(work: () => Promise<unknown>): Promise<nu
 function replaceClock(): void {
   if (isClockReplaced) return;
   isClockReplaced = true;
+  /* eslint-disable no-restricted-properties -- replaces the clock that `systemRuntime` reads */
   const now = performance.now.bind(performance);
   performance.now = () => now() + allSteps / STEPS_PER_MS;
+  /* eslint-enable no-restricted-properties */
 }
 
 function count(owner: object, name: string, stepsOf: (target: unknown) => number): () => void {

@@ -92,8 +92,8 @@ export class RevisionStore {
   /** Removes the entries whose time is over, as one change. Returns whether there were any. */
   expire(nowMs: number): boolean {
     const removed: RemovedEntry[] = [];
-    while (this.earliestExpiryMs <= nowMs) {
-      const { atMs, key } = this.#expiring[0] as Expiry;
+    for (let due = this.#expiring[0]; due !== undefined && due.atMs <= nowMs; due = this.#expiring[0]) {
+      const { atMs, key } = due;
       popHeap(this.#expiring, isEarlier);
       if (this.#entries.get(key)?.expiresAtMs !== atMs) continue;
       this.#entries.delete(key);

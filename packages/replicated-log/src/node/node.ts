@@ -1,5 +1,5 @@
 import type { Index, LogStorage, StagedSnapshot } from '@quorate/durable-log';
-import { type Health, InvalidOptionError, numberOption, randomId, sleep } from '@quorate/runtime';
+import { type Health, InvalidOptionError, numberOption, randomId } from '@quorate/runtime';
 import { describeValue, drainOption, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { ConsensusCore, CoreStatus, Effects, Membership, ReadLevel, Result } from '../contract.js';
@@ -15,6 +15,7 @@ import { type ChangeHost, changeMembership, PendingChanges } from './membership-
 import type { CheckedNodeOptions, NodeOptions } from './options.js';
 import { NodeHealth } from './node-health.js';
 import { PendingCalls } from './pending-calls.js';
+import { Pump } from './pump.js';
 import type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from '../replicated-log.js';
 import { Replica } from './replica.js';
 import { Retention } from './retention.js';
@@ -28,8 +29,6 @@ import { Writer } from './writer.js';
 
 /** Room for the headers that a core and a transport add to one command. */
 const MESSAGE_OVERHEAD_BYTES = 2_048;
-/** How long a node executes effects before it lets the event loop turn. */
-const PUMP_MS = 10;
 
 /** Connects a core to its transport, storage and state machine. */
 export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A, S> {
@@ -61,8 +60,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   readonly #maxCommandBytes: number;
   #calls = 0;
   readonly #ticker: Ticker;
-  #pumpDue = false;
-  #isPaused = false;
+  readonly #pump: Pump;
   /** Whether the guard is yet to learn what the storage has reached in this tick. */
   #markDue = true;
   #staged: StagedSnapshot | undefined;
@@ -89,6 +87,14 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#transport = transport;
     this.#storage = storage;
     this.#machine = machine;
+    this.#pump = new Pump({
+      runtime,
+      stopped: this.#stop.signal,
+      isOverdue: () => this.#ticker.isOverdue,
+      hasEffects: () => core.hasEffects(),
+      execute: () => this.#execute(core.takeEffects()),
+      ran: () => this.#afterEffects(),
+    });
     this.#health = new NodeHealth(core.id, options, { storage, transport });
     this.#hasSessions = stateMachine.results !== undefined;
     this.#life = `${core.id}/${randomId(runtime).slice(0, 12)}`;
@@ -98,7 +104,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#changes = new PendingChanges(runtime);
     this.#pending = [this.#proposals, this.#barriers, this.#changes];
     this.#statuses = new StatusStream(() => core.status());
-    this.#handOver = new HandOver({ core, runtime, statuses: this.#statuses, wake: () => this.#wake() });
+    this.#handOver = new HandOver({ core, runtime, statuses: this.#statuses, wake: () => this.#pump.wake() });
     this.#writer = new Writer(hardState, {
       durable: (effects) => this.#durable(effects),
       staged: () => {
@@ -108,7 +114,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       },
       installed: async ({ installSnapshot }) => {
         if (installSnapshot !== undefined) await this.#replica.installed(installSnapshot);
-        this.#wake();
+        this.#pump.wake();
       },
       failed: this.#storageFailed,
     });
@@ -132,7 +138,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       membership: () => core.status().membership,
       step: (from, message) => {
         core.step(from, message);
-        this.#wake();
+        this.#pump.wake();
       },
       tooLarge: (what) => this.#fail('MESSAGE_TOO_LARGE', what, undefined),
     });
@@ -181,18 +187,18 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       chunkTimeoutMs: options.snapshotChunkTimeoutMs,
       admits: (peer) => guard.admits(peer),
       arrived: (from, message, staged) => this.#arrived(from, message, staged),
-      wake: () => this.#wake(),
+      wake: () => this.#pump.wake(),
     });
     this.#leave = transport.onPeer((event) => {
       if (event.type !== 'down') return;
       core.reportUnreachable(event.peer);
-      this.#wake();
+      this.#pump.wake();
     });
     this.#ticker = new Ticker(runtime, options.tickMs, {
       tick: () => this.#tick(),
       stalled: () => core.reportStall(),
     });
-    this.#wake();
+    this.#pump.wake();
   }
 
   get refusedMessages(): number {
@@ -204,12 +210,9 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   /** Resolves when the state machine has the entries that were known to be committed at the start. */
-  async replayed(): Promise<void> {
+  replayed(): Promise<void> {
     const { commit } = this.#core.status();
-    // The first pump runs now. A short log needs no other.
-    await Promise.resolve();
-    while ((this.#pumpDue || this.#isPaused) && this.#replica.applied < commit)
-      await sleep(this.#options.runtime, 0);
+    return this.#pump.until(() => this.#replica.applied >= commit);
   }
 
   async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
@@ -347,7 +350,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     }
     const { timeoutMs = this.#options.timeoutMs, signal } = options;
     const answer = calls.add(id, ask, { timeoutMs, signal, bytes });
-    this.#wake();
+    this.#pump.wake();
     return answer;
   }
 
@@ -369,7 +372,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#health.observe(status, this.#replica.applied, this.#troubles);
     this.#askAgain();
     void this.#advanceTime();
-    this.#wake();
+    this.#pump.wake();
   }
 
   /** The leader advances replicated time to the next deadline, and notices if it ran ahead of the clocks. */
@@ -393,42 +396,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     }
   }
 
-  /** Takes effects at the end of this turn, so that inputs that arrive together are sent together. */
-  #wake(): void {
-    if (this.#pumpDue || this.#stop.signal.aborted) return;
-    this.#pumpDue = true;
-    // Storage and network in memory answer without a turn of the event loop. Calls that follow each other would then
-    // keep all timers of the process from running.
-    if (this.#ticker.isOverdue) this.#options.runtime.setTimer(0, this.#pumpNow, { keepAlive: true });
-    else queueMicrotask(this.#pumpNow);
-  }
-
-  readonly #pumpNow = (): void => {
-    this.#pumpDue = false;
-    if (!this.#isPaused) this.#pump();
-  };
-
-  /** Lets timers and sockets have a turn within a long run of committed entries, as after a restart. */
-  #pause(): void {
-    this.#isPaused = true;
-    const resume = (): void => {
-      this.#isPaused = false;
-      this.#pump();
-    };
-    this.#options.runtime.setTimer(0, resume, { keepAlive: true });
-  }
-
-  #pump(): void {
-    const { runtime } = this.#options;
-    const endsAt = runtime.monotonic() + PUMP_MS;
-    for (let isFirst = true; !this.#stop.signal.aborted && this.#core.hasEffects(); isFirst = false) {
-      if (!isFirst && runtime.monotonic() > endsAt) {
-        this.#pause();
-        break;
-      }
-      this.#execute(this.#core.takeEffects());
-    }
-    if (this.#stop.signal.aborted) return;
+  #afterEffects(): void {
     this.#statuses.update();
     const { leader, term, commit } = this.#core.status();
     if (this.#markDue) this.#writer.afterWrites(() => this.#guard.reached({ term, commit }));
@@ -447,7 +415,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#askedOf = leader;
     // A call that was refused while the node closes certainly had no effect, so it is not retried.
     if (leader === undefined || this.#closes) return;
-    for (const calls of this.#pending) if (calls.askAgain()) this.#wake();
+    for (const calls of this.#pending) if (calls.askAgain()) this.#pump.wake();
   }
 
   /** Executes effects in the order that {@link Effects} prescribes. */
@@ -463,7 +431,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     if (this.#stop.signal.aborted && this.#closing === undefined) return;
     this.#core.persisted(effects.seq);
     for (const { to, message } of effects.sendAfterPersist) this.#messenger.send(to, message);
-    this.#wake();
+    this.#pump.wake();
   }
 
   #settle(result: Result): void {
@@ -480,7 +448,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     if (this.#writer.installing || !this.#guard.admits(from)) return false;
     this.#staged = staged;
     this.#core.step(from, message);
-    this.#pump();
+    this.#pump.run();
     const taken = this.#staged !== staged;
     this.#staged = undefined;
     return taken;

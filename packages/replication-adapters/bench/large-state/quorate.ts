@@ -32,7 +32,8 @@ export async function startQuorate(folder: string): Promise<Group> {
     term: async () => (await leader.status()).term,
     async killFollower() {
       const present = await leaderOf();
-      const follower = nodes.find((node) => node !== leader && node !== present) as Node;
+      const follower = nodes.find((node) => node !== leader && node !== present);
+      if (follower === undefined) throw new Error('the group has no follower');
       await kill(follower.process);
       return () => start(follower.id);
     },

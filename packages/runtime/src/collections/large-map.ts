@@ -7,7 +7,7 @@ const SHARDS = 256;
  * at half a million keys. So only the first entries are in one `Map`, in the order of their insertion. Further ones are spread
  * over many, in no particular order.
  */
-export class LargeMap<V extends NonNullable<unknown>> {
+export class LargeMap<V extends object | string | number | boolean> {
   readonly #first = new Map<string, V>();
   readonly #maps = [this.#first];
   #size = 0;
