@@ -82,9 +82,9 @@ export class LockTable {
     return this.#fence;
   }
 
-  /** A copy of the keys that have any state. */
-  keys(): readonly string[] {
-    return this.#locks.keys();
+  /** The keys that have any state now. */
+  keys(): Iterable<string> {
+    return this.#locks.keys().values();
   }
 
   /** The state of a key, for {@link LockTable.load}. */

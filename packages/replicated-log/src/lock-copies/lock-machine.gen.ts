@@ -76,7 +76,7 @@ export class LockMachine implements StateMachine<LockResult, LockQuery, LockStat
   }
 
   async *snapshot(): AsyncGenerator<Uint8Array, void, undefined> {
-    const [table, marks, keys] = [this.#table, this.#marks, this.#table.keys()];
+    const [table, marks, keys] = [this.#table, this.#marks, [...this.#table.keys()]];
     const earlier = new Map<string, Uint8Array>();
     const snapshot = new WeakRef(earlier);
     this.#snapshots.add(snapshot);
