@@ -17,6 +17,8 @@ import { describeValue } from '@quorate/runtime/internal';
  * - `GROUP_REMOVED`: a member has found its group gone, with the messages that waited for it, and has declared it again.
  *   Publish those again, or stop the members of a group that is to be retired.
  * - `BROKER_UNSUPPORTED`: this broker does not have the operation or option. Use the tools of its server, or leave the option out.
+ * - `HANDLER_INTERRUPTED`: the broker took a message back three times while its handler ran, which fails the attempt. Move long
+ *   computations to a worker thread, or give the broker a longer `leaseMs`.
  * - `BROKER_CLOSED`: `close()` was called.
  * - `MESSAGES_LOST`: the server has dropped messages that a group had not finished. Publish them again, and let the server
  *   keep messages longer.

@@ -156,16 +156,16 @@ describe('scheduled jobs', () => {
   });
 
   it('end a run at its time limit, and show the failure on every replica until a run succeeds', async () => {
-    const { replica, advance, ticks, admin } = await stage();
-    const job = { timeoutMs: 10_000, run: () => ticks.length === 1 && never() };
+    const { replica, advance, ticks, admin, runtime } = await stage();
+    const job = { timeoutMs: 10_000, run: () => ticks.length === 1 && sleep(runtime, 62 * MINUTE) };
     const replicas = [replica(job), replica(job)];
     for (const one of replicas) await one.start();
     await advance(1.5 * MINUTE);
     const degraded = { status: 'degraded', lastError: { code: 'JOB_FAILED' } };
     expect(replicas.map((one) => one.health())).toMatchObject([degraded, degraded]);
     expect(await admin.runs('report')).toMatchObject([{ outcome: 'failed', durationMs: 10_000 }]);
-    // Work that never ends keeps the job busy for an hour.
-    await advance(59 * MINUTE);
+    // The work keeps the job busy for as long as it goes on.
+    await advance(61 * MINUTE);
     expect([ticks.length, (await admin.list())[0]?.state]).toEqual([1, 'running']);
     await advance(2 * MINUTE);
     expect(replicas.map((one) => one.health().status)).toEqual(['working', 'working']);
@@ -177,6 +177,13 @@ describe('scheduled jobs', () => {
     for (const one of [replica(job), replica(job)]) await one.start();
     await advance(8 * MINUTE);
     expect(minutes()).toEqual([1, 4, 7]);
+  });
+
+  it('count the runs that ignore their time limit among the 16 that may overlap', async () => {
+    const { replica, advance, ticks } = await stage();
+    await replica({ timeoutMs: 10_000, overlap: 'allow', run: never }).start();
+    await advance(18.5 * MINUTE);
+    expect(ticks).toHaveLength(16);
   });
 
   it('run every tick beside work that goes on, if the job returns at its signal', async () => {

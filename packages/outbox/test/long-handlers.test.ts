@@ -97,7 +97,8 @@ describe('a due message that nobody starts', () => {
   const degraded = { status: 'degraded', lastError: { code: 'MESSAGE_NOT_STARTED' } };
 
   it.each([
-    [17, { concurrency: 1 }],
+    [16, {}],
+    [1, { concurrency: 1 }],
     [4, { batchSize: 2, maxInFlight: 4 }],
   ])('is reported when %i handlers take all the room of %o', async (room, options) => {
     const { runtime, start, publish, errors, end } = await stage();

@@ -60,6 +60,12 @@ export interface QuorateOptions<Events extends object = Topics>
    * @defaultValue that of `db`, or none
    */
   readonly schema?: string;
+  /**
+   * The number of partitions of a new outbox, from 1 to 1,024. Replicas share the partitions, so choose about four for each replica that
+   * you may ever run. It cannot change later, and another number than that of existing tables is refused. MongoDB always has 16.
+   * @defaultValue that of the tables, and 16 for new ones
+   */
+  readonly partitions?: number;
   /** A handler for each topic that this service handles, or `{ handle, … }` with limits and retries of its own. Without any and without a broker, no relay runs here. */
   readonly events?: TopicHandlers<Events>;
   /** The sagas and TCCs of this service. */
@@ -158,9 +164,8 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   /** The health of the worst part. Before the start only the locks count, so a replica that never starts is ready. `stalled` after the close. */
   health(): Health;
   /**
-   * Closes the inspectors, then jobs and relay, then the coordinator, then the locks, so that each still has what it uses.
-   * Each of the last three stages gets `drainMs` (5_000 by default) to finish. Call it when no request runs any more, and
-   * end the pool afterwards. Idempotent.
+   * Stops taking events, ticks and sagas at once, and gives all running work the same `drainMs` (5_000 by default) to finish. That
+   * work can still begin sagas and take locks. Call it when no request runs any more, and end the pool afterwards. Idempotent.
    */
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }
@@ -169,7 +174,10 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
 export interface SessionQuorateOptions<
   Events extends object = Topics,
   Db extends SessionDatabase = SessionDatabase,
-> extends Omit<QuorateOptions<Events>, 'db' | 'schema' | 'events' | 'subscribes' | 'outbox' | 'relay'> {
+> extends Omit<
+  QuorateOptions<Events>,
+  'db' | 'schema' | 'partitions' | 'events' | 'subscribes' | 'outbox' | 'relay'
+> {
   /** The result of `mongoDatabase()` of `quorate/mongodb`. Its client stays open. */
   readonly db: Db;
   /** See {@link QuorateOptions.events}. Dates and MongoDB's own values arrive as they were given. */

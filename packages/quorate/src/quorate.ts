@@ -12,6 +12,7 @@ import {
   errorReporter,
   type Health,
   identifierOption,
+  integerOption,
   InvalidOptionError,
   numberOption,
   optionNames,
@@ -20,11 +21,13 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import {
+  addSleeper,
   CLOSE_GRACE_MS,
   LONGEST_SLEEP_MS,
   reportUnknownOptions,
   settleWithin,
   sleepAfterOption,
+  wakeSleepers,
   withDeadline,
   worstHealth,
 } from '@quorate/runtime/internal';
@@ -38,6 +41,7 @@ import {
   whereTablesAre,
 } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
+import { stopClaiming } from '@quorate/tcc-saga/internal';
 import { type AnyDatabase, asSql } from './any-database.js';
 import { storesOf } from './own-stores.js';
 import type {
@@ -58,6 +62,7 @@ import { refuseLostObjects } from './lost-tables.js';
 import { part } from './part-options.js';
 import { databasePanels } from './panels.js';
 import { participantsOn } from './participants.js';
+import { checkPartitions, DEFAULT_PARTITIONS, migrateOutbox } from './partitions.js';
 import { RetainedInboxes } from './retained-inboxes.js';
 import { prune, RETENTION_JOB, retentionOf } from './retention.js';
 import { NO_SCHEDULES, schedulesWithSagas } from './schedules.js';
@@ -74,6 +79,7 @@ const OPTIONS = {
   maxBacklog: true,
   format: true,
   schema: true,
+  partitions: true,
   events: true,
   sagas: true,
   jobs: true,
@@ -141,6 +147,10 @@ export async function quorate(
       options.schema,
       'left out on MongoDB; give each service its own database',
     );
+  const { partitions } = options;
+  if (partitions !== undefined) integerOption('partitions', partitions, { min: 1, max: 1_024 });
+  if (isSessionDatabase(db) && (partitions ?? DEFAULT_PARTITIONS) !== DEFAULT_PARTITIONS)
+    throw new InvalidOptionError('partitions', partitions, 'left out on MongoDB, which always has 16');
   const database = isSessionDatabase(given.db) ? given.db : inSchema(databaseOf(db), options.schema);
   const q = join(database, options);
   reportIgnoredOptions(options);
@@ -158,8 +168,11 @@ export async function quorate(
     });
     if (!migrates) await checkTables(q.db, runtime);
     else
-      for (const set of Object.values(tablesOf(q.db.dialect)))
-        await migrate(q.db, { ...set, onError, logger });
+      for (const [name, set] of Object.entries(tablesOf(q.db.dialect)))
+        await (name === 'outbox'
+          ? migrateOutbox(q.db, { wanted: partitions, option: 'partitions' }, { onError, logger })
+          : migrate(q.db, { ...set, onError, logger }));
+    if (!migrates && partitions !== undefined) await checkPartitions(q.db, partitions);
     // The parts whose tables are whole can still work.
     await refuseLostObjects(q.db, neededParts(q.db.dialect)).catch((error: unknown) => {
       report(error, 'checking the tables failed');
@@ -250,7 +263,14 @@ function join<Events extends object>(
   const participants = participantsOn(db, shared);
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
-  const pruning = { ...RETENTION_SCHEDULE, run: (signal: AbortSignal) => prune(tables, ages, signal) };
+  const pruning = {
+    ...RETENTION_SCHEDULE,
+    run(signal: AbortSignal) {
+      // The database is awake anyway, so this is a cheap time to find what other processes have left.
+      if (sleeps) wakeSleepers();
+      return prune(tables, ages, signal);
+    },
+  };
   const jobLocks = new JobLocks(locks, runtime, report);
   const ownJobs = retention === false ? {} : { [RETENTION_JOB]: pruning };
   const jobs = createScheduler({
@@ -287,6 +307,7 @@ function join<Events extends object>(
   /** A replica that only serves requests never starts its workers, and is ready without them. */
   const workerHealth = (worker: { health(): Health } | undefined): Health | undefined =>
     hasStarted || closed !== undefined ? worker?.health() : undefined;
+  const removeSleeper = sleeps ? addSleeper(() => coordinator.wake()) : undefined;
   const closing = new AbortController();
   const refuseWhenClosed = (): void => {
     if (closed) throw closedError();
@@ -295,20 +316,23 @@ function join<Events extends object>(
   async function closeInOrder(drainMs: number): Promise<void> {
     closing.abort(closedError());
     reminder?.cancel();
-    await Promise.all(inspectors.map((one) => one.close()));
-    // Jobs and handlers may begin sagas, and all three may take locks.
+    removeSleeper?.();
+    const endsAt = runtime.monotonic() + drainMs;
+    const left = (): { drainMs: number } => ({ drainMs: Math.max(0, endsAt - runtime.monotonic()) });
+    // All intake stops here. Jobs and handlers may still begin sagas, and all three may take locks.
+    stopClaiming(coordinator);
     await Promise.all([
+      ...inspectors.map((one) => one.close()),
       jobs.close({ drainMs }),
       schedules?.close({ drainMs }),
       stopJobs(locks, { ...shared, drainMs }),
       relay?.close({ drainMs }),
       inboxes.settle(drainMs),
     ]);
-    await coordinator.close({ drainMs });
-    await Promise.all([
-      locks.close({ drainMs }),
-      hints && settleWithin(runtime, CLOSE_GRACE_MS, hints.flush()),
-    ]);
+    await coordinator.close(left());
+    await Promise.all([locks.close(left()), hints && settleWithin(runtime, CLOSE_GRACE_MS, hints.flush())]);
+    // Only this replica may have known when its sagas are due.
+    if (sleeps) wakeSleepers();
   }
   const close: Quorate['close'] = async (options = {}) => {
     reportUnknownOptions('Quorate.close', options, ['drainMs']);

@@ -1,9 +1,11 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
 export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './scheduling/bounded-waits.js';
-export { FairShare, type FairShareOptions, type Slot } from './scheduling/fair-share.js';
+// eslint-disable-next-line @typescript-eslint/no-deprecated -- packages of 1.0.0 import it
+export { FairShare, type FairShareOptions, type Slot } from './scheduling/deprecated-fair-share.js';
 export { type HeldSlot, localConcurrencyOption, Slots } from './scheduling/slots.js';
 export { Quarantine } from './scheduling/quarantine.js';
+export { RecentCount } from './scheduling/recent-count.js';
 export { SerialQueue } from './scheduling/serial-queue.js';
 export { worstHealth } from './health/health.js';
 export {
@@ -43,6 +45,12 @@ export { isError } from './errors/thrown-values.js';
 export * from './values/built-ins.js';
 export { processWide, shareIdentity } from './process-wide.js';
 export { type DrainLimit, limitedDrain } from './scheduling/drain.js';
-export { IdleClock, LONGEST_SLEEP_MS, sleepAfterOption } from './scheduling/idle-clock.js';
+export {
+  addSleeper,
+  IdleClock,
+  LONGEST_SLEEP_MS,
+  sleepAfterOption,
+  wakeSleepers,
+} from './scheduling/idle-clock.js';
 export { detached, inRestoredContext } from './context.js';
 export { reportIgnoredOption, reportUnknownOptions } from './errors/ignored-options.js';

@@ -202,7 +202,6 @@ export function createBroker<T extends object = Topics>(
         );
       const member = { group: settings.group, topics: names };
       if (driver.capabilities.mixedTopics === false) checkSameTopics(driver, members, member);
-      members.add(member);
       let leave: (() => Promise<void>) | undefined;
       const forget = (): void => {
         void leave?.();
@@ -210,6 +209,7 @@ export function createBroker<T extends object = Topics>(
         members.delete(member);
       };
       const subscription = new GroupSubscription(driver, names, settings, runtime, report, forget);
+      members.add(member);
       try {
         const database = (subscribeOptions as StoringOptions)[DATABASE_NAME];
         if (database !== undefined) leave = await driver.attend?.(names, settings.group, database);

@@ -25,6 +25,8 @@ export class HeldMessages {
   constructor(
     readonly maxInFlight: number,
     readonly maxBlockedBytes: number,
+    /** A lower limit that holds at present. */
+    readonly wanted: () => number = () => Infinity,
   ) {}
 
   /** The number of messages that may come now. */
@@ -35,7 +37,7 @@ export class HeldMessages {
       bytes += lane.bytes;
     }
     const share = bytes <= this.maxBlockedBytes ? 1 : this.maxBlockedBytes / bytes;
-    return this.maxInFlight - this.#count + Math.floor(waiting * share);
+    return Math.min(this.maxInFlight, this.wanted()) - this.#count + Math.floor(waiting * share);
   }
 
   /** Resolves with the room once there is some, or after `closing` has aborted and {@link wake} was called. */

@@ -107,6 +107,9 @@ export function linkedRelay(
     expect: () => relay.expect(),
     pause: () => relay.pause(),
     resume: () => relay.resume(),
+    setLocalConcurrency(topic, localConcurrency) {
+      for (const queue of queuesOf(topic)) relay.setLocalConcurrency(queue, localConcurrency);
+    },
     close,
     [Symbol.asyncDispose]: () => close(),
   };

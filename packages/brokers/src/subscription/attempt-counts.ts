@@ -1,4 +1,5 @@
 import type { BrokerRecord } from '../contract.js';
+import { BrokerError } from '../errors.js';
 
 /** The failed attempts of a message. */
 export interface Failures {
@@ -26,6 +27,38 @@ export class AttemptCounts {
     this.#counts.set(nameOf(record), failures);
     const [oldest] = this.#counts.keys();
     if (oldest !== undefined && this.#counts.size > REMEMBERED) this.#counts.delete(oldest);
+  }
+
+  forget(record: BrokerRecord): void {
+    if (this.#counts.size > 0) this.#counts.delete(nameOf(record));
+  }
+}
+
+/** The losses after which an attempt has failed. */
+const MAX_LOSSES = 3;
+
+/**
+ * Counts how often a message was taken from this member while its handler ran. That costs no attempt, so nothing else would end the
+ * repeats of a handler that blocks the event loop for longer than the lease.
+ */
+export class LossCounts {
+  readonly #counts = new Map<string, number>();
+
+  note(record: BrokerRecord): void {
+    this.#counts.set(nameOf(record), (this.#counts.get(nameOf(record)) ?? 0) + 1);
+    const [oldest] = this.#counts.keys();
+    if (oldest !== undefined && this.#counts.size > REMEMBERED) this.#counts.delete(oldest);
+  }
+
+  /** The error with which the present attempt fails, if it was lost too often. The next attempt counts anew. */
+  failureOf(record: BrokerRecord): Error | undefined {
+    if (this.#counts.size === 0 || (this.#counts.get(nameOf(record)) ?? 0) < MAX_LOSSES) return undefined;
+    this.forget(record);
+    return new BrokerError(
+      'HANDLER_INTERRUPTED',
+      `the broker took the message back ${String(MAX_LOSSES)} times while its handler ran; ` +
+        'move long computations to a worker thread, or give the broker a longer leaseMs',
+    );
   }
 
   forget(record: BrokerRecord): void {

@@ -10,7 +10,13 @@ import {
   InvalidOptionError,
   optionNames,
 } from '@quorate/runtime';
-import { backoffOptions, overdueOption, reportUnknownOptions } from '@quorate/runtime/internal';
+import {
+  backoffOptions,
+  isPlainObject,
+  localConcurrencyOption,
+  overdueOption,
+  reportUnknownOptions,
+} from '@quorate/runtime/internal';
 import type { BrokerRecord } from '../contract.js';
 
 /** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
@@ -30,11 +36,16 @@ export type ConsumerHandler<T extends object = Topics> = (
 /** Options of a subscription. */
 export interface SubscribeOptions<T extends object = Topics> extends ErrorReportOptions {
   /**
-   * The most handlers that run at a time. One that takes longer than a second frees its slot, and a free slot goes to
-   * the topic with the fewest handlers.
-   * @defaultValue 16
+   * The most handlers of all topics together that run at a time in this process. Each counts until it has ended, so handlers that
+   * hang can hold all topics up.
+   * @defaultValue no total: 16 for each topic
    */
   readonly concurrency?: number;
+  /**
+   * For each topic, the most handlers that run at a time in this process. `setLocalConcurrency` changes a number.
+   * @defaultValue `concurrency` if that is given, and otherwise 16
+   */
+  readonly localConcurrency?: Readonly<Partial<Record<keyof T & string, number>>>;
   /**
    * `key`: messages of a key are handled one after the other in the order in which they were published, and one process of
    * the group receives while the others stand by; on Kafka and SQS they share the keys. `none`:
@@ -63,7 +74,7 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   /**
    * The most messages that are held and not acknowledged, those included that wait for their key or for another attempt,
    * besides those that fit `maxBlockedBytes`. With `partitioned` on NATS, RabbitMQ and MQTT it is the limit of the whole group.
-   * @defaultValue 16 times `concurrency`; 64 times where it is the limit of the group
+   * @defaultValue 16 times `concurrency` or the highest `localConcurrency`; 64 times where it is the limit of the group
    */
   readonly maxInFlight?: number;
   /**
@@ -99,10 +110,16 @@ export interface StoringOptions {
 export interface SubscribeSettings {
   readonly group: string;
   readonly handler: (message: never, signal: AbortSignal) => unknown;
+  /** The slots of a topic that has no `localConcurrency`. */
   readonly concurrency: number;
+  /** The slots of all topics together, if the user has limited them. */
+  readonly total: number | undefined;
+  readonly localConcurrency: ReadonlyMap<string, number>;
   readonly ordered: boolean;
   readonly partitioned: boolean;
   readonly maxInFlight: number;
+  /** Whether the user has chosen `maxInFlight`. */
+  readonly isWindowGiven: boolean;
   readonly maxBlockedBytes: number;
   readonly overdueMs: number;
   readonly attempts: number;
@@ -127,6 +144,7 @@ export function subscribeSettings<T extends object>(
 ): SubscribeSettings {
   optionNames('options', options, {
     concurrency: true,
+    localConcurrency: true,
     orderBy: true,
     partitioned: true,
     retry: true,
@@ -139,6 +157,8 @@ export function subscribeSettings<T extends object>(
     logger: true,
   });
   const concurrency = integerOption('concurrency', options.concurrency ?? 16, { min: 1, max: 10_000 });
+  const total = (options.concurrency ?? undefined) && concurrency;
+  const localConcurrency = slotsOption(options.localConcurrency);
   const ordered = isOrdered(options.orderBy);
   const partitioned = booleanOption('partitioned', options.partitioned ?? false);
   if (partitioned && !ordered)
@@ -149,11 +169,15 @@ export function subscribeSettings<T extends object>(
     );
   reportUnknownOptions('retry', options.retry, ['attempts', 'minMs', 'maxMs', 'factor', 'jitter']);
   const attempts = options.retry?.attempts ?? 10;
-  const window = Math.min(MAX_IN_FLIGHT, (partitioned ? windowFactor : 1) * 16 * concurrency);
+  const widest = total ?? Math.max(concurrency, ...localConcurrency.values());
+  const window = Math.min(MAX_IN_FLIGHT, (partitioned ? windowFactor : 1) * 16 * widest);
   return {
     group,
     handler: functionOption('handler', handler),
     concurrency,
+    total,
+    localConcurrency,
+    isWindowGiven: options.maxInFlight !== undefined,
     ordered,
     partitioned,
     maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? window, { min: 1, max: MAX_IN_FLIGHT }),
@@ -169,6 +193,15 @@ export function subscribeSettings<T extends object>(
     readRecord: (options as StoringOptions)[READ_RECORD],
     reporting: { onError: options.onError, logger: options.logger },
   };
+}
+
+function slotsOption(given: unknown = {}): Map<string, number> {
+  if (!isPlainObject(given))
+    throw new InvalidOptionError('localConcurrency', given, 'an object with a number for each topic');
+  const entries = Object.entries(given as object).filter(([, slots]) => slots !== undefined);
+  return new Map(
+    entries.map(([topic, slots]) => [topic, localConcurrencyOption(`localConcurrency.${topic}`, slots)]),
+  );
 }
 
 /** Whether a group keeps the order of its keys, which is the default. */

@@ -28,15 +28,12 @@ import {
   describeValue,
   detached,
   drainOption,
-  FairShare,
   HealthTracker,
-  Quarantine,
   reportUnknownOptions,
-  type Slot,
   worstHealth,
 } from '@quorate/runtime/internal';
 import type { BrokerDriver, ConsumeRequest, Delivery, DriverConsumer } from '../contract.js';
-import { AttemptCounts } from './attempt-counts.js';
+import { AttemptCounts, LossCounts } from './attempt-counts.js';
 import { deadLetterGroupCheck, deadLetterPublisher } from './dead-letter.js';
 import { DispatchingMember } from '../dispatch/member.js';
 import { BrokerError, UnusableMessageError } from '../errors.js';
@@ -44,6 +41,7 @@ import { FinishedMessages } from './finished-messages.js';
 import { readMessage } from './read-message.js';
 import { forGroup } from './redriven.js';
 import { HandlerHealth } from './handler-health.js';
+import { HandlerSlots } from './handler-slots.js';
 import { HeldMessages } from '../groups/held-messages.js';
 import { crashRecord, MemberMarks } from '../groups/member-marks.js';
 import { PARTITION_LEASE_SHARE } from '../groups/partition-share.js';
@@ -57,6 +55,11 @@ export interface Subscription extends AsyncDisposable {
   /** Whether it reaches the broker. Handlers that fail or hang make it `degraded`. A member that stands by is `working`. */
   readonly health: () => Health;
   /**
+   * Changes the number of handlers of one topic that run at a time in this process. Running handlers go on.
+   * @throws InvalidOptionError for a topic of another subscription, or a number that is not an integer from 1 to 10,000
+   */
+  readonly setLocalConcurrency: (topic: string, localConcurrency: number) => void;
+  /**
    * Takes no more, lets the handlers under way end, aborts their signals after `drainMs` milliseconds (default 5_000), and
    * gives the rest back, so that another member goes on at once. Waits at most a second longer for a silent server.
    * Never rejects. Idempotent.
@@ -68,7 +71,8 @@ export interface Subscription extends AsyncDisposable {
 const REASON_CHARACTERS = 1_000;
 
 /** The outcome of one attempt: its error, or nothing after a success. */
-type Failure = { readonly error: unknown; readonly isFinal?: boolean } | undefined;
+type Failure =
+  { readonly error: unknown; readonly isFinal?: boolean; readonly hasBegun?: boolean } | undefined;
 
 /** A member of a group: runs the handler for what the driver delivers. */
 export class GroupSubscription implements Subscription {
@@ -79,23 +83,23 @@ export class GroupSubscription implements Subscription {
   readonly #report: ErrorReporter;
   readonly #onClose: () => void;
   readonly #checkDeadLetterGroup: () => Promise<void>;
-  readonly #slots: FairShare;
-  /** The attempts that wait for a slot, by topic. No list is empty. */
-  readonly #waiting = new Map<string, (() => void)[]>();
+  readonly #slots: HandlerSlots;
   readonly #life: HealthTracker;
   readonly #handlers: HandlerHealth;
   readonly #failed = new AttemptCounts();
+  readonly #losses = new LossCounts();
   /** The end of the last message of each key. */
   readonly #tails = new Map<string, Promise<void>>();
   readonly #held: HeldMessages;
   readonly #finished: FinishedMessages;
   readonly #crashes: CrashNotes | undefined;
-  readonly #quarantine: Quarantine;
   readonly #underWay = new Set<Promise<void>>();
   /** Aborts when no new attempt may begin. */
   readonly #closing = new AbortController();
   /** Aborts when handlers have to end. */
   readonly #ending = new AbortController();
+  /** The messages that wait for their next attempt. */
+  #resting = 0;
   #consumer: DriverConsumer | undefined;
   #marks: MemberMarks | undefined;
   #closed: Promise<void> | undefined;
@@ -117,20 +121,11 @@ export class GroupSubscription implements Subscription {
       onError === undefined && logger === undefined ? report : errorReporter(runtime, settings.reporting);
     this.#onClose = onClose;
     this.#checkDeadLetterGroup = deadLetterGroupCheck(driver, settings.deadLetter, this.#report);
-    this.#held = new HeldMessages(settings.maxInFlight, settings.maxBlockedBytes);
-    this.#finished = new FinishedMessages(runtime, () => {
-      let count = 0;
-      for (const { length } of this.#waiting.values()) count += length;
-      return count;
-    });
+    this.#slots = new HandlerSlots(runtime, topics, settings);
+    this.#held = new HeldMessages(settings.maxInFlight, settings.maxBlockedBytes, () => this.#wanted());
+    this.#finished = new FinishedMessages(runtime, () => this.#slots.waiting);
     this.#life = new HealthTracker(runtime);
     this.#handlers = new HandlerHealth(runtime, settings.overdueMs, this.#report);
-    this.#slots = new FairShare(runtime, { limit: settings.concurrency }, () => {
-      this.#admit();
-    });
-    this.#quarantine = new Quarantine(runtime, () => {
-      this.#admit();
-    });
     const record = settings.readRecord === undefined ? crashRecord(driver, settings.group) : undefined;
     this.#crashes =
       record &&
@@ -149,6 +144,11 @@ export class GroupSubscription implements Subscription {
 
   health(): Health {
     return worstHealth(this.#life.health(), this.#consumer?.health?.(), this.#handlers.health());
+  }
+
+  setLocalConcurrency(topic: string, localConcurrency: number): void {
+    this.#slots.resize(topic, localConcurrency);
+    this.#held.wake();
   }
 
   /** Aborts the signals of the messages whose lease has run out by the clock. */
@@ -213,9 +213,7 @@ export class GroupSubscription implements Subscription {
   async #close(drainMs: number): Promise<void> {
     this.#closing.abort(new BrokerError('BROKER_CLOSED', 'the subscription closes'));
     this.#held.wake();
-    // They see that it is too late to begin, and give their messages back.
-    for (const go of [...this.#waiting.values()].flat()) go();
-    this.#waiting.clear();
+    this.#slots.close();
     this.#finished.release();
     this.#life.stopped();
     this.#handlers.close();
@@ -243,6 +241,16 @@ export class GroupSubscription implements Subscription {
     }
   }
 
+  /**
+   * The most messages to hold now. A member of an unordered group leaves to the others what it cannot start. With several topics it
+   * cannot, because the next message may be of a topic that has free slots.
+   */
+  #wanted(): number {
+    const { isWindowGiven, ordered } = this.#settings;
+    if (isWindowGiven || ordered || this.#topics.length > 1) return Infinity;
+    return this.#slots.widest + this.#slots.pace + this.#resting;
+  }
+
   /** Lets a message begin when its predecessor of the same key has ended. With a `refusal` no handler sees it. */
   #accept(delivery: Delivery, refusal?: UnusableMessageError): void {
     const { key } = delivery.record;
@@ -265,14 +273,17 @@ export class GroupSubscription implements Subscription {
     refusal: UnusableMessageError | undefined,
   ): Promise<void> {
     await predecessor;
+    let isHandled = false;
     try {
       const own = forGroup(delivery, this.#settings.group);
-      const isHandled = own !== undefined && (await this.#handle(own, refusal));
+      isHandled = own !== undefined && (await this.#handle(own, refusal));
       this.#failed.forget(delivery.record);
       await this.#finished.add();
       await this.#acknowledge(delivery);
+      this.#losses.forget(delivery.record);
       if (isHandled) this.#handlers.succeeded(delivery.record);
     } catch (error) {
+      if (isHandled && delivery.signal.aborted) this.#losses.note(delivery.record);
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.
       if (![delivery.signal, delivery.recalled, this.#closing.signal].some((one) => one?.aborted === true))
         this.#report(error, `acknowledging message ${describeValue(delivery.record.id)} failed`);
@@ -303,9 +314,11 @@ export class GroupSubscription implements Subscription {
     const before = this.#failed.of(record);
     if (before !== undefined) await this.#wait(before.dueAtMs - this.#runtime.monotonic(), delivery);
     for (let attempt = (before?.attempts ?? 0) + 1; ;) {
+      const refused = refusal ?? this.#losses.failureOf(record);
       const failure: Failure =
-        refusal === undefined ? await this.#attempt(delivery, attempt) : { error: refusal };
+        refused === undefined ? await this.#attempt(delivery, attempt) : { error: refused };
       if (failure === undefined) return true;
+      if (failure.hasBegun === true && signal.aborted) this.#losses.note(record);
       using open = linkSignals(signal, recalled, this.#closing.signal);
       // A handler that was interrupted has not failed.
       open.signal.throwIfAborted();
@@ -335,7 +348,9 @@ export class GroupSubscription implements Subscription {
   async #wait(delayMs: number, { record, signal, recalled }: Delivery): Promise<void> {
     if (this.#settings.ordered) this.#held.block(record.key);
     using open = linkSignals(signal, recalled, this.#closing.signal);
-    await sleep(this.#runtime, Math.max(0, delayMs), { signal: open.signal });
+    this.#resting++;
+    this.#held.wake();
+    await sleep(this.#runtime, Math.max(0, delayMs), { signal: open.signal }).finally(() => this.#resting--);
   }
 
   /** Runs the handler once: as soon as there is a slot for it, or alone if the message is a suspect of a crash. */
@@ -346,16 +361,9 @@ export class GroupSubscription implements Subscription {
       await notes.refresh();
       const error = notes.verdictOn(record);
       if (error !== undefined) return notes.end(record, true).then(() => ({ error, isFinal: true }));
-      if (notes.crashesOf(record) > 0)
-        return this.#quarantine.alone(() => this.#run(delivery, attempt, notes));
     }
-    const slot = await this.#slot(record.topic);
-    try {
-      return await this.#run(delivery, attempt, notes);
-    } finally {
-      slot.leave();
-      this.#quarantine.leave();
-    }
+    const isSuspect = (notes?.crashesOf(record) ?? 0) > 0;
+    return await this.#slots.run(record.topic, isSuspect, () => this.#run(delivery, attempt, notes));
   }
 
   /** Throws unless a handler may begin now. */
@@ -388,35 +396,10 @@ export class GroupSubscription implements Subscription {
       throwUnreadFailure(result, ending.signal);
       return undefined;
     } catch (error) {
-      return { error };
+      return { error, hasBegun };
     } finally {
       debt.settled();
       if (notes !== undefined) await notes.end(record, hasBegun && !ending.signal.aborted);
-    }
-  }
-
-  #slot(topic: string): Slot | Promise<Slot> {
-    const take = (): Slot => {
-      this.#quarantine.enter();
-      return this.#slots.take(topic);
-    };
-    if ((this.#slots.freeFor(topic) > 0 && this.#quarantine.isOpen) || this.#closing.signal.aborted)
-      return take();
-    const slot = deferred<Slot>();
-    const waiting = this.#waiting.get(topic) ?? [];
-    this.#waiting.set(topic, waiting);
-    waiting.push(() => {
-      slot.resolve(take());
-    });
-    return slot.promise;
-  }
-
-  #admit(): void {
-    if (!this.#quarantine.isOpen) return;
-    for (let topic; (topic = this.#slots.next(this.#waiting.keys())) !== undefined;) {
-      const waiting = this.#waiting.get(topic) ?? [];
-      waiting.shift()?.();
-      if (waiting.length === 0) this.#waiting.delete(topic);
     }
   }
 

@@ -1,18 +1,18 @@
 /**
- * Keeps most of a relay's slots for endpoints that answer. A request that gets no answer takes one of those 16 slots for a
- * second, so two kinds of request get only four slots each:
+ * Keeps most of the sender's slots for endpoints that answer. A request that gets no answer holds its slot until its time limit, so
+ * two kinds of request may begin only while few of their kind are less than a second old:
  *
- * - trials of endpoints that have rested;
- * - during a jam, requests to endpoints in doubt: this process has no answer from them, or is waiting too long for one.
+ * - trials of endpoints that have rested: four;
+ * - requests to endpoints in doubt, from which this process has no answer or is waiting too long for one: 64, and four in a jam.
  *
  * There is a jam while eight endpoints keep a request waiting, and no endpoint in doubt has answered since those requests began.
  */
 import type { Runtime } from '@quorate/runtime';
 import { RecentMap } from './recent-map.js';
 
-/** The relay frees the slot of a request after this time. */
+/** A request that has had no answer for this long is slow. */
 export const SLOW_MS = 1_000;
-const SLOTS = 4;
+const MOST_RECENT = { trials: 4, doubtful: 64, inJam: 4 };
 const JAM_ENDPOINTS = 8;
 /** Messages that were put off come back at this pace, so that they never crowd out the others, and in batches, which cost less. */
 const LINE = { spacingMs: 10, batchMs: 500 };
@@ -42,20 +42,21 @@ export class Pacer {
     this.#runtime = runtime;
   }
 
-  /** Whether a jam keeps requests from this endpoint. */
+  /** Whether requests to this endpoint have to wait for those to other endpoints in doubt. */
   holdsBack(endpoint: string): boolean {
     if (!this.#isInDoubt(endpoint)) return false;
+    if (this.#recent('doubtful') >= MOST_RECENT.doubtful) return true;
     const open = [...this.#open];
     const stuck = open.filter(
       (one) => one.kind !== 'trial' && one.begunAt > this.#doubtClearedAt && this.#isUnanswered(one),
     );
     if (new Set(stuck.map((one) => one.endpoint)).size < JAM_ENDPOINTS) return false;
-    return this.#isFull('doubtful') || open.some((one) => one.endpoint === endpoint);
+    return this.#recent('doubtful') >= MOST_RECENT.inJam || open.some((one) => one.endpoint === endpoint);
   }
 
   /** Begins a request, or returns undefined if it has to wait. */
   begin(endpoint: string, isTrial: boolean): Turn | undefined {
-    if (isTrial ? this.#isFull('trial') : this.holdsBack(endpoint)) return undefined;
+    if (isTrial ? this.#recent('trial') >= MOST_RECENT.trials : this.holdsBack(endpoint)) return undefined;
     const kind = isTrial ? 'trial' : this.#isInDoubt(endpoint) ? 'doubtful' : 'ordinary';
     const request: OpenRequest = { endpoint, kind, begunAt: this.#runtime.monotonic() };
     this.#open.add(request);
@@ -85,8 +86,8 @@ export class Pacer {
     );
   }
 
-  #isFull(kind: OpenRequest['kind']): boolean {
-    return [...this.#open].filter((one) => one.kind === kind && !this.#isSlow(one)).length >= SLOTS;
+  #recent(kind: OpenRequest['kind']): number {
+    return [...this.#open].filter((one) => one.kind === kind && !this.#isSlow(one)).length;
   }
 
   #isUnanswered(request: OpenRequest): boolean {

@@ -110,6 +110,8 @@ const OPTIONS = {
 } as const;
 const HOUR_MS = 3_600_000;
 const MAX_RETRY_AFTER_MS = 24 * HOUR_MS;
+/** A request that gets no answer holds its slot for `timeoutMs`, so the relay's usual 16 would be gone with four silent endpoints. */
+const SLOTS = 512;
 /** The time for `endpoint` and `onGone`, beside that of the request. */
 const CALLBACKS_MS = 30_000;
 
@@ -183,6 +185,7 @@ export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
       db === undefined
         ? Object.assign(handlerOn(), { [WITH_LIMIT_STORE]: handlerOn })
         : handlerOn(limitStoreOf(databaseOption('db', db, ...DIALECTS), runtime)),
+    localConcurrency: SLOTS,
     concurrency: { limit, key: ({ headers }) => headers['endpoint'] ?? '' },
     // A dead letter must not stop the webhooks of an endpoint that was repaired.
     afterDead: 'continue-key',

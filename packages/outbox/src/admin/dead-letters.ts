@@ -1,5 +1,5 @@
 import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { reportUnknownOptions, wakeSleepers } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
@@ -99,6 +99,13 @@ export async function redrive(
   connection: SqlConnection<Dialect> | EventDatabase,
   ids: readonly string[],
 ): Promise<number> {
+  return putBack(connection, ids).finally(wakeSleepers);
+}
+
+async function putBack(
+  connection: SqlConnection<Dialect> | EventDatabase,
+  ids: readonly string[],
+): Promise<number> {
   if (hasStores(connection)) return storesOf(connection).admin.redrive(idsOption(ids));
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
@@ -112,6 +119,13 @@ export async function redrive(
 
 /** Deletes dead messages for good and lets their keys go on without them. Returns how many there were. */
 export async function discardDead(
+  connection: SqlConnection<Dialect> | EventDatabase,
+  ids: readonly string[],
+): Promise<number> {
+  return discard(connection, ids).finally(wakeSleepers);
+}
+
+async function discard(
   connection: SqlConnection<Dialect> | EventDatabase,
   ids: readonly string[],
 ): Promise<number> {

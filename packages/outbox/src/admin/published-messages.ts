@@ -8,7 +8,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { reportUnknownOptions, wakeSleepers } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { connectionOption, databaseOption, ours, withSchema } from '@quorate/sql/internal';
 import { insertMessages } from '../publish/insert-messages.js';
@@ -128,6 +128,7 @@ export async function replayPublished(
       if (hasStores(db)) await db.transaction((tx) => storesOf(db).publish.insert(tx, copies, true));
       else await db.transaction((tx) => insertMessages(ours(tx), copies, true));
       replayed += chosen.length;
+      wakeSleepers();
     }
     return replayed;
   }

@@ -28,11 +28,11 @@ export class Backlog<M extends Deliverable, Position> {
     this.#end = end ?? this.#end;
   }
 
-  /** The oldest messages whose keys are neither in flight nor blocked. */
-  page(limit: number, keysInFlight: ReadonlySet<number>): M[] {
+  /** The oldest messages of the wanted topics whose keys are neither in flight nor blocked. */
+  page(limit: number, keysInFlight: ReadonlySet<number>, isWanted?: (topic: string) => boolean): M[] {
     const page: M[] = [];
     for (const { message } of this.#open.values()) {
-      if (keysInFlight.has(message.keyHash)) continue;
+      if (keysInFlight.has(message.keyHash) || isWanted?.(message.topic) === false) continue;
       if (this.#blocked.size > 0 && this.#blocked.has(orderKey(message))) continue;
       if (page.push(message) === limit) break;
     }

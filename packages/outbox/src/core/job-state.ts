@@ -123,7 +123,8 @@ export interface JobRow {
   readonly server: string;
 }
 
-const MAX_OVERLAP = 16;
+/** The most open runs of a job that allows overlaps. */
+export const MAX_OVERLAP = 16;
 const MAX_CRASHES = 3;
 /** A job that blocks its process for longer than the lease looks like a pause each time. This many are no accident. */
 const MAX_LOSSES = 20;

@@ -1,5 +1,3 @@
-import type { Deliverable } from './delivery.js';
-
 /** The messages of one call of the publisher. */
 type Call<M> = readonly M[];
 
@@ -8,20 +6,15 @@ interface Waiting<M> {
   readonly sinceMs: number;
 }
 
-interface Lane<M> {
-  fresh: Waiting<M>[];
-  /** Calls for keys that failed before. */
-  retried: Waiting<M>[];
-}
+/** Each lane has two lines: `retried` is for keys that failed before, and `fresh` for the others. */
+export type Line = 'fresh' | 'retried';
+
+type Lane<M> = Record<Line, { calls: Waiting<M>[]; messages: number }>;
 
 /** Calls that wait for a slot, in one lane for each name, such as a topic. */
-export class Lanes<M extends Deliverable> {
-  /** No lane is empty. */
+export class Lanes<M> {
+  /** No lane is empty. The one that has waited longest for its turn comes first. */
   readonly #lanes = new Map<string, Lane<M>>();
-
-  get isEmpty(): boolean {
-    return this.#lanes.size === 0;
-  }
 
   names(): string[] {
     return [...this.#lanes.keys()];
@@ -29,63 +22,78 @@ export class Lanes<M extends Deliverable> {
 
   /** The first message of the next call in each lane. */
   firsts(): M[] {
-    return [...this.#lanes.values()].flatMap(({ fresh, retried }) => (fresh[0] ?? retried[0])?.call[0] ?? []);
+    return [...this.#lanes.values()].flatMap(
+      ({ fresh, retried }) => (fresh.calls[0] ?? retried.calls[0])?.call[0] ?? [],
+    );
   }
 
-  add(name: string, call: Call<M>, nowMs: number): void {
-    const lane = this.#lanes.get(name) ?? { fresh: [], retried: [] };
+  add(name: string, line: Line, call: Call<M>, nowMs: number): void {
+    const lane = this.#lanes.get(name) ?? {
+      fresh: { calls: [], messages: 0 },
+      retried: { calls: [], messages: 0 },
+    };
     this.#lanes.set(name, lane);
-    (isRetried(call) ? lane.retried : lane.fresh).push({ call, sinceMs: nowMs });
+    lane[line].calls.push({ call, sinceMs: nowMs });
+    lane[line].messages += call.length;
   }
 
-  /** The number of calls in a lane whose keys have not failed. */
-  fresh(name: string): number {
-    return this.#lanes.get(name)?.fresh.length ?? 0;
+  calls(name: string, line: Line): number {
+    return this.#lanes.get(name)?.[line].calls.length ?? 0;
   }
 
-  /** The number of calls in a lane whose keys failed before. */
-  retries(name: string): number {
-    return this.#lanes.get(name)?.retried.length ?? 0;
+  messages(name: string, line: Line): number {
+    return this.#lanes.get(name)?.[line].messages ?? 0;
   }
 
-  /** The time since which a lane has had `count` or more calls waiting; infinite if it has fewer. */
-  filledSinceMs(name: string, count: number): number {
-    const { fresh = [], retried = [] } = this.#lanes.get(name) ?? {};
-    const times = [...fresh.slice(0, count), ...retried.slice(0, count)].map(({ sinceMs }) => sinceMs);
-    return times.sort((a, b) => a - b)[count - 1] ?? Number.POSITIVE_INFINITY;
-  }
-
-  /** Removes and returns the next call of a lane: a retried one if that is allowed, else a fresh one. */
-  take(name: string, mayRetry: boolean): Call<M> | undefined {
+  /** The time at which the oldest call of a lane began to wait; infinite for an empty lane. */
+  sinceMs(name: string): number {
     const lane = this.#lanes.get(name);
-    if (lane === undefined) return undefined;
-    const next = (mayRetry ? lane.retried.shift() : undefined) ?? lane.fresh.shift();
-    this.#dropIfEmpty(name, lane);
-    return next?.call;
+    return Math.min(lane?.fresh.calls[0]?.sinceMs ?? Infinity, lane?.retried.calls[0]?.sinceMs ?? Infinity);
+  }
+
+  /** Removes and returns the first call of a line, and sends its lane to the end. */
+  take(name: string, line: Line): Call<M> | undefined {
+    const lane = this.#lanes.get(name);
+    const call = lane?.[line].calls.shift()?.call;
+    if (lane === undefined || call === undefined) return undefined;
+    lane[line].messages -= call.length;
+    if (isEmpty(lane) || this.#lanes.size > 1) this.#lanes.delete(name);
+    if (!isEmpty(lane)) this.#lanes.set(name, lane);
+    return call;
+  }
+
+  /** Removes the last calls of a line until it has at most `most` messages, and returns their messages. */
+  trim(name: string, line: Line, most: number): M[] {
+    const lane = this.#lanes.get(name);
+    const removed: M[] = [];
+    while (lane !== undefined && lane[line].messages > most) {
+      const call = lane[line].calls.pop()?.call ?? [];
+      lane[line].messages -= call.length;
+      removed.push(...call);
+    }
+    if (lane !== undefined && isEmpty(lane)) this.#lanes.delete(name);
+    return removed;
   }
 
   /** Removes and returns the messages that match. */
   remove(matches: (message: M) => boolean): M[] {
     const removed: M[] = [];
-    const keep = ({ call, sinceMs }: Waiting<M>): Waiting<M>[] => {
-      removed.push(...call.filter(matches));
-      const kept = call.filter((message) => !matches(message));
-      return kept.length > 0 ? [{ call: kept, sinceMs }] : [];
-    };
     for (const [name, lane] of this.#lanes) {
-      lane.fresh = lane.fresh.flatMap(keep);
-      lane.retried = lane.retried.flatMap(keep);
-      this.#dropIfEmpty(name, lane);
+      for (const line of [lane.fresh, lane.retried]) {
+        const before = removed.length;
+        line.calls = line.calls.flatMap(({ call, sinceMs }) => {
+          removed.push(...call.filter(matches));
+          const kept = call.filter((message) => !matches(message));
+          return kept.length > 0 ? [{ call: kept, sinceMs }] : [];
+        });
+        line.messages -= removed.length - before;
+      }
+      if (isEmpty(lane)) this.#lanes.delete(name);
     }
     return removed;
   }
-
-  #dropIfEmpty(name: string, { fresh, retried }: Lane<M>): void {
-    if (fresh.length + retried.length === 0) this.#lanes.delete(name);
-  }
 }
 
-/** Whether the key of a call failed before. */
-export function isRetried(call: readonly { readonly attempts: number }[]): boolean {
-  return (call[0]?.attempts ?? 0) > 0;
+function isEmpty<M>({ fresh, retried }: Lane<M>): boolean {
+  return fresh.calls.length + retried.calls.length === 0;
 }

@@ -9,6 +9,7 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import { type WorkLimits, workTransaction } from '@quorate/sql/internal';
+import { stopClockOf } from '../messages/time-limit.js';
 
 const NOT_BEGUN = Symbol.for('@quorate/outbox-and-event-sync#notBegun');
 /** "Too many connections" of the server, and of one user in MySQL. */
@@ -16,19 +17,25 @@ const POSTGRES_FULL = '53300';
 const MYSQL_FULL = new Set<unknown>([1040, 1203]);
 const MAX_CAUSES = 8;
 
-/** Runs the transaction of an inbox, and marks its error if the transaction could not be opened. */
+/**
+ * Runs the transaction of an inbox, and marks its error if the transaction could not be opened. The wait for a
+ * connection does not count against the time limit of the handler whose signal it has.
+ */
 export async function inboxTransaction<R, D extends Dialect>(
   db: SqlDatabase<D>,
   limits: WorkLimits,
   work: (tx: SqlTransaction<D>) => Promise<R>,
 ): Promise<R> {
   const progress = { hasBegun: false };
+  const resumeClock = stopClockOf(limits.signal);
   try {
     return await workTransaction(db, limits, (tx) => {
       progress.hasBegun = true;
+      resumeClock?.();
       return work(tx);
     });
   } catch (error) {
+    resumeClock?.();
     const isCallers = error instanceof InvalidOptionError || limits.signal?.aborted === true;
     if (!progress.hasBegun && !isCallers && isObject(error)) markNotBegun(error);
     throw error;

@@ -47,6 +47,7 @@ import {
   endAttempt,
   type JobRow,
   type JobState,
+  MAX_OVERLAP,
   newJob,
   noteOverrun,
   type Outcome,
@@ -86,8 +87,10 @@ interface Known {
   readonly owed: Map<string, Outcome>;
   wakeAt: number;
   trouble: Trouble | undefined;
+  /** The calls that are at work here, also after their time limit. */
+  atWork: number;
   /** The last attempt here that reached its time limit. It has `since` while it is still at work. */
-  overrun?: { readonly token: string; readonly until: number; since: number | undefined };
+  overrun?: { readonly token: string; since: number | undefined };
 }
 
 /** The pause before another visit to a job whose visit failed or whose run must wait, so that the other jobs come first. */
@@ -156,6 +159,7 @@ class JobScheduler {
     this.#jobs = Object.entries(jobs).map(([name, job]) => ({
       job: jobSettings(name, job, runtime),
       owed: new Map(),
+      atWork: 0,
       wakeAt: Infinity,
       trouble: undefined,
     }));
@@ -368,7 +372,7 @@ class JobScheduler {
         const interruptions = endAttempts(row, job, owed);
         const { overrun } = known;
         // A scheduler that closes could not report the end.
-        if (overrun && (overrun.until <= row.now || this.#closed !== undefined)) overrun.since = undefined;
+        if (overrun && this.#closed !== undefined) overrun.since = undefined;
         noteOverrun(row, overrun?.token ?? '', overrun?.since, leaseMs);
         const takesWork = this.#closed === undefined && stop?.aborted !== true;
         if (takesWork)
@@ -376,7 +380,8 @@ class JobScheduler {
             takeTicks(row, job.name, { ...job, calendar });
           });
         const other = this.#suspect?.known === known ? undefined : this.#suspect;
-        const waits = row.now < (other?.aloneUntil ?? 0) && row.state.runs.some(isSuspect);
+        const isFull = known.atWork >= MAX_OVERLAP && row.state.runs.some(({ claim }) => claim === null);
+        const waits = isFull || (row.now < (other?.aloneUntil ?? 0) && row.state.runs.some(isSuspect));
         const run = takesWork && !waits ? claimRun(row, job, token, leaseMs) : undefined;
         mayHaveClaimed ||= run !== undefined;
         planWake(row.state, job);
@@ -407,6 +412,7 @@ class JobScheduler {
   }
 
   async #attempt(known: Known, claimed: Claimed, cutOff: AbortSignal): Promise<void> {
+    known.atWork++;
     const outcome =
       this.#closed === undefined
         ? await attempt(
@@ -416,6 +422,7 @@ class JobScheduler {
             (work) => void this.#overrun(known, claimed, work),
           )
         : UNSTARTED;
+    known.atWork--;
     known.owed.set(claimed.claim.token, outcome);
     if (this.#suspect?.known === known) this.#suspect = undefined;
     if (this.#closed === undefined) this.#visitSoon(known);
@@ -424,14 +431,11 @@ class JobScheduler {
 
   /** Keeps a job busy while its work goes on after the time limit. Neither a drain nor a close waits for that. */
   async #overrun(known: Known, { claim }: Claimed, work: Promise<unknown>): Promise<void> {
-    if (known.job.overlap === 'allow') return;
-    const overrun: Known['overrun'] = {
-      token: claim.token,
-      since: claim.startedAt,
-      until: this.#now() + OVERRUN_MS,
-    };
-    known.overrun = overrun;
+    const overrun: Known['overrun'] = { token: claim.token, since: claim.startedAt };
+    if (known.job.overlap !== 'allow') known.overrun = overrun;
+    known.atWork++;
     await Promise.allSettled([work]);
+    known.atWork--;
     overrun.since = undefined;
     this.#visitSoon(known);
   }
@@ -439,9 +443,6 @@ class JobScheduler {
 
 /** The longest time for which a suspect of a crash keeps other suspects waiting. */
 const ALONE_MS = 600_000;
-
-/** Work that has not ended this long after its time limit is taken never to end. */
-const OVERRUN_MS = 3_600_000;
 
 const UNSTARTED: Outcome = { is: 'unstarted' };
 

@@ -15,6 +15,8 @@ import { Backlog } from '../core/backlog.js';
 import { InFlight } from '../core/delivery.js';
 import { Courier } from '../relay/delivery/courier.js';
 import type { CrashWatch } from '../relay/delivery/crash-watch.js';
+import type { TopicSlots } from '../relay/delivery/topic-slots.js';
+import { planPage } from '../relay/delivery/page-plan.js';
 import type { Message } from '../messages/message.js';
 import type { RelaySettings } from '../relay/options/relay-options.js';
 import {
@@ -47,16 +49,19 @@ export class LogDispatcher<T extends object> {
   #seq = 0;
   #woken = false;
 
-  constructor(settings: LogSettings<T>, watch: ReplayWatch<T> | undefined, isPaused: () => boolean) {
+  constructor(
+    settings: LogSettings<T>,
+    slots: TopicSlots,
+    watch: ReplayWatch<T> | undefined,
+    isPaused: () => boolean,
+  ) {
     this.crashes = watch?.crashes;
     this.#watch = watch;
     this.#settings = settings;
     this.#isPaused = isPaused;
     this.#room = new Alarm(settings.runtime);
     this.#inFlight = new InFlight(settings.shape);
-    this.#courier = new Courier(settings, this, this.#inFlight, () => {
-      this.wake();
-    });
+    this.#courier = new Courier(settings, this, this.#inFlight, slots);
     // Every key that fails waits on this signal.
     setMaxListeners(0, this.#closing.signal);
   }
@@ -99,12 +104,13 @@ export class LogDispatcher<T extends object> {
       this.#woken = false;
       this.#backlog.finished?.();
       this.#room.ring();
-      while (!this.#closing.signal.aborted && !this.#isPaused() && this.#courier.hungry) {
-        const page = this.#backlog.page(this.#settings.batchSize, new Set(this.#inFlight.keyHashes()));
-        if (page.length === 0) return;
-        this.#courier.accept(this.#inFlight.admit(page));
-      }
+      if (!this.#closing.signal.aborted && !this.#isPaused()) this.#handOver();
     });
+  }
+
+  /** The courier has room. */
+  onRoom(): void {
+    this.wake();
   }
 
   /** Receives the courier's verdicts. */
@@ -126,6 +132,29 @@ export class LogDispatcher<T extends object> {
   abandon(): void {
     this.#closing.abort();
     this.#courier.drop(this.#inFlight.all);
+  }
+
+  /** Hands over what the topics that are backed up can start, and then pages of the others. */
+  #handOver(): void {
+    const { queue } = this.#courier;
+    for (const topic of queue.backedUp) {
+      for (let limit; this.#courier.isOpen && (limit = queue.askForRoom(topic)) > 0;) {
+        const hasMore = this.#pass(limit, (one) => one === topic) === limit;
+        queue.endRead(topic, { hasMore });
+        if (!hasMore) break;
+      }
+    }
+    for (let page; (page = planPage(this.#settings, this.#courier, this.#inFlight)) !== undefined;) {
+      const { limit, withoutTopics } = page;
+      if (this.#pass(limit, (topic) => !withoutTopics.includes(topic)) === 0) return;
+    }
+  }
+
+  /** Gives the courier one page, and returns its length. */
+  #pass(limit: number, isWanted: (topic: string) => boolean): number {
+    const page = this.#backlog.page(limit, new Set(this.#inFlight.keyHashes()), isWanted);
+    this.#courier.accept(this.#inFlight.admit(page));
+    return page.length;
   }
 
   /** Blocks the key of a failed message until its next attempt, or until the user has stored the dead letter. */

@@ -26,6 +26,7 @@ import { Failures } from '../relay/options/failures.js';
 import type { Message, Topics } from '../messages/message.js';
 import { type RelayOptions, relaySettings } from '../relay/options/relay-options.js';
 import type { Relay, RelayStatus } from '../relay/relay-contract.js';
+import { TopicSlots } from '../relay/delivery/topic-slots.js';
 import { LogDispatcher, type LogSettings } from './dispatcher.js';
 import { textReader } from '../log/record.js';
 import { replayWatch } from './replay-watch.js';
@@ -106,6 +107,8 @@ class LogRelay<T extends object> implements Relay {
   readonly #settings: LogSettings<T>;
   /** Makes the health `stalled` unless the relay runs. */
   readonly #life: HealthTracker;
+  /** They outlast a connection, as the handlers in them may. */
+  readonly #slots: TopicSlots;
   #state: RelayStatus['state'] = 'new';
   #paused = false;
   #stream: PgChangeStream | undefined;
@@ -119,6 +122,7 @@ class LogRelay<T extends object> implements Relay {
     this.#db = db;
     this.#connect = connect;
     this.#settings = settings;
+    this.#slots = new TopicSlots(settings);
     this.#life = new HealthTracker(settings.runtime);
     this.#life.stopped();
   }
@@ -163,6 +167,11 @@ class LogRelay<T extends object> implements Relay {
     this.wake();
   }
 
+  setLocalConcurrency(topic: string, localConcurrency: number): void {
+    this.#slots.resize(topic, localConcurrency);
+    this.wake();
+  }
+
   status(): RelayStatus {
     return {
       state: this.#state === 'running' && this.#paused ? 'paused' : this.#state,
@@ -177,7 +186,7 @@ class LogRelay<T extends object> implements Relay {
       this.#life.health(),
       this.#loop?.health(),
       this.#stream?.health(),
-      this.#dispatcher?.health(),
+      this.#dispatcher?.health() ?? this.#slots.health(),
     );
   }
 
@@ -194,6 +203,7 @@ class LogRelay<T extends object> implements Relay {
     this.#state = 'closing';
     this.#life.stopped();
     await this.#dispatcher?.drain(drainMs);
+    this.#slots.close();
     await this.#loop?.stop(0);
     // The stream tells the server what was published.
     await settleWithin(this.#settings.runtime, CLOSE_GRACE_MS, this.#reading);
@@ -258,6 +268,7 @@ class LogRelay<T extends object> implements Relay {
       for await (const batch of batches) {
         this.#dispatcher ??= new LogDispatcher(
           this.#settings,
+          this.#slots,
           watch,
           () => this.#paused || this.#state !== 'running',
         );

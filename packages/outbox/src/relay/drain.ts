@@ -2,10 +2,10 @@
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import { RelayStateError } from '../errors.js';
-import type { NextPage } from './delivery/courier.js';
 import { HANDOVER_MS } from './leases/leases.js';
 import type { Pipeline } from './pipeline.js';
 import type { Poller } from './poller.js';
+import type { NextPage } from './delivery/page-plan.js';
 
 /** SQLite answers without the event loop, so a drain pauses this often. Otherwise no timer could renew its leases. */
 const YIELD_EVERY_MS = 100;
@@ -30,11 +30,12 @@ export async function publishDue<T extends object>(
     checkUsable(pipeline);
     const changed = pipeline.nextChange();
     const wasQuiet = isQuiet(pipeline);
-    const page = pauses.isRelayPaused ? undefined : courier.nextPage();
+    const refilled = await pipeline.refill(signal);
+    const page = pauses.isRelayPaused ? undefined : pipeline.nextPage();
     if (page !== undefined && (await pipeline.deliverPage(page, signal)) > 0) continue;
-    if (await limited.fetch(signal, { isDrain: true })) continue;
+    if ((await limited.fetch(signal, { isDrain: true })) || refilled > 0) continue;
     if (!wasQuiet) {
-      courier.throwIfUnwritable();
+      courier.verdicts.throwIfUnwritable();
       await settleWithin(settings.runtime, HANDOVER_MS, changed);
     } else if (page === undefined || (await isDone(poller, page, signal))) break;
   }
@@ -48,7 +49,7 @@ export async function finishVisit<T extends object>(
 ): Promise<void> {
   const { settings, stores, courier, inFlight } = pipeline;
   while (inFlight.messages > 0 && !courier.isClosing) {
-    courier.throwIfUnwritable();
+    courier.verdicts.throwIfUnwritable();
     await settleWithin(settings.runtime, HANDOVER_MS, pipeline.nextChange());
   }
   let mayPrune = settings.keepPublishedMs > 0;
@@ -70,8 +71,11 @@ async function isDone<T extends object>(
   return fetched === 0 && isQuiet(pipeline);
 }
 
-function isQuiet<T extends object>({ inFlight, leases }: Pipeline<T>): boolean {
-  return inFlight.messages === 0 && leases.keys.isEmpty && !leases.awaitsClaims;
+function isQuiet<T extends object>({ inFlight, leases, courier, slots, limited }: Pipeline<T>): boolean {
+  // A handler that has just been aborted is about to free its slot. One that hangs is not waited for.
+  const awaitsSlot = slots.expectsFreeSlot && (limited.lacksSlots || courier.queue.backedUp.length > 0);
+  const isBusy = inFlight.messages > 0 || !courier.isIdle || awaitsSlot;
+  return !isBusy && leases.keys.isEmpty && !leases.awaitsClaims;
 }
 
 function checkUsable<T extends object>({ courier, leases }: Pipeline<T>): void {

@@ -12,14 +12,16 @@ import { SerialQueue } from '@quorate/runtime/internal';
 import { InFlight } from '../core/delivery.js';
 import type { Fetched, Judged, Settlement } from '../store-contracts/relay-store.js';
 import type { RelayStores } from '../store-contracts/relay-stores.js';
-import { Courier, type NextPage } from './delivery/courier.js';
+import { Courier } from './delivery/courier.js';
 import { CrashWatch } from './delivery/crash-watch.js';
 import { forgetDedupeKeys, markReplaced } from './delivery/dedupe.js';
 import { reportRepeatedId } from './delivery/repeated-ids.js';
+import { TopicSlots } from './delivery/topic-slots.js';
 import { type Hold, LeaseKeeper } from './leases/leases.js';
 import { LimitedTopics } from './limits/limited-topics.js';
 import type { RelaySettings } from './options/relay-options.js';
 import { Leftovers } from './reading/leftovers.js';
+import { type NextPage, planPage } from './delivery/page-plan.js';
 import { PageReader } from './reading/page-reader.js';
 import { Pauses } from './reading/pauses.js';
 
@@ -32,7 +34,7 @@ export interface PipelineListener<T extends object> {
   wake(): void;
   /** Calls have ended, and their verdicts are about to be written. */
   onJudged(judged: readonly Judged<T>[]): void;
-  /** Verdicts were written, so there is room for more messages. */
+  /** Verdicts were written or a slot is free, so there is room for more messages. */
   onSettled(): void;
 }
 
@@ -45,6 +47,7 @@ export class Pipeline<T extends object> {
   readonly leftovers: Leftovers<T>;
   readonly limited: LimitedTopics<T>;
   readonly inFlight: InFlight<Fetched<T>>;
+  readonly slots: TopicSlots;
   readonly courier: Courier<T>;
   readonly #listener: PipelineListener<T>;
   readonly #crashes: CrashWatch<T>;
@@ -53,6 +56,10 @@ export class Pipeline<T extends object> {
   readonly #reads = new SerialQueue();
   /** The partition that the last page ended with: the next page begins after it. */
   #lastPartition = -1;
+  /** The same for each topic that was read by itself. */
+  readonly #lastPartitionOf = new Map<string, number>();
+  /** Whether the last page filled a call of the publisher. */
+  #hasFilledBatch = false;
   #readApartAt = 0;
   #change = deferred();
 
@@ -74,20 +81,25 @@ export class Pipeline<T extends object> {
       checkLease: () => {
         this.leases.checkLease();
       },
+      onRoom: () => {
+        this.#change.resolve();
+        listener.onSettled();
+        if (this.limited.hasMessages) this.limited.wake();
+        this.leases.releaseDrained().catch((error: unknown) => {
+          this.settings.failures.error('settle', error);
+        });
+      },
       crashes: this.#crashes,
     };
-    this.courier = new Courier(settings, source, this.inFlight, () => {
-      this.#change.resolve();
-      listener.onSettled();
-      if (this.limited.hasMessages) this.limited.wake();
-      this.leases.releaseDrained().catch((error: unknown) => {
-        this.settings.failures.error('settle', error);
-      });
-    });
+    this.slots = new TopicSlots(settings);
+    this.courier = new Courier(settings, source, this.inFlight, this.slots);
     this.leases = new LeaseKeeper(stores, settings, {
       inFlight: this.inFlight.all,
       recall: (messages) => {
         this.courier.recall(messages);
+      },
+      paused: () => {
+        this.courier.notePause();
       },
       acquired: (partitions, isAfterCrash) => {
         this.#crashes.acquired(partitions, isAfterCrash);
@@ -116,6 +128,13 @@ export class Pipeline<T extends object> {
     });
   }
 
+  /** The page that the ordinary topics read next, if any. */
+  nextPage(): NextPage | undefined {
+    // Pages are read one after the other, so a backlog drains faster when each feeds two calls.
+    const calls = this.#hasFilledBatch && this.slots.freeFor('') >= 2 ? 2 : 1;
+    return planPage(this.settings, this.courier, this.inFlight, calls);
+  }
+
   /**
    * Sends one page on its way, and returns its number of rows. It does not wait for the calls: the courier starts each when a
    * slot is free, and brings the verdicts of many pages to `#settle` together.
@@ -124,9 +143,20 @@ export class Pipeline<T extends object> {
     return this.#reads.run(async () => {
       const { page, holds } = await this.#read(request, signal);
       const calls = this.#admit(page, holds);
+      const { publishBatch, batchSize } = this.settings;
+      this.#hasFilledBatch =
+        publishBatch !== undefined && calls.reduce((sum, { length }) => sum + length, 0) >= batchSize;
       this.courier.accept(calls);
       return page.length;
     });
+  }
+
+  /** Reads for each topic that is backed up what it can start, and returns the number of rows. */
+  async refill(signal: AbortSignal): Promise<number> {
+    let rows = 0;
+    for (const topic of this.courier.queue.backedUp)
+      rows += await this.#reads.run(() => this.#refill(topic, signal));
+    return rows;
   }
 
   /** Resolves when messages are next settled, partitions are acquired, or the relay closes. For one waiter at a time. */
@@ -135,11 +165,14 @@ export class Pipeline<T extends object> {
     return this.#change.promise;
   }
 
-  /** Messages that wait for a limit are due with its next slot. */
+  /** Messages that wait for a limit are due with its next slot, and those of a resting topic at the end of its pause. */
   async nextDueMs(): Promise<number> {
     const { closed, dueMs } = this.limited.waits();
-    const open = this.settings.topics()?.filter((topic) => !closed.includes(topic)) ?? null;
-    return Math.min(dueMs, await this.stores.nextDueMs(open));
+    const { rests, backedUp } = this.courier.queue;
+    const resting = backedUp.filter((topic) => rests.leftMs(topic) > 0);
+    const waiting = new Set([...closed, ...resting]);
+    const open = this.settings.topics()?.filter((topic) => !waiting.has(topic)) ?? null;
+    return Math.min(dueMs, ...resting.map((topic) => rests.leftMs(topic)), await this.stores.nextDueMs(open));
   }
 
   /** Admits no more, and lets the calls in flight end within `drainMs`. The partitions stay held. */
@@ -149,7 +182,26 @@ export class Pipeline<T extends object> {
     await this.limited.close(this.courier.close(drainMs)).catch((error: unknown) => {
       this.settings.failures.error('close', error);
     });
+    this.slots.close();
     await this.#crashes.notes.close();
+  }
+
+  async #refill(topic: string, signal: AbortSignal): Promise<number> {
+    const { queue, isOpen } = this.courier;
+    const isPaused = this.pauses.isRelayPaused || this.pauses.topics.has(topic);
+    if (isPaused) queue.endRead(topic, { hasMore: false });
+    const limit = isOpen && !isPaused ? queue.askForRoom(topic) : 0;
+    if (limit === 0) return 0;
+    const holds = this.#pages.turnAfter(this.#lastPartitionOf.get(topic) ?? -1, this.#pages.holdsOf(topic));
+    await this.#crashes.prepare();
+    const read = await this.#pages.read({ limit, topic, withoutTopics: [] }, holds);
+    const page = await markReplaced(this.stores.dedupe, read);
+    signal.throwIfAborted();
+    this.#lastPartitionOf.set(topic, page.at(-1)?.partition ?? -1);
+    this.#crashes.fetched(page, []);
+    this.courier.accept(this.#admit(page, holds));
+    queue.endRead(topic, { hasMore: page.length === limit });
+    return page.length;
   }
 
   /** Reads from the held partitions in turn. Topics with limits are read by `LimitedTopics`. */
@@ -177,17 +229,17 @@ export class Pipeline<T extends object> {
     const { runtime, handlers, publishTimeoutMs } = this.settings;
     if (runtime.monotonic() < this.#readApartAt) return [];
     this.#readApartAt = runtime.monotonic() + APART.everyMs;
-    return [...this.inFlight.perTopic.keys()].filter(
-      (topic) =>
-        this.courier.isSlow(topic) && (handlers?.get(topic)?.timeoutMs ?? publishTimeoutMs) > APART.overMs,
-    );
+    return this.courier
+      .slowTopics()
+      .filter((topic) => (handlers?.get(topic)?.timeoutMs ?? publishTimeoutMs) > APART.overMs);
   }
 
   /** The usable partitions. While messages of closed topics may clog them, only those that have other messages. */
   async #worthReading(withoutTopics: readonly string[]): Promise<Hold[]> {
     const usable = this.leases.usable();
     const open = this.settings.topics()?.filter((topic) => !withoutTopics.includes(topic));
-    const mayBeClogged = this.limited.hasMessages || this.pauses.topics.size > 0;
+    const mayBeClogged =
+      this.limited.hasMessages || this.pauses.topics.size > 0 || this.courier.queue.backedUp.length > 0;
     if (open === undefined || (open.length > 0 && !mayBeClogged)) return usable;
     return [...new Set([...(await this.#pages.find(open, usable)).values()].flat())];
   }

@@ -3,7 +3,7 @@ import type { Health } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn, worstHealth } from '@quorate/runtime/internal';
 import type { Judged } from '../store-contracts/relay-store.js';
 import type { RelayStores } from '../store-contracts/relay-stores.js';
-import { BACKED_UP_MS } from './delivery/courier.js';
+import { BACKED_UP_MS } from './delivery/call-queue.js';
 import type { RelaySettings } from './options/relay-options.js';
 import { Pipeline, type PipelineListener } from './pipeline.js';
 import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './reading/pages.js';
@@ -12,6 +12,12 @@ import { watchStarts } from './start-watch.js';
 
 /** How late a scheduled message may be when the relay is never idle. */
 const MAX_LATE_MS = 200;
+
+/** The result of a poll. */
+export interface Poll {
+  readonly pauseMs: number;
+  readonly maySleep?: true;
+}
 
 /** The loop that feeds a relay's pipeline. */
 export class Poller<T extends object> implements PipelineListener<T> {
@@ -87,10 +93,22 @@ export class Poller<T extends object> implements PipelineListener<T> {
   }
 
   /** Reads one page. There is no pause while pages come back full, then a growing one, and after `sleepAfterMs` the relay may sleep. */
-  async poll(signal: AbortSignal): Promise<{ readonly pauseMs: number; readonly maySleep?: true }> {
-    const { settings, courier, pauses, inFlight } = this.pipeline;
+  async poll(signal: AbortSignal): Promise<Poll> {
+    const refilled = await this.pipeline.refill(signal);
+    const result = await this.#pollOrdinary(signal);
+    // A read of a few keys may have left slots free.
+    return refilled > 0 && this.#hasFreeBacklog() ? { pauseMs: 0 } : result;
+  }
+
+  #hasFreeBacklog(): boolean {
+    const { courier, slots } = this.pipeline;
+    return courier.queue.backedUp.some((topic) => slots.freeFor(topic) > 0);
+  }
+
+  async #pollOrdinary(signal: AbortSignal): Promise<Poll> {
+    const { settings, pauses, inFlight } = this.pipeline;
     const { pollMs, runtime, handlers } = settings;
-    const page = courier.nextPage();
+    const page = this.pipeline.nextPage();
     // The courier wakes the loop when it has written something down. Calls that hang write nothing.
     const patienceMs = Math.min(pollMs, BACKED_UP_MS);
     this.#isBackedUp = page === undefined;

@@ -37,12 +37,17 @@ export interface Relay extends AsyncDisposable, HealthSource {
   pause(): void;
   /** Goes on after `pause`. */
   resume(): void;
+  /**
+   * Changes the `localConcurrency` of a topic in this process. Running handlers go on, and after a decrease none begins until fewer run.
+   * @throws InvalidOptionError for a topic without a handler, or a number that is not an integer from 1 to 10,000
+   */
+  setLocalConcurrency(topic: string, localConcurrency: number): void;
   /** Its state at the moment. */
   status(): RelayStatus;
-  /** Whether it reaches its database and publishes. Messages that fail make it `degraded`, but never `stalled`. */
+  /** Whether it reaches its database and publishes. Messages that fail make it `degraded`. It is `stalled` by handlers only if they hang and fill its `concurrency`. */
   health(): Health;
   /**
-   * Fetches no more, lets the calls under way end, aborts their signals after `drainMs` milliseconds (default 5_000),
+   * Begins no more handlers, lets the running ones end, aborts their signals after `drainMs` milliseconds (default 5_000),
    * and gives the partitions up, so that other relays go on at once. Returns within a second after that, and never rejects: if the database cannot be told, the
    * partitions become free when the leases end. Idempotent.
    */

@@ -21,6 +21,7 @@ import {
   linkSignals,
 } from '@quorate/runtime';
 import {
+  addSleeper,
   CLOSE_GRACE_MS,
   type DrainLimit,
   drainOption,
@@ -31,10 +32,11 @@ import {
   reportUnknownOptions,
   SerialQueue,
   settleWithin,
+  wakeSleepers,
   worstHealth,
 } from '@quorate/runtime/internal';
 import { boundedDatabase } from '@quorate/sql/internal';
-import { RelayStateError } from '../errors.js';
+import { LeaseLostError, RelayStateError } from '../errors.js';
 import type { Topics } from '../messages/message.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { finishVisit, publishDue } from './drain.js';
@@ -86,6 +88,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   /** Whether it may have rows in the tables, as it also may after a join that failed. */
   #mayHaveRows = false;
   #pruning: Loop | undefined;
+  #removeSleeper: (() => void) | undefined;
   #closed: Promise<void> | undefined;
 
   constructor(given: RelaySettings<T>) {
@@ -137,6 +140,7 @@ class OutboxRelay<T extends object> implements TableRelay {
     const { settings, stores } = this.#pipeline;
     this.#life.succeeded();
     this.#poller.start(({ signal }) => this.#poll(signal));
+    if (settings.sleepAfterMs < Infinity) this.#removeSleeper = addSleeper(() => this.wake());
     if (settings.keepPublishedMs > 0) this.#pruning = startPruning(settings, stores);
   }
 
@@ -174,6 +178,11 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   resume(): void {
     this.#pipeline.pauses.isRelayPaused = false;
+    this.wake();
+  }
+
+  setLocalConcurrency(topic: string, localConcurrency: number): void {
+    this.#pipeline.slots.resize(topic, localConcurrency);
     this.wake();
   }
 
@@ -257,7 +266,12 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#move('new', 'visiting');
     try {
       await this.#join(signal, { takesAll: true });
-      await publishDue(this.#poller, signal, limit?.stop);
+      await publishDue(this.#poller, signal, limit?.stop).catch(async (error: unknown) => {
+        // After a pause of the process, the handlers that still run may keep their leases.
+        if (error instanceof LeaseLostError)
+          await finishVisit(this.#pipeline, AbortSignal.abort()).catch(() => undefined);
+        throw error;
+      });
       await this.#windDown(finishVisit(this.#pipeline, limit?.stop));
     } finally {
       if (!this.#isEnding()) await this.#leave();
@@ -269,6 +283,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   async #close(drainMs: number): Promise<void> {
     const { runtime, failures } = this.#pipeline.settings;
     this.#state = 'closing';
+    this.#removeSleeper?.();
     this.#life.stopped();
     const report = (error: unknown): void => {
       failures.error('close', error);
@@ -284,6 +299,8 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#abandon.abort(new DeadlineError(limitMs, 'closing the relay'));
     this.#pipeline.leases.keys.loseAll();
     this.#state = 'closed';
+    // Only this relay may have known when its messages are due.
+    if (this.#removeSleeper !== undefined) wakeSleepers();
   }
 
   async #join(signal: AbortSignal, { takesAll }: { readonly takesAll: boolean }): Promise<void> {

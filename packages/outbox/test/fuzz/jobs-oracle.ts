@@ -71,7 +71,7 @@ export function judgeJob(job: JobHistory, all: readonly JobRun[], world: World):
 
   const kinds: string[] = [];
   const step = 10 * unit;
-  for (let at = Math.ceil((releases[0]?.from ?? 0) / step) * step; at < calmSince + 275 * unit; at += step) {
+  for (let at = Math.ceil((releases[0]?.from ?? 0) / step) * step; at < calmSince + 335 * unit; at += step) {
     const isTickOf = inForce(at).map(({ periodMs }) => at % periodMs === 0);
     if (!isTickOf.includes(true)) continue;
     const check = (holds: boolean, what: string): void => assert.ok(holds, `the tick ${at} ${what}`);
@@ -101,7 +101,7 @@ export function judgeJob(job: JobHistory, all: readonly JobRun[], world: World):
       );
     if (kind === 'busy')
       check(isBusy && options.some(({ overlap }) => overlap === 'skip'), 'is skipped as busy');
-    if (at > calmSince + 215 * unit) check(outcome === 'succeeded', `is ${kind} in a calm`);
+    if (at > calmSince + 275 * unit) check(outcome === 'succeeded', `is ${kind} in a calm`);
     if (options.every(({ interrupted, maxAttempts }) => interrupted === 'fail' && maxAttempts === 1))
       check(calls.length - times('postponed') <= 1, 'began twice');
 

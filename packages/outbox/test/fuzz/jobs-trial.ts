@@ -101,6 +101,7 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
   ): Promise<void> {
     const [call, history, server] = [begin(), historyOf(name), failOvers];
     const isAlone = options.overlap !== 'allow';
+    if (call.from > life.to) faults.push(`${name} began in a closing process at ${call.from}`);
     if (!manual && at > call.from) faults.push(`${name} ran before its tick`);
     if (isAlone && [...atWork].some((one) => one.name === name && one.excludes()))
       faults.push(`two runs of ${name} overlap at ${call.from}`);
@@ -127,7 +128,8 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
       works: pick(1, below(2 * unit)),
       slow: below(limitMs),
       hangs: 1e9,
-      overruns: limitMs + 1 + below(55 * unit),
+      // In a history of minutes, some go on for more than an hour after their time limit.
+      overruns: limitMs + 1 + below(pick(55, 55, 110) * unit),
     };
     atWork.add(self);
     try {
@@ -247,7 +249,7 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
   for (const one of replicas) stop(one);
   await add();
   const calmSince = runtime.now();
-  await runtime.advance(280 * unit);
+  await runtime.advance(340 * unit);
   for (const one of replicas) stop(one);
   await runtime.advance(10 * unit);
   await Promise.all(closing);

@@ -24,6 +24,11 @@ export interface Sent {
 
 export interface Call extends Span {
   readonly release: number;
+  /** An index of `Ledger.processes`. */
+  readonly process: number;
+  readonly topic: string;
+  /** The time at which it really ended. That is after `to` if it ignored its signal. */
+  goneAt: number;
   readonly attempts: number;
   /** A call is `interrupted` when its signal aborts before its time limit. */
   end: 'done' | 'failed' | 'dead' | 'waits' | 'interrupted';
@@ -40,12 +45,19 @@ export interface Rule {
   readonly byTenant: boolean;
 }
 
+/** The slots of one replica. */
+export interface Process {
+  readonly total: number;
+  /** The slots of each topic from some time on, in the order of the changes. */
+  readonly sizes: { readonly topic: string; readonly from: number; readonly size: number }[];
+  closedAt: number;
+}
+
 export interface Ledger {
   readonly leaseMs: number;
   /** The time within which a message starts that is due, whose key is free and whose limits have room. */
   readonly startsWithinMs: number;
-  /** Whether the relays have so few slots that calls wait for the first second of others. */
-  readonly hasFewSlots: boolean;
+  readonly processes: Process[];
   /** The topics whose keys wait behind a dead letter. */
   readonly blocking: readonly string[];
   readonly rules: readonly Rule[];
@@ -71,6 +83,7 @@ export function judge(ledger: Ledger): number {
     checkOrder(ledger, message, check);
     if (message.topic === INDEX && message.dedupeKey !== undefined) checkPlace(ledger, message, check);
   }
+  checkSlots(ledger);
   return ledger.rules.filter((rule) => checkLimit(ledger, rule)).length;
 }
 
@@ -104,11 +117,68 @@ function isHit({ faults, leaseMs }: Ledger, call: Call): boolean {
   return faults.some(({ from, to }) => call.to >= from - 2_000 && call.to <= to + leaseMs + 2_000);
 }
 
+/** The calls of a process that hold a slot at a moment. */
+function holding(calls: readonly Call[], process: number, at: number): Call[] {
+  return calls.filter((call) => call.process === process && call.from <= at && at < call.goneAt);
+}
+
+/** The slots of a topic just before a moment, and just after it. */
+function sizesAt({ sizes }: Process, topic: string, at: number): number[] {
+  const own = sizes.filter((one) => one.topic === topic);
+  return [own.findLast(({ from }) => from < at), own.findLast(({ from }) => from <= at)].map(
+    (one) => one?.size ?? 0,
+  );
+}
+
+/** No call begins without a free slot of its topic and of the total. */
+function checkSlots({ sent, processes }: Ledger): void {
+  const calls = callsOf(sent);
+  for (const call of calls) {
+    const process = processes[call.process] ?? assert.fail('a call has no process');
+    const all = holding(calls, call.process, call.from);
+    const own = all.filter(({ topic }) => topic === call.topic);
+    const fits =
+      all.length <= process.total && own.length <= Math.max(...sizesAt(process, call.topic, call.from));
+    assert.ok(
+      fits,
+      `${JSON.stringify(call)} began as one of ${own.length} and ${all.length} in ${JSON.stringify(process)}`,
+    );
+    assert.ok(call.from <= process.closedAt, `${JSON.stringify(call)} began in a closing process`);
+  }
+}
+
+/** The times at which some process has no slot for a topic. A key that has failed may get only half of them. */
+function timesWithoutSlot({ sent, processes }: Ledger, topic: string, hasFailed: boolean): Span[] {
+  const calls = callsOf(sent);
+  const changes = processes.flatMap(({ sizes }) => sizes.map(({ from }) => from));
+  const moments = [...new Set([...calls.flatMap(({ from, goneAt }) => [from, goneAt]), ...changes])].sort(
+    (a, b) => a - b,
+  );
+  return moments.flatMap((from, index) => {
+    const isFull = processes.some((process, number) => {
+      const all = holding(calls, number, from);
+      const own = all.filter((call) => call.topic === topic).length;
+      const slots = Math.min(sizesAt(process, topic, from)[1] ?? 0, process.total - all.length + own);
+      return own >= (hasFailed ? slots / 2 : slots);
+    });
+    return isFull ? { from, to: moments[index + 1] ?? from } : [];
+  });
+}
+
+/** A call counts against a shared limit until it is gone, unless its process has lost its lease or closed. */
+function counted({ faults, processes, leaseMs }: Ledger, call: Call): Span {
+  const losses = faults.flatMap(({ from, to }) => (to + leaseMs >= call.from ? from : []));
+  const lostAt = Math.min(processes[call.process]?.closedAt ?? 0, ...losses);
+  return { from: call.from, to: Math.max(call.to, Math.min(call.goneAt, lostAt)) };
+}
+
 function checkLimit(ledger: Ledger, rule: Rule): boolean {
   const peaks = [...new Set(ledger.sent.map(({ tenant }) => tenant))].map((tenant) => {
     const calls = ruledBy(ledger, rule, tenant);
     const starts = calls.map(({ from }) => from);
-    return rule.perMs === 0 ? mostAtOnce(calls) : mostInPeriod(starts, rule.perMs);
+    return rule.perMs === 0
+      ? mostAtOnce(calls.map((call) => counted(ledger, call)))
+      : mostInPeriod(starts, rule.perMs);
   });
   const peak = Math.max(...peaks);
   assert.ok(peak <= Math.max(...numbersOf(rule)), `${peak} calls exceed ${JSON.stringify(rule)}`);
@@ -205,10 +275,11 @@ function reasonsToWait(ledger: Ledger, message: Sent): Span[] {
     ...pauses.flatMap(({ topic, from, to }) =>
       topic === message.topic ? { from, to: to + leaseMs / 3 } : [],
     ),
-    ...(ledger.hasFewSlots ? callsOf(sent) : []).map(({ from, to }) => ({
-      from,
-      to: Math.min(to, from + 1_000),
-    })),
+    ...timesWithoutSlot(
+      ledger,
+      message.topic,
+      callsOf(line).some(({ end }) => end === 'failed'),
+    ),
     ...line.flatMap((one) =>
       one.calls.map(({ from, to, end, pauseMs }) => {
         const blocks = end === 'dead' && (one === message || ledger.blocking.includes(one.topic));
@@ -221,12 +292,19 @@ function reasonsToWait(ledger: Ledger, message: Sent): Span[] {
     ),
     ...rules
       .filter(({ topics }) => topics.includes(message.topic))
-      .flatMap((rule) => tenants.flatMap((tenant) => timesWithoutRoom(rule, ruledBy(ledger, rule, tenant)))),
+      .flatMap((rule) =>
+        tenants.flatMap((tenant) => timesWithoutRoom(ledger, rule, ruledBy(ledger, rule, tenant))),
+      ),
   ];
 }
 
-function timesWithoutRoom(rule: Rule, calls: readonly Call[]): Span[] {
-  const slots = calls.map(({ from, to }) => ({ from, to: rule.perMs === 0 ? to : from + rule.perMs }));
+function timesWithoutRoom({ processes, leaseMs }: Ledger, rule: Rule, calls: readonly Call[]): Span[] {
+  const slots = calls.map(({ from, to, goneAt, process }) => {
+    // The slot of a call that outlives its process is free when its lease ends.
+    const closedAt = processes[process]?.closedAt ?? 0;
+    const freeAt = goneAt > to && closedAt < goneAt ? goneAt + leaseMs : goneAt;
+    return { from, to: rule.perMs === 0 ? freeAt : from + rule.perMs };
+  });
   // A release without a tenant's limit waits until the blocks of the other release have ended.
   const lingerMs = rule.byTenant && rule.limits.includes(undefined) ? 30_000 : 0;
   return slots.flatMap(({ from }) => {

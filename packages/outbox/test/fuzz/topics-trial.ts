@@ -1,5 +1,5 @@
-// One random history of topics in virtual time: every option of a topic in two releases, handlers from a millisecond to an hour,
-// replicas that join, close, crash or lose their line, pauses, replacements and redrives. `topics-model.ts` judges it.
+// One random history of topics in virtual time: every option of a topic in two releases, handlers from a millisecond to an hour
+// that may hang or ignore their signal, slots that change, replicas that join, close, crash or lose their line, pauses, replacements and redrives. `topics-model.ts` judges it.
 import assert from 'node:assert/strict';
 import {
   createOutbox,
@@ -15,7 +15,7 @@ import {
 import { seededRandom, sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { BareDatabase } from './bare-database.js';
-import { type Call, INDEX, judge, type Ledger, type Rule, type Sent } from './topics-model.js';
+import { type Call, INDEX, judge, type Ledger, type Process, type Rule, type Sent } from './topics-model.js';
 import { type Line, withLatency } from './virtual-database.js';
 
 const TOPICS = ['a', 'b', 'free'];
@@ -54,15 +54,17 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
   const ledger: Ledger = {
     ...{ leaseMs, rules, sent: [], pauses: [], deployments: [], faults: [] },
     startsWithinMs: beatMs + 2_000 + 40 * slowestMs,
-    hasFewSlots: below(4) === 0,
+    processes: [],
     blocking: TOPICS.filter(() => below(2) === 0),
   };
   const { sent, faults } = ledger;
   const mostFaults = pick(0, 1, 2);
   let longCalls = pick(0, 2, 3);
   let isCalm = false;
+  const total = rarely(3, pick(1, 2, 3));
+  const hasFewSlots = below(2) === 0;
 
-  function optionsOf(topic: string, release: number): TopicOptions {
+  function optionsOf(topic: string, release: number): (process: number) => TopicOptions {
     const limits = rules.flatMap(({ topics, limits: { [release]: limit }, perMs, byTenant }) => {
       if (limit === undefined || !topics.includes(topic)) return [];
       const key = byTenant
@@ -71,22 +73,31 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
       return { limit, perMs, key, name: topics.length > 1 ? 'partner' : undefined };
     });
     const [maxAttempts, backoffMs] = [pick(1, 2, Infinity), pick(50, 2_000)];
-    const timeoutMs = rarely(5, 1_500) ?? 2 * HOUR_MS;
-    return {
-      ...{ maxAttempts, timeoutMs },
+    const timeoutMs = rarely(3, 1_500) ?? 2 * HOUR_MS;
+    const localConcurrency = hasFewSlots && topic !== INDEX ? pick(1, 2, 4, undefined) : undefined;
+    return (process) => ({
+      ...{ maxAttempts, timeoutMs, localConcurrency },
       concurrency: limits.flatMap(({ perMs, ...limit }) => (perMs === 0 ? limit : [])),
       rateLimit: limits.filter(({ perMs }) => perMs > 0),
       afterDead: ledger.blocking.includes(topic) ? 'block-key' : 'continue-key',
       backoff: { minMs: backoffMs, maxMs: backoffMs, jitter: 'none' },
       async handle({ payload, attempts }, signal) {
-        const call: Call = { release, attempts, from: runtime.now(), to: Infinity, end: 'done', pauseMs: 0 };
-        sent[Number(payload)]?.calls.push(call);
+        const call: Call = {
+          ...{ release, process, topic, attempts, from: runtime.now() },
+          ...{ to: Infinity, goneAt: Infinity, end: 'done', pauseMs: 0 },
+        };
+        const calls = sent[Number(payload)]?.calls ?? [];
+        calls.push(call);
         const isSteady = isCalm || topic === INDEX;
+        const hangs = timeoutMs < HOUR_MS && below(4) === 0;
         const takesMs = isSteady
           ? 100
-          : below(3) === 0 && longCalls-- > 0
+          : hangs || (below(3) === 0 && longCalls-- > 0)
             ? longMs
             : pick(1, 1, 1, 400, below(beatMs));
+        // For the relay, such a call ends with its signal. Only its slots stay taken.
+        const isDeaf = calls.length === 1 && below(3) === 0;
+        const work = isDeaf ? sleep(runtime, takesMs) : undefined;
         try {
           await sleep(runtime, takesMs, { signal });
           if (isSteady || below(takesMs === longMs ? 2 : 6) > 0) return;
@@ -102,16 +113,18 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
           throw error;
         } finally {
           call.to = runtime.now();
+          if (signal.aborted) await work;
+          call.goneAt = runtime.now();
         }
       },
-    };
+    });
   }
 
   // With one more topic in the second release, relays lease topics in place of whole partitions.
   const releases = [[], kind !== 'hours' && below(4) === 0 ? ['new'] : []].map((more, release) =>
-    Object.fromEntries([...TOPICS, INDEX, ...more].map((topic) => [topic, optionsOf(topic, release)])),
+    [...TOPICS, INDEX, ...more].map((topic) => [topic, optionsOf(topic, release)] as const),
   );
-  const replicas: { readonly line: Line; readonly relay: TableRelay }[] = [];
+  const replicas: { readonly line: Line; readonly relay: TableRelay; readonly process: Process }[] = [];
   /** Also those of replicas that are closing. */
   const lines: Line[] = [];
   const closes: Promise<void>[] = [];
@@ -124,22 +137,34 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
   async function join(): Promise<void> {
     const line: Line = { isCut: false, losesAnswer: false };
     const client = world.client(line);
+    const topics = pick(...releases).map(([topic, of]) => [topic, of(ledger.processes.length)] as const);
+    const process: Process = {
+      total: total ?? Infinity,
+      sizes: topics.map(([topic, options]) => ({
+        topic,
+        from: 0,
+        size: options.localConcurrency ?? total ?? 16,
+      })),
+      closedAt: Infinity,
+    };
+    ledger.processes.push(process);
     const relay = createRelay({
       db: slowestMs === 0 ? client : withLatency(client, runtime, () => below(slowestMs)),
       ...{ runtime, leaseMs, pollMs: beatMs },
-      concurrency: ledger.hasFewSlots ? 2 : 16,
-      publish: pick(...releases),
+      concurrency: total,
+      publish: Object.fromEntries(topics),
       onError: () => undefined,
     });
     await finish(relay.start());
     ledger.deployments.push(runtime.now());
-    replicas.push({ line, relay });
+    replicas.push({ line, relay, process });
     lines.push(line);
   }
 
   async function stop(how: 'close' | 'hurry' | 'crash'): Promise<void> {
     if (replicas.length === 1) await join();
-    for (const { line, relay } of replicas.splice(below(replicas.length - 1), 1)) {
+    for (const { line, relay, process } of replicas.splice(below(replicas.length - 1), 1)) {
+      process.closedAt = runtime.now();
       line.isCut = how === 'crash';
       if (line.isCut) lines.splice(lines.indexOf(line), 1);
       closes.push(relay.close({ drainMs: { close: HOUR_MS + 1_000, hurry: 500, crash: 0 }[how] }));
@@ -194,6 +219,12 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
     await topicAdmin(db).resume(topic);
   }
 
+  function resize(): void {
+    const [{ relay, process }, topic, size] = [pick(...replicas), pick(...TOPICS), pick(1, 2, 8)];
+    relay.setLocalConcurrency(topic, size);
+    process.sizes.push({ topic, from: runtime.now(), size });
+  }
+
   async function redriveAll(): Promise<void> {
     for (const { id, payload } of await listDead(db)) {
       sent[Number(payload)]?.redrivenAt.push(runtime.now());
@@ -223,6 +254,7 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
     for (let step = 0; step < (kind === 'document' ? 1 : 4); step++) {
       await publishSome(step === 0 ? 7 : pick(1, 3, 6));
       await runtime.advance(below(2 * beatMs));
+      if (hasFewSlots && below(2) === 0) resize();
       if (faults.length < mostFaults && below(2) === 0) await fail();
       else await pick(join, () => stop('close'), pause, redriveAll)();
     }
@@ -237,6 +269,7 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
     const calls = sent.flatMap((message) => message.calls);
     return {
       ...{ messages: sent.length, calls: calls.length, faults: faults.length, rules: rules.length, reached },
+      overruns: calls.filter(({ to, goneAt }) => goneAt > to).length,
       hours: calls.filter(({ from, to }) => to - from >= HOUR_MS).length,
       outlasting: calls.filter(({ from, to }) =>
         ledger.deployments.some((at) => from < at && at + leaseMs < to),

@@ -16,7 +16,6 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('fair shares of topics, 
     const one = relay({
       runtime,
       leaseMs: 3_600_000,
-      concurrency: 4,
       batchSize: 50,
       maxInFlight: 200,
       publishTimeoutMs: 3_600_000,
@@ -26,14 +25,13 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('fair shares of topics, 
       },
     });
     await one.start();
-    // Time passes until the topic has all the calls that it may have: 17 times the concurrency.
-    await expect.poll(() => runtime.advance(1_000).then(() => hanging), { interval: 5 }).toBe(68);
+    await expect.poll(() => runtime.advance(1_000).then(() => hanging), { interval: 5 }).toBe(16);
 
     await publish({ topic: 'mail', key: 'user', payload: 'welcome' });
     await expect
       .poll(() => (one.wake(), runtime.advance(100).then(() => mailed)), { interval: 20 })
       .toEqual(['welcome']);
-    expect([hanging, one.status().inFlight < 200]).toEqual([68, true]);
+    expect([hanging, one.status().inFlight < 200]).toEqual([16, true]);
     const closed = one.close({ drainMs: 0 });
     await runtime.advance(1);
     await closed;

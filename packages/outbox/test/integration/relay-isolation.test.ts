@@ -26,7 +26,6 @@ describe('a message that fails concerns its key only', () => {
     await publish(...hanging);
     const one = relay({
       owner: 'crowd',
-      concurrency: 4,
       publishTimeoutMs: 180_000,
       publish: {
         hangs: (message) => {
@@ -39,7 +38,7 @@ describe('a message that fails concerns its key only', () => {
       },
     });
     await one.start();
-    await arrived.count(4);
+    await arrived.count(16);
     await publish({ topic: 'runs', payload: 1 });
     // The time limit of the collector is a third of that of the handlers.
     await arrived.until((items) => items.some(({ topic }) => topic === 'runs'));

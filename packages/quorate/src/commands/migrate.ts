@@ -1,9 +1,11 @@
+import { outboxSchemaWith } from '@quorate/outbox';
 import { choiceOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, printGrants, printMigrations } from '@quorate/sql';
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
 import { lostError, lostObjects } from '../lost-tables.js';
 import { storesOf } from '../own-stores.js';
+import { migrateOutbox } from '../partitions.js';
 import { partOption, partsOf } from './parts.js';
 
 type Values = Readonly<Record<string, string>>;
@@ -22,6 +24,7 @@ export const migrateCommand: CliCommand = {
     ...DATABASE_OPTIONS,
     database: { ...DATABASE_OPTIONS.database, required: false },
     part: partOption,
+    partitions: { value: 'N', help: 'the number of partitions of a new outbox; by default 16' },
     sharded: { help: 'on MongoDB: also shards the collections' },
     print: { help: 'prints the migrations' },
     from: { value: 'N', help: 'with --print and one --part: only migration N and the later ones' },
@@ -48,7 +51,11 @@ export const migrateCommand: CliCommand = {
     await using opened = await openDatabase(database, { schema });
     const ran: Record<string, PartResult> = {};
     const parts = partsOf(opened.database.dialect, part);
-    for (const [name, set] of parts) ran[name] = await migrate(opened.database, set);
+    const partitions = { wanted: partitionsOf(values), option: '--partitions' };
+    for (const [name, set] of parts)
+      ran[name] = await (name === 'outbox'
+        ? migrateOutbox(opened.database, partitions)
+        : migrate(opened.database, set));
     const lost = await lostObjects(opened.database, parts);
     if (lost.some(({ isEssential }) => isEssential)) throw lostError(lost);
     // An operator may have dropped an index on purpose, so that is shown and does not stop a deployment.
@@ -60,7 +67,9 @@ export const migrateCommand: CliCommand = {
   },
 };
 
-async function migrateMongo(url: string, { schema, part, sharded }: Values): Promise<Values> {
+async function migrateMongo(url: string, { schema, part, partitions, sharded }: Values): Promise<Values> {
+  if (partitions !== undefined)
+    throw new InvalidOptionError('--partitions', partitions, 'left out on MongoDB');
   if (part !== undefined) throw new InvalidOptionError('--part', part, 'left out on MongoDB');
   const { openMongo } = await import('./open-mongo.js');
   await using opened = await openMongo(url, { schema, sharded: sharded !== undefined });
@@ -71,7 +80,10 @@ async function migrateMongo(url: string, { schema, part, sharded }: Values): Pro
 function printed(values: Values): string {
   const { schema, part, print, from, 'print-grants': role } = values;
   const dialect = dialectOf(values);
-  const sets = partsOf(dialect, part).map(([, set]) => set);
+  const partitions = partitionsOf(values);
+  const sets = partsOf(dialect, part).map(([name, set]) =>
+    name === 'outbox' && partitions !== undefined ? outboxSchemaWith({ partitions }) : set,
+  );
   if (from !== undefined && sets.length !== 1)
     throw new InvalidOptionError(
       '--from',
@@ -89,6 +101,12 @@ function printed(values: Values): string {
     ...(print === undefined ? [] : sets.map((set) => printMigrations(dialect, set, options))),
     ...(role === undefined ? [] : [printGrants(dialect, sets, { role, schema })]),
   ].join(options.breakpoints ? '--> statement-breakpoint\n' : '\n');
+}
+
+function partitionsOf({ partitions }: Values): number | undefined {
+  return partitions === undefined
+    ? undefined
+    : integerOption('--partitions', Number(partitions), { min: 1, max: 1_024 });
 }
 
 function dialectOf({ dialect, database }: Values): Dialect {

@@ -13,7 +13,20 @@ const MONGODB_CLASSES =
   /^Mongo(?:ose)?(?:ServerSelection|Network|NetworkTimeout|PoolCleared|TopologyClosed)Error$/;
 const MONGODB_CODES =
   /^(?:Not(?:Writable)?Primary\w*|PrimarySteppedDown|ShutdownInProgress|Interrupted(?:AtShutdown|DueToReplStateChange))$/;
+/** The errors of a statement on a connection that the server has closed. */
+const LOST = {
+  codes: /^(?:ECONNRESET|EPIPE|CONNECTION_CLOSED|PROTOCOL_CONNECTION_LOST|57P0[15])$/,
+  messages: /^(?:Connection terminated unexpectedly|Client has encountered a connection error)/,
+};
 const MAX_CAUSES = 8;
+
+/** Whether an error, or one of its causes, says that one connection was closed. Another connection may well work. */
+export function isConnectionLoss(error: unknown): boolean {
+  let cause = error;
+  for (let depth = 0; depth < MAX_CAUSES && isError(cause); depth++, cause = cause.cause)
+    if (LOST.codes.test(errorCode(cause) ?? '') || LOST.messages.test(cause.message)) return true;
+  return false;
+}
 
 /** Whether an error, or one of its causes, says that a server cannot be reached at the moment. */
 export function isOutage(error: unknown): boolean {

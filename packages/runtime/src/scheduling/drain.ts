@@ -7,6 +7,7 @@
 import type { Runtime } from '../runtime.js';
 import { numberOption, optionNames } from '../values/options.js';
 import { InvalidOptionError } from '../errors/errors.js';
+import { isConnectionLoss } from '../errors/outage.js';
 import { onAbort } from './abort.js';
 import { CLOSE_GRACE_MS } from './bounded-waits.js';
 import { deferred } from './deferred.js';
@@ -60,7 +61,7 @@ export async function limitedDrain(
   options: DrainOptions | undefined,
   steps: DrainSteps,
 ): Promise<DrainResult | undefined> {
-  if (!areOptions(options)) return steps.work(undefined).then(() => undefined);
+  if (!areOptions(options)) return pastDeadConnections(() => steps.work(undefined)).then(() => undefined);
   const { stopAfterMs, drainMs, graceMs } = scheduleOf(options);
   const [stop, cutOff, givenUp] = [new AbortController(), new AbortController(), deferred<number>()];
   const timers = new Set<{ cancel(): void }>();
@@ -84,7 +85,7 @@ export async function limitedDrain(
   if (stopAfterMs === 0) windDown();
   else if (stopAfterMs < Infinity) after(stopAfterMs, windDown);
   try {
-    const dueMs = Math.max(0, await Promise.race([drain(), givenUp.promise]));
+    const dueMs = Math.max(0, await Promise.race([pastDeadConnections(drain), givenUp.promise]));
     const dueAt = new Date(runtime.now() + dueMs);
     return {
       workLeft: dueMs === 0,
@@ -93,6 +94,25 @@ export async function limitedDrain(
   } finally {
     detach();
     for (const timer of timers) timer.cancel();
+  }
+}
+
+/** A pool has ten connections by default, and a frozen process finds out about each only by using it. */
+const DEAD_CONNECTIONS = 10;
+/** The errors on which a drain has given up, so that the drain around it does not start again. */
+const finalErrors = /* @__PURE__ */ new WeakSet<object>();
+
+/** Starts again after the loss of a connection, such as one that the server closed while the function was frozen. */
+async function pastDeadConnections<R>(work: () => Promise<R>): Promise<R> {
+  for (let losses = 0; ; losses++) {
+    try {
+      return await work();
+    } catch (error) {
+      if (!isConnectionLoss(error) || finalErrors.has(error as object)) throw error;
+      if (losses < DEAD_CONNECTIONS) continue;
+      finalErrors.add(error as object);
+      throw error;
+    }
   }
 }
 

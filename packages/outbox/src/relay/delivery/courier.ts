@@ -1,468 +1,281 @@
-import {
-  abortable,
-  backoff,
-  deadline,
-  DeadlineError,
-  deferred,
-  type Health,
-  type LinkedSignal,
-  linkSignals,
-  onAbort,
-  sleep,
-} from '@quorate/runtime';
-import {
-  Deadlines,
-  type DrainLimit,
-  FairShare,
-  HealthTracker,
-  OVERDUE_MS,
-  type Slot,
-  worstHealth,
-  describeValue,
-  Quarantine,
-} from '@quorate/runtime/internal';
-import {
-  attemptsAfter,
-  CallJudge,
-  type InFlight,
-  type PublishOutcome,
-  type RetryPolicy,
-} from '../../core/delivery.js';
-import { isRetried, Lanes } from '../../core/lanes.js';
-import type { CrashWatch } from './crash-watch.js';
+/**
+ * Carries messages to their handlers or the publisher, and the verdicts back to the source.
+ *
+ *     accept ──▶ CallQueue ──a slot──▶ Call ──▶ VerdictWriter
+ *        └─────▶ suspects of a crash ──a slot, and the Quarantine──▶ Call
+ */
+import { deadline, deferred, errorCode, type Health, onAbort } from '@quorate/runtime';
+import { Deadlines, type DrainLimit, Quarantine, worstHealth } from '@quorate/runtime/internal';
+import { CallJudge, type InFlight, type Verdict } from '../../core/delivery.js';
 import { LeaseLostError, RelayClosedError } from '../../errors.js';
-import { outboxEvents } from '../../events.js';
-import { isWaiting, verdictOn } from './verdicts.js';
+import type { Fetched } from '../../store-contracts/relay-store.js';
 import type { RelaySettings } from '../options/relay-options.js';
-import type { Fetched, Judged, Settlement } from '../../store-contracts/relay-store.js';
-
-interface Call<T extends object> {
-  readonly messages: readonly Fetched<T>[];
-  readonly slot: Slot;
-  readonly deadline: LinkedSignal;
-}
+import { Call, type CallHost } from './call.js';
+import { CallQueue, type Turn } from './call-queue.js';
+import type { CrashWatch } from './crash-watch.js';
+import { PausedRuns } from './paused-runs.js';
+import type { TopicSlots } from './topic-slots.js';
+import { type VerdictSink, VerdictWriter } from './verdict-writer.js';
 
 /** The source of the messages, as the courier sees it. */
-export interface MessageSource<T extends object> {
-  /** Writes verdicts down. */
-  settle(judged: readonly Judged<T>[]): Promise<Settlement<T>>;
-  /** Drops the calls whose lease has run out by the clock. */
+export interface MessageSource<T extends object> extends VerdictSink<T> {
+  /** Drops or recalls the calls whose lease has run out by the clock. */
   checkLease?(): void;
-  /** Whether a call that has this message may begin another handler. */
+  /** Whether the handler of this message may begin. */
   mayBegin?(fetched: Fetched<T>): boolean;
+  /** Called when messages have left the flight, or a slot waits for a read. */
+  onRoom(): void;
   readonly crashes?: CrashWatch<T> | undefined;
 }
 
-/** The size of a page, and the topics that it leaves out. */
-export interface NextPage {
-  readonly limit: number;
-  readonly withoutTopics: readonly string[];
-}
+/** A handler that has run for this long is slow. */
+const SLOW_MS = 1_000;
 
-/** A topic whose calls have waited this long has had its share, and other topics are fetched past it. */
-export const BACKED_UP_MS = 250;
-/** Retries of a topic wait while this many times `concurrency` of its calls run, which leaves room for its other keys. */
-const CROWDED_FACTOR = 8;
-const MAX_TIMER_MS = 2 ** 31 - 1;
-
-/**
- * Carries messages to the publisher and its verdicts to the database.
- *
- * Calls wait until one of the `concurrency` slots is free; topics with handlers share those fairly, see `FairShare`. Keys that
- * failed before wait in a line of their own and take at most half of the slots, so that healthy ones always get on. Verdicts gather
- * while the previous ones are being written, so that many small calls share one statement. A message stays in flight from
- * `accept` until its verdict is written. A suspect of a crash travels in a call of its own, through the `Quarantine`.
- */
+/** A message is in flight from `accept` until its verdict is written, or until it is forgotten without a call. */
 export class Courier<T extends object> {
+  readonly queue: CallQueue<T>;
+  readonly verdicts: VerdictWriter<T>;
   readonly #settings: RelaySettings<T>;
-  readonly #store: MessageSource<T>;
+  readonly #source: MessageSource<T>;
   readonly #inFlight: InFlight<Fetched<T>>;
-  readonly #onSettled: () => void;
-  readonly #slots: FairShare;
-  /** The time limits of all calls share one timer. */
-  readonly #deadlines: Deadlines;
-  readonly #waiting = new Lanes<Fetched<T>>();
-  readonly #writes: HealthTracker;
-  readonly #publishes: HealthTracker;
-  readonly #active = new Set<Call<T>>();
+  readonly #slots: TopicSlots;
+  readonly #host: CallHost<T>;
   readonly #quarantine: Quarantine;
-  /** The suspects that wait for their turn. */
+  readonly #pausedRuns = new PausedRuns<T>();
+  /** The suspects that wait for a slot. */
   readonly #suspects = new Set<Fetched<T>>();
-  #verdicts: Judged<T>[] = [];
-  #writing = false;
-  /** Whether the last page filled a call. */
-  #hasBacklog = false;
+  /** The calls that have a slot, each with the function that says that it is judged. */
+  readonly #calls = new Map<Call<T>, () => void>();
   readonly #idle = deferred();
-  #closing: AbortSignal | undefined;
-  /** Whether a drain has stopped taking work. */
-  #isWindingDown = false;
+  /** A drain that has stopped taking work is `windingDown`. */
+  #state: 'open' | 'windingDown' | 'closing' = 'open';
+  #isPumping = false;
 
   constructor(
     settings: RelaySettings<T>,
-    store: MessageSource<T>,
+    source: MessageSource<T>,
     inFlight: InFlight<Fetched<T>>,
-    onSettled: () => void,
+    slots: TopicSlots,
   ) {
+    const [pump, onRoom] = [(): void => this.#pump(), (): void => source.onRoom()];
     this.#settings = settings;
-    this.#store = store;
+    this.#source = source;
     this.#inFlight = inFlight;
-    this.#onSettled = onSettled;
-    this.#slots = new FairShare(settings.runtime, { limit: settings.concurrency }, () => {
-      this.#pump();
-    });
-    this.#deadlines = new Deadlines(settings.runtime);
-    this.#quarantine = new Quarantine(settings.runtime, () => {
-      this.#pump();
-    });
-    this.#writes = new HealthTracker(settings.runtime);
-    // One message that fails in a quiet outbox must not take the service out of its load balancer.
-    this.#publishes = new HealthTracker(settings.runtime, { stalledAfterMs: Number.POSITIVE_INFINITY });
+    this.#slots = slots;
+    this.queue = new CallQueue(settings, slots, inFlight, onRoom);
+    this.verdicts = new VerdictWriter(settings, source, inFlight, onRoom);
+    this.#quarantine = new Quarantine(settings.runtime, pump);
+    slots.onFree(pump);
+    this.#host = {
+      settings,
+      deadlines: new Deadlines(settings.runtime),
+      checkLease: () => source.checkLease?.(),
+      mayBegin: (fetched) =>
+        this.#state === 'open' &&
+        // The number of slots may have been lowered since the call got its own.
+        slots.running(fetched.topic) <= slots.sizeOf(fetched.topic) &&
+        source.mayBegin?.(fetched) !== false &&
+        fetched.admission?.isValid() !== false,
+      refusalOf: (fetched) => slots.refusalOf(fetched.message) ?? this.#pausedRuns.refusalOf(fetched),
+      onHandled: (topic, begunAt, endedAt) => this.queue.finished(topic, begunAt, endedAt),
+      onVerdict: (fetched, verdict) => this.#onVerdict(fetched, verdict),
+      onJudged: (call) => this.#calls.get(call)?.(),
+    };
   }
 
   get isClosing(): boolean {
-    return this.#closing !== undefined;
+    return this.#state === 'closing';
   }
 
-  /** Whether to fetch more: slots would stay empty, and the bound on messages leaves room for a page. */
-  get hungry(): boolean {
-    const { concurrency, batchSize, maxInFlight } = this.#settings;
-    return this.#freshWithout([]) < concurrency && this.#inFlight.messages + batchSize <= maxInFlight;
+  /** Whether no call has a slot, apart from those that run after their abort. */
+  get isIdle(): boolean {
+    return this.#calls.size === 0;
   }
 
-  /**
-   * The page to fetch next, if any. It leaves out the topics that have had their share: those whose calls back up, and slow
-   * ones that hold more messages than there is room left. Beside those, a page takes at most half of the room, so that some
-   * always remains for one more topic.
-   */
-  nextPage(): NextPage | undefined {
-    const { concurrency, batchSize, maxInFlight, runtime, shape } = this.#settings;
-    const room = maxInFlight - this.#inFlight.messages;
-    const hadShare = ([topic, messages]: readonly [string, number]): boolean =>
-      (messages >= room && this.#slots.congested(topic)) ||
-      this.#waiting.filledSinceMs(topic, concurrency) <= runtime.monotonic() - BACKED_UP_MS;
-    const topics = shape.callOf === 'key' ? [...this.#inFlight.perTopic] : [];
-    const withoutTopics = topics.filter(hadShare).map(([topic]) => topic);
-    if (withoutTopics.length === 0)
-      return this.hungry ? { limit: this.#pageSize(room), withoutTopics } : undefined;
-    if (room <= 0 || this.#freshWithout(withoutTopics) >= concurrency) return undefined;
-    return { limit: Math.min(batchSize, Math.ceil(room / 2)), withoutTopics };
+  /** Whether calls may begin, so that it is worth reading for them. */
+  get isOpen(): boolean {
+    return this.#state === 'open' && this.#quarantine.isOpen;
   }
 
-  /** The number of calls of a topic that wait for a slot. */
-  waiting(topic: string): number {
-    return this.#waiting.fresh(topic) + this.#waiting.retries(topic);
+  /** The topics with a handler that has been running for more than a second. */
+  slowTopics(): string[] {
+    return [...new Set(this.#slowCalls().flatMap(({ current }) => current?.topic ?? []))];
   }
 
-  /** For each topic, the message that gets its next slot. */
-  firstWaiting(): Fetched<T>[] {
-    return this.#waiting.firsts();
-  }
-
-  /** Whether a call of the topic has been running for more than a second. */
-  isSlow(topic: string): boolean {
-    return this.#slots.congested(topic);
+  /** Makes room by skipping the messages that wait behind slow handlers. Returns whether there is such a handler. */
+  shortenSlowCalls(): boolean {
+    const slow = this.#slowCalls();
+    for (const call of slow) call.shorten();
+    return slow.length > 0;
   }
 
   health(): Health {
-    return worstHealth(this.#writes.health(), this.#publishes.health());
-  }
-
-  /** Throws the error of the last attempt to write verdicts down, if that failed. */
-  throwIfUnwritable(): void {
-    const { status, lastError } = this.#writes.health();
-    if (status !== 'working' && this.#writing && lastError !== undefined) throw lastError;
+    return worstHealth(this.#slots.health(), this.verdicts.health());
   }
 
   /** Takes calls whose messages were admitted as in flight. */
   accept(calls: readonly (readonly Fetched<T>[])[]): void {
-    const { batchSize, runtime, shape } = this.#settings;
-    const nowMs = runtime.monotonic();
-    this.#hasBacklog =
-      shape.callOf !== 'key' && calls.reduce((sum, call) => sum + call.length, 0) >= batchSize;
-    // A publisher of batches is one destination, whatever the topics.
-    for (const call of calls.flatMap((one) => this.#withoutSuspects(this.#withoutReplaced(one))))
-      this.#waiting.add(shape.callOf === 'key' ? (call[0]?.topic ?? '') : '', call, nowMs);
+    const now = this.#settings.runtime.monotonic();
+    for (const call of calls) this.queue.add(this.#withoutSuspects(this.#withoutReplaced(call)), now);
     this.#pump();
   }
 
-  /** Takes back those of the messages whose calls have not begun. */
+  /** Takes back those of the messages that have not begun. */
   recall(messages: Iterable<Fetched<T>>): void {
     const recalled = new Set(messages);
-    this.#removeWaiting((fetched) => recalled.has(fetched));
+    this.#stopWaiting((fetched) => recalled.has(fetched));
   }
 
   /** Ends the work on messages whose lease is lost. */
   drop(messages: Iterable<Fetched<T>>): void {
     const lost = new Set(messages);
-    const isLost = (fetched: Fetched<T>): boolean => lost.has(fetched);
-    this.#removeWaiting(isLost);
-    for (const call of this.#active) {
-      const gone = new Set(call.messages.filter(isLost).map(({ partition }) => partition));
-      if (gone.size > 0) call.deadline.abort(new LeaseLostError([...gone]));
+    for (const call of this.#calls.keys()) {
+      const gone = new Set(call.messages.flatMap((one) => (lost.has(one) ? one.partition : [])));
+      if (gone.size > 0) call.abort(new LeaseLostError([...gone]));
     }
-    this.#checkIdle();
+    this.recall(lost);
   }
 
-  /** Begins no call after the stop of a drain, and aborts those under way at its cut-off. The result undoes this. */
+  /** Reports that the process was paused for a whole lease, and counts that against the handlers that ran. */
+  notePause(): void {
+    const { failures, leaseMs } = this.#settings;
+    const running = [...this.#calls.keys()].flatMap(({ current }) => current ?? []);
+    if (running.length > 0)
+      failures.report(this.#pausedRuns.note(running, leaseMs), 'another relay may repeat running handlers');
+  }
+
+  /** Begins no handler after the stop of a drain, and aborts the running ones at its cut-off. The result undoes this. */
   windDownAt({ stop, cutOff, drainMs }: DrainLimit): () => void {
     const detachStop = onAbort(stop, () => {
-      this.#isWindingDown = true;
+      if (this.#state === 'open') this.#state = 'windingDown';
       this.#pump();
     });
-    const detachCutOff = onAbort(cutOff, () => {
-      for (const call of this.#active) call.deadline.abort(new RelayClosedError(drainMs));
-    });
+    const detachCutOff = onAbort(cutOff, () => this.#abortAll(drainMs));
     return () => {
       detachStop();
       detachCutOff();
-      this.#isWindingDown = false;
+      if (this.#state === 'windingDown') this.#state = 'open';
     };
   }
 
-  /** Lets the calls under way end, aborts them after `drainMs`, and writes down their verdicts. */
+  /** Begins no more handlers, lets the running ones end, aborts them after `drainMs`, and writes down their verdicts. */
   async close(drainMs: number): Promise<void> {
-    this.#removeWaiting(() => true);
-    const drain = deadline(this.#settings.runtime, drainMs);
-    this.#closing = drain.signal;
-    onAbort(drain.signal, () => {
-      for (const call of this.#active) call.deadline.abort(new RelayClosedError(drainMs));
-    });
-    this.#checkIdle();
-    await this.#idle.promise;
-    this.#publishes.stopped();
-    this.#deadlines.clear();
-    drain[Symbol.dispose]();
+    this.#state = 'closing';
+    this.#pump();
+    using drain = deadline(this.#settings.runtime, drainMs);
+    onAbort(drain.signal, () => this.#abortAll(drainMs));
+    if (this.isIdle) this.#idle.resolve();
+    await this.verdicts.close(this.#idle.promise, drain.signal);
+    this.#host.deadlines.clear();
   }
 
-  #removeWaiting(matches: (fetched: Fetched<T>) => boolean): void {
+  /** Starts every call that can get a slot. */
+  #pump(): void {
+    // A call that starts may end at once, and free its slot.
+    if (this.#isPumping) return;
+    this.#isPumping = true;
+    if (this.#state !== 'open') {
+      this.#stopWaiting(() => true);
+      this.queue.clear();
+    }
+    for (const suspect of this.#suspects) {
+      const lane = this.queue.laneOf(suspect);
+      if (this.#slots.freeFor(lane) === 0) continue;
+      this.#suspects.delete(suspect);
+      void this.#carry({ messages: [suspect], slot: this.#slots.take(lane) }, 'alone');
+    }
+    for (let turn; this.isOpen && (turn = this.queue.next()) !== undefined;)
+      void this.#carry(turn, 'together');
+    this.#isPumping = false;
+  }
+
+  /** The life of a call. It holds its slot until the user's code has really ended. */
+  async #carry({ messages, slot, end }: Turn<T>, company: 'alone' | 'together'): Promise<void> {
+    const call = new Call(messages, this.#source.crashes?.notesOn(messages), this.#host);
+    const judged = deferred();
+    this.#calls.set(call, judged.resolve);
+    let ended = judged.promise;
+    const run = (): Promise<void> => {
+      ended = call.run();
+      return judged.promise;
+    };
+    if (company === 'alone') void this.#quarantine.alone(run);
+    else {
+      this.#quarantine.enter();
+      void run();
+    }
+    await judged.promise;
+    if (call.notes !== undefined) await call.notes.written;
+    if (company === 'together') this.#quarantine.leave();
+    this.#calls.delete(call);
+    end?.();
+    if (this.isClosing && this.isIdle) this.#idle.resolve();
+    const { current } = call;
+    // The next retry may begin in another slot.
+    if (current !== undefined) this.#pump();
+    if (current === undefined) slot.release();
+    else await this.#slots.keepUntil(ended, slot, current.message, call.hasTimedOut);
+    // Otherwise the write of the verdicts is still to come, and says so.
+    if (current !== undefined || call.notes !== undefined) this.#source.onRoom();
+  }
+
+  #onVerdict(fetched: Fetched<T>, verdict: Verdict): void {
+    const { topic } = fetched;
+    if (verdict.do === 'ack') this.queue.rests.accepted(topic);
+    else if (verdict.do === 'retry' && errorCode(verdict.error) === 'NO_SUBSCRIBER')
+      if (this.#settings.handlers?.get(topic)?.isSender === true) this.queue.rest(topic);
+    this.verdicts.add(fetched, verdict);
+  }
+
+  #slowCalls(): Call<T>[] {
+    const { runtime, handlers } = this.#settings;
+    const before = runtime.monotonic() - SLOW_MS;
+    return handlers === undefined ? [] : [...this.#calls.keys()].filter(({ begunAt }) => begunAt <= before);
+  }
+
+  #abortAll(drainMs: number): void {
+    for (const call of this.#calls.keys()) call.abort(new RelayClosedError(drainMs));
+  }
+
+  #stopWaiting(matches: (fetched: Fetched<T>) => boolean): void {
     const suspects = [...this.#suspects].filter(matches);
-    for (const suspect of suspects) this.#suspects.delete(suspect);
-    const removed = [...this.#waiting.remove(matches), ...suspects];
-    for (const { admission } of removed) admission?.cancel();
-    this.#inFlight.settle(removed);
+    for (const suspect of suspects) {
+      this.#suspects.delete(suspect);
+      suspect.admission?.cancel();
+    }
+    this.#inFlight.settle(suspects);
+    this.queue.remove(matches);
+    for (const call of this.#calls.keys()) if (call.messages.some(matches)) call.shorten();
   }
 
   /** Acknowledges the messages of a call that later ones replace, and returns the others. */
   #withoutReplaced(call: readonly Fetched<T>[]): readonly Fetched<T>[] {
     if (!call.some(({ isReplaced }) => isReplaced)) return call;
-    for (const fetched of call)
-      if (fetched.isReplaced) this.#verdicts.push({ fetched, verdict: { do: 'ack' } });
-    void this.#write();
+    for (const fetched of call) if (fetched.isReplaced) this.verdicts.add(fetched, { do: 'ack' });
     return call.filter(({ isReplaced }) => !isReplaced);
   }
 
-  #policyOf(fetched: Fetched<T> | undefined): RetryPolicy {
-    return this.#settings.handlers?.get(fetched?.topic ?? '')?.policy ?? this.#settings.policy;
-  }
-
-  /** Ends a call before its first suspect, or sends that into quarantine if it comes first. The rest is fetched again. */
-  #withoutSuspects(call: readonly Fetched<T>[]): (readonly Fetched<T>[])[] {
-    const { crashes } = this.#store;
-    const at = call.findIndex((fetched) => crashes?.isSuspect(fetched));
+  /** Ends a call before its first suspect of a crash, or sets that aside if it comes first. The rest is fetched again. */
+  #withoutSuspects(call: readonly Fetched<T>[]): readonly Fetched<T>[] {
+    const at = call.findIndex((fetched) => this.#source.crashes?.isSuspect(fetched));
     const suspect = call[at];
-    if (suspect === undefined) return call.length > 0 ? [call] : [];
+    if (suspect === undefined) return call;
     this.#inFlight.settle(call.slice(Math.max(1, at)));
-    if (at > 0) return [call.slice(0, at)];
-    if (this.#buryIfGuilty(suspect)) return [];
-    this.#suspects.add(suspect);
-    void this.#quarantine.alone(async () => {
-      if (this.#suspects.delete(suspect)) await this.#carry([suspect], this.#slots.take(suspect.topic));
-    });
-    return [];
+    if (at === 0 && !this.#buryIfGuilty(suspect)) this.#suspects.add(suspect);
+    return call.slice(0, at);
   }
 
   /** Makes a dead letter of a message that has ended too many processes, and returns whether it is one. */
   #buryIfGuilty(fetched: Fetched<T>): boolean {
-    const notes = this.#store.crashes?.notes;
+    const notes = this.#source.crashes?.notes;
     const failed = notes?.verdictOn(fetched.message);
-    const judge = new CallJudge([fetched], this.#policyOf(fetched));
-    const verdict = failed && judge.judge(fetched, { failed, retryAfterMs: Infinity });
+    const { policy } = this.#settings.handlers?.get(fetched.topic) ?? this.#settings;
+    const verdict =
+      failed && new CallJudge([fetched], policy).judge(fetched, { failed, retryAfterMs: Infinity });
     if (verdict === undefined) return false;
     fetched.admission?.cancel();
-    this.#verdicts.push({ fetched, verdict });
-    void this.#write();
+    this.verdicts.add(fetched, verdict);
     void notes?.end(fetched.message, true);
     return true;
-  }
-
-  /** Pages are read one after the other, so a backlog drains faster when each feeds two calls. */
-  #pageSize(room: number): number {
-    const { batchSize } = this.#settings;
-    return this.#hasBacklog && this.#slots.free >= 2 && room >= 2 * batchSize ? 2 * batchSize : batchSize;
-  }
-
-  #freshWithout(topics: readonly string[]): number {
-    const lanes = this.#waiting.names().filter((name) => !topics.includes(name));
-    return lanes.reduce((sum, name) => sum + this.#waiting.fresh(name), 0);
-  }
-
-  #pump(): void {
-    if (this.#isWindingDown) this.#removeWaiting(() => true);
-    while (this.#slots.free > 0 && this.#quarantine.isOpen) {
-      const ready = this.#waiting
-        .names()
-        .filter((name) => this.#waiting.fresh(name) > 0 || this.#mayRetry(name));
-      const lane = this.#slots.next(ready);
-      const messages = lane === undefined ? undefined : this.#waiting.take(lane, this.#mayRetry(lane));
-      if (lane === undefined || messages === undefined) return;
-      this.#quarantine.enter();
-      const slot = this.#slots.take(lane, this.#settings.handlers?.get(lane)?.weight);
-      void this.#carry(messages, slot).then(() => {
-        this.#quarantine.leave();
-      });
-    }
-  }
-
-  #mayRetry(lane: string): boolean {
-    const { concurrency } = this.#settings;
-    if (this.#waiting.retries(lane) === 0 || this.#slots.running(lane) >= CROWDED_FACTOR * concurrency)
-      return false;
-    let retrying = 0;
-    for (const { messages, slot } of this.#active) if (isRetried(messages) && !slot.slow) retrying++;
-    return retrying < concurrency / 2;
-  }
-
-  async #carry(messages: readonly Fetched<T>[], slot: Slot): Promise<void> {
-    const { publish, handlers } = this.#settings;
-    const { topic = '', admission, partition = 0 } = messages[0] ?? {};
-    // A topic's own time limit holds for each of its messages, and the call must not end before that.
-    const ownMs = (handlers?.get(topic)?.timeoutMs ?? 0) * messages.length;
-    const publishTimeoutMs = Math.min(MAX_TIMER_MS, this.#settings.publishTimeoutMs + ownMs);
-    const limit = linkSignals();
-    const timer = this.#deadlines.setTimer(publishTimeoutMs, () => {
-      const what = handlers === undefined ? 'publish' : `the handler of ${describeValue(topic)}`;
-      limit.abort(new DeadlineError(publishTimeoutMs, what));
-    });
-    const unwatch = onAbort(admission?.signal, () => {
-      limit.abort(new LeaseLostError([partition]));
-    });
-    const call: Call<T> = { messages, deadline: limit, slot };
-    this.#active.add(call);
-    const judge = new CallJudge(messages, this.#policyOf(messages[0]));
-    const notes = this.#store.crashes?.notesOn(messages);
-    const report = (fetched: Fetched<T> | undefined, outcome: PublishOutcome): void => {
-      const verdict = fetched && verdictOn(judge, fetched, outcome);
-      if (fetched === undefined || verdict === undefined) return;
-      notes?.end(fetched, !limit.signal.aborted && verdict.do !== 'release');
-      if (verdict.do === 'ack') this.#publishes.regains(fetched.topic);
-      else if (verdict.do !== 'release' && !isWaiting(verdict.error)) {
-        // Another relay may make the next attempt, and a dead letter has none.
-        const lapsesAfterMs = (verdict.do === 'retry' ? verdict.delayMs : 0) + publishTimeoutMs + OVERDUE_MS;
-        this.#publishes.lacks(fetched.topic, verdict.error, { lapsesAfterMs });
-      }
-      this.#verdicts.push({ fetched, verdict });
-      void this.#write();
-    };
-    const last = messages.at(-1);
-    let rest: PublishOutcome = 'skipped';
-    const checkLease = (): void => this.#store.checkLease?.();
-    try {
-      checkLease();
-      limit.signal.throwIfAborted();
-      const published = publish(
-        messages.map(({ message }) => message),
-        limit.signal,
-        (index, outcome) => {
-          report(messages[index], outcome);
-        },
-        {
-          before(index) {
-            checkLease();
-            return limit.signal.aborted ? undefined : notes?.begin(index).then(checkLease);
-          },
-          mayBegin: () =>
-            !this.#isWindingDown &&
-            (last && this.#store.mayBegin?.(last)) !== false &&
-            admission?.isValid() !== false,
-          admission,
-        },
-      );
-      // A publisher that ignores its signal is left alone: whatever it still sends arrives twice, in order.
-      await abortable(published, limit.signal);
-    } catch (error) {
-      const ours = error instanceof LeaseLostError || error instanceof RelayClosedError;
-      if (!ours) rest = { failed: error };
-    }
-    for (const message of judge.unjudged()) report(message, rest);
-    timer.cancel();
-    unwatch();
-    admission?.cancel();
-    if (notes !== undefined) await notes.written;
-    this.#active.delete(call);
-    slot.leave();
-    this.#checkIdle();
-  }
-
-  /** Writes verdicts down until there are none. While the database is away it keeps trying, until the relay closes. */
-  async #write(): Promise<void> {
-    if (this.#writing) return;
-    this.#writing = true;
-    const { runtime, failures } = this.#settings;
-    const delays = backoff(runtime, { minMs: 20, maxMs: 1_000 });
-    // Verdicts that come in the same turn share the statement.
-    await Promise.resolve();
-    while (this.#verdicts.length > 0) {
-      const judged = this.#verdicts;
-      this.#verdicts = [];
-      let refused: Settlement<T>['refused'] = [];
-      try {
-        const startedAt = runtime.monotonic();
-        const settlement = await this.#store.settle(judged);
-        ({ refused } = settlement);
-        delays.reset();
-        this.#writes.succeeded();
-        this.#announce(judged, settlement.fenced, runtime.monotonic() - startedAt);
-      } catch (error) {
-        this.#writes.failed(error);
-        failures.error('settle', error);
-        if (this.#closing?.aborted !== true) {
-          this.#verdicts = [...judged, ...this.#verdicts];
-          await sleep(runtime, delays.nextMs(), { signal: this.#closing, keepAlive: true }).catch(
-            () => undefined,
-          );
-          continue;
-        }
-      }
-      const held = new Set(refused.map(({ fetched }) => fetched));
-      for (const { fetched, error } of refused) this.#holdBack(fetched, error);
-      this.#inFlight.settle(judged.map(({ fetched }) => fetched).filter((fetched) => !held.has(fetched)));
-      this.#onSettled();
-    }
-    this.#writing = false;
-    this.#checkIdle();
-  }
-
-  /** The database refuses the verdict on a message. Its key waits as after a failure; nothing else does. */
-  #holdBack(fetched: Fetched<T>, error: unknown): void {
-    const { runtime, failures } = this.#settings;
-    failures.error('settle', error);
-    runtime.setTimer(this.#policyOf(fetched).delayMs(fetched.attempts + 1), () => {
-      this.#inFlight.settle([fetched]);
-      this.#onSettled();
-    });
-  }
-
-  #announce(judged: readonly Judged<T>[], fenced: number, durationMs: number): void {
-    const { owner, failures, handlers } = this.#settings;
-    if (outboxEvents.settled.active) {
-      const count = (what: string): number => judged.filter(({ verdict }) => verdict.do === what).length;
-      const [published, failed, dead] = [count('ack'), count('retry'), count('bury')];
-      outboxEvents.settled.publish({ owner, published, failed, dead, fenced, durationMs });
-    }
-    failures.messages(
-      judged.flatMap(({ fetched, verdict }) => {
-        if (verdict.do !== 'retry' && verdict.do !== 'bury') return [];
-        const { topic, key, message } = fetched;
-        const attempts = attemptsAfter(fetched, verdict);
-        const retryAfterMs = verdict.do === 'retry' ? verdict.delayMs : undefined;
-        return [{ id: message.id, topic, key, attempts, error: verdict.error, retryAfterMs }];
-      }),
-      handlers === undefined ? 'publisher' : 'handlers',
-    );
-  }
-
-  #checkIdle(): void {
-    const busy = this.#active.size + this.#verdicts.length > 0 || !this.#waiting.isEmpty;
-    if (this.#closing !== undefined && !busy && !this.#writing) this.#idle.resolve();
   }
 }

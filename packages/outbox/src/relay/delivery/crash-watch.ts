@@ -75,7 +75,7 @@ export class CrashWatch<T extends object> {
 }
 
 /** Notes the messages of one call: one after the other for handlers, and all at once for a publisher of batches. */
-class CallNotes<T extends object> {
+export class CallNotes<T extends object> {
   readonly #notes: CrashNotes;
   readonly #call: readonly Fetched<T>[];
   readonly #running = new Set<Fetched<T>>();

@@ -1,4 +1,12 @@
-import { type Deferred, deferred, type Health, onAbort, type Runtime } from '@quorate/runtime';
+import {
+  type Deferred,
+  deferred,
+  type Health,
+  onAbort,
+  type Runtime,
+  type Timer,
+  validUntilMs,
+} from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
 import { type TopicClaim, type Claims, SHARED } from '../../store-contracts/claims.js';
 import { fairShare, planLeases } from '../../core/assignment.js';
@@ -21,8 +29,10 @@ import { type KeyLeaseHooks, KeyLeases } from './key-leases.js';
 
 /** The rest of the relay, as the keeper of the leases sees it. */
 export interface LeaseKeeperHooks<T extends object> extends KeyLeaseHooks<T> {
-  /** Takes those of the messages out of flight whose calls have not begun. */
+  /** Takes those of the messages out of flight that have not begun. */
   recall(messages: readonly Fetched<T>[]): void;
+  /** The process was paused until its lease had run out. */
+  paused(): void;
   /** There is something new to fetch from. `isAfterCrash` says that some relay has lately ended without leaving. */
   acquired(partitions: readonly number[], isAfterCrash: boolean): void;
   /** Called before a heartbeat. The result gets the paused topics that the heartbeat finds. */
@@ -42,6 +52,9 @@ const isClaim = (hold: Hold): hold is TopicClaim => 'serial' in hold;
  *
  * This relay lets go of a lease before the database can give it to others, even if the renewals fail. One heartbeat
  * renews all partitions, so one `Lease` stands for them all. They also end with the server's {@link ServerHistory}.
+ *
+ * A process that was paused, as by a handler that blocks the event loop, had no chance to let go in time. It begins nothing more, and
+ * its next heartbeat tells which partitions nobody has taken over. Only the running calls of the others are aborted.
  *
  * A partition that has to go is draining: nothing more is read from it. It is released when its calls have ended, or after
  * `HANDOVER_MS` without the keys that still run; see {@link KeyLeases}.
@@ -63,6 +76,10 @@ export class LeaseKeeper<T extends object> {
   readonly #claimOf = new WeakMap<Fetched<T>, TopicClaim>();
   readonly #draining = new Set<number>();
   #lease: Lease | undefined;
+  /** The time at which the last confirmed renewal was sent, and that of the first one after it. */
+  #renewal: { readonly sentAt: number; nextSentAt?: number } = { sentAt: -Infinity };
+  /** Ends the wait for the first heartbeat after a pause. */
+  #afterPause: Timer | undefined;
   #history: ServerHistory | undefined;
   /** Whether the partitions were dropped with a history, and are not taken again yet. */
   #isResuming = false;
@@ -146,6 +163,7 @@ export class LeaseKeeper<T extends object> {
 
   /** The messages of a page that are still ours, if it was read under `holds`. */
   adopt(page: readonly Fetched<T>[], holds: readonly Hold[]): Fetched<T>[] {
+    if (this.#lease?.isHeld() !== true) return [];
     const kept = new Set(holds);
     return page.filter((fetched) => {
       const hold = this.#held.get(fetched.partition);
@@ -268,6 +286,7 @@ export class LeaseKeeper<T extends object> {
     await Promise.all([this.#loop?.stop(Infinity), this.#handovers?.stop(Infinity)]);
     const partitions = [...this.#held.keys()];
     const holds = this.#forget(partitions);
+    this.#afterPause?.cancel();
     this.#lease?.release();
     this.#lease = undefined;
     this.#wanted = [];
@@ -285,6 +304,7 @@ export class LeaseKeeper<T extends object> {
 
   async #beat({ signal, progress }: Pick<Turn, 'signal' | 'progress'>): Promise<void> {
     const sentAt = this.#runtime.monotonic();
+    this.#renewal.nextSentAt ??= sentAt;
     const notePaused = this.#hooks.beforeHeartbeat();
     const beat = await this.#store.heartbeat(leasesOf([...this.#held.values()]), signal);
     const claims = [...this.#held.values()].filter(isClaim);
@@ -406,6 +426,8 @@ export class LeaseKeeper<T extends object> {
 
   /** Everything is lost unless another renewal moves this on. */
   #renewed(sentAtMs: number): void {
+    this.#renewal = { sentAt: sentAtMs };
+    this.#afterPause?.cancel();
     if (this.#lease?.signal.aborted === false) {
       this.#lease.renewed(sentAtMs);
       return;
@@ -413,8 +435,22 @@ export class LeaseKeeper<T extends object> {
     const what = 'the lease of the relay';
     this.#lease = new Lease({ runtime: this.#runtime, what, leaseMs: this.#leaseMs, sentAtMs });
     this.#lease.signal.addEventListener('abort', () => {
-      this.#lose([...this.#held.keys()]);
+      this.#expired();
     });
+  }
+
+  #expired(): void {
+    const { sentAt, nextSentAt = this.#runtime.monotonic() } = this.#renewal;
+    const loseAll = (): void => this.#lose([...this.#held.keys()]);
+    const hasTried = nextSentAt < validUntilMs(sentAt, this.#leaseMs);
+    if (hasTried) {
+      loseAll();
+      return;
+    }
+    this.#hooks.paused();
+    this.#hooks.recall(this.#dependentsOf(this.#held.keys()));
+    this.#afterPause = this.#runtime.setTimer(this.#leaseMs / 3, loseAll);
+    this.#loop?.wake();
   }
 
   #lose(partitions: readonly number[]): void {

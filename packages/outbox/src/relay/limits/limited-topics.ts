@@ -9,18 +9,9 @@
  * Memory holds only messages with a permit, and a time for each limit that something waits for.
  */
 import type { Health } from '@quorate/runtime';
-import {
-  describeValue,
-  HealthTracker,
-  type Loop,
-  OVERDUE_MS,
-  SerialQueue,
-  startLoop,
-  worstHealth,
-} from '@quorate/runtime/internal';
+import { type Loop, SerialQueue, startLoop, worstHealth } from '@quorate/runtime/internal';
 import { type Bucket, bucketsOf, Limiter, Permit } from '@quorate/sql/internal';
 import type { InFlight } from '../../core/delivery.js';
-import { OutboxError } from '../../errors.js';
 import type { Courier } from '../delivery/courier.js';
 import { markReplaced } from '../delivery/dedupe.js';
 import type { Hold } from '../leases/leases.js';
@@ -50,6 +41,8 @@ interface Lane<T extends object> {
   closed?: { readonly bucketId: string; readonly until: number } | undefined;
   readonly reader: TopicReader<T>;
   hasMessages: boolean;
+  /** Whether the last turn found no slot for it in this process. It takes no permit then. */
+  lacksSlot: boolean;
   /** Whether the last page had messages to park, so that the next should be long. */
   isParking: boolean;
   /** The permits that the next turn can hope for. Each line costs a statement, so no more are read than that. */
@@ -76,8 +69,6 @@ export class LimitedTopics<T extends object> {
   readonly #settings: RelaySettings<T>;
   readonly #host: LimitedTopicsHost<T>;
   readonly #limiter: Limiter;
-  /** Notices handlers that keep their slots long after their time limit. */
-  readonly #hangs: HealthTracker;
   readonly #lanes = new Map<string, Lane<T>>();
   /** The buckets in which this relay has freed a slot since it last asked. */
   readonly #freed = new Set<string>();
@@ -90,12 +81,6 @@ export class LimitedTopics<T extends object> {
     const { runtime, leaseMs, failures } = settings;
     this.#settings = settings;
     this.#host = host;
-    this.#hangs = new HealthTracker(runtime, {
-      stalledAfterMs: Infinity,
-      report: (error) => {
-        failures.report(error, 'a handler seems to hang');
-      },
-    });
     this.#limiter = new Limiter({
       store: host.stores.limits,
       runtime,
@@ -117,6 +102,11 @@ export class LimitedTopics<T extends object> {
   /** Whether such a topic had messages at the last poll. They may clog the queues. */
   get hasMessages(): boolean {
     return [...this.#lanes.values()].some(({ hasMessages }) => hasMessages);
+  }
+
+  /** Whether such a topic has messages, and no slot in this process. */
+  get lacksSlots(): boolean {
+    return [...this.#lanes.values()].some(({ lacksSlot }) => lacksSlot);
   }
 
   /** The topics whose limits have no slot, and the milliseconds until one of them or a parked key may get one. */
@@ -160,7 +150,7 @@ export class LimitedTopics<T extends object> {
     turn: { readonly isDrain?: true; readonly progress?: () => void },
   ): Promise<boolean> {
     return this.#fetches.run(async () => {
-      const { pages } = this.#host;
+      const { pages, courier } = this.#host;
       const open = this.#openLanes(turn.isDrain === true);
       // A crowded topic is known to have messages.
       const unknown = [...open.values()].flatMap(({ topic, reader }) => (reader.isCrowded ? [] : topic));
@@ -171,8 +161,12 @@ export class LimitedTopics<T extends object> {
         const settings = this.#settings.handlers?.get(topic);
         lane.hasMessages = holds.length > 0;
         if (holds.length === 0) lane.reader.lines.clear();
-        else if (settings !== undefined && (await this.#serve(lane, settings, holds, signal)))
-          hasMoved = true;
+        const mayStart = lane.hasMessages && lane.closed === undefined;
+        const room = mayStart ? courier.queue.askForRoom(topic) : 0;
+        lane.lacksSlot = mayStart && room === 0;
+        if (lane.hasMessages && !lane.lacksSlot && settings !== undefined)
+          hasMoved = (await this.#serve(lane, settings, { holds, room }, signal)) || hasMoved;
+        if (!lane.lacksSlot) courier.queue.endRead(topic, { hasMore: false });
         turn.progress?.();
       }
       return hasMoved;
@@ -190,18 +184,17 @@ export class LimitedTopics<T extends object> {
   }
 
   health(): Health | undefined {
-    return this.#loop && worstHealth(this.#loop.health(), this.#limiter.health(), this.#hangs.health());
+    return this.#loop && worstHealth(this.#loop.health(), this.#limiter.health());
   }
 
   /** Fetches no more, and gives the slots back once the handlers have ended. */
   async close(handlersEnded: Promise<void>): Promise<void> {
     await Promise.all([this.#loop?.stop(Infinity), handlersEnded]);
-    this.#hangs.stopped();
     await this.#limiter.close();
   }
 
   #openLanes(isDrain: boolean): Map<string, Lane<T>> {
-    const { runtime, concurrency, maxInFlight } = this.#settings;
+    const { runtime, maxInFlight } = this.#settings;
     const { courier, inFlight, stores, pages } = this.#host;
     const { topics } = this;
     const open = new Map<string, Lane<T>>();
@@ -212,7 +205,7 @@ export class LimitedTopics<T extends object> {
       this.#lanes.set(topic, lane);
       if (isDrain) lane.reader.hurry({ fromStart: false });
       if (isDrain || (lane.closed?.until ?? 0) <= runtime.monotonic()) lane.closed = undefined;
-      const hasRoom = courier.waiting(topic) < concurrency && inFlight.messages < maxInFlight;
+      const hasRoom = courier.isOpen && inFlight.messages < maxInFlight;
       const takesTurns =
         this.#settings.handlers?.get(topic)?.limits.some(({ key }) => key !== undefined) === true;
       if ((lane.closed === undefined || takesTurns) && hasRoom && !this.#host.isPaused(topic))
@@ -224,7 +217,7 @@ export class LimitedTopics<T extends object> {
   async #serve(
     lane: Lane<T>,
     topic: TopicSettings,
-    found: readonly Hold[],
+    { holds: found, room }: { readonly holds: readonly Hold[]; readonly room: number },
     signal: AbortSignal,
   ): Promise<boolean> {
     const { runtime, maxInFlight, batchSize } = this.#settings;
@@ -234,7 +227,7 @@ export class LimitedTopics<T extends object> {
     const lowest = (isKeyed: boolean): number =>
       Math.min(...topic.limits.flatMap(({ key, limit }) => ((key !== undefined) === isKeyed ? limit : [])));
     const most = Math.max(1, Math.min(MAX_PERMITS, maxInFlight - inFlight.messages, lowest(false)));
-    const permits = lane.closed === undefined ? most : 0;
+    const permits = Math.min(most, room);
     const candidates = await reader.read({
       holds,
       busyKeys: new Set(inFlight.keyHashes({ only: [lane.topic], without: [] })),
@@ -269,7 +262,7 @@ export class LimitedTopics<T extends object> {
   /** Asks for up to `permits` permits, and sorts the candidates by the answers. */
   async #sort(
     lane: Lane<T>,
-    { limits, timeoutMs = this.#settings.publishTimeoutMs }: TopicSettings,
+    { limits }: TopicSettings,
     candidates: readonly Candidate<T>[],
     permits: number,
   ): Promise<Sorted<T>> {
@@ -307,7 +300,7 @@ export class LimitedTopics<T extends object> {
     let isFull = permits === 0;
     for (const [index, candidate] of asking.entries()) {
       const answer = answers[index];
-      if (answer instanceof Permit) admit(candidate, this.#watched(answer, lane.topic, timeoutMs));
+      if (answer instanceof Permit) admit(candidate, answer);
       else if (answer?.bucket.isKeyed) {
         lines.join(answer.bucket.id, candidate.fetched.priority);
         lines.setDueAt(answer.bucket.id, this.#askAgainAt(answer));
@@ -327,28 +320,6 @@ export class LimitedTopics<T extends object> {
 
   #askAgainAt({ bucket, waitMs }: { readonly bucket: Bucket; readonly waitMs: number }): number {
     return this.#freed.has(bucket.id) ? 0 : this.#settings.runtime.monotonic() + waitMs;
-  }
-
-  /** A handler that never ends keeps its slot, so its topic may stand still without any further failure. */
-  #watched(permit: Permit, topic: string, timeoutMs: number): Admission {
-    if (permit.buckets.every(({ perMs }) => perMs > 0)) return permit;
-    const overdue = (): Error =>
-      new OutboxError(
-        'HANDLER_KEEPS_SLOT',
-        `a handler of ${describeValue(topic)} still runs a minute after its time limit, and keeps its slot of the topic's ` +
-          'concurrency; let it end when its signal aborts, or restart this process',
-      );
-    return {
-      signal: permit.signal,
-      isValid: () => permit.isValid(),
-      cancel: permit.cancel.bind(permit),
-      run: (handler) => {
-        const debt = this.#hangs.owes(topic, timeoutMs + OVERDUE_MS, overdue);
-        return permit.run(handler).finally(() => {
-          debt.settled();
-        });
-      },
-    };
   }
 
   #reopen({ id }: Bucket): void {
@@ -380,6 +351,7 @@ function newLane<T extends object>(topic: string, reader: TopicReader<T>): Lane<
     topic,
     reader,
     hasMessages: true,
+    lacksSlot: false,
     isParking: false,
     expected: MAX_PERMITS,
     turn: 0,

@@ -11,7 +11,7 @@
 import type { Fetched } from '../../store-contracts/relay-store.js';
 import type { Parking, RelayStores } from '../../store-contracts/relay-stores.js';
 import type { QueuedKey } from '../../store-contracts/dedupe-store.js';
-import { BACKED_UP_MS } from '../delivery/courier.js';
+import { BACKED_UP_MS } from '../delivery/call-queue.js';
 import { thinOut } from '../delivery/dedupe.js';
 import { type Hold, leasesOf } from '../leases/leases.js';
 import type { RelaySettings } from '../options/relay-options.js';

@@ -30,8 +30,8 @@ import { Failures } from './failures.js';
 import type { Topics } from '../../messages/message.js';
 import { DIALECTS } from '../../database/plain-sql.js';
 import { type PeerCheck, peerCheck } from './peer-check.js';
-import { callBatch, callHandlers, type PublishBatch, type PublishCall } from './publisher.js';
-import { HandlerTable, type TopicHandlers } from './topic-options.js';
+import type { PublishBatch } from './publisher.js';
+import { DEFAULT_SLOTS, HandlerTable, type TopicHandlers } from './topic-options.js';
 
 /** Receives notifications of PostgreSQL: the `pgListener(pool)` of `@quorate/sql/pg`. */
 export interface NotificationListener {
@@ -88,10 +88,9 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    */
   readonly maxInFlight?: number;
   /**
-   * The most calls of the publisher, or of handlers, at a time. A call that takes longer than a second frees its slot; up to
-   * 16 times as many may be slow, for each topic that has a handler. A free slot goes to the topic with the fewest calls,
-   * so that handlers that hang hold no other topic up. For a firm limit, give the topic its own `concurrency`.
-   * @defaultValue 16
+   * The most handlers of all topics together, or calls of the publisher, that run at a time in this process. Each counts until it has
+   * really ended, so handlers that hang can hold all topics up. To limit one topic, give it a `localConcurrency`.
+   * @defaultValue no total: 16 for each topic, or for the publisher
    */
   readonly concurrency?: number;
   /**
@@ -113,8 +112,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    */
   readonly sleepAfterMs?: number;
   /**
-   * How long a call of the publisher may take before its signal aborts and its messages count as failed, in
-   * milliseconds.
+   * How long a handler may take for one message, or the publisher for one batch, before its signal aborts and the attempt has
+   * failed, in milliseconds.
    * @defaultValue 30_000
    */
   readonly publishTimeoutMs?: number;
@@ -165,7 +164,9 @@ export interface SessionRelayOptions<T extends object = Topics> extends Omit<
 /** Options with every default in place. */
 export interface RelaySettings<T extends object> {
   readonly db: SqlDatabase<Dialect> | EventDatabase;
-  readonly publish: PublishCall<T>;
+  /** Undefined if the topics have handlers. */
+  readonly publishBatch: PublishBatch<T> | undefined;
+  readonly restoreContext: RestoreContext | undefined;
   /** Undefined if one function takes all topics. */
   readonly handlers: HandlerTable | undefined;
   /** The topics of the handlers, sorted; null if one function takes all. A program may add handlers at any time. */
@@ -180,7 +181,10 @@ export interface RelaySettings<T extends object> {
   readonly timeoutMs: number;
   readonly batchSize: number;
   readonly maxInFlight: number;
+  /** The slots of a topic that has no `localConcurrency`. */
   readonly concurrency: number;
+  /** The slots of all topics together, if the user has limited them. */
+  readonly total: number | undefined;
   readonly pollMs: number;
   readonly publishTimeoutMs: number;
   readonly keepPublishedMs: number;
@@ -194,8 +198,6 @@ export interface RelaySettings<T extends object> {
 const MAX_BATCH = 10_000;
 const MAX_OWNER_BYTES = 200;
 const MAX_PER_KEY = 16;
-/** The time for which a key with quick handlers keeps its slot. */
-const KEY_TURN_MS = 250;
 
 /** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
 export function relaySettings<T extends object>(options: RelayOptions<T>): RelaySettings<T> {
@@ -245,7 +247,10 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     max: 10 * MAX_BATCH,
   });
   const publishTimeoutMs = numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 });
-  const turn = { runtime, messages: MAX_PER_KEY, ms: Math.min(KEY_TURN_MS, publishTimeoutMs / 10) };
+  const concurrency = integerOption('concurrency', options.concurrency ?? DEFAULT_SLOTS, {
+    min: 1,
+    max: MAX_BATCH,
+  });
   const policy: RetryPolicy = {
     maxAttempts:
       maxAttempts === Number.POSITIVE_INFINITY
@@ -273,10 +278,8 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     runtime === systemRuntime && (listener ?? options.pollMs ?? options.sleepAfterMs) === undefined;
   return {
     db,
-    publish:
-      handlers === undefined
-        ? callBatch(publish as PublishBatch<T>)
-        : callHandlers(handlers, turn, restoreContext),
+    publishBatch: typeof publish === 'function' ? publish : undefined,
+    restoreContext,
     handlers,
     topics: () => handlers?.topics() ?? null,
     checkPeers: peerCheck(options, errorReporter(runtime, options)),
@@ -297,7 +300,8 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     }),
     batchSize,
     maxInFlight,
-    concurrency: integerOption('concurrency', options.concurrency ?? 16, { min: 1, max: MAX_BATCH }),
+    concurrency,
+    total: (options.concurrency ?? undefined) && concurrency,
     pollMs: numberOption('pollMs', options.pollMs ?? (options.listener === undefined ? 200 : 5_000), {
       min: 1,
     }),

@@ -8,6 +8,7 @@ import {
   optionNames,
   type Runtime,
 } from '@quorate/runtime';
+import { localConcurrencyOption } from '@quorate/runtime/internal';
 import type { ConcurrencyLimit, RateLimit } from '@quorate/sql';
 import { concurrencyOption, type Limit, rateLimitOption } from '@quorate/sql/internal';
 import type { RetryPolicy } from '../../core/delivery.js';
@@ -36,6 +37,12 @@ export type TopicHandlers<T extends object = Topics> = {
 export interface TopicOptions<K extends string = string, P = unknown> {
   /** The handler. */
   readonly handle: MessageHandler<K, P>;
+  /**
+   * The most handlers that run at a time in this process. A handler counts until it has really ended, also after its time limit.
+   * `setLocalConcurrency` of the relay changes the number.
+   * @defaultValue the relay's `concurrency` if that is given, and otherwise 16
+   */
+  readonly localConcurrency?: number;
   /**
    * The most handlers that run at a time in all processes together: a number, a limit for each key such as a tenant, or a list
    * of both. A handler counts until it has really ended, also after its time limit.
@@ -80,11 +87,19 @@ export interface TopicSettings {
   readonly limits: readonly Limit<TopicMessage<string, unknown>>[];
   readonly policy: RetryPolicy;
   readonly timeoutMs: number | undefined;
-  readonly weight?: number | undefined;
+  readonly localConcurrency?: number | undefined;
+  /** See {@link CALL_WEIGHT}. */
+  readonly isSender?: boolean;
 }
 
-/** The member of a topic's options that says which part of a slot one call takes, for calls that share their requests. */
+/**
+ * The member of a topic's options that marks a sender to a broker. Its calls share their requests, and the value says which part of
+ * a request one call is. A sender has slots for 16 requests, outside the relay's total, and rests while nobody subscribes to its topic.
+ */
 export const CALL_WEIGHT = Symbol.for('@quorate/outbox#callWeight');
+
+/** The slots of a topic by default. */
+export const DEFAULT_SLOTS = 16;
 
 const WEEK_MS = 7 * 86_400_000;
 
@@ -149,6 +164,7 @@ function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runti
     throw new InvalidOptionError(at, given, 'a function, or an object with the function `handle`');
   const options = optionNames(at, given as TopicOptions, {
     handle: true,
+    localConcurrency: true,
     concurrency: true,
     rateLimit: true,
     maxAttempts: true,
@@ -157,6 +173,8 @@ function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runti
     timeoutMs: true,
   });
   const { maxAttempts = policy.maxAttempts, afterDead = policy.afterDead, backoff, timeoutMs } = options;
+  const weight = (given as { readonly [CALL_WEIGHT]?: number })[CALL_WEIGHT];
+  const { localConcurrency = weight && DEFAULT_SLOTS / weight } = options;
   const scope = ['topic', topic];
   return {
     handle: functionOption(`${at}.handle`, options.handle).bind(options),
@@ -176,6 +194,10 @@ function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runti
       timeoutMs === undefined
         ? timeoutMs
         : numberOption(`${at}.timeoutMs`, timeoutMs, { min: 1, max: WEEK_MS }),
-    weight: (given as { readonly [CALL_WEIGHT]?: number })[CALL_WEIGHT],
+    localConcurrency:
+      localConcurrency === undefined
+        ? localConcurrency
+        : localConcurrencyOption(`${at}.localConcurrency`, localConcurrency),
+    isSender: weight !== undefined,
   };
 }

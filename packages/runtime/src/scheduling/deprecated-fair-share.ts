@@ -1,3 +1,4 @@
+// Only the packages of 1.0.0 use this. They run on every later version of this package.
 import { Deadlines } from './deadlines.js';
 import type { Runtime } from '../runtime.js';
 
@@ -30,6 +31,8 @@ const SLOW_FACTOR = 16;
  * No call keeps a slot for more than a second, and a free slot belongs to the waiting group with the fewest running
  * calls. Slow calls count against their own group alone. So a healthy group starts within a second, provided that the
  * caller has its work at hand: fetch work for each group, or leave out the groups that are `congested`.
+ *
+ * @deprecated Use `Slots`, whose limits do not bend.
  */
 export class FairShare<Group = string> {
   readonly #limit: number;

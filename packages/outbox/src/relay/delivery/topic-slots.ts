@@ -1,0 +1,134 @@
+/** The slots of one relay, and the handlers that keep theirs after they were told to stop. */
+import { type Health, InvalidOptionError } from '@quorate/runtime';
+import {
+  describeValue,
+  HealthTracker,
+  type HeldSlot,
+  OVERDUE_MS,
+  Slots,
+  worstHealth,
+} from '@quorate/runtime/internal';
+import { OutboxError } from '../../errors.js';
+import type { RelaySettings } from '../options/relay-options.js';
+
+type Settings = Pick<RelaySettings<object>, 'runtime' | 'handlers' | 'concurrency' | 'total' | 'failures'>;
+
+interface Identified {
+  readonly topic: string;
+  readonly id: string;
+}
+
+/** The most slots that the attempts of one message hold after their time limits, so that it cannot take those of its whole topic. */
+const MAX_OVERRUNS = 2;
+/** The time that a handler which follows its signal may need to end. */
+const GRACE_MS = 1_000;
+
+/** A queue is a topic with a handler. A publisher of batches has the one queue ''. */
+export class TopicSlots extends Slots {
+  readonly #settings: Settings;
+  readonly #listener: { onFree?: () => void };
+  readonly #resized = new Set<string>();
+  /** The number of attempts that still run after their time limit, by message. */
+  readonly #overruns = new Map<string, number>();
+  readonly #hangs: HealthTracker;
+  /** The number of handlers that run after their abort. */
+  #kept = 0;
+  #isClosed = false;
+
+  constructor(settings: Settings) {
+    const { runtime, handlers, concurrency, total, failures } = settings;
+    const listener: { onFree?: () => void } = {};
+    const report = (error: Error): void => {
+      failures.report(error, 'a handler seems to hang');
+    };
+    super(runtime, {
+      sizeOf: (topic) => handlers?.get(topic)?.localConcurrency ?? concurrency,
+      total,
+      ...(total !== undefined && { isExempt: (topic: string) => handlers?.get(topic)?.isSender === true }),
+      onFree: () => listener.onFree?.(),
+      report,
+    });
+    this.#settings = settings;
+    this.#listener = listener;
+    this.#hangs = new HealthTracker(runtime, { stalledAfterMs: Infinity, report });
+  }
+
+  /** Whether handlers run after their abort, and none of them has done so for a minute. */
+  get expectsFreeSlot(): boolean {
+    return this.#kept > 0 && !this.#hangs.hasProblems;
+  }
+
+  /** Sets the one function that is called when a slot may be free. */
+  onFree(listener: () => void): void {
+    this.#listener.onFree = listener;
+  }
+
+  /** See `Relay.setLocalConcurrency`. */
+  override resize(topic: string, size: number): void {
+    if (this.#settings.handlers?.get(topic) === undefined)
+      throw new InvalidOptionError('topic', topic, 'a topic for which this relay has a handler');
+    super.resize(topic, size);
+    this.#resized.add(topic);
+  }
+
+  /** Whether a topic uses all of a `localConcurrency` that was chosen for it. */
+  isAtOwnLimit(topic: string): boolean {
+    const isChosen =
+      this.#resized.has(topic) || this.#settings.handlers?.get(topic)?.localConcurrency !== undefined;
+    return isChosen && this.running(topic) >= this.sizeOf(topic);
+  }
+
+  /** Keeps the slot of an aborted handler until `ended` resolves. */
+  async keepUntil(
+    ended: Promise<void>,
+    slot: HeldSlot,
+    message: Identified,
+    hasTimedOut: boolean,
+  ): Promise<void> {
+    const count = (change: number): void => {
+      const overruns = (this.#overruns.get(nameOf(message)) ?? 0) + (hasTimedOut ? change : 0);
+      if (overruns > 0) this.#overruns.set(nameOf(message), overruns);
+      else this.#overruns.delete(nameOf(message));
+      this.#kept += change;
+    };
+    count(1);
+    const grace = this.#settings.runtime.setTimer(GRACE_MS, () => {
+      if (!this.#isClosed) slot.markOverdue();
+    });
+    const debt = this.#hangs.owes(message.topic, OVERDUE_MS, () => keepsSlot(message.topic));
+    await ended;
+    grace.cancel();
+    debt.settled();
+    count(-1);
+    slot.release();
+  }
+
+  /** The error with which an attempt fails without a call, because too many earlier ones still run. */
+  refusalOf(message: Identified): Error | undefined {
+    if (this.#overruns.size === 0 || (this.#overruns.get(nameOf(message)) ?? 0) < MAX_OVERRUNS)
+      return undefined;
+    return keepsSlot(message.topic);
+  }
+
+  override health(): Health {
+    return worstHealth(super.health(), this.#hangs.health());
+  }
+
+  /** Ends the reports. */
+  close(): void {
+    this.#isClosed = true;
+    this.#hangs.stopped();
+  }
+}
+
+function nameOf({ topic, id }: Identified): string {
+  return `${topic}\u0000${id}`;
+}
+
+function keepsSlot(topic: string): Error {
+  return new OutboxError(
+    'HANDLER_KEEPS_SLOT',
+    `a handler of ${describeValue(topic)} still runs long after its signal aborted, and keeps its slot; ` +
+      'let it end when its signal aborts, or restart this process',
+  );
+}

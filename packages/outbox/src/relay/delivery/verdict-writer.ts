@@ -1,0 +1,140 @@
+/** Writes verdicts down, and reports the failures among them. */
+import { backoff, type Health, sleep } from '@quorate/runtime';
+import { HealthTracker, OVERDUE_MS, worstHealth } from '@quorate/runtime/internal';
+import { attemptsAfter, type InFlight, type Verdict } from '../../core/delivery.js';
+import { outboxEvents } from '../../events.js';
+import type { Fetched, Judged, Settlement } from '../../store-contracts/relay-store.js';
+import type { RelaySettings } from '../options/relay-options.js';
+import { isWaiting } from './verdicts.js';
+
+/** The destination of verdicts. */
+export interface VerdictSink<T extends object> {
+  settle(judged: readonly Judged<T>[]): Promise<Settlement<T>>;
+}
+
+/**
+ * Verdicts gather while the previous ones are being written, so that many small calls share one statement. A message stays in flight
+ * until its verdict is written.
+ */
+export class VerdictWriter<T extends object> {
+  readonly #settings: RelaySettings<T>;
+  readonly #sink: VerdictSink<T>;
+  readonly #inFlight: InFlight<Fetched<T>>;
+  readonly #onSettled: () => void;
+  readonly #writes: HealthTracker;
+  readonly #publishes: HealthTracker;
+  #verdicts: Judged<T>[] = [];
+  #writing: Promise<void> | undefined;
+  /** Aborts when a write that fails is not repeated any more. */
+  #giveUp: AbortSignal | undefined;
+
+  constructor(
+    settings: RelaySettings<T>,
+    sink: VerdictSink<T>,
+    inFlight: InFlight<Fetched<T>>,
+    onSettled: () => void,
+  ) {
+    this.#settings = settings;
+    this.#sink = sink;
+    this.#inFlight = inFlight;
+    this.#onSettled = onSettled;
+    this.#writes = new HealthTracker(settings.runtime);
+    // One message that fails in a quiet outbox must not take the service out of its load balancer.
+    this.#publishes = new HealthTracker(settings.runtime, { stalledAfterMs: Infinity });
+  }
+
+  add(fetched: Fetched<T>, verdict: Verdict): void {
+    const { handlers, publishTimeoutMs } = this.#settings;
+    if (verdict.do === 'ack') this.#publishes.regains(fetched.topic);
+    else if (verdict.do !== 'release' && !isWaiting(verdict.error)) {
+      // Another relay may make the next attempt, and a dead letter has none.
+      const timeoutMs = handlers?.get(fetched.topic)?.timeoutMs ?? publishTimeoutMs;
+      const lapsesAfterMs = (verdict.do === 'retry' ? verdict.delayMs : 0) + timeoutMs + OVERDUE_MS;
+      this.#publishes.lacks(fetched.topic, verdict.error, { lapsesAfterMs });
+    }
+    this.#verdicts.push({ fetched, verdict });
+    this.#writing ??= this.#write();
+  }
+
+  health(): Health {
+    return worstHealth(this.#writes.health(), this.#publishes.health());
+  }
+
+  /** Throws the error of the last attempt to write verdicts down, if that failed. */
+  throwIfUnwritable(): void {
+    const { status, lastError } = this.#writes.health();
+    if (status !== 'working' && this.#writing !== undefined && lastError !== undefined) throw lastError;
+  }
+
+  /** Resolves when the last call has `ended`, and its verdicts are written or were given up after `giveUp`. */
+  async close(ended: Promise<void>, giveUp: AbortSignal): Promise<void> {
+    this.#giveUp = giveUp;
+    await ended;
+    await this.#writing;
+    this.#publishes.stopped();
+  }
+
+  /** Writes until no verdict is left. While the database is unavailable it keeps trying. */
+  async #write(): Promise<void> {
+    const { runtime, failures } = this.#settings;
+    const delays = backoff(runtime, { minMs: 20, maxMs: 1_000 });
+    // Verdicts that come in the same turn share the statement.
+    await Promise.resolve();
+    while (this.#verdicts.length > 0) {
+      const judged = this.#verdicts;
+      this.#verdicts = [];
+      let refused: Settlement<T>['refused'] = [];
+      try {
+        const startedAt = runtime.monotonic();
+        const settlement = await this.#sink.settle(judged);
+        ({ refused } = settlement);
+        delays.reset();
+        this.#writes.succeeded();
+        this.#announce(judged, settlement.fenced, runtime.monotonic() - startedAt);
+      } catch (error) {
+        this.#writes.failed(error);
+        failures.error('settle', error);
+        if (this.#giveUp?.aborted !== true) {
+          this.#verdicts = [...judged, ...this.#verdicts];
+          await sleep(runtime, delays.nextMs(), { signal: this.#giveUp }).catch(() => undefined);
+          continue;
+        }
+      }
+      const held = new Set(refused.map(({ fetched }) => fetched));
+      for (const { fetched, error } of refused) this.#holdBack(fetched, error);
+      this.#inFlight.settle(judged.map(({ fetched }) => fetched).filter((fetched) => !held.has(fetched)));
+      this.#onSettled();
+    }
+    this.#writing = undefined;
+  }
+
+  /** The database refuses the verdict on a message. Its key waits as after a failure; nothing else does. */
+  #holdBack(fetched: Fetched<T>, error: unknown): void {
+    const { runtime, failures, handlers } = this.#settings;
+    const { policy } = handlers?.get(fetched.topic) ?? this.#settings;
+    failures.error('settle', error);
+    runtime.setTimer(policy.delayMs(fetched.attempts + 1), () => {
+      this.#inFlight.settle([fetched]);
+      this.#onSettled();
+    });
+  }
+
+  #announce(judged: readonly Judged<T>[], fenced: number, durationMs: number): void {
+    const { owner, failures, handlers } = this.#settings;
+    if (outboxEvents.settled.active) {
+      const count = (what: string): number => judged.filter(({ verdict }) => verdict.do === what).length;
+      const [published, failed, dead] = [count('ack'), count('retry'), count('bury')];
+      outboxEvents.settled.publish({ owner, published, failed, dead, fenced, durationMs });
+    }
+    failures.messages(
+      judged.flatMap(({ fetched, verdict }) => {
+        if (verdict.do !== 'retry' && verdict.do !== 'bury') return [];
+        const { topic, key, message } = fetched;
+        const attempts = attemptsAfter(fetched, verdict);
+        const retryAfterMs = verdict.do === 'retry' ? verdict.delayMs : undefined;
+        return [{ id: message.id, topic, key, attempts, error: verdict.error, retryAfterMs }];
+      }),
+      handlers === undefined ? 'publisher' : 'handlers',
+    );
+  }
+}
