@@ -84,7 +84,7 @@ export class LockTable {
 
   /** The keys that have any state now. */
   keys(): Iterable<string> {
-    return this.#locks.keys().values();
+    return this.#locks.keys();
   }
 
   /** The state of a key, for {@link LockTable.load}. */
