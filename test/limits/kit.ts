@@ -1,6 +1,6 @@
 // A limit is a limit, and a worker takes only what it can start: the rules, each as a test of any row.
 import { deferred } from '@quorate/runtime';
-import { expect, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Row, Rule, Settings, Site, Worker } from './row.js';
 
 /** Long enough for a limit that bends after a second to show it. */
@@ -17,7 +17,7 @@ interface Call {
 }
 
 /** The work of one test. Each call ignores its signal, and goes on until the test ends it. */
-export class Trial {
+class Trial {
   readonly begun: Call[] = [];
   readonly running = new Set<Call>();
   /** The most calls that ran at a time. */
@@ -71,7 +71,7 @@ export class Trial {
   }
 }
 
-export const RULES: Record<Rule, readonly [title: string, (trial: Trial, row: Row) => Promise<void>]> = {
+const RULES: Record<Rule, readonly [title: string, (trial: Trial, row: Row) => Promise<void>]> = {
   'default slots': [
     'a queue that hangs fills its own slots, and starves no other',
     async (trial, { defaultSlots }) => {
@@ -196,3 +196,13 @@ export const RULES: Record<Rule, readonly [title: string, (trial: Trial, row: Ro
     },
   ],
 };
+
+/** Declares a test for each rule of each row. */
+export function checkRows(rows: Record<string, Row>): void {
+  describe.each(Object.entries(rows))('%s', (_, row) => {
+    const rules = Object.entries(RULES).filter(([rule]) => row.exempt?.[rule as Rule] === undefined);
+    it.each(rules.map(([, rule]) => rule))('%s', { timeout: 60_000 }, async (_title, check) => {
+      await check(new Trial(await row.open()), row);
+    });
+  });
+}

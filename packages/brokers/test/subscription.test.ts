@@ -1,6 +1,7 @@
-import { memoryBroker, type ReceivedMessage } from '@quorate/brokers';
+import { createBroker, memoryBroker, type ReceivedMessage } from '@quorate/brokers';
 import type { PayloadSchema } from '@quorate/outbox';
 import { deferred, type Runtime, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { expect, it } from 'vitest';
 import { message, NEVER } from './integration/broker-messages.js';
 
@@ -58,4 +59,46 @@ it('refuses to subscribe to its own dead letters, where a failing message would 
     code: 'INVALID_OPTION',
     message: expect.stringContaining('deadLetter') as string,
   });
+});
+
+it('refuses a localConcurrency that it cannot honour', async () => {
+  await using broker = memoryBroker();
+  const subscribe = (localConcurrency) => broker.subscribe(['t'], 'g', () => undefined, { localConcurrency });
+  await expect(subscribe(3)).rejects.toThrow('localConcurrency must be an object');
+  await expect(subscribe({ t: 0 })).rejects.toThrow('localConcurrency.t must be an integer');
+  await expect(subscribe({ u: 1 })).rejects.toThrow(/a topic of this subscription: t, got "u"/);
+  const subscription = await subscribe({ t: 1 });
+  expect(() => subscription.setLocalConcurrency('u', 1)).toThrow('a topic of this subscription');
+});
+
+it('fails an attempt that the broker has taken back three times while its handler ran', async () => {
+  const runtime = createVirtualRuntime();
+  const [errors, attempts] = [[], []];
+  const idle = () => Promise.resolve();
+  let deliver, lease;
+  const consume = (request) => {
+    ({ deliver } = request);
+    return Promise.resolve({ stop: idle, close: idle });
+  };
+  const broker = createBroker(
+    {
+      name: 'Stub',
+      capabilities: { order: 'group', maxBytes: 100 },
+      publish: idle,
+      declare: idle,
+      close: idle,
+      consume,
+    },
+    { runtime, onError: ({ cause }) => errors.push(cause) },
+  );
+  await broker.subscribe(['t'], 'g', (received) => {
+    if (attempts.push(received.attempts) <= 3) lease.abort(new Error('the lease is over'));
+  });
+  const record = { id: 'm', topic: 't', key: 'k', payload: '1', headers: {}, createdAt: 0 };
+  for (let deliveries = 0; deliveries < 4; deliveries++) {
+    const { signal } = (lease = new AbortController());
+    deliver({ record, signal, acknowledge: () => signal.throwIfAborted() });
+    await runtime.advance(1_000);
+  }
+  expect([attempts, errors]).toMatchObject([[0, 0, 0, 1], [{ code: 'HANDLER_INTERRUPTED' }]]);
 });

@@ -30,6 +30,7 @@ describe('quorate', () => {
     [{ broker: {} }, /service must be given beside `broker`/],
     [{ lockBackend: undefined }, /lockBackend.*SQLite keeps no locks/],
     [{ service: '' }, /: service must be/],
+    [{ partitions: 0 }, /: partitions must be an integer/],
     [{ event: {} }, /event/],
     [{ events: { paid: 1 } }, /events\.paid/],
     [{ retention: { sagasMs: 30 } }, /retention\.sagasMs/],
@@ -43,6 +44,19 @@ describe('quorate', () => {
   ])('refuses %o', async (options, message) => {
     await expect(open(options as never)).rejects.toThrow(message);
   });
+
+  it.each([true, false])(
+    'keeps the partitions that the tables were made with; migrate: %s',
+    async (migrate) => {
+      const db = new Database(':memory:');
+      await (await open({ db, partitions: 40 })).close();
+      await using q = await open({ db, migrate, events: { paid: () => 1 } });
+      expect(q.relay?.status().partitions).toHaveLength(40);
+      await expect(open({ db, migrate, partitions: 16 })).rejects.toThrow(
+        /partitions must be left out or 40/,
+      );
+    },
+  );
 
   it('works from its start to its close', async () => {
     const q = await open({ start: false });

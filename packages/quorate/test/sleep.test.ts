@@ -1,6 +1,8 @@
 import Database from 'better-sqlite3';
 import { defineSaga, quorate, type QuorateOptions } from 'quorate';
 import { memoryLockSpace } from 'quorate/distributed-lock/memory';
+import { listDead, NonRetryableError, redrive } from 'quorate/outbox';
+import { sleep } from 'quorate/runtime';
 import { createVirtualRuntime } from 'quorate/runtime/virtual';
 import { sqliteDatabase } from 'quorate/sql/sqlite';
 import { describe, expect, it } from 'vitest';
@@ -111,6 +113,50 @@ describe('a service with sleepAfterMs', () => {
     await Promise.all([first.close(), second.close()]);
   });
 
+  it('wakes for a redrive, and for what a replica of the same process leaves when it closes', async () => {
+    const { runtime, replica } = stage();
+    const done: unknown[] = [];
+    const placed = ({ payload }) => {
+      if (done.push(payload) === 1) throw new NonRetryableError('not yet');
+    };
+    const later = defineSaga('later', (s) => s.step('end', { run: () => done.push('saga') }));
+    const options = { events: { placed }, sagas: [later] };
+    const q = await replica(options);
+    await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'placed', payload: 'dead' }));
+    await runtime.advance(10 * SECOND);
+    await redrive(
+      q.db,
+      (await listDead(q.db)).map(({ id }) => id),
+    );
+    await runtime.advance(10 * SECOND);
+    expect(done).toEqual(['dead', 'dead']);
+
+    const other = await replica(options);
+    const deliverAt = runtime.now() + 20 * SECOND;
+    await other.db.transaction((tx) =>
+      other.outbox.publish(tx, { topic: 'placed', payload: 'left', deliverAt }),
+    );
+    await other.coordinator.begin(later, { input: undefined, delayMs: 21 * SECOND });
+    await other.close();
+    await runtime.advance(22 * SECOND);
+    expect(done.slice(2)).toEqual(['left', 'saga']);
+    await q.close();
+  });
+
+  it('finds with the hourly retention what a process without workers has published', async () => {
+    const { runtime, replica } = stage();
+    const done: unknown[] = [];
+    const q = await replica({ events: { placed: () => done.push(1) }, retention: {} });
+    await runtime.advance(10 * SECOND);
+    const web = await replica({ start: false, sleepAfterMs: undefined });
+    await web.db.transaction((tx) => web.outbox.publish(tx, { topic: 'placed', payload: 1 }));
+    await runtime.advance(60 * SECOND);
+    expect(done).toEqual([]);
+    await runtime.advance(HOUR);
+    expect(done).toEqual([1]);
+    await Promise.all([q.close(), web.close()]);
+  });
+
   it('refuses a time of zero, and a relay that would keep the database awake', async () => {
     const { replica } = stage();
     const events = { placed: () => undefined };
@@ -130,4 +176,28 @@ it('tells a relay that polls of a publish in its own process', async () => {
   await runtime.advance(1);
   expect(done).toEqual([1]);
   await q.close();
+});
+
+it('a close stops all intake at once, and gives handlers and sagas one deadline', async () => {
+  const { runtime, replica } = stage();
+  const signals: AbortSignal[] = [];
+  const hang = (signal: AbortSignal) => (signals.push(signal), sleep(runtime, HOUR, { signal }));
+  const task = defineSaga('task', (s) =>
+    s.step('work', { run: ({ signal }) => hang(signal), timeoutMs: HOUR }),
+  );
+  const q = await replica({
+    sleepAfterMs: undefined,
+    sagas: [task],
+    events: { placed: (_, signal) => hang(signal) },
+  });
+  await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'placed', payload: 1 }));
+  await q.coordinator.begin(task, { input: undefined });
+  await runtime.advance(SECOND);
+  let isClosed = false;
+  void q.close({ drainMs: 10 * SECOND }).then(() => (isClosed = true));
+  await q.coordinator.begin(task, { input: undefined });
+  await runtime.advance(9 * SECOND);
+  expect(signals.map(({ aborted }) => aborted)).toEqual([false, false]);
+  await runtime.advance(1.5 * SECOND);
+  expect([signals.map(({ aborted }) => aborted), isClosed]).toEqual([[true, true], true]);
 });

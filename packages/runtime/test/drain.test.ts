@@ -43,3 +43,21 @@ it('ignores the argument of a scheduler that calls it', async () => {
   for (const given of [undefined, 'manual', new Date(0), { source: 'aws.events' }])
     expect(await drain(given)).toBeUndefined();
 });
+
+it.each([
+  ['ECONNRESET', 10, 11, 'fulfilled'],
+  ['ECONNRESET', Infinity, 11, 'rejected'],
+  ['ECONNREFUSED', 1, 1, 'rejected'],
+])(
+  'a drain inside another meets %s %d times, and starts %i times',
+  async (code, failures, starts, status) => {
+    const runtime = createVirtualRuntime();
+    let calls = 0;
+    const steps = (work) => ({ work, nextDueMs: () => Infinity });
+    const query = () =>
+      ++calls > failures ? Promise.resolve() : Promise.reject(Object.assign(new Error('no'), { code }));
+    const inner = () => limitedDrain(runtime, undefined, steps(query));
+    const [result] = await Promise.allSettled([limitedDrain(runtime, { timeoutMs: 1_000 }, steps(inner))]);
+    expect([result.status, calls]).toEqual([status, starts]);
+  },
+);

@@ -8,7 +8,7 @@ import type { AnyMessage } from './routes.js';
 /** The outbox and the inbox. */
 export interface LinkStore {
   readonly table: MessageTable;
-  /** Runs `work` in a transaction, unless the service's inbox has the mark. */
+  /** Runs `work` in a transaction, unless the service's inbox has the mark. Settles only when `work` has really ended. */
   readonly once: (
     mark: AnyMessage | string,
     signal: AbortSignal,
@@ -37,17 +37,24 @@ export function linkStore(
   const [own, names] = [inboxOf(service), inboxOf(NAMES)];
   return {
     table,
-    once(mark, signal, work) {
+    async once(mark, signal, work) {
       const marks = inbox?.() ?? own;
-      // A result would be stored for duplicates, and nobody reads it.
-      return marks.transaction(
-        db,
-        mark,
-        async (tx) => {
-          await work(tx, marks);
-        },
-        { signal },
-      );
+      let running: unknown;
+      try {
+        // A result would be stored for duplicates, and nobody reads it.
+        return await marks.transaction(
+          db,
+          mark,
+          async (tx) => {
+            await (running = work(tx, marks));
+          },
+          { signal },
+        );
+      } catch (error) {
+        // A transaction ends at its signal, but a subscriber that goes on must keep its slot.
+        await Promise.allSettled([running]);
+        throw error;
+      }
     },
     sees: async (tx, mark) =>
       !hasStores(given) && (inbox?.() ?? own).has(tx as SqlTransaction<Dialect>, mark),

@@ -84,6 +84,15 @@ describe.each(['postgres', 'mysql'] as const)('a service on %s', (kind) => {
     });
   });
 
+  it('makes an outbox with --partitions, and keeps their number', async () => {
+    await database(kind);
+    expect(await cli('migrate', '--part', 'outbox', '--partitions', '40')).toMatchObject({ code: 0 });
+    expect(await json('migrate', '--part', 'outbox')).toEqual({ outbox: { applied: [] } });
+    expect((await cli('migrate', '--partitions', '16')).text).toContain(
+      '--partitions must be left out or 40',
+    );
+  });
+
   it('runs in its schema on printed migrations, and the commands see it', async () => {
     const { pool, run } = await database(kind, { isHealthy: true });
     vi.stubEnv('QUORATE_SCHEMA', 'billing');
