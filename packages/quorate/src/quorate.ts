@@ -21,7 +21,6 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import {
-  addSleeper,
   CLOSE_GRACE_MS,
   LONGEST_SLEEP_MS,
   reportUnknownOptions,
@@ -307,7 +306,6 @@ function join<Events extends object>(
   /** A replica that only serves requests never starts its workers, and is ready without them. */
   const workerHealth = (worker: { health(): Health } | undefined): Health | undefined =>
     hasStarted || closed !== undefined ? worker?.health() : undefined;
-  const removeSleeper = sleeps ? addSleeper(() => coordinator.wake()) : undefined;
   const closing = new AbortController();
   const refuseWhenClosed = (): void => {
     if (closed) throw closedError();
@@ -316,7 +314,6 @@ function join<Events extends object>(
   async function closeInOrder(drainMs: number): Promise<void> {
     closing.abort(closedError());
     reminder?.cancel();
-    removeSleeper?.();
     const endsAt = runtime.monotonic() + drainMs;
     const left = (): { drainMs: number } => ({ drainMs: Math.max(0, endsAt - runtime.monotonic()) });
     // All intake stops here. Jobs and handlers may still begin sagas, and all three may take locks.
@@ -331,8 +328,6 @@ function join<Events extends object>(
     ]);
     await coordinator.close(left());
     await Promise.all([locks.close(left()), hints && settleWithin(runtime, CLOSE_GRACE_MS, hints.flush())]);
-    // Only this replica may have known when its sagas are due.
-    if (sleeps) wakeSleepers();
   }
   const close: Quorate['close'] = async (options = {}) => {
     reportUnknownOptions('Quorate.close', options, ['drainMs']);

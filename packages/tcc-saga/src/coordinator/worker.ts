@@ -7,6 +7,7 @@ import {
   type Health,
 } from '@quorate/runtime';
 import {
+  addSleeper,
   CLOSE_GRACE_MS,
   detached,
   type DrainLimit,
@@ -19,6 +20,7 @@ import {
   Slots,
   startLoop,
   type Turn,
+  wakeSleepers,
   worstHealth,
 } from '@quorate/runtime/internal';
 import type { OldSnapshots } from '@quorate/sql/internal';
@@ -87,6 +89,7 @@ export class Worker {
   #closing = false;
   #polls: Loop | undefined;
   #renewals: Loop | undefined;
+  #removeSleeper: (() => void) | undefined;
   /** The most instances that the next poll claims, where workers are notified. */
   #burstPart = 1;
   #pausesInBurst = false;
@@ -108,7 +111,7 @@ export class Worker {
         this.#roomMade();
       },
       report: (error) => {
-        options.report(error, 'sagas wait for a slot');
+        if (!this.#closing) options.report(error, 'sagas wait for a slot');
       },
     });
     this.#claims = new FairClaims(this.#slots, () => quarantine.isOpen && this.isWorking());
@@ -125,6 +128,7 @@ export class Worker {
     // A poll answers only the starts that came before it.
     let asked = this.#firstPoll;
     this.#renewals ??= startRenewals(this.#options, this.#runs);
+    if (this.#options.sleepAfterMs < Infinity) this.#removeSleeper ??= addSleeper(() => this.wake());
     this.#polls ??= startLoop({
       runtime,
       what: 'claiming sagas',
@@ -303,6 +307,7 @@ export class Worker {
   async close(drainMs: number, alsoAwaited: () => Promise<void>): Promise<boolean> {
     const { runtime, store } = this.#options;
     this.stopClaiming();
+    this.#removeSleeper?.();
     this.#options.failures.runs.close();
     this.#options.oldSnapshots?.close();
     this.#firstPoll.resolve();
@@ -316,7 +321,10 @@ export class Worker {
       store.news?.close(),
       alsoAwaited(),
     ];
-    return settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([handOvers, ...rest]));
+    const answered = await settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([handOvers, ...rest]));
+    // Only this worker may have known when its sagas are due.
+    if (this.#options.sleepAfterMs < Infinity) wakeSleepers();
+    return answered;
   }
 
   #stir(): void {

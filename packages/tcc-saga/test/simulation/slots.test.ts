@@ -80,6 +80,18 @@ it('the newest version sets the slots of all versions', async () => {
   expect(calls).toBe(3);
 });
 
+it('a coordinator that sleeps learns of the timers of one that closes in its process', async () => {
+  const task = defineTask('later', () => 1);
+  const { runtime, start, after } = fleet(task);
+  const sleeper = start({ sleepAfterMs: 1_000 });
+  await runtime.advance(5_000);
+  const other = start({ sleepAfterMs: 1_000 });
+  await other.begin(task, { id: 'it', input: null, delayMs: 10_000 });
+  await other.close();
+  expect((await after(11_000)).status).toBe('completed');
+  await sleeper.close();
+});
+
 it('refuses a number of slots that cannot be, and an unknown name', () => {
   const { client } = fleet(defineTask('sync', hang));
   expect(() => saga('a', { localConcurrency: 0 })).toThrow(/localConcurrency/);
