@@ -1,7 +1,7 @@
 /**
  * `quorate()` with default options beside DBOS, graphile-worker and pg-boss, on one private PostgreSQL with fsync on.
  * benchmarks/quorate.md describes the method. `--quick` only shows that the benchmark works; `--profile DIR` writes a CPU profile
- * of each service.
+ * of each service; `--tasks` measures only the two latencies of tasks, beside DBOS and BullMQ.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -23,10 +23,11 @@ import { Client } from 'pg';
 import { atDistance } from './defaults/distance.js';
 import { VERSIONS } from './defaults/peers.js';
 import type { Library, Setup } from './defaults/service.js';
+import { measureTasks } from './defaults/tasks.js';
 import type { Commit, Workloads } from './defaults/workloads.js';
 
-const { quick, profile } = parseArgs({
-  options: { quick: { type: 'boolean' }, profile: { type: 'string' } },
+const { quick, tasks, profile } = parseArgs({
+  options: { quick: { type: 'boolean' }, tasks: { type: 'boolean' }, profile: { type: 'string' } },
 }).values;
 const { rounds, roundMs, backlog, samples, settleMs, idleMs } = quick
   ? { rounds: 1, roundMs: 200, backlog: 1_000, samples: 4, settleMs: 0, idleMs: 2_000 }
@@ -62,47 +63,61 @@ await admin.connect();
 /** The address at which the services reach the server. */
 let address = server.url;
 
-const ours = await startAlone('Quorate');
-const queues = [ours, await startAlone('graphile-worker'), await startAlone('pg-boss')];
-const dbos = await startAlone('DBOS');
-await measureIdle([...queues, dbos]);
-
-const plain = await startAlone('a plain row that nobody reads');
-await measureRates('Orders with an event, 8 at a time', [...queues, plain], (one) =>
-  one.run('orders', 8, roundMs),
-);
-await measureRates(`A backlog of ${backlog.toLocaleString('en')} events`, queues, (one) =>
-  one.run('backlog', backlog),
-);
-for (const service of queues) await vacuum(service);
-await measureLatency('Commit to handler, in the same process', queues, queues);
-const publishers = await Promise.all(queues.map(({ library }) => start(library, true)));
-await measureLatency('Commit to handler, from another process', publishers, queues);
-await measureSteadyLatency(`Commit to handler, at ${STEADY_EVENTS_PER_SECOND} events a second`, queues);
-for (const width of [32, 1])
-  await measureRates(`Sagas with an id, ${width} at a time`, [ours, dbos], (one) =>
-    one.run('sagas', width, roundMs),
-  );
-const byHand = [await startAlone('two advisory lock calls'), await startAlone('two updates of a row')];
-await measureRates('Locks, in sequence', [ours, ...byHand], (one) => one.run('locks', roundMs / 2));
-
-for (const service of [...queues, plain, dbos]) await service.run('verify');
-await endScripts();
-await measureDistant();
+await measureNews();
+if (!tasks) await measureServices();
 await admin.end();
 await server.stop();
 
+async function measureNews(): Promise<void> {
+  const [handler, publisher] = [await startAlone('Quorate'), await start('Quorate', true)];
+  await measureTasks({
+    ...{ samples: Math.ceil(samples / 3), peers, node, profile },
+    database: (name) => admin.query(`create database ${databaseOf(name)}`).then(() => urlOf(name)),
+    event: async () => median(await handler.run('latencies', [await publisher.run('order')])),
+  });
+  await admin.query(`drop database ${databaseOf('Quorate')} with (force)`);
+}
+
+async function measureServices(): Promise<void> {
+  const ours = await startAlone('Quorate');
+  const queues = [ours, await startAlone('graphile-worker'), await startAlone('pg-boss')];
+  const dbos = await startAlone('DBOS');
+  await measureIdle([...queues, dbos]);
+
+  const plain = await startAlone('a plain row that nobody reads');
+  await measureRates('Orders with an event, 8 at a time', [...queues, plain], (one) =>
+    one.run('orders', 8, roundMs),
+  );
+  await measureRates(`A backlog of ${backlog.toLocaleString('en')} events`, queues, (one) =>
+    one.run('backlog', backlog),
+  );
+  for (const service of queues) await vacuum(service);
+  await measureLatency('Commit to handler, in the same process', queues, queues);
+  const publishers = await Promise.all(queues.map(({ library }) => start(library, true)));
+  await measureLatency('Commit to handler, from another process', publishers, queues);
+  await measureSteadyLatency(`Commit to handler, at ${STEADY_EVENTS_PER_SECOND} events a second`, queues);
+  for (const width of [32, 1])
+    await measureRates(`Sagas with an id, ${width} at a time`, [ours, dbos], (one) =>
+      one.run('sagas', width, roundMs),
+    );
+  const byHand = [await startAlone('two advisory lock calls'), await startAlone('two updates of a row')];
+  await measureRates('Locks, in sequence', [ours, ...byHand], (one) => one.run('locks', roundMs / 2));
+
+  for (const service of [...queues, plain, dbos]) await service.run('verify');
+  await endScripts();
+  await measureDistant([ours, dbos, ...queues.slice(1)]);
+}
+
 /** The same services anew, with a server that answers and commits as one in another zone does. */
-async function measureDistant(): Promise<void> {
+async function measureDistant(near: readonly Service[]): Promise<void> {
   address = await atDistance(server.url, DISTANT.roundTripMs);
   const restart = async ({ library }: Service): Promise<Service> => {
     await admin.query(`drop database ${databaseOf(library)} with (force)`);
     return startAlone(library);
   };
-  const near = [ours, dbos, ...queues.slice(1)];
   const far: Service[] = [];
   for (const service of near) far.push(await restart(service));
-  const farQueues = far.filter(({ library }) => library !== dbos.library);
+  const farQueues = far.filter(({ library }) => library !== 'DBOS');
   await admin.query('alter system set commit_siblings = 0');
   await admin.query(`alter system set commit_delay = ${DISTANT.commitMs * 1_000}`);
   await admin.query('select pg_reload_conf()');
@@ -131,11 +146,11 @@ async function start(library: Library, onlyPublishes: boolean): Promise<Service>
   return { library, run: (...command) => ask(child, command) as never };
 }
 
-function urlOf(library: Library): string {
+function urlOf(library: string): string {
   return new URL(`/${databaseOf(library)}`, address).href;
 }
 
-function databaseOf(library: Library): string {
+function databaseOf(library: string): string {
   return library.toLowerCase().replaceAll(/\W/g, '_');
 }
 

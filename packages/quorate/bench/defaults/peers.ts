@@ -5,7 +5,9 @@ import { type Contender, countRows, type Events, type Placed, type Site, STEPS }
 
 export const VERSIONS = {
   '@dbos-inc/dbos-sdk': '5.3.0',
+  bullmq: '6.7.12',
   'graphile-worker': '0.18.0',
+  ioredis: '6.0.0',
   'pg-boss': '12.40.0',
 };
 

@@ -9,7 +9,7 @@ const PUBLISHED_AT_ONCE = 500;
 const WAIT_MS = 60_000;
 
 /** Milliseconds on a clock that all processes of the machine share. */
-const now = (): number => Number(process.hrtime.bigint() / 1_000n) / 1_000;
+export const now = (): number => Number(process.hrtime.bigint() / 1_000n) / 1_000;
 
 /** The calls that the library made of the service's handler and steps. */
 export class Ledger {
