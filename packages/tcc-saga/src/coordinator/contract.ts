@@ -45,7 +45,7 @@ export interface CoordinatorOptions extends ErrorReportOptions {
   readonly leaseMs?: number;
   /**
    * How often it looks for instances that others began or gave up, in milliseconds; sooner after a hint.
-   * Left out, an idle coordinator on a pool of `pg` listens for notifications on a further connection, and looks less often.
+   * Left out, a coordinator on a pool of `pg` listens for notifications on a further connection, and looks less often while idle.
    * @defaultValue 1000; 5000 while it is idle and notified
    */
   readonly pollMs?: number;
@@ -251,7 +251,7 @@ export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposab
   /** Finds instances, the oldest first. */
   list(filter?: ListFilter): Promise<Instance[]>;
   /**
-   * Resolves when the instance has ended: at once if this process ends it, otherwise within `pollMs`. It keeps waiting
+   * Resolves when the instance has ended: at once if this process ends it or is notified, else within `pollMs`. It keeps waiting
    * while a saga is stuck, and while no coordinator takes it up, which it reports after five seconds as `NO_COORDINATOR`: give
    * a request that waits a `timeoutMs`. It follows a function saga that goes on as a new run, and so do signals and orders.
    * @throws SagaNotFoundError if there is no such instance

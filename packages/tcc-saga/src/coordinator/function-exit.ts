@@ -3,6 +3,7 @@ import { describeError } from '@quorate/runtime';
 import * as core from '../core/function.js';
 import { NEVER_MS, type SagaRecord, without } from '../core/saga.js';
 import * as mistakes from '../function/mistakes.js';
+import { remembered } from '../stores/remembered.js';
 import { type EndHook, NEW_MAIL } from '../stores/store.js';
 import { noteRecentRun } from './children.js';
 import { beginNextRun } from './next-run.js';
@@ -83,10 +84,13 @@ export class FunctionExit {
     );
     if (next === undefined) return this.stick(this.#saga.whyHalted());
     if (firstRun !== this.#run.id) await noteRecentRun(this.#run.host.store, firstRun, this.#run.id);
-    await this.#finish({ status: 'completed', continuedAs: next.id }, (tx) =>
-      beginNextRun(this.#journal, tx, next, this.#saga.waits.taken, steps),
-    );
-    if (this.#run.instanceError === undefined) announce(this.#run, next);
+    let mail: readonly string[] = [];
+    await this.#finish({ status: 'completed', continuedAs: next.id }, async (tx) => {
+      mail = await beginNextRun(this.#journal, tx, next, this.#saga.waits.taken, steps);
+    });
+    if (this.#run.instanceError !== undefined) return;
+    if (!this.#run.isStopped()) remembered(this.#run.host.store).mail.remember(next.id, mail);
+    announce(this.#run, next);
   }
 
   async #finish(end: Partial<SagaRecord>, beginNext?: EndHook): Promise<'new mail' | undefined> {

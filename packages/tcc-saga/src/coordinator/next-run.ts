@@ -2,7 +2,6 @@
 import type { SqlTransaction } from '@quorate/sql';
 import type { SagaRecord } from '../core/saga.js';
 import { keysIn, readMessage, repeatsIn, type StoredMessage } from '../stores/mail.js';
-import { remembered } from '../stores/remembered.js';
 import { type BeginRow, MAX_MESSAGES, NO_LIMIT } from '../stores/store.js';
 import type { Journal } from './journal.js';
 
@@ -14,6 +13,8 @@ const SMALL_BACKLOG = 32;
 /**
  * Begins the next run in the transaction that ends this one. It gets the signals that were not `taken`, any cancellation, and the
  * latest dedupe keys. The last messages are read here, where the row is locked and no more can come.
+ *
+ * Returns the lines of the new run's mail if that is large, and so worth remembering once the transaction has committed.
  */
 export async function beginNextRun(
   journal: Journal,
@@ -21,7 +22,7 @@ export async function beginNextRun(
   next: BeginRow,
   taken: ReadonlySet<number>,
   steps: SagaRecord['steps'],
-): Promise<void> {
+): Promise<readonly string[]> {
   const { id, host } = journal.run;
   const { store } = host;
   await store.beginIn(tx, next);
@@ -48,12 +49,12 @@ export async function beginNextRun(
   for (const text of store.postsMany === true ? joined(posted) : posted)
     await store.post(tx, next.id, text, NO_LIMIT);
   if (copied > 0) await store.copyMail?.(tx, backlog, next.id);
-  if (!isLarge) return;
+  if (!isLarge) return [];
 
-  remembered(store).mail.remember(next.id, lines);
   const before = mail[0]?.earlierKeys === undefined ? [] : [placeholder(undefined)];
   const waiting = mail.slice(backlog.from).flatMap(({ key, ticket }) => key ?? ticket ?? []);
   await store.cutMail?.(tx, { id, from: before.length, to: backlog.from }, before, waiting.map(placeholder));
+  return lines;
 }
 
 /** Stands for a message that has moved on, and is not shown. A caller of 1.0.0 follows its request only if it finds the key here. */

@@ -2,6 +2,7 @@
 //
 // `--generator spellings` writes each program as source text in three spellings, which must all come to one known end.
 // `--generator timings` draws programs whose way depends on timing, and adds deployments and prunes. By default a seed runs both.
+// `--generator dialogues` draws requests and cancellations from another process, and deployments that change constants. It is part of the default.
 // `--generator limits` draws limits, and steps that are slow, hang or ignore their signal. It runs in memory, where it is part of the default.
 // No seed begins after `--minutes`.
 //
@@ -10,6 +11,7 @@
 import { parseArgs } from 'node:util';
 import { choiceOption, integerOption, numberOption, systemRuntime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { brokenWordOf } from './dialogue-trial.js';
 import { brokenLimitOf } from './limit-trial.js';
 import { type Conditions, failureOf } from './saga-trial.js';
 import { misspellingOf } from './spelling-trial.js';
@@ -37,7 +39,13 @@ const database = choiceOption('--database', values.database, [
   'sqlite',
   'mongodb',
 ]);
-const generator = choiceOption('--generator', values.generator, ['both', 'spellings', 'timings', 'limits']);
+const generator = choiceOption('--generator', values.generator, [
+  'both',
+  'spellings',
+  'timings',
+  'dialogues',
+  'limits',
+]);
 if (generator === 'limits') choiceOption('--database', database, ['memory']);
 const untilMs = systemRuntime.monotonic() + 60_000 * numberOption('--minutes', Number(values.minutes));
 const draws = (name: string): boolean => generator === 'both' || generator === name;
@@ -49,6 +57,7 @@ async function work(conditions: Conditions): Promise<void> {
     let failure = draws('spellings') ? await misspellingOf(seed, conditions) : undefined;
     if (draws('timings'))
       failure ??= await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
+    if (draws('dialogues')) failure ??= await brokenWordOf(seed, conditions);
     if (draws('limits') && database === 'memory') failure ??= await brokenLimitOf(seed);
     if (failure !== undefined) console.error(failure);
     failures += Number(failure !== undefined);

@@ -1,7 +1,8 @@
-// Faults that `npm run test:planted-faults -- tcc` puts into a copy of the sources. The generator of spellings has to find each, or that of calls.
+// Faults that `npm run test:planted-faults -- tcc` puts into a copy of the sources. The generator of spellings has to find each, or that of calls or dialogues.
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type * as calls from '../fuzz/call-trial.js';
+import type * as dialogues from '../fuzz/dialogue-trial.js';
 import type * as trial from '../fuzz/spelling-trial.js';
 
 export const faults = [
@@ -75,6 +76,22 @@ export const faults = [
     found: /the saga is (?:completed|confirmed), but|got a second/,
     ofCalls: true,
   },
+  {
+    what: 'a replay gives another answer than the caller got',
+    file: 'function/replay.ts',
+    find: 'if (contradiction !== undefined) return contradiction;',
+    replace: '',
+    found: /were told to make|the customer was told/,
+    ofDialogues: true,
+  },
+  {
+    what: 'a reply is stored after a cancellation',
+    file: 'stores/store.ts',
+    find: ' || unlessCancelled === true',
+    replace: '',
+    found: /accepted after the cancellation/,
+    ofDialogues: true,
+  },
 ];
 
 export async function run(_core: unknown, seed: number, fault: object, folder: string): Promise<void> {
@@ -83,6 +100,8 @@ export async function run(_core: unknown, seed: number, fault: object, folder: s
   const failure =
     'ofCalls' in fault
       ? await ((await load('call-trial.ts')) as typeof calls).wrongCallOf(seed)
-      : await ((await load('spelling-trial.ts')) as typeof trial).misspellingOf(seed);
+      : 'ofDialogues' in fault
+        ? await ((await load('dialogue-trial.ts')) as typeof dialogues).brokenWordOf(seed)
+        : await ((await load('spelling-trial.ts')) as typeof trial).misspellingOf(seed);
   if (failure !== undefined) throw new Error(failure);
 }
