@@ -11,9 +11,10 @@ async function open(site: Site, kind: Database, release: string) {
     await import('@quorate/tcc-saga');
   const cart = defineSaga('cart', async (s, total: bigint) => {
     for (let round = 0; round < 2; round++) {
-      const { reply } = await s.receive('add');
+      const { payload, reply } = await s.receive('add');
       s.setState({ total: ++total });
-      reply([release, total]);
+      // The requests that 1.0.0 stored have no payload. Their replies change with the code, which that release allowed.
+      reply([payload ?? release, total]);
     }
     return s.continueAs(total);
   });
@@ -28,7 +29,7 @@ async function open(site: Site, kind: Database, release: string) {
       : createCoordinator({ db: await site.database(kind, tccSagaSchema), ...options });
   site.atEnd(() => coordinator.close());
   const carts = sagaClient(coordinator, cart);
-  const add = (dedupeKey: string) => carts.request('cart', 'add', null, { dedupeKey, timeoutMs });
+  const add = (dedupeKey: string) => carts.request('cart', 'add', release, { dedupeKey, timeoutMs });
   await coordinator.start();
   return { coordinator, cart, carts, add, tasks: taskClient(coordinator, task) };
 }

@@ -45,7 +45,7 @@ export class Outgoing {
   newReplies(): [string, StepRecord][] {
     return [...(this.#said()?.replies ?? [])].flatMap(([name, reply]): [string, StepRecord][] => {
       const step = this.#table.steps.get(name);
-      return step === undefined || step.reply !== undefined ? [] : [[name, { ...step, reply }]];
+      return step === undefined || step.reply !== undefined ? [] : [[name, { ...step, reply, binds: true }]];
     });
   }
 
@@ -68,7 +68,7 @@ export class Outgoing {
   withdraw(): void {
     this.#keptState = this.#toldState;
     for (const [name, step] of this.#table.entries(this.#keptReplies))
-      this.#table.set(name, without(step, 'reply'));
+      this.#table.set(name, without(step, 'reply', 'binds'));
     this.#keptReplies.clear();
   }
 }

@@ -104,6 +104,8 @@ export interface StepRecord {
   readonly message?: number;
   /** In a function saga: the answer to the request that it took, as JSON with notes on its types, or the reason of a refusal. */
   readonly reply?: { readonly output?: unknown; readonly types?: unknown; readonly refusal?: string };
+  /** In a function saga: set if every replay must give the value of `reply` again. 1.0.0 did not ask for that. */
+  readonly binds?: true;
   /** In a function saga: the positions among the saga's messages of the signals that its `parse` has refused. */
   readonly ignored?: readonly number[];
   /** In a function saga: set if it cannot answer the signal that it took, whose sender may be waiting. */

@@ -34,10 +34,10 @@ export class Publications {
   }
 
   /** How the function contradicts an answer that a caller may have got, if it does. A refusal may change its words. */
-  contradiction(wait: string, told: Reply): string | undefined {
+  contradiction(wait: string, told: Reply, bindsValue: boolean): string | undefined {
     const now = this.replies.get(wait);
     const isSameKind = now !== undefined && (now.refusal === undefined) === (told.refusal === undefined);
-    if (isSameKind && repeats(now.output, told.output)) return undefined;
+    if (isSameKind && (!bindsValue || repeats(now.output, told.output))) return undefined;
     return `the request ${describeValue(wait)} got ${describeReply(told)}, and would now get ${describeReply(now)}`;
   }
 

@@ -266,11 +266,11 @@ export class Replay {
 
   /** The first stored answer that the function no longer gives. A rerun owes nothing to the callers of the saga that it repeats. */
   #contradiction(steps: ReadonlyMap<string, StepRecord>): string | undefined {
-    for (const [name, { reply, inherited }] of steps) {
+    for (const [name, { reply, binds, inherited }] of steps) {
       if (reply === undefined || inherited === true) continue;
       // The mistake explains an answer that is missing.
       if (this.mistake !== undefined && !this.publications.replies.has(name)) continue;
-      const contradiction = this.publications.contradiction(name, reply);
+      const contradiction = this.publications.contradiction(name, reply, binds === true);
       if (contradiction !== undefined) return contradiction;
     }
     return undefined;
