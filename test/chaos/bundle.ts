@@ -3,10 +3,15 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
+import type { quorate } from 'quorate';
 import type { Database } from './bank/protocol.js';
 
 export const LAST_RELEASE = '7fedafb1';
+
+/** Release 1.0.0, the first with events between services. */
+const FIRST_MAJOR = 'cfa8f814';
 
 const root = join(import.meta.dirname, '../..');
 
@@ -15,6 +20,7 @@ export class Programs implements Disposable {
   readonly #folder = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
   readonly #current = new Map<string, Promise<string>>();
   #lastRelease: Promise<string> | undefined;
+  #firstMajor: Promise<string> | undefined;
 
   current(database: Database): Promise<string> {
     const name = database === 'mongodb' ? 'mongodb-replica' : 'sql-replica';
@@ -36,23 +42,39 @@ export class Programs implements Disposable {
     return bundle(join(folder, 'payments.ts'), join(this.#folder, 'payments.mjs'));
   }
 
+  /** The function `quorate` of release 1.0.0, loaded into this process. */
+  async quorateOfFirstMajor(): Promise<typeof quorate> {
+    const tree = join(this.#folder, 'first-major');
+    this.#firstMajor ??= bundle(
+      join(unpack(FIRST_MAJOR, tree), 'packages/quorate/src/index.ts'),
+      `${tree}.mjs`,
+    );
+    return ((await import(pathToFileURL(await this.#firstMajor).href)) as { quorate: typeof quorate })
+      .quorate;
+  }
+
   [Symbol.dispose](): void {
     rmSync(this.#folder, { recursive: true, force: true });
   }
 }
 
-/** The bank and third-party modules are the present ones. */
-function bundleLastRelease(folder: string): Promise<string> {
-  const tree = join(folder, 'release');
+/** Writes the packages of a release into a folder, and returns it. */
+function unpack(commit: string, tree: string): string {
   mkdirSync(join(tree, 'node_modules/@quorate'), { recursive: true });
   const paths = [':(glob)packages/*/src/**', ':(glob)packages/*/package.json'];
-  const input = execFileSync('git', ['archive', LAST_RELEASE, ...paths], { cwd: root, maxBuffer: 2 ** 30 });
+  const input = execFileSync('git', ['archive', commit, ...paths], { cwd: root, maxBuffer: 2 ** 30 });
   execFileSync('tar', ['-x', '-C', tree], { input });
   for (const name of readdirSync(join(tree, 'packages')))
     symlinkSync(
       join(tree, 'packages', name),
       join(tree, 'node_modules', name === 'quorate' ? '' : '@quorate', name),
     );
+  return tree;
+}
+
+/** The bank and third-party modules are the present ones. */
+function bundleLastRelease(folder: string): Promise<string> {
+  const tree = unpack(LAST_RELEASE, join(folder, 'release'));
   cpSync(join(import.meta.dirname, 'bank'), join(tree, 'bank'), { recursive: true });
   return bundle(join(tree, 'bank/sql-replica.ts'), join(folder, 'release.mjs'));
 }

@@ -10,7 +10,7 @@ import { type BrokerName, BROKERS } from './services/brokers.js';
 import { runServices } from './services/run.js';
 
 const USAGE = `usage: npm run chaos -- [--database postgres|mysql|mongodb] [--seed N] [--runs N] [--minutes N] [--orders N] [--faults a,b] [--warnings] [--keep]
-       npm run chaos -- --services [--broker ${Object.keys(BROKERS).join('|')}] [--seed N] [--runs N] [--minutes N] [--orders N] [--warnings]
+       npm run chaos -- --services [--broker ${Object.keys(BROKERS).join('|')}] [--only faults|changes] [--seed N] [--runs N] [--minutes N] [--orders N] [--warnings]
 faults: ${faultsOn('postgres').join(', ')}
 on MongoDB: ${faultsOn('mongodb').join(', ')}`;
 
@@ -26,6 +26,7 @@ function readFlags() {
         database: { type: 'string', default: 'postgres' },
         services: { type: 'boolean', default: false },
         broker: { type: 'string' },
+        only: { type: 'string' },
         seed: { type: 'string', default: String(Math.floor(systemRuntime.random() * 1e9)) },
         runs: { type: 'string', default: '1' },
         minutes: { type: 'string', default: '1' },
@@ -62,6 +63,8 @@ const brokers = Object.keys(BROKERS) as BrokerName[];
 const chosenBroker = brokers.find((name) => name === flags.broker);
 if (flags.broker !== chosenBroker) refuse(`--broker ${String(flags.broker)} is unknown`);
 if (flags.broker !== undefined && !flags.services) refuse('--broker needs --services');
+const only = (['faults', 'changes'] as const).find((name) => flags.services && name === flags.only);
+if (flags.only !== only) refuse('--only takes faults or changes, and needs --services');
 if (flags.services && (database !== 'postgres' || faults !== undefined || flags.keep))
   refuse('--services takes no --database, --faults or --keep');
 
@@ -70,12 +73,15 @@ const failed: number[] = [];
 for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
   // Without --broker, the seeds take the brokers in turns.
   const broker = flags.services ? (chosenBroker ?? brokers[seed % brokers.length]) : undefined;
-  const place = broker === undefined ? `--database ${database}` : `--services --broker ${broker}`;
+  const place =
+    broker === undefined
+      ? `--database ${database}`
+      : `--services --broker ${broker}${only === undefined ? '' : ` --only ${only}`}`;
   const command = `npm run chaos -- ${place} --seed ${seed} --minutes ${minutes} --orders ${orders}`;
   console.log(faults === undefined ? command : `${command} --faults ${faults.join(',')}`);
   const onFailure = flags.keep ? keepOpen : undefined;
   const options = { programs, database, seed, minutes, orders, faults, log: console.log, onFailure } as const;
-  const run = broker === undefined ? runChaos(options) : runServices({ ...options, broker });
+  const run = broker === undefined ? runChaos(options) : runServices({ ...options, broker, only });
   // A server that does not start must not keep the other seeds from running.
   const { findings, counts, warnings } = await run.catch((error: unknown) => ({
     findings: [`the run broke off: ${describeError(error)}`],

@@ -10,6 +10,8 @@ export interface BrokerServers extends AsyncDisposable {
   readonly nodes: readonly Instance[];
   /** An emulator keeps its messages in memory, so it is frozen where a server is killed. */
   readonly isEmulated: boolean;
+  /** For a server that does not create topics by itself. */
+  readonly createTopics?: (topics: readonly string[]) => Promise<void>;
 }
 
 const TOPICS = SERVICES.flatMap((service) => [TOPOLOGY[service].publishes, `${service}.dead`]);
@@ -18,16 +20,24 @@ const TOPICS = SERVICES.flatMap((service) => [TOPOLOGY[service].publishes, `${se
 let spare: KafkaCluster | undefined;
 
 /** The seeds take the installed clients in turns. The address names the client after a `#`. */
-export async function kafkaServers(seed: number, log: (line: string) => void): Promise<BrokerServers> {
-  const cluster = spare ?? (await startKafka({ nodes: 3, settings: sessionsOf() }));
+export async function kafkaServers(
+  seed: number,
+  log: (line: string) => void,
+  size = 3,
+): Promise<BrokerServers> {
+  const cluster = spare ?? (await startKafka({ nodes: size, settings: sessionsOf() }));
   spare = undefined;
   const { brokers, nodes } = cluster;
   if (cluster.isMock) return { ...cluster, url: brokers.join(), isEmulated: true };
   const variant = VARIANTS[seed % VARIANTS.length] ?? 'kafkajs';
   log(`${nodes.length} nodes of Kafka ${nodes[0]?.version ?? ''}, with ${variant}`);
-  await using operator = await operatorOf(brokers);
-  for (const topic of TOPICS) await operator.create(topic, 3);
+  const createTopics = async (topics: readonly string[]): Promise<void> => {
+    await using operator = await operatorOf(brokers);
+    for (const topic of topics) await operator.create(topic, 3);
+  };
+  await createTopics(TOPICS);
   return {
+    createTopics,
     url: `${brokers.join()}#${variant}`,
     nodes,
     isEmulated: false,

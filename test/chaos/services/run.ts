@@ -1,4 +1,5 @@
 // One run of `npm run chaos -- --services`: three services of two replicas, each with its own PostgreSQL, and one broker.
+// The faults come first, and then the changes of `changes/run.ts`.
 import { join } from 'node:path';
 import { seededRandom, systemRuntime } from '@quorate/runtime';
 import { compiled, type Instance, isolated } from '@quorate/testing';
@@ -6,6 +7,7 @@ import type { Programs } from '../bundle.js';
 import { pause, until } from '../waiting.js';
 import { audit, query } from './audit.js';
 import { type BrokerName, BROKERS } from './brokers.js';
+import { runChanges } from './changes/run.js';
 import { Gateway, TROUBLES } from './checkout/gateway.js';
 import { CHECKOUT_TABLES } from './checkout/plan.js';
 import { type BrokerServers, kafkaServers } from './kafka-cluster.js';
@@ -19,7 +21,15 @@ export interface ServicesOptions {
   readonly minutes: number;
   /** For each replica of `orders`, in a second. */
   readonly orders: number;
+  /** Leaves out the other half of the run. */
+  readonly only?: 'faults' | 'changes' | undefined;
   readonly log: (line: string) => void;
+}
+
+interface Outcome {
+  readonly findings: string[];
+  readonly counts: Record<string, number>;
+  readonly warnings: string[];
 }
 
 /** A fault lasts until `meanwhile` has ended. Two at a time never have the same target. */
@@ -75,8 +85,8 @@ function brokerFaults({ nodes, isEmulated }: BrokerServers): Fault[] {
   ];
 }
 
-async function startBroker({ broker, seed, log }: ServicesOptions): Promise<BrokerServers> {
-  if (broker === 'kafka') return kafkaServers(seed, log);
+async function startBroker({ broker, seed, log, only }: ServicesOptions): Promise<BrokerServers> {
+  if (broker === 'kafka') return kafkaServers(seed, log, only === 'changes' ? 1 : 3);
   const { settings = {}, isEmulated = false } = BROKERS[broker];
   const server = await isolated(broker, { settings });
   return { url: server.url, nodes: [server], isEmulated, [Symbol.asyncDispose]: () => server.stop() };
@@ -155,12 +165,25 @@ async function disturb(
   return count;
 }
 
-export async function runServices(
-  options: ServicesOptions,
-): Promise<{ findings: string[]; counts: Record<string, number>; warnings: string[] }> {
+export async function runServices(options: ServicesOptions): Promise<Outcome> {
+  const { only, programs } = options;
+  await using server = await startBroker(options);
+  const outcomes: Outcome[] = [];
+  if (only !== 'changes') outcomes.push(await runFaults(options, server));
+  if (only !== 'faults')
+    outcomes.push(
+      await runChanges({ ...options, server, firstRelease: await programs.quorateOfFirstMajor() }),
+    );
+  return {
+    findings: outcomes.flatMap(({ findings }) => findings),
+    counts: Object.fromEntries(outcomes.flatMap(({ counts }) => Object.entries(counts))),
+    warnings: outcomes.flatMap(({ warnings }) => warnings),
+  };
+}
+
+async function runFaults(options: ServicesOptions, server: BrokerServers): Promise<Outcome> {
   const { broker, seed, orders } = options;
   const program = await compiled(join(import.meta.dirname, 'service.ts'));
-  await using server = await startBroker(options);
   await using ofOrders = await isolated('postgres');
   await using ofStock = await isolated('postgres');
   await using ofBilling = await isolated('postgres');
