@@ -11,3 +11,13 @@ conformance({
     return { open: () => broker };
   },
 });
+
+conformance({
+  name: 'a broker in a namespace conforms',
+  runner: { describe, it },
+  restarts: false,
+  setup() {
+    const broker = memoryBroker({ namespace: 'staging' });
+    return { open: () => broker };
+  },
+});

@@ -48,6 +48,34 @@ it('stores a backlog in batches, and adds three round trips to each call of a su
   expect(committed.length - trips.length).toBeLessThan(25);
 });
 
+it("gives derived ids in a subscriber's transaction and its savepoints, and random ones in another", async () => {
+  const db = new pg.Pool({ connectionString: (await freshDatabase('postgres')).url });
+  onTestFinished(() => db.end());
+  const ids: string[] = [];
+  const event = { topic: 'noted', payload: 1 };
+  await using q: Quorate = await quorate({
+    db,
+    broker: memoryBroker(),
+    start: false,
+    service: 'stock',
+    publishes: ['placed'],
+    events: { noted: () => undefined },
+    subscribes: {
+      async placed(tx) {
+        ids.push(...(await q.outbox.publish(tx, event)));
+        ids.push(...(await tx.savepoint((inner) => q.outbox.publish(inner, event))));
+        ids.push(...(await q.db.transaction((other) => q.outbox.publish(other, event))));
+      },
+    },
+  });
+  await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'placed', payload: 1 }));
+  await q.drain();
+  const versions = ids.map(
+    (id) => /^[\da-f]{8}-[\da-f]{4}-(\d)[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/.exec(id)?.[1],
+  );
+  expect([versions, new Set(ids).size]).toEqual([['8', '8', '7'], 3]);
+});
+
 it('a NestJS service subscribes, and publishes a topic that one of its methods handles too', async () => {
   const got: string[] = [];
   class Mailer {
