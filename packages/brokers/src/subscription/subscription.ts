@@ -98,7 +98,7 @@ export class GroupSubscription implements Subscription {
   readonly #closing = new AbortController();
   /** Aborts when handlers have to end. */
   readonly #ending = new AbortController();
-  /** The messages that wait for their next attempt. */
+  /** The messages that wait for their next attempt, or for their dead letter to be published. */
   #resting = 0;
   #consumer: DriverConsumer | undefined;
   #marks: MemberMarks | undefined;
@@ -335,7 +335,7 @@ export class GroupSubscription implements Subscription {
       this.#handlers.failed(record, error, delayMs);
       if (isLast) {
         if (this.#settings.ordered) this.#held.block(record.key);
-        await this.#bury(delivery, attempt, error, open.signal);
+        await this.#rest(this.#bury(delivery, attempt, error, open.signal));
         return false;
       }
       this.#report(error, `handling ${describeValue(record.topic)} failed, and will be repeated`);
@@ -348,9 +348,14 @@ export class GroupSubscription implements Subscription {
   async #wait(delayMs: number, { record, signal, recalled }: Delivery): Promise<void> {
     if (this.#settings.ordered) this.#held.block(record.key);
     using open = linkSignals(signal, recalled, this.#closing.signal);
+    await this.#rest(sleep(this.#runtime, Math.max(0, delayMs), { signal: open.signal }));
+  }
+
+  /** Waits for something that needs no slot, so that another message may come meanwhile. */
+  async #rest(wait: Promise<void>): Promise<void> {
     this.#resting++;
     this.#held.wake();
-    await sleep(this.#runtime, Math.max(0, delayMs), { signal: open.signal }).finally(() => this.#resting--);
+    await wait.finally(() => this.#resting--);
   }
 
   /** Runs the handler once: as soon as there is a slot for it, or alone if the message is a suspect of a crash. */
