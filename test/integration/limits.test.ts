@@ -1,8 +1,8 @@
 // @tier slow
 // The rows of the kit of limits that need PostgreSQL, in real time. `../limits.test.ts` has the others.
-import { setTimeout as pass } from 'node:timers/promises';
 import { createBrokerLink, memoryBroker, type Subscriber } from '@quorate/brokers';
 import { createLogRelay, createOutbox, createOutboxSlot, inboxSchema, outboxSchema } from '@quorate/outbox';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { inSchema, migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
@@ -16,6 +16,7 @@ import type { Row } from '../limits/row.js';
 const server = await isolated('postgres', { settings: { max_replication_slots: '20' } });
 const pool = new pg.Pool({ connectionString: server.url, max: 30 }).on('error', () => undefined);
 const onError = () => undefined;
+const pass = (ms: number) => sleep(systemRuntime, ms);
 const SAME_AS_RELAY = 'the row of relays checks it in virtual time';
 let sites = 0;
 
