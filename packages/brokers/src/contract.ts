@@ -176,6 +176,8 @@ export interface BrokerDriver {
   /** Its name in messages of errors, such as `RabbitMQ`. */
   readonly name: string;
   readonly capabilities: BrokerCapabilities;
+  /** The largest dead letter that is sent whole, where a topic may take less than `capabilities.maxBytes`. */
+  readonly maxLetterBytes?: number;
   /**
    * Stores records, and returns the outcome of each, in their order. `published` means that the broker has confirmed it.
    * A record that no group would get has failed with `noSubscriber`, unless a group that comes later gets it.

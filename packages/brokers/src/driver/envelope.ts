@@ -34,10 +34,9 @@ export function withStoredIdentity(record: BrokerRecord, identity: Identity): Br
   return Object.defineProperty(record, IDENTITY, { value: identity });
 }
 
-/** The record with the id and the key that {@link withStoredIdentity} has noted. */
-export function asStored(record: BrokerRecord): BrokerRecord {
-  const identity = (record as { readonly [IDENTITY]?: Identity })[IDENTITY];
-  return identity === undefined ? record : { ...record, ...identity };
+/** The id and the key that {@link withStoredIdentity} has noted. The server orders by that key, so it outranks an event's own. */
+export function storedIdentityOf(record: BrokerRecord): Identity | undefined {
+  return (record as { readonly [IDENTITY]?: Identity })[IDENTITY];
 }
 
 /** A message as one JSON text, for brokers that carry no headers. */

@@ -17,7 +17,7 @@ export function namespaced(driver: BrokerDriver, namespace: string | undefined):
   const inner = (name: string): string => (isOurs(name) ? name.slice(outer('').length) : name);
   const sent = (record: BrokerRecord): BrokerRecord => withTopic(record, outer(record.topic));
   const received = (record: BrokerRecord): BrokerRecord => withTopic(record, inner(record.topic));
-  const { name, capabilities, waitingEnds, mailboxes, leases } = driver;
+  const { name, capabilities, maxLetterBytes, waitingEnds, mailboxes, leases } = driver;
   const [covers, groups, missing, crashRecord, lag, waiting, redrive, remove, attend] = [
     driver.covers?.bind(driver),
     driver.groups?.bind(driver),
@@ -44,6 +44,7 @@ export function namespaced(driver: BrokerDriver, namespace: string | undefined):
         },
       }),
     close: () => driver.close(),
+    ...(maxLetterBytes !== undefined && { maxLetterBytes }),
     ...(waitingEnds !== undefined && { waitingEnds }),
     ...(mailboxes && {
       mailboxes: { ...mailboxes, open: (team, ...rest) => mailboxes.open(`${namespace}-${team}`, ...rest) },

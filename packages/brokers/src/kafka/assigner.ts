@@ -3,7 +3,7 @@
 // own, so that both can be in one group. The format is that of Kafka's consumer protocol, version 0.
 
 /** The methods of the cluster of KafkaJS that an assigner calls. */
-interface Cluster {
+export interface Cluster {
   addMultipleTargetTopics(topics: string[]): Promise<void>;
   findTopicPartitionMetadata(topic: string): readonly { readonly partitionId: number }[];
 }
@@ -13,17 +13,12 @@ interface Member {
   readonly memberMetadata: Buffer;
 }
 
-const NAME = 'RoundRobinAssigner';
-
-/** An entry of `partitionAssigners` that deals out each topic among the members that subscribe to it. */
-export function assignerBySubscription({ cluster }: { readonly cluster: Cluster }): object {
+/** An assigner of KafkaJS that deals out each topic among the members that subscribe to it. */
+export function assignerBySubscription(name: string, cluster: Cluster): object {
   return {
-    name: NAME,
+    name,
     version: 0,
-    protocol: ({ topics }: { topics: readonly string[] }) => ({
-      name: NAME,
-      metadata: framed(topics.map(text)),
-    }),
+    protocol: ({ topics }: { topics: readonly string[] }) => ({ name, metadata: framed(topics.map(text)) }),
     async assign({ members }: { members: readonly Member[] }) {
       const wanted = members.map(({ memberId, memberMetadata }) => ({
         memberId,

@@ -41,8 +41,15 @@ export interface KafkaJoin {
   readonly topics: readonly string[];
   readonly sessionTimeoutMs: number;
   readonly heartbeatMs: number;
-  /** Receives all partitions of the member after each rebalance. Records of a new one begin at its committed offset. */
+  /** Receives all partitions of the member after each rebalance. A new or revoked one begins at its committed offset. */
   readonly assigned: (partitions: readonly KafkaPartition[]) => void;
+  /** Resolves when the client may give up these partitions, or all: their handlers have ended, or are out of time. */
+  readonly revoke?: (partitions?: readonly KafkaPartition[]) => Promise<void>;
+  /**
+   * Receives the offset at which the client goes on, after `receive` has got all records before it. `oldest` is the server's
+   * oldest offset: the client must tell it at least when it has left a position that was out of range.
+   */
+  readonly moved?: (position: KafkaOffset, oldest?: bigint) => void;
   /**
    * Takes a record, and resolves when there is room for the next. If that takes long and `pause` is given, it pauses the
    * partition and resolves; `pause` returns the function that resumes it.
@@ -63,6 +70,8 @@ export interface KafkaMember {
    * may be. Without it a member notices neither a topic that was made again nor, before its first record, a silent server.
    */
   readonly committed?: (partitions: readonly KafkaPartition[]) => Promise<readonly KafkaOffset[]>;
+  /** Goes back in a partition that was just assigned. For a client whose fetches can outlive a rebalance. */
+  readonly seek?: (position: KafkaOffset) => void;
   /** Leaves the group and closes the connections, also after a join that failed. */
   readonly leave: () => Promise<void>;
 }
@@ -71,6 +80,8 @@ export interface KafkaMember {
 export interface KafkaClient {
   /** Resolves when all in-sync replicas have the records, each in the partition of its key, in their order. */
   readonly send: (topic: string, records: readonly KafkaRecord[]) => Promise<unknown>;
+  /** Counts the partitions of a topic, and lets the server create it. For a missing topic it resolves with 0, or says so. */
+  readonly partitions?: (topic: string) => Promise<number>;
   /** Gives up the connections of `send`, which have fallen silent. The next call opens new ones. */
   readonly reconnect?: () => void;
   /** Whether the client treats a refused login like a server that does not answer. Errors then name both causes. */
@@ -90,3 +101,10 @@ export function partitionName({ topic, partition }: KafkaPartition): string {
 export const FETCH_WAIT_MS = 500;
 /** The value of `acks` that asks for all in-sync replicas. The clients' defaults differ. */
 export const ALL_REPLICAS = -1;
+/** The time after which a producer sees added partitions. Two clients would take five minutes. */
+export const METADATA_AGE_MS = 5_000;
+
+/** How long a rebalance waits for handlers. With one more session, it is below the ten minutes of Confluent's client. */
+export const handoverMs = (sessionTimeoutMs: number): number => Math.min(5 * sessionTimeoutMs, 250_000);
+/** The largest message, well below what a server and the clients take in one request. Its topic decides below that. */
+export const MAX_BYTES = 2 ** 25;

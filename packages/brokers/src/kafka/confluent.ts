@@ -6,20 +6,23 @@ import {
   ALL_REPLICAS,
   type KafkaClient,
   type KafkaJoin,
+  type KafkaMember,
   type KafkaPartition,
   type KafkaPosition,
-  type KafkaRecord,
+  MAX_BYTES,
+  METADATA_AGE_MS,
   partitionName,
 } from './client.js';
+import { intercept, isUnknownTopic } from './failures.js';
 import {
   type Admin,
   type Consumer,
   groupSettings,
   type KafkaFactory,
   memberOf,
+  onDemand,
   type Producer,
   readPositions,
-  sender,
   sessionSettings,
 } from './kafkajs.js';
 
@@ -32,21 +35,24 @@ export interface ConfluentOptions {
   readonly groupProtocol?: 'classic' | 'consumer';
 }
 
-interface LogLine {
-  readonly fac: string;
-  readonly severity: number;
-  readonly message: string;
-}
-
 interface NativeClient extends EventEmitter {
   getMetadata(
     options: object,
     done: (error: unknown, found: { topics: { name: string; partitions: unknown[] }[] }) => void,
   ): void;
+  getWatermarkOffsets(topic: string, partition: number): { lowOffset: number };
+  consume: (count: number, done: (error: unknown, records?: Place[]) => void) => void;
+  assignmentLost: () => boolean;
+  position(): (KafkaPartition & { offset?: number })[];
 }
 
-interface ConfluentConsumer extends Consumer {
+interface HasNative {
   _getInternalClient?(): NativeClient;
+}
+
+type Place = KafkaPartition & { readonly offset: number };
+
+interface ConfluentConsumer extends Consumer, HasNative {
   dependentAdmin(): Admin;
   committed(
     partitions: readonly KafkaPartition[],
@@ -64,8 +70,6 @@ const WARNING = 4;
 const CONNECT_ONCE = { retry: { retries: 0 } };
 
 const isFatal = (error: unknown): boolean => FATAL.includes((error as { code?: unknown }).code);
-/** The client rewrites the headers of the records that it gets, so they could not be sent again. */
-const copiesOf = (records: readonly KafkaRecord[]): KafkaRecord[] => records.map((record) => ({ ...record }));
 
 /** Confluent's client as the client of `kafkaBroker`: `confluentClient(new KafkaJS.Kafka({ kafkaJS: { brokers } }))`. */
 export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions = {}): KafkaClient {
@@ -76,75 +80,149 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
     partitioner: 'murmur2',
     // By default a missing topic is told after 30 seconds, which is past our deadline.
     'topic.metadata.propagation.max.ms': 10_000,
+    'topic.metadata.refresh.interval.ms': METADATA_AGE_MS,
+    'message.max.bytes': 2 * MAX_BYTES,
     retries: 2 ** 31 - 1,
     kafkaJS: { ...CONNECT_ONCE, acks: ALL_REPLICAS, idempotent: true },
   };
-  const plain = sender(() => kafka.producer(settings as never) as Producer);
+  const { get, drop, close } = onDemand(() => kafka.producer(settings as never) as Producer & HasNative);
   return {
-    ...plain,
     hidesRefusedLogins: true,
-    send: (topic, records) =>
-      plain.send(topic, copiesOf(records)).catch((cause: unknown) => {
+    reconnect: drop,
+    close,
+    // The client rewrites the headers of the records that it gets, so they could not be sent again.
+    send: async (topic, records) =>
+      (await get()).send({ topic, messages: records.map((one) => ({ ...one })) }).catch((cause: unknown) => {
         if (!isFatal(cause)) throw cause;
-        plain.reconnect?.();
-        throw new Error(
-          "the producer gave up, as one does that is not authorized to write any topic; see the client's log",
-          { cause },
-        );
+        drop();
+        const message =
+          "the producer gave up, as one does that is not authorized to write any topic; see the client's log";
+        throw new Error(message, { cause });
       }),
+    partitions: async (topic) => partitionsOf(await get(), topic, 10_000),
     positions: (group, topic) => positionsOf(kafka, group, topic),
-    member(request) {
-      const held = new Map<string, KafkaPartition>();
-      const consumer = kafka.consumer({
-        kafkaJS: {
-          ...CONNECT_ONCE,
-          ...groupSettings(request),
-          ...(isClassic && sessionSettings(request)),
-          fromBeginning: true,
-          autoCommit: false,
-        },
-        ...(isClassic ? { 'partition.assignment.strategy': 'roundrobin' } : { 'group.protocol': 'consumer' }),
-        rebalance_cb({ code }: { code: number }, partitions: KafkaPartition[]) {
-          for (const one of partitions)
-            if (code === ASSIGN_PARTITIONS) held.set(partitionName(one), one);
-            else held.delete(partitionName(one));
-          // The classic protocol revokes all partitions first, also those that come back.
-          if (code === ASSIGN_PARTITIONS || !isClassic) request.assigned([...held.values()]);
-        },
-      } as never) as ConfluentConsumer;
-      let reading: Promise<unknown> | undefined;
-      let committing: Promise<unknown> | undefined;
-      const member = memberOf(consumer, request, async () => {
-        consumer._getInternalClient?.().on('event.log', ({ fac, severity, message }: LogLine) => {
-          // Only its log says that the client has given up a silent connection.
-          if (fac === 'REQTMOUT' && severity <= WARNING) request.failed?.(new Error(message));
-        });
-        await (reading = findTopics(consumer, request));
-        await consumer.subscribe({ topics: request.topics });
+    member: (request) => confluentMember(kafka, request, isClassic),
+  };
+}
+
+function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boolean): KafkaMember {
+  const { topics, sessionTimeoutMs, failed, ended } = request;
+  const held = new Map<string, KafkaPartition>();
+  /** By partition, the offset after the last record that was fetched, and whether that one is still owed: a pause drops it. */
+  const cached = new Map<string, { readonly next: number; isOwed: boolean }>();
+  let [hasJoined, isLeaving] = [false, false];
+  const announce = (): void => {
+    hasJoined = true;
+    request.assigned([...held.values()]);
+  };
+  const consumer = kafka.consumer({
+    kafkaJS: {
+      ...CONNECT_ONCE,
+      ...groupSettings(request),
+      ...(isClassic && sessionSettings(request)),
+      fromBeginning: true,
+      autoCommit: false,
+    },
+    ...(isClassic ? { 'partition.assignment.strategy': 'roundrobin' } : { 'group.protocol': 'consumer' }),
+    async rebalance_cb(
+      { code }: { code: number },
+      partitions: KafkaPartition[],
+      calls: { assignmentLost(): boolean },
+    ) {
+      const isGain = code === ASSIGN_PARTITIONS;
+      for (const one of partitions) for (const map of [held, cached]) map.delete(partitionName(one));
+      if (isGain) for (const one of partitions) held.set(partitionName(one), one);
+      else if (calls.assignmentLost()) ended(new Error('the group has taken the partitions away'));
+      else await request.revoke?.(partitions);
+      // The classic protocol revokes all partitions first, also those that come back.
+      if (isGain || !isClassic) announce();
+    },
+  } as never) as ConfluentConsumer;
+  // From the answer to the last fetch. The client does not tell that it has left a position which was out of range.
+  const oldestOf = ({ topic, partition }: KafkaPartition): bigint =>
+    BigInt(consumer._getInternalClient?.().getWatermarkOffsets(topic, partition).lowOffset ?? 0);
+  const receive: KafkaJoin['receive'] = (record, pause) => {
+    const last = cached.get(partitionName(record));
+    if (last?.next === Number(record.offset) + 1) last.isOwed = false;
+    request.moved?.(record, oldestOf(record));
+    return request.receive(record, pause);
+  };
+  /** The client's position passes the markers of transactions. With an empty queue, it is at least the oldest offset. */
+  const fetched = (records: readonly Place[]): void => {
+    for (const one of records) cached.set(partitionName(one), { next: one.offset + 1, isOwed: true });
+    for (const { offset = -1, ...place } of consumer._getInternalClient?.().position() ?? []) {
+      const [last, oldest] = [cached.get(partitionName(place)), oldestOf(place)];
+      const next = BigInt(last?.isOwed ? last.next : Math.max(offset, last?.next ?? -1));
+      const isDeleted = records.length === 0 && oldest >= next;
+      if (next >= 0n && (isDeleted || !last?.isOwed))
+        request.moved?.({ ...place, offset: isDeleted ? oldest : next }, oldest);
+    }
+  };
+  const calls = new Set<Promise<unknown>>();
+  const track = <T>(call: Promise<T>): Promise<T> => {
+    calls.add(call);
+    return call.finally(() => calls.delete(call));
+  };
+  const member = memberOf(consumer, { receive }, async () => {
+    const native = consumer._getInternalClient?.();
+    native?.on('event.error', (error: unknown) => (isFatal(error) ? ended : failed)?.(error));
+    native?.on(
+      'event.log',
+      ({ fac, severity, message }: { fac: string; severity: number; message: string }) => {
+        // Only its log says that the client has given up a silent connection.
+        if (fac === 'REQTMOUT' && severity <= WARNING) failed?.(new Error(message));
+      },
+    );
+    // A rebalance can be announced after the native consumer was freed, and this call would then end the process.
+    intercept(request, native, 'assignmentLost', (isLost) => () => !isLeaving && isLost());
+    // The client only logs the errors of fetches and joins, and goes on.
+    intercept(request, native, 'consume', (consume) => (count, done) => {
+      consume(count, (error, records) => {
+        if (error) (isFatal(error) || !(hasJoined || isUnknownTopic(error)) ? ended : failed)?.(error);
+        try {
+          if (records !== undefined) fetched(records);
+        } catch (cause) {
+          ended(cause);
+        }
+        done(error, records);
       });
-      return {
-        ...member,
-        async join() {
-          await member.join();
-          // In the new protocol a member that gets no partition hears nothing.
-          if (!isClassic) request.assigned([...held.values()]);
-        },
-        commit: (offsets) =>
-          (committing = member.commit(offsets).catch((error: unknown) => {
-            if (isFatal(error)) request.ended(error);
-            throw error;
-          })),
-        async committed(partitions) {
-          const answer = consumer.committed(partitions, request.sessionTimeoutMs / 2);
-          reading = answer;
-          // The client turns the error of a partition into an entry without a topic.
-          if ((await answer).some(({ topic }) => !topic))
-            throw new Error('a topic is gone, or this client may not read it any more');
-          return (await answer).map((one) => ({ ...one, offset: BigInt(one.offset ?? -1) }));
-        },
-        // The native code reads and commits without a lock on the consumer, which leaving frees.
-        leave: () => Promise.allSettled([reading, committing]).then(member.leave),
-      };
+    });
+    // If none of its topics exists, the client waits for ever without a word, and does not let the server create them.
+    let width = 0;
+    for (const topic of topics) width += await track(partitionsOf(consumer, topic, sessionTimeoutMs));
+    if (width === 0) throw new Error('unknown topic, or one that this client is not authorized to read');
+    await consumer.subscribe({ topics });
+  });
+  const committed: NonNullable<KafkaMember['committed']> = async (partitions) => {
+    const answer = await track(
+      consumer.committed(
+        partitions.map(({ topic, partition }) => ({ topic, partition })),
+        sessionTimeoutMs / 2,
+      ),
+    );
+    // The client turns the error of a partition into an entry without a topic.
+    if (answer.some(({ topic }) => !topic))
+      throw new Error('a topic is gone, or this client may not read it any more');
+    return answer.map((one) => ({ ...one, offset: BigInt(one.offset ?? -1) }));
+  };
+  return {
+    committed,
+    async join() {
+      await member.join();
+      if (isClassic) return;
+      // In the new protocol a member that gets no partition hears nothing. A refusal comes before this answer.
+      await committed(topics.map((topic) => ({ topic, partition: 0 }))).catch(failed);
+      if (!hasJoined) announce();
+    },
+    commit: (offsets) =>
+      track(member.commit(offsets)).catch((error: unknown) => {
+        if (isFatal(error)) ended(error);
+        throw error;
+      }),
+    // The native code reads and commits without a lock on the consumer, which leaving frees.
+    leave() {
+      isLeaving = true;
+      return Promise.allSettled(calls).then(member.leave);
     },
   };
 }
@@ -164,21 +242,10 @@ async function positionsOf(kafka: KafkaFactory, groupId: string, topic: string):
   }
 }
 
-/**
- * If none of its topics exists, the client waits for ever without a word, and does not let the server create them. This request
- * does.
- */
-async function findTopics(
-  consumer: ConfluentConsumer,
-  { topics, sessionTimeoutMs }: KafkaJoin,
-): Promise<void> {
-  const native = consumer._getInternalClient?.();
-  if (native === undefined) return;
-  const ask = promisify(native.getMetadata.bind(native));
-  let hasOne = false;
-  for (const topic of topics) {
-    const found = await ask({ topic, allTopics: false, timeout: sessionTimeoutMs });
-    hasOne ||= found.topics.some(({ name, partitions }) => name === topic && partitions.length > 0);
-  }
-  if (!hasOne) throw new Error('unknown topic, or one that this client is not authorized to read');
+/** This request lets the server create the topic. */
+async function partitionsOf(client: HasNative, topic: string, timeout: number): Promise<number> {
+  const native = client._getInternalClient?.();
+  if (native === undefined) return 1;
+  const found = await promisify(native.getMetadata.bind(native))({ topic, allTopics: false, timeout });
+  return found.topics.find(({ name }) => name === topic)?.partitions.length ?? 0;
 }

@@ -1,12 +1,18 @@
-// Kafka acknowledges a partition up to an offset, and a subscription finishes its messages in any order. So each partition
-// is committed up to its oldest unfinished message: after a crash later ones come again, and none is passed over.
-//
 // No client tells when the server has ended its session. A commit that succeeds shows that it had not, and extends it, so
 // commits also renew a lease on this member's own clock. Without a valid lease the member hands nothing to its handlers.
 // Before each commit it reads the group's offsets. They vanish with their topic, and must not be committed to a new one of that name.
 // The topic can still go between the two requests, so an idle member only reads.
-import type { ConsumeRequest, DriverConsumer } from '@quorate/brokers';
-import { abortable, deferred, type Health, onAbort, retry, type Runtime } from '@quorate/runtime';
+import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/brokers';
+import {
+  abortable,
+  DeadlineError,
+  type Deferred,
+  deferred,
+  onAbort,
+  retry,
+  type Runtime,
+  type Timer,
+} from '@quorate/runtime';
 import {
   coalesce,
   HealthTracker,
@@ -17,6 +23,7 @@ import {
 } from '@quorate/runtime/internal';
 import {
   type FetchedRecord,
+  handoverMs,
   type KafkaClient,
   type KafkaMember,
   type KafkaOffset,
@@ -24,330 +31,357 @@ import {
   partitionName,
 } from './client.js';
 import { clientFailure, isRefusal, isUnknownTopic } from './failures.js';
+import { Losses } from './losses.js';
+import { Progress } from './progress.js';
 import { fromKafka, type RecordFormat } from './records.js';
-import { RetentionWatch } from './retention.js';
-
-/** The progress in a partition, for as long as it is assigned to this member. */
-interface Progress extends KafkaPartition {
-  /** The newest copy of each record that is not finished, by its offset. */
-  readonly unfinished: Map<bigint, symbol>;
-  readonly revoked: AbortController;
-  /** The offset after the last record that arrived. */
-  next?: bigint;
-  /** The offset of the last record that the subscription got. */
-  delivered?: bigint;
-  committed?: bigint;
-}
 
 /** The share of the session that the lease lasts: the last heartbeat may be older than the last sign of life. */
 const LEASE_SHARE = 0.9;
+/** The longest time for which progress waits for its commit. A crash repeats the messages of that time. */
+const COMMIT_MS = 500;
 
-/** The partitions whose offsets renew the lease. A client that cannot read offsets has no other sign of life. */
-const renewalOf = (member: KafkaMember): 'busy' | 'all' => (member.committed === undefined ? 'all' : 'busy');
+/** The settings and the state that all members of a subscription share. */
+interface Shared {
+  readonly client: KafkaClient;
+  readonly request: ConsumeRequest;
+  readonly sessionTimeoutMs: number;
+  readonly runtime: Runtime;
+  readonly format: RecordFormat;
+  readonly health: HealthTracker;
+  readonly losses: Losses;
+  readonly stopping: AbortSignal;
+  readonly joined: () => void;
+}
 
-/** A subscription's place in a consumer group, over rebalances and failures of the client. */
-export class KafkaConsumer implements DriverConsumer {
+/**
+ * Joins with one member after the other. Resolves with the first assignment, and rejects if the first member fails before it.
+ * A missing topic gets a session to appear.
+ */
+export async function consume(
+  settings: Pick<Shared, 'client' | 'request' | 'sessionTimeoutMs' | 'runtime' | 'format'>,
+): Promise<DriverConsumer> {
+  const { request, runtime, sessionTimeoutMs } = settings;
+  const [started, closed, stopping] = [deferred(), deferred(), new AbortController()];
+  const health = new HealthTracker(runtime);
+  let [hasJoined, firstMissAtMs] = [false, Infinity];
+  const joined = (): void => {
+    hasJoined = true;
+    started.resolve();
+  };
+  const shared = { ...settings, health, losses: new Losses(request), stopping: stopping.signal, joined };
+  const mayAppear = (now: number): boolean =>
+    now - (firstMissAtMs = Math.min(firstMissAtMs, now)) < sessionTimeoutMs;
+  let session: Session | undefined;
+  const running = retry(runtime, () => (session = new Session(shared)).run(closed.promise), {
+    attempts: Infinity,
+    maxMs: sessionTimeoutMs / 2,
+    signal: stopping.signal,
+    retryable: (error) => hasJoined || (isUnknownTopic(error) && mayAppear(runtime.monotonic())),
+    onRetry(error) {
+      if (!hasJoined || error === OFFSETS_MISSED) return;
+      // A member that may not fetch can still join, so only a record shows the cure.
+      if (isRefusal(error)) health.lacks('rights', error, { lapsesAfterMs: 1.5 * sessionTimeoutMs });
+      health.failed(error);
+      request.failed(error);
+    },
+  }).catch(started.reject);
+  await started.promise;
+  return {
+    checkLease: () => void session?.lease?.isHeld(),
+    health: () => health.health(),
+    stop() {
+      stopping.abort();
+      return Promise.resolve();
+    },
+    async close() {
+      stopping.abort();
+      closed.resolve();
+      await running;
+    },
+  };
+}
+
+/** Ends a member without a report: the next one finds out whether the offsets are really gone. */
+const OFFSETS_MISSED = new BrokerError(
+  'BROKER_UNAVAILABLE',
+  'the server did not have the offsets of the group',
+);
+
+/** The life of one member: it joins, receives until the close or until its client gives up, and leaves. */
+class Session {
+  lease: Lease | undefined;
   readonly #partitions = new Map<string, Progress>();
-  readonly #stopping = new AbortController();
-  readonly #closed = deferred();
-  readonly #heartbeatMs: number;
-  readonly #health: HealthTracker;
-  readonly #retention: RetentionWatch;
-  #member: KafkaMember | undefined;
-  /** Ends the present member, after which another joins. */
-  #ended = new AbortController();
-  #lease: Lease | undefined;
-  /** The check of the offsets that is under way. */
-  #reading: Promise<void> | undefined;
-  #running: Promise<void> | undefined;
+  readonly #ended = new AbortController();
+  readonly #member: KafkaMember;
+  readonly #commits: Loop;
+  /** A rebalance, from its first revocation to its assignment. */
+  #rebalance: { readonly over: Deferred<void>; deadline?: Timer } | undefined;
+  /** The readings of offsets in flight, for which a commit waits. */
+  #reading: Promise<unknown> | undefined;
+  #checking: Promise<unknown> | undefined;
+  #tellsPosition = false;
 
-  constructor(
-    readonly client: KafkaClient,
-    readonly request: ConsumeRequest,
-    readonly sessionTimeoutMs: number,
-    readonly runtime: Runtime,
-    readonly format: RecordFormat,
-  ) {
-    this.#heartbeatMs = Math.floor(sessionTimeoutMs / 10);
-    this.#health = new HealthTracker(runtime);
-    this.#retention = new RetentionWatch(client, request, runtime, sessionTimeoutMs / 2);
+  constructor(readonly shared: Shared) {
+    const { client, request, runtime, sessionTimeoutMs } = shared;
+    this.#member = client.member({
+      group: request.group,
+      topics: request.topics,
+      sessionTimeoutMs,
+      heartbeatMs: Math.floor(sessionTimeoutMs / 10),
+      assigned: (partitions) => this.#assigned(partitions),
+      revoke: (partitions) => this.#revoke(partitions),
+      moved: (position, oldest) => this.#moved(position, oldest),
+      receive: (record, pause) => this.#receive(record, pause),
+      failed: (error) => this.#failed('a request', error),
+      ended: this.#end,
+    });
+    this.#commits = startLoop({
+      runtime,
+      what: 'committing',
+      firstDelayMs: sessionTimeoutMs / 4,
+      turnTimeoutMs: 2 * sessionTimeoutMs,
+      keepAlive: false,
+      turn: async () => {
+        const dueAtMs = runtime.monotonic() + sessionTimeoutMs / 4;
+        if (this.lease !== undefined) await this.#commit('renewal');
+        return Math.max(0, dueAtMs - runtime.monotonic());
+      },
+      report: this.#end,
+    });
   }
 
-  /** Resolves with the first assignment, and rejects if the first member fails before it. A missing topic gets a session to appear. */
-  start(): Promise<void> {
-    const started = deferred();
-    let hasJoined = false;
-    const joined = (): void => {
-      hasJoined = true;
-      started.resolve();
-    };
-    let firstMissAtMs: number | undefined;
-    const mayAppear = (now: number): boolean => now - (firstMissAtMs ??= now) < this.sessionTimeoutMs;
-    this.#running = retry(this.runtime, () => this.#beMember(joined), {
-      attempts: Number.POSITIVE_INFINITY,
-      signal: this.#stopping.signal,
-      retryable: (error) => hasJoined || (isUnknownTopic(error) && mayAppear(this.runtime.monotonic())),
-      onRetry: (error) => {
-        if (!hasJoined) return;
-        this.#health.failed(error);
-        this.request.failed(error);
-      },
-    }).catch(started.reject);
-    return started.promise;
-  }
-
-  /** The life of one member: it joins, receives until the close or until its client gives up, and leaves. */
-  async #beMember(joined: () => void): Promise<void> {
-    const ended = (this.#ended = new AbortController());
-    const end = (error: unknown): void => {
-      ended.abort(error);
-    };
-    // Before the join, because a client moves an offset that is out of range without a word.
-    const checked = this.#retention.checkCommitted(this.request.topics, (error) => {
-      // The join tells of other failures, but Confluent's client would wait for a missing ACL for ever.
-      if (isRefusal(error)) end(error);
-    });
-    await abortable(checked, this.#stopping.signal);
-    if (ended.signal.aborted) throw clientFailure(this.client, 'receiving from Kafka', ended.signal.reason);
-    const left = deferred();
-    const member: KafkaMember = this.client.member({
-      group: this.request.group,
-      topics: this.request.topics,
-      sessionTimeoutMs: this.sessionTimeoutMs,
-      heartbeatMs: this.#heartbeatMs,
-      assigned: (partitions) => {
-        if (this.#member === member) {
-          const isFirst = this.#lease === undefined;
-          const gained = partitions.filter((one) => !this.#partitions.has(partitionName(one)));
-          if (!isFirst) void this.#retention.checkCommitted(gained.map(({ topic }) => topic));
-          this.#assign(partitions);
-          this.#confirmed(this.runtime.monotonic());
-        }
-        joined();
-      },
-      receive: async (record, pause) => {
-        const isOpen = (): boolean => !ended.signal.aborted && !this.#stopping.signal.aborted;
-        if (isOpen() && this.#lease?.isHeld() === false) end(this.#lease.signal.reason);
-        if (isOpen()) this.#deliver(record);
-        const room = isOpen() ? this.request.room() : left.promise;
-        if (pause === undefined) await room;
-        else if (!(await this.#comesSoon(room))) {
-          // A client whose callback waits takes no part in rebalances, and KafkaJS sends no heartbeats either.
-          const resume = pause();
-          room
-            .then(() => {
-              if (isOpen()) resume();
-            })
-            .catch(end);
-        }
-      },
-      failed: (error) => {
-        if (!ended.signal.aborted) this.request.failed(clientFailure(this.client, 'a request', error));
-      },
-      ended: end,
-    });
-    this.#member = member;
-    const renewals = this.#startRenewals(ended);
+  async run(closed: Promise<void>): Promise<void> {
+    const { client, request, runtime, sessionTimeoutMs } = this.shared;
+    this.#expectAssignment();
     try {
       await abortable(
-        member.join().then(() => this.#closed.promise),
-        ended.signal,
+        this.#member.join().then(() => closed),
+        this.#ended.signal,
       );
       await this.#commit('progress');
     } catch (cause) {
-      const topics = isUnknownTopic(cause) ? ` ${JSON.stringify(this.request.topics)}` : '';
-      throw clientFailure(this.client, `receiving${topics} from Kafka`, cause);
+      const topics = isUnknownTopic(cause) ? ` ${JSON.stringify(request.topics)}` : '';
+      throw clientFailure(client, `receiving${topics} from Kafka`, cause);
     } finally {
-      ended.abort();
-      void renewals.stop(0);
-      this.#lease?.release();
-      this.#lease = undefined;
-      this.#member = undefined;
-      this.#reading = undefined;
-      this.#assign([]);
-      left.resolve();
-      await settleWithin(this.runtime, this.sessionTimeoutMs, member.leave().catch(this.request.failed));
+      this.#end(undefined);
+      void this.#commits.stop(0);
+      this.lease?.release();
+      await settleWithin(runtime, sessionTimeoutMs, this.#member.leave().catch(request.failed));
     }
   }
 
-  #startRenewals(ended: AbortController): Loop {
-    const everyMs = this.sessionTimeoutMs / 4;
-    return startLoop({
-      runtime: this.runtime,
-      what: 'committing',
-      firstDelayMs: everyMs,
-      // A commit waits behind a rebalance, which may take a session.
-      turnTimeoutMs: 2 * this.sessionTimeoutMs,
-      keepAlive: false,
-      turn: async () => {
-        if (this.#lease === undefined) return everyMs;
-        const dueAtMs = this.runtime.monotonic() + everyMs;
-        await this.#commit('all');
-        return Math.max(0, dueAtMs - this.runtime.monotonic());
-      },
-      report: (error) => {
-        ended.abort(error);
-      },
+  readonly #end = (error: unknown): void => {
+    this.#ended.abort(error);
+    this.#hold([]);
+  };
+
+  #failed(what: string, error: unknown): void {
+    if (isRefusal(error)) this.#end(error);
+    if (this.#ended.signal.aborted) return;
+    const failure = clientFailure(this.shared.client, what, error);
+    this.shared.health.failed(failure);
+    this.shared.request.failed(failure);
+  }
+
+  #expectAssignment(): void {
+    const { runtime, sessionTimeoutMs } = this.shared;
+    const limitMs = handoverMs(sessionTimeoutMs) + 3 * sessionTimeoutMs;
+    (this.#rebalance ??= { over: deferred() }).deadline?.cancel();
+    this.#rebalance.deadline = runtime.setTimer(limitMs, () => {
+      this.#end(new DeadlineError(limitMs, 'joining the group'));
     });
   }
 
-  /**
-   * Ends the member if the group has lost its offsets. For a member with nothing to commit, the server's answer is the sign of
-   * life.
-   */
-  async #checkOffsets(member: KafkaMember, ended: AbortController): Promise<void> {
-    const sentAtMs = this.runtime.monotonic();
-    const own = [...this.#partitions.values()].map(({ topic, partition }) => ({ topic, partition }));
-    const asked = own.length > 0 ? own : this.request.topics.map((topic) => ({ topic, partition: 0 }));
+  /** Lets the running handlers end, begins no others, and commits. Commits keep the session alive meanwhile. */
+  async #revoke(partitions: readonly KafkaPartition[] | undefined): Promise<void> {
+    const { request, runtime, sessionTimeoutMs } = this.shared;
+    if (this.#ended.signal.aborted) return;
+    this.#expectAssignment();
+    const names = partitions?.map(partitionName) ?? [...this.#partitions.keys()];
+    const leaving = names.flatMap((name) => this.#partitions.get(name) ?? []).filter((one) => !one.isGivenUp);
+    if (leaving.length === 0) return;
+    for (const { recalled } of leaving) recalled.abort();
+    const handlers = abortable(Promise.all(leaving.flatMap(({ held }) => [...held])), this.#ended.signal);
+    const limitMs = handoverMs(sessionTimeoutMs);
+    const advice = 'another member may now run their keys too; raise sessionTimeoutMs';
+    if (!(await settleWithin(runtime, limitMs, handlers)))
+      request.failed(new DeadlineError(limitMs, 'the handlers of a rebalance', advice));
+    await settleWithin(runtime, sessionTimeoutMs / 2, this.#commit('progress'));
+    for (const one of leaving) one.isGivenUp = one.recalled.signal.aborted;
+  }
+
+  #assigned(partitions: readonly KafkaPartition[]): void {
+    if (this.#ended.signal.aborted) return;
+    const fresh = this.#hold(partitions);
+    if (fresh.length > 0) this.#checking = this.#checkLosses(fresh);
+    this.#confirmed(this.shared.runtime.monotonic());
+    this.shared.joined();
+  }
+
+  /** Ends the rebalance, and returns the partitions that begin at their committed offsets. */
+  #hold(partitions: readonly KafkaPartition[]): KafkaPartition[] {
+    this.#rebalance?.deadline?.cancel();
+    this.#rebalance?.over.resolve();
+    this.#rebalance = undefined;
+    const names = new Set(partitions.map(partitionName));
+    for (const [name, { lost }] of this.#partitions)
+      if (!names.has(name) && this.#partitions.delete(name)) lost.abort();
+    return partitions.filter(({ topic, partition }) => {
+      const place = { topic, partition };
+      const known = this.#partitions.get(partitionName(place));
+      if (known === undefined) return this.#partitions.set(partitionName(place), new Progress(place));
+      if (!known.recalled.signal.aborted) return false;
+      if (known.offset !== undefined && known.unfinished.size > 0)
+        this.#member.seek?.({ ...place, offset: known.offset });
+      known.restart();
+      return true;
+    });
+  }
+
+  /** Looks whether the server still has the group's offsets, and the records at which these partitions begin. */
+  async #checkLosses(partitions: readonly KafkaPartition[]): Promise<void> {
+    const { client, request, runtime, losses } = this.shared;
+    const names = new Set(partitions.map(partitionName));
+    const check = async (topic: string): Promise<void> => {
+      const positions = (await client.positions?.(request.group, topic)) ?? [];
+      losses.checkWidth(topic, positions);
+      for (const one of positions)
+        if (names.has(partitionName(one))) losses.deleted(one, one.committed, one.oldest);
+    };
+    const checkAll = async (): Promise<void> => {
+      if (losses.missed.size > 0)
+        losses.confirmMissed((await this.#member.committed?.([...losses.missed.values()])) ?? []);
+      await Promise.all([...new Set(partitions.map(({ topic }) => topic))].map(check));
+    };
+    await retry(runtime, checkAll, { attempts: 5, minMs: 200, signal: this.#ended.signal }).catch(
+      (error: unknown) => {
+        this.#failed('looking for lost records', error);
+      },
+    );
+  }
+
+  #moved(position: KafkaOffset, oldest: bigint | undefined): void {
+    const { offset } = position;
+    const progress = this.#partitions.get(partitionName(position));
+    this.#tellsPosition = true;
+    if (progress === undefined || progress.recalled.signal.aborted) return;
+    const { next = -1n, committed = 0n } = progress;
+    if (oldest !== undefined && offset < committed) {
+      this.shared.losses.replaced(position.topic);
+      progress.committed = undefined;
+    } else if (offset <= next) return;
+    else if (oldest !== undefined)
+      this.shared.losses.deleted(position, next, oldest < offset ? oldest : offset);
+    progress.next = offset;
+    this.#commitSoon();
+  }
+
+  async #receive(record: FetchedRecord, pause: (() => () => void) | undefined): Promise<void> {
+    const { request, stopping, runtime, sessionTimeoutMs } = this.shared;
+    const isOpen = (): boolean => !this.#ended.signal.aborted && !stopping.aborted;
+    this.#deliver(record);
+    const room = isOpen()
+      ? (this.#rebalance?.over.promise.then(request.room) ?? request.room())
+      : abortable(deferred().promise, this.#ended.signal).catch(() => undefined);
+    if (pause === undefined) return room.then(() => undefined);
+    // Most records find room at once, and need no timer. A pause drops what was fetched, so a short wait is cheaper.
+    if ((await Promise.race([room, Promise.resolve('full')])) !== 'full') return;
+    if (await settleWithin(runtime, sessionTimeoutMs / 10, room)) return;
+    // A client whose callback waits takes no part in rebalances, and KafkaJS sends no heartbeats either.
+    const resume = pause();
+    room.then(() => isOpen() && resume()).catch(this.#end);
+  }
+
+  #deliver(record: FetchedRecord): void {
+    const { request, format, health, stopping } = this.shared;
+    const progress = this.#partitions.get(partitionName(record));
+    if (progress === undefined) return;
+    const isOpen = !progress.recalled.signal.aborted && !stopping.aborted;
+    if (isOpen && this.lease?.isHeld() === false) this.#end(this.lease.signal.reason);
+    if (!isOpen || this.#ended.signal.aborted) {
+      progress.decline(record.offset);
+      return;
+    }
+    if (!this.#tellsPosition && record.offset > (progress.next ?? record.offset))
+      this.#checking = this.#checkLosses([record]);
+    health.regains('rights');
+    const delivery = progress.add(record.offset, this.#commitSoon);
+    if (delivery !== undefined) request.deliver({ ...fromKafka(record, format), ...delivery });
+  }
+
+  readonly #commitSoon = (): void => this.#commits.wake(COMMIT_MS);
+
+  /** The offsets that have moved. A renewal adds those of busy partitions, or all if the client has no other sign of life. */
+  #due(renews: boolean): Map<Progress, KafkaOffset> {
+    const due = new Map<Progress, KafkaOffset>();
+    for (const progress of this.#partitions.values()) {
+      const { place, offset, committed, held, isGivenUp } = progress;
+      const isRenewed = renews && (held.size > 0 || this.#member.committed === undefined);
+      if (offset !== undefined && !isGivenUp && (offset !== committed || isRenewed))
+        due.set(progress, { ...place, offset });
+    }
+    return due;
+  }
+
+  /** Never rejects. */
+  readonly #commit = coalesce<'progress' | 'renewal', undefined>(async (wanted) => {
+    const { runtime, sessionTimeoutMs, losses } = this.shared;
+    const renews = wanted.includes('renewal');
+    if (this.#ended.signal.aborted || (!renews && this.#due(false).size === 0)) return [];
+    this.#reading ??= this.#checkOffsets().finally(() => (this.#reading = undefined));
+    // A slow check must not cost a working member its lease.
+    await settleWithin(runtime, sessionTimeoutMs / 4, Promise.all([this.#reading, renews && this.#checking]));
+    const [due, sentAtMs] = [this.#due(renews), runtime.monotonic()];
+    if (due.size === 0) return [];
     try {
-      if (member.committed !== undefined && !(await this.#retention.keepsOffsets(member.committed(asked))))
-        ended.abort(new Error('the group has lost its offsets'));
-      if (ended.signal.aborted || this.#due(renewalOf(member)).size > 0) return;
-      // The answer does not show a membership, so it revives no lease: the first record then makes the member join again.
-      if (this.#lease?.isHeld() === true) this.#lease.renewed(sentAtMs);
-      this.#health.succeeded();
+      await abortable(this.#member.commit([...due.values()]), this.#ended.signal);
+      this.#confirmed(sentAtMs);
+      for (const [progress, { offset }] of due) progress.committed = offset;
+      losses.noteCommitted(due.values());
     } catch (error) {
-      if (isRefusal(error)) ended.abort(error);
-      else if (!ended.signal.aborted && this.#lease?.isHeld() === false) {
-        const failure = clientFailure(this.client, 'reading the offsets', error);
-        this.#health.failed(failure);
-        this.request.failed(failure);
-      }
+      const hasMoved = [...due].some(([{ committed }, { offset }]) => offset !== committed);
+      if (hasMoved || isRefusal(error)) this.#failed('a commit', error);
+    }
+    return [];
+  });
+
+  /** Ends the member if the group's offsets are missing. With nothing to commit, the server's answer is the sign of life. */
+  async #checkOffsets(): Promise<void> {
+    const { request, runtime, losses, health } = this.shared;
+    const sentAtMs = runtime.monotonic();
+    const own = [...this.#partitions.values()].map(({ place }) => place);
+    const asked = own.length > 0 ? own : request.topics.map((topic) => ({ topic, partition: 0 }));
+    try {
+      const answer = this.#member.committed?.(asked);
+      if (answer !== undefined && !(await losses.keepsOffsets(answer))) this.#end(OFFSETS_MISSED);
+      if (this.#ended.signal.aborted || this.#due(true).size > 0) return;
+      // The answer does not show a membership, so it revives no lease: the first record then makes the member join again.
+      if (this.lease?.isHeld() === true) this.lease.renewed(sentAtMs);
+      health.succeeded();
+    } catch (error) {
+      if (isRefusal(error) || this.lease?.isHeld() === false) this.#failed('reading the offsets', error);
     }
   }
 
   /** The server had this member at `sentAtMs` or later. */
   #confirmed(sentAtMs: number): void {
-    this.#health.succeeded();
-    if (this.#lease?.isHeld() === true) {
-      this.#lease.renewed(sentAtMs);
+    const { request, runtime, sessionTimeoutMs, health } = this.shared;
+    health.succeeded();
+    if (this.lease?.isHeld() === true) {
+      this.lease.renewed(sentAtMs);
       return;
     }
-    const what = `the session in group ${JSON.stringify(this.request.group)}`;
-    const lease = new Lease({
-      runtime: this.runtime,
+    const what = `the session in group ${JSON.stringify(request.group)}`;
+    const { signal } = (this.lease = new Lease({
+      runtime,
       what,
-      leaseMs: LEASE_SHARE * this.sessionTimeoutMs,
+      leaseMs: LEASE_SHARE * sessionTimeoutMs,
       sentAtMs,
-    });
-    this.#lease = lease;
-    onAbort(lease.signal, () => {
-      this.#health.failed(lease.signal.reason);
-      // An idle member may only be in a long rebalance, which its leaving would make longer.
-      if ([...this.#partitions.values()].every(({ unfinished }) => unfinished.size === 0)) return;
-      this.#ended.abort(lease.signal.reason);
-      this.#assign([]);
-    });
-  }
-
-  #assign(partitions: readonly KafkaPartition[]): void {
-    const assigned = new Map(partitions.map((one) => [partitionName(one), one]));
-    for (const [name, { revoked }] of this.#partitions) {
-      if (assigned.delete(name)) continue;
-      revoked.abort();
-      this.#partitions.delete(name);
-    }
-    for (const [name, { topic, partition }] of assigned)
-      this.#partitions.set(name, { topic, partition, unfinished: new Map(), revoked: new AbortController() });
-  }
-
-  #deliver(record: FetchedRecord): void {
-    const { offset } = record;
-    const progress = this.#partitions.get(partitionName(record));
-    if (progress === undefined) return;
-    if (progress.next !== undefined && offset > progress.next)
-      this.#retention.checkGap(record, progress.next);
-    progress.next = offset + 1n;
-    // After a rebalance the client begins again at the committed offset, also in partitions that stayed. Once a finished
-    // record is repeated, all later ones must follow it again, or its key would end with an old message.
-    if (progress.unfinished.has(offset) && offset <= (progress.delivered ?? offset)) return;
-    const copy = Symbol();
-    progress.unfinished.set(offset, copy);
-    progress.delivered = offset;
-    this.request.deliver({
-      ...fromKafka(record, this.format),
-      signal: progress.revoked.signal,
-      acknowledge: () => {
-        if (progress.unfinished.get(offset) === copy) progress.unfinished.delete(offset);
-        // The next message of the key does not wait for it. The next commit makes up for one that failed.
-        void this.#commit('progress');
-      },
-    });
-  }
-
-  /** The offsets that have moved, also those of partitions with unfinished messages, or all. */
-  #due(wanted: 'progress' | 'busy' | 'all'): Map<Progress, KafkaOffset> {
-    const due = new Map<Progress, KafkaOffset>();
-    for (const progress of this.#partitions.values()) {
-      const { topic, partition, unfinished, next, committed } = progress;
-      if (next === undefined) continue;
-      const offset = [...unfinished.keys()].reduce((lowest, one) => (one < lowest ? one : lowest), next);
-      const renews = wanted === 'all' || (wanted === 'busy' && unfinished.size > 0);
-      if (offset !== committed || renews) due.set(progress, { topic, partition, offset });
-    }
-    return due;
-  }
-
-  /** Waits a short time for a check of the offsets. A slow check must not cost a working member its lease. */
-  async #checkInTime(member: KafkaMember, ended: AbortController): Promise<void> {
-    const reading: Promise<void> = (this.#reading ??= this.#checkOffsets(member, ended).finally(() => {
-      if (this.#reading === reading) this.#reading = undefined;
     }));
-    await settleWithin(this.runtime, this.sessionTimeoutMs / 4, reading);
-  }
-
-  /** Commits the offsets that have moved, or all of them. Never rejects. */
-  readonly #commit = coalesce<'progress' | 'all', undefined>(async (wanted) => {
-    const [member, ended, renews] = [this.#member, this.#ended, wanted.includes('all')];
-    if (member === undefined || (!renews && this.#due('progress').size === 0)) return [];
-    await this.#checkInTime(member, ended);
-    const [due, { signal }, sentAtMs] = [
-      this.#due(renews ? renewalOf(member) : 'progress'),
-      ended,
-      this.runtime.monotonic(),
-    ];
-    if (ended.signal.aborted || due.size === 0) return [];
-    try {
-      await abortable(member.commit([...due.values()]), signal);
-      if (this.#lease !== undefined) this.#confirmed(sentAtMs);
-      for (const [progress, one] of due) {
-        progress.committed = one.offset;
-        this.#retention.noteCommitted(one);
-      }
-    } catch (error) {
-      const hasMoved = [...due].some(([{ committed }, { offset }]) => offset !== committed);
-      // Confluent's client only logs that it may not fetch.
-      if (isRefusal(error)) ended.abort(error);
-      else if (hasMoved && !signal.aborted) this.request.failed(error);
-    }
-    return [];
-  });
-
-  /** A pause drops what was fetched, so a short wait is cheaper. */
-  async #comesSoon(room: Promise<unknown>): Promise<boolean> {
-    // Most records find room at once, and need no timer.
-    if ((await Promise.race([room, Promise.resolve('full')])) !== 'full') return true;
-    const late = deferred<boolean>();
-    const timer = this.runtime.setTimer(this.#heartbeatMs, () => {
-      late.resolve(false);
-    });
-    return Promise.race([room.then(() => true), late.promise]).finally(() => {
-      timer.cancel();
+    onAbort(signal, () => {
+      health.failed(signal.reason);
+      // An idle member may only be in a long rebalance, which its leaving would make longer.
+      if ([...this.#partitions.values()].some(({ held }) => held.size > 0)) this.#end(signal.reason);
     });
   }
-
-  readonly checkLease = (): void => void this.#lease?.isHeld();
-
-  readonly health = (): Health => this.#health.health();
-
-  readonly stop = (): Promise<void> => {
-    this.#stopping.abort();
-    return Promise.resolve();
-  };
-
-  readonly close = async (): Promise<void> => {
-    await this.stop();
-    this.#closed.resolve();
-    await this.#running;
-  };
 }

@@ -1,7 +1,7 @@
 import { BrokerError } from '@quorate/brokers';
 import { describeError } from '@quorate/runtime';
 import { isError } from '@quorate/runtime/internal';
-import type { KafkaClient } from './client.js';
+import type { KafkaClient, KafkaJoin } from './client.js';
 
 const MAX_DEPTH = 10;
 const NO_ANSWER = /transport failure|timed out|waiting for coordinator|DEADLINE_EXCEEDED|LEASE_LOST/i;
@@ -18,6 +18,7 @@ function reasonOf(error: unknown): string {
 
 /** The error for a call of a client that has failed. */
 export function clientFailure(client: KafkaClient, what: string, cause: unknown): BrokerError {
+  if (cause instanceof BrokerError) return cause;
   const reason = reasonOf(cause);
   const isUnclear = client.hidesRefusedLogins === true && NO_ANSWER.test(reason);
   const hint = isUnclear ? " (the server does not answer, or has refused this client's authentication)" : '';
@@ -37,4 +38,17 @@ export function isUnknownTopic(error: unknown): boolean {
 /** Whether a batch exceeds the `max.message.bytes` of its topic. */
 export function isTooLarge(error: unknown): boolean {
   return /message size too large|larger than the max message size/i.test(reasonOf(error));
+}
+
+/** Wraps a method that a client does not promise to have, and reports if it is missing. */
+export function intercept<T extends object, K extends keyof T>(
+  { failed }: KafkaJoin,
+  target: T | undefined,
+  name: K,
+  wrap: (original: T[K]) => T[K],
+): void {
+  const original = target?.[name];
+  const lack = `the client lacks ${String(name)}, so a rebalance, a loss or an error may pass unnoticed; install a tested version`;
+  if (target && typeof original === 'function') target[name] = wrap(original.bind(target) as T[K]);
+  else failed?.(new BrokerError('BROKER_UNSUPPORTED', lack));
 }

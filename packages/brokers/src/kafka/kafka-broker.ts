@@ -3,30 +3,27 @@
  *
  * @packageDocumentation
  */
-import { isUint8Array } from 'node:util/types';
 import {
   type Broker,
   type BrokerDriver,
   BrokerError,
   type BrokerOptions,
-  type BrokerRecord,
   createBroker,
 } from '@quorate/brokers';
-import { InvalidMessageError, type PublishOutcome, type Topics } from '@quorate/outbox';
+import type { Topics } from '@quorate/outbox';
 import {
   integerOption,
   InvalidOptionError,
   numberOption,
-  onAbort,
   optionNames,
   systemRuntime,
 } from '@quorate/runtime';
 import { settleWithin, withDeadline } from '@quorate/runtime/internal';
-import type { KafkaClient, KafkaPosition, KafkaRecord } from './client.js';
+import { type KafkaClient, type KafkaPosition, MAX_BYTES } from './client.js';
 import { codecsOption, type KafkaCodec } from './codecs.js';
-import { KafkaConsumer } from './consumer.js';
-import { clientFailure, isTooLarge, isUnknownTopic } from './failures.js';
-import { bytesOf, toKafka } from './records.js';
+import { consume } from './consumer.js';
+import { isUnknownTopic } from './failures.js';
+import { BATCH_BYTES, KafkaPublisher, topicRefusal } from './publisher.js';
 import { inNamespace } from '../driver/namespace.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
@@ -64,8 +61,6 @@ export interface KafkaBrokerOptions extends BrokerOptions {
   readonly timestampIdsFrom?: number;
 }
 
-/** Below the default limits of the server and of librdkafka. They hold for a whole batch, not for each record. */
-const BATCH_BYTES = 990_000;
 /** How long a close waits for calls under way. Clients may repeat a call for minutes while the server is away. */
 const LAST_CALLS_MS = 10_000;
 
@@ -75,8 +70,8 @@ const LAST_CALLS_MS = 10_000;
  *
  * A message counts as published once all in-sync replicas have it, and stays for the topic's retention; a new group begins
  * at the oldest. A key goes to the partition that Java's client would choose, so adding partitions moves keys and breaks
- * their order once. All members of a group work, each on its partitions. After a crash or a rebalance, a partition's
- * messages come again from its oldest unfinished one.
+ * their order once. All members of a group work, each on its partitions. A rebalance waits for running handlers.
+ * After that or a crash, a partition's messages come again from its oldest unfinished one.
  *
  * @throws `InvalidOptionError` for a client without its adapter.
  */
@@ -116,95 +111,26 @@ export function kafkaBroker<T extends object = Topics>(
         : numberOption('timestampIdsFrom', options.timestampIdsFrom),
   };
   const limit = { timeoutMs: timeoutOption(options, 25_000), what: 'the request' };
-  const sendInTime: KafkaClient['send'] = (topic, batch) =>
-    withDeadline(runtime, limit, (overdue) => {
-      onAbort(overdue, () => client.reconnect?.());
-      return client.send(topic, batch);
-    }).catch((cause: unknown) => {
-      throw clientFailure(client, 'publishing to Kafka', cause);
-    });
-
-  const convert = (record: BrokerRecord): KafkaRecord | Promise<KafkaRecord> => {
-    const codec = format.codecs.get(record.topic);
-    if (codec?.encode === undefined) return toKafka(record);
-    return withDeadline(runtime, { ...limit, what: 'encoding' }, () => encoded(record, codec));
-  };
-
-  const underWay = new Set<Promise<unknown>>();
+  const publisher = new KafkaPublisher(client, format.codecs, runtime, limit);
   const declared = new Set<string>();
   const driver: BrokerDriver = {
     name: 'Kafka',
     capabilities: {
       order: 'group',
-      maxBytes: BATCH_BYTES - 4_096,
+      maxBytes: MAX_BYTES,
       partitioned: 'always',
       mixedTopics: true,
       passesFailingKeys: 'buffered',
     },
-    async publish(records, signal) {
-      const outcomes = records.map((): PublishOutcome => 'skipped');
-      const topics = [...new Set(records.map(({ topic }) => topic))];
-      /** Halves a batch that is too large for its topic. Returns whether the next one may follow. */
-      const publishBatch = async (
-        topic: string,
-        entries: readonly (readonly [index: number, record: KafkaRecord])[],
-        refusedKeys: Set<string | undefined>,
-      ): Promise<boolean> => {
-        const batch = entries.filter(([index]) => !refusedKeys.has(records[index]?.key));
-        const [first] = batch;
-        if (first === undefined) return true;
-        const outcome = await send(
-          sendInTime,
-          topic,
-          batch.map(([, record]) => record),
-        );
-        if (typeof outcome !== 'object' || !isTooLarge(outcome.failed) || signal.aborted) {
-          for (const [index] of batch) outcomes[index] = outcome;
-          return outcome === 'published' && !signal.aborted;
-        }
-        if (batch.length > 1) {
-          const rest = batch.splice(batch.length >> 1);
-          return (await publishBatch(topic, batch, refusedKeys)) && publishBatch(topic, rest, refusedKeys);
-        }
-        // A client may join calls that overlap, and then the fault may be another's.
-        outcomes[first[0]] = underWay.size > 1 ? outcome : tooLarge(topic, first[1]);
-        refusedKeys.add(records[first[0]]?.key);
-        return true;
-      };
-      const publishTopic = async (topic: string): Promise<void> => {
-        const [converted, failedKeys] = [new Map<number, KafkaRecord>(), new Set<string>()];
-        for (const [index, record] of records.entries()) {
-          if (record.topic !== topic || failedKeys.has(record.key)) continue;
-          try {
-            converted.set(index, await convert(record));
-          } catch (failed) {
-            outcomes[index] =
-              failed instanceof InvalidMessageError ? { failed, retryAfterMs: Infinity } : { failed };
-            failedKeys.add(record.key);
-            if (signal.aborted) return;
-          }
-        }
-        // One call at a time: the clients do not keep the order of calls that overlap.
-        const refusedKeys = new Set<string | undefined>();
-        for (const batch of batchesOf(converted))
-          if (!(await publishBatch(topic, [...batch], refusedKeys))) return;
-      };
-      const call = Promise.all(topics.map(publishTopic));
-      underWay.add(call);
-      await call.finally(() => underWay.delete(call));
-      return outcomes;
-    },
+    maxLetterBytes: BATCH_BYTES - 4_096,
+    publish: publisher.publish,
     // Kafka keeps messages whether a group waits for them or not.
     declare(topics, group) {
       declared.add(group);
       const refusal = topics.map(topicRefusal).find((error) => error !== undefined);
       return refusal === undefined ? Promise.resolve() : Promise.reject(refusal);
     },
-    async consume(request) {
-      const consumer = new KafkaConsumer(client, request, sessionTimeoutMs, runtime, format);
-      await consumer.start();
-      return consumer;
-    },
+    consume: (request) => consume({ client, request, sessionTimeoutMs, runtime, format }),
     async lag(topics, group) {
       const read = (topic: string): Promise<readonly KafkaPosition[]> =>
         withDeadline(runtime, limit, async () => (await client.positions?.(group, topic)) ?? []).catch(
@@ -224,7 +150,7 @@ export function kafkaBroker<T extends object = Topics>(
     },
     async close() {
       // A client that closes fails its calls, also those whose records are stored.
-      await settleWithin(runtime, LAST_CALLS_MS, Promise.all(underWay));
+      await settleWithin(runtime, LAST_CALLS_MS, Promise.all(publisher.calls));
       await client.close();
     },
   };
@@ -242,65 +168,4 @@ function lagOf(positions: readonly KafkaPosition[]): number {
     ({ committed, oldest, next = oldest }) => next - (committed > oldest ? committed : oldest),
   );
   return counts.reduce((sum, count) => sum + Math.max(0, Number(count)), 0);
-}
-
-async function send(
-  sendInTime: KafkaClient['send'],
-  topic: string,
-  batch: readonly KafkaRecord[],
-): Promise<PublishOutcome> {
-  const refusal = topicRefusal(topic);
-  if (refusal !== undefined) return { failed: refusal, retryAfterMs: Number.POSITIVE_INFINITY };
-  try {
-    await sendInTime(topic, batch);
-    return 'published';
-  } catch (cause) {
-    return { failed: cause };
-  }
-}
-
-function tooLarge(topic: string, record: KafkaRecord): PublishOutcome {
-  const failed = new InvalidMessageError(
-    'MESSAGE_TOO_LARGE',
-    `${JSON.stringify(topic)} does not take a message of ${bytesOf(record)} bytes; raise its max.message.bytes`,
-  );
-  return { failed, retryAfterMs: Infinity };
-}
-
-async function encoded(record: BrokerRecord, codec: KafkaCodec): Promise<KafkaRecord> {
-  const value = await codec.encode?.(JSON.parse(record.payload));
-  if (!isUint8Array(value))
-    throw new InvalidOptionError(`codecs[${JSON.stringify(record.topic)}].encode()`, value, 'a Uint8Array');
-  const converted = toKafka(record, value);
-  if (bytesOf(converted) <= BATCH_BYTES) return converted;
-  throw new InvalidMessageError(
-    'MESSAGE_TOO_LARGE',
-    `Kafka takes at most ${BATCH_BYTES} bytes, and this message has ${bytesOf(converted)} when it is encoded`,
-  );
-}
-
-/** Cuts records, by their index, into batches that the server takes. */
-function* batchesOf(records: ReadonlyMap<number, KafkaRecord>): Generator<Map<number, KafkaRecord>> {
-  let batch = new Map<number, KafkaRecord>();
-  let room = BATCH_BYTES;
-  for (const [index, converted] of records) {
-    const bytes = bytesOf(converted);
-    if (bytes > room && batch.size > 0) {
-      yield batch;
-      batch = new Map();
-      room = BATCH_BYTES;
-    }
-    batch.set(index, converted);
-    room -= bytes;
-  }
-  if (batch.size > 0) yield batch;
-}
-
-function topicRefusal(topic: string): InvalidOptionError | undefined {
-  if (/^(?!\.\.?$)[\w.-]{1,249}$/.test(topic)) return undefined;
-  return new InvalidOptionError(
-    'topic',
-    topic,
-    'a name that Kafka takes: up to 249 ASCII letters, digits, ".", "_" and "-"',
-  );
 }

@@ -1,16 +1,21 @@
 // KafkaJS, and the calls that Confluent's client shares with it.
 import { isError } from '@quorate/runtime/internal';
-import { assignerBySubscription } from './assigner.js';
+import { assignerBySubscription, type Cluster } from './assigner.js';
 import {
   ALL_REPLICAS,
   FETCH_WAIT_MS,
+  type FetchedRecord,
+  handoverMs,
   type KafkaClient,
   type KafkaJoin,
   type KafkaMember,
   type KafkaPartition,
   type KafkaPosition,
   type KafkaRecord,
+  METADATA_AGE_MS,
+  partitionName,
 } from './client.js';
+import { intercept } from './failures.js';
 import { keyHash } from '../driver/key-hash.js';
 
 /** A `Kafka` of `kafkajs` (2), or a `KafkaJS.Kafka` of `@confluentinc/kafka-javascript` (1). */
@@ -34,6 +39,7 @@ export interface Consumer extends Connected {
   subscribe(subscription: object): Promise<void>;
   run(config: object): Promise<void>;
   commitOffsets(offsets: readonly object[]): Promise<void>;
+  seek(position: object): void;
 }
 
 export interface Admin extends Connected {
@@ -47,14 +53,23 @@ export interface Admin extends Connected {
 }
 
 interface EachMessage extends KafkaPartition {
-  readonly message: {
-    key: Buffer | null;
-    value: Buffer | null;
+  readonly message: Pick<FetchedRecord, 'key' | 'value'> & {
     offset: string;
     timestamp: string;
     headers?: object;
   };
   readonly pause: () => () => void;
+}
+
+interface Fetcher {
+  fetch: (request: {
+    topics: { topic: string; partitions: { partition: number; fetchOffset: string }[] }[];
+  }) => Promise<unknown>;
+}
+
+interface GroupCluster extends Cluster {
+  findGroupCoordinator: (request: object) => Promise<unknown>;
+  findBroker: (request: object) => Promise<Fetcher>;
 }
 
 const NO_RETRIES = { retry: { retries: 0 } };
@@ -63,34 +78,113 @@ const NO_RETRIES = { retry: { retries: 0 } };
 export function kafkajsClient(kafka: KafkaFactory): KafkaClient {
   return {
     ...checkedSender(kafka),
-    positions: positionReader(kafka),
-    member(request) {
-      const consumer = kafka.consumer({
-        ...groupSettings(request),
-        ...sessionSettings(request),
-        partitionAssigners: [assignerBySubscription],
-        // A restart by the client would go on after `leave`.
-        retry: { restartOnFailure: () => Promise.resolve(false) },
-      } as never) as Consumer;
-      consumer.on(
-        'consumer.group_join',
-        (event: { payload: { memberAssignment: Record<string, number[]> } }) => {
-          const topics = Object.entries(event.payload.memberAssignment);
-          request.assigned(topics.flatMap(([topic, all]) => all.map((partition) => ({ topic, partition }))));
-        },
+    async partitions(topic) {
+      // An admin would not let the server create the topic, and a producer does not tell its partitions.
+      const { consumer, cluster } = consumerOf(kafka, { groupId: topic, ...NO_RETRIES });
+      try {
+        await consumer.connect();
+        await consumer.subscribe({ topics: [topic] });
+        return cluster?.findTopicPartitionMetadata(topic).length ?? 1;
+      } finally {
+        await consumer.disconnect();
+      }
+    },
+    // On a connection of their own, which is needed too seldom to be kept.
+    positions: async (group, topic) =>
+      kafka.admin === undefined ? [] : readPositions(kafka.admin(NO_RETRIES as never) as Admin, group, topic),
+    member: (request) => kafkajsMember(kafka, request),
+  };
+}
+
+/** KafkaJS shows its cluster to assigners. Under their second name, the other clients can share the group. */
+function consumerOf(
+  kafka: KafkaFactory,
+  settings: object,
+): { consumer: Consumer; cluster: GroupCluster | undefined } {
+  let cluster: GroupCluster | undefined;
+  const partitionAssigners = ['RoundRobinAssigner', 'roundrobin'].map(
+    (name) => (given: { cluster: GroupCluster }) => assignerBySubscription(name, (cluster = given.cluster)),
+  );
+  const consumer = kafka.consumer({ ...settings, partitionAssigners } as never) as Consumer;
+  return { consumer, cluster };
+}
+
+function kafkajsMember(kafka: KafkaFactory, request: KafkaJoin): KafkaMember {
+  const { group, topics, sessionTimeoutMs } = request;
+  const { consumer, cluster } = consumerOf(kafka, {
+    ...groupSettings(request),
+    ...sessionSettings(request),
+    rebalanceTimeout: Math.max(60_000, handoverMs(sessionTimeoutMs) + sessionTimeoutMs),
+    // A restart by the client would go on after `leave`.
+    retry: { restartOnFailure: () => Promise.resolve(false) },
+  });
+  consumer.on('consumer.group_join', (event: { payload: { memberAssignment: Record<string, number[]> } }) => {
+    const shares = Object.entries(event.payload.memberAssignment);
+    request.assigned(shares.flatMap(([topic, all]) => all.map((partition) => ({ topic, partition }))));
+  });
+  consumer.on('consumer.crash', (event: { payload: { error: unknown } }) => {
+    request.ended(explained(event.payload.error, group));
+  });
+  let hasLeft = false;
+  const subscribe = (): Promise<void> => {
+    // Each join begins with this call, and KafkaJS waits for none of its events.
+    intercept(request, cluster, 'findGroupCoordinator', (find) => async (wanted) => {
+      await request.revoke?.();
+      if (hasLeft) throw new Error('the member has left its group');
+      return find(wanted);
+    });
+    watchFetches(cluster, request);
+    return consumer.subscribe({ topics, fromBeginning: true });
+  };
+  const member = memberOf(consumer, request, subscribe, { autoCommit: false });
+  // A consumer of KafkaJS cannot read offsets.
+  const admin = onDemand(() => kafka.admin?.(NO_RETRIES as never) as Admin);
+  const committed: KafkaMember['committed'] = async () => {
+    try {
+      return (await (await admin.get()).fetchOffsets({ groupId: group, topics })).flatMap(
+        ({ topic, partitions }) =>
+          partitions.map(({ partition, offset }) => ({ topic, partition, offset: BigInt(offset) })),
       );
-      consumer.on('consumer.crash', (event: { payload: { error: unknown } }) => {
-        request.ended(explained(event.payload.error, request.group));
-      });
-      const member = memberOf(
-        consumer,
-        request,
-        () => consumer.subscribe({ topics: request.topics, fromBeginning: true }),
-        { autoCommit: false },
-      );
-      return kafka.admin === undefined ? member : withCommitted(member, kafka, request.group);
+    } catch (error) {
+      admin.drop();
+      throw error;
+    }
+  };
+  return {
+    ...member,
+    ...(kafka.admin && { committed }),
+    seek: (one) => consumer.seek({ ...one, offset: String(one.offset) }),
+    leave() {
+      hasLeft = true;
+      admin.drop();
+      return member.leave();
     },
   };
+}
+
+/** KafkaJS fetches when it has handed over all records that it had, so each request has its position. */
+function watchFetches(cluster: GroupCluster | undefined, request: KafkaJoin): void {
+  const [watched, outOfRange] = [new WeakSet<Fetcher>(), new Set<string>()];
+  const watch =
+    (fetch: Fetcher['fetch']): Fetcher['fetch'] =>
+    (wanted) => {
+      for (const { topic, partitions } of wanted.topics)
+        for (const { partition, fetchOffset } of partitions) {
+          const position = { topic, partition, offset: BigInt(fetchOffset) };
+          request.moved?.(position, outOfRange.delete(partitionName(position)) ? position.offset : undefined);
+        }
+      return fetch(wanted).catch((error: unknown) => {
+        if (isError(error) && error.name === 'KafkaJSOffsetOutOfRange')
+          outOfRange.add(partitionName(error as never));
+        throw error;
+      });
+    };
+  intercept(request, cluster, 'findBroker', (find) => async (wanted) => {
+    const broker = await find(wanted);
+    if (!watched.has(broker)) intercept(request, broker, 'fetch', watch);
+    watched.add(broker);
+    return broker;
+  });
 }
 
 /**
@@ -104,44 +198,18 @@ function checkedSender(kafka: KafkaFactory): Omit<KafkaClient, 'member'> {
     chosen.set(sent.message, partition);
     return partition;
   };
-  const plain = sender(() => kafka.producer({ createPartitioner: () => partitioner } as never) as Producer, {
-    acks: ALL_REPLICAS,
-  });
+  const settings = { createPartitioner: () => partitioner, metadataMaxAge: METADATA_AGE_MS };
+  const { get, drop, close } = onDemand(() => kafka.producer(settings as never) as Producer);
   return {
-    ...plain,
+    reconnect: drop,
+    close,
     async send(topic, records) {
-      const answers = (await plain.send(topic, records)) as readonly { readonly partition: number }[];
+      const batch = { topic, messages: records, acks: ALL_REPLICAS };
+      const answers = (await (await get()).send(batch)) as readonly { readonly partition: number }[];
       const missed = new Set(records.flatMap((record) => chosen.get(record) ?? []));
       for (const { partition } of answers) missed.delete(partition);
       if (missed.size > 0)
         throw new Error(`no leader has confirmed the records of partition ${[...missed].join(', ')}`);
-    },
-  };
-}
-
-/** A consumer of KafkaJS cannot read offsets, so its member also has an admin. */
-function withCommitted(member: KafkaMember, kafka: KafkaFactory, groupId: string): KafkaMember {
-  const admin = onDemand(() => kafka.admin?.(NO_RETRIES as never) as Admin);
-  return {
-    ...member,
-    async committed(partitions) {
-      const topics = [...new Set(partitions.map(({ topic }) => topic))];
-      try {
-        return (await (await admin.get()).fetchOffsets({ groupId, topics })).flatMap((one) =>
-          one.partitions.map(({ partition, offset }) => ({
-            topic: one.topic,
-            partition,
-            offset: BigInt(offset),
-          })),
-        );
-      } catch (error) {
-        admin.drop();
-        throw error;
-      }
-    },
-    leave() {
-      admin.drop();
-      return member.leave();
     },
   };
 }
@@ -161,14 +229,6 @@ export function groupSettings({ group, sessionTimeoutMs }: KafkaJoin): object {
 /** Its further settings in the classic group protocol. */
 export function sessionSettings({ sessionTimeoutMs, heartbeatMs }: KafkaJoin): object {
   return { sessionTimeout: sessionTimeoutMs, heartbeatInterval: heartbeatMs };
-}
-
-/** Reads positions on a connection of their own, which is needed too seldom to be kept. */
-function positionReader(kafka: KafkaFactory): NonNullable<KafkaClient['positions']> {
-  return async (groupId, topic) => {
-    const admin = kafka.admin?.(NO_RETRIES as never) as Admin | undefined;
-    return admin === undefined ? [] : readPositions(admin, groupId, topic);
-  };
 }
 
 /** Connects an admin, reads the positions of a group, and disconnects it. */
@@ -192,7 +252,7 @@ export async function readPositions(admin: Admin, groupId: string, topic: string
 }
 
 /** A client that connects when it is first needed, and again after `drop`: KafkaJS keeps a connection whose requests time out. */
-function onDemand<T extends Connected>(
+export function onDemand<T extends Connected>(
   create: () => T,
 ): { readonly get: () => Promise<T>; readonly drop: () => void; readonly close: () => Promise<void> } {
   let connected: Promise<T> | undefined;
@@ -221,35 +281,18 @@ function onDemand<T extends Connected>(
   };
 }
 
-/** Sends through one producer. */
-export function sender(create: () => Producer, sendSettings?: object): Omit<KafkaClient, 'member'> {
-  const { get, drop, close } = onDemand(create);
-  return {
-    send: async (topic, messages) => (await get()).send({ topic, messages, ...sendSettings }),
-    reconnect: drop,
-    close,
-  };
-}
-
 /** A member over a consumer that is not connected yet. */
 export function memberOf(
   consumer: Consumer,
-  { receive }: KafkaJoin,
+  { receive }: Pick<KafkaJoin, 'receive'>,
   subscribe: () => Promise<void>,
   runSettings?: object,
 ): KafkaMember {
   const eachMessage = ({ topic, partition, message, pause }: EachMessage): Promise<void> => {
-    const { key, value, offset, timestamp, headers = {} } = message;
+    const { key, value, headers = {} } = message;
+    const [offset, timestamp] = [BigInt(message.offset), Number(message.timestamp)];
     return receive(
-      {
-        topic,
-        partition,
-        offset: BigInt(offset),
-        timestamp: Number(timestamp),
-        key,
-        value,
-        headers: Object.entries(headers),
-      },
+      { topic, partition, offset, timestamp, key, value, headers: Object.entries(headers) },
       pause,
     );
   };

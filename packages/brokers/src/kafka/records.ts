@@ -1,5 +1,6 @@
-// The form of a message in Kafka: its key, its payload as JSON, its headers, and two headers of ours.
+// The form of a message in Kafka: its key, its payload as JSON, its headers, and three headers of ours.
 import { isUtf8 } from 'node:buffer';
+import { createHash } from 'node:crypto';
 import type { BrokerRecord, Delivery } from '../contract.js';
 import { withStoredIdentity } from '../driver/envelope.js';
 import { type FetchedRecord, type KafkaRecord, partitionName } from './client.js';
@@ -8,6 +9,8 @@ import type { KafkaCodec } from './codecs.js';
 const ID = 'quorate-id';
 /** Not the record's timestamp: retention goes by that, and would delete a message that has waited long in the outbox. */
 const CREATED_AT = 'quorate-created-at';
+/** Ties the id to one key and value. A stream processor copies all headers to each record that it derives. */
+const DIGEST = 'quorate-digest';
 
 /** The options of a broker that decide how it reads records. */
 export interface RecordFormat {
@@ -19,11 +22,9 @@ export function toKafka(
   { id, key, payload, headers, createdAt }: BrokerRecord,
   encoded?: Uint8Array,
 ): KafkaRecord {
-  return {
-    key: Buffer.from(key),
-    value: Buffer.from(encoded ?? payload),
-    headers: { ...headers, [ID]: id, [CREATED_AT]: String(createdAt) },
-  };
+  const content = { key: Buffer.from(key), value: Buffer.from(encoded ?? payload) };
+  const ours = { [ID]: id, [CREATED_AT]: String(createdAt), [DIGEST]: digestOf(id, content) };
+  return { ...content, headers: { ...headers, ...ours } };
 }
 
 /**
@@ -35,8 +36,10 @@ export function fromKafka(
   format: RecordFormat,
 ): Pick<Delivery, 'record' | 'origin' | 'decode'> {
   const { topic, offset, timestamp = 0, value, headers } = fetched;
-  const all = Object.fromEntries([...headers].map(([name, text]) => [String(name), String(text)]));
-  const { [ID]: id, [CREATED_AT]: createdAt, ...own } = all;
+  const all = Object.fromEntries([...headers].map(([name, text]) => [String(name), textOf(text)]));
+  const { [ID]: given = '', [CREATED_AT]: createdAt, [DIGEST]: digest, ...own } = all;
+  const isOurs = digest !== undefined && digest === digestOf(given, fetched);
+  const id = given === '' || (!isOurs && digest?.startsWith(hashOf(given))) ? undefined : given;
   const origin = `${partitionName(fetched)}:${offset}`;
   // Offsets start again in a topic that was made again.
   const uniqueId = id ?? `${origin}:${timestamp}`;
@@ -47,17 +50,32 @@ export function fromKafka(
     id: id ?? (timestamp >= format.timestampIdsFrom ? uniqueId : origin),
     topic,
     key: key ?? partitionName(fetched),
-    payload: decode ? JSON.stringify(value.toString('base64')) : value?.length ? value.toString() : 'null',
+    payload: decode ? JSON.stringify(value.toString('base64')) : jsonOf(value),
     headers: own,
     createdAt: Number(createdAt) || 0,
   };
-  if (id === undefined || typeof key !== 'string')
-    withStoredIdentity(record, { id: uniqueId, key: key ?? '' });
+  if (!isOurs) withStoredIdentity(record, { id: uniqueId, key: key ?? '' });
   return { record, origin, ...(decode && { decode }) };
 }
 
-function textOf(key: Buffer): string {
-  return isUtf8(key) ? key.toString() : `base64:${key.toString('base64')}`;
+/** Some clients give the values of a repeated header as a list. A missing value is the empty text. */
+function textOf(bytes: unknown): string {
+  if (!Buffer.isBuffer(bytes)) return Array.isArray(bytes) ? bytes.map(textOf).join() : [bytes].join();
+  return isUtf8(bytes) ? bytes.toString() : `base64:${bytes.toString('base64')}`;
+}
+
+/** Other encodings become a text that is not JSON, and so a dead letter with the reason and all bytes. */
+function jsonOf(value: FetchedRecord['value']): string {
+  if (!value?.length) return 'null';
+  return isUtf8(value) ? value.toString() : `not UTF-8, ${textOf(value)}`;
+}
+
+const hashOf = (bytes: string | Buffer): string =>
+  createHash('sha256').update(bytes).digest('base64url').slice(0, 11);
+
+/** Begins with the hash of the id, so that an id which somebody has replaced counts as theirs. */
+function digestOf(id: string, { key, value }: Pick<FetchedRecord, 'key' | 'value'>): string {
+  return [id, key ?? '', value ?? ''].map(hashOf).join('');
 }
 
 /** An upper bound of the bytes that a record takes in a batch. */

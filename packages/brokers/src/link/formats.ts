@@ -10,7 +10,7 @@ import {
 } from '@quorate/outbox/internal';
 import { describeError, randomId, type Runtime } from '@quorate/runtime';
 import type { BrokerRecord } from '../contract.js';
-import { asStored, CLOUD_EVENT_TYPE, FORMAT_HEADER, foreignBodyOf } from '../driver/envelope.js';
+import { CLOUD_EVENT_TYPE, FORMAT_HEADER, foreignBodyOf, storedIdentityOf } from '../driver/envelope.js';
 import { type AnyMessage, asIdentifier, SOURCE_HEADER } from './routes.js';
 
 /** Says why no subscriber can use a message. Its payload is then the text that came. */
@@ -39,8 +39,11 @@ export function asCloudEvent(message: AnyMessage, service: string): AnyMessage {
 /** Makes a record that the tables can hold of whatever has arrived for a subscription to `topics`. Never throws. */
 export function readRecord(record: BrokerRecord, topics: readonly string[], runtime: Runtime): BrokerRecord {
   const foreign = foreignBodyOf(record);
+  const identity = storedIdentityOf(record);
   const given =
-    foreign === undefined ? asStored(record) : { ...record, id: '', key: '', payload: foreign.text };
+    foreign === undefined
+      ? { ...record, ...identity }
+      : { ...record, id: '', key: '', payload: foreign.text };
   let read: BrokerRecord;
   try {
     const { type, ...event } = readEvent(given);
@@ -50,7 +53,8 @@ export function readRecord(record: BrokerRecord, topics: readonly string[], runt
     read = { ...given, headers, payload: JSON.stringify(given.payload) };
   }
   const id = read.id === '' ? randomId(runtime) : asIdentifier(read.id);
-  return { ...read, id, key: read.key === '' ? id : asIdentifier(read.key) };
+  const key = identity === undefined || identity.key === '' ? read.key : identity.key;
+  return { ...read, id, key: key === '' ? id : asIdentifier(key) };
 }
 
 function topicOf(type: string | undefined, topics: readonly string[]): string {

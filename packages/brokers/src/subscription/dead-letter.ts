@@ -44,7 +44,7 @@ export function deadLetterPublisher(
   verdict: Pick<BrokerRecord, 'id' | 'topic' | 'headers'>,
   signal: AbortSignal,
 ): () => Promise<void> {
-  const { maxBytes } = driver.capabilities;
+  const maxBytes = driver.maxLetterBytes ?? driver.capabilities.maxBytes;
   const { id, topic, headers } = verdict;
   const whole = withJsonPayload({ ...record, id, topic, headers: { ...record.headers, ...headers } });
   // Another producer's id and key can have any length.

@@ -9,6 +9,7 @@ import { kafkaFront } from '../clusters/kafka-front.js';
 import { realKafka } from '../clusters/real-kafka.js';
 import { newName } from './broker-messages.js';
 import { clientOf } from './kafka-clients.js';
+import { neighbourChecks } from './kafka-neighbours.js';
 import { operatorOf, variantOf, VARIANTS } from './kafka-variants.js';
 
 // Groups wait seconds for their members, so the checks run side by side.
@@ -45,6 +46,8 @@ async function onApacheKafka(): Promise<void> {
         return { open: at([url]), cut, close };
       },
     });
+
+  neighbourChecks(cluster.brokers);
 
   it.concurrent.for(VARIANTS)(
     '%s starts more members than there are partitions',
