@@ -10,7 +10,7 @@ import { type BrokerName, BROKERS } from './services/brokers.js';
 import { runServices } from './services/run.js';
 
 const USAGE = `usage: npm run chaos -- [--database postgres|mysql|mongodb] [--seed N] [--runs N] [--minutes N] [--orders N] [--faults a,b] [--warnings] [--keep]
-       npm run chaos -- --services [--broker ${Object.keys(BROKERS).join('|')}] [--only faults|changes] [--seed N] [--runs N] [--minutes N] [--orders N] [--warnings]
+       npm run chaos -- --services [--broker ${Object.keys(BROKERS).join('|')}] [--only faults|changes|neighbours] [--seed N] [--runs N] [--minutes N] [--orders N] [--warnings]
 faults: ${faultsOn('postgres').join(', ')}
 on MongoDB: ${faultsOn('mongodb').join(', ')}`;
 
@@ -63,8 +63,11 @@ const brokers = Object.keys(BROKERS) as BrokerName[];
 const chosenBroker = brokers.find((name) => name === flags.broker);
 if (flags.broker !== chosenBroker) refuse(`--broker ${String(flags.broker)} is unknown`);
 if (flags.broker !== undefined && !flags.services) refuse('--broker needs --services');
-const only = (['faults', 'changes'] as const).find((name) => flags.services && name === flags.only);
-if (flags.only !== only) refuse('--only takes faults or changes, and needs --services');
+const only = (['faults', 'changes', 'neighbours'] as const).find(
+  (name) => flags.services && name === flags.only,
+);
+if (flags.only !== only) refuse('--only takes faults, changes or neighbours, and needs --services');
+if (only === 'neighbours' && flags.broker !== 'kafka') refuse('--only neighbours needs --broker kafka');
 if (flags.services && (database !== 'postgres' || faults !== undefined || flags.keep))
   refuse('--services takes no --database, --faults or --keep');
 

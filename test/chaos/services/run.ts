@@ -1,5 +1,5 @@
 // One run of `npm run chaos -- --services`: three services of two replicas, each with its own PostgreSQL, and one broker.
-// The faults come first, and then the changes of `changes/run.ts`.
+// The faults come first, then on Kafka the draws of `kafka/run.ts`, and then the changes of `changes/run.ts`.
 import { join } from 'node:path';
 import { seededRandom, systemRuntime } from '@quorate/runtime';
 import { compiled, type Instance, isolated } from '@quorate/testing';
@@ -11,6 +11,7 @@ import { runChanges } from './changes/run.js';
 import { Gateway, TROUBLES } from './checkout/gateway.js';
 import { CHECKOUT_TABLES } from './checkout/plan.js';
 import { type BrokerServers, kafkaServers } from './kafka-cluster.js';
+import { runNeighbours } from './kafka/run.js';
 import { Replica, type Reports } from './replica.js';
 import { type ServiceName, SERVICES, TABLES } from './topology.js';
 
@@ -21,8 +22,8 @@ export interface ServicesOptions {
   readonly minutes: number;
   /** For each replica of `orders`, in a second. */
   readonly orders: number;
-  /** Leaves out the other half of the run. */
-  readonly only?: 'faults' | 'changes' | undefined;
+  /** Leaves out the other parts of the run. */
+  readonly only?: 'faults' | 'changes' | 'neighbours' | undefined;
   readonly log: (line: string) => void;
 }
 
@@ -86,7 +87,7 @@ function brokerFaults({ nodes, isEmulated }: BrokerServers): Fault[] {
 }
 
 async function startBroker({ broker, seed, log, only }: ServicesOptions): Promise<BrokerServers> {
-  if (broker === 'kafka') return kafkaServers(seed, log, only === 'changes' ? 1 : 3);
+  if (broker === 'kafka') return kafkaServers(seed, log, only === undefined || only === 'faults' ? 3 : 1);
   const { settings = {}, isEmulated = false } = BROKERS[broker];
   const server = await isolated(broker, { settings });
   return { url: server.url, nodes: [server], isEmulated, [Symbol.asyncDispose]: () => server.stop() };
@@ -169,8 +170,13 @@ export async function runServices(options: ServicesOptions): Promise<Outcome> {
   const { only, programs } = options;
   await using server = await startBroker(options);
   const outcomes: Outcome[] = [];
-  if (only !== 'changes') outcomes.push(await runFaults(options, server));
-  if (only !== 'faults')
+  const runs = (part: typeof only): boolean => only === undefined || only === part;
+  if (runs('faults')) outcomes.push(await runFaults(options, server));
+  if (runs('neighbours') && options.broker === 'kafka') {
+    if (!server.isEmulated) outcomes.push(await runNeighbours(server.url, options.seed, options.log));
+    else if (only !== undefined) throw new Error('--only neighbours needs Java 17 and Maven');
+  }
+  if (runs('changes'))
     outcomes.push(
       await runChanges({ ...options, server, firstRelease: await programs.quorateOfFirstMajor() }),
     );
