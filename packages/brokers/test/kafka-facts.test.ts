@@ -171,6 +171,17 @@ describe('an error', () => {
     expect(broker.health().status).toBe('working');
   });
 
+  it('of a coordinator that is loading does not fail the first join', async () => {
+    const { state, subscribe } = scene({ assigns: false });
+    const subscribed = subscribe();
+    await expect.poll(() => state.joins).toHaveLength(1);
+    state.joins[0]?.ended(new Error("The coordinator is loading and hence can't process requests"));
+    await expect.poll(() => state.joins).toHaveLength(2);
+    state.joins[1]?.assigned([PLACE]);
+    await subscribed;
+    expect(state.errors).toEqual([]);
+  });
+
   it('ends a join that gets no assignment', async () => {
     await expect(scene({ expired: [JOIN_MS], assigns: false }).subscribe()).rejects.toThrow(
       'joining the group did not finish',

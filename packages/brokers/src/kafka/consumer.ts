@@ -30,7 +30,7 @@ import {
   type KafkaPartition,
   partitionName,
 } from './client.js';
-import { clientFailure, isRefusal, isUnknownTopic } from './failures.js';
+import { clientFailure, isLoading, isRefusal, isUnknownTopic } from './failures.js';
 import { Losses } from './losses.js';
 import { Progress } from './progress.js';
 import { fromKafka, type RecordFormat } from './records.js';
@@ -55,7 +55,7 @@ interface Shared {
 
 /**
  * Joins with one member after the other. Resolves with the first assignment, and rejects if the first member fails before it.
- * A missing topic gets a session to appear.
+ * A missing topic, or a coordinator that is loading, gets a session to appear.
  */
 export async function consume(
   settings: Pick<Shared, 'client' | 'request' | 'sessionTimeoutMs' | 'runtime' | 'format'>,
@@ -76,7 +76,8 @@ export async function consume(
     attempts: Infinity,
     maxMs: sessionTimeoutMs / 2,
     signal: stopping.signal,
-    retryable: (error) => hasJoined || (isUnknownTopic(error) && mayAppear(runtime.monotonic())),
+    retryable: (error) =>
+      hasJoined || ((isUnknownTopic(error) || isLoading(error)) && mayAppear(runtime.monotonic())),
     onRetry(error) {
       if (!hasJoined || error === OFFSETS_MISSED) return;
       // A member that may not fetch can still join, so only a record shows the cure.

@@ -35,6 +35,11 @@ export function isUnknownTopic(error: unknown): boolean {
   return /unknown topic|does not host this topic/i.test(reasonOf(error));
 }
 
+/** Whether a group's coordinator is still loading its state, as after a start of the server. */
+export function isLoading(error: unknown): boolean {
+  return /coordinator (?:is loading|load in progress)/i.test(reasonOf(error));
+}
+
 /** Whether a batch exceeds the `max.message.bytes` of its topic. */
 export function isTooLarge(error: unknown): boolean {
   return /message size too large|larger than the max message size/i.test(reasonOf(error));
