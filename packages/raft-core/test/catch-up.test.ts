@@ -5,7 +5,7 @@ import { Cluster } from './node-cluster.js';
 const next = { voters: ['a', 'b', 'c', 'd'], learners: [] };
 
 /** A cluster whose log takes a new node about eight seconds to copy, in entries or as a snapshot. */
-async function slowToCopy(as: string) {
+async function withLongLog(as: string) {
   const c = await Cluster.start({
     machine: () => new KvMachine(),
     latencyMs: 20,
@@ -19,6 +19,11 @@ async function slowToCopy(as: string) {
   );
   await c.settled(Promise.all(puts));
   if (as === 'a snapshot') await c.settled(leader.snapshot());
+  return { c, leader };
+}
+
+async function slowToCopy(as: string) {
+  const { c, leader } = await withLongLog(as);
   const fresh = await c.up('d');
   await c.runtime.advance(200);
   return { c, leader, fresh };
@@ -32,6 +37,17 @@ describe.each(['entries', 'a snapshot'])('a new node that copies %s', (as) => {
     await c.runtime.runUntil(() => leader.status().membership.voters.includes('d'), 60_000);
     expect(fresh.status().commit).toBeGreaterThanOrEqual(commit);
     expect(c.runtime.monotonic() - from).toBeGreaterThan(4_000);
+    expect(await c.settled(change)).toEqual(next);
+  });
+
+  it('also catches up first if it connects shortly after the call', async () => {
+    const { c, leader } = await withLongLog(as);
+    const { commit } = leader.status();
+    const change = leader.changeMembership(next);
+    await c.runtime.advance(200);
+    const fresh = await c.up('d');
+    await c.runtime.runUntil(() => leader.status().membership.voters.includes('d'), 60_000);
+    expect(fresh.status().commit).toBeGreaterThanOrEqual(commit);
     expect(await c.settled(change)).toEqual(next);
   });
 

@@ -29,6 +29,8 @@ export interface ChangeHost {
 const LAST_ROUND_TICKS = 10;
 const LAST_ROUND_ENTRIES = 100;
 const MAX_ROUNDS = 10;
+/** The time that a new voter has to connect before it counts as one that does not run. */
+const CONNECT_TICKS = 40;
 
 /** See `ReplicatedLog.changeMembership`. */
 export async function changeMembership(
@@ -41,6 +43,7 @@ export async function changeMembership(
   if (staged !== undefined) await host.commit(staged);
   let result: Membership;
   try {
+    if (staged !== undefined) await untilConnected(host, newVoters(before, next), options);
     // A node that does not run may still be added first and started later, if the core finds a majority without it.
     const running = newVoters(before, next).filter((voter) => host.guard.isConnected(voter));
     if (leader === id && running.length > 0) await untilCaughtUp(host, running, options);
@@ -73,6 +76,19 @@ function catchUpMembership(current: Membership, next: Membership): Membership | 
 function newVoters({ voters, outgoing = [] }: Membership, next: Membership): NodeId[] {
   const exempt = [...voters, ...outgoing, ...(next.witnesses ?? [])];
   return next.voters.filter((id) => !exempt.includes(id));
+}
+
+/** Waits for nodes that were started just now, for at most a quarter of the call's time. */
+async function untilConnected(
+  { runtime, tickMs, guard, stopped, timeoutMs }: ChangeHost,
+  nodes: readonly NodeId[],
+  options: CallOptions,
+): Promise<void> {
+  const ticks = Math.min(CONNECT_TICKS, Math.floor((options.timeoutMs ?? timeoutMs) / 4 / tickMs));
+  for (let tick = 0; tick < ticks && !nodes.every((node) => guard.isConnected(node)); tick++) {
+    if (stopped.aborted || options.signal?.aborted === true) return;
+    await sleep(runtime, tickMs);
+  }
 }
 
 /**
