@@ -416,6 +416,20 @@ describe('a replay', () => {
     expect([got, errors]).toEqual([expected, []]);
   });
 
+  it.each([
+    ['includes replaced events', 'search', [3, 1, 2]],
+    ['delivers nothing under a misspelt name', 'serach', [3]],
+  ])('%s', async (_, name, expected) => {
+    const search = await subscriber('search');
+    const orders = await publisher({ relay: { keepPublishedMs: 60_000 } });
+    await search.drain();
+    for (const payload of [1, 2, 3]) await publish(orders, { payload, dedupeKey: 'lamp' });
+    await drain(orders, search);
+    expect(await replayPublished(orders.db, { topic: 'price', services: [name], keepIds: true })).toBe(3);
+    await drain(orders, search);
+    expect(got).toEqual({ search: expected });
+  });
+
   it('refuses an empty list of services', async () => {
     await expect(replayPublished((await publisher()).db, { services: [] })).rejects.toThrow(
       'services must be',
