@@ -20,6 +20,7 @@ export { headersOf, stringsOf } from './messages/headers.js';
 export { type ParsedPayload, parsePayload, payloadIn, stringifyPayload } from './messages/payload-json.js';
 export { checkPayload, readPayload, schemasOption } from './messages/payload-schema.js';
 export { processSpan } from './messages/spans.js';
+export { deferStartOf } from './messages/time-limit.js';
 export { dedupeNameOfRow, DedupeState } from './publish/dedupe-keys.js';
 export { type TopicClaim, type Claims, SHARED } from './store-contracts/claims.js';
 export { hasEnded, processIdentity } from './relay/leases/process-identity.js';

@@ -1,6 +1,6 @@
 /** The service's database, as the link uses it. */
 import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox';
-import { hasStores, type MessageTable, messageTable } from '@quorate/outbox/internal';
+import { deferStartOf, hasStores, type MessageTable, messageTable } from '@quorate/outbox/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { BrokerLinkOptions, LinkSettings } from './link-options.js';
 import type { AnyMessage } from './routes.js';
@@ -39,6 +39,7 @@ export function linkStore(
     table,
     async once(mark, signal, work) {
       const marks = inbox?.() ?? own;
+      const start = deferStartOf(signal);
       let running: unknown;
       try {
         // A result would be stored for duplicates, and nobody reads it.
@@ -46,6 +47,8 @@ export function linkStore(
           db,
           mark,
           async (tx) => {
+            signal.throwIfAborted();
+            start?.();
             await (running = work(tx, marks));
           },
           { signal },
@@ -54,6 +57,9 @@ export function linkStore(
         // A transaction ends at its signal, but a subscriber that goes on must keep its slot.
         await Promise.allSettled([running]);
         throw error;
+      } finally {
+        // A duplicate has no work, and its handler may go on.
+        start?.();
       }
     },
     sees: async (tx, mark) =>

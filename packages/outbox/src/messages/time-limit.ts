@@ -1,12 +1,14 @@
-/** Lets an inbox stop the time limit of a handler while it waits for a connection. The handler's signal connects the two. */
+/** Lets a handler tell its relay that it waits for a connection. The handler's signal connects the two. */
 
 /** Registered, because the relay and the inbox may come from different bundles. */
 const TIME_LIMIT = Symbol.for('@quorate/outbox#timeLimit');
 
-/** The clock of a time limit. */
+/** The clock of a time limit, and the start of the work that it limits. */
 export interface StoppableClock {
   /** Stops the clock until the result is called. The result is idempotent. */
   stopClock(): () => void;
+  /** Says that none of the user's code runs until the result is called. A relay that stops meanwhile aborts the signal at once. */
+  deferStart(): () => void;
 }
 
 interface LimitedSignal {
@@ -21,4 +23,9 @@ export function attachClock(signal: AbortSignal, clock: StoppableClock): void {
 /** Stops the clock of a handler's signal until the result is called. Any other signal is left alone. */
 export function stopClockOf(signal: AbortSignal | undefined): (() => void) | undefined {
   return signal && (signal as LimitedSignal)[TIME_LIMIT]?.stopClock();
+}
+
+/** Defers the start of the handler that has this signal until the result is called. Any other signal is left alone. */
+export function deferStartOf(signal: AbortSignal): (() => void) | undefined {
+  return (signal as LimitedSignal)[TIME_LIMIT]?.deferStart();
 }

@@ -9,7 +9,7 @@
 import { DeadlineError, onAbort, type Timer } from '@quorate/runtime';
 import { type Deadlines, describeValue } from '@quorate/runtime/internal';
 import { CallJudge, type PublishOutcome, type Verdict } from '../../core/delivery.js';
-import { LeaseLostError, NoHandlerError } from '../../errors.js';
+import { LeaseLostError, NoHandlerError, RelayClosedError } from '../../errors.js';
 import { attachClock, type StoppableClock } from '../../messages/time-limit.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
 import { callHandler, callPublisher, type PublishBatch } from '../options/publisher.js';
@@ -28,6 +28,8 @@ export interface CallHost<T extends object> {
   readonly deadlines: Deadlines;
   /** Reads the clock, and aborts or shortens the calls whose lease has run out. */
   checkLease(): void;
+  /** Whether the relay closes, or its drain has stopped taking work. */
+  isStopping(): boolean;
   /** Whether a handler may begin. Otherwise the rest of its call is skipped. */
   mayBegin(fetched: Fetched<T>): boolean;
   /** The error with which an attempt fails before its handler is called. */
@@ -50,6 +52,8 @@ export class Call<T extends object> implements StoppableClock {
   #isJudged = false;
   /** Set while the user's code runs. The index is that of its first message. */
   #running: { readonly index: number; readonly begunAt: number; readonly timeoutMs: number } | undefined;
+  /** Set while the running handler is a subscriber that waits for its transaction. */
+  #isStartDeferred = false;
   #timer: Timer | undefined;
   #dueAt = 0;
 
@@ -109,6 +113,19 @@ export class Call<T extends object> implements StoppableClock {
       this.#length = this.#running.index + 1;
       for (const fetched of rest) this.#report(fetched, 'skipped');
     }
+  }
+
+  /** Gives the message back if the user's code has not begun, at no cost of an attempt. */
+  abortIfDeferred(): void {
+    if (this.#isStartDeferred) this.abort(new RelayClosedError(0));
+  }
+
+  deferStart(): () => void {
+    this.#isStartDeferred = true;
+    if (this.#host.isStopping()) this.abortIfDeferred();
+    return () => {
+      this.#isStartDeferred = false;
+    };
   }
 
   stopClock(): () => void {

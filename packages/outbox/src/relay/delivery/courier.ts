@@ -70,6 +70,7 @@ export class Courier<T extends object> {
       settings,
       deadlines: new Deadlines(settings.runtime),
       checkLease: () => source.checkLease?.(),
+      isStopping: () => this.#state !== 'open',
       mayBegin: (fetched) =>
         this.#state === 'open' &&
         // The number of slots may have been lowered since the call got its own.
@@ -177,6 +178,7 @@ export class Courier<T extends object> {
     if (this.#state !== 'open') {
       this.#stopWaiting(() => true);
       this.queue.clear();
+      for (const call of this.#calls.keys()) call.abortIfDeferred();
     }
     for (const suspect of this.#suspects) {
       const lane = this.queue.laneOf(suspect);
