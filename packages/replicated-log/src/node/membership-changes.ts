@@ -20,7 +20,7 @@ export interface ChangeHost {
   readonly stopped: AbortSignal;
   status(): CoreStatus;
   /** Asks the core for a membership, and resolves once this node has applied it. */
-  commit(membership: Membership): Promise<Membership>;
+  commit(membership: Membership, timeoutMs?: number): Promise<Membership>;
   /** Whether a snapshot is on its way to the peer. */
   isCopying(peer: NodeId): boolean;
 }
@@ -43,11 +43,11 @@ export async function changeMembership(
   if (staged !== undefined) await host.commit(staged);
   let result: Membership;
   try {
-    if (staged !== undefined) await untilConnected(host, newVoters(before, next), options);
+    const waitedMs = staged === undefined ? 0 : await untilConnected(host, newVoters(before, next), options);
     // A node that does not run may still be added first and started later, if the core finds a majority without it.
     const running = newVoters(before, next).filter((voter) => host.guard.isConnected(voter));
     if (leader === id && running.length > 0) await untilCaughtUp(host, running, options);
-    result = await host.commit(next);
+    result = await host.commit(next, (options.timeoutMs ?? host.timeoutMs) - waitedMs);
   } catch (error) {
     if (staged === undefined || !(error instanceof ReplicatedLogError)) throw error;
     // After a timeout the learners go on copying, so that the next call does not begin again.
@@ -78,17 +78,19 @@ function newVoters({ voters, outgoing = [] }: Membership, next: Membership): Nod
   return next.voters.filter((id) => !exempt.includes(id));
 }
 
-/** Waits for nodes that were started just now, for at most a quarter of the call's time. */
+/** Waits for nodes that were started just now, for at most a quarter of the call's time. Returns the time that it took. */
 async function untilConnected(
   { runtime, tickMs, guard, stopped, timeoutMs }: ChangeHost,
   nodes: readonly NodeId[],
   options: CallOptions,
-): Promise<void> {
-  const ticks = Math.min(CONNECT_TICKS, Math.floor((options.timeoutMs ?? timeoutMs) / 4 / tickMs));
-  for (let tick = 0; tick < ticks && !nodes.every((node) => guard.isConnected(node)); tick++) {
-    if (stopped.aborted || options.signal?.aborted === true) return;
+): Promise<number> {
+  const most = Math.min(CONNECT_TICKS, Math.floor((options.timeoutMs ?? timeoutMs) / 4 / tickMs));
+  let ticks = 0;
+  for (; ticks < most && !nodes.every((node) => guard.isConnected(node)); ticks++) {
+    if (stopped.aborted || options.signal?.aborted === true) break;
     await sleep(runtime, tickMs);
   }
+  return ticks * tickMs;
 }
 
 /**

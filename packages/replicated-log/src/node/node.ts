@@ -265,7 +265,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       guard: this.#guard,
       stopped: this.stopped,
       status: () => this.#core.status(),
-      commit: (membership) => this.#change(membership, options),
+      commit: (membership, timeoutMs) =>
+        this.#change(membership, timeoutMs === undefined ? options : { ...options, timeoutMs }),
       isCopying: (peer) => this.#snapshots.isUnderWay(peer),
     };
     return changeMembership(host, next, options);
