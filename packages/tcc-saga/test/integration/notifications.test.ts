@@ -44,6 +44,7 @@ async function open(name: string, options = {}) {
 
 /** Lets no timer of a poll run. Those of deadlines are longer, and that between two notifications is shorter. */
 function withoutPolls(): void {
+  // eslint-disable-next-line no-restricted-properties -- the test stretches the timers under systemRuntime itself
   const { setTimeout: real } = globalThis;
   const spy = vi
     .spyOn(globalThis, 'setTimeout')
