@@ -59,8 +59,10 @@ export class RunHealth {
     });
   }
 
-  health(): Health {
-    return worstHealth(this.#failures.health(), this.#hangs.health());
+  /** Includes the health of the `slots`. If they are blocked, it names that error, not the older one of the step that blocks them. */
+  health(slots: Health): Health {
+    const worst = worstHealth(slots, this.#failures.health(), this.#hangs.health());
+    return slots.status === 'working' ? worst : { ...worst, lastError: slots.lastError };
   }
 
   close(): void {

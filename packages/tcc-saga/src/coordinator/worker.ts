@@ -224,8 +224,7 @@ export class Worker {
     return worstHealth(
       polls.health(),
       this.#renewals?.health(),
-      this.#slots.health(),
-      failures.runs.health(),
+      failures.runs.health(this.#slots.health()),
       oldSnapshots?.health(),
     );
   }

@@ -48,6 +48,86 @@ it('a call that ends when its signal aborts does not count as blocking', async (
   );
 });
 
+it.each([
+  ['a definition', { localConcurrency: 1 }, {}],
+  ['a limited definition', { localConcurrency: 1, limit: { total: 5 } }, {}],
+  ['the total', {}, { concurrency: 1 }],
+])('the health names the blocked slots of %s, not the earlier time-out', async (_, own, shared) => {
+  const options = { timeoutMs: 200, retry: { attempts: 1 }, ...own };
+  const task = defineTask('sync', () => sleep(runtime, 5_000), options);
+  const { runtime, start } = fleet(task);
+  const coordinator = start(shared);
+  await coordinator.begin(task, { input: null });
+  await runtime.advance(500);
+  const late = coordinator.health();
+  expect(late).toMatchObject({ status: 'degraded', lastError: { code: 'DEADLINE_EXCEEDED' } });
+  await runtime.advance(2_000);
+  expect(coordinator.health()).toMatchObject({ ...late, lastError: { code: 'SLOTS_BLOCKED' } });
+  await runtime.advance(3_000);
+  expect(coordinator.health()).toMatchObject(late);
+});
+
+describe('a task that waits behind a long one', () => {
+  async function stage(options: object) {
+    const calls: unknown[] = [];
+    const onCompensated = (): void => void calls.push('hook');
+    const run = (ms: number): Promise<void> => (calls.push(ms), sleep(world.runtime, ms));
+    const task = defineTask('job', run, { onCompensated, ...options });
+    const parent = defineSaga('parent', (s) => s.child('one', task, { input: 10, timeoutMs: 500 }));
+    const world = fleet(task, parent);
+    const coordinator = world.start();
+    await coordinator.begin(task, { input: 8_000 });
+    await world.runtime.advance(100);
+    await coordinator.begin(task, { id: 'it', input: 10 });
+    await coordinator.begin(parent, { id: 'parent', input: null });
+    return { ...world, coordinator, calls };
+  }
+
+  it('ends in a slot after a cancel or its time limit as a child, and runs only its hook', async () => {
+    const { coordinator, after, calls } = await stage({ localConcurrency: 1 });
+    await coordinator.cancel('it');
+    for (const id of ['it', 'parent']) expect((await after(3_000, id)).status).toBe('running');
+    expect(calls).toEqual([8_000]);
+    expect(await after(3_000)).toMatchObject({ status: 'compensated', reason: 'cancelled' });
+    expect((await after(0, 'parent')).status).toBe('compensated');
+    expect(calls).toEqual([8_000, 'hook', 'hook']);
+  });
+
+  it('ends in a slot after its deadline, and does not run', async () => {
+    const { after, calls } = await stage({ localConcurrency: 1, deadlineMs: 1_000 });
+    expect((await after(7_000)).status).toBe('running');
+    expect(await after(2_000)).toMatchObject({ status: 'compensated', reason: 'deadline' });
+    expect(calls).not.toContain(10);
+  });
+
+  it('ends at once in the queue of a limit', async () => {
+    const { coordinator, after } = await stage({ limit: { total: 1 } });
+    await coordinator.cancel('it');
+    for (const id of ['it', 'parent']) expect((await after(1_000, id)).status).toBe('compensated');
+  });
+
+  it('ends at once by force, without its hook', async () => {
+    const { coordinator, after, calls } = await stage({ localConcurrency: 1 });
+    await coordinator.forceEnd('it', { by: 'operator', why: 'not needed' });
+    expect((await after(0)).status).toBe('compensated');
+    expect(calls).toEqual([8_000]);
+  });
+});
+
+it('a limited task that hangs outlasts its attempts, its deadline and a cancel, until it is ended by force', async () => {
+  const options = { timeoutMs: 200, deadlineMs: 2_000, retry: { attempts: 1 }, limit: { total: 1 } };
+  const task = defineTask('sync', (hangs: boolean) => (hangs ? hang() : 1), options);
+  const { start, after } = fleet(task);
+  const coordinator = start();
+  await coordinator.begin(task, { id: 'it', input: true });
+  await after(5_000);
+  await coordinator.cancel('it');
+  expect((await after(60_000)).status).toBe('running');
+  await coordinator.forceEnd('it', { by: 'operator', why: 'it hangs' });
+  await coordinator.begin(task, { id: 'next', input: false });
+  expect((await after(1_500, 'next')).status).toBe('completed');
+});
+
 it('a parent needs no slot while it waits for its child', async () => {
   const child = defineTask('child', () => sleep(runtime, 2_000));
   const parent = defineSaga('parent', (s) => s.child('one', child, { input: null }));
