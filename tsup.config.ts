@@ -26,6 +26,9 @@ const alternatives = Object.values(imports).flatMap((targets) =>
 /** Node 20 has them. Without this a literal with \p{…} becomes a `new RegExp` wherever it is used. */
 const SUPPORTED = { 'regexp-unicode-property-escapes': true };
 
+/** A line of compact code ends at the first place after this many characters. */
+const LINE_CHARACTERS = 120;
+
 interface Mapped {
   readonly mappings: string;
 }
@@ -88,26 +91,63 @@ const compactCommonJs: Plugin = {
       for (const map of outputFiles.filter(({ path }) => path.endsWith('.cjs.map'))) {
         const file = outputFiles.find(({ path }) => `${path}.map` === map.path);
         if (file === undefined) continue;
-        const mangle = { toplevel: true, keepNames: true };
-        const short = minifySync(file.path, file.text, { compress: false, mangle, sourcemap: true });
-        if (short.errors[0] !== undefined) throw new Error(`${file.path}: ${short.errors[0].message}`);
-        // Node prints the whole line in which an uncaught error was thrown.
-        const wrapped = transformSync(short.code, {
+        // esbuild goes first, because it would lengthen every short name that shadows another.
+        const terse = transformSync(file.text, {
           target: 'node20',
           supported: SUPPORTED,
           minifySyntax: true,
-          minifyWhitespace: true,
-          lineLimit: 160,
           sourcemap: true,
         });
+        const mangle = { toplevel: true, keepNames: true };
+        const short = minifySync(file.path, terse.code, { compress: false, mangle, sourcemap: true });
+        if (short.errors[0] !== undefined) throw new Error(`${file.path}: ${short.errors[0].message}`);
         const original = JSON.parse(map.text) as Mapped;
-        const steps = [JSON.parse(wrapped.map) as Mapped, short.map as Mapped, original];
-        file.contents = Buffer.from(wrapped.code);
-        map.contents = Buffer.from(JSON.stringify({ ...original, ...steps.reduce(chained) }));
+        const steps = [short.map as Mapped, JSON.parse(terse.map) as Mapped, original];
+        const { code, mappings } = wrapped(file.path, short.code, steps.reduce(chained));
+        file.contents = Buffer.from(`${code.trimEnd()}\n`);
+        map.contents = Buffer.from(JSON.stringify({ ...original, mappings }));
       }
     });
   },
 };
+
+/** Breaks long lines before statements and members, because Node prints the whole line in which an uncaught error was thrown. */
+function wrapped(path: string, code: string, { mappings }: Mapped): Mapped & { code: string } {
+  const starts: number[] = [];
+  const allow = (nodes: readonly { start: number }[]): void => {
+    for (const { start } of nodes) starts.push(start);
+  };
+  new Visitor({
+    Program: ({ body }) => allow(body),
+    BlockStatement: ({ body }) => allow(body),
+    ClassBody: ({ body }) => allow(body),
+    ObjectExpression: ({ properties }) => allow(properties),
+    VariableDeclaration: ({ declarations }) => allow(declarations.slice(1)),
+    SequenceExpression: ({ expressions }) => allow(expressions.slice(1)),
+  }).visit(parseSync(path, code).program);
+  starts.sort((one, other) => other - one);
+
+  const segmentsByLine = decode(mappings);
+  const pieces: { text: string; segments: SourceMapSegment[] }[] = [];
+  let lineStart = 0;
+  for (const [row, line] of code.split('\n').entries()) {
+    const cuts = [0];
+    for (let next; (next = starts.at(-1)) !== undefined && next < lineStart + line.length; starts.pop())
+      if (next - lineStart - (cuts.at(-1) ?? 0) >= LINE_CHARACTERS) cuts.push(next - lineStart);
+    for (const [at, from] of cuts.entries()) {
+      const to = cuts[at + 1] ?? Infinity;
+      const segments = (segmentsByLine[row] ?? [])
+        .filter(([column]) => from <= column && column < to)
+        .map(([column, ...origin]) => [column - from, ...origin] as SourceMapSegment);
+      pieces.push({ text: line.slice(from, to), segments });
+    }
+    lineStart += line.length + 1;
+  }
+  return {
+    code: pieces.map(({ text }) => text).join('\n'),
+    mappings: encode(pieces.map(({ segments }) => segments)),
+  };
+}
 
 /** Makes ESM smaller, line for line: it is indented with tabs, and leaves the doc comments to the declarations. */
 const compactEsm: Plugin = {
