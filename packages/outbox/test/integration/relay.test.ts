@@ -99,8 +99,15 @@ describe('leases', () => {
     cleanup(outboxEvents.leases.subscribe((event) => changes.add(event)));
     const handed = gate<number>();
     const finish = gate();
+    const { runtime } = QUICK_HEARTBEATS;
     const a = relay({
       ...QUICK_HEARTBEATS,
+      runtime: {
+        ...runtime,
+        // After a quarter of a second the partitions would go without their running keys. That must not race with the heartbeats.
+        setTimer: (delayMs, ...rest) =>
+          runtime.setTimer(delayMs > 150 && delayMs <= 250 ? 600_000 : delayMs, ...rest),
+      },
       publish: async (messages) => {
         handed.open(messages[0]?.partition ?? -1);
         await finish.opened;
