@@ -84,7 +84,8 @@ describe.each(Object.entries(POOLS))('on a pool of %s', (name, open) => {
     await expect.poll(() => inside, PATIENT).toBe(2);
     mayCall.resolve();
     await runtime.advance(2_000);
-    expect((await all)[0]).toMatchObject({
+    // The first that fails frees a connection, which the other may still get in time.
+    expect((await all).find(({ status }) => status === 'rejected')).toMatchObject({
       reason: { name: 'DeadlineError', message: expect.stringContaining('the pool has a size of 3') },
     });
   });
