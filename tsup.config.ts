@@ -149,7 +149,7 @@ function wrapped(path: string, code: string, { mappings }: Mapped): Mapped & { c
   };
 }
 
-/** Makes ESM smaller, line for line: it is indented with tabs, and leaves the doc comments to the declarations. */
+/** Makes ESM smaller, line for line: it is indented with tabs, and leaves doc comments to the declarations and file names to the map. */
 const compactEsm: Plugin = {
   name: 'compact-esm',
   setup(build) {
@@ -173,7 +173,7 @@ const compactEsm: Plugin = {
 
 function compactLines(path: string, code: string): string[] {
   const { program, comments } = parseSync(path, code);
-  const docs = comments.filter(({ type, value }) => type === 'Block' && value.startsWith('*'));
+  const docs = comments.filter(({ type, value }) => value.startsWith(type === 'Block' ? '*' : ' src/'));
   const templates: { start: number; end: number }[] = [];
   new Visitor({ TemplateLiteral: (node) => void templates.push(node) }).visit(program);
   let next = 0;

@@ -1,5 +1,5 @@
 // Writes the declarations of all published packages into their `dist`, for ESM and for CommonJS, from one run of the native
-// compiler. Turbo runs it before tsup makes the JavaScript. Only files that an entry point reaches are kept.
+// compiler. Turbo runs it before tsup makes the JavaScript. Only what an entry point needs is kept.
 import { execFileSync } from 'node:child_process';
 import {
   existsSync,
@@ -14,6 +14,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, posix } from 'node:path';
 import ts from 'typescript';
 import { manifestOf, published, root } from './packed.mjs';
+import { usedDeclarations } from './used-declarations.mjs';
 
 const emitted = mkdtempSync(join(tmpdir(), 'quorate-declarations-'));
 try {
@@ -37,12 +38,13 @@ function declare(name) {
   const entries = sourcesOf([exports, imports])
     .filter((path) => !path.includes('*'))
     .map((path) => path.slice('./src/'.length, -'.ts'.length));
+  const texts = usedDeclarations(entries, (module) => emittedText(name, module));
   const modules = new Map();
   const reach = (from, follows) => {
     // A set visits what is added to it on the way.
     const found = new Set(from);
     for (const module of found) {
-      if (!modules.has(module)) modules.set(module, read(name, module));
+      if (!modules.has(module)) modules.set(module, read(name, module, texts.get(module)));
       if (follows(module)) for (const next of modules.get(module).neighbours) found.add(next);
     }
     return [...found];
@@ -66,22 +68,24 @@ function declare(name) {
   }
 }
 
-/** The declarations of one module as emitted and for CommonJS, and what they import. */
-function read(name, module) {
-  const text = readFileSync(join(emitted, name, 'src', `${module}.d.ts`), 'utf8');
+function emittedText(name, module) {
   const where = `packages/${name}/src/${module}.ts`;
+  if (module.startsWith('..'))
+    throw new Error(`a type of ${name} is inferred from ${where}, outside the package; annotate it`);
+  const text = readFileSync(join(emitted, name, 'src', `${module}.d.ts`), 'utf8');
   if (/^export default /m.test(text)) throw new Error(`${where}: give the default export a name`);
+  return text;
+}
+
+/** The declarations of one module for ESM and for CommonJS, and what they import. */
+function read(name, module, text) {
   const { importedFiles } = ts.preProcessFile(text);
   const neighbours = [];
   let commonJs = text;
   for (const { fileName, pos } of importedFiles.toSorted((a, b) => b.pos - a.pos)) {
     if (!fileName.startsWith('.')) continue;
     const path = fileName.replace(/\.[jt]s$/, '');
-    const target = posix.join(posix.dirname(module), path);
-    if (target.startsWith('..')) {
-      throw new Error(`${where}: a type is inferred from ${fileName}, outside the package; annotate it`);
-    }
-    neighbours.push(target);
+    neighbours.push(posix.join(posix.dirname(module), path));
     commonJs = commonJs.slice(0, pos) + commonJs.slice(pos).replace(fileName, `${path}.cjs`);
   }
   const libraries = manifestOf(name).quorate?.libraries ?? [];
