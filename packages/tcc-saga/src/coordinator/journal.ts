@@ -5,6 +5,7 @@ import { isSagaOver, NEVER_MS, type SagaClaim, type SagaOrder, type SagaRecord }
 import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import type { AnySaga } from '../definition/saga.js';
 import { DefinitionMismatchError } from '../errors.js';
+import { isFunctionSaga } from '../function/define.js';
 import { markOfLast, messageOf, readMail, readMessage, type StoredMessage } from '../stores/mail.js';
 import { joinPages, pageCount, pagedRecord, Pager, withSteps } from '../stores/pages.js';
 import { readMessages, remembered } from '../stores/remembered.js';
@@ -265,9 +266,12 @@ export class Journal implements RunDriver {
       this.#resume(verdict.record);
       return;
     }
-    this.#waiting = verdict.record;
+    // A function whose steps are about to run is not stuck. These writes would keep that status, but not its reason.
+    const isTriedAgain = isFunctionSaga(this.#definition) && record.status === 'stuck';
+    const status = !isTriedAgain ? verdict.record.status : record.turned ? 'compensating' : 'running';
+    const waiting = (this.#waiting = { ...verdict.record, status });
     if (verdict.runsAlone) this.run.leaveOthers();
-    const watch = (): Promise<void> => this.#watch(verdict);
+    const watch = (): Promise<void> => this.#watch({ ...verdict, record: waiting });
     (verdict.runsAlone ? this.run.host.quarantine.alone(watch) : watch()).catch((error: unknown) => {
       this.run.report('load', error);
       this.run.lose();
