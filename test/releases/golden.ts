@@ -24,8 +24,9 @@ import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
 import { s3Stores } from './stores/s3.js';
 import { sagaBranchStores } from './stores/saga-branches.js';
-import { brokerLinkStore } from './stores/broker-link.js';
+import { brokerLinkStore, sharedLinkStore } from './stores/broker-link.js';
 import { sagaHeaderStore } from './stores/saga-headers.js';
+import { sagaPromiseStore } from './stores/saga-promises.js';
 import { sagaRaceStores } from './stores/saga-races.js';
 import { sagaStateStores } from './stores/saga-state.js';
 import { sagaStores } from './stores/sagas.js';
@@ -59,7 +60,9 @@ const STORES = [
   s3Stores,
   sagaBranchStores,
   brokerLinkStore,
+  sharedLinkStore,
   sagaHeaderStore,
+  sagaPromiseStore,
   sagaRaceStores,
   sagaStateStores,
   sagaStores,
