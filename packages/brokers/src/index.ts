@@ -25,6 +25,7 @@ export type { Subscription } from './subscription/subscription.js';
 export { TopicLeases } from './groups/topic-leases.js';
 export { type BrokerLink, createBrokerLink, type LinkedRelayOptions } from './link/broker-link.js';
 export type {
+  BatchSubscriberOptions,
   BrokerLinkOptions,
   NamedSubscriber,
   SessionBrokerLinkOptions,

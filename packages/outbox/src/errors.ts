@@ -1,4 +1,4 @@
-import { QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
+import { describeError, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
 
 /** The base of this package's errors. */
 export class OutboxError extends QuorateError {
@@ -66,6 +66,22 @@ export class NoHandlerError extends OutboxError {
 
   constructor(topic: string, known: readonly string[]) {
     super('NO_HANDLER', `no handler for topic ${JSON.stringify(topic)}; there are: ${known.join(', ')}`);
+  }
+}
+
+/**
+ * Throw it from `handleBatch` to name the message at fault, which saves the search for it. The messages before it run again, then it
+ * runs alone, and then the others. If it fails alone, `cause` is its error. Code `BATCH_ITEM_FAILED`.
+ */
+export class BatchItemError extends OutboxError {
+  static override readonly brand: string = '@quorate/outbox#BatchItemError';
+
+  /** Identifies the message in its batch. */
+  readonly item: { readonly key: string; readonly seq: number };
+
+  constructor({ key, seq }: { readonly key: string; readonly seq: number }, cause: unknown) {
+    super('BATCH_ITEM_FAILED', `a message of the batch has failed: ${describeError(cause)}`, { cause });
+    this.item = { key, seq };
   }
 }
 

@@ -3,6 +3,7 @@ export { type CloudEvent, toCloudEvent } from './messages/cloud-event.js';
 export type { PublishOutcome } from './core/delivery.js';
 export { discardDead, listDead, type ListDeadOptions, redrive } from './admin/dead-letters.js';
 export {
+  BatchItemError,
   InvalidMessageError,
   InvalidOutcomeError,
   LeaseLostError,
@@ -21,13 +22,8 @@ export {
 } from './events.js';
 export { countMessages } from './admin/count-messages.js';
 export { findMessages } from './admin/find-messages.js';
-export {
-  createInbox,
-  createSessionInbox,
-  type Inbox,
-  type InboxOptions,
-  type SessionInboxOptions,
-} from './inbox/inbox.js';
+export { createInbox, createSessionInbox, type Inbox, type SessionInboxOptions } from './inbox/inbox.js';
+export type { InboxOptions } from './inbox/inbox-options.js';
 export type { OnceResult } from './inbox/once-result.js';
 export type { SessionInbox } from './inbox/session-inbox.js';
 export type { InboxMessage, KeyGap } from './messages/key-gaps.js';
@@ -68,7 +64,13 @@ export { topicAdmin } from './admin/topic-admin.js';
 export type { TopicAdmin } from './relay/stores/paused-topics.js';
 export { withPayloadSchema } from './relay/options/parsed-handler.js';
 export type { PublishBatch } from './relay/options/publisher.js';
-export type { Handlers, MessageHandler, TopicHandlers, TopicOptions } from './relay/options/topic-options.js';
+export type {
+  BatchTopicOptions,
+  Handlers,
+  MessageHandler,
+  TopicHandlers,
+  TopicOptions,
+} from './relay/options/topic-options.js';
 export { createRelay } from './relay/relay.js';
 export type { Relay, RelayStatus, TableRelay } from './relay/relay-contract.js';
 export type {

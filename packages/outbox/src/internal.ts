@@ -12,6 +12,7 @@ export {
   setHistory,
   urgently,
 } from './database/history.js';
+export { batchesOf } from './inbox/inbox-batches.js';
 export { neverBegan } from './inbox/work-not-begun.js';
 export { KEPT_RUNS, parseJob } from './jobs/job-format.js';
 export type { JobStore } from './store-contracts/job-store.js';
@@ -64,7 +65,8 @@ export {
   sentOptionsOf,
 } from './messages/route.js';
 export { IDS_IN, ROUTE_ROW, type RoutingOptions } from './publish/outbox.js';
-export { checkedHandlers, handlerEntries } from './relay/options/checked-handlers.js';
+export { type AnyHandler, checkedHandlers, handlerEntries } from './relay/options/checked-handlers.js';
+export { parsedBatch } from './relay/options/parsed-handler.js';
 export { CALL_WEIGHT } from './relay/options/topic-options.js';
 export { ON_PEERS } from './relay/options/peer-check.js';
 export { hasStores } from './store-contracts/event-stores.js';

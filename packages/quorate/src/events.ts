@@ -10,7 +10,7 @@ import {
   type TableRelay,
   type TopicHandlers,
 } from '@quorate/outbox';
-import { checkedHandlers, handlerEntries, schemasOption } from '@quorate/outbox/internal';
+import { type AnyHandler, checkedHandlers, handlerEntries, schemasOption } from '@quorate/outbox/internal';
 import { type ErrorReportOptions, InvalidOptionError, type Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type LimitStore, limitStoreOf, WITH_LIMIT_STORE } from '@quorate/sql/internal';
@@ -128,20 +128,22 @@ function withLimitStore<Handlers>(handlers: Handlers, { db, shared }: EventConte
     const handle = bind?.(
       isSessionDatabase(db) ? storesOf(db).limitStore() : limitStoreOf(db, shared.runtime),
     );
-    return [topic, { ...given, handle: handle ?? given.handle }];
+    return [topic, handle === undefined ? given : { ...given, handle }];
   });
   return Object.fromEntries(entries) as Handlers;
 }
 
 /** The handlers, each of which also calls `onHandled` when it has succeeded. */
 function observed<Handlers>(option: string, handlers: Handlers, onHandled: () => unknown): Handlers {
-  const entries = handlerEntries(option, handlers).map(([topic, given]) => {
-    const handle = async (...args: never[]): Promise<unknown> => {
-      const result = await given.handle(...args);
+  const entries = handlerEntries<AnyHandler>(option, handlers).map(([topic, given]) => {
+    const [name, handler] =
+      'handleBatch' in given ? ['handleBatch', given.handleBatch] : ['handle', given.handle];
+    const observe = async (...args: never[]): Promise<unknown> => {
+      const result = await handler(...args);
       onHandled();
       return result;
     };
-    return [topic, { ...given, handle }];
+    return [topic, { ...given, [name]: observe }];
   });
   return Object.fromEntries(entries) as Handlers;
 }

@@ -16,6 +16,7 @@ export type { Subscribers } from '@quorate/brokers';
 // What a service writes its handlers, sagas and probes with.
 export {
   type AsJson,
+  BatchItemError,
   NonRetryableError,
   type Outbox,
   RetryAfterError,

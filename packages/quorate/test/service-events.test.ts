@@ -465,3 +465,95 @@ describe('maxBacklog', () => {
     expect(got).toEqual({ reset: ['ann'] });
   });
 });
+
+describe('batch subscribers', () => {
+  const notingAll = (who: string) => ({
+    handleBatch: (_: unknown, events: readonly { payload: unknown }[]) =>
+      note(
+        who,
+        events.map(({ payload }) => payload),
+      ),
+  });
+  /** Lets the events arrive before the first is handled. */
+  async function deliver(orders: Quorate, stock: Quorate, ...events: Event[]): Promise<void> {
+    await stock.topics.pause('price');
+    await publish(orders, ...events);
+    await drain(stock, orders, stock);
+    await stock.topics.resume('price');
+    await drain(stock);
+  }
+
+  it('get each event once, and share their marks with a subscriber of single events', async () => {
+    const [db, orders] = [new Database(migrated), await publisher()];
+    const before = await subscriber('stock', { db });
+    await deliver(orders, before, { id: 'a', payload: 1 });
+    await before.close();
+    const stock = await subscriber('stock', {
+      db,
+      subscribes: { price: [notingAll('batch'), { name: 'mail', ...notingAll('mail') }] },
+    });
+    await deliver(orders, stock, ...['a', 'b', 'b', 'c'].map((id) => ({ id, payload: id })));
+    expect(got).toEqual({ stock: [1], batch: [['b', 'c']], mail: [['a', 'b', 'c']] });
+    expect(await pending(stock)).toBe(0);
+  });
+
+  it('undo a batch that fails, and block only the key at fault', async () => {
+    const db = new Database(migrated);
+    db.exec('create table seen (n integer check (n <> 4))');
+    const stock = await subscriber('stock', {
+      db,
+      subscribes: {
+        price: {
+          maxAttempts: 1,
+          async handleBatch(tx, events) {
+            for (const { payload } of events) await tx.query('insert into seen values (?)', [payload]);
+          },
+        },
+      },
+    });
+    const events = Array.from({ length: 10 }, (_, payload) => ({ payload, key: `k${payload % 2}` }));
+    await deliver(await publisher(), stock, ...events);
+    expect(db.prepare('select n from seen order by n').pluck().all()).toEqual([0, 1, 2, 3, 5, 7, 9]);
+    expect((await listDead(stock.db)).map(({ payload }) => payload)).toEqual([4]);
+  });
+
+  it('make a dead letter of an event that does not fit its schema', async () => {
+    const validate = (value: unknown) =>
+      typeof value === 'number' ? { value: value * 10 } : { issues: [{ message: 'no number' }] };
+    const schemas = { price: { '~standard': { version: 1, vendor: 'test', validate } } } as const;
+    const price = { ...notingAll('stock'), afterDead: 'continue-key' } as const;
+    const stock = await subscriber('stock', { schemas, subscribes: { price } });
+    await deliver(await publisher(), stock, ...prices(1, 2, 'x', 3));
+    expect(got).toEqual({ stock: [[10, 20], [30]] });
+    expect((await listDead(stock.db)).map(({ payload }) => payload)).toEqual(['x']);
+  });
+
+  it('are told once to give ids to what they publish', async () => {
+    const stock: Quorate = await subscriber('stock', {
+      subscribes: {
+        price: {
+          async handleBatch(tx, events) {
+            for (const { id, payload } of events)
+              await stock.outbox.publish(tx, { topic: 'next', payload, id: payload === 1 ? id : undefined });
+          },
+        },
+      },
+      events: { next: ({ payload }) => note('next', payload) },
+    });
+    const orders = await publisher();
+    await deliver(orders, stock, ...prices(1));
+    expect(errors).toEqual([]);
+    await deliver(orders, stock, ...prices(2, 3));
+    expect([got['next']?.sort(), errors]).toEqual([[1, 2, 3], [expect.stringContaining('without an id')]]);
+  });
+
+  it('have a local counterpart, also on a topic that goes to the broker', async () => {
+    const handleBatch = (events: readonly { payload: unknown }[]) => notingAll('mail').handleBatch(0, events);
+    const [stock, orders] = [
+      await subscriber('stock'),
+      await publisher({ events: { price: { handleBatch } } }),
+    ];
+    await deliver(orders, stock, ...prices(1, 2, 3));
+    expect(got).toEqual({ mail: [[1, 2, 3]], stock: [1, 2, 3] });
+  });
+});

@@ -7,6 +7,7 @@
  * A received event is a row of the outbox like any other, so the relay's retries, limits and dead letters hold for it.
  */
 import {
+  type BatchTopicOptions,
   createOutbox,
   createRelay,
   type EventDatabase,
@@ -78,7 +79,7 @@ export function createBrokerLink(
   const store = linkStore(options, settings);
   const queues = new Queues(settings, store);
   const arrivals = new Arrivals(settings, store, queues);
-  const causes = new Causes(service, store);
+  const causes = new Causes(settings, store);
   const checks = new TopicChecks(settings, queues);
   /** The published topics that have no local handler. A process whose relay never works cannot know of any. */
   let knownSentOnly: ReadonlySet<string> = new Set();
@@ -114,7 +115,9 @@ export function createBrokerLink(
       });
     },
     createRelay({ publish = {}, ...relayOptions } = {}) {
-      const local = new Map(handlerEntries<TopicOptions>('publish', checkedHandlers(publish, schemas, db)));
+      const local = new Map(
+        handlerEntries<TopicOptions | BatchTopicOptions>('publish', checkedHandlers(publish, schemas, db)),
+      );
       const handlers = { ...linkedHandlers(settings, { store, queues, arrivals, causes, checks }, local) };
       const relay = createRelay({ runtime, ...reporting, ...relayOptions, db, publish: handlers });
       const sentOnly = new Set([...publishes].filter((topic) => !local.has(topic)));

@@ -1,8 +1,13 @@
 /**
  * Gives the events that a subscriber publishes ids that follow from the event that it handles. If the subscriber runs again, as
  * after a restore of its database, it publishes the same ids, and the services after it drop them as duplicates.
+ *
+ * In a batch only the subscriber knows which event has caused another, so it has to give the ids itself.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { describeValue } from '@quorate/runtime/internal';
+import { BrokerError } from '../errors.js';
+import type { LinkSettings } from './link-options.js';
 import { hashOf } from './routes.js';
 import type { LinkStore } from './store.js';
 
@@ -11,25 +16,26 @@ interface Cause {
   readonly tx: unknown;
   /** The id of the mark that `tx` has written. */
   readonly mark: string;
-  /** The number of ids that each topic has got. */
-  readonly counts: Map<string, number>;
+  /** The number of ids that each topic has got. Undefined for a batch. */
+  readonly counts: Map<string, number> | undefined;
   hasEnded: boolean;
 }
 
 /** The subscribers of one service that are running. */
 export class Causes {
   readonly #current = new AsyncLocalStorage<Cause>();
-  readonly #service: string;
+  readonly #settings: LinkSettings;
   readonly #store: LinkStore;
+  #hasReported = false;
 
-  constructor(service: string, store: LinkStore) {
-    this.#service = service;
+  constructor(settings: LinkSettings, store: LinkStore) {
+    this.#settings = settings;
     this.#store = store;
   }
 
   /** Calls a subscriber. */
-  async run(tx: unknown, mark: string, work: () => unknown): Promise<void> {
-    const cause: Cause = { tx, mark, counts: new Map(), hasEnded: false };
+  async run(tx: unknown, mark: string, work: () => unknown, { isBatch = false } = {}): Promise<void> {
+    const cause: Cause = { tx, mark, counts: isBatch ? undefined : new Map(), hasEnded: false };
     try {
       await this.#current.run(cause, work);
     } finally {
@@ -41,15 +47,29 @@ export class Causes {
    * The source of ids, if `tx` is the transaction of the running subscriber. A savepoint or an ORM's wrapper is another object, but
    * sees the mark, which has not committed yet. Another transaction commits by itself, once for each attempt, and gets random ids.
    */
-  async idsIn(tx: unknown): Promise<((topic: string) => string) | undefined> {
+  async idsIn(tx: unknown): Promise<((topic: string) => string | undefined) | undefined> {
     const cause = this.#current.getStore();
     if (cause === undefined || cause.hasEnded) return undefined;
     if (tx !== cause.tx && !(await this.#store.sees(tx, cause.mark))) return undefined;
     return (topic) => {
+      if (cause.counts === undefined) {
+        this.#reportRandomId(topic);
+        return undefined;
+      }
       const count = cause.counts.get(topic) ?? 0;
       cause.counts.set(topic, count + 1);
-      return uuid8(hashOf(JSON.stringify([this.#service, cause.mark, topic, count])));
+      return uuid8(hashOf(JSON.stringify([this.#settings.service, cause.mark, topic, count])));
     };
+  }
+
+  #reportRandomId(topic: string): void {
+    if (this.#hasReported) return;
+    this.#hasReported = true;
+    const error = new BrokerError(
+      'RANDOM_ID_IN_BATCH',
+      `a batch subscriber publishes ${describeValue(topic)} without an id, or with onceForMs; give each event an id that follows from its cause`,
+    );
+    this.#settings.report(error, 'some events would take effect twice after a restore of this database');
   }
 }
 

@@ -1,5 +1,7 @@
 /** The handlers of a linked relay, one for each queue in `queues.ts`. */
 import {
+  BatchItemError,
+  type BatchTopicOptions,
   type Inbox,
   NonRetryableError,
   RetryAfterError,
@@ -12,6 +14,7 @@ import {
   type LiveRelay,
   ON_PEERS,
   outgoingTopic,
+  parsedBatch,
   SEQUENCE_HEADER,
   type StoredRow,
 } from '@quorate/outbox/internal';
@@ -21,7 +24,13 @@ import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { Arrivals } from './arrivals.js';
 import type { Causes } from './causes.js';
 import { asCloudEvent, UNUSABLE_HEADER } from './formats.js';
-import { DEFAULT_SUBSCRIBER, type LinkSettings } from './link-options.js';
+import {
+  type AnySubscriber,
+  type BatchSubscriberOptions,
+  DEFAULT_SUBSCRIBER,
+  type LinkSettings,
+  type SubscriberOptions,
+} from './link-options.js';
 import { ANY_SUBSCRIBER, queueName, type Queues } from './queues.js';
 import {
   type AnyMessage,
@@ -35,7 +44,6 @@ import {
   rowOf,
   SOURCE_HEADER,
 } from './routes.js';
-import { sender } from './sender.js';
 import type { LinkStore } from './store.js';
 import { handlerNotice, type TopicChecks } from './topic-checks.js';
 
@@ -48,103 +56,182 @@ export interface HandlerParts {
   readonly checks: TopicChecks;
 }
 
-/** An outage of the broker is no fault of an event, so it makes no dead letters. */
-const SEND_RETRIES = { maxAttempts: Infinity, backoff: { minMs: 100, maxMs: 10_000 } };
-/** Events that are sent together share a request, so sixteen of them take one slot of the relay. */
-const SEND_WEIGHT = { [CALL_WEIGHT]: 1 / 16 };
+/** A sender takes whole pages. An outage of the broker is no fault of an event, so it makes no dead letters. */
+const SENDER = {
+  [CALL_WEIGHT]: 1,
+  maxBatch: 500,
+  maxAttempts: Infinity,
+  backoff: { minMs: 100, maxMs: 10_000 },
+};
 /** The wait of a received event in a replica that publishes its topic and does not subscribe to it, as during a deployment. */
 const NO_SUBSCRIBER_MS = 5_000;
+
+type LocalHandler = TopicOptions | BatchTopicOptions;
 
 /** The local handlers together with those of the link. */
 export function linkedHandlers(
   settings: LinkSettings,
   { store, queues, arrivals, causes, checks }: HandlerParts,
-  local: ReadonlyMap<string, TopicOptions>,
+  local: ReadonlyMap<string, LocalHandler>,
 ): TopicHandlers {
   const { broker, service, format, publishes, subscribes, schemas } = settings;
-  const send = sender(broker);
 
-  /** Handles the default queue of a topic, which alone can hold rows of several routes. */
-  async function dispatch(topic: string, stored: AnyMessage, signal: AbortSignal): Promise<unknown> {
-    const row = readRow(stored, topic);
+  /** Sorts a row of the default queue of a topic, which alone can hold several routes. Returns who handles it, if anybody. */
+  async function sort(
+    row: ReadRow,
+    stored: AnyMessage,
+    signal: AbortSignal,
+  ): Promise<'subscriber' | 'local' | undefined> {
     const { route, service: owner = service, message } = row;
+    const { topic } = message;
     const insert = (next: StoredRow): Promise<unknown> =>
       store.once(changed(message, { id: markOf(message, message.seq) }), signal, (tx) =>
         store.table.insert(tx, [next]),
       );
     const isOurs = owner === service || (route === 'copied' && publishes.has(topic));
-    // A process that has not read who has the plain name has written it.
-    if (!isOurs)
-      return insert(rowOf({ ...arrivalOf(stored), topic: queueName(topic, owner, DEFAULT_SUBSCRIBER) }));
-    if (route === 'received') return receive(row, DEFAULT_SUBSCRIBER, signal);
-    if (!publishes.has(topic)) {
-      checks.reachedOwnSubscriber(topic);
-      return receive(row, DEFAULT_SUBSCRIBER, signal);
+    if (!isOurs) {
+      // A process that has not read who has the plain name has written it.
+      await insert(rowOf({ ...arrivalOf(stored), topic: queueName(topic, owner, DEFAULT_SUBSCRIBER) }));
+      return undefined;
     }
-    if (route !== 'copied') await insert(outgoingRow(rowOf(arrivalOf(message)), service));
-    return local.get(topic)?.handle(message, signal);
+    if (route !== 'received' && publishes.has(topic)) {
+      if (route !== 'copied') await insert(outgoingRow(rowOf(arrivalOf(message)), service));
+      return 'local';
+    }
+    if (route !== 'received') checks.reachedOwnSubscriber(topic);
+    if (subscribes.get(topic)?.has(DEFAULT_SUBSCRIBER) === true) return 'subscriber';
+    throw new RetryAfterError(NO_SUBSCRIBER_MS, {
+      usesAttempt: false,
+      cause: `this replica does not subscribe to ${describeValue(topic)}`,
+    });
+  }
+
+  /** The handler of the default queue of a topic. It has a local handler or a subscriber, or neither. */
+  function defaultQueue(topic: string): LocalHandler {
+    const [own, subscriber] = [local.get(topic), subscribes.get(topic)?.get(DEFAULT_SUBSCRIBER)];
+    const options = subscriber ?? own;
+    if (options !== undefined && 'handleBatch' in options)
+      return {
+        ...options,
+        async handleBatch(batch, signal) {
+          const rows: ReadRow[] = [];
+          for (const stored of batch) {
+            const row = readRow(stored, topic);
+            if ((await sort(row, stored, signal)) === (own === undefined ? 'subscriber' : 'local'))
+              rows.push(row);
+          }
+          if (rows.length === 0) return undefined;
+          if (own === undefined)
+            return receiveAll(options as BatchSubscriberOptions, topic, rows, DEFAULT_SUBSCRIBER, signal);
+          return (own as BatchTopicOptions).handleBatch(
+            rows.map(({ message }) => message),
+            signal,
+          );
+        },
+      };
+    return {
+      ...options,
+      async handle(stored, signal) {
+        const row = readRow(stored, topic);
+        const handler = await sort(row, stored, signal);
+        if (handler === 'subscriber')
+          return receive(subscriber as SubscriberOptions, row, DEFAULT_SUBSCRIBER, signal);
+        return handler && (own as TopicOptions | undefined)?.handle(row.message, signal);
+      },
+    };
+  }
+
+  /** The handler of the queue of a named subscriber. */
+  function namedQueue(topic: string, name: string, subscriber: AnySubscriber): LocalHandler {
+    const read = (stored: AnyMessage): ReadRow => readRow(stored, topic);
+    return 'handleBatch' in subscriber
+      ? {
+          ...subscriber,
+          handleBatch: (batch, signal) => receiveAll(subscriber, topic, batch.map(read), name, signal),
+        }
+      : { ...subscriber, handle: (stored, signal) => receive(subscriber, read(stored), name, signal) };
   }
 
   function receive(
-    { message, options: { occurrence } }: ReadRow,
+    subscriber: SubscriberOptions,
+    row: ReadRow,
     name: string,
     signal: AbortSignal,
   ): Promise<unknown> {
-    const { topic, headers } = message;
-    const [subscriber, schema, flaw] = [
-      subscribes.get(topic)?.get(name),
-      schemas?.[topic],
-      headers[UNUSABLE_HEADER],
-    ];
-    if (subscriber === undefined)
-      throw new RetryAfterError(NO_SUBSCRIBER_MS, {
-        usesAttempt: false,
-        cause: `this replica does not subscribe to ${describeValue(topic)}`,
-      });
-    if (flaw !== undefined) throw new NonRetryableError(`the message cannot be read: ${flaw}`);
-    const mark = subscriberMark(message, name, occurrence);
+    const { message, options } = row;
+    const [schema, flaw] = [schemas?.[message.topic], flawOf(message)];
+    if (flaw !== undefined) throw flaw;
+    const mark = subscriberMark(message, name, options.occurrence);
     const run = (parsed: AnyMessage): Promise<unknown> =>
       store.once(mark, signal, async (tx, inbox) => {
-        if (
-          name === DEFAULT_SUBSCRIBER &&
-          occurrence !== undefined &&
-          (await wasTakenById(tx, inbox, message))
-        )
-          return;
+        if (hasOldMark(row, name) && (await wasTakenById(tx, inbox, message))) return;
         await causes.run(tx, mark.id, () => subscriber.handle(tx, parsed, signal));
       });
     return schema === undefined ? run(message) : withPayloadSchema(schema, run)(message, signal);
   }
 
+  async function receiveAll(
+    subscriber: BatchSubscriberOptions,
+    topic: string,
+    rows: readonly ReadRow[],
+    name: string,
+    signal: AbortSignal,
+  ): Promise<unknown> {
+    const [schema, messages] = [schemas?.[topic], rows.map(({ message }) => message)];
+    const unusable = messages.find((message) => flawOf(message) !== undefined);
+    if (unusable !== undefined) throw new BatchItemError(unusable, flawOf(unusable));
+    const parsed = schema === undefined ? messages : await parsedBatch(schema, messages);
+    const marked = new Map(
+      rows.map((row, at) => [
+        subscriberMark(row.message, name, row.options.occurrence),
+        { row, event: parsed[at] },
+      ]),
+    );
+    return store.onceEach([...marked.keys()], signal, async (tx, inbox, fresh) => {
+      const events: AnyMessage[] = [];
+      for (const { row, event } of fresh.flatMap((mark) => marked.get(mark) ?? [])) {
+        if (hasOldMark(row, name) && (await wasTakenById(tx, inbox, row.message))) continue;
+        events.push(event ?? row.message);
+      }
+      const work = (): unknown => subscriber.handleBatch(tx, events, signal);
+      if (events.length > 0) await causes.run(tx, fresh[0]?.id ?? '', work, { isBatch: true });
+    });
+  }
+
+  function onTheWire(message: AnyMessage): AnyMessage {
+    try {
+      return format === 'json' ? message : asCloudEvent(message, service);
+    } catch (error) {
+      throw new BatchItemError(message, error);
+    }
+  }
+
   const handlers = new Map(local);
   for (const topic of publishes) {
-    const handle: TopicOptions['handle'] = (stored, signal) => dispatch(topic, stored, signal);
-    handlers.set(queues.local(topic), { ...local.get(topic), handle });
+    handlers.set(queues.local(topic), defaultQueue(topic));
     handlers.set(outgoingTopic(topic), {
-      ...SEND_RETRIES,
-      ...SEND_WEIGHT,
-      handle(stored, signal) {
-        const message = { ...stored, topic };
-        return send(format === 'json' ? message : asCloudEvent(message, service), signal);
-      },
+      ...SENDER,
+      handleBatch: (batch, signal) =>
+        broker.publish(
+          batch.map((stored) => onTheWire({ ...stored, topic })),
+          signal,
+        ),
     });
-    if (local.has(topic)) handlers.set(handlerNotice(topic), { handle });
+    if (local.has(topic)) handlers.set(handlerNotice(topic), { handle: () => undefined });
   }
   for (const [topic, subscribers] of subscribes) {
     for (const [name, subscriber] of subscribers) {
       if (local.has(topic))
         throw new InvalidOptionError(
           `subscribes.${topic}`,
-          subscriber.handle,
+          'handleBatch' in subscriber ? subscriber : subscriber.handle,
           'the only handler of its topic; remove the local one',
         );
-      handlers.set(queues.of(topic, name), {
-        ...subscriber,
-        handle: (stored, signal) =>
-          name === DEFAULT_SUBSCRIBER
-            ? dispatch(topic, stored, signal)
-            : receive(readRow(stored, topic), name, signal),
-      });
+      const isDefault = name === DEFAULT_SUBSCRIBER;
+      handlers.set(
+        queues.of(topic, name),
+        isDefault ? defaultQueue(topic) : namedQueue(topic, name, subscriber),
+      );
     }
     if (!arrivals.bringsOtherTopics) continue;
     handlers.set(queues.of(topic, ANY_SUBSCRIBER), {
@@ -159,6 +246,15 @@ export function linkedHandlers(
     checks.checkPeers(peers, local, handlers);
   };
   return { ...Object.fromEntries(handlers), [ON_PEERS]: onPeers };
+}
+
+function flawOf({ headers: { [UNUSABLE_HEADER]: flaw } }: AnyMessage): Error | undefined {
+  return flaw === undefined ? undefined : new NonRetryableError(`the message cannot be read: ${flaw}`);
+}
+
+/** Whether release 1.0.0 would give the event another mark; see {@link wasTakenById}. */
+function hasOldMark({ options }: ReadRow, name: string): boolean {
+  return name === DEFAULT_SUBSCRIBER && options.occurrence !== undefined;
 }
 
 /** The message as the inbox gets it. The subscribers of a service share the inbox, and each has marks and numbers of its own. */

@@ -1,5 +1,6 @@
 /** The options of a link, and their checks. */
 import type {
+  BatchTopicOptions,
   EventDatabase,
   Inbox,
   PayloadSchemas,
@@ -58,11 +59,32 @@ export interface NamedSubscriber<
   readonly name?: string;
 }
 
+/** A subscriber that handles several events in one transaction. Its options mean what those of `BatchTopicOptions` mean. */
+export interface BatchSubscriberOptions<
+  K extends string = string,
+  P = unknown,
+  Tx = SqlTransaction<Dialect>,
+> extends Omit<BatchTopicOptions<K, P>, 'handleBatch'> {
+  /**
+   * Handles the new events that are at hand; those of one key are in their order. Its writes through `tx` happen once. If it throws,
+   * it is called again with parts of the batch, so anything else that it does can repeat for events that are not at fault.
+   */
+  handleBatch(tx: Tx, events: readonly TopicMessage<K, P>[], signal: AbortSignal): unknown;
+}
+
 /** A subscriber for each topic, or a list of them. */
 export type Subscribers<T extends object = Topics, Tx = SqlTransaction<Dialect>> = {
   readonly [K in keyof T & string]?:
-    Subscriber<K, T[K], Tx> | SubscriberOptions<K, T[K], Tx> | readonly NamedSubscriber<K, T[K], Tx>[];
+    | Subscriber<K, T[K], Tx>
+    | SubscriberOptions<K, T[K], Tx>
+    | BatchSubscriberOptions<K, T[K], Tx>
+    | readonly (
+        NamedSubscriber<K, T[K], Tx> | (BatchSubscriberOptions<K, T[K], Tx> & Pick<NamedSubscriber, 'name'>)
+      )[];
 };
+
+/** A subscriber of either kind. */
+export type AnySubscriber = SubscriberOptions | BatchSubscriberOptions;
 
 /** Options of {@link createBrokerLink}. */
 export interface BrokerLinkOptions<T extends object = Topics> extends ErrorReportOptions {
@@ -121,7 +143,7 @@ export interface LinkSettings {
   readonly schemas: PayloadSchemas | undefined;
   readonly publishes: ReadonlySet<string>;
   /** The subscribers of each topic, by their names. */
-  readonly subscribes: ReadonlyMap<string, ReadonlyMap<string, SubscriberOptions>>;
+  readonly subscribes: ReadonlyMap<string, ReadonlyMap<string, AnySubscriber>>;
   readonly maxBacklog: number;
   readonly format: 'json' | 'cloudevents';
   readonly runtime: Runtime;
@@ -199,21 +221,24 @@ export function linkSettings(options: BrokerLinkOptions): LinkSettings {
   };
 }
 
-function subscribersOption(given: unknown): [topic: string, subscribers: Map<string, SubscriberOptions>][] {
+function subscribersOption(given: unknown): [topic: string, subscribers: Map<string, AnySubscriber>][] {
   if (typeof given !== 'object' || given === null || Array.isArray(given))
     throw new InvalidOptionError('subscribes', given, 'an object with a handler for each topic');
   return Object.entries(given as Record<string, unknown>).map(([topic, one]) => {
     if (Array.isArray(one)) return [topic, subscriberList(`subscribes.${topic}`, one)];
     const own = typeof one === 'function' ? (one.bind(given) as unknown) : one;
-    const entries = handlerEntries<SubscriberOptions>('subscribes', { [topic]: own });
+    const entries = handlerEntries<AnySubscriber>('subscribes', { [topic]: own });
     return [topic, new Map(entries.map(([, options]) => [DEFAULT_SUBSCRIBER, options]))];
   });
 }
 
-function subscriberList(option: string, list: readonly unknown[]): Map<string, SubscriberOptions> {
+function subscriberList(option: string, list: readonly unknown[]): Map<string, AnySubscriber> {
   if (list.length === 0) throw new InvalidOptionError(option, list, 'a list of at least one subscriber');
-  const subscribers = new Map<string, SubscriberOptions>();
-  const entries = handlerEntries<NamedSubscriber>(option, Object.fromEntries(list.entries()));
+  const subscribers = new Map<string, AnySubscriber>();
+  const entries = handlerEntries<AnySubscriber & Pick<NamedSubscriber, 'name'>>(
+    option,
+    Object.fromEntries(list.entries()),
+  );
   for (const [at, { name = DEFAULT_SUBSCRIBER, ...options }] of entries) {
     if (typeof name !== 'string' || !/^[\w.-]{1,64}$/.test(name) || subscribers.has(name))
       throw new InvalidOptionError(

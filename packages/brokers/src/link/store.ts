@@ -1,6 +1,12 @@
 /** The service's database, as the link uses it. */
 import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox';
-import { deferStartOf, hasStores, type MessageTable, messageTable } from '@quorate/outbox/internal';
+import {
+  batchesOf,
+  deferStartOf,
+  hasStores,
+  type MessageTable,
+  messageTable,
+} from '@quorate/outbox/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { BrokerLinkOptions, LinkSettings } from './link-options.js';
 import type { AnyMessage } from './routes.js';
@@ -13,6 +19,12 @@ export interface LinkStore {
     mark: AnyMessage | string,
     signal: AbortSignal,
     work: (tx: SqlTransaction<Dialect>, inbox: Inbox) => unknown,
+  ) => Promise<unknown>;
+  /** The same for a batch. `work` gets the marks that are new, if there are any. */
+  readonly onceEach: (
+    marks: readonly AnyMessage[],
+    signal: AbortSignal,
+    work: (tx: SqlTransaction<Dialect>, inbox: Inbox, fresh: readonly AnyMessage[]) => unknown,
   ) => Promise<unknown>;
   /** Whether a transaction sees a mark of the service's inbox. Always false on MongoDB, where the session tells. */
   readonly sees: (tx: unknown, mark: string) => Promise<boolean>;
@@ -37,34 +49,45 @@ export function linkStore(
   const [own, names] = [inboxOf(service), inboxOf(NAMES)];
   return {
     table,
-    async once(mark, signal, work) {
+    once(mark, signal, work) {
       const marks = inbox?.() ?? own;
-      const start = deferStartOf(signal);
-      let running: unknown;
-      try {
-        // A result would be stored for duplicates, and nobody reads it.
-        return await marks.transaction(
-          db,
-          mark,
-          async (tx) => {
-            signal.throwIfAborted();
-            start?.();
-            await (running = work(tx, marks));
-          },
-          { signal },
-        );
-      } catch (error) {
-        // A transaction ends at its signal, but a subscriber that goes on must keep its slot.
-        await Promise.allSettled([running]);
-        throw error;
-      } finally {
-        // A duplicate has no work, and its handler may go on.
-        start?.();
-      }
+      return untilEnded(signal, (run) =>
+        marks.transaction(db, mark, (tx) => run(() => work(tx, marks)), { signal }),
+      );
+    },
+    onceEach(batch, signal, work) {
+      const marks = inbox?.() ?? own;
+      return untilEnded(signal, (run) =>
+        batchesOf(marks)(db, batch, (tx, fresh) => run(() => work(tx, marks, fresh)), { signal }),
+      );
     },
     sees: async (tx, mark) =>
       !hasStores(given) && (inbox?.() ?? own).has(tx as SqlTransaction<Dialect>, mark),
     agree: async (name, value, signal) =>
       (await names.transaction(db, name, () => value, signal && { signal })).result,
   };
+}
+
+/** Runs a transaction, which passes the user's code to `run`. Settles only when that code has really ended. */
+async function untilEnded(
+  signal: AbortSignal,
+  transact: (run: (work: () => unknown) => Promise<void>) => Promise<unknown>,
+): Promise<unknown> {
+  const start = deferStartOf(signal);
+  let running: unknown;
+  try {
+    // A result would be stored for duplicates, and nobody reads it.
+    return await transact(async (work) => {
+      signal.throwIfAborted();
+      start?.();
+      await (running = work());
+    });
+  } catch (error) {
+    // A transaction ends at its signal, but a subscriber that goes on must keep its slot.
+    await Promise.allSettled([running]);
+    throw error;
+  } finally {
+    // A duplicate has no work, and its handler may go on.
+    start?.();
+  }
 }

@@ -21,16 +21,21 @@ export function inboxStore(handle: Handle, consumer: string): InboxStore<Transac
   const run = <T>(what: string, work: (o: DriverOptions) => Promise<T>, session?: Transaction): Promise<T> =>
     handle.runIn(INBOX_SET, what, work, { session });
   const markOf = (id: string): { _id: string } => ({ _id: lineOf(consumer, id) });
+  const update = [{ $set: { consumer: literal(consumer), at: { $ifNull: ['$at', NOW] } } }];
   return {
     transactionOf: (given) => OpenTransaction.of(handle.sessionOf(given, 'once')),
     async mark(session, id) {
-      const update = [{ $set: { consumer: literal(consumer), at: { $ifNull: ['$at', NOW] } } }];
       const before = await run(
         'marking a message',
         (o) => entries.findOneAndUpdate(markOf(id), update, { ...o, upsert: true }),
         session,
       );
       return before ?? undefined;
+    },
+    async markAll(session, ids) {
+      const writes = ids.map((id) => ({ updateOne: { filter: markOf(id), update, upsert: true } }));
+      const { upsertedIds } = await run('marking messages', (o) => entries.bulkWrite(writes, o), session);
+      return ids.filter((_, at) => at in upsertedIds);
     },
     async keep(session, id, result) {
       await run('keeping a result', (o) => entries.updateOne(markOf(id), { $set: { result } }, o), session);

@@ -51,11 +51,17 @@ export class Lanes<M> {
     return Math.min(lane?.fresh.calls[0]?.sinceMs ?? Infinity, lane?.retried.calls[0]?.sinceMs ?? Infinity);
   }
 
-  /** Removes and returns the first call of a line, and sends its lane to the end. */
-  take(name: string, line: Line): Call<M> | undefined {
+  /** Removes and returns the first call of a line, with those after it that `joins` accepts. Sends its lane to the end. */
+  take(name: string, line: Line, joins?: (call: Call<M>, next: Call<M>) => boolean): Call<M> | undefined {
     const lane = this.#lanes.get(name);
-    const call = lane?.[line].calls.shift()?.call;
-    if (lane === undefined || call === undefined) return undefined;
+    const [first] = lane?.[line].calls ?? [];
+    if (lane === undefined || first === undefined) return undefined;
+    const { calls } = lane[line];
+    const call = [...first.call];
+    let count = 1;
+    for (let next; (next = calls[count]) !== undefined && joins?.(call, next.call) === true; count++)
+      call.push(...next.call);
+    calls.splice(0, count);
     lane[line].messages -= call.length;
     if (isEmpty(lane) || this.#lanes.size > 1) this.#lanes.delete(name);
     if (!isEmpty(lane)) this.#lanes.set(name, lane);

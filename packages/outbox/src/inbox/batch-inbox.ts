@@ -15,7 +15,7 @@ import {
   unprepared,
 } from '@quorate/sql/internal';
 import { HISTORY_SQL, historyOf, readHistory } from '../database/history.js';
-import type { InboxOptions } from './inbox.js';
+import type { InboxOptions } from './inbox-options.js';
 import { gapCheck, identify, type InboxMessage, type KeySequence } from '../messages/key-gaps.js';
 import { inboxTransaction } from './work-not-begun.js';
 
@@ -138,18 +138,20 @@ interface Marks {
 /** Inserts the marks that are missing. */
 async function mark(tx: SqlTransaction<Dialect>, consumer: string, ids: readonly string[]): Promise<Marks> {
   const { dialect } = tx;
-  const into = `into inbox_seen (consumer, message_id) values ${tuples(dialect, ids.length, 2)}`;
-  const values = ids.flatMap((id) => [consumer, id]);
+  const isArray = dialect === 'postgres';
+  const rows = isArray ? 'select $1::text, unnest($2::text[])' : `values ${tuples(dialect, ids.length, 2)}`;
+  const into = `into inbox_seen (consumer, message_id) ${rows}`;
+  const values = isArray ? [consumer, ids] : ids.flatMap((id) => [consumer, id]);
   if (dialect !== 'mysql') {
-    const rows = rowsWith(
+    const added = rowsWith(
       await tx.query<{ message_id: string; history: unknown }>(
-        `insert ${into} on conflict do nothing returning message_id, ${HISTORY_SQL[dialect]} as history`,
+        `insert ${into} on conflict do nothing returning message_id, (select ${HISTORY_SQL[dialect]}) as history`,
         values,
       ),
       'message_id',
       'history',
     );
-    return { marked: new Set(rows.map((row) => row.message_id)), server: String(rows[0]?.history) };
+    return { marked: new Set(added.map((row) => row.message_id)), server: String(added[0]?.history) };
   }
   const insert = async (): Promise<Marks> => {
     const { rowCount } = await unprepared(tx).query(`insert ignore ${into}`, values);

@@ -1,4 +1,4 @@
-import { type ErrorReportOptions, identifierOption, optionNames } from '@quorate/runtime';
+import { identifierOption, optionNames } from '@quorate/runtime';
 import type {
   Dialect,
   PruneOptions,
@@ -26,34 +26,16 @@ import {
 import type { EventDatabase, Session } from '../database/event-database.js';
 import { eventDatabaseOption } from '../store-contracts/event-stores.js';
 import { type ServerHistory, historyOf, readHistory } from '../database/history.js';
+import { createBatchInbox } from './batch-inbox.js';
+import { withBatches } from './inbox-batches.js';
+import type { InboxOptions } from './inbox-options.js';
 import { insertMark } from './insert-mark.js';
 import { resultCodec } from './inbox-result.js';
-import { gapCheck, identify, type InboxMessage, type KeyGap } from '../messages/key-gaps.js';
+import { gapCheck, identify, type InboxMessage } from '../messages/key-gaps.js';
 import type { OnceResult } from './once-result.js';
 import { type SessionInbox, sessionInbox } from './session-inbox.js';
 import { inboxTransaction } from './work-not-begun.js';
 import { sql } from '../sql.gen.js';
-
-/** Options of {@link createInbox}. */
-export interface InboxOptions extends ErrorReportOptions {
-  /**
-   * Names the consumer: each takes every message once. Two services that share a database need two names. 1 to 255
-   * bytes.
-   */
-  readonly consumer: string;
-  /**
-   * Called before the work when earlier messages of the key have not taken effect: the broker lost them, they are dead letters,
-   * or the consumer joined later. Return to go on without them; throw to refuse the message. Needs
-   * `createOutbox({ numbered: true })`, delivery in order, and the whole message passed to `once`.
-   * @defaultValue reports `KEY_GAP` to `onError` and `logger`, or else as a warning of the process
-   */
-  readonly onGap?: (gap: KeyGap) => unknown;
-  /**
-   * The schema of the inbox's tables. Set it if you use transactions of an ORM, which do not know it.
-   * @defaultValue that of the transaction's database
-   */
-  readonly schema?: string | undefined;
-}
 
 /** Options of {@link createSessionInbox}. */
 export interface SessionInboxOptions<Tx extends Session = Session> extends Omit<InboxOptions, 'schema'> {
@@ -195,7 +177,7 @@ export function createInbox(options: InboxOptions): Inbox {
     }
     return { outcome: 'executed', result };
   }
-  return {
+  const inbox: Inbox = {
     async once<R>(
       tx: SqlTransaction<Dialect>,
       message: string | InboxMessage,
@@ -226,4 +208,6 @@ export function createInbox(options: InboxOptions): Inbox {
       });
     },
   };
+  const batches = createBatchInbox(options);
+  return withBatches(inbox, batches.transaction.bind(batches));
 }

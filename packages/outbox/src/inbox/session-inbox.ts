@@ -5,6 +5,7 @@ import { pruneInBatches } from '@quorate/sql/internal';
 import type { EventDatabase, Session, SessionOptions } from '../database/event-database.js';
 import { historyOf } from '../database/history.js';
 import { storesOf } from '../store-contracts/event-stores.js';
+import { withBatches } from './inbox-batches.js';
 import { resultCodec } from './inbox-result.js';
 import { identify, type InboxMessage, type KeySequence } from '../messages/key-gaps.js';
 import type { OnceResult } from './once-result.js';
@@ -62,7 +63,40 @@ export function sessionInbox<Tx extends Session>(
     return { outcome: 'executed', result };
   }
 
-  return {
+  /** Marks the messages, and returns the new ones. */
+  async function takeAll(tx: Session, messages: readonly InboxMessage[]): Promise<InboxMessage[]> {
+    const ids = [...new Set(messages.map(({ id }) => id))];
+    const marked = new Set(await store.markAll?.(tx, ids));
+    if (store.markAll === undefined)
+      for (const id of ids) if ((await store.mark(tx, id)) === undefined) marked.add(id);
+    const fresh = messages.filter(({ id }) => marked.delete(id));
+    for (const { sequence } of fresh.map(identify))
+      if (sequence !== undefined)
+        await checkGap(sequence, await store.advance(tx, sequence.series, sequence.number));
+    return fresh;
+  }
+
+  /** Runs a transaction for messages. `run` calls `begin` before the consumer's work. */
+  async function transact<R>(
+    messages: readonly (string | InboxMessage)[],
+    options: SessionOptions,
+    run: (tx: Tx, begin: () => void) => Promise<R>,
+  ): Promise<R> {
+    // A refusal by `onGap` is the consumer's own failure.
+    const progress = { hasBegun: messages.map(identify).some(({ sequence }) => sequence !== undefined) };
+    try {
+      return await own.transaction((tx) => {
+        for (const message of messages) historyOf(message)?.signal.throwIfAborted();
+        return run(tx, () => (progress.hasBegun = true));
+      }, options);
+    } catch (error) {
+      const isCallers = error instanceof InvalidOptionError || options.signal?.aborted === true;
+      if (!progress.hasBegun && !isCallers) markNotBegun(asError(error));
+      throw error;
+    }
+  }
+
+  const inbox: SessionInbox<Tx> = {
     async once(given, message, work) {
       const [tx, identity] = [store.transactionOf(given), identify(message)];
       historyOf(message)?.signal.throwIfAborted();
@@ -75,23 +109,12 @@ export function sessionInbox<Tx extends Session>(
     },
     async transaction(db, message, work, options = {}) {
       refuseOther(db);
-      const identity = identify(message);
-      const progress = { hasBegun: false };
-      const begin = (tx: Tx): ReturnType<typeof work> => {
-        progress.hasBegun = true;
-        return work(tx);
-      };
-      try {
-        return await db.transaction((tx) => {
-          historyOf(message)?.signal.throwIfAborted();
-          return take(tx, identity, () => begin(tx));
-        }, options);
-      } catch (error) {
-        const isCallers = error instanceof InvalidOptionError || options.signal?.aborted === true;
-        // A refusal by `onGap` is the consumer's own failure.
-        if (!progress.hasBegun && !isCallers && identity.sequence === undefined) markNotBegun(asError(error));
-        throw error;
-      }
+      return transact([message], options, (tx, begin) =>
+        take(tx, identify(message), () => {
+          begin();
+          return work(tx);
+        }),
+      );
     },
     async has(db, messageId) {
       refuseOther(db);
@@ -102,4 +125,20 @@ export function sessionInbox<Tx extends Session>(
       return pruneInBatches(options, (olderThanMs, batchSize) => store.prune(olderThanMs, batchSize));
     },
   };
+  return withBatches(
+    inbox,
+    (
+      db: unknown,
+      messages: readonly InboxMessage[],
+      work: (tx: Tx, fresh: readonly InboxMessage[]) => unknown,
+      options: SessionOptions,
+    ) => {
+      refuseOther(db);
+      return transact(messages, options, async (tx, begin) => {
+        const fresh = await takeAll(tx, messages);
+        begin();
+        if (fresh.length > 0) await work(tx, fresh);
+      });
+    },
+  );
 }

@@ -146,7 +146,7 @@ export function toRow(
   runtime: Pick<Runtime, 'now' | 'randomBytes'>,
   bounds: MessageBounds,
   commonHeaders: Readonly<Record<string, string>> = {},
-  nextId?: (topic: string) => string,
+  nextId?: (topic: string) => string | undefined,
 ): MessageRow {
   if (typeof message !== 'object' || (message as unknown) === null)
     throw new InvalidOptionError(at, message, 'a message: { topic, payload, key?, headers?, id? }');

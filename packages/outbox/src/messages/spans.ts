@@ -1,5 +1,11 @@
 import type { SpanOptions } from '@quorate/runtime';
 
+interface Traced {
+  readonly id: string;
+  readonly topic: string;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
 /** The span of publishing messages in a transaction. */
 export function sendSpan(topics: readonly unknown[]): SpanOptions {
   const [first] = topics;
@@ -14,14 +20,7 @@ export function sendSpan(topics: readonly unknown[]): SpanOptions {
 }
 
 /** The span of handling one message, by a relay or by a member of `group`. */
-export function processSpan(
-  message: {
-    readonly id: string;
-    readonly topic: string;
-    readonly headers: Readonly<Record<string, string>>;
-  },
-  group?: string,
-): SpanOptions {
+export function processSpan(message: Traced, group?: string): SpanOptions {
   const { name, attributes } = messageSpan('process', message.topic);
   return {
     name,
@@ -32,6 +31,19 @@ export function processSpan(
       ...(group !== undefined && { 'messaging.consumer.group.name': group }),
     },
     causes: [message.headers],
+  };
+}
+
+/** The span of handling a batch of one topic. It links to the trace of each message. */
+export function batchSpan(messages: readonly Traced[]): SpanOptions {
+  const [first] = messages;
+  if (first !== undefined && messages.length === 1) return processSpan(first);
+  const { name, attributes } = messageSpan('process', first?.topic);
+  return {
+    name,
+    kind: 'consumer',
+    attributes: { ...attributes, 'messaging.batch.message_count': messages.length },
+    causes: messages.map(({ headers }) => headers),
   };
 }
 

@@ -149,7 +149,7 @@ export const IDS_IN = Symbol.for('@quorate/outbox#idsIn');
 export interface RoutingOptions {
   readonly [ROUTE_ROW]?: (row: StoredRow) => StoredRow[];
   /** Resolves with nothing where ids are random. */
-  readonly [IDS_IN]?: (tx: unknown) => Promise<((topic: string) => string) | undefined>;
+  readonly [IDS_IN]?: (tx: unknown) => Promise<((topic: string) => string | undefined) | undefined>;
 }
 
 /** The most messages of one call: it bounds the statement that goes over the wire. */

@@ -9,13 +9,13 @@ export class RecentCount {
     this.#periodMs = periodMs;
   }
 
-  add(nowMs: number): void {
+  add(nowMs: number, count = 1): void {
     if (nowMs - this.#sinceMs >= this.#periodMs) {
       this.#previous = this.at(nowMs);
       this.#present = 0;
       this.#sinceMs = nowMs;
     }
-    this.#present++;
+    this.#present += count;
   }
 
   at(nowMs: number): number {

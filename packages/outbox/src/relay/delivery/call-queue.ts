@@ -14,6 +14,7 @@ import type { InFlight } from '../../core/delivery.js';
 import { Lanes, type Line } from '../../core/lanes.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
 import type { RelaySettings } from '../options/relay-options.js';
+import { Batches } from './batches.js';
 import { TopicRests } from './topic-rests.js';
 import type { TopicSlots } from './topic-slots.js';
 
@@ -41,6 +42,7 @@ interface TopicState {
 /** Times are monotonic. A publisher of batches has the one lane '', which is never backed up. */
 export class CallQueue<T extends object> {
   readonly rests: TopicRests;
+  readonly batches: Batches<T>;
   readonly #settings: RelaySettings<T>;
   readonly #slots: TopicSlots;
   readonly #inFlight: InFlight<Fetched<T>>;
@@ -65,6 +67,7 @@ export class CallQueue<T extends object> {
     this.#inFlight = inFlight;
     this.#onRoom = onRoom;
     this.rests = new TopicRests(settings.runtime);
+    this.batches = new Batches(settings);
   }
 
   /** The topics that are backed up, in the order in which they read: the one with the fewest running calls first. */
@@ -115,7 +118,7 @@ export class CallQueue<T extends object> {
         this.#planSweep();
         return undefined;
       }
-      const messages = this.#lanes.take(name, line) ?? [];
+      const messages = this.#take(name, line);
       const slot = this.#takeReserved(name) ?? this.#slots.take(name);
       if (messages.length > 0) return this.#begin(name, line, { messages, slot });
       const timer = this.#settings.runtime.setTimer(RESERVED_MS, () => this.#takeReserved(name)?.release());
@@ -124,9 +127,9 @@ export class CallQueue<T extends object> {
     }
   }
 
-  /** Counts a message whose handler ran from `begunAt` to `now`. */
-  finished(topic: string, begunAt: number, now: number): void {
-    if (now - begunAt < BACKED_UP_MS) this.#stateOf(topic).finished.add(now);
+  /** Counts the messages of a handler that ran from `begunAt` to `now`. */
+  finished(topic: string, count: number, begunAt: number, now: number): void {
+    if (now - begunAt < BACKED_UP_MS) this.#stateOf(topic).finished.add(now, count);
   }
 
   /** Pauses a topic for which the broker has no subscriber. */
@@ -149,7 +152,8 @@ export class CallQueue<T extends object> {
     const ahead = this.#stateOf(topic).finished.at(now);
     const waiting = this.#lanes.messages(topic, 'fresh');
     if (waiting > ahead / 2) return 0;
-    const room = this.#slots.freeFor(topic) + Number(this.#reserved.has(topic)) + ahead - waiting;
+    const free = this.#slots.freeFor(topic) + Number(this.#reserved.has(topic));
+    const room = free * (this.#settings.handlers?.get(topic)?.maxBatch ?? 1) + ahead - waiting;
     const hasOwnSlot = this.#slots.running(topic) < this.#slots.sizeOf(topic);
     if (room === 0 && hasOwnSlot && this.#lanes.calls(topic, 'fresh') === 0)
       this.#lanes.add(topic, 'fresh', [], now);
@@ -175,6 +179,16 @@ export class CallQueue<T extends object> {
     this.#sweep?.cancel();
     this.#sweep = undefined;
     for (const topic of [...this.#reserved.keys()]) this.#takeReserved(topic)?.release();
+  }
+
+  /** Takes the next call of a line. For a handler of batches, it joins the calls of as many keys as fit into one batch. */
+  #take(name: string, line: Line): readonly Fetched<T>[] {
+    const most = this.#settings.handlers?.get(name)?.maxBatch;
+    const mayShare = ([first]: readonly Fetched<T>[]): boolean =>
+      first !== undefined && this.batches.mayShare(first);
+    const joins = (call: readonly Fetched<T>[], next: readonly Fetched<T>[]): boolean =>
+      most !== undefined && call.length + next.length <= most && mayShare(call) && mayShare(next);
+    return this.#lanes.take(name, line, joins) ?? [];
   }
 
   /** Keys that failed before take at most half of the slots, so that healthy ones always get on. */

@@ -78,7 +78,8 @@ export class Courier<T extends object> {
         source.mayBegin?.(fetched) !== false &&
         fetched.admission?.isValid() !== false,
       refusalOf: (fetched) => slots.refusalOf(fetched.message) ?? this.#pausedRuns.refusalOf(fetched),
-      onHandled: (topic, begunAt, endedAt) => this.queue.finished(topic, begunAt, endedAt),
+      batches: this.queue.batches,
+      onHandled: (topic, count, begunAt, endedAt) => this.queue.finished(topic, count, begunAt, endedAt),
       onVerdict: (fetched, verdict) => this.#onVerdict(fetched, verdict),
       onJudged: (call) => this.#calls.get(call)?.(),
     };
@@ -141,6 +142,7 @@ export class Courier<T extends object> {
   notePause(): void {
     const { failures, leaseMs } = this.#settings;
     const running = [...this.#calls.keys()].flatMap(({ current }) => current ?? []);
+    for (const call of this.#calls.keys()) call.singleOut();
     if (running.length > 0)
       failures.report(this.#pausedRuns.note(running, leaseMs), 'another relay may repeat running handlers');
   }
@@ -223,6 +225,7 @@ export class Courier<T extends object> {
 
   #onVerdict(fetched: Fetched<T>, verdict: Verdict): void {
     const { topic } = fetched;
+    if (verdict.do !== 'release') this.queue.batches.forget(fetched);
     if (verdict.do === 'ack') this.queue.rests.accepted(topic);
     else if (verdict.do === 'retry' && errorCode(verdict.error) === 'NO_SUBSCRIBER')
       if (this.#settings.handlers?.get(topic)?.isSender === true) this.queue.rest(topic);

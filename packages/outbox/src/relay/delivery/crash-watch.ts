@@ -66,7 +66,7 @@ export class CrashWatch<T extends object> {
   /** The notes on the messages of one call. Undefined unless one of them is watched. */
   notesOn(call: readonly Fetched<T>[]): CallNotes<T> | undefined {
     const isWatched = call.some((fetched) => this.#watched.has(fetched) || this.isSuspect(fetched));
-    return isWatched ? new CallNotes(this.notes, call) : undefined;
+    return isWatched ? new CallNotes(this.notes) : undefined;
   }
 
   isSuspect({ message }: Fetched<T>): boolean {
@@ -74,21 +74,18 @@ export class CrashWatch<T extends object> {
   }
 }
 
-/** Notes the messages of one call: one after the other for handlers, and all at once for a publisher of batches. */
+/** Notes the messages of one call: those of a batch all at once, and others one after the other. */
 export class CallNotes<T extends object> {
   readonly #notes: CrashNotes;
-  readonly #call: readonly Fetched<T>[];
   readonly #running = new Set<Fetched<T>>();
   /** Resolves when the last note has been taken back. */
   written: Promise<void> | undefined;
 
-  constructor(notes: CrashNotes, call: readonly Fetched<T>[]) {
+  constructor(notes: CrashNotes) {
     this.#notes = notes;
-    this.#call = call;
   }
 
-  async begin(index: number | 'all'): Promise<void> {
-    const begun = index === 'all' ? this.#call : this.#call.slice(index, index + 1);
+  async begin(begun: readonly Fetched<T>[]): Promise<void> {
     for (const fetched of begun) this.#running.add(fetched);
     await Promise.all(begun.map(({ message }) => this.#notes.begin(message)));
   }

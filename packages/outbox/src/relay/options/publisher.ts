@@ -1,13 +1,13 @@
-/** Calls the user's code: a publisher of batches, or the handler of one message. */
+/** Calls the user's code: a publisher of batches, or the handler of a topic. */
 import { type RestoreContext, withSpan } from '@quorate/runtime';
 import { describeValue, detached, inRestoredContext } from '@quorate/runtime/internal';
 import type { PublishOutcome } from '../../core/delivery.js';
 import { InvalidOutcomeError } from '../../errors.js';
 import type { Message, Topics } from '../../messages/message.js';
-import { processSpan } from '../../messages/spans.js';
+import { batchSpan, processSpan } from '../../messages/spans.js';
 import { throwUnreadFailure } from '../../messages/unread-failures.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
-import type { MessageHandler } from './topic-options.js';
+import type { MessageHandler, TopicSettings } from './topic-options.js';
 
 /**
  * Sends messages to their destination, and returns the outcome of each, in the same order.
@@ -56,6 +56,26 @@ export async function callHandler<T extends object>(
     ),
   );
   throwUnreadFailure(result, signal, message.headers);
+}
+
+/** The same for a batch, which has the context of its first message and the permits of all. Only a sender returns outcomes. */
+export async function callBatchHandler<T extends object>(
+  { handleBatch, isSender }: TopicSettings,
+  batch: readonly Fetched<T>[],
+  signal: AbortSignal,
+  restoreContext: RestoreContext | undefined,
+): Promise<readonly PublishOutcome[]> {
+  const messages = batch.map(({ message }) => message);
+  const restore = isSender === true ? undefined : restoreContext;
+  const call = batch.reduce(
+    (inner, { admission }) => (admission === undefined ? inner : () => admission.run(inner)),
+    (): unknown =>
+      inRestoredContext(restore, messages[0]?.headers ?? {}, () => handleBatch?.([...messages], signal)),
+  );
+  const result = await detached(() => withSpan(() => batchSpan(messages), call));
+  if (isSender === true) return result as readonly PublishOutcome[];
+  throwUnreadFailure(result, signal, ...messages.map(({ headers }) => headers));
+  return batch.map(() => 'published');
 }
 
 function isOutcome(value: unknown): value is PublishOutcome {

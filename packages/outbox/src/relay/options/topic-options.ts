@@ -3,6 +3,7 @@ import {
   type BackoffOptions,
   choiceOption,
   functionOption,
+  integerOption,
   InvalidOptionError,
   numberOption,
   optionNames,
@@ -30,7 +31,8 @@ export type Handlers<T extends object = Topics> = {
 
 /** Like {@link Handlers}, but each topic may have options beside its handler. */
 export type TopicHandlers<T extends object = Topics> = {
-  readonly [K in keyof T & string]?: MessageHandler<K, T[K]> | TopicOptions<K, T[K]>;
+  readonly [K in keyof T & string]?:
+    MessageHandler<K, T[K]> | TopicOptions<K, T[K]> | BatchTopicOptions<K, T[K]>;
 };
 
 /** A handler with options for its topic. A message that waits for a limit stays in the database and uses no attempt. */
@@ -81,9 +83,31 @@ export interface TopicOptions<K extends string = string, P = unknown> {
   readonly timeoutMs?: number;
 }
 
-/** The options of a topic, checked. */
+/**
+ * A handler of batches, with options for its topic. `localConcurrency` counts its calls, and `timeoutMs` limits each call.
+ * `concurrency` and `rateLimit` count messages.
+ */
+export interface BatchTopicOptions<K extends string = string, P = unknown> extends Omit<
+  TopicOptions<K, P>,
+  'handle'
+> {
+  /**
+   * Handles the messages that are at hand; those of one key are in their order. If it throws, it is called again with each half, or
+   * around the message that a `BatchItemError` names. Only a message that fails alone uses an attempt.
+   */
+  handleBatch(messages: readonly TopicMessage<K, AsJson<P>>[], signal: AbortSignal): unknown;
+  /**
+   * The most messages in a batch, from 1 to 1,000. A batch never waits to become full.
+   * @defaultValue 100
+   */
+  readonly maxBatch?: number;
+}
+
+/** The options of a topic, checked. It has either `handle`, or `handleBatch` and `maxBatch`. */
 export interface TopicSettings {
-  readonly handle: MessageHandler;
+  readonly handle?: MessageHandler;
+  readonly handleBatch?: BatchTopicOptions['handleBatch'];
+  readonly maxBatch?: number;
   readonly limits: readonly Limit<TopicMessage<string, unknown>>[];
   readonly policy: RetryPolicy;
   readonly timeoutMs: number | undefined;
@@ -95,6 +119,7 @@ export interface TopicSettings {
 /**
  * The member of a topic's options that marks a sender to a broker. Its calls share their requests, and the value says which part of
  * a request one call is. A sender has slots for 16 requests, outside the relay's total, and rests while nobody subscribes to its topic.
+ * Its `handleBatch` resolves with an outcome for each message, as a publisher does.
  */
 export const CALL_WEIGHT = Symbol.for('@quorate/outbox#callWeight');
 
@@ -156,14 +181,35 @@ export class HandlerTable {
   }
 }
 
+/** Checks that a topic has one kind of handler, and binds it to its options. */
+export function handlerOption(
+  at: string,
+  options: Partial<TopicOptions & BatchTopicOptions>,
+): Pick<TopicSettings, 'handle' | 'handleBatch' | 'maxBatch'> {
+  const { handle, handleBatch, maxBatch } = options;
+  if (handleBatch === undefined) {
+    if (maxBatch !== undefined)
+      throw new InvalidOptionError(`${at}.maxBatch`, maxBatch, 'left out, or used with `handleBatch`');
+    return { handle: functionOption(`${at}.handle`, handle as MessageHandler).bind(options) };
+  }
+  if (handle !== undefined)
+    throw new InvalidOptionError(`${at}.handle`, handle, 'left out beside `handleBatch`');
+  return {
+    handleBatch: functionOption(`${at}.handleBatch`, handleBatch).bind(options),
+    maxBatch: integerOption(`${at}.maxBatch`, maxBatch ?? 100, { min: 1, max: 1_000 }),
+  };
+}
+
 function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runtime: Runtime): TopicSettings {
   const at = `publish[${JSON.stringify(topic)}]`;
   if (typeof given === 'function')
     return { handle: given as MessageHandler, limits: [], policy, timeoutMs: undefined };
   if (typeof given !== 'object' || given === null)
     throw new InvalidOptionError(at, given, 'a function, or an object with the function `handle`');
-  const options = optionNames(at, given as TopicOptions, {
+  const options = optionNames(at, given as Partial<TopicOptions & BatchTopicOptions>, {
     handle: true,
+    handleBatch: true,
+    maxBatch: true,
     localConcurrency: true,
     concurrency: true,
     rateLimit: true,
@@ -177,7 +223,7 @@ function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runti
   const { localConcurrency = weight && DEFAULT_SLOTS / weight } = options;
   const scope = ['topic', topic];
   return {
-    handle: functionOption(`${at}.handle`, options.handle).bind(options),
+    ...handlerOption(at, options),
     limits: [
       ...concurrencyOption(`${at}.concurrency`, options.concurrency, scope),
       ...rateLimitOption(`${at}.rateLimit`, options.rateLimit, scope),
