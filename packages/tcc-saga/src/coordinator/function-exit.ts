@@ -45,7 +45,7 @@ export class FunctionExit {
     else if (move.type === 'stick') await this.#stickFor(move);
     else if (move.status === 'compensated' || end === undefined || 'error' in end)
       await this.#finish({ status: 'compensated' });
-    else if ('next' in end) await this.#continueAs(end.next, end.version);
+    else if ('next' in end) return this.#continueAs(end.next, end.version);
     // The function has to be replayed, because it has seen the time-out.
     else if (saga.takeBackTimeOut()) await this.#writer.write('retry');
     else return this.#finish({ status: 'completed', result: end.result });
@@ -73,7 +73,8 @@ export class FunctionExit {
     return this.stick(move.why === 'stalled' ? mistakes.functionStalled() : this.#saga.whyHalted());
   }
 
-  async #continueAs(input: unknown, version: number | undefined): Promise<void> {
+  async #continueAs(input: unknown, version: number | undefined): Promise<'new mail' | undefined> {
+    const { reason } = this.#saga.table;
     const { parent, firstRun = this.#run.id, published, steps } = this.#saga.recordAtEnd({});
     const next = await rowOfSuccessor(
       this.#run,
@@ -82,15 +83,21 @@ export class FunctionExit {
       { name: this.#run.instance.definition, version },
       { input, parent, firstRun, published },
     );
-    if (next === undefined) return this.stick(this.#saga.whyHalted());
+    if (next === undefined) {
+      await this.stick(this.#saga.whyHalted());
+      return undefined;
+    }
     if (firstRun !== this.#run.id) await noteRecentRun(this.#run.host.store, firstRun, this.#run.id);
+    // The store refuses the end only for a cancellation that this run does not know, and one may have come meanwhile.
+    if (this.#saga.table.reason !== reason) return 'new mail';
     let mail: readonly string[] = [];
-    await this.#finish({ status: 'completed', continuedAs: next.id }, async (tx) => {
+    const news = await this.#finish({ status: 'completed', continuedAs: next.id }, async (tx) => {
       mail = await beginNextRun(this.#journal, tx, next, this.#saga.waits.taken, steps);
     });
-    if (this.#run.instanceError !== undefined) return;
+    if (news !== undefined || this.#run.instanceError !== undefined) return news;
     if (!this.#run.isStopped()) remembered(this.#run.host.store).mail.remember(next.id, mail);
     announce(this.#run, next);
+    return undefined;
   }
 
   async #finish(end: Partial<SagaRecord>, beginNext?: EndHook): Promise<'new mail' | undefined> {

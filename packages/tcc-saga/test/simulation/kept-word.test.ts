@@ -103,6 +103,22 @@ describe('a cancellation that the worker does not know yet', () => {
     expect([status, state, await answer]).toEqual(['compensated', undefined, 'NO_REPLY']);
   });
 
+  it('undoes a run that learns of it while it prepares the next run', async () => {
+    const undone: unknown[] = [];
+    const { runtime, store, after, client } = await begin(async (s) => {
+      if (s.id !== 'it') await s.step('book', { run: () => 'seat', compensate: () => undone.push('seat') });
+      return s.continueAs(null);
+    });
+    // The second run notes its successor in the first. A renewal of its lease brings the cancellation meanwhile.
+    vi.spyOn(store, 'amendEnded').mockImplementationOnce(async () => {
+      await client.cancel('it');
+      await sleep(runtime, 2_000);
+    });
+    await after(10_000);
+    const runs = await client.list({ definition: 'it' });
+    expect([runs.map(({ status }) => status), undone]).toEqual([['completed', 'compensated'], ['seat']]);
+  });
+
   it('is not mistaken for a signal of that name', async () => {
     const { ask, after, client } = await begin(async (s) => {
       const { reply } = await s.receive('book');
