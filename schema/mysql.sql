@@ -353,8 +353,11 @@ create table saga_instance (
   queued smallint,
   limit_key varbinary(256),
   nudged smallint not null default 0,
+  priority smallint not null default 0,
   key saga_instance_due (ended_ms, next_run_ms),
   key saga_instance_queue (queued, ended_ms, definition, limit_key, created_ms),
+  key saga_instance_ready (ended_ms, definition, version, priority, next_run_ms),
+  key saga_instance_turn (queued, ended_ms, definition, priority, limit_key, created_ms),
   primary key (id),
   unique key saga_instance_dedupe (definition, dedupe_key)
 ) engine = InnoDB;
@@ -377,6 +380,11 @@ create table saga_instance_page (
   page int not null,
   steps longtext character set utf8mb4 collate utf8mb4_bin not null,
   primary key (id, page)
+) engine = InnoDB;
+
+create table saga_instance_paused (
+  definition varbinary(255) not null,
+  primary key (definition)
 ) engine = InnoDB;
 
 create table saga_instance_progress (

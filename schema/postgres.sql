@@ -417,6 +417,7 @@ create table saga_instance (
   queued smallint,
   limit_key text,
   nudged smallint not null default 0,
+  priority smallint not null default 0,
   constraint saga_instance_dedupe UNIQUE (definition, dedupe_key),
   constraint saga_instance_pkey PRIMARY KEY (id),
   constraint saga_instance_status_check CHECK (status = ANY (ARRAY['trying'::text, 'confirming'::text, 'cancelling'::text, 'confirmed'::text, 'cancelled'::text, 'running'::text, 'compensating'::text, 'stuck'::text, 'completed'::text, 'compensated'::text]))
@@ -424,6 +425,8 @@ create table saga_instance (
 CREATE INDEX saga_instance_due ON saga_instance USING btree (next_run_at) WHERE ended_at IS NULL;
 CREATE INDEX saga_instance_ended ON saga_instance USING btree (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX saga_instance_queue ON saga_instance USING btree (queued, definition, limit_key, created_at) WHERE queued IS NOT NULL AND ended_at IS NULL;
+CREATE INDEX saga_instance_ready ON saga_instance USING btree (definition, version, priority, next_run_at) WHERE COALESCE(ended_at IS NULL, false);
+CREATE INDEX saga_instance_turn ON saga_instance USING btree (definition, priority, limit_key, created_at) WHERE queued = 1 AND ended_at IS NULL;
 
 create table saga_instance_gate (
   definition text not null,
@@ -445,6 +448,11 @@ create table saga_instance_page (
   steps text not null,
   constraint saga_instance_page_id_fkey FOREIGN KEY (id) REFERENCES saga_instance(id) ON DELETE CASCADE,
   constraint saga_instance_page_pkey PRIMARY KEY (id, page)
+);
+
+create table saga_instance_paused (
+  definition text not null,
+  constraint saga_instance_paused_pkey PRIMARY KEY (definition)
 );
 
 create table saga_instance_progress (

@@ -249,13 +249,16 @@ CREATE TABLE saga_instance (
   mail text not null default '',
   mail_count integer not null default 0,
   created_ms integer not null,
-  ended_ms integer, queued integer, limit_key text, nudged integer not null default 0,
+  ended_ms integer, queued integer, limit_key text, nudged integer not null default 0, priority integer not null default 0,
   unique (definition, dedupe_key)
 );
 CREATE INDEX saga_instance_due on saga_instance (next_run_ms) where ended_ms is null;
 CREATE INDEX saga_instance_ended on saga_instance (ended_ms) where ended_ms is not null;
 CREATE INDEX saga_instance_queue on saga_instance (queued, definition, limit_key, created_ms)
   where queued is not null and ended_ms is null;
+CREATE INDEX saga_instance_ready on saga_instance (definition, version, priority, next_run_ms) where ended_ms is null;
+CREATE INDEX saga_instance_turn on saga_instance (definition, priority, limit_key, created_ms)
+  where queued = 1 and ended_ms is null;
 
 CREATE TABLE saga_instance_gate (
   definition text primary key,
@@ -274,6 +277,10 @@ CREATE TABLE saga_instance_page (
   page integer not null,
   steps text not null,
   primary key (id, page)
+);
+
+CREATE TABLE saga_instance_paused (
+  definition text primary key
 );
 
 CREATE TABLE saga_instance_progress (

@@ -38,7 +38,7 @@ export function rowOf(instance: Instance): PanelRow {
     cells: {
       id,
       definition,
-      status,
+      status: instance.taskStatus ?? status,
       steps: [...steps, ...branches].join(', '),
       attempts,
       begun: createdAt,

@@ -34,6 +34,9 @@ import type {
   ParticipantContract,
   ServedParticipant,
   ServeOptions,
+  Task,
+  TaskClient,
+  TaskDeclaration,
 } from '@quorate/tcc-saga';
 import type { DatabaseClient } from './database.js';
 import type { Job } from './jobs.js';
@@ -68,6 +71,8 @@ export interface QuorateOptions<Events extends object = Topics>
   readonly partitions?: number;
   /** A handler for each topic that this service handles, or `{ handle, … }` with limits and retries of its own. Without any and without a broker, no relay runs here. */
   readonly events?: TopicHandlers<Events>;
+  /** The tasks that this process runs. One that it only begins needs no listing: see {@link Quorate.task}. */
+  readonly tasks?: readonly Task[];
   /** The sagas and TCCs of this service. */
   readonly sagas?: readonly AnyDefinition[];
   /** Jobs that run on one replica at each tick, by name. */
@@ -136,6 +141,10 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   readonly schedules: QuorateSchedules<Events>;
   /** Pauses and resumes topics in all processes. */
   readonly topics: TopicAdmin;
+  /** The client of one of the `tasks`, or of any task that `declareTask` has declared. */
+  task<Input, Result, Progress>(
+    task: TaskDeclaration<Input, Result, Progress>,
+  ): TaskClient<Input, Result, Progress>;
   /** The inbox of a consumer, which lets a repeated message take effect once. From now on its old marks are pruned. */
   inbox(consumer: string): Inbox;
   /**
@@ -212,7 +221,7 @@ export interface SessionQuorate<
   Db extends SessionDatabase = SessionDatabase,
 > extends Omit<
   Quorate<Events>,
-  'db' | 'outbox' | 'coordinator' | 'schedules' | 'inbox' | 'participant' | 'start'
+  'db' | 'outbox' | 'coordinator' | 'schedules' | 'task' | 'inbox' | 'participant' | 'start'
 > {
   /** The database, for transactions of your own. */
   readonly db: Db;
@@ -220,6 +229,10 @@ export interface SessionQuorate<
   readonly coordinator: Coordinator<SessionOf<Db>>;
   /** See {@link Quorate.schedules}. */
   readonly schedules: QuorateSchedules<Events, SessionOf<Db>>;
+  /** See {@link Quorate.task}. */
+  task<Input, Result, Progress>(
+    task: TaskDeclaration<Input, Result, Progress>,
+  ): TaskClient<Input, Result, Progress, SessionOf<Db>>;
   /** See {@link Quorate.inbox}. */
   inbox(consumer: string): SessionInbox<SessionOf<Db>>;
   /** See {@link Quorate.participant}. */

@@ -32,6 +32,7 @@ export {
   barrier,
   BranchCancelled,
   BranchRefused,
+  declareTask,
   defineParticipant,
   defineSaga,
   defineTask,

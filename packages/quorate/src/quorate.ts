@@ -39,7 +39,7 @@ import {
   hintsOf,
   whereTablesAre,
 } from '@quorate/sql/internal';
-import { createCoordinator } from '@quorate/tcc-saga';
+import { createCoordinator, taskClient } from '@quorate/tcc-saga';
 import { stopClaiming } from '@quorate/tcc-saga/internal';
 import { type AnyDatabase, asSql } from './any-database.js';
 import { storesOf } from './own-stores.js';
@@ -80,6 +80,7 @@ const OPTIONS = {
   schema: true,
   partitions: true,
   events: true,
+  tasks: true,
   sagas: true,
   jobs: true,
   schedules: true,
@@ -220,13 +221,20 @@ async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<
     );
 }
 
+function tasksOption(tasks: QuorateOptions['tasks'] = []): NonNullable<QuorateOptions['tasks']> {
+  const isTask = (one: unknown): boolean => typeof one === 'object' && one !== null && 'isTask' in one;
+  if (Array.isArray(tasks as unknown) && tasks.every(isTask)) return tasks;
+  throw new InvalidOptionError('tasks', tasks, 'an array of tasks that defineTask() has made');
+}
+
 /** Makes the parts. Nothing runs yet, and the database is not asked. */
 function join<Events extends object>(
   database: AnyDatabase,
   options: QuorateOptions<Events>,
 ): Quorate<Events> {
   const db = asSql(database);
-  const { runtime = systemRuntime, onError, logger, retention = {}, sagas = [] } = options;
+  const { runtime = systemRuntime, onError, logger, retention = {} } = options;
+  const sagas = [...(options.sagas ?? []), ...tasksOption(options.tasks)];
   const shared = { runtime, ...(onError && { onError }), ...(logger && { logger }) };
   const report = errorReporter(runtime, shared);
   const ages = retentionOf(retention === false ? {} : retention);
@@ -348,6 +356,7 @@ function join<Events extends object>(
     get relay() {
       return relay;
     },
+    task: (task) => taskClient(coordinator, task),
     inbox: (consumer) => inboxes.use(consumer),
     participant: participants.serve,
     once: (name, work, onceOptions) => once(locks, name, work, onceOptions),

@@ -17,7 +17,7 @@ import { laterBeginsOf } from '@quorate/tcc-saga/internal';
 
 /** A schedule that begins a saga or a task at each tick, under the id of the tick. */
 export interface SagaSchedule<Definition extends AnyDefinition = AnyDefinition> extends ScheduleTimes {
-  /** One of the option `sagas`. A tick begins the newest version that its process has. */
+  /** One of the option `sagas` or `tasks`. A tick begins the newest version that its process has. */
   readonly saga: Definition;
   /** Keeps its types, as with `begin`. At most 64 KiB as it is stored. */
   readonly input: InputOf<Definition>;

@@ -45,14 +45,29 @@ export type {
   TransactionStepOptions,
 } from './function/contract.js';
 export { defineSaga } from './function/define.js';
-export { defineTask, type Task, type TaskContext, type TaskOptions } from './function/task.js';
+export {
+  declareTask,
+  defineTask,
+  type FailedTask,
+  type Task,
+  type TaskContext,
+  type TaskDeclaration,
+  type TaskDeclarationOptions,
+  type TaskOptions,
+} from './function/task.js';
+export type { TaskStatus } from './operations/task-status.js';
 export { setProgress } from './definition/progress.js';
 export type {
+  ListedTask,
+  RemoveResult,
   RequestOptions,
+  RetryResult,
   SagaClient,
   SagaSnapshot,
   SnapshotOf,
+  TaskBeginOptions,
   TaskClient,
+  TaskFilter,
   TaskSnapshot,
   WatchOptions,
 } from './clients/contract.js';

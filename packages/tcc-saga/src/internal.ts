@@ -6,5 +6,6 @@ export { instancesOf, placeOf, SURVEY } from './operations/survey.js';
 export { type FirstCall, guard } from './participant/guard.js';
 export { chooseAdmitted } from './stores/admission.js';
 export * from './stores/mail-lines.js';
+export { isTask, PRIORITIES, type Queues } from './stores/queues.js';
 export type { SagaStores } from './stores/saga-stores.js';
 export * from './stores/store.js';

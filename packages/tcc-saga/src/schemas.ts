@@ -55,6 +55,24 @@ export const tccSagaSchema: MigrationSet = {
         sqlite: sql['saga-6.sqlite'],
       },
     },
+    {
+      id: 7,
+      name: 'priorities and pauses of tasks',
+      sql: {
+        postgres: sql['saga-7.postgres'],
+        mysql: sql['saga-7.mysql'],
+        sqlite: sql['saga-7.sqlite'],
+      },
+    },
+    {
+      id: 8,
+      name: 'indexes by definition and priority',
+      sql: {
+        postgres: sql['saga-8.postgres'],
+        mysql: sql['saga-8.mysql'],
+        sqlite: sql['saga-8.sqlite'],
+      },
+    },
   ],
 };
 

@@ -146,6 +146,16 @@ where gid = $3 and branch = $4 and seq = $5`,
   'barrier-restamp.sqlite': `update tx_barrier
 set stamp = case when op = ? then ? else stamp end, created_at = cast(round(unixepoch('subsec') * 1000) as integer)
 where gid = ? and branch = ? and seq = ?`,
+  'begin-tasks': `insert into saga_instance
+  (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, next_run_at, fence, attempts, queued, limit_key,
+   priority)
+select b.id, $1, $2::integer, $3, 'running', b.input::json, b.state::json, b.dedupe_key, $4::float8,
+  clock_timestamp() + b.delay_ms * interval '1 millisecond', 0, 0, case when b.limit_key is not null then 1 end, b.limit_key,
+  b.priority
+from unnest($5::text[], $6::text[], $7::text[], $8::text[], $9::float8[], $10::text[], $11::smallint[])
+  as b (id, input, state, dedupe_key, delay_ms, limit_key, priority)
+on conflict do nothing
+returning id`,
   'begin': `insert into saga_instance
   (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, deadline_at, next_run_at, lease_owner,
    fence, attempts, queued, limit_key)
@@ -167,15 +177,7 @@ returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {histor
   {pruned}::float8 as pruned_ms`,
   'claim': `-- statement_timestamp() and not clock_timestamp(): only a stable function can bound the scan of the index.
 with due as materialized (
-  select s.id
-  from saga_instance s
-  where s.ended_at is null
-    and s.next_run_at <= statement_timestamp()
-    and ($6::boolean or s.attempts = 0)
-    and (s.definition, s.version) in (select * from unnest($2::text[], $3::integer[]))
-  order by s.next_run_at
-  limit $4
-  for update skip locked
+{due}
 )
 update saga_instance s
 set lease_owner = $1,
@@ -194,6 +196,37 @@ returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::t
   {pruned}::float8 as pruned_ms,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
   (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms`,
+  'due-unmigrated': `select s.id
+from saga_instance s
+where s.ended_at is null
+  and s.next_run_at <= statement_timestamp()
+  and ($6::boolean or s.attempts = 0)
+  and (s.definition, s.version) in (select * from unnest($2::text[], $3::integer[]))
+order by s.next_run_at
+limit $4
+for update skip locked`,
+  'due': `-- One scan of saga_instance_ready for each priority and version. The outer limit ends the loop before the lower priorities.
+select first.id
+from unnest('{1,0,-1}'::smallint[]) as p (priority),
+  lateral (
+    select lane.id
+    from unnest($2::text[], $3::integer[]) as w (definition, version),
+      lateral (
+        select s.id, s.next_run_at
+        from saga_instance s
+        where coalesce(s.ended_at is null, false)
+          and s.definition = w.definition and s.version = w.version and s.priority = p.priority
+          and s.next_run_at <= statement_timestamp()
+          and ($6::boolean or s.attempts = 0)
+        order by s.next_run_at
+        limit $4
+        for update skip locked
+      ) lane
+    where w.definition not in (select definition from saga_instance_paused)
+    order by lane.next_run_at
+    limit $4
+  ) first
+limit $4`,
   'find-begun': `select id, definition
 from saga_instance
 where id = $1 or (definition = $2 and dedupe_key = $3)
@@ -201,6 +234,7 @@ order by id = $1 desc
 limit 1`,
   'find': `select id, definition, version, shape, status, reason, input::text as input, state::text as state, error, attempts,
   lease_owner, dedupe_key, case when strpos(mail, $9::text) > 0 then mail else '' end as mail, mail_count, queued,
+  deadline_ms as limit_ms,
   (extract(epoch from created_at) * 1000)::float8 as created_ms,
   (extract(epoch from deadline_at) * 1000)::float8 as deadline_ms,
   (extract(epoch from next_run_at) * 1000)::float8 as next_run_ms,
@@ -583,6 +617,39 @@ create table if not exists saga_instance_pruned (
   id integer primary key,
   until_ms integer not null
 )`,
+  'saga-7.mysql': `-- As in PostgreSQL; see there.
+alter table saga_instance add column priority smallint not null default 0;
+
+create table saga_instance_paused (
+  definition varbinary(255) primary key
+) engine = InnoDB`,
+  'saga-7.postgres': `-- Of a task: 1 for high, -1 for low.
+alter table saga_instance add column priority smallint not null default 0;
+
+-- One row for each task that is paused.
+create table saga_instance_paused (
+  definition text primary key
+)`,
+  'saga-7.sqlite': `-- Of a task: 1 for high, -1 for low.
+alter table saga_instance add column priority integer not null default 0;
+
+-- One row for each task that is paused.
+create table saga_instance_paused (
+  definition text primary key
+)`,
+  'saga-8.mysql': `create index saga_instance_ready on saga_instance (ended_ms, definition, version, priority, next_run_ms);
+
+create index saga_instance_turn on saga_instance (queued, ended_ms, definition, priority, limit_key, created_ms)`,
+  'saga-8.postgres': `-- A statement that repeats this coalesce cannot use saga_instance_due, along which it would read the backlogs of all definitions.
+create index saga_instance_ready on saga_instance (definition, version, priority, next_run_at)
+  where coalesce(ended_at is null, false);
+
+create index saga_instance_turn on saga_instance (definition, priority, limit_key, created_at)
+  where queued = 1 and ended_at is null`,
+  'saga-8.sqlite': `create index saga_instance_ready on saga_instance (definition, version, priority, next_run_ms) where ended_ms is null;
+
+create index saga_instance_turn on saga_instance (definition, priority, limit_key, created_ms)
+  where queued = 1 and ended_ms is null`,
   'store': `-- A row that is locked, as by a signal in a transaction that is still open, is skipped and reported: waiting for it would
 -- hold up the whole batch.
 with given as (

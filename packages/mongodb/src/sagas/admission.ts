@@ -1,16 +1,17 @@
 // Lets queued sagas start while their definition has room. `chooseAdmitted` decides which.
-import { chooseAdmitted, type Limits } from '@quorate/tcc-saga/internal';
+import { chooseAdmitted, type Limits, PRIORITIES } from '@quorate/tcc-saga/internal';
 import type { ClientSession, Document } from 'mongodb';
 import { isWriteConflict } from '../errors.js';
 import { NOW_MS } from '../expressions.js';
 import type { Access } from './access.js';
-import { GATES, one, type SagaDocument } from './documents.js';
+import { GATES, one, type SagaDocument, withPriority } from './documents.js';
 
 /** Admissions of one definition write this document first, so that they take turns. */
 interface Gate {
   _id: string;
   turns: number;
   lastKey?: string;
+  paused?: true;
 }
 
 /** After so many conflicts an admission waits for the next poll. */
@@ -42,6 +43,7 @@ async function admitIn(
   const gate = await access.run(session, (o) =>
     gates.findOneAndUpdate({ _id: definition }, { $inc: { turns: 1 } }, { ...o, upsert: true }),
   );
+  if (gate?.paused === true) return;
   const counts = await access.read<{ _id: string; running: number }>(session, 'queue', [
     among(definition, 0),
     { $group: { _id: '$limitKey', running: { $sum: 1 } } },
@@ -49,9 +51,10 @@ async function admitIn(
   const chosen = await chooseAdmitted(limits, {
     running: new Map(counts.map(({ _id, running }) => [_id, running])),
     lastKey: gate?.lastKey ?? '',
-    async after(key, limit) {
-      const waiting = await access.read<Required<Pick<SagaDocument, '_id' | 'limitKey'>>>(session, 'queue', [
-        among(definition, 1, { limitKey: { $gt: key } }),
+    priorities: PRIORITIES,
+    async after(key, limit, priority) {
+      const waiting = await access.read<Required<Pick<SagaDocument, '_id' | 'limitKey'>>>(session, 'turn', [
+        among(definition, 1, { ...withPriority(priority), limitKey: { $gt: key } }),
         { $sort: { limitKey: 1, createdMs: 1 } },
         { $limit: limit },
         { $project: { limitKey: 1 } },

@@ -1,6 +1,6 @@
 // The first write of a saga. A duplicate key would abort the caller's whole transaction, so nothing here inserts: it upserts.
 import { type BeginRow, labelTexts, queueKeyOf, stateOf, versionColumn } from '@quorate/tcc-saga/internal';
-import type { ClientSession } from 'mongodb';
+import type { ClientSession, Document } from 'mongodb';
 import { isDuplicateKey } from '../errors.js';
 import { literals, NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
@@ -26,6 +26,21 @@ export async function begin(
   return nowMs;
 }
 
+/** `Queues.beginAll`. It leaves out the rows with a dedupe key. */
+export async function beginAll(
+  access: Access,
+  session: ClientSession,
+  all: readonly BeginRow[],
+): Promise<string[]> {
+  const rows = all.filter(({ dedupeKey }) => dedupeKey === undefined);
+  if (rows.length === 0) return [];
+  const writes = rows.map((row) => ({
+    updateOne: { filter: one(row.id), update: unlessBegun(row), upsert: true },
+  }));
+  const { upsertedIds } = await access.run(session, (o) => access.sagas.bulkWrite(writes, o));
+  return rows.filter((_, at) => at in upsertedIds).map(({ id }) => id);
+}
+
 /** `Store.findBegun`. */
 export async function findBegun(
   access: Access,
@@ -46,29 +61,10 @@ async function upsert(
   session: ClientSession | undefined,
   row: BeginRow,
 ): Promise<number | undefined> {
-  const { id, definition, shape, input, record, dedupeKey, lease } = row;
-  const limitKey = queueKeyOf(row);
-  const claims = lease === undefined ? 0 : 1;
-  const fresh = {
-    ...literals({ ...one(id), open: true, definition, version: versionColumn(row), shape, input, dedupeKey }),
-    ...literals({
-      status: record.status,
-      reason: record.reason,
-      state: stateOf(record),
-      mail: '',
-      mailCount: 0,
-    }),
-    ...literals({ limitMs: Math.ceil(row.deadlineMs), owner: lease?.owner, fence: claims, attempts: claims }),
-    ...(limitKey !== undefined && literals({ queued: 1, limitKey })),
-    ...(record.labels && literals({ labels: labelTexts(record.labels) })),
-    ...(!row.deferred && { deadlineMs: nowPlus(row.deadlineMs) }),
-    nextRunMs: nowPlus(lease?.leaseMs ?? row.delayMs),
-    createdMs: NOW_MS,
-  };
-  const unlessBegun = [{ $replaceWith: { $cond: [{ $gt: ['$createdMs', 0] }, '$$ROOT', fresh] } }];
+  const { id } = row;
   try {
     const { value, lastErrorObject } = await access.run(session, (o) =>
-      access.sagas.findOneAndUpdate(one(id), unlessBegun, {
+      access.sagas.findOneAndUpdate(one(id), unlessBegun(row), {
         ...o,
         upsert: true,
         returnDocument: 'after',
@@ -82,4 +78,29 @@ async function upsert(
     if (session === undefined && isDuplicateKey(error)) return undefined;
     throw error;
   }
+}
+
+/** The update that inserts a saga, and leaves one that exists as it is. */
+function unlessBegun(row: BeginRow): Document[] {
+  const { id, definition, shape, input, record, dedupeKey, lease } = row;
+  const limitKey = queueKeyOf(row);
+  const claims = lease === undefined ? 0 : 1;
+  const fresh = {
+    ...literals({ ...one(id), open: true, definition, version: versionColumn(row), shape, input, dedupeKey }),
+    ...literals({
+      status: record.status,
+      reason: record.reason,
+      state: stateOf(record),
+      mail: '',
+      mailCount: 0,
+      priority: record.priority,
+    }),
+    ...literals({ limitMs: Math.ceil(row.deadlineMs), owner: lease?.owner, fence: claims, attempts: claims }),
+    ...(limitKey !== undefined && literals({ queued: 1, limitKey })),
+    ...(record.labels && literals({ labels: labelTexts(record.labels) })),
+    ...(!row.deferred && { deadlineMs: nowPlus(row.deadlineMs) }),
+    nextRunMs: nowPlus(lease?.leaseMs ?? row.delayMs),
+    createdMs: NOW_MS,
+  };
+  return [{ $replaceWith: { $cond: [{ $gt: ['$createdMs', 0] }, '$$ROOT', fresh] } }];
 }

@@ -21,7 +21,7 @@ const OPEN = { open: true };
 /** The collections of a coordinator. */
 export const SAGA_COLLECTIONS: CollectionSet = {
   name: 'quorate_saga',
-  version: 2,
+  version: 3,
   collections: [
     {
       name: SAGAS,
@@ -32,6 +32,16 @@ export const SAGA_COLLECTIONS: CollectionSet = {
           name: 'untried',
           key: { definition: 1, version: 1, nextRunMs: 1, attempts: 1 },
           partialFilterExpression: { ...OPEN, attempts: 0 },
+        },
+        {
+          name: 'ready',
+          key: { definition: 1, version: 1, priority: 1, nextRunMs: 1 },
+          partialFilterExpression: OPEN,
+        },
+        {
+          name: 'turn',
+          key: { definition: 1, priority: 1, limitKey: 1, createdMs: 1 },
+          partialFilterExpression: { ...OPEN, queued: 1 },
         },
         { name: 'open', key: { open: 1, createdMs: 1, _id: 1 }, partialFilterExpression: OPEN },
         {
@@ -83,6 +93,8 @@ export interface SagaDocument {
   dedupeKey?: string;
   /** Each as name=value. */
   labels?: string[];
+  /** Left out if it is normal. */
+  priority?: 1 | -1;
   limitMs: number;
   deadlineMs?: number;
   nextRunMs: number;
@@ -127,6 +139,11 @@ export const SHOWN_STATUS = {
   ],
 };
 
+/** Selects the sagas of a priority. */
+export function withPriority(priority: number): Document {
+  return { priority: priority === 0 ? null : priority };
+}
+
 /** Selects one saga. The shard key sends the statement to its shard alone. */
 export function one(id: string): { _id: string; saga: string } {
   return { _id: id, saga: id };
@@ -169,6 +186,17 @@ export function instanceOf(found: SagaDocument): Omit<ClaimedInstance, 'fence' |
 }
 
 export function storedInstanceOf(found: Timed): StoredInstance {
-  const { error, owner, dedupeKey, createdMs, deadlineMs, nextRunMs, endedMs, nowMs } = found;
-  return { ...instanceOf(found), error, owner, dedupeKey, createdMs, deadlineMs, nextRunMs, endedMs, nowMs };
+  const { error, owner, dedupeKey, createdMs, limitMs, deadlineMs, nextRunMs, endedMs, nowMs } = found;
+  return {
+    ...instanceOf(found),
+    error,
+    owner,
+    dedupeKey,
+    createdMs,
+    limitMs,
+    deadlineMs,
+    nextRunMs,
+    endedMs,
+    nowMs,
+  };
 }

@@ -4,9 +4,11 @@ import {
   type ClaimedInstance,
   type HeldInstance,
   inBothFormats,
+  isTask,
   mailOf,
   msUntilDue,
   NO_LIMIT,
+  PRIORITIES,
   type Renewal,
   renewalTimeoutMs,
   type Versioned,
@@ -14,9 +16,10 @@ import {
 import type { ClientSession, Document } from 'mongodb';
 import { literal, NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
-import { instanceOf, one, type SagaDocument, several, type Timed } from './documents.js';
+import { instanceOf, one, type SagaDocument, several, type Timed, withPriority } from './documents.js';
 import { messages, SHORT_MAIL } from './mail.js';
 import { prunedMs } from './pruned.js';
+import { paused } from './queues.js';
 
 /** A claim looks at so many more sagas than it wants, since other coordinators may be claiming the first ones. */
 const SPARE_CANDIDATES = 32;
@@ -32,38 +35,54 @@ export interface Claim {
   readonly retries: boolean;
 }
 
-/** `Store.claim`. With nothing due it costs one statement. */
+/** `Store.claim`. With nothing due it costs one statement, and with tasks four. */
 export async function claim(access: Access, wanted: Claim): Promise<ClaimedInstance[]> {
-  const { definitions, limit, retries } = wanted;
-  if (definitions.length === 0) return [];
+  if (wanted.definitions.length === 0) return [];
   await access.catchUp();
-  const [index, untried] = retries ? ['due', {}] : ['untried', { attempts: 0 }];
+  const hasTasks = wanted.definitions.some(isTask);
+  const left = hasTasks ? await paused(access) : [];
+  const definitions = wanted.definitions.filter(({ name }) => !left.includes(name));
   const claimed: ClaimedInstance[] = [];
-  const seen: string[] = [];
   try {
-    // A process that died in a transaction may have left all the first candidates locked.
-    for (let hasMore = true; hasMore && claimed.length < limit;) {
-      const unseen = seen.length === 0 ? {} : { _id: { $nin: seen } };
-      // The limit comes before the test of the time, so that the scan does not go on through the sagas that sleep.
-      const candidates = await access.read<{ _id: string }>(undefined, index, [
-        ...firstDue(definitions, limit + SPARE_CANDIDATES, { ...untried, ...unseen }),
-        { $match: IS_DUE },
-        { $project: { _id: 1 } },
-      ]);
-      const ids = candidates.map(({ _id }) => _id);
-      hasMore = ids.length === limit + SPARE_CANDIDATES;
-      seen.push(...ids);
-      while (ids.length > 0 && claimed.length < limit) {
-        const next = ids.splice(0, limit - claimed.length);
-        const won = await access.skippingLocked(next, (session, some) => take(access, session, some, wanted));
-        claimed.push(...won);
-      }
-    }
+    if (definitions.length > 0)
+      for (const priority of hasTasks ? PRIORITIES : [undefined])
+        await claimInto(claimed, access, { ...wanted, definitions }, priority);
   } catch (error) {
     // The claims that have committed must reach their runs. The next poll meets the failure again, and reports it.
     if (claimed.length === 0) throw error;
   }
   return claimed;
+}
+
+/** Adds to `claimed` until it has reached the limit. */
+async function claimInto(
+  claimed: ClaimedInstance[],
+  access: Access,
+  wanted: Claim,
+  priority: number | undefined,
+): Promise<void> {
+  const { definitions, limit, retries } = wanted;
+  const index = priority === undefined ? (retries ? 'due' : 'untried') : 'ready';
+  const chosen = { ...(!retries && { attempts: 0 }), ...(priority !== undefined && withPriority(priority)) };
+  const seen: string[] = [];
+  // A process that died in a transaction may have left all the first candidates locked.
+  for (let hasMore = true; hasMore && claimed.length < limit;) {
+    const unseen = seen.length === 0 ? {} : { _id: { $nin: seen } };
+    // The limit comes before the test of the time, so that the scan does not go on through the sagas that sleep.
+    const candidates = await access.read<{ _id: string }>(undefined, index, [
+      ...firstDue(definitions, limit + SPARE_CANDIDATES, { ...chosen, ...unseen }),
+      { $match: IS_DUE },
+      { $project: { _id: 1 } },
+    ]);
+    const ids = candidates.map(({ _id }) => _id);
+    hasMore = ids.length === limit + SPARE_CANDIDATES;
+    seen.push(...ids);
+    while (ids.length > 0 && claimed.length < limit) {
+      const next = ids.splice(0, limit - claimed.length);
+      const won = await access.skippingLocked(next, (session, some) => take(access, session, some, wanted));
+      claimed.push(...won);
+    }
+  }
 }
 
 async function take(

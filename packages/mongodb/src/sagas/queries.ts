@@ -24,6 +24,8 @@ import {
 /** A transaction that prunes stays far below the server's limits of time and size. */
 const PRUNED_AT_ONCE = 500;
 
+const IS_HELD = { $and: [{ $gt: ['$owner', null] }, { $gt: ['$nextRunMs', NOW_MS] }] };
+
 /** `Store.find`. */
 export async function find(
   access: Access,
@@ -31,11 +33,13 @@ export async function find(
   filter: InstanceFilter,
 ): Promise<StoredInstance[]> {
   const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished = false, text, limit } = filter;
-  const { mailIf = '' } = filter;
+  const { mailIf = '', isHeld, isCancelled } = filter;
   if (session === undefined) await access.catchUp();
   const tests = [
     ...(statuses === undefined ? [] : [{ $in: [SHOWN_STATUS, literal(statuses)] }]),
     ...(olderThanMs === undefined ? [] : [{ $lte: ['$createdMs', nowPlus(-olderThanMs)] }]),
+    ...(isHeld === undefined ? [] : [{ $eq: [IS_HELD, isHeld] }]),
+    ...(isCancelled === undefined ? [] : [{ $eq: [{ $eq: ['$reason', 'cancelled'] }, isCancelled] }]),
   ];
   const labels = labelTexts(filter.labels);
   const selected = {
@@ -115,35 +119,27 @@ export async function prune(
   const left = [
     ...(ids ?? (await oldest(access, olderThanMs, { endedMs: 0, skip: 0 }, limit)).map(({ id }) => id)),
   ];
+  const isOld = { endedMs: { $gte: 0 }, $expr: { $lt: ['$endedMs', nowPlus(-olderThanMs)] } };
   let count = 0;
   while (left.length > 0 && count < limit) {
     const next = left.splice(0, Math.min(PRUNED_AT_ONCE, limit - count));
-    count += (
-      await access.skippingLocked(next, (session, some) => remove(access, session, olderThanMs, some))
-    ).length;
+    count += (await access.skippingLocked(next, (session, some) => remove(access, session, some, isOld)))
+      .length;
   }
   return count;
 }
 
-async function remove(
+/** Deletes those of these sagas that fit `filter`, and returns them. */
+export async function remove(
   access: Access,
   session: ClientSession,
-  olderThanMs: number,
   ids: readonly string[],
+  filter: Document,
 ): Promise<unknown[]> {
   const old = await access.read<Pick<SagaDocument, '_id' | 'definition' | 'dedupeKey' | 'hasPages'>>(
     session,
     '_id_',
-    [
-      {
-        $match: {
-          ...several(ids),
-          endedMs: { $gte: 0 },
-          $expr: { $lt: ['$endedMs', nowPlus(-olderThanMs)] },
-        },
-      },
-      { $project: { definition: 1, dedupeKey: 1, hasPages: 1 } },
-    ],
+    [{ $match: { ...several(ids), ...filter } }, { $project: { definition: 1, dedupeKey: 1, hasPages: 1 } }],
   );
   if (old.length === 0) return [];
   const pages = old.flatMap(({ _id, hasPages }) => (hasPages === true ? [pagesOf(_id)] : []));
@@ -153,7 +149,7 @@ async function remove(
   const filters = [withProgress(old.map(({ _id }) => _id)), ...pages];
   await access.run(session, (o) =>
     access.sagas.bulkWrite(
-      filters.map((filter) => ({ deleteMany: { filter, hint: '_id_' } })),
+      filters.map((own) => ({ deleteMany: { filter: own, hint: '_id_' } })),
       o,
     ),
   );

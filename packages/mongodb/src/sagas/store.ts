@@ -13,6 +13,7 @@ import { cutMail, messages } from './mail.js';
 import { progressStore } from './progress.js';
 import { markPruned, prunedMs } from './pruned.js';
 import { find, oldest, prune } from './queries.js';
+import { queues } from './queues.js';
 import { store, storeAfter, storeWith } from './writes.js';
 
 /** A document holds 16 MB. Signals may fill half of it, so that orders and the saga's own state still fit. */
@@ -41,6 +42,7 @@ export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
     maxPageCharacters: 1_000_000,
     postsMany: true,
     progress: progressStore(access),
+    queues: queues(access),
     begin: (row) => insert(undefined, row),
     beginIn: insert,
     findBegun: (session, row) => findBegun(access, session, row),

@@ -61,7 +61,12 @@ testCalls(() => site.database);
 
 testStateAndTasks<ClientSession>({
   open() {
-    const coordinator = createCoordinator({ db: site.database, leaseMs: 900_000, pollMs: 50 });
+    const coordinator = createCoordinator({
+      db: site.database,
+      leaseMs: 900_000,
+      pollMs: 50,
+      onError: () => undefined,
+    });
     onTestFinished(() => coordinator.close());
     return coordinator;
   },

@@ -3,6 +3,7 @@ import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runt
 import { derivedId } from '../coordinator/first-row.js';
 import { OBSERVERS, type Observers } from '../coordinator/observers.js';
 import { SagaConflictError, SagaNotFoundError } from '../errors.js';
+import { isHeld } from '../operations/task-status.js';
 import type { StoredInstance } from '../stores/store.js';
 import { codec, outputOf, type StoredOutput } from '../values.js';
 import type { SagaSnapshot, WatchOptions } from './contract.js';
@@ -24,11 +25,6 @@ export function observersOf(coordinator: unknown): Observers {
 export function checkDefinition(id: string, wanted: string | undefined, found: StoredInstance): void {
   if (wanted !== undefined && found.definition !== wanted)
     throw new SagaConflictError(id, wanted, found.definition);
-}
-
-/** Whether a coordinator has its lease. */
-export function isHeld({ owner, nextRunMs, nowMs = 0 }: StoredInstance): boolean {
-  return owner !== undefined && nextRunMs > nowMs;
 }
 
 /** `read` and `watch` of a client. `describe` chooses the fields of its snapshots. */

@@ -1,60 +1,92 @@
 /** The client of a task. It puts the task's saga into the words of a job queue. */
-import { InvalidOptionError } from '@quorate/runtime';
+import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { Coordinator } from '../coordinator/contract.js';
+import { TASK_QUEUES, type TaskQueues } from '../coordinator/task-queues.js';
 import type { SagaRecord } from '../core/saga.js';
 import { TccSagaError } from '../errors.js';
-import { type Task, TASK_STEP } from '../function/task.js';
-import { shownError, shownStatus, type StoredInstance } from '../stores/store.js';
-import { outputOf } from '../values.js';
-import type { TaskClient, TaskSnapshot } from './contract.js';
-import { checkDefinition, isHeld, observersOf, snapshots } from './snapshots.js';
+import { type Task, TASK_STEP, type TaskDeclaration } from '../function/task.js';
+import { taskStatusOf, whyFailed } from '../operations/task-status.js';
+import { labelsOption } from '../stores/labels.js';
+import { shownError, type StoredInstance } from '../stores/store.js';
+import { inputOf, outputOf } from '../values.js';
+import type { ListedTask, TaskClient } from './contract.js';
+import { checkDefinition, observersOf, snapshots } from './snapshots.js';
 
-const TOO_LATE = 'its deadlineMs has passed';
-
-/** Begins, reads, watches and cancels the tasks of a definition. The coordinator need not be started. */
+/**
+ * Begins, reads and steers the tasks of a definition. The coordinator need not be started. With a declaration of
+ * {@link declareTask}, it need not hold the task either.
+ */
 export function taskClient<Input, Result, Progress, Tx>(
   coordinator: Coordinator<Tx>,
-  task: Task<Input, Result, Progress>,
+  task: TaskDeclaration<Input, Result, Progress>,
 ): TaskClient<Input, Result, Progress, Tx> {
   const observers = observersOf(coordinator);
+  const queues = (coordinator as unknown as { readonly [TASK_QUEUES]: TaskQueues })[TASK_QUEUES];
   if ((task as Partial<Task> | undefined)?.isTask !== true)
-    throw new InvalidOptionError('task', task, 'made by defineTask()');
-  return {
-    ...snapshots(observers, task.name, async (found, progress) => {
-      const { reason, result } = found.record as SagaRecord;
-      const status = statusOf(found);
-      const step =
-        status === 'completed' || reason === 'cancelled'
-          ? undefined
-          : (await observers.stepsOf(found))[TASK_STEP];
-      return {
-        status,
-        progress: progress[TASK_STEP] as Progress | undefined,
-        result: outputOf(result) as Result | undefined,
-        error: reason === 'deadline' ? TOO_LATE : (step?.error ?? shownError(found.error)),
-      };
+    throw new InvalidOptionError('task', task, 'made by defineTask() or declareTask()');
+  const { name } = task;
+
+  async function describe(found: StoredInstance): Promise<Pick<ListedTask, 'status' | 'result' | 'error'>> {
+    const { reason, result } = found.record as SagaRecord;
+    const status = taskStatusOf(found);
+    const step =
+      status === 'completed' || reason === 'cancelled'
+        ? undefined
+        : (await observers.stepsOf(found))[TASK_STEP];
+    return {
+      status,
+      result: outputOf(result),
+      error: whyFailed(reason, step?.error ?? shownError(found.error)),
+    };
+  }
+
+  const client: TaskClient = {
+    ...snapshots(observers, name, async (found, progress) => {
+      const { status, ...end } = await describe(found);
+      return { status, progress: progress[TASK_STEP], ...end };
     }),
-    begin: (options) => coordinator.begin<Task>(task, options),
+    begin: (options) => queues.begin(task, options),
+    beginMany: (tasks, options) => queues.beginMany(task, tasks, options),
+    remove: (id, options) => queues.remove(name, id, options),
+    clear: (options) => queues.clear(name, options),
+    retry: (id, options) => queues.retry(name, id, options),
+    pause: (options) => queues.setPaused(name, true, options),
+    resume: (options) => queues.setPaused(name, false, options),
+    isPaused: () => queues.isPaused(name),
+    async list(filter = {}) {
+      const {
+        status,
+        labels,
+        limit = 100,
+      } = optionNames('filter', filter, { status: true, labels: true, limit: true });
+      const chosen = { definition: name, labels: labelsOption(labels) ?? {} };
+      const listed: ListedTask[] = [];
+      for (const found of await queues.list(
+        { ...chosen, limit: integerOption('limit', limit, { min: 1, max: 100_000 }) },
+        status,
+      ))
+        listed.push({
+          id: found.id,
+          input: inputOf(found),
+          createdAt: new Date(found.createdMs),
+          ...(await describe(found)),
+        });
+      return listed;
+    },
     async result(id, options) {
-      const { status, reason, result, errors } = await coordinator.handle<Task>(task, id).wait(options);
-      if (status === 'completed') return result as Result;
+      const { status, reason, result, errors } = await coordinator.handle(task as Task, id).wait(options);
+      if (status === 'completed') return result;
       if (reason === 'cancelled')
         throw new TccSagaError('TASK_CANCELLED', `task ${describeValue(id)} was cancelled`);
-      const why = reason === 'deadline' ? TOO_LATE : (errors[TASK_STEP] ?? errors['']);
+      const why = whyFailed(reason, errors[TASK_STEP] ?? errors['']);
       throw new TccSagaError('TASK_FAILED', `task ${describeValue(id)} failed: ${String(why)}`);
     },
     async cancel(id, options = {}) {
       await observers.post(id, { order: { type: 'cancel' } }, options, (found) =>
-        checkDefinition(id, task.name, found),
+        checkDefinition(id, name, found),
       );
     },
   };
-}
-
-function statusOf(found: StoredInstance): TaskSnapshot['status'] {
-  const status = shownStatus(found.record.status, found.error);
-  if (status === 'completed' || status === 'stuck') return status;
-  if (status === 'compensated') return found.record.reason === 'cancelled' ? 'cancelled' : 'failed';
-  return isHeld(found) && found.queued !== true ? 'running' : 'waiting';
+  return client as TaskClient<Input, Result, Progress, Tx>;
 }

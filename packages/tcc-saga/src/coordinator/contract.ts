@@ -279,7 +279,8 @@ export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposab
    */
   cancel(id: string, options?: MessageOptions<Tx>): Promise<void>;
   /**
-   * Tries the steps of a saga again at once that wait for another attempt, or whose compensation is stuck.
+   * Tries the steps of a saga again at once that wait for another attempt, or whose compensation is stuck. A task that has failed
+   * starts again, as by {@link TaskClient.retry}.
    * @throws SagaNotFoundError as {@link Coordinator.signal}
    */
   retry(id: string, options?: MessageOptions<Tx>): Promise<void>;

@@ -50,13 +50,14 @@ import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './option-names.js';
 import { pruner } from './pruning.js';
 import type { SagaOrder } from '../core/saga.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
-import { CoordinatorClosedError, SagaConflictError } from '../errors.js';
+import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
 import { PoolQueue } from './pool-queue.js';
 import { Failures } from './failures.js';
 import { firstRow } from './first-row.js';
 import { heldCopy, keyOf } from './held-definitions.js';
 import { isFunctionSaga } from '../function/define.js';
+import type { Task, TaskDeclaration } from '../function/task.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { scopeOption } from '../participant/caller.js';
 import { offerSurvey } from '../operations/survey-sagas.js';
@@ -75,6 +76,7 @@ import {
 } from '../stores/store.js';
 import { RateLimits } from './rate-limits.js';
 import { STOP_CLAIMING } from './stop-claiming.js';
+import { nextDueMs, TASK_QUEUES, TaskQueues } from './task-queues.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
@@ -93,6 +95,7 @@ export function createCoordinator(
 class TccCoordinator implements Coordinator {
   readonly owner: string;
   readonly [OBSERVERS]: Observers;
+  readonly [TASK_QUEUES]: TaskQueues;
   readonly #backend: Backend;
   readonly #store: Store;
   readonly #runtime: Runtime;
@@ -201,6 +204,15 @@ class TccCoordinator implements Coordinator {
       deliver: (id) => this.#worker.deliver(id),
     });
     this.#inserts = { ...host, ...background, store: this.#store, worker: this.#worker };
+    this[TASK_QUEUES] = new TaskQueues({
+      ...this.#inserts,
+      accept: (task) => {
+        this.#refuseWhenClosed('begin');
+        return 'body' in task ? (heldCopy(task as Task, this.#definitions) as Task) : task;
+      },
+      rowOf: this.#rowOf.bind(this),
+      checkTransaction: backend.checkTransaction,
+    });
   }
 
   start(): PromiseLike<void> {
@@ -220,7 +232,7 @@ class TccCoordinator implements Coordinator {
     if (this[OBSERVERS].posts.size > 0) await Promise.allSettled(this[OBSERVERS].posts);
     return limitedDrain(this.#runtime, options, {
       work: (limit) => this.#worker.drain(limit).then(() => this.#rateLimits.flush()),
-      nextDueMs: () => this.#store.nextDueMs([...this.#definitions.values()]),
+      nextDueMs: () => nextDueMs(this.#store, [...this.#definitions.values()]),
     });
   }
 
@@ -232,6 +244,12 @@ class TccCoordinator implements Coordinator {
     const key = keyOf(definition);
     if ('steps' in definition && definition.steps.length === 0 && !isFunctionSaga(definition))
       throw new InvalidOptionError('definitions', key, 'of at least one step');
+    if ('isTask' in definition && !('body' in definition))
+      throw new InvalidOptionError(
+        'definitions',
+        key,
+        'made by defineTask(); a declaration needs no listing',
+      );
     if (this.#definitions.has(key)) {
       throw new InvalidOptionError('definitions', key, 'of different names or versions');
     }
@@ -262,23 +280,29 @@ class TccCoordinator implements Coordinator {
     this.#refuseWhenClosed('begin');
     const definition = heldCopy(given, this.#definitions);
     optionNames('options', options, BEGIN_OPTIONS);
+    if (options.tx !== undefined) this.#backend.checkTransaction(options.tx);
+    return beginOnce(this.#inserts, await this.#rowOf(definition, options), options.tx);
+  }
+
+  async #rowOf(
+    definition: AnyDefinition | TaskDeclaration,
+    options: BeginOptions<unknown>,
+  ): Promise<BeginRow> {
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey, input } = options;
     const headers = headersOfBegin(LATER in options ? {} : this.#headers(), options.headers);
-    if (tx !== undefined) this.#backend.checkTransaction(tx);
     const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
-    const isNamed = options.id !== undefined || dedupeKey !== undefined;
+    const isNamed = options.id !== undefined;
     const labels = labelsOption(options.labels);
     const beginning = { id, input, headers, labels, paged: this.#pagedSteps, ...this.#scope };
     const first = await firstRow(this.#runtime, definition, beginning);
-    const row: Omit<BeginRow, 'lease'> = {
+    return {
       ...first,
-      record: options.id === undefined ? first.record : withReusableId(first.record),
+      record: isNamed ? withReusableId(first.record) : first.record,
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
       delayMs,
       deferred: tx !== undefined || delayMs > 0,
     };
-    return beginOnce(this.#inserts, row, isNamed, tx);
   }
 
   async status(id: string): Promise<Instance | undefined> {
@@ -351,8 +375,14 @@ class TccCoordinator implements Coordinator {
     return this.#order(id, { type: 'cancel' }, options);
   }
 
-  retry(id: string, options?: MessageOptions): Promise<void> {
-    return this.#order(id, { type: 'retry' }, options);
+  async retry(id: string, options?: MessageOptions): Promise<void> {
+    try {
+      await this.#order(id, { type: 'retry' }, options);
+    } catch (error) {
+      const mayHaveFailed = error instanceof SagaNotFoundError && this.#store.queues !== undefined;
+      if (!mayHaveFailed || (await this[TASK_QUEUES].retry(undefined, id, options)) !== 'retried')
+        throw error;
+    }
   }
 
   async skip(id: string, step: string, options?: MessageOptions): Promise<void> {
@@ -377,7 +407,7 @@ class TccCoordinator implements Coordinator {
     this.#refuseWhenClosed('rerun');
     const row = await rerunRow(this.#store, this.#runtime, id, step, options);
     const record = withReusableId({ ...row.record, ...this.#scope });
-    const created = await insert(this.#inserts, { ...row, record }, true);
+    const created = await insert(this.#inserts, { ...row, record });
     if (!created) await this.#store.confirm?.(undefined);
     return { id: row.id, created };
   }

@@ -8,8 +8,9 @@ import { initialRecord } from '../core/tcc.js';
 import type { AnyDefinition } from '../definition/definition.js';
 import { writeKinds } from '../definition/step-kinds.js';
 import type { FunctionSaga } from '../function/contract.js';
-import { isFunctionSaga } from '../function/define.js';
+import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
 import { Replay } from '../function/replay.js';
+import { TASK_STEP, type TaskDeclaration } from '../function/task.js';
 import { pagedRecord } from '../stores/pages.js';
 import type { BeginRow, InstanceRecord } from '../stores/store.js';
 import { codec, inputOf, MAX_JSON_BYTES } from '../values.js';
@@ -36,16 +37,19 @@ export type Origin = Omit<Beginning, 'id' | 'headers'>;
 /** A row that anybody may claim once it is committed. It reads the input before its first await. */
 export async function firstRow(
   runtime: Runtime,
-  definition: AnyDefinition,
+  definition: AnyDefinition | TaskDeclaration,
   beginning: Beginning,
 ): Promise<BeginRow> {
   const { id, paged = false, parent, firstRun, headers: given = {} } = beginning;
   const headers = firstRun === undefined ? given : withoutTrace(given);
   const { text: input, types: inputTypes } = codec.encode('input', beginning.input, MAX_JSON_BYTES);
   let record: InstanceRecord & { readonly inputTypes?: unknown };
-  if (isFunctionSaga(definition)) {
-    const copy = inputOf({ input: JSON.parse(input), record: { inputTypes } });
-    const first = await detached(() => firstOfFunction(definition, id, copy, randomId(runtime)));
+  if ('isTask' in definition || isFunctionSaga(definition)) {
+    const copy = (): unknown => inputOf({ input: JSON.parse(input), record: { inputTypes } });
+    const first =
+      'isTask' in definition
+        ? firstOfTask(definition, copy, randomId(runtime))
+        : await detached(() => firstOfFunction(definition, id, copy(), randomId(runtime)));
     record = pagedRecord({
       ...(beginning.published && { published: beginning.published }),
       ...first,
@@ -67,7 +71,7 @@ export async function firstRow(
     version: definition.version,
     input,
     record: Object.keys(headers).length === 0 ? record : { ...record, headers },
-    shape: 'steps' in definition ? definition.shape : '',
+    shape: 'isTask' in definition ? FUNCTION_SHAPE : 'steps' in definition ? definition.shape : '',
     dedupeKey: undefined,
     deadlineMs: definition.deadlineMs,
     delayMs: 0,
@@ -79,6 +83,25 @@ export async function firstRow(
 /** An id that follows from a text, so that repeating a begin begins nothing. */
 export function derivedId(text: string): string {
   return createHash('sha256').update(text).digest('hex').slice(0, 32);
+}
+
+/** The one step of a task is known without its function. */
+function firstOfTask(
+  { limit }: TaskDeclaration,
+  input: () => unknown,
+  seed: string,
+): SagaRecord & InstanceRecord {
+  const record = { status: 'running', task: true, seed } as const;
+  return limit === undefined
+    ? { ...record, steps: { [TASK_STEP]: { state: 'running', begunMs: 0, kind: 'plain' } } }
+    : {
+        ...record,
+        steps: {},
+        key: identifierOption(
+          'limit.key',
+          detached(() => limit.key(input())),
+        ),
+      };
 }
 
 /** Runs the function up to its first steps. Their intents are then part of the insert, which saves a write. */

@@ -1,10 +1,12 @@
 /** The last write of a run of a function saga: the saga joins a queue, pauses, is stuck, ends, or continues as a new run. */
-import { describeError } from '@quorate/runtime';
+import { describeError, identifierOption } from '@quorate/runtime';
 import * as core from '../core/function.js';
 import { NEVER_MS, type SagaRecord, without } from '../core/saga.js';
+import type { FunctionSaga } from '../function/contract.js';
 import * as mistakes from '../function/mistakes.js';
 import { remembered } from '../stores/remembered.js';
 import { type EndHook, NEW_MAIL } from '../stores/store.js';
+import { inputOf } from '../values.js';
 import { noteRecentRun } from './children.js';
 import { beginNextRun } from './next-run.js';
 import type { FunctionMachine } from './function-machine.js';
@@ -52,10 +54,17 @@ export class FunctionExit {
     return undefined;
   }
 
-  async joinQueue(): Promise<void> {
+  async joinQueue({ limit }: FunctionSaga): Promise<void> {
     const record = without(this.#saga.takeChanges(), 'startedMs');
+    let queueKey = record.key;
+    try {
+      queueKey ??= identifierOption('limit.key', limit?.key(inputOf(this.#run.instance)));
+    } catch (error) {
+      // It was begun without this limit, and nobody is there to refuse its input.
+      this.#run.report('load', error);
+    }
     const row = this.#journal.row('retry', record, this.#run.nowMs() + QUEUED_MS);
-    await (this.#run.writer.last = this.#journal.write({ ...row, queueKey: record.key ?? 'all' }, record));
+    await (this.#run.writer.last = this.#journal.write({ ...row, queueKey: queueKey ?? 'all' }, record));
   }
 
   /** A saga that is stuck is replayed now and then, unless it waits for a person. */

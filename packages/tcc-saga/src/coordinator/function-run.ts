@@ -10,6 +10,7 @@ import type { SagaClaim, SagaOrder, SagaRecord } from '../core/saga.js';
 import type { FunctionSaga } from '../function/contract.js';
 import { halfDoneSteps } from '../function/half-done.js';
 import * as mistakes from '../function/mistakes.js';
+import { isTask } from '../stores/queues.js';
 import type { StoreRow } from '../stores/store.js';
 import { inputOf } from '../values.js';
 import { lookAtChildren } from './child-steps.js';
@@ -81,7 +82,7 @@ export class FunctionRun implements SagaDriver {
 
   /** The life of this run. */
   async #work(): Promise<void> {
-    if (this.#needsAdmission()) return this.#exit.joinQueue();
+    if (this.#needsAdmission()) return this.#exit.joinQueue(this.#definition);
     const saga = this.#saga;
     const difference = await saga.catchUp(this.#definition);
     if (difference !== undefined) return this.#departed(difference);
@@ -106,7 +107,11 @@ export class FunctionRun implements SagaDriver {
 
   #needsAdmission(): boolean {
     const isWaiting = this.#definition.limit !== undefined && this.#run.instance.queued !== false;
-    return isWaiting && !this.#saga.table.hasOwnSteps() && this.#saga.table.reason === undefined;
+    // A task has its intent from the start if it was begun without knowledge of the limit.
+    const isNew = isTask(this.#definition)
+      ? this.#stored.startedMs === undefined
+      : !this.#saga.table.hasOwnSteps();
+    return isWaiting && isNew && this.#saga.table.reason === undefined;
   }
 
   /** The function has departed from its history. If that has only the intents of `begin`, perhaps by older code, it starts afresh. */

@@ -2,6 +2,7 @@
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { BeginResult } from './contract.js';
 import { SagaConflictError } from '../errors.js';
+import { mayBeTaken } from '../stores/queues.js';
 import type { BeginRow, ClaimedInstance } from '../stores/store.js';
 import type { Worker } from './worker.js';
 import type { RunHost } from './run-host.js';
@@ -14,15 +15,14 @@ export interface InsertHost extends Pick<
   readonly worker: Worker;
 }
 
-/** Begins an instance, or finds the one that has its id or dedupe key. `isNamed` says that the caller chose one of those. */
+/** Begins an instance, or finds the one that has its id or dedupe key. */
 export async function beginOnce(
   host: InsertHost,
   row: Omit<BeginRow, 'lease'>,
-  isNamed: boolean,
   tx: SqlTransaction<Dialect> | undefined,
 ): Promise<BeginResult> {
   for (;;) {
-    const created = tx === undefined ? await insert(host, row, isNamed) : await enlist(host, row, tx);
+    const created = tx === undefined ? await insert(host, row) : await enlist(host, row, tx);
     if (created) return { id: row.id, created };
     const existing = await host.store.findBegun(tx, row);
     // Undefined when the one that stood in the way was pruned between the two statements.
@@ -34,22 +34,21 @@ export async function beginOnce(
 }
 
 /** Inserts the row outside of any transaction. Returns false if its id or dedupe key is taken. */
-export async function insert(
-  host: InsertHost,
-  row: Omit<BeginRow, 'lease'>,
-  isNamed: boolean,
-): Promise<boolean> {
+export async function insert(host: InsertHost, row: Omit<BeginRow, 'lease'>): Promise<boolean> {
   const sentAt = host.runtime.monotonic();
   const startsHere = row.delayMs === 0 && host.definitionOf(row.definition, row.version) !== undefined;
+  // Only a claim knows whether a task is paused, and whether a more urgent one is waiting.
   const lease =
-    startsHere && host.worker.reserve(row.definition)
+    startsHere && row.record.task !== true && host.worker.reserve(row.definition)
       ? { owner: host.owner, leaseMs: host.leaseMs }
       : undefined;
   let nowMs: number | undefined;
   try {
     const leased = { ...row, lease };
     const inBatch =
-      row.record.labels === undefined ? host.store[isNamed ? 'beginNamed' : 'begin']?.(leased) : undefined;
+      row.record.labels === undefined
+        ? host.store[mayBeTaken(row) ? 'beginNamed' : 'begin']?.(leased)
+        : undefined;
     nowMs = await (inBatch ?? host.store.beginIn(undefined, leased));
     if (nowMs !== undefined) host.begun(row);
     return nowMs !== undefined;

@@ -30,7 +30,10 @@ export function laterBegins(
     check(definition) {
       if (!isObject(definition))
         throw new InvalidOptionError('saga', definition, 'the definition of a saga or a task');
-      const { name } = heldCopy(definition as unknown as AnyDefinition, held);
+      const given = definition as unknown as AnyDefinition;
+      // The tick of a declared task is left to a process that holds it.
+      const { name } =
+        'isTask' in given && !('body' in given) ? (given as AnyDefinition) : heldCopy(given, held);
       return { name, headers: withoutTrace(headersOfBegin(headers())) };
     },
     begin(name, options) {

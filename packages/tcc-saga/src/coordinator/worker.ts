@@ -40,6 +40,7 @@ import { RunSlot } from './run-slot.js';
 import { SagaRun } from './saga-run.js';
 import type { ClaimedInstance, News } from '../stores/store.js';
 import { Survivors } from './survivors.js';
+import { nextDueMs } from './task-queues.js';
 import { TccRun } from './tcc-run.js';
 
 /** The parts and settings of a worker, all checked. */
@@ -160,7 +161,7 @@ export class Worker {
         const delayMs = Math.min(this.#expectMs, pollMs);
         this.#expectMs *= 2;
         if (!this.#idleClock.isSleepy || !this.#isIdle()) return delayMs;
-        const sleepMs = await this.#idleClock.sleepMs(() => store.nextDueMs(this.#options.definitions()));
+        const sleepMs = await this.#idleClock.sleepMs(() => nextDueMs(store, this.#options.definitions()));
         return Math.max(delayMs, sleepMs);
       },
     });
@@ -200,7 +201,7 @@ export class Worker {
   async #lacksSlots(): Promise<boolean> {
     const { store, definitions } = this.#options;
     const full = definitions().filter(({ name }) => this.#claims.full.has(name));
-    return full.length > 0 && (await store.nextDueMs(full)) <= 0;
+    return full.length > 0 && (await nextDueMs(store, full)) <= 0;
   }
 
   /** Lets runs go on until `cutOff`, and hands the rest over. */

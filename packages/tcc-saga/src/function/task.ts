@@ -1,8 +1,9 @@
 /** A task: a function saga of one step. */
-import { functionOption, optionNames } from '@quorate/runtime';
+import { functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
 import { setProgress } from '../definition/progress.js';
 import { type StepContext, stepLimits } from '../definition/step.js';
+import { whyFailed } from '../operations/task-status.js';
 import type { FunctionSaga, FunctionSagaOptions, FunctionStepOptions } from './contract.js';
 import { defineSaga } from './define.js';
 import { STANDS } from './step-context.js';
@@ -24,6 +25,26 @@ export interface TaskContext<Progress = unknown> extends StepContext<
   readonly setProgress: (progress: Progress) => void;
 }
 
+/** A task that has failed, as {@link TaskOptions.onFailed} gets it. */
+export interface FailedTask<Input = unknown> {
+  readonly id: string;
+  readonly input: Input;
+  /** The error of its last attempt, or that its deadline has passed. */
+  readonly error: string;
+}
+
+/** The options of a task that a process needs to begin it. */
+export type TaskDeclarationOptions<Input> = Pick<
+  FunctionSagaOptions<Input, unknown>,
+  'version' | 'deadlineMs' | 'limit'
+>;
+
+/** The name and the types of a task, without its function. Made by {@link declareTask}; each {@link Task} is one too. */
+export interface TaskDeclaration<Input = unknown, Result = unknown, Progress = unknown> extends Pick<
+  Task<Input, Result, Progress>,
+  'name' | 'version' | 'deadlineMs' | 'limit' | 'isTask' | 'types' | 'progressType'
+> {}
+
 /** Options of {@link defineTask}. `onCompensated` runs for a task that has failed or was cancelled. */
 export interface TaskOptions<Input, Result, Tx = SqlTransaction>
   extends
@@ -34,6 +55,11 @@ export interface TaskOptions<Input, Result, Tx = SqlTransaction>
    * @defaultValue a day
    */
   readonly timeoutMs?: number;
+  /**
+   * Runs in the transaction that records the task as `failed`, and not for one that is cancelled or removed. It may run again after
+   * a rollback. While it throws, the task does not end.
+   */
+  readonly onFailed?: (tx: Tx, task: FailedTask<Input>) => unknown;
 }
 
 /** A background job with an id, progress and a result. Made by {@link defineTask}. */
@@ -47,13 +73,33 @@ export interface Task<Input = unknown, Result = unknown, Progress = unknown> ext
   readonly progressType?: Progress;
 }
 
+const DECLARED = { version: true, deadlineMs: true, limit: true } as const;
+
+/**
+ * Declares a task without its function, so that a web process can begin it without the worker's code. Give the result to
+ * {@link taskClient} there, and to {@link defineTask} in the worker.
+ * @throws InvalidOptionError naming the option that cannot be honoured
+ */
+export function declareTask<Input = unknown, Result = unknown, Progress = unknown>(
+  name: string,
+  options: TaskDeclarationOptions<NoInfer<Input>> = {},
+): TaskDeclaration<Input, Result, Progress> {
+  const { version, deadlineMs, limit } = defineSaga<Input>(
+    name,
+    () => Promise.resolve(),
+    optionNames('options', options, DECLARED),
+  );
+  return Object.freeze({ name, version, deadlineMs, limit, isTask: true });
+}
+
 /**
  * Defines a background job. List it among a coordinator's definitions, and use it through {@link taskClient}. `run` is an ordinary
  * function. It is called again after an error or the death of its process, so it must tolerate repeats.
+ * In place of a name it takes a declaration, which then has the `version`, `deadlineMs` and `limit`.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
 export function defineTask<Input = unknown, Result = unknown, Progress = unknown, Tx = SqlTransaction>(
-  name: string,
+  name: string | TaskDeclaration<Input, Result, Progress>,
   run: (input: Input, context: TaskContext<Progress>) => Result | Promise<Result>,
   options: TaskOptions<NoInfer<Input>, NoInfer<Result>, Tx> = {},
 ): Task<Input, Result, Progress> {
@@ -62,12 +108,12 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
     timeoutMs = DAY_MS,
     retry,
     rateLimit,
+    onFailed,
     ...ofSaga
   } = optionNames('options', options as TaskOptions<unknown, unknown>, {
-    version: true,
-    deadlineMs: true,
+    ...DECLARED,
     localConcurrency: true,
-    limit: true,
+    onFailed: true,
     onCompleted: true,
     onCompensated: true,
     timeoutMs: true,
@@ -93,8 +139,43 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
       return result;
     },
   };
+  const declared = declarationIn(name, ofSaga);
+  const hooks = onFailed === undefined ? {} : { onCompensated: withOnFailed(onFailed, ofSaga.onCompensated) };
+  const definition = defineSaga(declared.name, (s) => s.step(TASK_STEP, step), { ...ofSaga, ...hooks });
   // A wrong option is refused now, and does not leave each task stuck.
-  stepLimits(name, step);
-  const definition = defineSaga(name, (s) => s.step(TASK_STEP, step), ofSaga);
-  return Object.freeze({ ...definition, isTask: true }) as Task<Input, Result, Progress>;
+  stepLimits(declared.name, step);
+  return Object.freeze({ ...definition, ...declared, isTask: true }) as Task<Input, Result, Progress>;
+}
+
+/** The members that the first argument of `defineTask` decides. */
+function declarationIn(
+  given: string | TaskDeclaration,
+  options: TaskDeclarationOptions<unknown>,
+): Pick<TaskDeclaration, 'name'> {
+  if ((given as Partial<TaskDeclaration> | undefined)?.isTask !== true) return { name: given as string };
+  for (const option of ['version', 'deadlineMs', 'limit'] as const)
+    if (options[option] !== undefined)
+      throw new InvalidOptionError(
+        option,
+        options[option],
+        'given to declareTask(), because those who begin the task need it',
+      );
+  const { name, version, deadlineMs, limit } = given as TaskDeclaration;
+  return { name, version, deadlineMs, limit } as TaskDeclaration;
+}
+
+type Hook<Name extends 'onFailed' | 'onCompensated'> = NonNullable<TaskOptions<unknown, unknown>[Name]>;
+
+function withOnFailed(
+  onFailed: Hook<'onFailed'>,
+  onCompensated: Hook<'onCompensated'> | undefined,
+): Hook<'onCompensated'> {
+  functionOption('onFailed', onFailed);
+  if (onCompensated !== undefined) functionOption('onCompensated', onCompensated);
+  return async (tx, outcome) => {
+    const { id, input, reason, errors } = outcome;
+    const error = String(whyFailed(reason, errors[TASK_STEP] ?? errors['']));
+    if (reason !== 'cancelled') await onFailed(tx, { id, input, error });
+    await onCompensated?.(tx, outcome);
+  };
 }

@@ -13,6 +13,7 @@ import { outcomeOf, sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import { FUNCTION_SHAPE } from '../function/define.js';
 import { readKinds, type StepKind } from '../definition/step-kinds.js';
 import { shownError, shownStatus, type StoredInstance } from '../stores/store.js';
+import { type TaskStatus, taskStatusOf } from './task-status.js';
 import { inputOf, outputOf, type StoredOutput } from '../values.js';
 
 /** A TCC or a saga as it stands in the database. */
@@ -25,6 +26,8 @@ export interface Instance {
   /** The kind of each step when the saga began; empty for a TCC, and for a saga that an earlier release began. */
   readonly stepKinds?: Readonly<Record<string, StepKind>>;
   readonly status: TccStatus | SagaStatus;
+  /** Set for a task, unless version 1.0.0 began it: its status as {@link TaskClient.read} gives it. */
+  readonly taskStatus?: TaskStatus;
   /** Why it turned back. */
   readonly reason: CancelReason | SagaReason | undefined;
   readonly input: unknown;
@@ -153,6 +156,7 @@ function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
       ...(reseeds !== undefined && { reseeds }),
       ...(record.startedMs === undefined && found.attempts === 0 && { unstarted: true }),
     },
+    ...(found.record.task && { taskStatus: taskStatusOf(found) }),
     ...(result !== undefined && { result: outputOf(result) }),
     ...(record.published !== undefined && { state: outputOf(record.published) }),
     ...(thrown !== undefined && { thrown }),

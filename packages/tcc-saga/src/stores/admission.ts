@@ -1,11 +1,12 @@
 /**
  * Limits on the sagas that run at once, over all processes. A limited saga begins in a queue, which is a mark in its row.
- * Polls admit from it while there is room: keys take turns, and within a key the oldest goes first. A saga keeps its place until
+ * Polls admit from it while there is room: a higher priority goes first, keys take turns, and within a key the oldest goes first. A saga keeps its place until
  * it ends, so there is nothing to release.
  */
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { NOW_MS, textOf, withSchema, unprepared } from '@quorate/sql/internal';
-import { ask } from './housekeeping.js';
+import { ask, withQueues } from './housekeeping.js';
+import { PRIORITIES } from './queues.js';
 import type { Limits } from './store.js';
 
 /** A saga in the queue. */
@@ -19,8 +20,10 @@ interface Queue {
   /** The admitted sagas that have not ended, by key. */
   readonly running: ReadonlyMap<string, number>;
   readonly lastKey: string;
-  /** The first sagas whose keys come after this one, by key and age. */
-  readonly after: (key: string, limit: number) => Promise<readonly Waiting[]>;
+  /** The priorities that may be waiting, the highest first. */
+  readonly priorities?: readonly number[] | undefined;
+  /** The first sagas of a priority whose keys come after this one, by key and age. */
+  readonly after: (key: string, limit: number, priority: number) => Promise<readonly Waiting[]>;
 }
 
 /** The most sagas that one poll admits, and that one query reads. */
@@ -31,9 +34,12 @@ export async function chooseAdmitted({ total, perKey }: Limits, queue: Queue): P
   const taken = new Map(queue.running);
   const room = Math.min(BATCH, total - [...taken.values()].reduce((sum, count) => sum + count, 0));
   const chosen = new Map<string, Waiting>();
-  for (const first of new Set([queue.lastKey, ''])) {
+  const starts = [...new Set([queue.lastKey, ''])];
+  for (const { priority, first } of (queue.priorities ?? [0]).flatMap((priority) =>
+    starts.map((first) => ({ priority, first })),
+  )) {
     for (let key: string | undefined = first; key !== undefined && chosen.size < room;) {
-      const found = await queue.after(key, BATCH);
+      const found = await queue.after(key, BATCH, priority);
       for (const one of found) {
         const count = taken.get(one.key) ?? 0;
         if (count >= perKey || chosen.size >= room || chosen.has(one.id)) continue;
@@ -66,6 +72,11 @@ const DIALECTS = {
   sqlite: { ...PORTABLE, due: `next_run_ms = ${NOW_MS.sqlite}`, lock: '', touch: TOUCH },
 };
 
+const UNPAUSED = 'and ? not in (select definition from saga_instance_paused)';
+
+const withPriority = (isMigrated: boolean, priority: number): string =>
+  isMigrated ? `and priority = ${String(priority)}` : '';
+
 type Text = string | Uint8Array;
 
 const marks = (values: readonly unknown[]): string => values.map(() => '?').join(', ');
@@ -75,10 +86,20 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
   const { ended, created, due, lock, touch } = DIALECTS[db.dialect];
   const among = (queued: 0 | 1): string =>
     `from saga_instance where queued = ${String(queued)} and ${ended} is null and definition = ?`;
-  const any = await withSchema('tccSagaSchema', () =>
-    rowsOf(db, `select id ${among(1)} limit 1`, definition),
-  );
-  if (any.length === 0) return;
+  const { isMigrated, priorities } = await withQueues(async (isMigrated) => {
+    const probes = (isMigrated ? PRIORITIES : [0]).map(
+      (
+        priority,
+      ) => `select * from (select ${String(priority)} as found ${among(1)} ${isMigrated ? UNPAUSED : ''}
+        ${withPriority(isMigrated, priority)} order by limit_key limit 1) as probe`,
+    );
+    const names = probes.flatMap(() => (isMigrated ? [definition, definition] : [definition]));
+    const rows = await withSchema('tccSagaSchema', () =>
+      rowsOf<{ found: unknown }>(db, probes.join(' union all '), ...names),
+    );
+    return { isMigrated, priorities: rows.map(({ found }) => Number(found)).sort((a, b) => b - a) };
+  });
+  if (priorities.length === 0) return;
   const work = async (tx: SqlConnection<Dialect>): Promise<void> => {
     await ask(
       tx,
@@ -98,10 +119,11 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
     const chosen = await chooseAdmitted(limits, {
       running: new Map(counts.map((row) => [textOf(row.limit_key), Number(row.running)])),
       lastKey: textOf(gate?.last_key ?? ''),
-      async after(key, limit) {
+      priorities,
+      async after(key, limit, priority) {
         const rows = await rowsOf<{ id: Text; limit_key: Text }>(
           unprepared(tx),
-          `select id, limit_key ${among(1)} and limit_key > ?
+          `select id, limit_key ${among(1)} ${withPriority(isMigrated, priority)} and limit_key > ?
            order by limit_key, ${created} limit ${String(limit)}`,
           definition,
           key,

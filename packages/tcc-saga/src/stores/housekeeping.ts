@@ -100,8 +100,18 @@ export async function withPrunedMs<T>(run: (prunedMs: string) => Promise<T>): Pr
   }
 }
 
+/** Runs a statement that needs priorities and pauses. Until they are migrated nobody can use them, and it runs again without. */
+export async function withQueues<T>(run: (isMigrated: boolean) => Promise<T>): Promise<T> {
+  try {
+    return await withSchema('tccSagaSchema', () => run(true));
+  } catch (error) {
+    if (errorCode(error) !== 'SCHEMA_MISSING') throw error;
+    return run(false);
+  }
+}
+
 /** `Store.markPruned` in a database. */
-export async function markPruned(db: SqlDatabase<Dialect>, untilMs: number): Promise<void> {
+export async function markPruned(db: SqlConnection<Dialect>, untilMs: number): Promise<void> {
   const unlessPresent = db.dialect === 'mysql' ? 'on duplicate key update id = id' : 'on conflict do nothing';
   await withSchema('tccSagaSchema', async () => {
     await ask(db, `insert into saga_instance_pruned (id, until_ms) values (1, ?) ${unlessPresent}`, untilMs);

@@ -9,6 +9,7 @@ export interface Row {
   readonly shape: string;
   readonly input: string;
   readonly dedupeKey: string | undefined;
+  readonly priority: number;
   readonly limitMs: number;
   readonly createdMs: number;
   deadlineMs: number | undefined;

@@ -1,7 +1,9 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
-import type { SqlTransaction } from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 import { reportUnknownOptions, shareIdentity } from '@quorate/runtime/internal';
 import { chooseAdmitted } from './admission.js';
+import { memoryQueues, pausedIn } from './memory-queues.js';
+import { PRIORITIES } from './queues.js';
 import { holds, read, type Row, setMail } from './memory-rows.js';
 import { linesOf, type MailRange, SHORT_MAIL_BYTES } from './mail-lines.js';
 import {
@@ -53,6 +55,8 @@ export class MemoryStore implements Store {
   readonly dialects = ['postgres', 'mysql', 'sqlite'] as const;
   /** `post` counts each line as a message. */
   readonly postsMany?: boolean = true;
+  /** @internal */
+  readonly queues: Required<Store>['queues'];
   readonly #runtime: Runtime;
   readonly #rows: Map<string, Row>;
   readonly #access: StoreAccess;
@@ -66,6 +70,11 @@ export class MemoryStore implements Store {
     this.#runtime = runtime;
     this.#rows = rows as Map<string, Row>;
     this.#access = access;
+    this.queues = memoryQueues<SqlConnection<Dialect>>(this.#rows, {
+      transaction: (work) => access('queues', () => work(NO_TRANSACTION)),
+      markPruned: (_tx, untilMs) => this.markPruned(untilMs),
+      insert: (row) => this.#insert(row) !== undefined,
+    });
   }
 
   /** The same store behind `access`, such as a slow network: for simulations. */
@@ -107,6 +116,7 @@ export class MemoryStore implements Store {
       shape,
       input,
       dedupeKey,
+      priority: record.priority ?? 0,
       limitMs: row.deadlineMs,
       deadlineMs: row.deferred ? undefined : nowMs + row.deadlineMs,
       createdMs: nowMs,
@@ -181,6 +191,7 @@ export class MemoryStore implements Store {
   }
 
   async #admit(definition: string, limits: Limits): Promise<void> {
+    if (pausedIn(this.#rows).has(definition)) return;
     const all = [...this.#rows.values()].filter((row) => row.definition === definition);
     const open = all.filter((row) => row.endedMs === undefined);
     const running = new Map<string, number>();
@@ -188,14 +199,16 @@ export class MemoryStore implements Store {
       if (queued === false) running.set(queueKey, (running.get(queueKey) ?? 0) + 1);
     const waiting = open
       .filter((row) => row.queued === true)
-      .map(({ id, queueKey = '' }) => ({ id, key: queueKey }))
+      .map(({ id, queueKey = '', priority }) => ({ id, key: queueKey, priority }))
       .sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
     const last = all.toSorted((a, b) => (a.admission ?? 0) - (b.admission ?? 0)).at(-1);
     let admission = last?.admission ?? 0;
     const chosen = await chooseAdmitted(limits, {
       running,
       lastKey: admission === 0 ? '' : (last?.queueKey ?? ''),
-      after: (key, limit) => Promise.resolve(waiting.filter((one) => one.key > key).slice(0, limit)),
+      priorities: PRIORITIES,
+      after: (key, limit, priority) =>
+        Promise.resolve(waiting.filter((one) => one.priority === priority && one.key > key).slice(0, limit)),
     });
     for (const { id } of chosen) {
       const row = this.#rows.get(id);
@@ -237,7 +250,8 @@ export class MemoryStore implements Store {
     const due = [...this.#rows.values()]
       .filter((row) => row.endedMs === undefined && row.nextRunMs <= nowMs && (retries || row.attempts === 0))
       .filter((row) => definitions.some((one) => one.name === row.definition && one.version === row.version))
-      .sort((a, b) => a.nextRunMs - b.nextRunMs)
+      .filter((row) => !pausedIn(this.#rows).has(row.definition))
+      .sort((a, b) => b.priority - a.priority || a.nextRunMs - b.nextRunMs)
       .slice(0, limit);
     return due.map((row) => {
       row.owner = owner;
@@ -332,6 +346,8 @@ export class MemoryStore implements Store {
       .filter((row) => definition === undefined || row.definition === definition)
       .filter((row) => statuses?.includes(shownStatus(row.status, row.error)) ?? true)
       .filter((row) => dedupeKey === undefined || row.dedupeKey === dedupeKey)
+      .filter((row) => filter.isHeld !== !(row.owner !== undefined && row.nextRunMs > this.#runtime.now()))
+      .filter((row) => filter.isCancelled !== (row.reason !== 'cancelled'))
       .filter((row) => labels.every((label) => row.labels.includes(label)))
       .filter((row) => row.createdMs <= before && (unfinished !== true || row.endedMs === undefined))
       .filter(

@@ -11,7 +11,15 @@ import { HISTORY_SQL, NOW_MS, ours, rowsWith, textOf, withSchema, unprepared } f
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
-import { amendEnded, endByForce, markPruned, nextDueMs, oldest, withPrunedMs } from './housekeeping.js';
+import {
+  amendEnded,
+  endByForce,
+  markPruned,
+  nextDueMs,
+  oldest,
+  withPrunedMs,
+  withQueues,
+} from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
 import { copyMail, cutMail, mailCounts, messages, unreadMail } from './mail-column.js';
 import { progressTable } from './progress-table.js';
@@ -26,6 +34,8 @@ import {
   marks,
   SHOWN_STATUS,
 } from './portable-rows.js';
+import { dueRows } from './portable-due.js';
+import { queueTables, taskConditions } from './queue-tables.js';
 import { aroundStalls, awaitKey, findBegun, seesKey } from './portable-repeats.js';
 import { writeAlone, writeRow } from './portable-update.js';
 import {
@@ -34,7 +44,6 @@ import {
   type ClaimedInstance,
   type ForcedEnd,
   type HeldInstance,
-  inBothFormats,
   type InstanceFilter,
   type InstanceRecord,
   labelTexts,
@@ -60,9 +69,6 @@ const BATCHES = { maxItems: 64, oneToBlame: isDataError };
 
 /** A longer row is written alone. One that exceeds the server's packet size ends its connection, and would fail a whole batch. */
 const LARGE_CHARACTERS = 500_000;
-
-/** A claim looks at so many more rows than it wants, since other coordinators may be claiming the first ones. */
-const SPARE_CANDIDATES = 256;
 
 /** Claims, writes and renewals begin or prolong a lease, and cannot wait for a pool that is used up. */
 const URGENT = { urgent: true };
@@ -101,6 +107,7 @@ export class PortableStore implements Store {
   readonly maxPageCharacters: number = LARGE_CHARACTERS;
   readonly postsMany?: boolean = true;
   readonly progress: ProgressStore;
+  readonly queues: Required<Store>['queues'];
   server: string | undefined;
   prunedMs: number | undefined;
   readonly #db: SqlDatabase<Dialect>;
@@ -111,6 +118,7 @@ export class PortableStore implements Store {
     this.#options = options;
     this.#db = db;
     this.progress = progressTable(db);
+    this.queues = queueTables(db);
     this.#sql = DIALECTS[db.dialect === 'mysql' ? 'mysql' : 'sqlite'];
     const begin = coalesce(
       // A transaction would cost a single row five more round trips on MySQL.
@@ -155,26 +163,19 @@ export class PortableStore implements Store {
   ): Promise<ClaimedInstance[]> {
     if (definitions.length === 0) return Promise.resolve([]);
     const { now, lock } = this.#sql;
-    const wanted = inBothFormats(definitions);
-    // The plus keeps SQLite from reading every instance of the definition along the index of dedupe keys.
-    const known = wanted.map(() => '(+definition = ? and version = ?)').join(' or ');
-    const due = `ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'}`;
-    // A locking scan locks each row that it passes for a moment, and so hides the sagas of other definitions from their coordinators.
-    const from =
-      lock === ''
-        ? `saga_instance where ${due} and (${known}) order by next_run_ms`
-        : `(select id as due_id from saga_instance where ${due} and (${known}) order by next_run_ms limit ${String(limit + SPARE_CANDIDATES)})
-           as candidate straight_join saga_instance force index (primary) on id = due_id where ${due}`;
     return this.#transaction(async (tx) => {
-      const { rows } = await withPrunedMs((pruned) =>
-        withSchema('tccSagaSchema', () =>
-          unprepared(tx).query<ClaimedRow>(
-            `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server,
-             created_ms, ${pruned} as pruned_ms from ${from} limit ${String(limit)} ${lock}`,
-            wanted.flatMap(({ name, version }) => [name, version]),
+      const { rows } = await withQueues((isMigrated) => {
+        const due = dueRows(tx.dialect, definitions, { limit, retries, isMigrated });
+        return withPrunedMs((pruned) =>
+          withSchema('tccSagaSchema', () =>
+            unprepared(tx).query<ClaimedRow>(
+              `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server,
+               created_ms, ${pruned} as pruned_ms from ${due.text} limit ${String(limit)} ${lock}`,
+              due.values,
+            ),
           ),
-        ),
-      );
+        );
+      });
       if (rows.length === 0) return [];
       await unprepared(tx).query(
         `update saga_instance set lease_owner = ?, fence = fence + 1, attempts = attempts + 1, nudged = 0,
@@ -323,7 +324,7 @@ export class PortableStore implements Store {
 
   async find(filter: InstanceFilter, tx?: SqlConnection<Dialect>): Promise<StoredInstance[]> {
     const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished, text, limit } = filter;
-    const conditions: string[] = ['1 = 1'];
+    const conditions = ['1 = 1', ...taskConditions(this.#db.dialect, filter)];
     const values: unknown[] = typeof filter.mailIf === 'string' ? [filter.mailIf] : [];
     const withMail = values.length > 0 ? 'instr(mail, ?) > 0' : String(filter.mailIf ?? true);
     const add = (condition: string, ...given: readonly unknown[]): void => {
@@ -349,12 +350,13 @@ export class PortableStore implements Store {
           readonly dedupe_key: string | Uint8Array | null;
           readonly created_ms: Big;
           readonly deadline_ms: Big | null;
+          readonly limit_ms: Big;
           readonly next_run_ms: Big;
           readonly ended_ms: Big | null;
           readonly now_ms: Big;
         }
       >(
-        `select ${columnsWithMailIf(withMail)}, error, lease_owner, dedupe_key, created_ms, deadline_ms, next_run_ms, ended_ms,
+        `select ${columnsWithMailIf(withMail)}, error, lease_owner, dedupe_key, created_ms, limit_ms, deadline_ms, next_run_ms, ended_ms,
          ${this.#sql.now} as now_ms from saga_instance where ${conditions.join(' and ')} order by created_ms, id limit ${String(limit)} ${lock}`,
         values,
       ),
@@ -366,6 +368,7 @@ export class PortableStore implements Store {
       dedupeKey: row.dedupe_key === null ? undefined : textOf(row.dedupe_key),
       createdMs: Number(row.created_ms),
       deadlineMs: row.deadline_ms === null ? undefined : Number(row.deadline_ms),
+      limitMs: Number(row.limit_ms),
       nextRunMs: Number(row.next_run_ms),
       nowMs: Number(row.now_ms),
       endedMs: row.ended_ms === null ? undefined : Number(row.ended_ms),
@@ -394,12 +397,15 @@ export class PortableStore implements Store {
     const { now, insert } = this.#sql;
     const { id, definition, shape, input, record, lease } = row;
     const [version, queueKey] = [versionColumn(row), queueKeyOf(row)];
+    // Other rows go in before the column is migrated, too.
+    const [column, priority] =
+      record.priority === undefined ? ['', ''] : [', priority', `, ${String(record.priority)}`];
     const { rowCount } = await withSchema('tccSagaSchema', () =>
       connection.query(
         `${insert} into saga_instance
          (id, definition, version, shape, status, input, state, dedupe_key, limit_ms, deadline_ms, next_run_ms, lease_owner,
-          fence, attempts, mail, created_ms, queued, limit_key)
-         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now}, ?, ?)`,
+          fence, attempts, mail, created_ms, queued, limit_key${column})
+         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now}, ?, ?${priority})`,
         [
           ...[id, definition, version, shape, record.status, input, stateOf(record), row.dedupeKey ?? null],
           ...(row.deferred ? [row.deadlineMs] : [row.deadlineMs, row.deadlineMs]),

@@ -18,10 +18,19 @@ import { storeWithHooks } from './end-hooks.js';
 import { PostgresNews } from './postgres-news.js';
 import { storeAfterWork } from './step-transaction.js';
 import { STORE, STORE_CALL, STORE_UNLESS_CANCELLED } from './store-statement.js';
-import { amendEnded, endByForce, markPruned, nextDueMs, oldest, withPrunedMs } from './housekeeping.js';
+import {
+  amendEnded,
+  endByForce,
+  markPruned,
+  nextDueMs,
+  oldest,
+  withPrunedMs,
+  withQueues,
+} from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
 import { copyMail, cutMail, mailCounts, messages } from './mail-column.js';
 import { progressTable } from './progress-table.js';
+import { queueTables, taskConditions } from './queue-tables.js';
 import { sql } from '../sql.gen.js';
 import { afterBlanks } from './mail-lines.js';
 import {
@@ -64,7 +73,8 @@ const BEGIN_AT_ONCE = BEGIN.replace(
   'on conflict',
   `where set_config('lock_timeout', '20ms', true) is not null\non conflict`,
 );
-const CLAIM = withHistory(sql.claim);
+const CLAIM = withHistory(sql.claim).replace('{due}', () => sql.due);
+const CLAIM_UNMIGRATED = withHistory(sql.claim).replace('{due}', () => sql['due-unmigrated']);
 
 /** A number, as text if the user's pool does not parse it. */
 type Numeric = number | string;
@@ -103,6 +113,7 @@ export class PostgresStore implements Store {
   readonly storeAfter: Store['storeAfter'];
   readonly news: PostgresNews | undefined;
   readonly progress: ProgressStore;
+  readonly queues: Required<Store>['queues'];
   server: string | undefined;
   prunedMs: number | undefined;
   readonly #db: SqlDatabase;
@@ -115,6 +126,7 @@ export class PostgresStore implements Store {
     // Notifications arrive in real time.
     const listener = options.runtime === systemRuntime ? hintsOf(db)?.listener : undefined;
     this.news = listener && new PostgresNews(db, options.runtime, listener);
+    this.queues = queueTables(db, () => void this.news?.announce());
     this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(undefined, rows), BATCHES);
     const atOnce = coalesce(
       (rows: readonly BeginRow[]) =>
@@ -197,10 +209,13 @@ export class PostgresStore implements Store {
   ): Promise<ClaimedInstance[]> {
     const wanted = inBothFormats(definitions);
     const values = [owner, wanted.map((one) => one.name), wanted.map((one) => one.version), limit, leaseMs];
-    const { rows } = await withPrunedMs((pruned) =>
-      withSchema('tccSagaSchema', () =>
-        this.#db.query<ClaimedRow>(CLAIM.replace('{pruned}', pruned), [...values, retries], { urgent: true }),
-      ),
+    const { rows } = await withQueues((isMigrated) =>
+      withPrunedMs((pruned) => {
+        const text = (isMigrated ? CLAIM : CLAIM_UNMIGRATED).replace('{pruned}', pruned);
+        return withSchema('tccSagaSchema', () =>
+          this.#db.query<ClaimedRow>(text, [...values, retries], { urgent: true }),
+        );
+      }),
     );
     return rows.map((row) => ({
       ...instanceOf(row),
@@ -294,7 +309,12 @@ export class PostgresStore implements Store {
     connection: SqlConnection<Dialect> = this.#db,
   ): Promise<StoredInstance[]> {
     const labels = labelTexts(filter.labels);
-    const conditions = labels.map((_, at) => `and ${hasLabel(`$${at + 10}`)}\n`).join('');
+    const conditions = [
+      ...labels.map((_, at) => hasLabel(`$${at + 10}`)),
+      ...taskConditions('postgres', filter),
+    ]
+      .map((condition) => `and ${condition}\n`)
+      .join('');
     const own = ours(connection, this.#db);
     const { rows } = await withSchema('tccSagaSchema', () =>
       (labels.length === 0 ? own : unprepared(own)).query<
@@ -304,6 +324,7 @@ export class PostgresStore implements Store {
           readonly dedupe_key: string | null;
           readonly created_ms: Numeric;
           readonly deadline_ms: Numeric | null;
+          readonly limit_ms: Numeric;
           readonly next_run_ms: Numeric;
           readonly ended_ms: Numeric | null;
           readonly now_ms: Numeric;
@@ -331,6 +352,7 @@ export class PostgresStore implements Store {
       dedupeKey: row.dedupe_key ?? undefined,
       createdMs: Number(row.created_ms),
       deadlineMs: row.deadline_ms === null ? undefined : Number(row.deadline_ms),
+      limitMs: Number(row.limit_ms),
       nextRunMs: Number(row.next_run_ms),
       nowMs: Number(row.now_ms),
       endedMs: row.ended_ms === null ? undefined : Number(row.ended_ms),
@@ -389,6 +411,13 @@ interface InsertedRow {
   readonly pruned_ms: Numeric | null;
 }
 
+function withPriority(insert: string): string {
+  return insert
+    .replaceAll('limit_key)', 'limit_key, priority)')
+    .replace('b.limit_key\n', 'b.limit_key, b.priority\n')
+    .replace('$13::text[]', (last) => `${last}, $14::smallint[]`);
+}
+
 async function insertRows(
   connection: SqlConnection<Dialect>,
   statement: string,
@@ -410,7 +439,11 @@ async function insertRows(
     rows.map((row) => row.deferred),
     rows.map((row) => queueKeyOf(row) ?? null),
   ];
-  const result = await withSchema('tccSagaSchema', () => connection.query<InsertedRow>(statement, values));
+  // Other rows go in before the column is migrated, too.
+  const hasPriority = rows.some(({ record }) => record.priority !== undefined);
+  if (hasPriority) values.push(rows.map(({ record }) => record.priority ?? 0));
+  const text = hasPriority ? withPriority(statement) : statement;
+  const result = await withSchema('tccSagaSchema', () => connection.query<InsertedRow>(text, values));
   const [first] = rowsWith(result, 'id', 'now_ms', 'server');
   if (first !== undefined) onInserted(first);
   const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));

@@ -3,6 +3,7 @@ import { renewalSchedule, shareIdentity } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 import type { CallerScope } from '../core/call.js';
 import type { MailRange } from './mail-lines.js';
+import type { Queues } from './queues.js';
 
 /**
  * The durable state of an instance: a `TccRecord` or a `SagaRecord`. Stores look only at status and reason; the others are
@@ -19,6 +20,10 @@ export interface InstanceRecord {
   readonly prunedMs?: number | null;
   /** Left out if there are none. A row with labels is inserted by `beginIn`. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** Set for a task, unless version 1.0.0 began it. */
+  readonly task?: true;
+  /** Of a task: 1 for high, -1 for low. The insert copies it to a column. */
+  readonly priority?: 1 | -1;
 }
 
 /** A row to insert. */
@@ -187,6 +192,8 @@ export interface StoredInstance extends Omit<
   readonly dedupeKey: string | undefined;
   readonly createdMs: number;
   readonly deadlineMs: number | undefined;
+  /** The time from its start to its deadline. */
+  readonly limitMs?: number;
   readonly nextRunMs: number;
   readonly endedMs: number | undefined;
   /** The time of the reading, in the store's clock. */
@@ -240,6 +247,10 @@ export interface InstanceFilter {
   readonly text?: string;
   /** Only those that have all of these labels. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** Whether a coordinator has a lease on it that has not run out. */
+  readonly isHeld?: boolean;
+  /** Whether its reason is `cancelled`. */
+  readonly isCancelled?: boolean;
   readonly limit: number;
   /** Selects nothing. It lets the store leave out each mail that lacks this text, or with false every mail. */
   readonly mailIf?: string | false | undefined;
@@ -288,6 +299,8 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   readonly news?: News | undefined;
   /** Without it, no progress is shown. */
   readonly progress?: ProgressStore;
+  /** Without it, tasks have no priorities, and cannot be paused, removed or retried. */
+  readonly queues?: Queues<Connection>;
   /** Inserts an instance, and returns the time; undefined when its id or dedupe key is taken. */
   readonly begin: (row: BeginRow) => Promise<number | undefined>;
   /**
@@ -324,7 +337,7 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   ): Promise<{ readonly id: string; readonly definition: string } | undefined>;
   /** Makes what a caller has found as durable as a write of its own. A store without it shows only durable writes. */
   confirm?(connection: Connection | undefined): Promise<void>;
-  /** Claims up to `limit` instances that are due, of these definitions only; without `retries` only those never tried. */
+  /** Claims up to `limit` instances that are due, of these definitions only and the highest priority first; without `retries` only those never tried. */
   claim(
     owner: string,
     definitions: readonly { readonly name: string; readonly version: number }[],

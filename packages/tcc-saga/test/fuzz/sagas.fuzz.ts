@@ -4,15 +4,18 @@
 // `--generator timings` draws programs whose way depends on timing, and adds deployments and prunes. By default a seed runs both.
 // `--generator dialogues` draws requests and cancellations from another process, and deployments that change constants. It is part of the default.
 // `--generator limits` draws limits, and steps that are slow, hang or ignore their signal. It runs in memory, where it is part of the default.
+// `--generator queues` draws the calls of a task's client beside two workers. It is part of the default.
 // No seed begins after `--minutes`.
 //
 // `--database postgres|mysql|sqlite|mongodb` runs them in real time, `--lanes` of them side by side; a seed then fixes the program, but not
 // the timing. `--no-helpers` leaves out the helpers that are awaited late or never, for runtimes without promise hooks.
 import { parseArgs } from 'node:util';
 import { choiceOption, integerOption, numberOption, systemRuntime } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { createCoordinator, memoryStore } from '@quorate/tcc-saga';
 import { brokenWordOf } from './dialogue-trial.js';
 import { brokenLimitOf } from './limit-trial.js';
+import { queueFaultOf, type QueueSite } from './queue-trial.js';
 import { type Conditions, failureOf } from './saga-trial.js';
 import { misspellingOf } from './spelling-trial.js';
 import { databaseLane, type Lanes } from './worlds.js';
@@ -45,6 +48,7 @@ const generator = choiceOption('--generator', values.generator, [
   'timings',
   'dialogues',
   'limits',
+  'queues',
 ]);
 if (generator === 'limits') choiceOption('--database', database, ['memory']);
 const untilMs = systemRuntime.monotonic() + 60_000 * numberOption('--minutes', Number(values.minutes));
@@ -59,10 +63,19 @@ async function work(conditions: Conditions): Promise<void> {
       failure ??= await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
     if (draws('dialogues')) failure ??= await brokenWordOf(seed, conditions);
     if (draws('limits') && database === 'memory') failure ??= await brokenLimitOf(seed);
+    if (draws('queues')) failure ??= await queueFaultOf(seed, await queueSite(conditions));
     if (failure !== undefined) console.error(failure);
     failures += Number(failure !== undefined);
     if ((seed + 1 - first) % 250 === 0) console.log(`at seed ${String(seed)}`);
   }
+}
+
+async function queueSite({ open }: Conditions): Promise<QueueSite<SqlTransaction<Dialect>>> {
+  const db = (await open?.())?.db ?? memoryStore();
+  return {
+    open: () => createCoordinator({ db, onError: () => undefined }),
+    ...('transaction' in db && { transaction: (work) => db.transaction(work) }),
+  };
 }
 
 async function openLanes(): Promise<Lanes> {

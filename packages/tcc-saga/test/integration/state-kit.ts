@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { deferred, errorCode } from '@quorate/runtime';
 import {
   type Coordinator,
+  declareTask,
   defineSaga,
   defineTask,
   saga,
@@ -11,6 +12,7 @@ import {
   taskClient,
 } from '@quorate/tcc-saga';
 import { expect, it } from 'vitest';
+import { queueFaultOf } from '../fuzz/queue-trial.js';
 
 export interface StateSite<Tx> {
   /** A coordinator that is not started, with long leases, and that closes after the test. */
@@ -53,6 +55,24 @@ export function testStateAndTasks<Tx>({ open, transaction, rows }: StateSite<Tx>
     for await (const { progress } of tasks.watch('it')) if (progress !== undefined) mayEnd.resolve();
     expect(await tasks.result('it')).toEqual(new Date(5));
     await expect.poll(() => client.prune({ olderThanMs: 0 }).then(rows), SOON).toBe(0);
+  });
+
+  // More seeds: npm run fuzz -- sagas --generator queues --database mysql
+  it.each([1, 2, 3])(
+    'a queue of tasks answers the random calls of seed %i as a plain one does',
+    async (seed) => {
+      expect(await queueFaultOf(seed, { open, transaction })).toBeUndefined();
+    },
+  );
+
+  it('more tasks than fit into one statement are begun and removed', async () => {
+    const tasks = taskClient(open(), declareTask<number>('many'));
+    const before = await rows();
+    const begun = await tasks.beginMany(
+      Array.from({ length: 501 }, (_, input) => ({ input, labels: { of: 'many' } })),
+    );
+    expect(begun.filter(({ created }) => created)).toHaveLength(501);
+    expect([await tasks.clear(), await rows()]).toEqual([501, before]);
   });
 
   it('concurrent requests and their repeats each get one reply, through the runs of a loop', async () => {

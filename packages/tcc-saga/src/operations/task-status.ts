@@ -1,0 +1,35 @@
+/** The saga of a task, in the words of a job queue. */
+import type { SagaRecord } from '../core/saga.js';
+import { type InstanceFilter, shownStatus, type StoredInstance } from '../stores/store.js';
+
+/** A task is `waiting` before its first attempt and between attempts. A `stuck` one needs a person. */
+export type TaskStatus = 'waiting' | 'running' | 'stuck' | 'completed' | 'failed' | 'cancelled';
+
+const OPEN = { unfinished: true, statuses: ['running', 'compensating'] };
+
+/** The filter that finds the tasks of each status. */
+export const TASK_FILTERS: Readonly<Record<TaskStatus, Partial<InstanceFilter>>> = {
+  waiting: { ...OPEN, isHeld: false },
+  running: { ...OPEN, isHeld: true },
+  stuck: { unfinished: true, statuses: ['stuck'] },
+  completed: { statuses: ['completed'] },
+  failed: { statuses: ['compensated'], isCancelled: false },
+  cancelled: { statuses: ['compensated'], isCancelled: true },
+};
+
+/** Whether a coordinator has its lease. */
+export function isHeld({ owner, nextRunMs, nowMs = 0 }: StoredInstance): boolean {
+  return owner !== undefined && nextRunMs > nowMs;
+}
+
+export function taskStatusOf(found: StoredInstance): TaskStatus {
+  const status = shownStatus(found.record.status, found.error);
+  if (status === 'completed' || status === 'stuck') return status;
+  if (status === 'compensated') return found.record.reason === 'cancelled' ? 'cancelled' : 'failed';
+  return isHeld(found) && found.queued !== true ? 'running' : 'waiting';
+}
+
+/** Why a task has failed. `error` is that of its last attempt. */
+export function whyFailed(reason: SagaRecord['reason'], error: string | undefined): string | undefined {
+  return reason === 'deadline' ? 'its deadlineMs has passed' : error;
+}

@@ -1,0 +1,45 @@
+/** The queues of tasks in memory. */
+import { read, type Row } from './memory-rows.js';
+import type { Queues } from './queues.js';
+import type { BeginRow } from './store.js';
+
+const pausedByStore = new WeakMap<object, Set<string>>();
+
+/** The definitions that are paused in the store with these rows. */
+export function pausedIn(rows: Map<string, Row>): Set<string> {
+  const paused = pausedByStore.get(rows) ?? new Set();
+  pausedByStore.set(rows, paused);
+  return paused;
+}
+
+/** `Store.queues` over these rows. */
+export function memoryQueues<Tx>(
+  rows: Map<string, Row>,
+  store: Pick<Queues<Tx>, 'transaction' | 'markPruned'> & { readonly insert: (row: BeginRow) => boolean },
+): Queues<Tx> {
+  const isWaiting = (row: Row | undefined, definition: string): boolean =>
+    row?.definition === definition && row.endedMs === undefined && row.owner === undefined;
+  return {
+    ...store,
+    paused: () => Promise.resolve([...pausedIn(rows)]),
+    setPaused(_tx, definition, isPaused) {
+      pausedIn(rows)[isPaused ? 'add' : 'delete'](definition);
+      return Promise.resolve();
+    },
+    beginAll: (_tx, all) => Promise.resolve(all.filter(store.insert).map(({ id }) => id)),
+    waiting: (_tx, definition, afterId, limit) =>
+      Promise.resolve(
+        [...rows.values()]
+          .filter((row) => isWaiting(row, definition) && row.id > afterId)
+          .sort((a, b) => (a.id < b.id ? -1 : 1))
+          .slice(0, limit)
+          .map((row) => ({ ...read(row), createdMs: row.createdMs })),
+      ),
+    deleteWaiting: (_tx, definition, ids) =>
+      Promise.resolve(ids.filter((id) => isWaiting(rows.get(id), definition) && rows.delete(id)).length),
+    deleteEnded(_tx, id, mark) {
+      const row = rows.get(id);
+      return Promise.resolve(row?.endedMs !== undefined && row.state.includes(mark) && rows.delete(id));
+    },
+  };
+}

@@ -1,0 +1,55 @@
+/** The rows that a claim reads in MySQL, MariaDB and SQLite. */
+import type { Dialect } from '@quorate/sql';
+import { NOW_MS } from '@quorate/sql/internal';
+import { isTask, PRIORITIES } from './queues.js';
+import { inBothFormats, type Versioned } from './store.js';
+
+/** A claim looks at so many more rows than it wants, since other coordinators may be claiming the first ones. */
+const SPARE_CANDIDATES = 256;
+/** SQLite takes at most 500 parts in one union. */
+const MAX_PARTS = 200;
+
+/**
+ * The `from` and `where` clauses for the rows that are due, in the order in which they start. The candidates are chosen without a lock.
+ * A locking scan locks each row that it passes for a moment, and so hides the sagas of other definitions from their coordinators.
+ */
+export function dueRows(
+  dialect: Dialect,
+  definitions: readonly Versioned[],
+  {
+    limit,
+    retries,
+    isMigrated,
+  }: { readonly limit: number; readonly retries: boolean; readonly isMigrated: boolean },
+): { readonly text: string; readonly values: unknown[] } {
+  const due = `ended_ms is null and next_run_ms <= ${NOW_MS[dialect]} ${retries ? '' : 'and attempts = 0'}`;
+  const most = `limit ${String(dialect === 'mysql' ? limit + SPARE_CANDIDATES : limit)}`;
+  const values: unknown[] = [];
+  // One scan of an index for each version and priority, so that no backlog is in the way of another.
+  const scans = definitions.flatMap((definition) =>
+    inBothFormats([definition]).flatMap(({ name, version }) =>
+      (isMigrated && isTask(definition) && version < 0 ? PRIORITIES : [0]).map((priority) => {
+        values.push(name, version, ...(isMigrated && isTask(definition) ? [name] : []));
+        const unpaused = isTask(definition)
+          ? 'and ? not in (select definition from saga_instance_paused)'
+          : '';
+        // The plus keeps SQLite from reading every instance of the definition along the index of dedupe keys.
+        const chosen = isMigrated
+          ? `definition = ? and version = ? and priority = ${String(priority)} ${unpaused}`
+          : '+definition = ? and version = ?';
+        return `select id as due_id, ${String(priority)} as due_rank, next_run_ms as due_ms from saga_instance
+          where ${due} and ${chosen} order by next_run_ms ${most}`;
+      }),
+    ),
+  );
+  const candidates = `(${unionOf(scans)} order by due_rank desc, due_ms ${most}) as candidate`;
+  const join =
+    dialect === 'mysql' ? 'straight_join saga_instance force index (primary)' : 'cross join saga_instance';
+  return { text: `${candidates} ${join} on id = due_id where ${due}`, values };
+}
+
+function unionOf(parts: readonly string[]): string {
+  if (parts.length > MAX_PARTS)
+    return unionOf([unionOf(parts.slice(0, MAX_PARTS)), ...parts.slice(MAX_PARTS)]);
+  return parts.map((part) => `select * from (${part}) as part`).join(' union all ');
+}
