@@ -1,4 +1,5 @@
 // Failures that differ only in an id or a number have one cause.
+import { redacted } from '@quorate/runtime/internal';
 import type { FilterValues, Finding, Tone } from './panel.js';
 
 /** One or more rows that failed with the same error. */
@@ -17,7 +18,7 @@ const STATUS = /^[45]\d\d$/;
 
 /** The first line of an error, with `…` in place of each word that has a digit. */
 export function causeOf(error: string): string {
-  const [line = ''] = error.slice(0, MAX_CAUSE).split('\n', 1);
+  const [line = ''] = redacted(error).slice(0, MAX_CAUSE).split('\n', 1);
   return line.replaceAll(/[\w-]+/g, (word) => (/\d/.test(word) && !STATUS.test(word) ? '…' : word));
 }
 

@@ -6,7 +6,7 @@ import {
   subscribeToAllEvents,
   systemRuntime,
 } from '@quorate/runtime';
-import { isError, reportUnknownOptions } from '@quorate/runtime/internal';
+import { isError, reportUnknownOptions, redacted } from '@quorate/runtime/internal';
 import type { Panel, PanelPage, PageRequest, PanelRow } from './panel.js';
 
 /** Options of {@link eventFeed}. */
@@ -81,7 +81,8 @@ export function eventFeed(options: EventFeedOptions = {}): Panel {
 
 const TROUBLE = /lost|fail|stuck|refused|dropped|trouble|down|error/;
 
-function rowOf({ seq, atMs, channel, message }: FeedEvent): PanelRow {
+function rowOf({ seq, atMs, channel, message: whole }: FeedEvent): PanelRow {
+  const message = redacted(whole);
   const [, from = '', event = ''] = channel.split(':');
   const fields = typeof message === 'object' && message !== null ? Object.entries(message) : [['', message]];
   const what = fields

@@ -1,7 +1,7 @@
 import { type Finding, listPanel, type Panel, type PanelItem, type PanelRow } from '@quorate/inspector';
 import type { Broker, DeadLetter } from '@quorate/brokers';
 import { choiceOption, describeError, errorCode, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { reportUnknownOptions, redacted } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, spellings } from './filters.js';
 import { traceIdOf } from './trace-id.js';
@@ -288,7 +288,7 @@ function letterRow(group: string, { id, topic, key, reason, createdAt, payload }
   return {
     id: idOf(group, id),
     cells: { id, state: 'dead', group, topic, key, reason, published: new Date(createdAt) },
-    detail: JSON.stringify(payload, null, 2),
+    detail: JSON.stringify(redacted(payload), null, 2),
     alert: true,
     actions: ['redrive'],
   };

@@ -14,6 +14,7 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
+import { redacted } from '@quorate/runtime/internal';
 import { Access } from './access.js';
 import { fetchHandler } from './fetch-handler.js';
 import { frameReader } from './frame.js';
@@ -220,7 +221,9 @@ export function createInspector(options: InspectorOptions): Inspector {
       let tookBeforeMs = 0;
       while (!signal.aborted) {
         const begunAt = runtime.monotonic();
-        const view = await read().catch((error: unknown) => JSON.stringify({ error: describeError(error) }));
+        const view = await read().catch((error: unknown) =>
+          JSON.stringify({ error: redacted(describeError(error)) }),
+        );
         // An empty message tells the viewer that the view is still true.
         const flushed = response.write(view === sent ? 'data:\n\n' : `data: ${view}\n\n`);
         sent = view;
@@ -269,7 +272,7 @@ export function createInspector(options: InspectorOptions): Inspector {
           closing.signal.throwIfAborted();
           await (action.fields === undefined ? action.run(id) : action.run(id, answersOf(action, answers)));
         } catch (error) {
-          failures.push({ id, error: describeError(error) });
+          failures.push({ id, error: redacted(describeError(error)) });
         }
       }
       overview.forget(panel);
@@ -280,7 +283,7 @@ export function createInspector(options: InspectorOptions): Inspector {
   const handler: Inspector['handler'] = (request, response) => {
     answer(request, response).catch((error: unknown) => {
       if (response.headersSent) response.destroy();
-      else reply(response, 500, describeError(error));
+      else reply(response, 500, redacted(describeError(error)));
     });
   };
   return {

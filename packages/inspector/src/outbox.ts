@@ -23,10 +23,11 @@ import {
   type OutboxStatus,
   type PublishedMessage,
   redrive,
+  topicAdmin,
 } from '@quorate/outbox';
 import { discardOne } from '@quorate/outbox/internal';
 import { choiceOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { redacted, reportUnknownOptions } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
 import { pageFromStart } from './panel.js';
@@ -74,7 +75,8 @@ const TABS = ['dead', 'blocked', 'waiting', 'scheduled'] as const;
 /**
  * A panel of the outbox in `db`: how far relays are behind, and the messages that were given up, are blocked, wait or are
  * scheduled. The search finds them by a part of their payload. `retry` (right `outbox.retry`) puts a dead message back to its
- * place; `skip` (right `outbox.skip`, the button "delete") deletes it for good, so that its key goes on without it.
+ * place; `skip` (right `outbox.skip`, the button "delete") deletes it for good, so that its key goes on without it. `remove` (right
+ * `outbox.remove`) removes a message that has not started.
  */
 export function outboxPanel(db: Database, options: { readonly runtime?: Runtime } = {}): Panel {
   reportUnknownOptions('outboxPanel', options, ['runtime']);
@@ -135,8 +137,32 @@ export function outboxPanel(db: Database, options: { readonly runtime?: Runtime 
         warning: 'A deleted message is never delivered, and its key goes on without it.',
         run: async (id) => refuseNone(id, await discardOne(db, id)),
       },
+      remove: {
+        right: 'outbox.remove',
+        warning: 'A removed message is never delivered. One that has started goes on.',
+        run: (id) => remove(db, id),
+      },
     },
   };
+}
+
+/** Removes an event together with its copy for the broker. */
+async function remove(db: Database, id: string): Promise<void> {
+  const copies = (await findMessages(db, { id })).filter(({ state }) => state !== 'dead');
+  if (new Set(copies.map(({ key, payload }) => JSON.stringify([key, payload]))).size !== 1)
+    throw new InvalidOptionError(
+      'id',
+      id,
+      'that of one waiting event; `quorate outbox remove` also takes its topic',
+    );
+  const topics = topicAdmin(db as Parameters<typeof topicAdmin>[0]);
+  for (const topic of new Set(copies.map((one) => one.topic)))
+    if ((await topics.remove(topic, id)) !== 'removed')
+      throw new InvalidOptionError(
+        'id',
+        id,
+        `that of a waiting event, but its handler of ${topic} has started`,
+      );
 }
 
 function refuseNone(id: string, changed: number): void {
@@ -319,7 +345,7 @@ function deliveredOf(message: PublishedMessage): Shown {
 }
 
 function actionsOf(state: Shown['state']): string[] {
-  return state === 'dead' ? ['retry', 'skip'] : [];
+  return state === 'dead' ? ['retry', 'skip'] : state === 'delivered' ? [] : ['remove'];
 }
 
 function rowOf({ id, state, topic, key, attempts, reason, createdAt, payload, headers }: Shown): PanelRow {
@@ -337,9 +363,9 @@ function rowOf({ id, state, topic, key, attempts, reason, createdAt, payload, he
     },
     detail: [
       ...(reason === undefined ? [] : [reason, '']),
-      JSON.stringify(payload, null, 2),
+      JSON.stringify(redacted(payload), null, 2),
       '',
-      JSON.stringify(headers, null, 2),
+      JSON.stringify(redacted(headers), null, 2),
     ].join('\n'),
     alert: state === 'dead' || state === 'blocked',
     tone: STATES[state].tone,

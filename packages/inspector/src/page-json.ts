@@ -1,7 +1,7 @@
 // Turns whatever panels return into JSON for the browser: text and numbers, within bounds.
 import { inspect } from 'node:util';
 import { describeError } from '@quorate/runtime';
-import { isDate, isError, isMap, isRegExp, isSet, isUrl } from '@quorate/runtime/internal';
+import { isDate, isError, isMap, isRegExp, isSet, isUrl, redacted } from '@quorate/runtime/internal';
 import type { Panel, PanelItem, PanelPage, TimelineSpan } from './panel.js';
 import { mapInTurns } from './turns.js';
 import type { Cell, ItemView, Json, JsonTypes, PageView, RowView } from './wire.js';
@@ -32,7 +32,7 @@ export async function writePage(
       const times = columns.flatMap((column, index) => (isDate(cells[column]) ? [index] : []));
       return JSON.stringify({
         id,
-        cells: columns.map((column) => shown(cells[column])),
+        cells: columns.map((column) => shown(redacted(cells[column], column))),
         times: times.length > 0 ? times : undefined,
         detail: text,
         alert,
@@ -50,7 +50,7 @@ export async function writePage(
 export function itemView(id: string, item: PanelItem): ItemView {
   const { facts = {}, timeline = [], data = {}, actions = [], keys = [], attempts = [] } = item;
   const values = Object.entries(data).flatMap(([name, value]) =>
-    value === undefined ? [] : [{ name, ...typed(value) }],
+    value === undefined ? [] : [{ name, ...typed(redacted(value)) }],
   );
   return {
     title: cut(item.title ?? id, MAX_CELL),
@@ -59,7 +59,7 @@ export function itemView(id: string, item: PanelItem): ItemView {
     cause: cut(item.cause ?? '', MAX_DETAIL),
     advice: cut(item.advice ?? '', MAX_DETAIL),
     facts: Object.entries(facts)
-      .map(([name, value]) => ({ name, value: shown(value), isTime: isDate(value) }))
+      .map(([name, value]) => ({ name, value: shown(redacted(value, name)), isTime: isDate(value) }))
       .filter(({ value }) => value !== ''),
     timeline: timeline.slice(0, MAX_SPANS.item).map(spanOf),
     attempts: attempts.slice(-MAX_ATTEMPTS).map(({ label, at, error, stack = '' }) => ({
@@ -72,7 +72,7 @@ export function itemView(id: string, item: PanelItem): ItemView {
     types: values.map(({ types }) => types),
     text: cut(item.text ?? '', MAX_DETAIL),
     actions,
-    keys: [...new Set(keys)],
+    keys: [...new Set(keys)].filter((key) => redacted(key, 'key') === key),
     traceId: item.traceId,
   };
 }
@@ -87,7 +87,7 @@ export function shown(value: unknown): Cell {
   if (typeof value === 'number') return value;
   if (value === undefined || value === null) return '';
   if (isDate(value)) return Number.isNaN(value.getTime()) ? '' : value.toISOString();
-  return cut(typeof value === 'string' ? value : inspect(value, BOUNDS), MAX_CELL);
+  return cut(typeof value === 'string' ? value : inspect(redacted(value), BOUNDS), MAX_CELL);
 }
 
 function spanOf({ label, startMs, endMs, error, note, tone, untimed }: TimelineSpan): TimelineSpan {
@@ -158,6 +158,8 @@ function textOf(value: object): string | undefined {
   return ArrayBuffer.isView(value) ? inspect(value, BOUNDS) : undefined;
 }
 
-function cut(text: string, max: number): string {
+/** Every text of a row or an item passes here. It is redacted first, because a hook may not know half of an address. */
+function cut(whole: string, max: number): string {
+  const text = redacted(whole);
   return text.length <= max ? text : `${text.slice(0, max)}… (${String(text.length)} characters)`;
 }

@@ -1,5 +1,5 @@
 // One saga or TCC as a row and as a page.
-import { isMap, isSet } from '@quorate/runtime/internal';
+import { isMap, isSet, redacted } from '@quorate/runtime/internal';
 import { describeInstance, type Instance, type StepRecord } from '@quorate/tcc-saga';
 import type { FailedAttempt, ItemAction, PanelItem, PanelRow, TimelineSpan, Tone } from './panel.js';
 import { traceIdOf } from './trace-id.js';
@@ -26,7 +26,8 @@ export const TONES: Readonly<Record<Instance['status'], Tone>> = {
 
 /** An instance as a row. */
 export function rowOf(instance: Instance): PanelRow {
-  const { id, definition, status, attempts, createdAt, input } = instance;
+  const { id, definition, status, attempts, createdAt } = instance;
+  const shown = redacted(instance);
   const steps = Object.entries(instance.steps).map(([name, { state }]) => `${name} ${state}`);
   const branches = Object.entries(instance.branches).map(
     ([name, branch]) => `${name} ${branch.second === 'done' ? 'done' : branch.try}`,
@@ -44,7 +45,7 @@ export function rowOf(instance: Instance): PanelRow {
       begun: createdAt,
       error,
     },
-    detail: `${describeInstance(instance)}\n\ninput ${JSON.stringify(input, readable, 2)}`,
+    detail: `${describeInstance(shown)}\n\ninput ${JSON.stringify(shown.input, readable, 2)}`,
     timeline: timelineOf(instance),
     alert: trouble !== undefined,
     tone: toneOf(instance),

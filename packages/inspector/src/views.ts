@@ -6,7 +6,7 @@ import {
   InvalidOptionError,
   type Runtime,
 } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { withDeadline, redacted } from '@quorate/runtime/internal';
 import { itemView, writePage } from './page-json.js';
 import type { PageRequest, Panel, PanelAction, PanelItem, PanelPage, PanelRow } from './panel.js';
 import type { ItemMessage, PanelView } from './wire.js';
@@ -84,7 +84,7 @@ export async function readFollowed(panels: readonly Panel[], key: string, runtim
       const page = await withDeadline(runtime, limit, async () => follow.call(panel, key));
       return [`{"panel":${JSON.stringify(name)},"page":${await writePage(panel, page, PAGE_ROWS)}}`];
     } catch (error) {
-      return [JSON.stringify({ panel: name, error: describeError(error) })];
+      return [JSON.stringify({ panel: name, error: redacted(describeError(error)) })];
     }
   });
   return `{"sections":[${(await Promise.all(sections)).flat().join()}]}`;

@@ -22,7 +22,7 @@ import {
   systemRuntime,
   type Tracer,
 } from '@quorate/runtime';
-import { isPromise } from '@quorate/runtime/internal';
+import { isPromise, redacted } from '@quorate/runtime/internal';
 import type { Naming } from './conventions.js';
 import { durations } from './metrics.js';
 import { isSampled } from './sampling.js';
@@ -65,14 +65,15 @@ export function createTracer(tracer: OtelTracer, meter: Meter, settings: TracerS
   const transactions = durations(meter, 'db.client.operation.duration', 'Attempts of transactions');
   return {
     span(options, work) {
-      const { name, kind, attributes = {} } = options;
-      const isDatabase = 'db.system.name' in attributes;
+      const { name, kind, attributes: given = {} } = options;
+      const isDatabase = 'db.system.name' in given;
       // Loops that poll would begin a trace with each transaction.
       if (isDatabase && (!withDatabases || trace.getActiveSpan() === undefined)) return work();
       const { parent, links } = causesOf(options, settings);
+      const attributes = redacted(given);
       const named: Attributes = {};
       for (const key in attributes) named[naming(key)] = attributes[key];
-      const span = tracer.startSpan(name, { kind: KINDS[kind], attributes: named, links }, parent);
+      const span = tracer.startSpan(redacted(name), { kind: KINDS[kind], attributes: named, links }, parent);
       const histogram = isDatabase ? transactions : histograms[kind];
       const startedMs = systemRuntime.monotonic();
       const end = (failure: Attributes): void => {
@@ -132,7 +133,7 @@ function settle<T>(span: Span, work: () => T, end: (failure: Attributes) => void
   const failed = (error: unknown): never => {
     const failure = { 'error.type': errorCode(error) ?? 'Error' };
     span.setAttributes(failure);
-    span.setStatus({ code: SpanStatusCode.ERROR, message: describeError(error) });
+    span.setStatus({ code: SpanStatusCode.ERROR, message: redacted(describeError(redacted(error))) });
     end(failure);
     throw error;
   };

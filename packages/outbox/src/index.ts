@@ -61,7 +61,8 @@ export { type PayloadSchema, type PayloadSchemas, withOlderShape } from './messa
 export { findPublished, type ReplayOptions, replayPublished } from './admin/published-messages.js';
 export type { AsJson, KeepingValues, Kept } from './messages/json-values.js';
 export { topicAdmin } from './admin/topic-admin.js';
-export type { TopicAdmin } from './relay/stores/paused-topics.js';
+export type { RemovalOptions, TopicAdmin } from './relay/stores/topic-operations.js';
+export { type ErasedMessages, eraseMessages } from './admin/erase-messages.js';
 export { withPayloadSchema } from './relay/options/parsed-handler.js';
 export type { PublishBatch } from './relay/options/publisher.js';
 export type {

@@ -30,10 +30,11 @@ export type {
   AdminStore,
   DeadPlace,
   KeptRow,
-  PausedTopicStore,
   PublishedChoice,
 } from './store-contracts/admin-store.js';
-export { MAX_COUNTED } from './store-contracts/admin-types.js';
+export type { PausedTopicStore } from './store-contracts/paused-topic-store.js';
+export type { RemovalChoice, RemovalStore } from './store-contracts/removal-store.js';
+export { ERASED, MAX_COUNTED } from './store-contracts/admin-types.js';
 export type { EventStores, StoreLimits } from './store-contracts/event-stores.js';
 export type { InboxStore } from './store-contracts/inbox-store.js';
 export type { PublishStore, StoredRow } from './store-contracts/publish-store.js';

@@ -2136,7 +2136,7 @@ where d.\`partition\` = ? and d.seq = ? and d.id = ?`,
   'redrive.postgres': `-- Parameter: identifiers. The messages return to the places that they had, and their keys go on. A place that was given
 -- away since, because the sequence began anew, is replaced by a new one.
 with revived as (
-  delete from outbox_dead where id = any ($1::text[]) returning *
+  delete from outbox_dead where id = any ($1::text[]) and reason <> 'its content was erased' returning *
 ),
 unblocked as (
   delete from outbox_key_block as b using revived as r
@@ -2200,6 +2200,17 @@ cross join unnest(
 order by m.position
 -- The relay has to learn when the next message is due.
 returning (select outbox_notify($9::text)) as wanted`,
+  'start.postgres': `-- Parameters: one array per column, and the text that marks a start. A message whose failure was written meanwhile is left out.
+with free as materialized (
+  select m.partition, m.priority, m.seq
+  from unnest($1::integer[], $2::smallint[], $3::bigint[], $4::integer[], $5::text[]) as v (partition, priority, seq, attempts, id)
+  join outbox_message as m using (partition, priority, seq, attempts, id)
+  for no key update of m {skip}
+)
+update outbox_message as m set last_error = $6
+from free
+where m.partition = free.partition and m.priority = free.priority and m.seq = free.seq
+returning m.seq::float8 as seq`,
   'status.plain': `select
   (select count(*) from outbox_message) as pending,
   (select coalesce({now} - min(created_at), 0) from outbox_message) as oldest_ms,

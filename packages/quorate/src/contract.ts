@@ -23,6 +23,7 @@ import type {
   DrainResult,
   ErrorReportOptions,
   Health,
+  Redact,
   RestoreContext,
   Runtime,
 } from '@quorate/runtime';
@@ -31,6 +32,7 @@ import type {
   AnyDefinition,
   Coordinator,
   CoordinatorOptions,
+  EraseChoice,
   ParticipantContract,
   ServedParticipant,
   ServeOptions,
@@ -39,6 +41,7 @@ import type {
   TaskDeclaration,
 } from '@quorate/tcc-saga';
 import type { DatabaseClient } from './database.js';
+import type { Erasure } from './erasure.js';
 import type { Job } from './jobs.js';
 import type { Pruned, Retention } from './retention.js';
 import type { QuorateSchedules } from './schedules.js';
@@ -111,6 +114,8 @@ export interface QuorateOptions<Events extends object = Topics>
   readonly headers?: () => Readonly<Record<string, string>>;
   /** Wraps each handler, step and hook, which otherwise run in an empty async context. It gets the stored headers. */
   readonly restoreContext?: RestoreContext;
+  /** Hides personal data in all that the inspector, the logs and the spans of this process show, until the close. */
+  readonly redact?: Redact;
   /**
    * Where locks are kept, such as `redisBackend(redis)`. SQLite keeps none, so it needs this.
    * @defaultValue lease rows in `db`
@@ -139,7 +144,7 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   readonly jobs: JobAdmin;
   /** Sets schedules at run time, whose ticks publish events or begin sagas. It needs the option `schedules`. */
   readonly schedules: QuorateSchedules<Events>;
-  /** Pauses and resumes topics in all processes. */
+  /** Pauses, resumes and empties topics in all processes. */
   readonly topics: TopicAdmin;
   /** The client of one of the `tasks`, or of any task that `declareTask` has declared. */
   task<Input, Result, Progress>(
@@ -170,6 +175,11 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */
   prune(): Promise<Pruned>;
+  /**
+   * Erases the content of ended and dead work: events by their key, and tasks and sagas by their id, dedupe key or labels.
+   * Duplicates are still dropped afterwards. It reports the living work that it has left alone. After an error, call it again.
+   */
+  erase(choice: EraseChoice): Promise<Erasure>;
   /** The health of the worst part. Before the start only the locks count, so a replica that never starts is ready. `stalled` after the close. */
   health(): Health;
   /**

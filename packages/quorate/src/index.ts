@@ -6,6 +6,7 @@ export type {
   SessionQuorateOptions,
 } from './contract.js';
 export type { DatabaseClient } from './database.js';
+export type { Erasure } from './erasure.js';
 export type { Job } from './jobs.js';
 export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
@@ -27,7 +28,13 @@ export {
   withOlderShape,
   withPayloadSchema,
 } from '@quorate/outbox';
-export { type DrainOptions, type DrainResult, healthHandler, QuorateError } from '@quorate/runtime';
+export {
+  type DrainOptions,
+  type DrainResult,
+  healthHandler,
+  QuorateError,
+  type Redact,
+} from '@quorate/runtime';
 export {
   barrier,
   BranchCancelled,

@@ -5,6 +5,7 @@ import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/
 import { createInspector, eventFeed, type Inspector } from '@quorate/inspector';
 import { createScheduler, type Session, type TableRelay, topicAdmin, type Topics } from '@quorate/outbox';
 import {
+  addRedaction,
   booleanOption,
   type DrainOptions,
   errorCode,
@@ -53,6 +54,7 @@ import type {
 import { databaseOf } from './database.js';
 import { waitingForDatabase } from './database-wait.js';
 import { drainAll } from './drain.js';
+import { erase } from './erasure.js';
 import { eventParts } from './events.js';
 import { reportIgnoredOptions } from './ignored-options.js';
 import { JobLocks, lockClient } from './job-locks.js';
@@ -91,6 +93,7 @@ const OPTIONS = {
   sleepAfterMs: true,
   headers: true,
   restoreContext: true,
+  redact: true,
   lockBackend: true,
   outbox: true,
   relay: true,
@@ -309,6 +312,7 @@ function join<Events extends object>(
     : undefined;
   let relay: TableRelay | undefined = relayOf(options.events);
   const hasHandlers = Object.keys(options.events ?? {}).length > 0;
+  const stopRedacting = options.redact === undefined ? undefined : addRedaction(options.redact);
   let closed: Promise<void> | undefined;
   let hasStarted = false;
   /** A replica that only serves requests never starts its workers, and is ready without them. */
@@ -340,7 +344,7 @@ function join<Events extends object>(
   const close: Quorate['close'] = async (options = {}) => {
     reportUnknownOptions('Quorate.close', options, ['drainMs']);
     const { drainMs = 5_000 } = options;
-    return (closed ??= closeInOrder(numberOption('drainMs', drainMs)));
+    return (closed ??= closeInOrder(numberOption('drainMs', drainMs)).finally(stopRedacting));
   };
 
   return {
@@ -431,6 +435,7 @@ function join<Events extends object>(
       return drainAll(runtime, { jobs, schedules, coordinator, relay, handled: () => handled }, limits);
     }) as Quorate['drain'],
     prune: () => prune(tables, ages),
+    erase: (choice) => erase(db, coordinator, choice),
     health: () =>
       worstHealth(
         locks.health(),

@@ -1,5 +1,8 @@
+import { resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { describeError, errorCode } from './errors/thrown-values.js';
+import { addRedaction, type Redact, redacted } from './telemetry/redaction.js';
 
 /** One option of a command. */
 export interface CliOption {
@@ -82,17 +85,28 @@ export async function runCli(
   }
   const isJson = values['json'] !== undefined;
   if (isJson && jsonHasFields && 'fields' in command.options) values['fields'] = 'true';
+  let stopRedacting: (() => void) | undefined;
   try {
-    const result = await command.run(values);
+    stopRedacting = await loadRedaction(process.env['QUORATE_REDACT']);
+    const result = redacted(await command.run(values));
     if (isJson) out(JSON.stringify(result));
     else if (typeof result === 'string') out(result);
     else for (const [key, value] of Object.entries(result)) out(`${key}: ${describe(value)}`);
     return 0;
   } catch (thrown) {
-    const message = describeError(thrown);
+    const message = redacted(describeError(thrown));
     error(isJson ? JSON.stringify({ code: errorCode(thrown) ?? 'FAILED', message }) : message);
     return 1;
+  } finally {
+    stopRedacting?.();
   }
+}
+
+/** Applies the export `redact` of a module, until the result is called. */
+async function loadRedaction(file: string | undefined): Promise<(() => void) | undefined> {
+  if (!file) return undefined;
+  const { redact } = (await import(pathToFileURL(resolve(file)).href)) as { readonly redact: Redact };
+  return addRedaction(redact);
 }
 
 /** A value on one line; an object as `name=value` pairs. */

@@ -51,6 +51,7 @@ export { randomId, SeededRandom, seededRandom } from './random.js';
 export type { Runtime, Timer, TimerOptions } from './runtime.js';
 export { systemRuntime } from './system.js';
 export { asError, describeError, errorCode } from './errors/thrown-values.js';
+export { addRedaction, type Redact } from './telemetry/redaction.js';
 export type { RestoreContext } from './context.js';
 export {
   setTracer,

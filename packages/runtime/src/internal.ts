@@ -54,3 +54,4 @@ export {
 } from './scheduling/idle-clock.js';
 export { detached, inRestoredContext } from './context.js';
 export { reportIgnoredOption, reportUnknownOptions } from './errors/ignored-options.js';
+export { redacted } from './telemetry/redaction.js';

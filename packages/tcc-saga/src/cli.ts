@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { choiceOption, describeError, InvalidOptionError } from '@quorate/runtime';
+import { redacted } from '@quorate/runtime/internal';
 import {
   type CliCommand,
   type CliOption,
@@ -61,7 +62,7 @@ const list: CliCommand = {
         ...(values['labels'] !== undefined && { unfinished: false }),
       });
       const describe = values['fields'] === undefined ? summaryOf : fieldsOf;
-      return Object.fromEntries(found.map((one) => [one.id, describe(one)]));
+      return Object.fromEntries(found.map((one) => [one.id, describe(redacted(one))]));
     }),
 };
 
@@ -75,7 +76,7 @@ const show: CliCommand = {
   },
   run: (values) =>
     withCoordinator(values, async (coordinator) => {
-      const found = await coordinator.status(values['id'] ?? '');
+      const found = redacted(await coordinator.status(values['id'] ?? ''));
       if (found === undefined) throw new InvalidOptionError('--id', values['id'], 'the id of a saga');
       const format = values['as'];
       if (format !== undefined)
@@ -83,7 +84,7 @@ const show: CliCommand = {
       const { progress = {} } =
         (found.owner === undefined ? undefined : await sagaClient(coordinator).read(found.id)) ?? {};
       const lines = Object.entries(progress).map(
-        ([name, value]) => `  progress of ${name}: ${codec.encode('progress', value ?? null).text}`,
+        ([name, value]) => `  progress of ${name}: ${codec.encode('progress', redacted(value) ?? null).text}`,
       );
       // Encoded as by `export`, so that no value is lost in JSON.
       return values['fields'] === undefined
@@ -150,6 +151,20 @@ const rerun: CliCommand = {
     ),
 };
 
+const erase: CliCommand = {
+  summary:
+    'Erases the values and error texts of sagas and tasks that have ended, and lists those that have not.',
+  options: {
+    ...DATABASE_OPTIONS,
+    key: { value: 'KEY', help: 'those with this id or business key' },
+    labels: { value: 'LIST', help: 'those with these labels, such as customer=42' },
+  },
+  run: ({ key, labels, ...values }) =>
+    withCoordinator(values, async (coordinator) => ({
+      ...(await coordinator.erase({ key, labels: labels === undefined ? undefined : labelsOf(labels) })),
+    })),
+};
+
 const check: CliCommand = {
   summary:
     'Checks before a deploy that sagas under way go on as they began.\n' +
@@ -186,7 +201,9 @@ const exportHistories: CliCommand = {
   options: { ...DATABASE_OPTIONS },
   run: (values) =>
     withCoordinator(values, async (coordinator) =>
-      JSON.stringify((await underWay(coordinator)).map((one) => encodeFields(`saga ${one.id}`, one))),
+      JSON.stringify(
+        (await underWay(coordinator)).map((one) => encodeFields(`saga ${one.id}`, redacted(one))),
+      ),
     ),
 };
 
@@ -214,6 +231,7 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
     skip,
     'force-end': forceEnd,
     rerun,
+    erase,
     check,
     export: exportHistories,
     migrate: migrateTables,

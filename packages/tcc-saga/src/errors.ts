@@ -181,3 +181,11 @@ export class DefinitionMismatchError extends TccSagaError {
     );
   }
 }
+
+/** The error for a call that needs the values of an erased instance. */
+export function erasedError(id: string): TccSagaError {
+  return new TccSagaError(
+    'SAGA_ERASED',
+    `the values of ${describeValue(id)} were erased; begin the work again under a new id`,
+  );
+}

@@ -6,6 +6,8 @@ export type {
   BeginResult,
   Coordinator,
   CoordinatorOptions,
+  EraseChoice,
+  ErasedInstances,
   ForceEndOptions,
   ListFilter,
   MessageOptions,

@@ -208,7 +208,7 @@ export function linkedHandlers(
 
   const handlers = new Map(local);
   for (const topic of publishes) {
-    handlers.set(queues.local(topic), defaultQueue(topic));
+    handlers.set(queues.local(topic), withEvents(topic, defaultQueue(topic)));
     handlers.set(outgoingTopic(topic), {
       ...SENDER,
       handleBatch: (batch, signal) =>
@@ -230,7 +230,7 @@ export function linkedHandlers(
       const isDefault = name === DEFAULT_SUBSCRIBER;
       handlers.set(
         queues.of(topic, name),
-        isDefault ? defaultQueue(topic) : namedQueue(topic, name, subscriber),
+        withEvents(topic, isDefault ? defaultQueue(topic) : namedQueue(topic, name, subscriber)),
       );
     }
     if (!arrivals.bringsOtherTopics) continue;
@@ -246,6 +246,16 @@ export function linkedHandlers(
     checks.checkPeers(peers, local, handlers);
   };
   return { ...Object.fromEntries(handlers), [ON_PEERS]: onPeers };
+}
+
+/** The options of a queue, with an `onFailed` that gets the event as it was published instead of its row. */
+function withEvents<Options extends Pick<TopicOptions, 'onFailed'>>(
+  topic: string,
+  options: Options,
+): Options {
+  const { onFailed } = options;
+  if (typeof onFailed !== 'function') return options;
+  return { ...options, onFailed: (stored, error) => onFailed(readRow(stored, topic).message, error) };
 }
 
 function flawOf({ headers: { [UNUSABLE_HEADER]: flaw } }: AnyMessage): Error | undefined {

@@ -1,5 +1,5 @@
 /** A relay whose start, drain, health and close include the broker. */
-import type { TableRelay, TopicAdmin } from '@quorate/outbox';
+import type { RemovalOptions, TableRelay, TopicAdmin } from '@quorate/outbox';
 import { outgoingTopic } from '@quorate/outbox/internal';
 import type { DrainOptions, DrainResult, Health } from '@quorate/runtime';
 import { type DrainLimit, drainOption, limitedDrain, worstHealth } from '@quorate/runtime/internal';
@@ -7,6 +7,7 @@ import type { Arrivals } from './arrivals.js';
 import { Intake } from './intake.js';
 import type { LinkSettings } from './link-options.js';
 import type { Queues } from './queues.js';
+import { rowIdOf } from './routes.js';
 
 /** The parts of a linked relay. */
 export interface RelayParts {
@@ -39,6 +40,12 @@ export function linkedRelay(
     return [sentOnly.has(name) ? outgoingTopic(name) : queues.local(name)];
   }
 
+  /** The same for a removal. On SQLite nothing can be claimed beside the caller's transaction. */
+  async function holdersOf(name: string, options?: RemovalOptions): Promise<string[]> {
+    if (options?.tx === undefined) await queues.claim();
+    return queuesOf(name);
+  }
+
   const topics: TopicAdmin = {
     async pause(topic) {
       await queues.claim();
@@ -50,6 +57,25 @@ export function linkedRelay(
         await relay.topics.resume(queue);
     },
     paused: () => relay.topics.paused(),
+    async remove(topic, id, options) {
+      const answers = new Set<string>();
+      for (const queue of await holdersOf(topic, options)) {
+        const answer = await relay.topics.remove(queue, id, options);
+        // The row of a named subscriber has an id of its own.
+        const isElsewhere = answer === 'missing' && subscribes.has(topic) && queue !== topic;
+        answers.add(isElsewhere ? await relay.topics.remove(queue, rowIdOf(id, queue), options) : answer);
+      }
+      return answers.has('running') ? 'running' : answers.has('removed') ? 'removed' : 'missing';
+    },
+    async clear(topic, options) {
+      let removed = 0;
+      for (const queue of await holdersOf(topic, options))
+        removed += await relay.topics.clear(queue, options);
+      return removed;
+    },
+    async allowRemoval(topic) {
+      for (const queue of await holdersOf(topic)) await relay.topics.allowRemoval(queue);
+    },
   };
 
   /** Returns the milliseconds until more is due. */

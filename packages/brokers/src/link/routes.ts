@@ -129,7 +129,7 @@ export function receivedRow(
 }
 
 /** Commands name a dead letter by its id, so the rows of one event have different ones. */
-function rowIdOf(id: string, queue: string): string {
+export function rowIdOf(id: string, queue: string): string {
   return asIdentifier(`${id}/${queue}`);
 }
 

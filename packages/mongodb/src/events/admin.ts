@@ -6,24 +6,29 @@ import type {
   MessageCount,
   OutboxStatus,
 } from '@quorate/outbox';
-import { type AdminStore, type DeadPlace, MAX_COUNTED, type PublishedChoice } from '@quorate/outbox/internal';
+import {
+  type AdminStore,
+  type DeadPlace,
+  ERASED,
+  MAX_COUNTED,
+  type PublishedChoice,
+} from '@quorate/outbox/internal';
 import type { Document } from 'mongodb';
 import { AS_STORED, withKeptValues } from './kept-values.js';
 import { NOT_LEASED } from './key-leases.js';
 import {
   BLOCKS,
   BY,
-  endOfTopic,
   EXISTS,
-  lineOf,
   type MessageDocument,
   NEVER,
   NOW,
   OUTBOX,
   PARTITIONS,
-  RANKS,
+  queuedIn,
 } from './layout.js';
 import { LeaseDocument } from './lease-document.js';
+import { erase, removalStore } from './removal.js';
 import type { Statements } from './statements.js';
 
 type State = FoundMessage['state'];
@@ -81,6 +86,8 @@ export function adminStore(statements: Statements): AdminStore {
   const deadOf = (ids: readonly string[]): Document => ({ id: { $in: ids }, ...DEAD });
   return {
     pausedTopics: leases,
+    removals: removalStore(statements),
+    erase: (key, blocked) => erase(statements, key, blocked),
     status: () => status(statements, leases),
     countMessages: (withinMs) => countMessages(statements, withinMs),
     async countPending(topics) {
@@ -104,13 +111,13 @@ export function adminStore(statements: Statements): AdminStore {
     redrive: async (ids) => {
       const what = 'redriving dead letters';
       const dead = await statements.aggregate<Stored>(what, BY.deadId, [
-        { $match: deadOf(ids) },
+        { $match: { ...deadOf(ids), reason: { $ne: ERASED } } },
         { $project: { partition: 1, seq: 1, priority: 1 } },
         { $sort: { partition: 1, seq: 1 } },
       ]);
       const writes = dead.map(({ _id, partition, priority }) => ({
         updateOne: {
-          filter: { _id, partition, ...DEAD },
+          filter: { _id, partition, ...DEAD, reason: { $ne: ERASED } },
           update: {
             $set: { rank: 1 - priority, attempts: 0 },
             $unset: { diedAt: 1, deadSeq: 1, until: 1 },
@@ -155,15 +162,6 @@ export function adminStore(statements: Statements): AdminStore {
         page = await readPublished(statements, [...filters, behind], size);
       }
     },
-  };
-}
-
-/** Matches the queued messages of a topic in the index of keys. */
-function queuedIn(topic: string): Document {
-  return {
-    partition: { $in: Array.from({ length: PARTITIONS }, (_, partition) => partition) },
-    rank: { $in: RANKS },
-    line: { $gt: lineOf(topic, ''), $lt: endOfTopic(topic) },
   };
 }
 

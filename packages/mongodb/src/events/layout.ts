@@ -11,7 +11,7 @@
  * A key is blocked while any of its messages has an `until` in the future. The locks and counters of keys are in the same
  * collection, so that one statement on one shard locks a key and writes its message.
  */
-import type { Timestamp } from 'mongodb';
+import type { Document, Timestamp } from 'mongodb';
 import type { CollectionSet } from '../collections.js';
 import type { KeptValue } from './kept-values.js';
 
@@ -63,6 +63,8 @@ export interface MessageDocument {
   until?: number;
   /** The last error, or the relay that leases its key. */
   reason?: string;
+  /** Set from the start of an attempt until its verdict, if its topic is removable. */
+  started?: true;
   /** The limit that it is parked for. */
   limitId?: string;
   /** The hash of its dedupe key. */
@@ -175,4 +177,13 @@ export function byPartition<Item extends { readonly partition: number }>(items: 
 /** The partitions of some items, as a filter. */
 export function inPartitionsOf(items: readonly { readonly partition: number }[]): { $in: number[] } {
   return { $in: [...new Set(items.map(({ partition }) => partition))] };
+}
+
+/** Matches the queued messages of a topic in the index of keys. */
+export function queuedIn(topic: string): Document {
+  return {
+    partition: { $in: Array.from({ length: PARTITIONS }, (_, partition) => partition) },
+    rank: { $in: RANKS },
+    line: { $gt: lineOf(topic, ''), $lt: endOfTopic(topic) },
+  };
 }

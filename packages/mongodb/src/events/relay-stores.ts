@@ -26,6 +26,7 @@ import {
 import { keyLeases } from './key-leases.js';
 import { LeaseDocument } from './lease-document.js';
 import { Pages } from './pages.js';
+import { removalStore } from './removal.js';
 import { Statements } from './statements.js';
 import { writeVerdicts } from './verdicts.js';
 import { VersionedDocument } from './versioned.js';
@@ -49,6 +50,7 @@ export function relayStores<T extends object>(handle: Handle, options: Options):
     limits: limitStore(handle, options),
     crashNotes: crashNotes(statements),
     pausedTopics: leases,
+    removals: removalStore(statements),
     changes: changeFeed(statements),
     async findTopics(topics, partitions) {
       await statements.catchUp();

@@ -14,7 +14,7 @@ import type { Statements } from './statements.js';
 type Write = AnyBulkWriteOperation<MessageDocument>;
 
 /** The fields that only a message on its way has. */
-const QUEUED = ['rank', 'limitId'];
+const QUEUED = ['rank', 'limitId', 'started'];
 /** A dead letter keeps these, so that it can still be replaced. */
 const DEDUPE = ['dedupe', 'dedupeSeq', 'dedupeState', 'dedupeToken', 'dedupePinned', 'latestAt'];
 
@@ -62,6 +62,9 @@ function failureOf<T extends object>({ fetched, attempts, delayMs, error, block 
           { $set: { ...noted, diedAt: NOW, deadSeq: fetched.seq, until: block ? NEVER : '$$REMOVE' } },
           { $unset: QUEUED },
         ]
-      : [{ $set: { ...noted, until: { $add: [NOW, Math.ceil(delayMs)] } } }, { $unset: 'limitId' }];
+      : [
+          { $set: { ...noted, until: { $add: [NOW, Math.ceil(delayMs)] } } },
+          { $unset: ['limitId', 'started'] },
+        ];
   return { updateOne: { filter: { _id, partition, rank: EXISTS }, update, hint: '_id_' } };
 }

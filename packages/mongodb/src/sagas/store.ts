@@ -86,6 +86,19 @@ export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
         literals({ state: stateOf(record) }),
       );
     },
+    erase: (id, record, mail) =>
+      access.transaction(async (session) => {
+        const bare = { input: 'null', state: stateOf(record), mail, error: undefined, limitKey: undefined };
+        const isEnded = await access.update(
+          session,
+          { ...one(id), open: { $exists: false } },
+          literals(bare),
+        );
+        // The progress lies before the pages.
+        if (isEnded)
+          await access.run(session, (o) => access.pages.deleteMany(pagesOf(id, -1), { ...o, hint: '_id_' }));
+        return isEnded;
+      }),
     endByForce: ({ id, status, reason, error, message }) =>
       access.update(
         undefined,

@@ -7,7 +7,7 @@ import { sql } from '../sql.gen.js';
 import type { EventDatabase } from '../database/event-database.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { KEY_LEASE_REASON } from '../store-contracts/key-leases.js';
-import type { DeadMessage } from '../store-contracts/admin-types.js';
+import { type DeadMessage, ERASED } from '../store-contracts/admin-types.js';
 import { deleteDedupeKey } from '../publish/dedupe-keys.js';
 
 /** Options of {@link listDead}. */
@@ -92,8 +92,8 @@ export async function listDead(
 
 /**
  * Puts dead messages back to the places that they had, with all their attempts before them, and lets their keys go
- * on: under `afterDead: 'block-key'` the order of a key is kept. Returns how many there were; unknown ids are
- * ignored, so that doing it twice does no harm.
+ * on: under `afterDead: 'block-key'` the order of a key is kept. Returns how many there were; unknown ids and erased
+ * messages are ignored, so that doing it twice does no harm.
  */
 export async function redrive(
   connection: SqlConnection<Dialect> | EventDatabase,
@@ -112,9 +112,10 @@ async function putBack(
   if (dialect === 'postgres')
     return (await withSchema('outboxSchema', () => ours(connection).query(sql['redrive.postgres'], [wanted])))
       .rows.length;
-  return takeDead(connection, wanted, async (tx, place) => {
+  const revive = async (tx: SqlConnection<Dialect>, place: Place): Promise<void> => {
     await runPlain(tx, sql['redrive.plain'], place);
-  });
+  };
+  return takeDead(connection, wanted, revive, `and reason <> '${ERASED}'`);
 }
 
 /** Deletes dead messages for good and lets their keys go on without them. Returns how many there were. */
@@ -151,6 +152,7 @@ async function takeDead(
   connection: SqlConnection<Dialect>,
   ids: readonly string[],
   each: (tx: SqlConnection<Dialect>, place: Place, dead: DeadColumns) => Promise<void>,
+  condition = '',
 ): Promise<number> {
   let taken = 0;
   for (const id of new Set(ids))
@@ -158,7 +160,7 @@ async function takeDead(
       const { rows } = await withSchema('outboxSchema', () =>
         runPlain<DeadColumns>(
           tx,
-          'select `partition`, seq, id, topic, `key`, headers from outbox_dead where id = ? order by `partition`, seq {lock}',
+          `select \`partition\`, seq, id, topic, \`key\`, headers from outbox_dead where id = ? ${condition} order by \`partition\`, seq {lock}`,
           [id],
         ),
       );

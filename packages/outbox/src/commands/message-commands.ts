@@ -1,6 +1,7 @@
 import {
   createOutbox,
   discardDead,
+  eraseMessages,
   findMessages,
   findPublished,
   type FoundMessage,
@@ -12,6 +13,7 @@ import {
   replayPublished,
 } from '@quorate/outbox';
 import { InvalidOptionError } from '@quorate/runtime';
+import { redacted } from '@quorate/runtime/internal';
 import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
 import { withDatabase } from '@quorate/sql/internal/open-database';
@@ -67,7 +69,7 @@ const list: CliCommand = {
     withOutbox(values, async (db) => {
       const found = await find(db, values);
       if (values['json'] === undefined)
-        return columns(found, ['id', 'state', 'topic', 'key', 'attempts', 'reason']);
+        return columns(redacted(found), ['id', 'state', 'topic', 'key', 'attempts', 'reason']);
       return byId(found);
     }),
 };
@@ -154,6 +156,13 @@ const replay: CliCommand = {
     }),
 };
 
+const erase: CliCommand = {
+  summary: 'Erases the dead and the published messages of a key, and lists those that wait.',
+  options: { ...database, key: { value: 'KEY', required: true, help: 'the key of the messages' } },
+  run: ({ key = '', ...values }) =>
+    withOutbox(values, async (db) => ({ ...(await eraseMessages(db, { key })) })),
+};
+
 const migrateTables: CliCommand = {
   summary: 'Makes the tables of outbox and inbox, or brings them to this version. Messages that wait stay.',
   options: { ...database },
@@ -174,6 +183,7 @@ export const messageCommands: Readonly<Record<string, CliCommand>> = {
   skip,
   replay,
   ...topicCommands,
+  erase,
   migrate: migrateTables,
 };
 

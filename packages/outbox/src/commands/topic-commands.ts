@@ -1,7 +1,9 @@
-/** The commands that pause and resume a topic. */
+/** The commands that pause, resume and empty a topic. */
 import { OutboxNotMigratedError, topicAdmin } from '@quorate/outbox';
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { type CommandDatabase, withOutbox } from './command-database.js';
+
+const topic = { value: 'TOPIC', required: true, help: 'the topic, as list shows it' };
 
 function action(method: 'pause' | 'resume', summary: string): CliCommand {
   return {
@@ -37,6 +39,22 @@ export function pausedTopics(db: CommandDatabase): Promise<string[]> {
 export const topicCommands: Readonly<Record<string, CliCommand>> = {
   pause: action('pause', 'Stops the handling of a topic in all relays within seconds. Its messages wait.'),
   resume: action('resume', 'Goes on with a paused topic.'),
+  remove: {
+    summary: 'Removes a message that waits. Answers removed, running or missing.',
+    options: {
+      ...DATABASE_OPTIONS,
+      topic,
+      id: { value: 'ID', required: true, help: 'its id, as list shows it' },
+    },
+    run: ({ topic = '', id = '', ...values }) =>
+      withOutbox(values, async (db) => ({ [id]: await topicAdmin(db).remove(topic, id) })),
+  },
+  clear: {
+    summary: 'Removes all messages of a topic that have not started. Dead ones stay.',
+    options: { ...DATABASE_OPTIONS, topic },
+    run: ({ topic = '', ...values }) =>
+      withOutbox(values, async (db) => ({ removed: await topicAdmin(db).clear(topic) })),
+  },
   paused: {
     summary: 'Lists the topics that are paused.',
     options: { ...DATABASE_OPTIONS },

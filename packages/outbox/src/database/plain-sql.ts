@@ -46,6 +46,15 @@ export function quotedFor({ dialect }: { readonly dialect: Dialect }, text: stri
   return dialect === 'postgres' ? text.replaceAll('`', '') : text;
 }
 
+/** {@link runPlain} for a statement with such quotes. */
+export function runQuoted<Row>(
+  connection: SqlConnection<Dialect>,
+  text: string,
+  values?: readonly unknown[],
+): Promise<SqlResult<Row>> {
+  return runPlain(connection, quotedFor(connection, text), values);
+}
+
 /** Whole numbers as the text of an `in (...)`: a parameter holds one value. Run such a statement `unprepared`. */
 export function listOf(numbers: readonly number[]): string {
   return numbers.length === 0 ? 'null' : numbers.map((number) => String(Math.trunc(number))).join(', ');

@@ -10,12 +10,14 @@
 import { deferred } from '@quorate/runtime';
 import { SerialQueue } from '@quorate/runtime/internal';
 import { InFlight } from '../core/delivery.js';
+import { isMark } from '../messages/removal-marks.js';
 import type { Fetched, Judged, Settlement } from '../store-contracts/relay-store.js';
 import type { RelayStores } from '../store-contracts/relay-stores.js';
 import { Courier } from './delivery/courier.js';
 import { CrashWatch } from './delivery/crash-watch.js';
 import { forgetDedupeKeys, markReplaced } from './delivery/dedupe.js';
 import { reportRepeatedId } from './delivery/repeated-ids.js';
+import { StartLog } from './delivery/start-log.js';
 import { TopicSlots } from './delivery/topic-slots.js';
 import { type Hold, LeaseKeeper } from './leases/leases.js';
 import { LimitedTopics } from './limits/limited-topics.js';
@@ -47,6 +49,7 @@ export class Pipeline<T extends object> {
   readonly leftovers: Leftovers<T>;
   readonly limited: LimitedTopics<T>;
   readonly inFlight: InFlight<Fetched<T>>;
+  readonly starts: StartLog<T>;
   readonly slots: TopicSlots;
   readonly courier: Courier<T>;
   readonly #listener: PipelineListener<T>;
@@ -73,6 +76,7 @@ export class Pipeline<T extends object> {
     this.leftovers = new Leftovers(settings, stores);
     this.inFlight = new InFlight(settings.shape);
     this.#crashes = new CrashWatch(settings, stores.crashNotes);
+    this.starts = new StartLog(settings, stores.removals, this.inFlight.all);
     const source = {
       settle: (judged: readonly Judged<T>[]) => this.#settle(judged),
       // The next message of a leased key belongs to the new holder of its partition.
@@ -90,6 +94,7 @@ export class Pipeline<T extends object> {
         });
       },
       crashes: this.#crashes,
+      starts: this.starts,
     };
     this.slots = new TopicSlots(settings);
     this.courier = new Courier(settings, source, this.inFlight, this.slots);
@@ -109,7 +114,13 @@ export class Pipeline<T extends object> {
       lost: (messages) => {
         this.courier.drop(messages);
       },
-      beforeHeartbeat: () => this.pauses.beforeHeartbeat(),
+      beforeHeartbeat: () => {
+        const notePaused = this.pauses.beforeHeartbeat();
+        return (entries) => {
+          this.starts.follow(entries);
+          notePaused(entries.filter((entry) => !isMark(entry)));
+        };
+      },
     });
     this.#pages = new PageReader(stores, this.leases, this.inFlight);
     this.limited = new LimitedTopics(settings, {

@@ -1,6 +1,6 @@
 /** A relay as its users see it. */
 import type { DrainOptions, DrainResult, Health, HealthSource } from '@quorate/runtime';
-import type { TopicAdmin } from './stores/paused-topics.js';
+import type { TopicAdmin } from './stores/topic-operations.js';
 
 /** The state of a relay. */
 export interface RelayStatus {
@@ -56,7 +56,7 @@ export interface Relay extends AsyncDisposable, HealthSource {
 
 /** A relay that reads the outbox's table, and so can tell when nothing is left. */
 export interface TableRelay extends Relay {
-  /** Pauses and resumes single topics in all processes. This relay follows at once. */
+  /** Pauses, resumes and empties single topics in all processes. This relay follows at once. */
   readonly topics: TopicAdmin;
   /**
    * Says that a transaction of this process has published, and will commit soon. A relay that is not notified looks again after

@@ -50,7 +50,7 @@ import {
 import type { Pipeline } from './pipeline.js';
 import { Poller } from './poller.js';
 import type { RelayStatus, TableRelay } from './relay-contract.js';
-import { type TopicAdmin, topicAdminOf } from './stores/paused-topics.js';
+import { type TopicAdmin, topicAdminOf } from './stores/topic-operations.js';
 import { startPruning } from './stores/pruning.js';
 import { sqlRelayStores } from './stores/sql-relay-stores.js';
 
@@ -119,7 +119,13 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#pipeline = this.#poller.pipeline;
     this.#life = new HealthTracker(settings.runtime);
     this.#life.stopped();
-    this.topics = topicAdminOf(stores.pausedTopics, (topic, isPaused) => {
+    const { starts } = this.#pipeline;
+    const remover = {
+      runtime: settings.runtime,
+      store: stores.removals,
+      confirmHere: starts.confirm.bind(starts),
+    };
+    this.topics = topicAdminOf(stores.pausedTopics, remover, (topic, isPaused) => {
       this.#pipeline.pauses.changed(topic, isPaused);
     });
   }

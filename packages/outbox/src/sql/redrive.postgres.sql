@@ -1,7 +1,7 @@
 -- Parameter: identifiers. The messages return to the places that they had, and their keys go on. A place that was given
 -- away since, because the sequence began anew, is replaced by a new one.
 with revived as (
-  delete from outbox_dead where id = any ($1::text[]) returning *
+  delete from outbox_dead where id = any ($1::text[]) and reason <> 'its content was erased' returning *
 ),
 unblocked as (
   delete from outbox_key_block as b using revived as r

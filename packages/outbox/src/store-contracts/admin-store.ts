@@ -1,5 +1,7 @@
 /** The reads and writes of the admin functions on a database that brings its own stores. All arguments are checked. */
 import type { StoredRow } from './publish-store.js';
+import type { PausedTopicStore } from './paused-topic-store.js';
+import type { RemovalStore } from './removal-store.js';
 import type {
   DeadMessage,
   FindMessagesOptions,
@@ -9,12 +11,6 @@ import type {
   PublishedFilter,
   PublishedMessage,
 } from './admin-types.js';
-
-/** The topics that are paused in all relays. */
-export interface PausedTopicStore {
-  set(topic: string, isPaused: boolean): Promise<void>;
-  list(): Promise<string[]>;
-}
 
 /** A choice of published messages, with its times in milliseconds. */
 export interface PublishedChoice extends Omit<PublishedFilter, 'since' | 'until'> {
@@ -31,6 +27,9 @@ export type DeadPlace = Pick<DeadMessage, 'partition' | 'seq' | 'id'>;
 /** See the functions of the same names. */
 export interface AdminStore {
   readonly pausedTopics: PausedTopicStore;
+  readonly removals: RemovalStore;
+  /** See `eraseMessages`. Dead letters that block their key in one of the topics `blocked` stay. Returns the number. */
+  erase(key: string, blocked: readonly string[]): Promise<number>;
   status(): Promise<OutboxStatus>;
   countMessages(withinMs: number | undefined): Promise<MessageCount[]>;
   /** Counts the messages of the topics that are neither scheduled nor dead. */

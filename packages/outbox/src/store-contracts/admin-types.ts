@@ -74,6 +74,9 @@ export interface MessageCount {
 /** The most rows that are read of each table. */
 export const MAX_COUNTED = 10_000;
 
+/** The reason of a dead letter whose content was erased. It is never redriven. `redrive.postgres.sql` has it too. */
+export const ERASED = 'its content was erased';
+
 /** A message that was given up. */
 export interface DeadMessage {
   readonly id: string;

@@ -1,8 +1,9 @@
 /** All that a relay reads and writes. `sql-relay-stores.ts` has it for SQL. */
 import type { LimitStore } from '@quorate/sql/internal';
-import type { PausedTopicStore } from './admin-store.js';
+import type { PausedTopicStore } from './paused-topic-store.js';
 import type { SharedText } from '../crashes/crash-notes.js';
 import type { KeyLeaseStore } from './key-leases.js';
+import type { RemovalStore } from './removal-store.js';
 import type { Claims } from './claims.js';
 import type { Fetched, Leases, RelayStore } from './relay-store.js';
 import type { DedupeStore, QueuedKey } from './dedupe-store.js';
@@ -92,6 +93,7 @@ export interface RelayStores<T extends object> {
   readonly limits: LimitStore;
   readonly crashNotes: SharedText;
   readonly pausedTopics: PausedTopicStore;
+  readonly removals: RemovalStore;
   readonly changes?: ChangeFeed | undefined;
   /** Finds out which partitions may have messages of the topics, at a cost that does not depend on the backlog. */
   findTopics(topics: readonly string[], partitions: readonly number[]): Promise<readonly TopicPlace[]>;

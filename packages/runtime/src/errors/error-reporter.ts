@@ -5,6 +5,7 @@ import { functionOption } from '../values/options.js';
 import { isOutage } from './outage.js';
 import { floodGate, withoutRepeats } from './repeats.js';
 import type { Runtime } from '../runtime.js';
+import { redacted } from '../telemetry/redaction.js';
 import { describeError } from './thrown-values.js';
 
 /** A logger such as `console`, or one of pino, winston, Fastify or NestJS: all of them take an error alone. */
@@ -16,7 +17,7 @@ export interface ErrorLogger {
 export interface ErrorReportOptions {
   /**
    * Called with each such failure; the work goes on. Its `code` is `BACKGROUND_FAILURE`, its message tells what failed,
-   * and its `cause` is the error itself. While a server is down or full, the same message comes ten times and then once a second.
+   * and its `cause` is the error itself, or a copy if there is a `redact` hook. While a server is down or full, the same message comes ten times and then once a second.
    * @defaultValue without `onError` and `logger`, failures go to `process.emitWarning`
    */
   readonly onError?: ((error: QuorateError) => void) | undefined;
@@ -60,5 +61,8 @@ export function errorReporter(
 }
 
 function failure(cause: unknown, what: string): QuorateError {
-  return new QuorateError('BACKGROUND_FAILURE', `${what}: ${describeError(cause)}`, { cause });
+  const shown = redacted(cause);
+  return new QuorateError('BACKGROUND_FAILURE', `${redacted(what)}: ${redacted(describeError(shown))}`, {
+    cause: shown,
+  });
 }

@@ -4,7 +4,7 @@ import { describeValue } from '@quorate/runtime/internal';
 import type { Coordinator } from '../coordinator/contract.js';
 import { TASK_QUEUES, type TaskQueues } from '../coordinator/task-queues.js';
 import type { SagaRecord } from '../core/saga.js';
-import { TccSagaError } from '../errors.js';
+import { erasedError, TccSagaError } from '../errors.js';
 import { type Task, TASK_STEP, type TaskDeclaration } from '../function/task.js';
 import { taskStatusOf, whyFailed } from '../operations/task-status.js';
 import { labelsOption } from '../stores/labels.js';
@@ -75,7 +75,10 @@ export function taskClient<Input, Result, Progress, Tx>(
       return listed;
     },
     async result(id, options) {
-      const { status, reason, result, errors } = await coordinator.handle(task as Task, id).wait(options);
+      const { status, reason, result, errors, erased } = await coordinator
+        .handle(task as Task, id)
+        .wait(options);
+      if (erased) throw erasedError(id);
       if (status === 'completed') return result;
       if (reason === 'cancelled')
         throw new TccSagaError('TASK_CANCELLED', `task ${describeValue(id)} was cancelled`);

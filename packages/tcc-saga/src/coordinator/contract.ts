@@ -321,9 +321,31 @@ export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposab
    */
   prune(options: PruneOptions): Promise<number>;
   /**
+   * Erases the inputs, outputs, states, signals, headers and error texts of the chosen instances that have ended, and of their
+   * children, later runs and reruns. Ids, dedupe keys, labels, statuses and times stay, so duplicates are still dropped. An erased
+   * instance cannot run again. After an error, call it again.
+   */
+  erase(choice: EraseChoice): Promise<ErasedInstances>;
+  /**
    * Claims nothing more, lets running instances go on for up to `drainMs` (5_000 by default), then aborts them and
    * gives them back, so that others take them up at once; that costs a step none of its attempts. Returns within `drainMs`
    * and a second, even if the database is silent. Idempotent.
    */
   close(options?: { readonly drainMs?: number }): Promise<void>;
+}
+
+/** Chooses what to erase: all that has the key, and all that has the labels. It needs at least one of the two. */
+export interface EraseChoice {
+  /** An id or a dedupe key, of any definition. */
+  readonly key?: string | undefined;
+  /** An instance must have all of them. */
+  readonly labels?: Readonly<Record<string, string>> | undefined;
+}
+
+/** The result of {@link Coordinator.erase}. */
+export interface ErasedInstances {
+  /** The number of instances that this call has erased. */
+  readonly erased: number;
+  /** Those that were left alone: they have not ended, or a parent or a loop that goes on may still read them. */
+  readonly living: readonly Pick<Instance, 'id' | 'definition' | 'status'>[];
 }

@@ -28,6 +28,8 @@ import type {
   BeginResult,
   Coordinator,
   CoordinatorOptions,
+  EraseChoice,
+  ErasedInstances,
   ForceEndOptions,
   ListFilter,
   MessageOptions,
@@ -36,6 +38,7 @@ import type {
   SignalOptions,
   WaitOptions,
 } from './contract.js';
+import { eraseInstances } from './erasure.js';
 import { headersOfBegin } from './headers.js';
 import { withReusableId } from './incarnation.js';
 import { beginOnce, insert, type InsertHost } from './inserts.js';
@@ -414,6 +417,10 @@ class TccCoordinator implements Coordinator {
 
   wake(): void {
     this.#worker.wake();
+  }
+
+  erase(choice: EraseChoice): Promise<ErasedInstances> {
+    return eraseInstances(this.#store, choice);
   }
 
   async prune(options: PruneOptions): Promise<number> {

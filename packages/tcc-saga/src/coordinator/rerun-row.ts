@@ -3,7 +3,7 @@ import { describeValue } from '@quorate/runtime/internal';
 import type { MessageOptions } from './contract.js';
 import { graphOf, rerunOfFunction, rerunRecord } from '../core/rerun.js';
 import { isSagaOver, type SagaRecord } from '../core/saga.js';
-import { SagaNotFoundError, TccSagaError } from '../errors.js';
+import { erasedError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import { derivedId } from './first-row.js';
 import { FUNCTION_SHAPE } from '../function/define.js';
 import { pagedRecord, withSteps } from '../stores/pages.js';
@@ -27,6 +27,7 @@ export async function rerunRow(
       'SAGA_NOT_ENDED',
       `${describeValue(id)} is ${record.status}, and only a completed or compensated saga can be rerun; use retry, skip or cancel while it is under way`,
     );
+  if (ended.record.erased) throw erasedError(id);
   const isFunction = shape === FUNCTION_SHAPE;
   const rerun = {
     of: id,

@@ -68,6 +68,8 @@ export interface TccOutcome<Input = unknown, Outputs = Readonly<Record<string, u
   readonly outputs: Partial<Outputs>;
   /** The error of each branch that refused or whose try never succeeded. */
   readonly errors: Readonly<Record<string, string>>;
+  /** Set if `erase` has removed its values, so that the input, the results and the errors are missing. */
+  readonly erased?: true;
 }
 
 /** Options of {@link defineTcc}. */

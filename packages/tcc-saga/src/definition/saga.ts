@@ -35,6 +35,8 @@ export interface SagaOutcome<Input = unknown, Outputs = Readonly<Record<string, 
   readonly outputs: Partial<Outputs>;
   /** The last error of each step that failed or refused; under the empty string, the one that left a saga's function. */
   readonly errors: Readonly<Record<string, string>>;
+  /** Set if `erase` has removed its values, so that the input, the results and the errors are missing. */
+  readonly erased?: true;
   /** Set if somebody ended it by force. Its steps then stand as they were left, whatever the status says. */
   readonly forced?: { readonly by: string; readonly why: string };
 }

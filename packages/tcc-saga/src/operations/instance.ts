@@ -59,6 +59,8 @@ export interface Instance {
   /** The time from which on anybody may take it up; undefined once it has ended. */
   readonly nextRunAt: Date | undefined;
   readonly endedAt: Date | undefined;
+  /** Set if `erase` has removed its values. Its input is then null. */
+  readonly erased?: true;
   /** Set if somebody ended it by force. Its steps then stand as they were left. */
   readonly forced?: Forced;
   /** The value that the function of a completed saga returned. */
@@ -86,9 +88,10 @@ export interface Instance {
 /** The outcome of an instance that has ended. */
 export function endOf(found: StoredInstance): Outcome {
   const forced = forcedOf(readMail(found.mail));
-  return isSagaOver(found.record.status)
+  const outcome = isSagaOver(found.record.status)
     ? { ...sagaOutcomeOf(found, found.record as SagaRecord), ...(forced && { forced }) }
     : outcomeOf({ ...found, record: found.record as TccRecord });
+  return found.record.erased ? { ...outcome, erased: true } : outcome;
 }
 
 /** An instance as users see it. */
@@ -124,6 +127,7 @@ export function instanceOf(found: StoredInstance): Instance {
       .filter(({ earlierKeys, survivor }) => (earlierKeys ?? survivor) === undefined)
       .map(messageOf),
     ...(forced && { forced }),
+    ...(found.record.erased && { erased: true }),
     error: shownError(error),
     attempts,
     owner,

@@ -135,6 +135,23 @@ export async function amendEnded(
   await ask(db, text, stateOf(record), id);
 }
 
+/** `Store.erase` in a database. */
+export function erase(
+  db: SqlDatabase<Dialect>,
+  id: string,
+  record: InstanceRecord,
+  mail: string,
+): Promise<boolean> {
+  const text = `update saga_instance set input = 'null', state = ${db.dialect === 'postgres' ? '?::text::json' : '?'}, mail = ?,
+    error = null, limit_key = null where id = ? and ${DIALECTS[db.dialect].ended} is not null`;
+  return db.transaction(async (tx) => {
+    if ((await ask(tx, text, stateOf(record), mail, id)).rowCount === 0) return false;
+    await ask(tx, 'delete from saga_instance_page where id = ?', id);
+    await ask(tx, 'delete from saga_instance_progress where id = ?', id);
+    return true;
+  });
+}
+
 /** `Store.endByForce` in a database. The new fence stops a coordinator that works on the saga. */
 export async function endByForce(db: SqlDatabase<Dialect>, end: ForcedEnd): Promise<boolean> {
   const { ended, now, append } = DIALECTS[db.dialect];

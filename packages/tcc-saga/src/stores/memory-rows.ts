@@ -7,7 +7,7 @@ export interface Row {
   readonly definition: string;
   readonly version: number;
   readonly shape: string;
-  readonly input: string;
+  input: string;
   readonly dedupeKey: string | undefined;
   readonly priority: number;
   readonly limitMs: number;

@@ -409,6 +409,20 @@ export class MemoryStore implements Store {
     return Promise.resolve();
   }
 
+  erase(id: string, record: InstanceRecord, mail: string): Promise<boolean> {
+    const row = this.#rows.get(id);
+    if (row?.endedMs === undefined) return Promise.resolve(false);
+    Object.assign(row, {
+      input: 'null',
+      state: stateOf(record),
+      mail,
+      error: undefined,
+      pages: [],
+      progress: undefined,
+    });
+    return Promise.resolve(true);
+  }
+
   endByForce({ id, status, reason, error, message }: ForcedEnd): Promise<boolean> {
     const row = this.#rows.get(id);
     if (row === undefined || row.endedMs !== undefined) return Promise.resolve(false);

@@ -14,6 +14,7 @@ import { storeAfterWork } from './step-transaction.js';
 import {
   amendEnded,
   endByForce,
+  erase,
   markPruned,
   nextDueMs,
   oldest,
@@ -298,6 +299,10 @@ export class PortableStore implements Store {
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {
     return amendEnded(this.#db, id, record);
+  }
+
+  erase(id: string, record: InstanceRecord, mail: string): Promise<boolean> {
+    return erase(this.#db, id, record, mail);
   }
 
   endByForce(end: ForcedEnd): Promise<boolean> {

@@ -21,6 +21,7 @@ import { STORE, STORE_CALL, STORE_UNLESS_CANCELLED } from './store-statement.js'
 import {
   amendEnded,
   endByForce,
+  erase,
   markPruned,
   nextDueMs,
   oldest,
@@ -288,6 +289,10 @@ export class PostgresStore implements Store {
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {
     return amendEnded(this.#db, id, record);
+  }
+
+  erase(id: string, record: InstanceRecord, mail: string): Promise<boolean> {
+    return erase(this.#db, id, record, mail);
   }
 
   endByForce(end: ForcedEnd): Promise<boolean> {

@@ -18,6 +18,8 @@ export interface InstanceRecord {
   readonly scope?: CallerScope;
   /** Set if its id may have been used before: see `coordinator/incarnation.ts`. Null until its first claim. */
   readonly prunedMs?: number | null;
+  /** Set if its values were erased after its end. */
+  readonly erased?: true;
   /** Left out if there are none. A row with labels is inserted by `beginIn`. */
   readonly labels?: Readonly<Record<string, string>>;
   /** Set for a task, unless version 1.0.0 began it. */
@@ -384,6 +386,8 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   nextDueMs(definitions: readonly Versioned[]): Promise<number>;
   /** Replaces the state of an instance that has ended. */
   amendEnded(id: string, record: InstanceRecord): Promise<void>;
+  /** Replaces the state and mail of an instance, and drops its input, error, pages and progress. False unless it has ended. */
+  erase(id: string, record: InstanceRecord, mail: string): Promise<boolean>;
   /** Ends an instance as it stands; false if it has ended already. */
   endByForce(end: ForcedEnd): Promise<boolean>;
 }

@@ -19,6 +19,7 @@ import type { RelaySettings } from '../options/relay-options.js';
 import type { TopicSettings } from '../options/topic-options.js';
 import { type Batches, namedBy, partsOf } from './batches.js';
 import type { CallNotes } from './crash-watch.js';
+import type { StartLog } from './start-log.js';
 import { verdictOn } from './verdicts.js';
 
 /** A key gives its slot up when it has had both that many messages and that much time. */
@@ -31,6 +32,7 @@ export interface CallHost<T extends object> {
   /** The time limits of all calls share one timer. */
   readonly deadlines: Deadlines;
   readonly batches: Batches<T>;
+  readonly starts: StartLog<T> | undefined;
   /** Reads the clock, and aborts or shortens the calls whose lease has run out. */
   checkLease(): void;
   /** Whether the relay closes, or its drain has stopped taking work. */
@@ -172,6 +174,8 @@ export class Call<T extends object> implements StoppableClock {
     for (let count = 1, fetched; (fetched = this.#waiting.shift()) !== undefined; count++) {
       if (this.notes !== undefined && this.#mayBegin()) await this.notes.begin([fetched]);
       if (!this.#mayBegin() || !this.#host.mayBegin(fetched)) return;
+      const recorded = this.#record([fetched]);
+      if (recorded && !(await recorded)) return;
       const topic = handlers?.get(fetched.topic);
       if (topic?.handle === undefined) throw new NoHandlerError(fetched.topic, handlers?.topics() ?? []);
       const begunAt = this.#begin([fetched], topic.timeoutMs ?? publishTimeoutMs);
@@ -198,6 +202,8 @@ export class Call<T extends object> implements StoppableClock {
       const batch = given.filter(({ key }) => !stopped.has(key));
       if (batch.length === 0 || !this.#mayBegin()) return;
       if (!batch.every((fetched) => this.#host.mayBegin(fetched))) return this.#end('skipped');
+      const recorded = this.#record(batch);
+      if (recorded && !(await recorded)) return this.#end('skipped');
       let outcomes: readonly PublishOutcome[];
       try {
         outcomes = await this.#callBatch(topic, batch);
@@ -253,6 +259,8 @@ export class Call<T extends object> implements StoppableClock {
     this.#waiting = [];
     if (this.notes !== undefined && this.#mayBegin()) await this.notes.begin(this.messages);
     if (!this.#mayBegin()) return;
+    const recorded = this.#record(this.messages);
+    if (recorded && !(await recorded)) return;
     this.#begin(this.messages, this.#host.settings.publishTimeoutMs);
     let outcomes: readonly PublishOutcome[];
     try {
@@ -262,6 +270,11 @@ export class Call<T extends object> implements StoppableClock {
     }
     for (const [index, fetched] of this.messages.entries())
       this.#report(fetched, outcomes[index] ?? 'skipped');
+  }
+
+  /** See {@link StartLog.record}. */
+  #record(messages: readonly Fetched<T>[]): Promise<boolean> | undefined {
+    return this.#host.starts?.record(messages)?.then((isRecorded) => isRecorded && this.#mayBegin());
   }
 
   #mayBegin(): boolean {

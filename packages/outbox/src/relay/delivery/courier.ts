@@ -14,6 +14,7 @@ import { Call, type CallHost } from './call.js';
 import { CallQueue, type Turn } from './call-queue.js';
 import type { CrashWatch } from './crash-watch.js';
 import { PausedRuns } from './paused-runs.js';
+import type { StartLog } from './start-log.js';
 import type { TopicSlots } from './topic-slots.js';
 import { type VerdictSink, VerdictWriter } from './verdict-writer.js';
 
@@ -26,6 +27,7 @@ export interface MessageSource<T extends object> extends VerdictSink<T> {
   /** Called when messages have left the flight, or a slot waits for a read. */
   onRoom(): void;
   readonly crashes?: CrashWatch<T> | undefined;
+  readonly starts?: StartLog<T>;
 }
 
 /** A handler that has run for this long is slow. */
@@ -69,6 +71,7 @@ export class Courier<T extends object> {
     this.#host = {
       settings,
       deadlines: new Deadlines(settings.runtime),
+      starts: source.starts,
       checkLease: () => source.checkLease?.(),
       isStopping: () => this.#state !== 'open',
       mayBegin: (fetched) =>

@@ -1,10 +1,11 @@
 /** Writes verdicts down, and reports the failures among them. */
-import { backoff, type Health, sleep } from '@quorate/runtime';
+import { abortable, backoff, type Health, sleep } from '@quorate/runtime';
 import { HealthTracker, OVERDUE_MS, worstHealth } from '@quorate/runtime/internal';
 import { attemptsAfter, type InFlight, type Verdict } from '../../core/delivery.js';
 import { outboxEvents } from '../../events.js';
 import type { Fetched, Judged, Settlement } from '../../store-contracts/relay-store.js';
 import type { RelaySettings } from '../options/relay-options.js';
+import { callOnFailed } from './last-failure.js';
 import { isWaiting } from './verdicts.js';
 
 /** The destination of verdicts. */
@@ -23,6 +24,8 @@ export class VerdictWriter<T extends object> {
   readonly #onSettled: () => void;
   readonly #writes: HealthTracker;
   readonly #publishes: HealthTracker;
+  /** The calls of `onFailed` whose dead letters are not written yet. */
+  readonly #hooks = new Set<Promise<void>>();
   #verdicts: Judged<T>[] = [];
   #writing: Promise<void> | undefined;
   /** Aborts when a write that fails is not repeated any more. */
@@ -52,8 +55,12 @@ export class VerdictWriter<T extends object> {
       const lapsesAfterMs = (verdict.do === 'retry' ? verdict.delayMs : 0) + timeoutMs + OVERDUE_MS;
       this.#publishes.lacks(fetched.topic, verdict.error, { lapsesAfterMs });
     }
-    this.#verdicts.push({ fetched, verdict });
-    this.#writing ??= this.#write();
+    const hook = verdict.do === 'bury' ? callOnFailed(this.#settings, fetched, verdict.error) : undefined;
+    if (hook === undefined) return this.#enqueue({ fetched, verdict });
+    const called = hook.then(() => {
+      if (this.#hooks.delete(called)) this.#enqueue({ fetched, verdict });
+    });
+    this.#hooks.add(called);
   }
 
   health(): Health {
@@ -70,8 +77,15 @@ export class VerdictWriter<T extends object> {
   async close(ended: Promise<void>, giveUp: AbortSignal): Promise<void> {
     this.#giveUp = giveUp;
     await ended;
+    if (this.#hooks.size > 0)
+      await abortable(Promise.all(this.#hooks), giveUp).catch(() => this.#hooks.clear());
     await this.#writing;
     this.#publishes.stopped();
+  }
+
+  #enqueue(judged: Judged<T>): void {
+    this.#verdicts.push(judged);
+    this.#writing ??= this.#write();
   }
 
   /** Writes until no verdict is left. While the database is unavailable it keeps trying. */

@@ -81,6 +81,11 @@ export interface TopicOptions<K extends string = string, P = unknown> {
    * @defaultValue the relay's `publishTimeoutMs`
    */
   readonly timeoutMs?: number;
+  /**
+   * Called with a message and its last error just before the message becomes a dead letter, so at least once for each. The payload is
+   * the stored JSON, which no schema has checked. It has the time limit of the handler, and its own failure is only reported.
+   */
+  readonly onFailed?: { hook(message: TopicMessage<K, AsJson<P>>, error: unknown): unknown }['hook'];
 }
 
 /**
@@ -112,6 +117,7 @@ export interface TopicSettings {
   readonly policy: RetryPolicy;
   readonly timeoutMs: number | undefined;
   readonly localConcurrency?: number | undefined;
+  readonly onFailed?: TopicOptions['onFailed'];
   /** See {@link CALL_WEIGHT}. */
   readonly isSender?: boolean;
 }
@@ -217,6 +223,7 @@ function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runti
     backoff: true,
     afterDead: true,
     timeoutMs: true,
+    onFailed: true,
   });
   const { maxAttempts = policy.maxAttempts, afterDead = policy.afterDead, backoff, timeoutMs } = options;
   const weight = (given as { readonly [CALL_WEIGHT]?: number })[CALL_WEIGHT];
@@ -224,6 +231,10 @@ function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runti
   const scope = ['topic', topic];
   return {
     ...handlerOption(at, options),
+    onFailed:
+      options.onFailed === undefined
+        ? undefined
+        : functionOption(`${at}.onFailed`, options.onFailed).bind(options),
     limits: [
       ...concurrencyOption(`${at}.concurrency`, options.concurrency, scope),
       ...rateLimitOption(`${at}.rateLimit`, options.rateLimit, scope),

@@ -2,6 +2,7 @@
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { sqlLimitStore } from '@quorate/sql/internal';
 import { sqlPausedTopics } from './paused-topics.js';
+import { sqlRemovals } from './removal-rows.js';
 import { prunePublished } from './pruning.js';
 import { sqlCrashNotes } from '../../crashes/sql-crash-notes.js';
 import { readHistory, urgently } from '../../database/history.js';
@@ -34,6 +35,7 @@ export function sqlRelayStores<T extends object>(
     limits: sqlLimitStore(db),
     crashNotes: sqlCrashNotes(db),
     pausedTopics: sqlPausedTopics(db),
+    removals: sqlRemovals(db),
     findTopics: (topics, partitions) => findTopics(db, topics, partitions),
     nextDueMs: (topics) => nextDueMs(db, topics),
     prunePublished: () => prunePublished(db, options.keepPublishedMs),
