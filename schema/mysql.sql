@@ -46,6 +46,7 @@ create table outbox_dead (
   created_at bigint not null,
   died_at bigint not null,
   key outbox_dead_id (id),
+  key outbox_dead_topic (topic),
   primary key (partition, seq, id)
 ) engine = InnoDB;
 
@@ -216,6 +217,7 @@ create table outbox_scheduled (
   created_at bigint not null,
   deliver_at bigint not null,
   key outbox_scheduled_due (partition, deliver_at),
+  key outbox_scheduled_topic (topic, deliver_at),
   primary key (seq)
 ) engine = InnoDB;
 
@@ -223,6 +225,13 @@ create table outbox_settings (
   singleton tinyint not null,
   partitions int not null,
   primary key (singleton)
+) engine = InnoDB;
+
+create table outbox_worker (
+  owner varbinary(255) not null,
+  report mediumtext character set utf8mb4 not null,
+  expires_at bigint not null,
+  primary key (owner)
 ) engine = InnoDB;
 
 create table quorate_entry (
@@ -357,6 +366,7 @@ create table saga_instance (
   key saga_instance_due (ended_ms, next_run_ms),
   key saga_instance_queue (queued, ended_ms, definition, limit_key, created_ms),
   key saga_instance_ready (ended_ms, definition, version, priority, next_run_ms),
+  key saga_instance_trouble (status, definition),
   key saga_instance_turn (queued, ended_ms, definition, priority, limit_key, created_ms),
   primary key (id),
   unique key saga_instance_dedupe (definition, dedupe_key)
@@ -398,6 +408,13 @@ create table saga_instance_pruned (
   id int not null,
   until_ms bigint not null,
   primary key (id)
+) engine = InnoDB;
+
+create table saga_instance_worker (
+  owner varbinary(255) not null,
+  report mediumtext character set utf8mb4 not null,
+  expires_at bigint not null,
+  primary key (owner)
 ) engine = InnoDB;
 
 create table sync_position (

@@ -74,6 +74,7 @@ create table outbox_dead (
   constraint outbox_dead_pkey PRIMARY KEY (partition, seq, id)
 );
 CREATE INDEX outbox_dead_id ON outbox_dead USING btree (id);
+CREATE INDEX outbox_dead_topic ON outbox_dead USING btree (topic);
 
 create table outbox_dedupe (
   seq bigint not null generated always as identity,
@@ -241,6 +242,7 @@ create table outbox_scheduled (
   constraint outbox_scheduled_pkey PRIMARY KEY (seq)
 );
 CREATE INDEX outbox_scheduled_due ON outbox_scheduled USING btree (partition, deliver_at, seq);
+CREATE INDEX outbox_scheduled_topic ON outbox_scheduled USING btree (topic, deliver_at);
 
 create table outbox_settings (
   singleton boolean not null default true,
@@ -249,6 +251,13 @@ create table outbox_settings (
   constraint outbox_settings_partitions_check CHECK (partitions >= 1 AND partitions <= 1024),
   constraint outbox_settings_pkey PRIMARY KEY (singleton),
   constraint outbox_settings_singleton_check CHECK (singleton)
+);
+
+create table outbox_worker (
+  owner text not null,
+  report text not null,
+  expires_at bigint not null,
+  constraint outbox_worker_pkey PRIMARY KEY (owner)
 );
 
 create table queue_group (
@@ -426,6 +435,7 @@ CREATE INDEX saga_instance_due ON saga_instance USING btree (next_run_at) WHERE 
 CREATE INDEX saga_instance_ended ON saga_instance USING btree (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX saga_instance_queue ON saga_instance USING btree (queued, definition, limit_key, created_at) WHERE queued IS NOT NULL AND ended_at IS NULL;
 CREATE INDEX saga_instance_ready ON saga_instance USING btree (definition, version, priority, next_run_at) WHERE COALESCE(ended_at IS NULL, false);
+CREATE INDEX saga_instance_trouble ON saga_instance USING btree (status, definition) WHERE status = 'stuck'::text OR status = 'compensated'::text OR status = 'cancelled'::text;
 CREATE INDEX saga_instance_turn ON saga_instance USING btree (definition, priority, limit_key, created_at) WHERE queued = 1 AND ended_at IS NULL;
 
 create table saga_instance_gate (
@@ -467,6 +477,13 @@ create table saga_instance_pruned (
   id integer not null,
   until_ms bigint not null,
   constraint saga_instance_pruned_pkey PRIMARY KEY (id)
+);
+
+create table saga_instance_worker (
+  owner text not null,
+  report text not null,
+  expires_at bigint not null,
+  constraint saga_instance_worker_pkey PRIMARY KEY (owner)
 );
 
 create table sync_position (

@@ -45,6 +45,7 @@ CREATE TABLE outbox_dead (
   primary key (partition, seq, id)
 );
 CREATE INDEX outbox_dead_id on outbox_dead (id);
+CREATE INDEX outbox_dead_topic on outbox_dead (topic);
 
 CREATE TABLE outbox_dedupe (
   seq integer primary key autoincrement,
@@ -175,12 +176,15 @@ CREATE TABLE outbox_scheduled (
   deliver_at integer not null
 );
 CREATE INDEX outbox_scheduled_due on outbox_scheduled (partition, deliver_at);
+CREATE INDEX outbox_scheduled_topic on outbox_scheduled (topic, deliver_at);
 
 CREATE TABLE outbox_settings (
   singleton integer primary key check (singleton = 1),
   -- Fixed forever: a key's partition is its hash modulo this number.
   partitions integer not null
 );
+
+CREATE TABLE outbox_worker (owner text primary key, report text not null, expires_at bigint not null);
 
 CREATE TABLE quorate_entry (
   name text not null,
@@ -257,6 +261,8 @@ CREATE INDEX saga_instance_ended on saga_instance (ended_ms) where ended_ms is n
 CREATE INDEX saga_instance_queue on saga_instance (queued, definition, limit_key, created_ms)
   where queued is not null and ended_ms is null;
 CREATE INDEX saga_instance_ready on saga_instance (definition, version, priority, next_run_ms) where ended_ms is null;
+CREATE INDEX saga_instance_trouble on saga_instance (status, definition)
+where status = 'stuck' or status = 'compensated' or status = 'cancelled';
 CREATE INDEX saga_instance_turn on saga_instance (definition, priority, limit_key, created_ms)
   where queued = 1 and ended_ms is null;
 
@@ -293,6 +299,8 @@ CREATE TABLE saga_instance_pruned (
   id integer primary key,
   until_ms integer not null
 );
+
+CREATE TABLE saga_instance_worker (owner text primary key, report text not null, expires_at bigint not null);
 
 CREATE TABLE tx_barrier (
   gid text not null,

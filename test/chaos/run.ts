@@ -9,7 +9,7 @@ import { mysql } from './mysql.js';
 import { drawPlan, type Fault, type FaultName, faultsOn, type Plan } from './plan.js';
 import { postgres } from './postgres.js';
 import { sqlVenue } from './venue.js';
-import { PATIENCE_MS, pause } from './waiting.js';
+import { NAMES_A_QUEUE, PATIENCE_MS, pause } from './waiting.js';
 
 export interface ChaosOptions {
   readonly programs: Programs;
@@ -153,6 +153,10 @@ async function settle({ venue, fleet }: World): Promise<void> {
     const owed = await venue.countOwed();
     if (owed < least) [least, dueMs] = [owed, systemRuntime.monotonic() + PATIENCE_MS];
   }
+  if (least > 0 && fleet.deaths.length === 0 && !replicas.some(({ health }) => NAMES_A_QUEUE.test(health)))
+    throw new Error(
+      `${least} events and sagas are overdue, and no replica names a queue: ${replicas.map(({ health }) => health).join('; ')}`,
+    );
   for (const replica of replicas)
     await fleet
       .until(`${replica.name} is healthy`, () => replica.health === 'working')

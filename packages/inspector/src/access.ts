@@ -38,7 +38,8 @@ export class Access {
 
   admits({ headers }: IncomingMessage): boolean {
     const bearer = /^Bearer (.+)$/i.exec(headers.authorization ?? '')?.[1];
-    if (bearer !== undefined) return this.isToken(bearer);
+    // A sign-in proxy adds a bearer token of its own, which says nothing about the cookie.
+    if (bearer !== undefined && this.isToken(bearer)) return true;
     return (headers.cookie ?? '').split(';').some((one) => {
       const [name, value = ''] = one.trim().split('=');
       return name === this.#cookieName && isEqual(value, this.#cookieValue);

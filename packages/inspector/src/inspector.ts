@@ -52,7 +52,11 @@ export interface InspectorOptions {
    * @defaultValue false if `NODE_ENV` is `production`
    */
   readonly enabled?: boolean;
-  /** Running parts by their names, such as `{ relay, coordinator }`. The overview shows their health. @defaultValue none */
+  /**
+   * Running parts by their names, such as `{ relay, coordinator }`. The overview shows their health, and the queues of those that
+   * have a method `queues()`.
+   * @defaultValue none
+   */
   readonly parts?: Readonly<Record<string, { readonly health: () => Health | undefined }>>;
   /**
    * The pause between two samples for the charts of the last hour while nobody looks, in milliseconds; at least 1000. With

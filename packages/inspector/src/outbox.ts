@@ -31,6 +31,7 @@ import { redacted, reportUnknownOptions } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
 import { pageFromStart } from './panel.js';
+import { ABOUT_WAITING } from './queue-report.js';
 import { mapInTurns } from './turns.js';
 import { traceIdOf } from './trace-id.js';
 import { counted } from './words.js';
@@ -331,6 +332,7 @@ function report(status: OutboxStatus, counts: readonly MessageCount[]): PanelRep
       count: oldestMs >= LATE_MS && (isUnserved || blockedKeys === 0) ? waiting.count : 0,
       tone: isUnserved ? 'bad' : 'warning',
       filters: { state: 'waiting' },
+      ...ABOUT_WAITING,
     },
   ];
   return {

@@ -1,8 +1,9 @@
 // The first page. Each panel is read at its own pace and once for all viewers, so a slow or silent one delays no other.
-import { describeError, type Health, type Runtime } from '@quorate/runtime';
+import { describeError, errorCode, type Health, type QueueSource, type Runtime } from '@quorate/runtime';
 import { settleWithin, startLoop } from '@quorate/runtime/internal';
 import { figuresOf, shown } from './page-json.js';
 import type { Finding, Panel, PanelReport } from './panel.js';
+import { queueReading, type QueueReport } from './queue-report.js';
 import { ANSWER_MS, pauseAfter } from './views.js';
 import type { OverviewView, PartView } from './wire.js';
 import { counted } from './words.js';
@@ -13,12 +14,17 @@ const WAIT_MS = 600;
 /** The pause between two samples while somebody looks. */
 const LIVE_SAMPLE_MS = 5_000;
 const MAX_FINDINGS = 20;
+const MAX_QUEUES = 50;
+/** The codes by which the health of a part names a queue. */
+const QUEUE_CODES = ['QUEUE_UNHANDLED', 'QUEUE_BEHIND', 'MESSAGE_NOT_STARTED', 'SAGA_STUCK'];
+
+type Part = { health(): Health | undefined } & Partial<QueueSource>;
 
 /** The readings of one panel. Times named `At` are on the monotonic clock. */
 interface Reading {
   readonly panel: Panel;
   /** Null before the first answer. */
-  report: PanelReport | undefined | null;
+  report: QueueReport | undefined | null;
   error: string | undefined;
   pending: { readonly begunAt: number; readonly done: Promise<void> } | undefined;
   dueAt: number;
@@ -30,18 +36,24 @@ interface Reading {
 /** Collects the reports of panels and the health of parts, and keeps an hour of samples. */
 export class Overview {
   readonly #readings: readonly Reading[];
-  readonly #parts: Readonly<Record<string, { health(): Health | undefined }>>;
+  /** Undefined if no part has queues. */
+  readonly #queues: Panel | undefined;
+  readonly #parts: Readonly<Record<string, Part>>;
   readonly #runtime: Runtime;
   readonly #closed: AbortSignal;
 
   constructor(
     panels: readonly Panel[],
-    parts: Readonly<Record<string, { health(): Health | undefined }>>,
+    parts: Readonly<Record<string, Part>>,
     runtime: Runtime,
     closed: AbortSignal,
   ) {
     const unread = { report: null, error: undefined, pending: undefined, sampling: undefined };
-    this.#readings = panels.map((panel) => ({
+    const sources = Object.values(parts).filter(
+      (part): part is Part & QueueSource => typeof part.queues === 'function',
+    );
+    this.#queues = sources.length > 0 ? queueReading(sources) : undefined;
+    this.#readings = [...(this.#queues ? [this.#queues] : []), ...panels].map((panel) => ({
       ...unread,
       panel,
       dueAt: -Infinity,
@@ -75,7 +87,8 @@ export class Overview {
 
   /** Makes the next viewer read the panel anew, after an action has changed it. */
   forget(panel: Panel): void {
-    for (const reading of this.#readings) if (reading.panel === panel) reading.dueAt = -Infinity;
+    for (const reading of this.#readings)
+      if ([panel, this.#queues].includes(reading.panel)) reading.dueAt = -Infinity;
   }
 
   /** An {@link OverviewView} as JSON. */
@@ -83,10 +96,16 @@ export class Overview {
     const reads = this.#readings.flatMap((one) => [this.#refresh(one), this.#sample(one, LIVE_SAMPLE_MS)]);
     await settleWithin(this.#runtime, WAIT_MS, Promise.all(reads));
     const sinceMs = this.#runtime.now() - HOUR_MS;
+    const queues = this.#readings.flatMap(({ report }) => report?.queues ?? []);
+    const namesQueues = queues.some(({ status }) => status === 'degraded');
     const view: OverviewView = {
+      queues: queues.slice(0, MAX_QUEUES),
+      moreQueues: Math.max(0, queues.length - MAX_QUEUES),
       parts: [
         ...this.#readings.flatMap((reading) => this.#panelView(reading) ?? []),
-        ...Object.entries(this.#parts).flatMap(([name, part]) => healthView(name, part.health()) ?? []),
+        ...Object.entries(this.#parts).flatMap(
+          ([name, part]) => healthView(name, part.health(), namesQueues) ?? [],
+        ),
       ],
       charts: this.#readings.flatMap(({ report, samples }) =>
         [...Object.entries(report?.history ?? {}), ...samples]
@@ -147,7 +166,7 @@ export class Overview {
     const { panel, report, pending } = reading;
     if (pending !== undefined && this.#runtime.monotonic() - pending.begunAt >= ANSWER_MS)
       reading.error = `no answer within ${ANSWER_MS / 1000} s`;
-    const part = { name: panel.name, isPanel: true, figures: {}, problems: [], causes: [] };
+    const part = { name: panel.name, isPanel: panel !== this.#queues, figures: {}, problems: [], causes: [] };
     if (reading.error !== undefined) {
       const problem = {
         text: `${panel.name} cannot be read`,
@@ -159,7 +178,9 @@ export class Overview {
     }
     if (report === null) return { ...part, status: 'reading' };
     if (report === undefined) return undefined;
-    const { figures, problems = [], causes = [] } = report;
+    const { figures, causes = [] } = report;
+    // The table of queues knows more than a panel can infer from ages.
+    const problems = (report.problems ?? []).filter((one) => !(this.#queues && 'isAboutWaiting' in one));
     const isBad = problems.some(({ tone }) => tone === 'bad');
     return {
       ...part,
@@ -191,7 +212,7 @@ async function reportOf(panel: Panel): Promise<PanelReport | undefined> {
   };
 }
 
-function healthView(name: string, health: Health | undefined): PartView | undefined {
+function healthView(name: string, health: Health | undefined, namesQueues: boolean): PartView | undefined {
   if (health === undefined) return undefined;
   const { status, lastError } = health;
   const problem: Finding = {
@@ -200,7 +221,8 @@ function healthView(name: string, health: Health | undefined): PartView | undefi
     count: 1,
     tone: status === 'stalled' ? 'bad' : 'warning',
   };
-  const problems = status === 'working' ? [] : bounded([problem]);
+  const isNamed = namesQueues && status === 'degraded' && QUEUE_CODES.includes(errorCode(lastError) ?? '');
+  const problems = status === 'working' || isNamed ? [] : bounded([problem]);
   return { name, isPanel: false, status, figures: {}, problems, causes: [] };
 }
 

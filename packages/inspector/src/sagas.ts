@@ -23,6 +23,7 @@ import {
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
 import { pageFromStart } from './panel.js';
+import { ABOUT_WAITING } from './queue-report.js';
 import { RecentFailures } from './recent-failures.js';
 import { itemOf, rowOf, TONES, troubleOf } from './saga-item.js';
 import { labelled, progressOf } from './saga-lookups.js';
@@ -364,6 +365,7 @@ function report(
       text: counted(overdue, 'overdue saga'),
       detail: `No coordinator has had time for ${[...new Set(late.map((one) => one.definition))].join(', ')} for 30 s. Is one running that has this version?`,
       count: overdue,
+      ...ABOUT_WAITING,
       tone: 'bad',
     },
     {

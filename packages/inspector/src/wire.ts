@@ -120,10 +120,30 @@ export interface ChartView {
   readonly points: readonly (readonly [atMs: number, value: number])[];
 }
 
+/** A row of the table of queues: a `QueueStatus`, which the page cannot import. */
+export interface QueueView {
+  readonly kind: string;
+  readonly name: string;
+  readonly counts: Readonly<
+    Record<'scheduled' | 'ready' | 'running' | 'retrying' | 'blocked' | 'paused' | 'failed' | 'stuck', number>
+  >;
+  readonly atLeast: boolean;
+  readonly oldestDueMs: number;
+  readonly status: string;
+  readonly reason?: string;
+  readonly detail?: string;
+  readonly cure?: string;
+  readonly lag?: number;
+}
+
 /** A message of `?overview`. */
 export interface OverviewView {
   readonly parts: readonly PartView[];
   readonly charts: readonly ChartView[];
+  /** Those that need attention come first. */
+  readonly queues: readonly QueueView[];
+  /** The number of queues that are left out. */
+  readonly moreQueues: number;
 }
 
 /** The answer to an action. */

@@ -5,6 +5,7 @@ import {
   type HealthSource,
   numberOption,
   optionNames,
+  type QueueStatus,
   setTracer,
 } from '@quorate/runtime';
 import { hasOptedIn, namingOf } from './conventions.js';
@@ -16,6 +17,7 @@ import {
   type OutboxReading,
   recordMetrics,
 } from './metrics.js';
+import { observeQueues } from './queue-metrics.js';
 import { sampleRatioOf } from './sampling.js';
 import { createTracer, type MessageRelation } from './tracer.js';
 
@@ -54,6 +56,8 @@ export interface QuorateInstrumentationConfig {
    * time metrics are collected, so the parts may be made later. One that is `undefined` is left out.
    */
   readonly parts?: () => Readonly<Record<string, HealthSource | undefined>>;
+  /** Reads the queues, `() => q.queues()`, for the metrics `quorate.queue.*`. It is called each time metrics are collected. */
+  readonly queues?: () => Promise<readonly QueueStatus[]> | undefined;
 }
 
 const NAME = '@quorate/opentelemetry';
@@ -89,6 +93,7 @@ export class QuorateInstrumentation {
       outbox,
       broker,
       parts,
+      queues,
     } = this.#config;
     const naming = namingOf(process.env);
     const withDatabases = hasOptedIn(process.env, 'database');
@@ -100,6 +105,7 @@ export class QuorateInstrumentation {
       ...(outbox === undefined ? [] : [observeOutbox(meter, outbox)]),
       ...(broker === undefined ? [] : [observeBroker(meter, naming, broker)]),
       ...(parts === undefined ? [] : [observeHealth(meter, parts)]),
+      ...(queues === undefined ? [] : [observeQueues(meter, queues)]),
     ];
   }
 
@@ -145,6 +151,7 @@ function checked(config: QuorateInstrumentationConfig): QuorateInstrumentationCo
     outbox: true,
     broker: true,
     parts: true,
+    queues: true,
   });
   if (config.messages !== undefined) choiceOption('messages', config.messages, ['parent', 'link']);
   if (config.sagaSampleRatio !== undefined)
@@ -152,5 +159,6 @@ function checked(config: QuorateInstrumentationConfig): QuorateInstrumentationCo
   if (config.outbox !== undefined) functionOption('outbox', config.outbox);
   if (config.broker !== undefined) functionOption('broker', config.broker);
   if (config.parts !== undefined) functionOption('parts', config.parts);
+  if (config.queues !== undefined) functionOption('queues', config.queues);
   return config;
 }

@@ -316,6 +316,22 @@ describe('metrics', () => {
     expect(await recorder.metric('quorate.outbox.oldest.age')).toMatchObject([{ value: 1.5 }]);
   });
 
+  it('tell what waits in each queue, and that a queue which has left the tables is empty', async () => {
+    const row = (kind: 'topic' | 'schedule', name: string) =>
+      ({ kind, name, counts: { ready: 2 }, oldestDueMs: 90_000, status: 'degraded' }) as never;
+    let rows = [row('topic', 'mail'), row('schedule', 'a'), row('schedule', 'b')];
+    instrumentation.setConfig({ queues: () => Promise.resolve(rows) });
+    const values = async (name: string) =>
+      (await recorder.metric(`quorate.queue.${name}`)).map((one) =>
+        [one.attributes['quorate.queue.name'], one.value].join(),
+      );
+    expect(await values('size')).toEqual(['mail,2', '*,4']);
+    rows = rows.slice(0, 1);
+    expect(await values('size')).toEqual(['mail,2', '*,0']);
+    expect(await values('oldest.age')).toEqual(['mail,90', '*,0']);
+    expect(await values('degraded')).toEqual(['mail,1', '*,0']);
+  });
+
   it('tell what was sent to a broker and what waits there, although one group cannot be read', async () => {
     const db = sqliteDatabase(new Database(':memory:'));
     await migrate(db, outboxSchema);

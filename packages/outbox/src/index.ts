@@ -90,3 +90,4 @@ export type {
 } from './store-contracts/admin-types.js';
 export type { EventDatabase, Session, SessionOptions } from './database/event-database.js';
 export * from './deprecated.js';
+export { topicQueues } from './relay/topic-queues.js';

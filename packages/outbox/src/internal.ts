@@ -75,3 +75,7 @@ export { orderKey } from './core/delivery.js';
 export { KEY_LEASE_REASON, type KeyLeaseStore } from './store-contracts/key-leases.js';
 export { SCHEDULED_SAGAS, type ScheduledSagas } from './schedules/targets.js';
 export type { ReadSchedule, ScheduleRow, ScheduleStore } from './store-contracts/schedule-store.js';
+export { watchTopics } from './relay/topic-queues.js';
+export { watchSchedules } from './schedules/schedules.js';
+export type { MessageGroup, QueueStore, Shelf } from './store-contracts/queue-store.js';
+export { columns } from './core/columns.js';

@@ -1329,6 +1329,23 @@ create table outbox_recurring (
 );
 
 create index outbox_recurring_due on outbox_recurring (due_at, id)`,
+  'outbox-17.mysql': `-- See outbox-17.sql. Only MariaDB knows IF NOT EXISTS for an index.
+create table if not exists outbox_worker (
+  owner varbinary(255) primary key,
+  report mediumtext character set utf8mb4 not null,
+  expires_at bigint not null
+) engine = InnoDB;
+
+create index /*M! if not exists */ outbox_scheduled_topic on outbox_scheduled (topic, deliver_at);
+
+create index /*M! if not exists */ outbox_dead_topic on outbox_dead (topic)`,
+  'outbox-17': `-- The report of each running relay: JSON with its topics and their running handlers; see docs/reference/formats.md.
+create table outbox_worker (owner text primary key, report text not null, expires_at bigint not null);
+
+-- Each topic is counted by itself, so that the backlog of one does not hide another.
+create index outbox_scheduled_topic on outbox_scheduled (topic, deliver_at);
+
+create index outbox_dead_topic on outbox_dead (topic)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

@@ -48,7 +48,7 @@ describe('schedules', { timeout: 120_000 }, () => {
     [{ timeZone: 'Mars/Olympus' }, /schedule\.timeZone .*IANA/],
     [{ cron: undefined, everyMs: 9e15 }, /schedule\.everyMs .*3155760000000/],
     [{ missed: 'some' }, /schedule\.missed/],
-    [{ overlap: 'skip' }, /schedule\.overlap .*no such option/],
+    [{ overlap: 'never' }, /schedule\.overlap .*skip/],
     [{ event: undefined }, /schedule\.event must be given/],
     [{ event: undefined, saga: {} }, /quorate\(\)/],
     [{ event: { ...event, id: 'x' } }, /schedule\.event\.id/],

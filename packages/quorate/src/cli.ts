@@ -33,6 +33,10 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     summary: 'Opens the inspector on this machine, from the tables of a database.',
     run: async (args, output) => (await import('./commands/inspect.js')).inspect(args, output),
   },
+  queues: {
+    summary: 'Shows what is waiting in each topic, task, saga and schedule, and why.',
+    run: async (args, output) => (await import('./commands/queues.js')).queues(args, output),
+  },
   outbox: {
     summary: 'Shows, retries and replays events.',
     run: async (args, output) =>

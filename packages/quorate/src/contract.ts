@@ -23,6 +23,7 @@ import type {
   DrainResult,
   ErrorReportOptions,
   Health,
+  QueueStatus,
   Redact,
   RestoreContext,
   Runtime,
@@ -175,6 +176,8 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */
   prune(): Promise<Pruned>;
+  /** Reads from the tables what waits in all processes, and why: a row for each topic, subscriber, task, saga and schedule. */
+  queues(): Promise<QueueStatus[]>;
   /**
    * Erases the content of ended and dead work: events by their key, and tasks and sagas by their id, dedupe key or labels.
    * Duplicates are still dropped afterwards. It reports the living work that it has left alone. After an error, call it again.

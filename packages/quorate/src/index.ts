@@ -32,6 +32,9 @@ export {
   type DrainOptions,
   type DrainResult,
   healthHandler,
+  type QueueCounts,
+  type QueueReason,
+  type QueueStatus,
   QuorateError,
   type Redact,
 } from '@quorate/runtime';

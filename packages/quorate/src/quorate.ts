@@ -64,6 +64,7 @@ import { part } from './part-options.js';
 import { databasePanels } from './panels.js';
 import { participantsOn } from './participants.js';
 import { checkPartitions, DEFAULT_PARTITIONS, migrateOutbox } from './partitions.js';
+import { allQueues, queuePart } from './queues.js';
 import { RetainedInboxes } from './retained-inboxes.js';
 import { prune, RETENTION_JOB, retentionOf } from './retention.js';
 import { NO_SCHEDULES, schedulesWithSagas } from './schedules.js';
@@ -311,6 +312,7 @@ function join<Events extends object>(
     ? schedulesWithSagas(coordinator, { ...shared, ...(sleeps && { pollMs: LONGEST_SLEEP_MS }), db, outbox })
     : undefined;
   let relay: TableRelay | undefined = relayOf(options.events);
+  const queues = allQueues({ db, runtime, report, relay: () => relay, coordinator, schedules });
   const hasHandlers = Object.keys(options.events ?? {}).length > 0;
   const stopRedacting = options.redact === undefined ? undefined : addRedaction(options.redact);
   let closed: Promise<void> | undefined;
@@ -337,6 +339,7 @@ function join<Events extends object>(
       stopJobs(locks, { ...shared, drainMs }),
       relay?.close({ drainMs }),
       inboxes.settle(drainMs),
+      queues.stop(),
     ]);
     await coordinator.close(left());
     await Promise.all([locks.close(left()), hints && settleWithin(runtime, CLOSE_GRACE_MS, hints.flush())]);
@@ -390,6 +393,7 @@ function join<Events extends object>(
         // A panel of the user's takes the place of ours with its name.
         panels: [...own.filter(({ name }) => !panels.some((one) => one.name === name)), ...panels],
         parts: {
+          Queues: queuePart(queues),
           Coordinator: { health: () => workerHealth(coordinator) },
           Relay: { health: () => workerHealth(relay) },
           ...(broker && { Broker: broker }),
@@ -424,6 +428,7 @@ function join<Events extends object>(
       await jobs.start();
       refuseWhenClosed();
       schedules?.start();
+      if (!sleeps) queues.start();
       // Not awaited: steps that use the result of `quorate()` must not run before the caller has it.
       coordinator.start().then(undefined, (error: unknown) => {
         report(error, 'starting the coordinator failed');
@@ -436,11 +441,12 @@ function join<Events extends object>(
     }) as Quorate['drain'],
     prune: () => prune(tables, ages),
     erase: (choice) => erase(db, coordinator, choice),
+    queues: () => queues.queues(),
     health: () =>
       worstHealth(
         locks.health(),
         participants.health(),
-        ...[coordinator, relay, jobs, schedules].map(workerHealth),
+        ...[coordinator, relay, jobs, schedules, queues].map(workerHealth),
       ),
     close,
     [Symbol.asyncDispose]: () => close(),

@@ -55,3 +55,17 @@ export {
 export { detached, inRestoredContext } from './context.js';
 export { reportIgnoredOption, reportUnknownOptions } from './errors/ignored-options.js';
 export { redacted } from './telemetry/redaction.js';
+export {
+  MAX_QUEUES,
+  QUEUE_CAP,
+  type QueueFacts,
+  type Tally,
+  type WorkerQueue,
+} from './health/queue-judge.js';
+export {
+  type QueueTables,
+  QueueWatch,
+  type QueueWatchOptions,
+  REPORT_MS,
+  type WorkerReports,
+} from './health/queue-watch.js';

@@ -47,3 +47,4 @@ export { Limiter, type Refusal } from './limits/limiter.js';
 export { limitStoreOf, WITH_LIMIT_STORE } from './limits/handler-store.js';
 export { Permit } from './limits/permit.js';
 export { optionalRoutine } from './migrations/optional-routine.js';
+export { sqlWorkerReports } from './worker-reports.js';

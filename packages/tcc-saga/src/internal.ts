@@ -5,6 +5,7 @@ export { barrierRows } from './core/barrier.js';
 export { instancesOf, placeOf, SURVEY } from './operations/survey.js';
 export { type FirstCall, guard } from './participant/guard.js';
 export { chooseAdmitted } from './stores/admission.js';
+export type { Census, InstanceGroup } from './stores/census.js';
 export * from './stores/mail-lines.js';
 export { isTask, PRIORITIES, type Queues } from './stores/queues.js';
 export type { SagaStores } from './stores/saga-stores.js';

@@ -73,6 +73,11 @@ export const tccSagaSchema: MigrationSet = {
         sqlite: sql['saga-8.sqlite'],
       },
     },
+    {
+      id: 9,
+      name: 'reports of coordinators, counts of failures',
+      sql: { postgres: sql['saga-9'], mysql: sql['saga-9.mysql'], sqlite: sql['saga-9'] },
+    },
   ],
 };
 

@@ -650,6 +650,20 @@ create index saga_instance_turn on saga_instance (definition, priority, limit_ke
 
 create index saga_instance_turn on saga_instance (definition, priority, limit_key, created_ms)
   where queued = 1 and ended_ms is null`,
+  'saga-9.mysql': `-- As in PostgreSQL; see there. Only MariaDB knows IF NOT EXISTS for an index.
+create table if not exists saga_instance_worker (
+  owner varbinary(255) primary key,
+  report mediumtext character set utf8mb4 not null,
+  expires_at bigint not null
+) engine = InnoDB;
+
+create index /*M! if not exists */ saga_instance_trouble on saga_instance (status, definition)`,
+  'saga-9': `-- The report of each running coordinator: JSON with its definitions and their versions; see docs/reference/formats.md.
+create table saga_instance_worker (owner text primary key, report text not null, expires_at bigint not null);
+
+-- Counts the instances of a definition that are stuck or have failed. No other instance has an entry.
+create index saga_instance_trouble on saga_instance (status, definition)
+where status = 'stuck' or status = 'compensated' or status = 'cancelled'`,
   'store': `-- A row that is locked, as by a signal in a transaction that is still open, is skipped and reported: waiting for it would
 -- hold up the whole batch.
 with given as (

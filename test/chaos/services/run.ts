@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { seededRandom, systemRuntime } from '@quorate/runtime';
 import { compiled, type Instance, isolated } from '@quorate/testing';
 import type { Programs } from '../bundle.js';
-import { pause, until } from '../waiting.js';
+import { NAMES_A_QUEUE, pause, until } from '../waiting.js';
 import { audit, query } from './audit.js';
 import { type BrokerName, BROKERS } from './brokers.js';
 import { runChanges } from './changes/run.js';
@@ -255,8 +255,14 @@ async function runFaults(options: ServicesOptions, server: BrokerServers): Promi
     // Late duplicates arrive meanwhile.
     await waitFor(async () => unhealthy().length === 0 && (await audit(urlOf)).findings.length === 0);
     const { findings, counts } = await audit(urlOf);
+    const isSilent = findings.length > 0 && !unhealthy().some((health) => NAMES_A_QUEUE.test(health));
     return {
-      findings: [...reports.deaths, ...unhealthy(), ...findings],
+      findings: [
+        ...reports.deaths,
+        ...unhealthy(),
+        ...findings,
+        ...(isSilent ? ['no replica names a queue'] : []),
+      ],
       counts: { ...counts, faults, outages },
       warnings: [...reports.warnings].map(([kind, times]) => `${times} × ${kind}`),
     };

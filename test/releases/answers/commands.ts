@@ -62,6 +62,13 @@ export async function sagas(site: Site, answers: Answers): Promise<void> {
   );
 }
 
+export async function queues(site: Site, answers: Answers): Promise<void> {
+  const { db, url } = openSqlite(site, 'shop');
+  await withSagas(site, db);
+  await withMessages(db);
+  await answers.run(quorate, `quorate queues --database ${answers.placeholder('db', url)}`);
+}
+
 /** The name and the entry of a program. */
 type Program = readonly [name: string, main: Main];
 

@@ -48,4 +48,5 @@ export const answerStores: Store[] = [
   answersOf('event-commands', async () => (await packageCommands()).eventCommands, 5),
   answersOf('event-steering-commands', async () => (await packageCommands()).eventSteering, 5),
   answersOf('broker-and-table-commands', async () => (await packageCommands()).brokersAndTables, 5),
+  answersOf('queue-commands', async () => (await commands()).queues, 6),
 ];

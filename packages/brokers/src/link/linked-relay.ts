@@ -1,13 +1,21 @@
 /** A relay whose start, drain, health and close include the broker. */
 import type { RemovalOptions, TableRelay, TopicAdmin } from '@quorate/outbox';
 import { outgoingTopic } from '@quorate/outbox/internal';
-import type { DrainOptions, DrainResult, Health } from '@quorate/runtime';
-import { type DrainLimit, drainOption, limitedDrain, worstHealth } from '@quorate/runtime/internal';
+import type { DrainOptions, DrainResult, Health, QueueStatus } from '@quorate/runtime';
+import {
+  type DrainLimit,
+  drainOption,
+  limitedDrain,
+  withDeadline,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import type { Arrivals } from './arrivals.js';
 import { Intake } from './intake.js';
 import type { LinkSettings } from './link-options.js';
 import type { Queues } from './queues.js';
 import { rowIdOf } from './routes.js';
+
+const LAG_TIMEOUT_MS = 2_000;
 
 /** The parts of a linked relay. */
 export interface RelayParts {
@@ -100,6 +108,24 @@ export function linkedRelay(
     return hasMore || hasStored() ? 0 : (result?.nextDueAt?.getTime() ?? Infinity) - runtime.now();
   }
 
+  /** The relay's rows. Those of subscribers get the lag of their topic, if the broker tells it in time. */
+  async function withSubscribers(): Promise<QueueStatus[]> {
+    const rows = await relay.queues();
+    const limit = { timeoutMs: LAG_TIMEOUT_MS, what: 'asking the broker for the lag' };
+    const lags = new Map<string, number | undefined>();
+    await Promise.all(
+      [...subscribes.keys()].map(async (topic) => {
+        const ask = (): Promise<number> => broker.group(settings.service).lag([topic]);
+        const lag = await withDeadline(runtime, limit, ask).catch(() => undefined);
+        for (const queue of queuesOf(topic)) lags.set(queue, lag);
+      }),
+    );
+    return rows.map((row) => {
+      const lag = lags.get(row.name);
+      return lags.has(row.name) ? { ...row, kind: 'subscriber', ...(lag !== undefined && { lag }) } : row;
+    });
+  }
+
   const close: TableRelay['close'] = async (options = {}) => {
     await Promise.all([running?.close(drainOption(options.drainMs)), relay.close(options)]);
   };
@@ -128,6 +154,7 @@ export function linkedRelay(
     }) as TableRelay['drain'],
     health: () =>
       worstHealth(relay.health(), atWorstDegraded(worstHealth(broker.health(), running?.health()))),
+    queues: withSubscribers,
     status: () => relay.status(),
     wake: () => relay.wake(),
     expect: () => relay.expect(),

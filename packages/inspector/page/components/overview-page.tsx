@@ -7,6 +7,7 @@ import { Chart } from './chart.js';
 import { type Found, Findings } from './findings.js';
 import { Heading } from './heading.js';
 import { Parts } from './parts.js';
+import { Queues } from './queues.js';
 
 const HOUR_MS = 3_600_000;
 
@@ -14,7 +15,7 @@ const HOUR_MS = 3_600_000;
 export function OverviewPage(): JSX.Element {
   const live = useLive<OverviewView>({ overview: '' });
   if (live.view === undefined) return <Heading title="Overview" live={live} />;
-  const { parts, charts } = live.view;
+  const { parts, charts, queues, moreQueues } = live.view;
   const all = (kind: 'problems' | 'causes'): Found[] =>
     parts
       .flatMap((part) =>
@@ -37,6 +38,7 @@ export function OverviewPage(): JSX.Element {
           </Card>
         )}
       </div>
+      <Queues queues={queues} more={moreQueues} />
       {charts.length > 0 && (
         <section>
           <h2>The last hour</h2>

@@ -12,6 +12,7 @@ import {
   ERASED,
   MAX_COUNTED,
   type PublishedChoice,
+  type Shelf,
 } from '@quorate/outbox/internal';
 import type { Document } from 'mongodb';
 import { AS_STORED, withKeptValues } from './kept-values.js';
@@ -28,6 +29,7 @@ import {
   queuedIn,
 } from './layout.js';
 import { LeaseDocument } from './lease-document.js';
+import { messagesOn, topicsOn } from './queue-counts.js';
 import { erase, removalStore } from './removal.js';
 import type { Statements } from './statements.js';
 
@@ -54,8 +56,15 @@ const WITH_BLOCKS: Document = {
 };
 
 /** Each index of unpublished messages, with the stages that give its messages their `state` and `reason`. */
-const SOURCES: readonly { hint: string; filter: Document; states: readonly State[]; stages: Document[] }[] = [
+const SOURCES: readonly {
+  shelf: Shelf;
+  hint: string;
+  filter: Document;
+  states: readonly State[];
+  stages: Document[];
+}[] = [
   {
+    shelf: 'queued',
     hint: BY.queue,
     filter: { rank: EXISTS },
     states: ['waiting', 'blocked'],
@@ -71,12 +80,19 @@ const SOURCES: readonly { hint: string; filter: Document; states: readonly State
     ],
   },
   {
+    shelf: 'scheduled',
     hint: BY.due,
     filter: { dueAt: EXISTS },
     states: ['scheduled'],
     stages: [{ $set: { state: 'scheduled' } }],
   },
-  { hint: BY.dead, filter: DEAD, states: ['dead'], stages: [{ $set: { state: 'dead', cause: '$reason' } }] },
+  {
+    shelf: 'dead',
+    hint: BY.dead,
+    filter: DEAD,
+    states: ['dead'],
+    stages: [{ $set: { state: 'dead', cause: '$reason' } }],
+  },
 ];
 
 /** The store behind them. */
@@ -206,8 +222,7 @@ async function status(statements: Statements, leases: LeaseDocument): Promise<Ou
 
 async function countMessages(statements: Statements, withinMs: number | undefined): Promise<MessageCount[]> {
   await statements.catchUp();
-  const counts: MessageCount[] = [];
-  for (const { hint, filter, stages } of SOURCES) {
+  const count = async ({ hint, filter, stages }: (typeof SOURCES)[number]): Promise<MessageCount[]> => {
     const reason = { $substrCP: [{ $ifNull: ['$cause', ''] }, 0, 200] };
     const groups = await statements.aggregate<{
       _id: Pick<MessageCount, 'state' | 'topic' | 'reason'>;
@@ -226,8 +241,21 @@ async function countMessages(statements: Statements, withinMs: number | undefine
       },
     ]);
     const atLeast = groups.reduce((sum, { count }) => sum + count, 0) === MAX_COUNTED;
-    for (const { _id, count, id } of groups)
-      counts.push({ ..._id, reason: _id.reason === '' ? undefined : _id.reason, count, id, atLeast });
+    return groups.map(({ _id, ...rest }) => ({
+      ..._id,
+      reason: _id.reason === '' ? undefined : _id.reason,
+      ...rest,
+      atLeast,
+    }));
+  };
+  const counts: MessageCount[] = [];
+  for (const source of SOURCES) {
+    const all = await count(source);
+    if (all[0]?.atLeast !== true) counts.push(...all);
+    // The backlog of one topic must not hide another.
+    else
+      for (const topic of await topicsOn(statements, source.shelf))
+        counts.push(...(await count({ ...source, ...messagesOn(source.shelf, topic) })));
   }
   return counts;
 }

@@ -88,6 +88,7 @@ export const BY = {
   due: 'due',
   topicDue: 'topic_due',
   topicBlock: 'topic_block',
+  topicDead: 'topic_dead',
   dead: 'dead',
   deadId: 'dead_id',
   dedupe: 'dedupe',
@@ -103,7 +104,7 @@ const having = (field: keyof MessageDocument | 'onceUntil'): { partialFilterExpr
 
 export const OUTBOX_SET: CollectionSet = {
   name: 'quorate_outbox',
-  version: 3,
+  version: 4,
   collections: [
     {
       name: OUTBOX,
@@ -121,6 +122,7 @@ export const OUTBOX_SET: CollectionSet = {
         { name: BY.due, key: { partition: 1, dueAt: 1, seq: 1 }, ...having('dueAt') },
         { name: BY.topicDue, key: { topic: 1, dueAt: 1 }, ...having('dueAt') },
         { name: BY.topicBlock, key: { topic: 1, until: 1 }, ...having('until') },
+        { name: BY.topicDead, key: { topic: 1, diedAt: 1 }, ...having('diedAt') },
         { name: BY.dead, key: { partition: 1, deadSeq: 1, id: 1 }, ...having('diedAt') },
         { name: BY.deadId, key: { id: 1 }, ...having('diedAt') },
         { name: BY.dedupe, key: { dedupe: 1 }, ...having('dedupe') },

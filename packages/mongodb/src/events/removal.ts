@@ -32,7 +32,7 @@ export function removalStore(statements: Statements, session?: Transaction): Rem
     await statements.catchUp();
     return statements.run(WHAT, work);
   }
-  const due = ({ topic, id }: RemovalChoice): Document => ({ ...queuedIn(topic), ...(id && { id }) });
+  const due = (choice: RemovalChoice): Document => ({ ...queuedIn(choice.topic), ...idsOf(choice) });
   return {
     marks: leases,
     in: (tx) => removalStore(statements, OpenTransaction.of(handle.sessionOf(tx, 'remove'))),
@@ -54,14 +54,18 @@ export function removalStore(statements: Statements, session?: Transaction): Rem
       (await run((o) => messages.findOne(due(choice), { ...o, hint: BY.key, projection: { _id: 1 } }))) !==
       null,
     async remove(choice, state) {
-      const { topic, id } = choice;
       const [filter, hint] =
         state === 'due'
           ? [{ ...due(choice), started: { $exists: false }, $or: [NOT_LEASED, { $nor: [BLOCKS] }] }, BY.key]
-          : [{ topic, dueAt: EXISTS, ...(id && { id }) }, BY.topicDue];
+          : [{ topic: choice.topic, dueAt: EXISTS, ...idsOf(choice) }, BY.topicDue];
       return (await run((o) => messages.deleteMany(filter, { ...o, hint }))).deletedCount;
     },
   };
+}
+
+function idsOf({ id, schedule }: RemovalChoice): Document {
+  if (schedule === undefined) return id === undefined ? {} : { id };
+  return { id: { $regex: `^${schedule.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&')}@.{24}$` } };
 }
 
 /** `AdminStore.erase`. */

@@ -4,7 +4,8 @@ import type { Filter, FindOptions } from 'mongodb';
 import { isWriteConflict } from '../errors.js';
 import type { DriverOptions } from '../handle.js';
 import { OpenTransaction, type Transaction } from '../open-transaction.js';
-import { BY, NOW, OUTBOX_SET, SCHEDULES } from './layout.js';
+import { BY, lineOf, NOW, OUTBOX_SET, SCHEDULES } from './layout.js';
+import { LANES } from './queue-counts.js';
 import type { Statements } from './statements.js';
 
 interface ScheduleDocument extends Omit<ScheduleRow, 'id'> {
@@ -19,7 +20,7 @@ const BY_DUE_TIME = { hint: BY.due, sort: { dueAt: 1, _id: 1 } } as const;
 const $inc = { writes: 1 };
 
 /** The store of schedules. */
-export function scheduleStore({ handle, timeoutMs, signal }: Statements): ScheduleStore {
+export function scheduleStore({ handle, messages, timeoutMs, signal }: Statements): ScheduleStore {
   const schedules = handle.collection<ScheduleDocument>(SCHEDULES);
   const run = <T>(tx: unknown, what: string, work: (options: DriverOptions) => Promise<T>): Promise<T> =>
     handle.runIn(OUTBOX_SET, what, work, { session: tx as Transaction | undefined, timeoutMs, signal });
@@ -78,6 +79,13 @@ export function scheduleStore({ handle, timeoutMs, signal }: Statements): Schedu
       return find(undefined, { dueAt: { $lte: time }, $or }, { ...BY_DUE_TIME, limit });
     },
     take: (tx, ids) => find(tx, { _id: { $in: [...ids] } }),
+    async isQueued(tx, { id, topic, key }) {
+      const filter = { ...LANES, line: lineOf(topic, key), id };
+      const options = { hint: BY.key, projection: { _id: 1 } };
+      return (
+        (await run(tx, 'looking for a tick', (o) => messages.findOne(filter, { ...o, ...options }))) !== null
+      );
+    },
     async advance(tx, rows) {
       const writes = rows.map(({ id, ...$set }) => ({
         updateOne: { filter: { _id: id }, update: { $set, $inc } },

@@ -6,6 +6,7 @@ import { adminStore } from './admin.js';
 import { inboxStore } from './inbox.js';
 import { jobStore } from './jobs.js';
 import { publishStore } from './publish.js';
+import { queueStore } from './queue-counts.js';
 import { relayStores } from './relay-stores.js';
 import { scheduleStore } from './schedules.js';
 import { Statements } from './statements.js';
@@ -18,6 +19,7 @@ export function eventStores(handle: Handle): EventStores<Transaction> {
     relay: (options) => relayStores(handle, options),
     inbox: (consumer) => inboxStore(handle, consumer),
     jobs: (limits) => jobStore(new Statements(handle, limits)),
+    queues: (limits) => queueStore(new Statements(handle, limits)),
     schedules: (limits) => scheduleStore(new Statements(handle, limits)),
   };
 }

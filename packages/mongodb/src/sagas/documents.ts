@@ -54,6 +54,11 @@ export const SAGA_COLLECTIONS: CollectionSet = {
           key: { createdMs: 1, _id: 1 },
           partialFilterExpression: { createdMs: { $gte: 0 } },
         },
+        {
+          name: 'trouble',
+          key: { status: 1, definition: 1 },
+          partialFilterExpression: { status: { $exists: true } },
+        },
         { name: 'ended', key: { endedMs: 1, _id: 1 }, partialFilterExpression: { endedMs: { $gte: 0 } } },
         {
           name: 'dedupe_key',

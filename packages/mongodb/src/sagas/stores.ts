@@ -5,6 +5,7 @@ import type { Handle } from '../handle.js';
 import { limitStore } from '../limits.js';
 import { Access } from './access.js';
 import { barrierOf } from './barrier-rows.js';
+import { census } from './census.js';
 import { sagaStore } from './store.js';
 import { MongoSurvey } from './survey.js';
 
@@ -16,6 +17,7 @@ export function sagaStores(handle: Handle): SagaStores<ClientSession> {
     checkTransaction: (tx) => void handle.sessionOf(tx, 'the option tx'),
     buckets: ({ timeoutMs }, signal) => limitStore(handle, { timeoutMs, signal }),
     survey: (options) => new MongoSurvey(new Access(handle, options)),
+    census: (options) => census(new Access(handle, options)),
     barrier: barrierOf(handle),
   };
 }

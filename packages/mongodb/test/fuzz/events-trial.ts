@@ -174,6 +174,8 @@ export async function eventsTrial(seed: number, world: EventsWorld): Promise<Rec
     empty = (await isEmpty().catch(() => false)) ? empty + 1 : 0;
     if (systemRuntime.monotonic() > endAt) empty = 2 * faults.push('messages are left');
   }
+  for (const { name, reason } of (await relays.at(-1)?.queues()) ?? [])
+    if (reason !== undefined) faults.push(`all is done, and ${name} is ${reason}`);
   await Promise.all([...pending, ...relays.map((relay) => relay.close())]);
 
   const read = async (name: string): Promise<string[]> =>

@@ -5,12 +5,21 @@ import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
 import type { EventDatabase } from '../database/event-database.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { messagesOn, topicsOn } from '../relay/stores/queue-counts.js';
+import type { Shelf } from '../store-contracts/queue-store.js';
 import { MAX_COUNTED, type MessageCount } from '../store-contracts/admin-types.js';
 
 type Text = string | Uint8Array;
 
+const TABLES = [
+  ['queued', 'outbox_message'],
+  ['scheduled', 'outbox_scheduled'],
+  ['dead', 'outbox_dead'],
+] as const;
+
 /**
- * Counts unpublished messages by state, topic and error. It reads at most 10,000 each of the pending, the scheduled and the dead.
+ * Counts unpublished messages by state, topic and error. For each topic, it reads at most 10,000 each of the pending, the scheduled and
+ * the dead. `queues()` also tells running messages from waiting ones.
  * @param options `withinMs`: only those that were published within this many milliseconds
  */
 export async function countMessages(
@@ -25,28 +34,39 @@ export async function countMessages(
   const isPostgres = dialect === 'postgres';
   const ago = (ms: number): string =>
     isPostgres ? `now() - interval '${ms} milliseconds'` : `{now} - ${ms}`;
-  const recent = withinMs === undefined ? '' : `where m.created_at >= ${ago(withinMs)}`;
-  const tables = [
-    `select case when b.until is null then 'waiting' else 'blocked' end as state, m.id, m.topic, b.reason
-     from outbox_message as m left join outbox_key_block as b
-       on b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > ${ago(0)}`,
-    `select 'scheduled' as state, id, topic, '' as reason from outbox_scheduled as m`,
-    `select 'dead' as state, id, topic, reason from outbox_dead as m`,
-  ];
-  const counts: MessageCount[] = [];
-  for (const table of tables) {
+  const recent = withinMs === undefined ? '1 = 1' : `m.created_at >= ${ago(withinMs)}`;
+  const db = ours(connection);
+  const states: Readonly<Record<Shelf, (messages: string) => string>> = {
+    queued: (messages) =>
+      `select case when b.until is null then 'waiting' else 'blocked' end as state, m.id, m.topic, b.reason
+       from ${messages} as m left join outbox_key_block as b
+         on b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > ${ago(0)}`,
+    scheduled: (messages) => `select 'scheduled' as state, id, topic, '' as reason from ${messages} as m`,
+    dead: (messages) => `select 'dead' as state, id, topic, reason from ${messages} as m`,
+  };
+  async function count(messages: string, values?: string[]): Promise<MessageCount[]> {
     const { rows } = await withSchema('outboxSchema', () =>
       runPlain<{ state: MessageCount['state']; topic: Text; cause: string | null; n: unknown; one: Text }>(
-        ours(connection),
+        db,
         `select state, topic, substr(reason, 1, 200) as cause, count(*) as n, min(id) as one
-         from (${table} ${recent} limit ${MAX_COUNTED}) as counted group by 1, 2, 3`,
+         from (${messages}) as counted group by 1, 2, 3`,
+        values,
       ),
     );
     const atLeast = rows.reduce((sum, { n }) => sum + Number(n), 0) === MAX_COUNTED;
-    for (const { state, topic, cause, n, one } of rows) {
+    return rows.map(({ state, topic, cause, n, one }) => {
       const reason = cause === null || cause === '' ? undefined : cause;
-      counts.push({ state, topic: textOf(topic), reason, count: Number(n), id: textOf(one), atLeast });
-    }
+      return { state, topic: textOf(topic), reason, count: Number(n), id: textOf(one), atLeast };
+    });
+  }
+  const counts: MessageCount[] = [];
+  for (const [shelf, table] of TABLES) {
+    const all = await count(`${states[shelf](table)} where ${recent} limit ${MAX_COUNTED}`);
+    if (all[0]?.atLeast !== true) counts.push(...all);
+    // The backlog of one topic must not hide another.
+    else
+      for (const topic of await topicsOn(db, shelf))
+        counts.push(...(await count(states[shelf](`(${messagesOn(db, shelf, recent)})`), [topic])));
   }
   return counts;
 }

@@ -2,7 +2,7 @@
 import { jobAdmin } from '@quorate/outbox';
 import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { withOutbox } from './command-database.js';
-import { columns } from './columns.js';
+import { columns } from '../core/columns.js';
 
 const name: CliOption = { value: 'NAME', required: true, help: 'the name of the job, as list shows it' };
 

@@ -22,7 +22,7 @@ import { discardOne } from '../admin/discard-one.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { KEY_LEASE_REASON } from '../store-contracts/key-leases.js';
 import { type CommandDatabase, withOutbox } from './command-database.js';
-import { columns } from './columns.js';
+import { columns } from '../core/columns.js';
 import { NEVER, runPlain } from '../database/plain-sql.js';
 import { pausedTopics, topicCommands } from './topic-commands.js';
 

@@ -20,13 +20,6 @@ export class Lanes<M> {
     return [...this.#lanes.keys()];
   }
 
-  /** The first message of the next call in each lane. */
-  firsts(): M[] {
-    return [...this.#lanes.values()].flatMap(
-      ({ fresh, retried }) => (fresh.calls[0] ?? retried.calls[0])?.call[0] ?? [],
-    );
-  }
-
   add(name: string, line: Line, call: Call<M>, nowMs: number): void {
     const lane = this.#lanes.get(name) ?? {
       fresh: { calls: [], messages: 0 },

@@ -18,8 +18,8 @@ import { followSchedule } from './schedule-changes.js';
 
 /** A tick that was started, or ticks in a row that were skipped. Times are milliseconds since the Unix epoch. */
 export interface TickRecord {
-  /** `missed` and `paused` say why the ticks were skipped. */
-  readonly outcome: 'started' | 'missed' | 'paused';
+  /** `missed`, `paused` and `overlap` say why the ticks were skipped. */
+  readonly outcome: 'started' | 'missed' | 'paused' | 'overlap';
   /** The time of the first tick. */
   readonly tickAt: number;
   /** The time of the last tick. */
@@ -29,12 +29,17 @@ export interface TickRecord {
 }
 
 /** The options that decide about late ticks. */
-type Lateness = Pick<JobRules, 'missed' | 'graceMs'>;
+type Lateness = Pick<JobRules, 'missed' | 'graceMs'> & {
+  /** Left out where ticks may overlap. */
+  readonly overlap?: 'skip' | 'wait' | undefined;
+};
 
 /** The column `state` of a schedule. */
 export interface ScheduleState extends JobState, Lateness {
   /** The newest first. */
   recent: TickRecord[];
+  /** With `overlap`: the id of the last tick that was started. */
+  lastTick?: string;
 }
 
 const KEPT_RECORDS = 10;
@@ -79,8 +84,14 @@ export function dueTimeOf({ paused, nextAt, pausedUntil }: ScheduleState): numbe
   return paused || nextAt === null ? null : Math.max(nextAt, pausedUntil);
 }
 
-/** Skips ticks that must not start, and takes at most one that must. Returns the id of that tick. */
-export function takeTick(state: ScheduleState, id: string, own: Calendar, now: number): string | undefined {
+/** Skips ticks that must not start, and takes at most one that must. Returns the id of that tick. While `isBusy`, it is skipped too. */
+export function takeTick(
+  state: ScheduleState,
+  id: string,
+  own: Calendar,
+  now: number,
+  isBusy = false,
+): string | undefined {
   const row = rowOf(state, now);
   const rules = { ...INSTANT_RUNS, missed: state.missed, graceMs: state.graceMs, calendar: own };
   followSchedule(state, own, Infinity, (calendar) => {
@@ -90,12 +101,19 @@ export function takeTick(state: ScheduleState, id: string, own: Calendar, now: n
   if (run !== undefined) endAttempt(row, rules, run, { is: 'succeeded' });
   state.failure = null;
   for (const { reason, tickAt, lastTickAt, ticks } of row.records) {
-    const outcome = (reason ?? 'started') as TickRecord['outcome'];
+    const outcome = (reason ?? (isBusy ? 'overlap' : 'started')) as TickRecord['outcome'];
+    const [last] = state.recent;
+    const record =
+      outcome === 'overlap' && last?.outcome === outcome
+        ? { ...last, lastTickAt, ticks: last.ticks + ticks }
+        : { outcome, tickAt, lastTickAt, ticks };
     // Further skipped ticks extend their record.
-    const others = state.recent.filter((record) => record.tickAt !== tickAt);
-    state.recent = [{ outcome, tickAt, lastTickAt, ticks }, ...others].slice(0, KEPT_RECORDS);
+    const others = state.recent.filter((one) => one.tickAt !== record.tickAt);
+    state.recent = [record, ...others].slice(0, KEPT_RECORDS);
   }
-  return run?.id;
+  if (isBusy || run === undefined) return undefined;
+  if (state.overlap !== undefined) state.lastTick = run.id;
+  return run.id;
 }
 
 /** Notes that a tick could not be started, and returns the time of the next attempt. The delay doubles. */

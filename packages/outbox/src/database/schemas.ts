@@ -165,6 +165,11 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: sql['outbox-16.sqlite'],
         },
       },
+      {
+        id: 17,
+        name: 'counts of topics',
+        sql: { postgres: sql['outbox-17'], mysql: sql['outbox-17.mysql'], sqlite: sql['outbox-17'] },
+      },
     ],
   };
 }

@@ -11,6 +11,8 @@ export interface MessageTemplates {
   check(message: OutgoingMessage, at: string): Promise<StoredRow>;
   /** The payload as a handler gets it. */
   payloadOf(row: StoredRow): unknown;
+  /** The rows that `insert` writes for it: one for each route. */
+  routesOf(row: StoredRow): readonly StoredRow[];
   /** Like delayed messages, the rows take no lock on their keys and get no number. */
   insert(tx: unknown, rows: readonly StoredRow[]): Promise<void>;
 }

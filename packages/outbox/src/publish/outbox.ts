@@ -229,6 +229,7 @@ export function createOutbox(
       return row;
     },
     payloadOf: (row) => store.arrived(row),
+    routesOf: (row) => route?.(row) ?? [row],
     insert: (tx, rows) => insert(store.transactionOf(tx), rows, false),
   };
   return {

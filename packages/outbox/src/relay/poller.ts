@@ -1,6 +1,6 @@
 /** Decides when a started relay reads its next page. */
 import type { Health } from '@quorate/runtime';
-import { type Loop, startLoop, type Turn, worstHealth } from '@quorate/runtime/internal';
+import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { Judged } from '../store-contracts/relay-store.js';
 import type { RelayStores } from '../store-contracts/relay-stores.js';
 import { BACKED_UP_MS } from './delivery/call-queue.js';
@@ -8,7 +8,6 @@ import type { RelaySettings } from './options/relay-options.js';
 import { Pipeline, type PipelineListener } from './pipeline.js';
 import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './reading/pages.js';
 import { WakeUps } from './reading/wake-ups.js';
-import { watchStarts } from './start-watch.js';
 
 /** How late a scheduled message may be when the relay is never idle. */
 const MAX_LATE_MS = 200;
@@ -25,7 +24,6 @@ export class Poller<T extends object> implements PipelineListener<T> {
   readonly wakeUps: WakeUps;
   readonly idle: WakeUps['idle'];
   #loop: Loop | undefined;
-  #starts: Omit<Loop, 'wake'> | undefined;
   /** Whether nothing is read because too much is in flight. */
   #isBackedUp = false;
   /** Whether verdicts were written since the last page. */
@@ -58,15 +56,14 @@ export class Poller<T extends object> implements PipelineListener<T> {
       },
     });
     this.pipeline.limited.start(() => this.wakeUps.wantsNotifications);
-    this.#starts = watchStarts(this.pipeline);
   }
 
   async stop(): Promise<void> {
-    await Promise.all([this.#loop?.stop(Infinity), this.#starts?.stop(Infinity)]);
+    await this.#loop?.stop(Infinity);
   }
 
   health(): Health | undefined {
-    return this.#loop && worstHealth(this.#loop.health(), this.#starts?.health());
+    return this.#loop?.health();
   }
 
   wake(): void {

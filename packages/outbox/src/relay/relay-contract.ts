@@ -1,5 +1,5 @@
 /** A relay as its users see it. */
-import type { DrainOptions, DrainResult, Health, HealthSource } from '@quorate/runtime';
+import type { DrainOptions, DrainResult, Health, HealthSource, QueueSource } from '@quorate/runtime';
 import type { TopicAdmin } from './stores/topic-operations.js';
 
 /** The state of a relay. */
@@ -44,7 +44,7 @@ export interface Relay extends AsyncDisposable, HealthSource {
   setLocalConcurrency(topic: string, localConcurrency: number): void;
   /** Its state at the moment. */
   status(): RelayStatus;
-  /** Whether it reaches its database and publishes. Messages that fail make it `degraded`. It is `stalled` by handlers only if they hang and fill its `concurrency`. */
+  /** Whether it reaches its database and publishes. Messages that fail and queues that are behind make it `degraded`. It is `stalled` by handlers only if they hang and fill its `concurrency`. */
   health(): Health;
   /**
    * Begins no more handlers, lets the running ones end, aborts their signals after `drainMs` milliseconds (default 5_000),
@@ -55,7 +55,7 @@ export interface Relay extends AsyncDisposable, HealthSource {
 }
 
 /** A relay that reads the outbox's table, and so can tell when nothing is left. */
-export interface TableRelay extends Relay {
+export interface TableRelay extends Relay, QueueSource {
   /** Pauses, resumes and empties single topics in all processes. This relay follows at once. */
   readonly topics: TopicAdmin;
   /**

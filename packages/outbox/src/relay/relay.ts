@@ -19,6 +19,7 @@ import {
   type ErrorReporter,
   type Health,
   linkSignals,
+  type QueueStatus,
 } from '@quorate/runtime';
 import {
   addSleeper,
@@ -28,6 +29,7 @@ import {
   HealthTracker,
   limitedDrain,
   type Loop,
+  type QueueWatch,
   renewalSchedule,
   reportUnknownOptions,
   SerialQueue,
@@ -53,6 +55,7 @@ import type { RelayStatus, TableRelay } from './relay-contract.js';
 import { type TopicAdmin, topicAdminOf } from './stores/topic-operations.js';
 import { startPruning } from './stores/pruning.js';
 import { sqlRelayStores } from './stores/sql-relay-stores.js';
+import { watchRelay } from './topic-queues.js';
 
 /** A relay, not yet started. Run one per process; any number share the work fairly, whatever their topics. */
 export function createRelay<T extends object = Topics>(options: SessionRelayOptions<T>): TableRelay;
@@ -79,6 +82,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   readonly topics: TopicAdmin;
   readonly #poller: Poller<T>;
   readonly #pipeline: Pipeline<T>;
+  readonly #queues: QueueWatch;
   readonly #turns = new SerialQueue();
   /** Aborts all statements when a close has run out of time. */
   readonly #abandon = new AbortController();
@@ -117,6 +121,7 @@ class OutboxRelay<T extends object> implements TableRelay {
         });
     this.#poller = new Poller(settings, stores);
     this.#pipeline = this.#poller.pipeline;
+    this.#queues = watchRelay(given.db, this.#pipeline, () => this.#state === 'asleep');
     this.#life = new HealthTracker(settings.runtime);
     this.#life.stopped();
     const { starts } = this.#pipeline;
@@ -146,6 +151,7 @@ class OutboxRelay<T extends object> implements TableRelay {
     const { settings, stores } = this.#pipeline;
     this.#life.succeeded();
     this.#poller.start(({ signal }) => this.#poll(signal));
+    this.#queues.start();
     if (settings.sleepAfterMs < Infinity) this.#removeSleeper = addSleeper(() => this.wake());
     if (settings.keepPublishedMs > 0) this.#pruning = startPruning(settings, stores);
   }
@@ -167,7 +173,12 @@ class OutboxRelay<T extends object> implements TableRelay {
       this.#state === 'asleep' ? undefined : leases.health(),
       limited.health(),
       courier.health(),
+      this.#queues.health(),
     );
+  }
+
+  queues(): Promise<QueueStatus[]> {
+    return this.#queues.queues();
   }
 
   wake(): void {
@@ -299,6 +310,7 @@ class OutboxRelay<T extends object> implements TableRelay {
       this.#windDown(stopped).then(() => this.#leave(), report),
       this.#poller.wakeUps.close().catch(report),
       this.#pruning?.stop(Infinity),
+      this.#queues.stop(),
     ]);
     const limitMs = drainMs + CLOSE_GRACE_MS;
     await settleWithin(runtime, limitMs, ended);

@@ -28,6 +28,8 @@ interface PassOptions extends ScheduleContext {
 type PassResult = 'advanced' | 'blocked' | 'idle';
 
 const BATCH = 64;
+/** The pause before a tick that waits for the one before it asks again. */
+const ASK_AGAIN_MS = 1_000;
 /** A batch ends after counting this many skipped ticks, so that catching up does not block the event loop. */
 const MAX_COMPUTED = 1_000;
 
@@ -94,7 +96,15 @@ export class DueTicks {
             'SCHEDULE_UNREADABLE',
             'this process does not know its time zone or cron syntax; upgrade the process, or set the schedule again',
           );
-        const tick = takeTick(state, row.id, calendar, row.now);
+        const { overlap, lastTick } = state;
+        const isBusy =
+          overlap !== undefined && lastTick !== undefined && (await targets.isOpen(tx, lastTick, row));
+        if (isBusy && overlap === 'wait') {
+          // The tick stays in the state. Only the time at which the row is read again moves on.
+          progress.push({ ...progressOf(row.id, state), dueAt: row.now + ASK_AGAIN_MS });
+          continue;
+        }
+        const tick = takeTick(state, row.id, calendar, row.now, isBusy);
         if (tick !== undefined) ticks.set(tick, row);
         progress.push(progressOf(row.id, state));
         if (this.#calendars.computed >= MAX_COMPUTED) break;

@@ -1,5 +1,7 @@
 /** The calls that set, show and steer schedules. A change reads its row under a lock. */
 import {
+  booleanOption,
+  choiceOption,
   identifierOption,
   integerOption,
   InvalidOptionError,
@@ -10,6 +12,7 @@ import { calendarFromText, calendarOf, looksLikeAwsCron, optionsFromText } from 
 import { calendarTextOf, type ScheduleState, setPaused, setSchedule } from '../core/schedule-state.js';
 import { OutboxError } from '../errors.js';
 import { latenessOf } from '../jobs/job-options.js';
+import type { Remover } from '../relay/stores/removal.js';
 import type { ReadSchedule, ScheduleStore } from '../store-contracts/schedule-store.js';
 import type { Topics } from '../messages/message.js';
 import { parseSchedule, progressOf } from './schedule-format.js';
@@ -47,13 +50,18 @@ const MEMBERS = {
   everyMs: true,
   missed: true,
   graceMs: true,
+  overlap: true,
   event: true,
   saga: true,
   input: true,
 } as const;
 
 /** The operations on a store. `changed` is called after each change, whose transaction may still be open. */
-export function scheduleAdmin(context: ScheduleContext, changed: () => void): ScheduleAdmin<Topics, unknown> {
+export function scheduleAdmin(
+  context: ScheduleContext,
+  remover: Remover,
+  changed: () => void,
+): ScheduleAdmin<Topics, unknown> {
   const { runtime, store, targets } = context;
   const join = (options: CallOptions | undefined): unknown => {
     const tx = transactionIn(options);
@@ -90,7 +98,15 @@ export function scheduleAdmin(context: ScheduleContext, changed: () => void): Sc
       const calendar = calendarOf('schedule', schedule, runtime.now());
       if (everyMs !== undefined)
         integerOption('schedule.everyMs', everyMs, { min: 1_000, max: MAX_EVERY_MS });
-      const lateness = latenessOf('schedule', schedule);
+      const overlap = choiceOption('schedule.overlap', schedule.overlap ?? 'allow', [
+        'skip',
+        'wait',
+        'allow',
+      ]);
+      const lateness = {
+        ...latenessOf('schedule', schedule),
+        overlap: overlap === 'allow' ? undefined : overlap,
+      };
       const joined = join(options);
       const target = await targets.check(schedule);
       await change(id, joined, async (tx) => {
@@ -102,7 +118,19 @@ export function scheduleAdmin(context: ScheduleContext, changed: () => void): Sc
     },
     pause: steer(true),
     resume: steer(false),
-    remove: async (id, options) => change(id, join(options), (tx) => store.remove(tx, id)),
+    async remove(id, options) {
+      const given = transactionIn(options, { dropWaiting: true });
+      const joined = join({ tx: given });
+      const drops = booleanOption('dropWaiting', options?.dropWaiting ?? false);
+      const [row] = drops
+        ? await store.list(joined, { from: idOption(id), to: id, after: '', limit: 1 })
+        : [];
+      // First, so that the call can be repeated if this fails. Then again, for a tick that has started meanwhile.
+      if (row !== undefined) await targets.drop(remover, id, row, given);
+      const existed = await change(id, joined, (tx) => store.remove(tx, id));
+      if (row !== undefined) await targets.drop(remover, id, row, given);
+      return existed;
+    },
     async get(id, options) {
       const [row] = await store.list(join(options), { from: idOption(id), to: id, after: '', limit: 1 });
       return row && statusOf(row, targets);
@@ -136,11 +164,11 @@ export async function problemsAt(
   return (await store.troubled(now, now - OVERDUE_MS, limit)).map((row) => statusOf(row, targets));
 }
 
-function transactionIn(options: CallOptions = {}): unknown {
+function transactionIn(options: CallOptions = {}, others = {}): unknown {
   // A transaction may have no field of its own, and would then pass for empty options.
   if ('query' in Object(options) || 'inTransaction' in Object(options))
     throw new InvalidOptionError('options', 'a transaction', 'an object such as { tx }');
-  return optionNames('options', options, { tx: true }).tx;
+  return optionNames('options', options, { tx: true, ...others }).tx;
 }
 
 function idOption(id: string): string {
@@ -166,9 +194,10 @@ function bounded(id: string, state: ScheduleState): ScheduleState {
 function statusOf(row: ReadSchedule, targets: Targets): ScheduleStatus {
   try {
     const state = stateOf(row.id, row);
-    const { paused, missed, graceMs, recent } = state;
+    const { paused, missed, graceMs, overlap, recent } = state;
     return {
       ...{ id: row.id, ...optionsFromText(calendarTextOf(state)), missed, graceMs, ...targets.show(row) },
+      ...(overlap && { overlap }),
       ...{ paused, nextTickAt: nextTickOf(state), recent, problem: problemOf(row, state) },
     };
   } catch {

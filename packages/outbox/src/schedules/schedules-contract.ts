@@ -5,6 +5,7 @@ import type {
   ErrorReportOptions,
   Health,
   HealthSource,
+  QueueSource,
   Runtime,
 } from '@quorate/runtime';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
@@ -15,7 +16,14 @@ import type { Priority, Topics } from '../messages/message.js';
 import type { Outbox } from '../publish/outbox.js';
 
 /** The ticks of a schedule, with the options of a job. It needs either `cron` or `everyMs`. */
-export type ScheduleTimes = Pick<JobOptions, 'cron' | 'timeZone' | 'everyMs' | 'missed' | 'graceMs'>;
+export type ScheduleTimes = Pick<JobOptions, 'cron' | 'timeZone' | 'everyMs' | 'missed' | 'graceMs'> & {
+  /**
+   * What happens to a tick while the saga or task of the last one has not ended, or its event is still in this service's outbox.
+   * `skip` records it as skipped, `wait` treats it as missed when that work has ended, and `allow` starts it.
+   * @defaultValue 'allow'
+   */
+  readonly overlap?: 'skip' | 'wait' | 'allow';
+};
 
 /** The message that each tick publishes. Its id is that of the tick: see {@link tickOf}. */
 export type ScheduledEvent<T extends object = Topics> = {
@@ -87,7 +95,17 @@ export interface ScheduleAdmin<T extends object = Topics, Tx = SqlTransaction<Di
   /** Goes on, first with the ticks that were due before the pause. The ticks of the pause are recorded as skipped. */
   resume(id: string, options?: ScheduleCallOptions<Tx>): Promise<void>;
   /** Deletes a schedule with its records and its due ticks. Resolves with false if there was none. */
-  remove(id: string, options?: ScheduleCallOptions<Tx>): Promise<boolean>;
+  remove(
+    id: string,
+    options?: ScheduleCallOptions<Tx> & {
+      /**
+       * Also removes the ticks that it has started, if they are events or tasks that wait, or sagas that have not begun. It reads all
+       * waiting work of that topic or definition. For events, the rules of `topics.remove` hold.
+       * @defaultValue false
+       */
+      readonly dropWaiting?: boolean;
+    },
+  ): Promise<boolean>;
   /** One schedule, or undefined. */
   get(id: string, options?: ScheduleCallOptions<Tx>): Promise<ScheduleStatus | undefined>;
   /** A page of schedules, in the order of their ids. */
@@ -121,7 +139,7 @@ export interface SchedulesOptions<
  * advances the schedule and writes the event.
  */
 export interface Schedules<T extends object = Topics, Tx = SqlTransaction<Dialect>>
-  extends ScheduleAdmin<T, Tx>, AsyncDisposable, HealthSource {
+  extends ScheduleAdmin<T, Tx>, AsyncDisposable, HealthSource, QueueSource {
   /** Begins to start ticks in the background. Failures go to `onError` or `logger`. Idempotent. */
   start(): void;
   /** The drain within limits, for a function that its platform ends at a deadline. */

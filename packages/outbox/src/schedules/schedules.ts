@@ -7,6 +7,7 @@ import {
   integerOption,
   InvalidOptionError,
   optionNames,
+  type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import {
@@ -15,6 +16,8 @@ import {
   HealthTracker,
   limitedDrain,
   type Loop,
+  QueueWatch,
+  type QueueWatchOptions,
   reportUnknownOptions,
   startLoop,
   type Turn,
@@ -28,10 +31,13 @@ import { OutboxError } from '../errors.js';
 import type { Topics } from '../messages/message.js';
 import { type MessageTemplates, TEMPLATES } from '../publish/message-templates.js';
 import { createOutbox } from '../publish/outbox.js';
+import type { Remover } from '../relay/stores/removal.js';
+import { sqlRemovals } from '../relay/stores/removal-rows.js';
 import { hasStores, type StoreLimits, storesOf } from '../store-contracts/event-stores.js';
 import type { ScheduleStore } from '../store-contracts/schedule-store.js';
 import { DueTicks } from './due-ticks.js';
 import { problemsAt, scheduleAdmin, type ScheduleContext } from './schedule-admin.js';
+import { scheduleTables } from './schedule-queues.js';
 import type { Schedules, SchedulesOptions } from './schedules-contract.js';
 import { sqlScheduleStore } from './sql-schedule-store.js';
 import { SCHEDULED_SAGAS, type ScheduledSagas, Targets } from './targets.js';
@@ -64,7 +70,11 @@ export function createSchedules(options: SchedulesOptions): Schedules<Topics, un
   const messages = (Object(outbox) as { [TEMPLATES]?: MessageTemplates })[TEMPLATES];
   if (messages === undefined)
     throw new InvalidOptionError('outbox', outbox, 'the result of createOutbox() without a slot');
-  const targets = new Targets(messages, (options as { [SCHEDULED_SAGAS]?: ScheduledSagas })[SCHEDULED_SAGAS]);
+  const targets = new Targets(
+    messages,
+    (options as { [SCHEDULED_SAGAS]?: ScheduledSagas })[SCHEDULED_SAGAS],
+    store,
+  );
   const abandon = new AbortController();
   const poller = new SchedulePoller({
     ...{ runtime, targets, timeoutMs, abandon },
@@ -72,8 +82,12 @@ export function createSchedules(options: SchedulesOptions): Schedules<Topics, un
     report: errorReporter(runtime, options),
     pollMs: () => pollMs ?? hintsOf(db)?.listener?.restMs ?? REST_MS,
   });
+  const watch = new QueueWatch({ runtime, kind: 'schedule', tables: scheduleTables(store) });
   return {
-    ...scheduleAdmin({ runtime, store, targets }, () => poller.expectChange()),
+    queues: () => watch.queues(),
+    ...scheduleAdmin({ runtime, store, targets }, removerOf(db, runtime, timeoutMs), () =>
+      poller.expectChange(),
+    ),
     start: () => poller.start(),
     drain: ((limits?: DrainOptions) => poller.drain(limits)) as Schedules['drain'],
     nextDueMs: () => poller.nextDueMs(),
@@ -83,6 +97,27 @@ export function createSchedules(options: SchedulesOptions): Schedules<Topics, un
       return poller.close(drainOption(limits.drainMs));
     },
     [Symbol.asyncDispose]: () => poller.close(drainOption(undefined)),
+  };
+}
+
+/** A watch of the schedules for a process that starts no tick. One that does has its own `health()`, from the same rows. */
+export function watchSchedules(
+  db: SchedulesOptions['db'],
+  options: Pick<QueueWatchOptions, 'runtime' | 'report'>,
+): QueueWatch {
+  const store = storeOf(db, {
+    runtime: options.runtime,
+    timeoutMs: 10_000,
+    signal: new AbortController().signal,
+  });
+  return new QueueWatch({ ...options, kind: 'schedule', tables: scheduleTables(store) });
+}
+
+function removerOf(db: SchedulesOptions['db'], runtime: Runtime, timeoutMs: number): Remover {
+  const limits = { runtime, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs };
+  return {
+    runtime,
+    store: hasStores(db) ? storesOf(db).admin.removals : sqlRemovals(boundedDatabase(db, limits)),
   };
 }
 

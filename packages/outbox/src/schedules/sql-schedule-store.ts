@@ -11,6 +11,7 @@ import {
 import { ours, theirs, transactionOption, unprepared, upsert } from '@quorate/sql/internal';
 import { runPlain, textOf } from '../database/plain-sql.js';
 import { OutboxNotMigratedError } from '../errors.js';
+import { isQueued } from '../relay/stores/queue-counts.js';
 import type { ReadSchedule, ScheduleStore } from '../store-contracts/schedule-store.js';
 
 type Columns = Record<'due_at' | 'retry_at' | 'now_ms', unknown> &
@@ -98,6 +99,7 @@ export function sqlScheduleStore(db: SqlDatabase<Dialect>): ScheduleStore {
       ]),
     take: (tx, ids) =>
       read(own(tx), `id in (${placesFor(ids)}) ${dialect === 'sqlite' ? '' : 'for update skip locked'}`, ids),
+    isQueued: (tx, message) => isQueued(own(tx), message),
     advance: (tx, rows) =>
       write(
         tx,

@@ -4,8 +4,9 @@ import { InvalidMessageError } from '../errors.js';
 import { resultCodec } from '../inbox/inbox-result.js';
 import { hashKey } from '../messages/message.js';
 import type { MessageTemplates } from '../publish/message-templates.js';
+import { type Remover, removeWaiting } from '../relay/stores/removal.js';
 import type { StoredRow } from '../store-contracts/publish-store.js';
-import type { ScheduleRow } from '../store-contracts/schedule-store.js';
+import type { ScheduleRow, ScheduleStore } from '../store-contracts/schedule-store.js';
 import type { ScheduledEvent, ScheduleStatus } from './schedules-contract.js';
 
 /** Names the option by which `quorate()` lets ticks begin sagas. */
@@ -23,6 +24,10 @@ export interface ScheduledSagas {
   /** Throws unless the definition can be begun here. Returns its name, and the headers of the caller's context. */
   check(definition: unknown): Pick<SagaTarget, 'headers'> & { readonly name: string };
   begin(name: string, options: SagaTarget & { readonly id: string; readonly tx: unknown }): Promise<unknown>;
+  /** Whether the saga with this id exists and has not ended. */
+  isOpen(id: string, tx: unknown): Promise<boolean>;
+  /** Removes the chosen instances of a definition, if they are tasks that wait or sagas that have not begun. */
+  drop(name: string, chooses: (id: string) => boolean, tx: unknown): Promise<unknown>;
 }
 
 /** The members of a schedule that say what it starts. */
@@ -43,8 +48,14 @@ const MAX_BYTES = 65_536;
 export class Targets {
   readonly #messages: MessageTemplates;
   readonly #sagas: ScheduledSagas | undefined;
+  readonly #store: Pick<ScheduleStore, 'isQueued'>;
 
-  constructor(messages: MessageTemplates, sagas: ScheduledSagas | undefined) {
+  constructor(
+    messages: MessageTemplates,
+    sagas: ScheduledSagas | undefined,
+    store: Pick<ScheduleStore, 'isQueued'>,
+  ) {
+    this.#store = store;
     this.#messages = messages;
     this.#sagas = sagas;
   }
@@ -90,6 +101,29 @@ export class Targets {
         priority: (['low', 'normal', 'high'] as const)[row.priority + 1],
       },
     };
+  }
+
+  /** Whether the saga of a tick has not ended, or its event is still in the outbox and no dead letter. */
+  async isOpen(tx: unknown, id: string, { saga, target }: Target): Promise<boolean> {
+    if (saga !== '') return (await this.#sagas?.isOpen(id, tx)) === true;
+    for (const row of this.#messages.routesOf(messageOf(target, id)))
+      if ((await this.#store.isQueued?.(tx, row)) === true) return true;
+    return false;
+  }
+
+  /** Removes the ticks of a schedule that were started and still wait. `tx` is the caller's, if there is one. */
+  async drop(remover: Remover, schedule: string, { saga, target }: Target, tx: unknown): Promise<void> {
+    if (saga === '')
+      for (const { topic } of this.#messages.routesOf(messageOf(target, '')))
+        await removeWaiting(remover, { topic, schedule }, tx);
+    else if (this.#sagas !== undefined)
+      await this.#sagas.drop(saga, (id) => tickOf(id)?.schedule === schedule, tx);
+    else
+      throw new InvalidOptionError(
+        'dropWaiting',
+        true,
+        'left out, because only the schedules of quorate() remove sagas',
+      );
   }
 
   /** Starts each target under the id of its tick. */

@@ -8,6 +8,7 @@ import type { EventDatabase, Session } from '../database/event-database.js';
 import type { InboxStore } from './inbox-store.js';
 import type { JobStore } from './job-store.js';
 import type { PublishStore } from './publish-store.js';
+import type { QueueStore } from './queue-store.js';
 import type { RelayStoreOptions } from './relay-store.js';
 import type { RelayStores } from './relay-stores.js';
 import type { ScheduleStore } from './schedule-store.js';
@@ -29,6 +30,7 @@ export interface EventStores<Tx extends Session = Session> {
   inbox(consumer: string): InboxStore<Tx>;
   jobs(limits?: StoreLimits): JobStore;
   schedules?(limits: StoreLimits): ScheduleStore;
+  queues?(limits: StoreLimits): QueueStore;
 }
 
 /** Whether a database brings its own stores. */

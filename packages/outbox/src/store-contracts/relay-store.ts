@@ -82,7 +82,7 @@ export interface PageRequest {
   readonly topics: TopicSet;
   /** Readers with different names each keep their own place in a clogged queue. */
   readonly reader?: string;
-  /** Set if the messages are only looked at. The read then keeps no place, and may cover the partitions of other relays. */
+  /** @deprecated No store reads it. It stays because packages of 1.0.0 name it. */
   readonly isPeek?: boolean;
 }
 

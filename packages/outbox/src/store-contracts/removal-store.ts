@@ -6,6 +6,8 @@ import type { Fetched } from './relay-store.js';
 export interface RemovalChoice {
   readonly topic: string;
   readonly id?: string | undefined;
+  /** Only the ticks of this schedule. Their ids are its id, `@`, and a time of 24 characters. */
+  readonly schedule?: string;
 }
 
 /** The store on a database, or in one of its transactions. */

@@ -67,5 +67,7 @@ export interface ScheduleStore {
   troubled(time: number, overdueAt: number, limit: number): Promise<ReadSchedule[]>;
   /** Reads rows for `advance`, and waits for nobody. It leaves out rows that others hold, or else `advance` meets a conflict. */
   take(tx: unknown, ids: readonly string[]): Promise<ReadSchedule[]>;
+  /** Whether this message is in its queue. It reads the messages of its key alone. */
+  isQueued?(tx: unknown, message: Readonly<Record<'id' | 'topic' | 'key', string>>): Promise<boolean>;
   advance(tx: unknown, rows: readonly ScheduleProgress[]): Promise<void>;
 }

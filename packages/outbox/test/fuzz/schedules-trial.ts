@@ -84,6 +84,16 @@ export async function schedulesTrial(seed: number): Promise<Record<string, numbe
 
   async function drain(): Promise<void> {
     story.push('drain');
+    const overdue = [...model.schedules].flatMap(([id, { paused, ticks }]) =>
+      !paused && ticks.some(({ at, fate }) => fate === 'due' && at < runtime.now() - 60_000) ? id : [],
+    );
+    const named = await degraded();
+    // Skipped ticks of a pause are recorded by the next drain, so they may show too.
+    assert.deepEqual(
+      overdue.filter((id) => !named.includes(id)),
+      [],
+      'an overdue schedule is not named',
+    );
     let statements = below(14);
     const dying = {
       get isCut() {
@@ -100,6 +110,12 @@ export async function schedulesTrial(seed: number): Promise<Record<string, numbe
     await replica().drain();
     drainInModel(model, runtime.now());
     await compare();
+    assert.deepEqual(await degraded(), []);
+  }
+
+  async function degraded(): Promise<string[]> {
+    const rows = await createSchedules({ db, runtime }).queues();
+    return rows.flatMap(({ name, status }) => (status === 'degraded' ? name : []));
   }
 
   async function run(): Promise<void> {

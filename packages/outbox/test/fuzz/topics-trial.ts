@@ -14,6 +14,7 @@ import {
 } from '@quorate/outbox';
 import { seededRandom, sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { assertNamed, assertWorking, SHOWS_WITHIN_MS } from '@quorate/testing/health';
 import { BareDatabase } from './bare-database.js';
 import { type Call, INDEX, judge, type Ledger, type Process, type Rule, type Sent } from './topics-model.js';
 import { type Line, withLatency } from './virtual-database.js';
@@ -245,6 +246,33 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
     }
   }
 
+  /** Nobody redrives for a while, and one message has a topic that nobody takes. */
+  async function neglect(): Promise<void> {
+    await db.transaction((tx) => outbox.publish(tx, { topic: 'unknown', payload: null }));
+    const since = runtime.now();
+    await runtime.advance(SHOWS_WITHIN_MS);
+    const isDead = ({ calls, redrivenAt }: Sent): boolean => {
+      const last = calls.at(-1);
+      return last?.end === 'dead' && last.to < since && redrivenAt.every((at) => at < last.to);
+    };
+    const isBehind = (one: Sent, dead: Sent): boolean =>
+      one.topic === dead.topic &&
+      one.key === dead.key &&
+      one.calls.length === 0 &&
+      one.dedupeKey === undefined;
+    const blocking = sent.filter(
+      (one) => one.key !== undefined && ledger.blocking.includes(one.topic) && isDead(one),
+    );
+    const overdue = blocking
+      .filter((dead) => sent.some((one) => isBehind(one, dead)))
+      .map(({ topic }) => topic);
+    await assertNamed(relays(), ['unknown', ...overdue]);
+    world.sqlite.exec(`delete from outbox_message where topic = 'unknown'`);
+  }
+
+  const relays = (): TableRelay[] => replicas.map(({ relay }) => relay);
+  // Minutes of waiting cost many polls, so only some runs check the health.
+  const checksHealth = seed % 8 === 0 && kind !== 'hours';
   const count = (table: string): number =>
     world.sqlite.prepare(`select count(*) from outbox_${table}`).pluck().get() as number;
   const left = (): number => count('message') + count('scheduled') + count('dead');
@@ -259,9 +287,17 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
       else await pick(join, () => stop('close'), pause, redriveAll)();
     }
     isCalm = true;
+    if (checksHealth) await neglect();
     for (let beats = 0; beats < 100 && left() > 0; beats++) {
       await redriveAll();
       await runtime.advance(beatMs);
+    }
+    if (checksHealth) {
+      // A failure that another relay has cured counts for the time limit of its topic.
+      const hasFailed = (relay: TableRelay): boolean =>
+        !/^QUEUE_|^MESSAGE_NOT/.test(relay.health().lastError?.message ?? 'QUEUE_');
+      await runtime.advance(20_000);
+      assertWorking(relays().filter((relay) => !hasFailed(relay)));
     }
     await finish(Promise.all([...closes, ...replicas.map(({ relay }) => relay.close())]));
     const reached = judge(ledger);

@@ -49,6 +49,10 @@ export class Slots {
   readonly #sizes = new Map<string, number>();
   /** Only queues with running work have an entry. */
   readonly #queues = new Map<string, Usage>();
+  readonly #runtime: Runtime;
+  readonly #madeAt: number;
+  /** The monotonic time at which each queue last took a slot. */
+  readonly #takenAt = new Map<string, number>();
   readonly #all: Usage = { running: 0, overdue: 0 };
   readonly #queueHealth: HealthTracker;
   readonly #totalHealth: HealthTracker;
@@ -56,6 +60,8 @@ export class Slots {
   constructor(runtime: Runtime, options: SlotsOptions) {
     const { report } = options;
     this.#options = options;
+    this.#runtime = runtime;
+    this.#madeAt = runtime.monotonic();
     this.#queueHealth = new HealthTracker(runtime, { stalledAfterMs: Infinity, report });
     this.#totalHealth = new HealthTracker(runtime, { report });
   }
@@ -80,6 +86,17 @@ export class Slots {
     return this.#sizes.get(queue) ?? this.#options.sizeOf(queue);
   }
 
+  /** The facts for a worker's report. `isChosen` says that an option has set the queue's slots: then they are a limit like any other. */
+  usageOf(queue: string, isChosen: boolean): { running: number; idleMs: number; limited: boolean } {
+    const running = this.running(queue);
+    const idleMs = Math.round(this.#runtime.monotonic() - (this.#takenAt.get(queue) ?? this.#madeAt));
+    return {
+      running,
+      idleMs,
+      limited: (isChosen || this.#sizes.has(queue)) && running >= this.sizeOf(queue),
+    };
+  }
+
   /** Changes the number of slots of a queue. Work that runs goes on, and nothing begins until it is below the new number. */
   resize(queue: string, size: number): void {
     this.#sizes.set(queue, localConcurrencyOption('localConcurrency', size));
@@ -101,6 +118,7 @@ export class Slots {
   take(queue: string): HeldSlot {
     const usage = this.#queues.get(queue) ?? { running: 0, overdue: 0 };
     this.#queues.set(queue, usage);
+    this.#takenAt.set(queue, this.#runtime.monotonic());
     const isInTotal = this.#options.isExempt?.(queue) !== true;
     const count = (field: keyof Usage, change: number): void => {
       usage[field] += change;

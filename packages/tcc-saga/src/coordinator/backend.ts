@@ -14,10 +14,12 @@ import {
 } from '@quorate/sql/internal';
 import { type SagaSurvey, tableSurvey } from '../operations/survey.js';
 import { isSagaDatabase, type SagaDatabase } from '../saga-database.js';
+import type { Census } from '../stores/census.js';
 import { MemoryStore } from '../stores/memory-store.js';
 import { PortableStore } from '../stores/portable-store.js';
 import { PostgresStore } from '../stores/postgres-store.js';
 import { storesOf } from '../stores/saga-stores.js';
+import { sqlCensus } from '../stores/sql-census.js';
 import type { Store, StoreOptions } from '../stores/store.js';
 import type { JoinQueue } from './pool-queue.js';
 import type { HintChannel } from './notifications.js';
@@ -33,6 +35,8 @@ export interface Backend {
   readonly buckets?: (signal: AbortSignal) => LimitStore;
   /** Without a survey, the coordinator's `list` answers. */
   readonly survey?: () => SagaSurvey;
+  /** Undefined on a database of an earlier release. */
+  readonly census: Census | undefined;
   readonly joinQueue?: JoinQueue;
   readonly oldSnapshots?: (signal: AbortSignal, report: ErrorReporter) => OldSnapshots | undefined;
 }
@@ -45,6 +49,7 @@ export function backendOf(
   if (db instanceof MemoryStore)
     return {
       store: () => db,
+      census: db.census(),
       checkTransaction: (tx) => transactionOption('tx', tx as never, ...db.dialects),
     };
   return isSagaDatabase(db) ? sessionBackend(db, options) : sqlBackend(db, options);
@@ -66,6 +71,7 @@ function sqlBackend(db: SqlDatabase<Dialect>, options: StoreOptions): Backend {
     channel: hints && { hints, name: channelOf(db, 'quorate_saga_news') },
     checkTransaction: (tx) => transactionOption('tx', tx as never, db.dialect),
     buckets: (signal) => sqlLimitStore(bounded(signal)),
+    census: sqlCensus(bounded()),
     survey: () => tableSurvey(db, store(), timeoutMs),
     oldSnapshots: (signal, report) =>
       db.dialect === 'postgres' ? new OldSnapshots(bounded(signal), options.runtime, report) : undefined,
@@ -82,6 +88,7 @@ function sessionBackend(db: SagaDatabase, options: StoreOptions): Backend {
       stores.checkTransaction(tx);
     },
     buckets: (signal) => stores.buckets(options, signal),
+    census: stores.census?.(options),
     survey: () => stores.survey(options),
   };
 }

@@ -4,6 +4,7 @@ import type {
   DrainResult,
   ErrorReportOptions,
   Health,
+  QueueStatus,
   RestoreContext,
   Runtime,
 } from '@quorate/runtime';
@@ -229,8 +230,10 @@ export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposab
    * functions. It needs no {@link Coordinator.start}. Sagas that sleep, wait for a signal or pause before another attempt stay.
    */
   drain(): Promise<void>;
-  /** Whether it can claim sagas and renew their leases. `stalled` before `start` and after `close`. */
+  /** Whether it can claim sagas and renew their leases, and whether the queues keep up. `stalled` before `start` and after `close`. */
   health(): Health;
+  /** Reads from the tables what waits in all processes, and why: a row for each saga and task. It needs no `start`. */
+  queues(): Promise<QueueStatus[]>;
   /**
    * Adds a definition, and returns it: for participants that are made after the coordinator, as by a container.
    * @throws InvalidOptionError if the coordinator has one of that name and version

@@ -10,6 +10,7 @@ import {
   InvalidOptionError,
   numberOption,
   optionNames,
+  type QueueStatus,
   randomId,
   type Runtime,
   systemRuntime,
@@ -105,7 +106,12 @@ class TccCoordinator implements Coordinator {
   readonly #definitions = new Map<string, AnyDefinition>();
   /** The newest version of each definition, by name. */
   readonly #newest = new Map<string, AnyDefinition>();
-  readonly [LATER] = laterBegins(this, this.#definitions, () => this.#headers());
+  readonly [LATER] = laterBegins(
+    this,
+    this.#definitions,
+    () => this.#headers(),
+    () => this.#store,
+  );
   readonly #leaseMs: number;
   readonly #pagedSteps: boolean;
   readonly #headers: () => unknown;
@@ -179,6 +185,7 @@ class TccCoordinator implements Coordinator {
       ...host,
       ...background,
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
+      census: backend.census,
       restsWhenIdle: mayListen,
       rateLimits: this.#rateLimits,
       oldSnapshots: backend.oldSnapshots?.(this.#abandon.signal, report),
@@ -241,6 +248,10 @@ class TccCoordinator implements Coordinator {
 
   health(): Health {
     return this.#worker.health();
+  }
+
+  queues(): Promise<QueueStatus[]> {
+    return this.#worker.queues.queues();
   }
 
   register<Definition extends AnyDefinition>(definition: Definition): Definition {

@@ -54,7 +54,7 @@ export class Failures {
     const { op, branch, definition, error } = event;
     // The coordinator interrupted it because the instance turns back: nothing is broken, and it is not repeated.
     if (causesOf(error).some((cause) => errorCode(cause) === 'ATTEMPT_ABANDONED')) return;
-    this.runs.failed(definition, `${op} ${branch}`, error);
+    this.runs.failed(definition, `${op} ${branch}`, event.id, error);
     this.#report(
       error,
       `the ${op} of branch ${describeValue(branch)} of ${describeValue(definition)} failed, and ${repeated ? 'will be' : 'is not'} repeated`,
@@ -105,11 +105,7 @@ export class Failures {
     const reason = reasons.join('; ') || 'unknown';
     const what = `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} attempts`;
     const cure = 'Fix the cause, then retry it with `quorate saga retry` or in the inspector';
-    this.runs.failed(
-      definition,
-      `stuck ${id}`,
-      new TccSagaError('SAGA_STUCK', `${what}: ${reason}. ${cure}`),
-    );
+    this.runs.failed(definition, 'stuck', id, new TccSagaError('SAGA_STUCK', `${what}: ${reason}. ${cure}`));
     this.#report(reason, what);
   }
 

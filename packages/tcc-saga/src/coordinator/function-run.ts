@@ -107,9 +107,10 @@ export class FunctionRun implements SagaDriver {
 
   #needsAdmission(): boolean {
     const isWaiting = this.#definition.limit !== undefined && this.#run.instance.queued !== false;
-    // A task has its intent from the start if it was begun without knowledge of the limit.
+    // A task has its intent from the start if it was begun without knowledge of the limit. One that has begun may have given
+    // up its place: see `saga-queues.ts`.
     const isNew = isTask(this.#definition)
-      ? this.#stored.startedMs === undefined
+      ? this.#stored.startedMs === undefined || this.#run.instance.queued === undefined
       : !this.#saga.table.hasOwnSteps();
     return isWaiting && isNew && this.#saga.table.reason === undefined;
   }

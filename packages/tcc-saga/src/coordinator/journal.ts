@@ -122,8 +122,6 @@ export class Journal implements RunDriver {
     const result = await this.run.writer.save(row, hook);
     if (this.run.isStopped()) return 'stopped';
     if (typeof result === 'string') return result;
-    if (this.#stuckStatus(record) === undefined)
-      this.run.host.failures.runs.movedOn(this.#definition.name, this.run.id);
     if (why !== 'decision') this.#returned?.resolve();
     if (why === 'decision') {
       this.decided(row, result.mail);
@@ -170,7 +168,7 @@ export class Journal implements RunDriver {
     }
     const { attempts } = this.run.instance;
     // Sagas that wait are as good as new; those that failed let others go first while places are scarce.
-    const claims = this.run.instanceError === undefined ? failuresIn(record) : (record.claims ?? attempts);
+    const claims = this.run.instanceError === undefined ? retriesIn(record) : (record.claims ?? attempts);
     // A deadline that had passed at the claim was dealt with: after the pivot the saga goes on.
     const dueMs =
       record.status === 'running' && this.run.instance.remainingMs > 0
@@ -338,6 +336,14 @@ export class Journal implements RunDriver {
     const { name: definition } = this.#definition;
     this.run.host.failures.stuck({ id: this.run.id, definition, status, attempts, errors });
   }
+}
+
+/** The most failed attempts of a step that will be tried again. Failures that cost no attempt count as one. */
+function retriesIn(record: SagaRecord): number {
+  const open = Object.values(record.steps).filter(
+    ({ state, dueMs }) => state === 'running' || state === 'stuck' || dueMs !== undefined,
+  );
+  return Math.max(0, ...open.map(({ attempts = 0, spared }) => attempts || Number((spared?.count ?? 0) > 0)));
 }
 
 /** The most failed attempts of a step. */

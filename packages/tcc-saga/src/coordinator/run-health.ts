@@ -2,21 +2,35 @@ import type { ErrorReporter, Health, Runtime } from '@quorate/runtime';
 import { type Debt, describeValue, HealthTracker, OVERDUE_MS, worstHealth } from '@quorate/runtime/internal';
 import { TccSagaError } from '../errors.js';
 
-/** Another coordinator may make the next attempt, so a failure counts only for the longest default pause and a minute. */
+/** A failure ends after this time even if the tables are not read, as in a process that sleeps. */
 const LAPSE_MS = 120_000;
 /** A write that failed is repeated within seconds. */
 const WRITE_LAPSE_MS = 30_000;
+/** The time that a failure may take to reach the tables. */
+const WRITTEN_MS = 5_000;
+
+/** The last failure of a piece of a definition. */
+interface Failure {
+  readonly definition: string;
+  readonly piece: string;
+  readonly id: string;
+  readonly at: number;
+}
 
 /**
- * The health of the sagas that a coordinator runs: `degraded` while the last attempt of a step, a hook or a write has failed,
- * and while a saga hangs. It is never `stalled`, because the other sagas go on. The polls tell whether the database works.
+ * The health of the sagas that a coordinator runs: `degraded` from the moment that a step, a hook or a write fails, and while a saga
+ * hangs. A failure ends with the next success, or when the tables show that nothing of its definition fails any more. It is never
+ * `stalled`, because the other sagas go on.
  */
 export class RunHealth {
   /** Each of these failures is reported where it happens. */
   readonly #failures: HealthTracker;
   readonly #hangs: HealthTracker;
+  readonly #open = new Map<string, Failure>();
+  readonly #runtime: Runtime;
 
   constructor(runtime: Runtime, report: ErrorReporter) {
+    this.#runtime = runtime;
     this.#failures = new HealthTracker(runtime, { stalledAfterMs: Infinity });
     this.#hangs = new HealthTracker(runtime, {
       stalledAfterMs: Infinity,
@@ -26,19 +40,34 @@ export class RunHealth {
     });
   }
 
+  /** Whether a failure waits for a reading of the tables. */
+  get hasFailures(): boolean {
+    return this.#open.size > 0;
+  }
+
   /** `piece` is a step, or what a run did when it failed, such as `hook`. */
-  failed(definition: string, piece: string, error: unknown): void {
-    const lapsesAfterMs = piece.startsWith('store') ? WRITE_LAPSE_MS : LAPSE_MS;
-    this.#failures.lacks(`${definition}\n${piece}`, error, { lapsesAfterMs });
+  failed(definition: string, piece: string, id: string, error: unknown): void {
+    const key = `${definition}\n${piece}`;
+    // A write that fails leaves no trace in the tables.
+    const isWrite = piece.startsWith('store');
+    if (!isWrite) this.#open.set(key, { definition, piece, id, at: this.#runtime.monotonic() });
+    this.#failures.lacks(key, error, { lapsesAfterMs: isWrite ? WRITE_LAPSE_MS : LAPSE_MS });
   }
 
   succeeded(definition: string, piece: string): void {
-    if (this.#failures.hasProblems) this.#failures.regains(`${definition}\n${piece}`);
+    if (!this.#failures.hasProblems) return;
+    this.#open.delete(`${definition}\n${piece}`);
+    this.#failures.regains(`${definition}\n${piece}`);
   }
 
-  /** This saga is not stuck, or no longer. The success of other sagas says nothing about it. */
-  movedOn(definition: string, id: string): void {
-    if (this.#failures.hasProblems) this.succeeded(definition, `stuck ${id}`);
+  /** Ends the failures that are over by a reading of the tables. Newer ones may not be written yet. */
+  endFailures(readAt: number, isOver: (failure: Failure) => boolean): void {
+    for (const [key, failure] of this.#open) {
+      const ageMs = readAt - failure.at;
+      if (ageMs < WRITTEN_MS || (ageMs < LAPSE_MS && !isOver(failure))) continue;
+      this.#open.delete(key);
+      this.#failures.regains(key);
+    }
   }
 
   /** A write succeeded. It does not end the failure of another kind of write, which is the piece `store <why>`. */

@@ -50,6 +50,11 @@ export class RunSlot {
     return this.#source.isLimited && this.#stopping > 0;
   }
 
+  /** Whether a call with this key is in flight. */
+  isCalling(key: string): boolean {
+    return [...this.#calls].some((call) => call.key === key);
+  }
+
   /** Holds the slot until `work` has settled. */
   async during<T>(call: OpenCall, work: () => Promise<T>): Promise<T> {
     this.#calls.add(call);

@@ -162,7 +162,7 @@ export class Run {
   report(during: CoordinatorErrorEvent['during'], error: unknown, piece: string = during): void {
     this.host.failures.error(during, error, this.id);
     if (during !== 'signal' && during !== 'release')
-      this.host.failures.runs.failed(this.instance.definition, piece, error);
+      this.host.failures.runs.failed(this.instance.definition, piece, this.id, error);
   }
 
   retryMs(attempt: number, options: BackoffOptions): number {

@@ -26,6 +26,7 @@ import { isTask, type Queues, type WaitingTask } from '../stores/queues.js';
 import {
   type BeginRow,
   type InstanceFilter,
+  type InstanceRecord,
   MAX_MS,
   type Store,
   type StoredInstance,
@@ -124,14 +125,15 @@ export class TaskQueues {
     }
   }
 
-  async clear(name: string, options: InTransaction = {}): Promise<number> {
+  /** `chooses` selects the waiting instances to remove; by default all tasks that are no children. */
+  async clear(name: string, options: InTransaction = {}, chooses = isOwnTask): Promise<number> {
     const callers = this.#txOption(options);
     let count = 0;
     for (let after: string | undefined = ''; after !== undefined;) {
       const from: string = after;
       const [removed, last] = await this.#within(callers, async (tx, queues) => {
         const waiting = await queues.waiting(tx, name, from, BATCH_ROWS);
-        const own = waiting.filter((one) => mayBeTask(one) && parentOf(one) === undefined);
+        const own = waiting.filter(chooses);
         return [await removeAll(queues, tx, name, own), waiting[BATCH_ROWS - 1]?.id] as const;
       });
       [count, after] = [count + removed, last];
@@ -333,6 +335,17 @@ function mayBeTask({ shape, record }: WaitingTask): boolean {
   return (
     record.task ?? Object.keys((joinPages(record) as SagaRecord).steps).every((step) => step === TASK_STEP)
   );
+}
+
+function isOwnTask(task: WaitingTask): boolean {
+  return mayBeTask(task) && parentOf(task) === undefined;
+}
+
+/** Whether an instance that the user has named can be removed without leaving anything half done: a task, or a saga that has not begun. */
+export function isRemovable(waiting: WaitingTask): boolean {
+  const { prunedMs, key, startedMs, status } = waiting.record as InstanceRecord & SagaRecord;
+  const isQueued = key !== undefined && startedMs === undefined && status === 'running';
+  return waiting.record.task === true || prunedMs === null || isQueued;
 }
 
 function parentOf({ record }: WaitingTask): string | undefined {

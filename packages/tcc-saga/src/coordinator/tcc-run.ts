@@ -168,7 +168,6 @@ export class TccRun implements RunDriver {
       this.#apply(advance(this.#machine, { type: 'end-failed' }));
       return;
     }
-    if (why !== 'retry') this.#run.host.failures.runs.movedOn(this.#run.instance.definition, this.#run.id);
     switch (why) {
       case 'decision':
         this.#attempt = 1;

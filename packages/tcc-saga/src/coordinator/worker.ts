@@ -15,6 +15,7 @@ import {
   IdleClock,
   type Loop,
   Quarantine,
+  type QueueWatch,
   SerialQueue,
   settleWithin,
   Slots,
@@ -37,7 +38,9 @@ import { renew, startRenewals } from './renewals.js';
 import { Run } from './run.js';
 import type { RunDriver, RunHost } from './run-host.js';
 import { RunSlot } from './run-slot.js';
+import { watchSagas } from './saga-queues.js';
 import { SagaRun } from './saga-run.js';
+import type { Census } from '../stores/census.js';
 import type { ClaimedInstance, News } from '../stores/store.js';
 import { Survivors } from './survivors.js';
 import { nextDueMs } from './task-queues.js';
@@ -56,6 +59,7 @@ export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | '
   /** The newest version of a definition, which sets the number of slots for all of them. */
   readonly newestOf: (name: string) => AnyDefinition | undefined;
   readonly oldSnapshots: OldSnapshots | undefined;
+  readonly census: Census | undefined;
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
 }
 
@@ -76,6 +80,7 @@ const BURST_PAUSE_MS = 50;
  * as the one before.
  */
 export class Worker {
+  readonly queues: QueueWatch;
   readonly #options: WorkerOptions & RunHost;
   readonly #runs = new Map<string, Run>();
   readonly #slots: Slots;
@@ -119,6 +124,14 @@ export class Worker {
     this.#idleClock = new IdleClock(runtime, options.sleepAfterMs);
     this.#notStarted = new HealthTracker(runtime);
     this.#notStarted.stopped();
+    this.queues = watchSagas({
+      ...options,
+      paused: async () => (await options.store.queues?.paused()) ?? [],
+      runHealth: options.failures.runs,
+      slots: this.#slots,
+      isAsleep: () => this.#idleClock.isSleepy && this.#isIdle(),
+      attempts: (id, piece) => this.#runs.get(id)?.slot.isCalling(piece) === true,
+    });
   }
 
   /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
@@ -130,6 +143,7 @@ export class Worker {
     let asked = this.#firstPoll;
     this.#renewals ??= startRenewals(this.#options, this.#runs);
     if (this.#options.sleepAfterMs < Infinity) this.#removeSleeper ??= addSleeper(() => this.wake());
+    if (!this.#closing) this.queues.start();
     this.#polls ??= startLoop({
       runtime,
       what: 'claiming sagas',
@@ -227,6 +241,7 @@ export class Worker {
       this.#renewals?.health(),
       failures.runs.health(this.#slots.health()),
       oldSnapshots?.health(),
+      this.queues.health(),
     );
   }
 
@@ -319,6 +334,7 @@ export class Worker {
       this.#renewals?.stop(CLOSE_GRACE_MS),
       this.#idle(),
       store.news?.close(),
+      this.queues.stop(),
       alsoAwaited(),
     ];
     const answered = await settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([handOvers, ...rest]));

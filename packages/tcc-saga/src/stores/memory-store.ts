@@ -2,6 +2,8 @@ import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 import { reportUnknownOptions, shareIdentity } from '@quorate/runtime/internal';
 import { chooseAdmitted } from './admission.js';
+import type { Census } from './census.js';
+import { memoryCensus } from './memory-census.js';
 import { memoryQueues, pausedIn } from './memory-queues.js';
 import { PRIORITIES } from './queues.js';
 import { holds, read, type Row, setMail } from './memory-rows.js';
@@ -75,6 +77,11 @@ export class MemoryStore implements Store {
       markPruned: (_tx, untilMs) => this.markPruned(untilMs),
       insert: (row) => this.#insert(row) !== undefined,
     });
+  }
+
+  /** @internal */
+  census(): Census {
+    return memoryCensus(this.#rows, this.#runtime);
   }
 
   /** The same store behind `access`, such as a slow network: for simulations. */

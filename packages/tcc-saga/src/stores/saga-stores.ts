@@ -3,6 +3,7 @@ import type { LimitStore } from '@quorate/sql/internal';
 import type { SagaSurvey } from '../operations/survey.js';
 import type { BarrierRows } from '../participant/guard.js';
 import type { SagaDatabase, Session } from '../saga-database.js';
+import type { Census } from './census.js';
 import type { Store, StoreOptions } from './store.js';
 
 /** The member `quorateSagas` of a `SagaDatabase`. A `signal` gives up the statements in flight. */
@@ -15,6 +16,7 @@ export interface SagaStores<Tx = Session> {
   /** The buckets of rate limits. */
   buckets(options: StoreOptions, signal: AbortSignal): LimitStore;
   survey(options: StoreOptions): SagaSurvey;
+  census?(options: StoreOptions): Census;
   readonly barrier: BarrierRows<Tx> & {
     readonly prune: (olderThanMs: number, limit: number) => Promise<number>;
   };

@@ -11,6 +11,7 @@ import {
   memoryStore,
   saga,
 } from '@quorate/tcc-saga';
+import { assertNamed, assertWorking, SHOWS_WITHIN_MS } from '@quorate/testing/health';
 import { LimitOracle, type Promised } from './limit-oracle.js';
 
 const BEHAVIOURS = [
@@ -143,13 +144,31 @@ export async function brokenLimitOf(seed: number): Promise<string | undefined> {
     await runtime.advance(oneOf([IN_FLIGHT_MS, 1_500, 6_000]));
   }
 
+  const reader = createCoordinator({ db: store, runtime });
+  const coordinators = processes.map(({ coordinator }) => coordinator);
+  const healthFaults: string[] = [];
+  const note = (error: unknown): number => healthFaults.push(String(error));
+  // Minutes of waiting cost many polls, so only some runs check the health.
+  const checksHealth = seed % 4 === 0;
+  if (checksHealth) {
+    const unknown = defineTask(oneOf(['unknown', 'work0']), () => undefined, { version: 9 });
+    await reader.begin(reader.register(unknown), { id: 'unknown', input: null });
+    await runtime.advance(SHOWS_WITHIN_MS);
+    await assertNamed(coordinators, [unknown.name]).catch(note);
+    await reader.drain();
+  }
   isCured = true;
   cured.resolve();
-  const reader = createCoordinator({ db: store, runtime });
   const unfinished = async (): Promise<string[]> =>
     (await reader.list({ unfinished: true })).map(({ id }) => id);
   for (let round = 0; round < 20 && (await unfinished()).length > 0; round++) await runtime.advance(10_000);
+  if (checksHealth)
+    await runtime
+      .advance(20_000)
+      .then(() => assertWorking(coordinators))
+      .catch(note);
   const faults = [
+    ...healthFaults,
     ...oracle.violations.slice(0, 3),
     ...(await unfinished()).map((id) => `saga ${id} never ended`),
   ];

@@ -172,6 +172,12 @@ export async function queueFaultOf<Tx>(
       oracle.list(status, customer),
     );
     deepStrictEqual(await tasks.isPaused(), oracle.isPaused);
+    const { counts: all = {} } = (await web.queues()).find((row) => row.name === name) ?? {};
+    const { ready = 0, scheduled = 0, blocked = 0, paused = 0, failed = 0 } = all as Record<string, number>;
+    deepStrictEqual(
+      [ready + scheduled + blocked + paused, failed],
+      [oracle.list('waiting').length, oracle.list('failed').length],
+    );
   }
 
   try {

@@ -1,6 +1,7 @@
 // Runs one random program through kills, deployments, downtime, prunes, signals and a cancellation, and has it judged.
 import { describeError, seededRandom } from '@quorate/runtime';
 import { type Coordinator, createCoordinator, type Instance } from '@quorate/tcc-saga';
+import { assertWorking } from '@quorate/testing/health';
 import { judge } from './oracle.js';
 import { ASK_MS, Books, definitionsOf, type Job } from './program-sagas.js';
 import { drawProgram, type Program, type Sending, smaller, statementsOf } from './programs.js';
@@ -137,6 +138,9 @@ export async function trial(world: World, seed: number, program: Program): Promi
       if (runtime.now() >= downUntilMs) workers.start();
       await world.pass(random() * 150 * slowness);
     }
+    // On a server this would take real seconds.
+    if (slowness === 1 && seed % 8 === 0)
+      await world.pass(20_000).then(() => assertWorking(workers.coordinators));
   } finally {
     workers.kill();
   }

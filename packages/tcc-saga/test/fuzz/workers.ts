@@ -27,6 +27,10 @@ export class Workers {
     }
   }
 
+  get coordinators(): Coordinator[] {
+    return this.#running.map(({ coordinator }) => coordinator);
+  }
+
   kill(count = this.count): void {
     for (const worker of this.#running.splice(0, count)) {
       worker.isAlive = false;

@@ -36,7 +36,6 @@ interface TopicState {
   readonly finished: RecentCount;
   /** The running calls for keys that failed before. */
   retrying: number;
-  lastStartAt: number;
 }
 
 /** Times are monotonic. A publisher of batches has the one lane '', which is never backed up. */
@@ -83,20 +82,9 @@ export class CallQueue<T extends object> {
     return waiting < (handlers === undefined ? 1 : concurrency);
   }
 
-  /** For each topic, the message that gets its next slot. */
-  firsts(): Fetched<T>[] {
-    return this.#lanes.firsts();
-  }
-
   /** The lane of a message. */
   laneOf({ topic }: Fetched<T>): string {
     return this.#settings.handlers === undefined ? '' : topic;
-  }
-
-  /** Whether a topic has no free slot, and has begun no call for `forMs`. */
-  isStuck(topic: string, forMs: number): boolean {
-    const since = this.#settings.runtime.monotonic() - forMs;
-    return this.#slots.freeFor(topic) === 0 && this.#stateOf(topic).lastStartAt <= since;
   }
 
   add(call: readonly Fetched<T>[], nowMs: number): void {
@@ -204,7 +192,6 @@ export class CallQueue<T extends object> {
 
   #begin(name: string, line: Line, turn: Turn<T>): Turn<T> {
     const state = this.#stateOf(name);
-    state.lastStartAt = this.#settings.runtime.monotonic();
     if (line === 'fresh') return turn;
     state.retrying++;
     return { ...turn, end: () => state.retrying-- };
@@ -262,7 +249,7 @@ export class CallQueue<T extends object> {
   #stateOf(name: string): TopicState {
     let state = this.#topics.get(name);
     if (state === undefined) {
-      state = { finished: new RecentCount(BACKED_UP_MS), retrying: 0, lastStartAt: -Infinity };
+      state = { finished: new RecentCount(BACKED_UP_MS), retrying: 0 };
       this.#topics.set(name, state);
     }
     return state;

@@ -27,7 +27,6 @@ const GRACE_MS = 1_000;
 export class TopicSlots extends Slots {
   readonly #settings: Settings;
   readonly #listener: { onFree?: () => void };
-  readonly #resized = new Set<string>();
   /** The number of attempts that still run after their time limit, by message. */
   readonly #overruns = new Map<string, number>();
   readonly #hangs: HealthTracker;
@@ -68,14 +67,6 @@ export class TopicSlots extends Slots {
     if (this.#settings.handlers?.get(topic) === undefined)
       throw new InvalidOptionError('topic', topic, 'a topic for which this relay has a handler');
     super.resize(topic, size);
-    this.#resized.add(topic);
-  }
-
-  /** Whether a topic uses all of a `localConcurrency` that was chosen for it. */
-  isAtOwnLimit(topic: string): boolean {
-    const isChosen =
-      this.#resized.has(topic) || this.#settings.handlers?.get(topic)?.localConcurrency !== undefined;
-    return isChosen && this.running(topic) >= this.sizeOf(topic);
   }
 
   /** Keeps the slot of an aborted handler until `ended` resolves. */

@@ -96,8 +96,6 @@ export class LeaseKeeper<T extends object> {
   #isStopped = false;
   #takesAll = false;
   #awaitsClaims = false;
-  /** At the last heartbeat: the partitions that could complete this relay's share. */
-  #wanted: readonly number[] = [];
 
   constructor(
     stores: RelayStores<T>,
@@ -138,11 +136,6 @@ export class LeaseKeeper<T extends object> {
   usable(): Hold[] {
     if (this.#lease?.isHeld() !== true || this.#history?.signal.aborted === true) return [];
     return [...this.#held.values()].filter(({ partition }) => !this.#draining.has(partition));
-  }
-
-  /** The partitions that should change hands: those that are draining, and those that this relay waits for. */
-  inTransit(): number[] {
-    return [...this.#draining, ...this.#wanted.filter((partition) => !this.#held.has(partition))];
   }
 
   /** The topics to fetch under a hold. */
@@ -289,7 +282,6 @@ export class LeaseKeeper<T extends object> {
     this.#afterPause?.cancel();
     this.#lease?.release();
     this.#lease = undefined;
-    this.#wanted = [];
     await Promise.all([this.#releases, this.#release(holds.filter(isClaim))]);
     await this.#store.leave();
     if (partitions.length > 0) this.#announce('released', partitions);
@@ -323,7 +315,6 @@ export class LeaseKeeper<T extends object> {
     const acquired = await (wanted === undefined
       ? this.#takeShare(beat, signal)
       : this.#takeClaims(wanted, signal));
-    this.#wanted = [...(wanted?.keys() ?? this.#candidates(beat, acquired.length))];
     this.#isResuming = history.signal.aborted || (this.#isResuming && this.#hasSkipped);
     // Partitions that come after the lease has ended are taken again with the next heartbeat.
     if (acquired.length === 0 || signal.aborted || this.#lease?.isHeld() !== true) return;
@@ -371,13 +362,6 @@ export class LeaseKeeper<T extends object> {
     const acquired = await this.#store.acquire(count, held, signal);
     this.#hasSkipped = acquired.size < count;
     return [...acquired].map(([partition, fence]) => ({ partition, fence }));
-  }
-
-  /** All partitions while this relay has less than its share, and otherwise none. */
-  #candidates({ relays, partitions }: Heartbeat, acquired: number): number[] {
-    const others = relays.map(({ owner }) => owner);
-    const isShort = this.#held.size + acquired < fairShare(this.#owner, others, partitions);
-    return Array.from({ length: isShort ? partitions : 0 }, (_, partition) => partition);
   }
 
   /** Moves towards the wanted claims, and returns the new ones. A claim that changes is given up first. */

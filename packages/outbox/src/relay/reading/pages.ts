@@ -58,9 +58,8 @@ export class KeyWalk<Row extends Pick<MessageColumns, 'topic' | 'key' | 'keyHash
   /** Adds messages of the keys that `page` does not have, until it is full. */
   async fill(page: Row[], queue: Queue, request: PageRequest): Promise<void> {
     const name = `${queue.partition} ${queue.priority} ${request.reader ?? ''}`;
-    const ends = request.isPeek === true ? undefined : this.#ends;
-    const end = ends?.get(name);
-    ends?.delete(name);
+    const end = this.#ends.get(name);
+    this.#ends.delete(name);
     for (const start of end === undefined ? [START] : [end, START]) {
       let after: KeyPlace | undefined = start;
       while (after !== undefined && page.length < request.limit) {
@@ -78,6 +77,6 @@ export class KeyWalk<Row extends Pick<MessageColumns, 'topic' | 'key' | 'keyHash
       }
     }
     const last = page[request.limit - 1];
-    if (last !== undefined) ends?.set(name, { topic: last.topic, key: last.key });
+    if (last !== undefined) this.#ends.set(name, { topic: last.topic, key: last.key });
   }
 }

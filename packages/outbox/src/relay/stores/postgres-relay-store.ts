@@ -140,7 +140,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
     const rows = await this.#readPage(page);
-    if (page.isPeek !== true) this.#start.looked(page.partitions);
+    this.#start.looked(page.partitions);
     if (rows.length === 0) await this.#start.moveIfDue('idle');
     return rows.map((row) => fetchedMessage<T>(row, leases));
   }

@@ -97,16 +97,22 @@ async function start<T extends object>(
 async function find(
   connection: SqlConnection<Dialect>,
   table: string,
-  { topic, id }: RemovalChoice,
+  { topic, id, schedule }: RemovalChoice,
   limit: number,
   condition = '',
 ): Promise<readonly Row[]> {
   const headers = connection.dialect === 'postgres' ? 'headers::text' : 'headers';
+  const isTick =
+    schedule === undefined ? '' : 'and substr(id, 1, length(?)) = ? and length(id) = length(?) + 24';
   const { rows } = await runQuoted<Row>(
     connection,
     `select \`partition\`, seq, id, \`key\`, ${table === 'outbox_message' ? 'attempts' : '0'} as attempts, ${headers} as headers
-     from ${table} where topic = ? ${id === undefined ? '' : 'and id = ?'} ${condition} limit ${limit}`,
-    id === undefined ? [topic] : [topic, id],
+     from ${table} where topic = ? ${id === undefined ? '' : 'and id = ?'} ${isTick} ${condition} limit ${limit}`,
+    [
+      topic,
+      ...(id === undefined ? [] : [id]),
+      ...(schedule === undefined ? [] : Array<string>(3).fill(`${schedule}@`)),
+    ],
   );
   return rows;
 }

@@ -1,0 +1,134 @@
+/** The queues of the topics: the facts that the tables have, and those that a relay adds. */
+import { InvalidOptionError, type QueueStatus, type Runtime, systemRuntime } from '@quorate/runtime';
+import {
+  type QueueTables,
+  QueueWatch,
+  type QueueWatchOptions,
+  type Tally,
+  type WorkerQueue,
+} from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
+import type { EventDatabase } from '../database/event-database.js';
+import { DIALECTS } from '../database/plain-sql.js';
+import { OutboxError } from '../errors.js';
+import { isMark } from '../messages/removal-marks.js';
+import type { PausedTopicStore } from '../store-contracts/paused-topic-store.js';
+import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import type { MessageGroup, QueueStore } from '../store-contracts/queue-store.js';
+import type { Pipeline } from './pipeline.js';
+import { sqlPausedTopics } from './stores/paused-topics.js';
+import { sqlQueueStore } from './stores/queue-counts.js';
+
+type Database = SqlDatabase<Dialect> | EventDatabase;
+
+const TIMEOUT_MS = 10_000;
+const STATES = {
+  free: 'ready',
+  limit: 'limited',
+  pause: 'held',
+  'dead-key': 'dead-key',
+  scheduled: 'scheduled',
+  dead: 'failed',
+} as const;
+
+/** The queue of each topic, for a program without a relay. A relay has the same in `queues()`. */
+export async function topicQueues(db: Database): Promise<QueueStatus[]> {
+  return watchTopics(db, { runtime: systemRuntime }).queues();
+}
+
+/** A watch of the topics, not yet started. */
+export function watchTopics(
+  db: Database,
+  options: Omit<QueueWatchOptions, 'kind' | 'tables'>,
+  timeoutMs = TIMEOUT_MS,
+): QueueWatch {
+  return new QueueWatch({ ...options, kind: 'topic', tables: tablesOf(db, options.runtime, timeoutMs) });
+}
+
+/** The watch of a relay. `db` is the one that the user gave, so that `queues()` also works after a close. */
+export function watchRelay<T extends object>(
+  db: Database,
+  pipeline: Pipeline<T>,
+  isAsleep: () => boolean,
+): QueueWatch {
+  const { runtime, owner, failures, timeoutMs } = pipeline.settings;
+  return watchTopics(
+    db,
+    {
+      runtime,
+      isAsleep,
+      worker: { owner, queues: () => queuesOf(pipeline) },
+      report: (error, what) => failures.report(error, what),
+      reported: ['no-progress'],
+      errorOf: ({ reason }, message) =>
+        reason === 'no-progress' ? new OutboxError('MESSAGE_NOT_STARTED', message) : undefined,
+    },
+    timeoutMs,
+  );
+}
+
+function queuesOf<T extends object>({ settings, slots, pauses, inFlight }: Pipeline<T>): WorkerQueue[] {
+  const topics = settings.topics();
+  if (topics !== null)
+    return topics.map((name) => {
+      const { limits = [], localConcurrency } = settings.handlers?.get(name) ?? {};
+      const usage = slots.usageOf(name, localConcurrency !== undefined);
+      return { name, ...usage, limited: usage.limited || limits.length > 0 || pauses.isRelayPaused };
+    });
+  // One function takes all topics, so its slots do not tell them apart.
+  const running = new Map<string, number>();
+  for (const { topic } of inFlight.all) running.set(topic, (running.get(topic) ?? 0) + 1);
+  return [
+    { name: '', idleMs: slots.usageOf('', false).idleMs, limited: pauses.isRelayPaused },
+    ...[...running].map(([name, count]) => ({ name, running: count })),
+  ];
+}
+
+function tablesOf(db: Database, runtime: Runtime, timeoutMs: number): QueueTables {
+  if (!hasStores(db)) {
+    databaseOption('db', db, ...DIALECTS);
+    const bounded = boundedDatabase(db, { runtime, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs });
+    return topicTables(sqlQueueStore(bounded), sqlPausedTopics(bounded));
+  }
+  const stores = storesOf(db);
+  const store = stores.queues?.({ runtime, timeoutMs, signal: new AbortController().signal });
+  if (store !== undefined) return topicTables(store, stores.admin.pausedTopics);
+  const refusal = new InvalidOptionError(
+    'db',
+    'one without queues',
+    'from the same release of @quorate/mongodb',
+  );
+  return { hasWork: () => Promise.resolve(false), read: () => Promise.reject(refusal) };
+}
+
+function topicTables(store: QueueStore, paused: PausedTopicStore): QueueTables {
+  return {
+    reports: store.reports,
+    hasWork: () => store.hasWork(),
+    async read(owedOnly) {
+      const tallies: Tally[] = [];
+      for (const shelf of ['queued', 'scheduled', ...(owedOnly ? [] : ['dead' as const])] as const)
+        for (const topic of await store.topics(shelf))
+          for (const group of await store.count(shelf, topic, owedOnly))
+            tallies.push(...talliesOf(topic, group));
+      if (owedOnly && tallies.length === 0) return { tallies, paused: [], workers: [] };
+      const relays = await store.relays();
+      return {
+        tallies,
+        paused: (await paused.list()).filter((entry) => !isMark(entry)),
+        workers: relays.flatMap(({ topics }) => (topics ?? ['']).map((name) => ({ name }))),
+        alive: relays.map(({ owner }) => owner),
+      };
+    },
+  };
+}
+
+function talliesOf(queue: string, { hold, count, failed, oldestAt, now }: MessageGroup): Tally[] {
+  const common = { queue, head: oldestAt, ageMs: now - oldestAt };
+  const retrying = hold === 'pause' ? failed : 0;
+  return [
+    { ...common, state: 'retrying', count: retrying },
+    { ...common, state: STATES[hold], count: count - retrying },
+  ];
+}

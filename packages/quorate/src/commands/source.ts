@@ -1,0 +1,90 @@
+/** The database of the commands that read the tables of all parts. */
+import type { LockBackend } from '@quorate/distributed-lock';
+import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
+import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
+import { watchSchedules, watchTopics } from '@quorate/outbox/internal';
+import { type QueueSource, systemRuntime } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
+import type { CliOutput } from '@quorate/runtime/internal/cli';
+import type { SqlDatabase } from '@quorate/sql';
+import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
+import type { AnyDatabase } from '../any-database.js';
+import { storesOf } from '../own-stores.js';
+import { rowsOf } from '../queues.js';
+import { missingMigrations, tablesOf } from '../tables.js';
+
+const CHECK = { timeoutMs: 15_000, what: 'the database' };
+
+const SCHEDULES_MIGRATION = 16;
+
+/** A database that stays open until this is disposed of. */
+export interface Source extends AsyncDisposable {
+  readonly db: AnyDatabase;
+  /** Whether the tables of a part are there. */
+  readonly has: (part: string) => boolean;
+  readonly hasSchedules: boolean;
+  lockBackend(): LockBackend;
+}
+
+/** Opens the database of a command. */
+export function openSource(url: string, schema: string | undefined, output: CliOutput): Promise<Source> {
+  return (isMongoUrl(url) ? mongoSource : sqlSource)(url, schema, output);
+}
+
+/** The queues of the parts whose tables are there. */
+export function queuesOf(
+  { db, has, hasSchedules }: Source,
+  coordinator: QueueSource | undefined,
+): QueueSource {
+  const parts = [
+    has('outbox') ? watchTopics(db, { runtime: systemRuntime }) : undefined,
+    coordinator,
+    hasSchedules ? watchSchedules(db, { runtime: systemRuntime }) : undefined,
+  ];
+  return { queues: () => rowsOf(parts.filter((part) => part !== undefined)) };
+}
+
+async function sqlSource(url: string, schema: string | undefined, output: CliOutput): Promise<Source> {
+  const { database: db, close } = await openDatabase(url, { schema, connections: 4 });
+  const parts = Object.entries(tablesOf(db.dialect));
+  const behind = await withDeadline(systemRuntime, CHECK, (signal) =>
+    missingMigrations(db, parts, signal),
+  ).catch(closing(close));
+  const old = behind.filter((one) => !one.endsWith(' from 1'));
+  if (old.length > 0) output.error(`some views may fail, because migrations have not run: ${old.join(', ')}`);
+  const has = (part: string): boolean =>
+    parts.some(([name]) => name === part) && !behind.includes(`${part} from 1`);
+  const leaseRows = db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows;
+  const hasSchedules = behind.every(
+    (one) => Number(/^outbox from (\d+)$/.exec(one)?.[1] ?? Infinity) > SCHEDULES_MIGRATION,
+  );
+  return {
+    db,
+    has,
+    hasSchedules,
+    lockBackend: () => leaseRows(db as SqlDatabase),
+    [Symbol.asyncDispose]: close,
+  };
+}
+
+async function mongoSource(url: string, schema: string | undefined): Promise<Source> {
+  const { openMongo, refuseEmpty } = await import('./open-mongo.js');
+  const opened = await openMongo(url, { schema });
+  const db = opened.database;
+  await refuseEmpty(db).catch(closing(() => opened[Symbol.asyncDispose]()));
+  return {
+    ...opened,
+    db,
+    has: () => true,
+    hasSchedules: true,
+    lockBackend: () => storesOf(db).lockBackend(),
+  };
+}
+
+/** Closes a database before an error is thrown on. */
+function closing(close: () => PromiseLike<void>): (error: unknown) => Promise<never> {
+  return async (error) => {
+    await close();
+    throw error;
+  };
+}

@@ -1,0 +1,60 @@
+/** The answer to "what is waiting, and why", as users see it. */
+
+/** The work of a queue by its state. Each piece of work is counted once. */
+export interface QueueCounts {
+  /** Not due yet: delayed, asleep, or waiting for a signal or a child. */
+  readonly scheduled: number;
+  /** Due, and waiting for a worker. */
+  readonly ready: number;
+  /** In the hands of a worker. For events, the figures of other processes are up to five seconds old. */
+  readonly running: number;
+  /** Waiting for the next attempt after a failure. */
+  readonly retrying: number;
+  /** Waiting for a limit, or behind an event of its key that has failed. */
+  readonly blocked: number;
+  /** Waiting because the queue is paused. */
+  readonly paused: number;
+  /** Dead letters, and tasks and sagas that have failed and were not pruned yet. */
+  readonly failed: number;
+  /** Sagas and schedules that need a person. */
+  readonly stuck: number;
+}
+
+/** The reason for which work waits. `paused`, `limited` and `busy` never make a queue `degraded`. */
+export type QueueReason =
+  | 'stuck'
+  | 'no-process'
+  | 'dead-letter'
+  | 'failing'
+  | 'no-progress'
+  | 'growing'
+  | 'paused'
+  | 'limited'
+  | 'busy';
+
+/** One queue, over all processes. */
+export interface QueueStatus {
+  readonly kind: 'topic' | 'subscriber' | 'task' | 'saga' | 'schedule';
+  readonly name: string;
+  readonly counts: QueueCounts;
+  /** Whether counting stopped at 10,000. The counts and the age may then be higher. */
+  readonly atLeast: boolean;
+  /** The age of the oldest work that is due and waits, in milliseconds; 0 without any. */
+  readonly oldestDueMs: number;
+  /** `degraded` if work is stuck, if due work has made no progress for a minute, or if the backlog has only grown for a minute. */
+  readonly status: 'working' | 'degraded';
+  /** The most serious reason for which work waits. Left out if none waits. */
+  readonly reason?: QueueReason;
+  /** The reason in words. It contains no payload and no error text. */
+  readonly detail?: string;
+  /** What to do about it. */
+  readonly cure?: string;
+  /** Of a subscriber: the events of its topic that still wait on the broker. Left out if the broker does not tell. */
+  readonly lag?: number;
+}
+
+/** A part with queues, such as a relay or a coordinator. */
+export interface QueueSource {
+  /** Reads from the tables what is waiting in all processes, and why. It works before the part is started, too. */
+  queues(): Promise<QueueStatus[]>;
+}

@@ -1,0 +1,52 @@
+/** The counts behind `queues()`, as every store gives them. */
+import type { Tally, WorkerReports } from '@quorate/runtime/internal';
+import { versionAndTurn } from './store.js';
+
+/** Instances of one definition and version that are alike in all of these. */
+export interface InstanceGroup {
+  readonly definition: string;
+  /** The column, which is negative in the paged format. */
+  readonly version: number;
+  readonly isStuck: boolean;
+  /** Whether the lease or the pause is over. */
+  readonly isDue: boolean;
+  readonly isHeld: boolean;
+  readonly isQueued: boolean;
+  /** Whether an attempt has failed since the last decision. */
+  readonly hasFailed: boolean;
+  readonly count: number;
+  /** The least `nextRunMs` and `createdMs`, and the time of the reading. */
+  readonly dueMs: number;
+  readonly createdMs: number;
+  readonly nowMs: number;
+}
+
+/** The statuses that are counted apart from the open instances. */
+export const TROUBLES = ['stuck', 'compensated', 'cancelled'] as const;
+
+/** Counts instances. No call reads more than `QUEUE_CAP` rows from one range of an index. */
+export interface Census {
+  readonly reports: WorkerReports;
+  /** Whether any instance is due or stuck. One statement. */
+  hasWork(): Promise<boolean>;
+  /** The instances that have not ended, without those of the status `stuck`. */
+  open(): Promise<InstanceGroup[]>;
+  /** The number of instances with this status, by definition. Those that a user has cancelled are left out. */
+  troubled(status: (typeof TROUBLES)[number]): Promise<ReadonlyMap<string, number>>;
+  /** Whether one instance of the definition says that it is a task. Those of release 1.0.0 do not. */
+  isTask(definition: string): Promise<boolean>;
+  /** Takes up to 1,000 instances of a version out of the queue of their limit, unless they run. They join it again when they are claimed. */
+  dequeue(definition: string, version: number): Promise<void>;
+}
+
+/** The state of a group, as users see it. */
+export function tallyOf(group: InstanceGroup): Tally {
+  const { definition: queue, count, hasFailed, nowMs, dueMs, createdMs } = group;
+  const { version } = versionAndTurn({ version: group.version, queued: null });
+  const tally = { queue, version, count, hasFailed, head: createdMs, ageMs: 0 };
+  if (group.isStuck) return { ...tally, state: 'stuck' };
+  if (group.isHeld && !group.isDue) return { ...tally, state: 'running' };
+  if (group.isQueued) return { ...tally, state: 'limited', ageMs: nowMs - createdMs };
+  if (group.isDue) return { ...tally, state: 'ready', head: dueMs, ageMs: nowMs - dueMs };
+  return { ...tally, state: hasFailed ? 'retrying' : 'scheduled' };
+}
