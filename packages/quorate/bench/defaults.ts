@@ -1,7 +1,7 @@
 /**
  * `quorate()` with default options beside DBOS, graphile-worker and pg-boss, on one private PostgreSQL with fsync on.
  * benchmarks/quorate.md describes the method. `--quick` only shows that the benchmark works; `--profile DIR` writes a CPU profile
- * of each service; `--tasks` measures only the two latencies of tasks, beside DBOS and BullMQ.
+ * of each service; `--tasks` measures only tasks: their two latencies and their backlog. `--backlog` measures only the latter.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -20,14 +20,25 @@ import {
   runScript,
 } from '@quorate/testing/bench';
 import { Client } from 'pg';
+import { measureBacklogs } from './defaults/backlogs.js';
 import { atDistance } from './defaults/distance.js';
 import { VERSIONS } from './defaults/peers.js';
 import type { Library, Setup } from './defaults/service.js';
 import { measureTasks } from './defaults/tasks.js';
 import type { Commit, Workloads } from './defaults/workloads.js';
 
-const { quick, tasks, profile } = parseArgs({
-  options: { quick: { type: 'boolean' }, tasks: { type: 'boolean' }, profile: { type: 'string' } },
+const {
+  quick,
+  tasks,
+  backlog: onlyBacklog,
+  profile,
+} = parseArgs({
+  options: {
+    quick: { type: 'boolean' },
+    tasks: { type: 'boolean' },
+    backlog: { type: 'boolean' },
+    profile: { type: 'string' },
+  },
 }).values;
 const { rounds, roundMs, backlog, samples, settleMs, idleMs } = quick
   ? { rounds: 1, roundMs: 200, backlog: 1_000, samples: 4, settleMs: 0, idleMs: 2_000 }
@@ -63,16 +74,25 @@ await admin.connect();
 /** The address at which the services reach the server. */
 let address = server.url;
 
-await measureNews();
-if (!tasks) await measureServices();
+if (!onlyBacklog) await measureNews();
+await measureBacklogs(
+  { peers, node, profile, database },
+  { rounds: Math.min(rounds, 3), count: backlog / 2 },
+);
+if (!tasks && !onlyBacklog) await measureServices();
 await admin.end();
 await server.stop();
+
+async function database(name: string): Promise<string> {
+  await admin.query(`create database ${databaseOf(name)}`);
+  return urlOf(name);
+}
 
 async function measureNews(): Promise<void> {
   const [handler, publisher] = [await startAlone('Quorate'), await start('Quorate', true)];
   await measureTasks({
     ...{ samples: Math.ceil(samples / 3), peers, node, profile },
-    database: (name) => admin.query(`create database ${databaseOf(name)}`).then(() => urlOf(name)),
+    database,
     event: async () => median(await handler.run('latencies', [await publisher.run('order')])),
   });
   await admin.query(`drop database ${databaseOf('Quorate')} with (force)`);
