@@ -29,6 +29,7 @@ import { sagaHeaderStore } from './stores/saga-headers.js';
 import { sagaPromiseStore } from './stores/saga-promises.js';
 import { sagaRaceStores } from './stores/saga-races.js';
 import { sagaStateStores } from './stores/saga-state.js';
+import { taskQueueStores } from './stores/task-queues.js';
 import { sagaStores } from './stores/sagas.js';
 import { scheduleStores } from './stores/schedules.js';
 import { schemaStores } from './stores/schemas.js';
@@ -65,6 +66,7 @@ const STORES = [
   sagaPromiseStore,
   sagaRaceStores,
   sagaStateStores,
+  taskQueueStores,
   sagaStores,
   scheduleStores,
   schemaStores,

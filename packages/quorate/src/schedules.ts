@@ -12,12 +12,14 @@ import {
 import { SCHEDULED_SAGAS, type ScheduledSagas } from '@quorate/outbox/internal';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import type { AnyDefinition, Coordinator, InputOf } from '@quorate/tcc-saga';
+import type { AnyDefinition, Coordinator, InputOf, TaskDeclaration } from '@quorate/tcc-saga';
 import { laterBeginsOf } from '@quorate/tcc-saga/internal';
 
 /** A schedule that begins a saga or a task at each tick, under the id of the tick. */
-export interface SagaSchedule<Definition extends AnyDefinition = AnyDefinition> extends ScheduleTimes {
-  /** One of the option `sagas` or `tasks`. A tick begins the newest version that its process has. */
+export interface SagaSchedule<
+  Definition extends AnyDefinition | TaskDeclaration = AnyDefinition,
+> extends ScheduleTimes {
+  /** One of the option `sagas` or `tasks`, or a declared task. A tick begins the newest version that its process has. */
   readonly saga: Definition;
   /** Keeps its types, as with `begin`. At most 64 KiB as it is stored. */
   readonly input: InputOf<Definition>;
@@ -32,7 +34,7 @@ export interface QuorateSchedules<Events extends object = Topics, Tx = SqlTransa
    * Creates or replaces a schedule. The new times count from now; ticks that are due stay due, and a pause goes on.
    * Rejects with `InvalidOptionError` or `InvalidMessageError` before anything is written.
    */
-  set<Definition extends AnyDefinition>(
+  set<Definition extends AnyDefinition | TaskDeclaration>(
     id: string,
     schedule: EventSchedule<Events> | SagaSchedule<Definition>,
     options?: ScheduleCallOptions<Tx>,

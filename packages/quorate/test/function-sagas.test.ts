@@ -1,5 +1,5 @@
 import Database from 'better-sqlite3';
-import { BranchRefused, defineSaga, defineTask, sagaClient, taskClient } from 'quorate';
+import { BranchRefused, declareTask, defineSaga, defineTask, sagaClient, taskClient } from 'quorate';
 import { testQuorate } from 'quorate/testing';
 import { expect, it } from 'vitest';
 
@@ -25,6 +25,19 @@ it('runs function sagas, whose local steps publish an event only if they commit'
   await q.advance(86_401_000);
   expect(heard).toEqual([5]);
   expect((await q.coordinator.wait('500')).status).toBe('compensated');
+});
+
+it('runs the option tasks, and gives the client of a task or of its declaration', async () => {
+  const declared = declareTask<number, number>('double');
+  const double = defineTask(declared, (amount) => 2 * amount);
+  await using q = await testQuorate({ db: new Database(':memory:'), tasks: [double] });
+  await q.db.transaction((tx) => q.task(declared).beginMany([{ id: 'task', input: 4 }], { tx }));
+  await q.drain();
+  expect(await q.task(double).result('task')).toBe(8);
+  for (const tasks of [{ double }, [declared], [defineSaga('order', () => Promise.resolve())]])
+    await expect(testQuorate({ db: new Database(':memory:'), tasks: tasks as never })).rejects.toThrow(
+      'defineTask',
+    );
 });
 
 it('runs tasks and answers requests in a drain, and prunes them', async () => {
