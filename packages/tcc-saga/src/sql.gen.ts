@@ -152,7 +152,8 @@ where gid = ? and branch = ? and seq = ?`,
 select b.id, $1, $2::integer, $3, 'running', b.input::json, b.state::json, b.dedupe_key, $4::float8,
   clock_timestamp() + b.delay_ms * interval '1 millisecond', 0, 0, case when b.limit_key is not null then 1 end, b.limit_key,
   b.priority
-from unnest($5::text[], $6::text[], $7::text[], $8::text[], $9::float8[], $10::text[], $11::smallint[])
+-- Inputs and states come a line each, which spares the driver escaping their quotes.
+from unnest($5::text[], string_to_array($6, chr(10)), string_to_array($7, chr(10)), $8::text[], $9::float8[], $10::text[], $11::smallint[])
   as b (id, input, state, dedupe_key, delay_ms, limit_key, priority)
 on conflict do nothing
 returning id`,
@@ -189,13 +190,13 @@ set lease_owner = $1,
 from due
 where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
-  s.fence, s.attempts, s.mail_count, s.queued, {history} as server,
+  s.fence, s.attempts, s.mail_count, s.queued, (select {history}) as server,
   -- See \`SHORT_MAIL_BYTES\`.
   case when s.shape = '' or octet_length(s.mail) <= 4096 then s.mail else '' end as mail,
   (extract(epoch from s.created_at) * 1000)::float8 as created_ms,
   {pruned}::float8 as pruned_ms,
-  (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
-  (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms`,
+  date_part('epoch', clock_timestamp()) * 1000 as now_ms,
+  date_part('epoch', s.deadline_at - clock_timestamp()) * 1000 as remaining_ms`,
   'due-unmigrated': `select s.id
 from saga_instance s
 where s.ended_at is null

@@ -12,6 +12,8 @@ export interface LeaseOptions {
   readonly leaseMs: number;
   /** `runtime.monotonic()` from before the request that was granted. */
   readonly sentAtMs: number;
+  /** Called when `signal` aborts. It spares making that signal. */
+  readonly onLost?: () => void;
 }
 
 /**
@@ -26,11 +28,13 @@ export class Lease {
   readonly #what: string;
   readonly #leaseMs: number;
   readonly #lost = new AbortController();
+  readonly #onLost: (() => void) | undefined;
   #validUntilMs: number;
   /** Undefined once the lease is lost or released. */
   #timer: Timer | undefined;
 
-  constructor({ runtime, what, leaseMs, sentAtMs }: LeaseOptions) {
+  constructor({ runtime, what, leaseMs, sentAtMs, onLost }: LeaseOptions) {
+    this.#onLost = onLost;
     this.#runtime = runtime;
     this.#what = what;
     this.#leaseMs = leaseMs;
@@ -59,6 +63,7 @@ export class Lease {
     if (this.#timer === undefined) return;
     this.release();
     this.#lost.abort(new QuorateError('LEASE_LOST', `${this.#what} is lost: ${why}`));
+    this.#onLost?.();
   }
 
   /** Stops watching it. The caller tells the server, or lets it run out. */

@@ -48,6 +48,7 @@ import { listInstances } from './listing.js';
 import { rerunRow } from './rerun-row.js';
 import { forceEnd, postMessage, signalKey } from './messages.js';
 import { MailWatch } from './mail-watch.js';
+import { nextDueMs } from './next-due.js';
 import { Notifications } from './notifications.js';
 import { OBSERVERS, Observers } from './observers.js';
 import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './option-names.js';
@@ -80,7 +81,7 @@ import {
 } from '../stores/store.js';
 import { RateLimits } from './rate-limits.js';
 import { STOP_CLAIMING } from './stop-claiming.js';
-import { nextDueMs, TASK_QUEUES, TaskQueues } from './task-queues.js';
+import { TASK_QUEUES, TaskQueues } from './task-queues.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 

@@ -63,14 +63,19 @@ export async function firstRow(
   } else {
     record = { ...initialRecord(definition.branchNames), inputTypes };
   }
-  if (beginning.scope !== undefined) record = { ...record, scope: beginning.scope };
-  if (beginning.labels !== undefined) record = { ...record, labels: beginning.labels };
+  const { scope, labels } = beginning;
+  Object.assign(
+    record,
+    scope && { scope },
+    labels && { labels },
+    Object.keys(headers).length > 0 && { headers },
+  );
   return {
     id,
     definition: definition.name,
     version: definition.version,
     input,
-    record: Object.keys(headers).length === 0 ? record : { ...record, headers },
+    record,
     shape: 'isTask' in definition ? FUNCTION_SHAPE : 'steps' in definition ? definition.shape : '',
     dedupeKey: undefined,
     deadlineMs: definition.deadlineMs,
@@ -91,11 +96,17 @@ function firstOfTask(
   input: () => unknown,
   seed: string,
 ): SagaRecord & InstanceRecord {
-  const record = { status: 'running', task: true, seed } as const;
   return limit === undefined
-    ? { ...record, steps: { [TASK_STEP]: { state: 'running', begunMs: 0, kind: 'plain' } } }
+    ? {
+        status: 'running',
+        task: true,
+        seed,
+        steps: { [TASK_STEP]: { state: 'running', begunMs: 0, kind: 'plain' } },
+      }
     : {
-        ...record,
+        status: 'running',
+        task: true,
+        seed,
         steps: {},
         key: identifierOption(
           'limit.key',

@@ -13,10 +13,12 @@ import * as mistakes from '../function/mistakes.js';
 import { isTask } from '../stores/queues.js';
 import type { StoreRow } from '../stores/store.js';
 import { inputOf } from '../values.js';
+import type { Answer } from './arrivals.js';
 import { lookAtChildren } from './child-steps.js';
 import { FunctionMachine } from './function-machine.js';
 import type { Journal, SagaDriver } from './journal.js';
 import type { Run } from './run.js';
+import type { StepAttempt } from './step-attempts.js';
 import { Wakeups } from './wakeups.js';
 import { FunctionExit } from './function-exit.js';
 import { FunctionSteps } from './function-steps.js';
@@ -39,13 +41,20 @@ export class FunctionRun implements SagaDriver {
   readonly #exit: FunctionExit;
   readonly #wakeups = new Wakeups();
 
-  constructor(definition: FunctionSaga, journal: Journal, stored: SagaRecord, claim: SagaClaim) {
+  /** `inFlight` is an attempt that has begun already. Its result must be given to `answered`. */
+  constructor(
+    definition: FunctionSaga,
+    journal: Journal,
+    stored: SagaRecord,
+    claim: SagaClaim,
+    inFlight?: StepAttempt,
+  ) {
     this.#definition = definition;
     this.#run = journal.run;
     this.#journal = journal;
     this.#stored = stored;
     this.#claim = claim;
-    this.#saga = new FunctionMachine(journal, stored, claim);
+    this.#saga = new FunctionMachine(journal, stored, claim, inFlight);
     this.#writer = new FunctionWriter(journal, this.#saga);
     this.#steps = new FunctionSteps(this.#run, this.#saga, this.#writer, this.#wakeups);
     this.#exit = new FunctionExit(journal, this.#saga, this.#writer);
@@ -64,6 +73,11 @@ export class FunctionRun implements SagaDriver {
 
   onMail(orders: readonly SagaOrder[]): void {
     this.#saga.follow(orders);
+    this.#wakeups.wake();
+  }
+
+  answered(answer: Answer): void {
+    this.#saga.arrivals.answers.push(answer);
     this.#wakeups.wake();
   }
 

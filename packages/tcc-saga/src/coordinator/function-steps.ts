@@ -2,6 +2,7 @@
 import type { SqlTransaction } from '@quorate/sql';
 import * as core from '../core/function.js';
 import { NEVER_MS, type StepResult } from '../core/saga.js';
+import type { Request } from '../function/requests.js';
 import { attemptAt, STANDS, stepContext } from '../function/step-context.js';
 import { storedOutput } from '../values.js';
 import type { FunctionMachine } from './function-machine.js';
@@ -75,21 +76,8 @@ export class FunctionSteps {
   }
 
   #call(call: StepAttempt, tx: SqlTransaction | undefined): Promise<StepResult> {
-    const { op, name, limits } = call;
-    const known = this.#saga.table.steps.get(name);
-    const work = async (controls: [AbortSignal, () => void]): Promise<StepResult> => {
-      const context = stepContext(this.#run.instance, call, known, ...controls);
-      const answer = await this.#saga.asked(name).request[op]?.(context, tx);
-      return {
-        outcome: 'succeeded',
-        ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
-        ...(STANDS in context && { stands: true }),
-      };
-    };
-    const terms = { ...limits, hasConnection: tx !== undefined };
-    return this.#run.attempt(op, name, terms, (...given) =>
-      withinRateLimits(this.#run, limits, known, given, () => work(given)),
-    );
+    const known = this.#saga.table.steps.get(call.name);
+    return callStep(this.#run, { ...call, known }, this.#saga.asked(call.name).request, tx);
   }
 
   #failed(call: StepAttempt, error: unknown): StepResult {
@@ -103,4 +91,26 @@ export class FunctionSteps {
       table.isPastPivot,
     );
   }
+}
+
+/** Makes one attempt at a step or a compensation. */
+export function callStep(
+  run: Run,
+  call: StepAttempt,
+  request: Request,
+  tx: SqlTransaction | undefined,
+): Promise<StepResult> {
+  const { op, name, limits, known } = call;
+  const terms = { timeoutMs: limits.timeoutMs, hasConnection: tx !== undefined };
+  return run.attempt(op, name, terms, (control, progress) =>
+    withinRateLimits(run, limits, known, [control, progress], async () => {
+      const context = stepContext(run.instance, call, known, control, progress);
+      const answer = await request[op]?.(context, tx);
+      return {
+        outcome: 'succeeded',
+        ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
+        ...(STANDS in context && { stands: true }),
+      };
+    }),
+  );
 }

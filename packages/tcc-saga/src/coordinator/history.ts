@@ -50,15 +50,15 @@ export class History {
 
   /** The row with its basis. `lastMessage` is from `markOfLast`. */
   check(row: StoreRow, lastMessage: string): CheckedRow {
-    const known = { confirmed: this.#confirmed, unanswered: this.#unanswered };
     const basis = {
-      ...known,
+      confirmed: this.#confirmed,
+      unanswered: this.#unanswered,
       owner: this.#owner,
       server: this.#instance.server,
       lastMessage,
       ended: this.#ended,
     };
-    return { ...row, state: stateOf(row.record), basis };
+    return { state: stateOf(row.record), basis, ...row };
   }
 
   confirmed({ record, state, basis }: CheckedRow): void {

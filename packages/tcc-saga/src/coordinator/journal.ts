@@ -158,10 +158,10 @@ export class Journal implements RunDriver {
       this.#pager?.pack(whole) ?? { record: whole };
     if (why !== 'retry') {
       const row = {
-        ...common,
-        ...pack(record),
         attempts: 1,
         delayMs: why === 'end' ? 0 : this.run.host.leaseMs,
+        ...common,
+        ...pack(record),
       };
       if (this.#returned !== undefined && !hasNoteOf(this.run.fence, record)) this.#rowWithoutNotes = row;
       return row;

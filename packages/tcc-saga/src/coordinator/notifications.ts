@@ -10,6 +10,8 @@ import { derivedId } from './first-row.js';
 
 /** The least time between two hints of a coordinator. Words that come meanwhile share the next one. */
 const GAP_MS = 10;
+/** After a long hint the time is a millisecond for each word, so that a backlog causes few statements. */
+const MAX_GAP_MS = 100;
 /** Keeps a hint below the 8000 bytes of a notification. */
 const MAX_WORDS = 500;
 /** A process without a worker listens for this long after its last caller has stopped waiting. */
@@ -158,7 +160,9 @@ export class Notifications {
     if (this.#channel === undefined || this.#unsent.size === 0) return;
     const words = [...this.#unsent];
     this.#unsent.clear();
-    this.#gap = this.#runtime.setTimer(GAP_MS, () => this.#flush());
+    this.#gap = this.#runtime.setTimer(Math.min(Math.max(GAP_MS, words.length), MAX_GAP_MS), () =>
+      this.#flush(),
+    );
     this.#isSending = true;
     while (words.length > 0) this.#channel.hints.send(this.#channel.name, words.splice(0, MAX_WORDS).join());
     this.#isSending = false;

@@ -27,8 +27,9 @@ export class Run {
   readonly host: RunHost;
   readonly instance: ClaimedInstance;
   readonly slot: RunSlot;
-  /** Aborts when this run may not go on. */
+  /** Aborts when this run may not go on. Node makes a signal only when it is read, which costs more than an empty step. */
   readonly #stopped = new AbortController();
+  #hasStopped = false;
   /** The attempts in flight, each with the function that ends the wait for it. */
   readonly #attempts = new Map<AbortController, (reason: Error) => void>();
   /** The last error of the instance as a whole, such as that of its hook. */
@@ -98,14 +99,14 @@ export class Run {
 
   /** Stops at once, and gives the instance back with all that is known of it. Never rejects. */
   async handOver(reason: Error): Promise<void> {
-    if (this.#stopped.signal.aborted) return;
+    if (this.#hasStopped) return;
     this.#stop(reason);
     await this.writer.handOver();
   }
 
   /** Stops because somebody else holds the lease, or may. */
   lose(): void {
-    if (this.#stopped.signal.aborted) return;
+    if (this.#hasStopped) return;
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
     if (this.#doubt !== undefined && this.#attempts.size > 0)
@@ -174,13 +175,13 @@ export class Run {
     op: BarrierOp,
     branch: string,
     { timeoutMs, hasConnection = false }: AttemptTerms,
-    call: (signal: AbortSignal, progress: () => void) => Promise<T>,
+    call: (control: Pick<AbortController, 'signal'>, progress: () => void) => Promise<T>,
   ): Promise<T> {
     const open = { key: `${op} ${branch}` };
     if (!this.#halted && !this.slot.admits(open.key)) await this.#waitForSlot(open.key);
     // After a pause of the process, the lease may be over although its timer has not run yet.
     if (!this.#lease.isHeld()) this.lose();
-    this.#stopped.signal.throwIfAborted();
+    if (this.#hasStopped) throw this.#stopped.signal.reason;
     const controller = new AbortController();
     const answer = deferred<T>();
     const abandon = (reason: Error): void => {
@@ -204,10 +205,7 @@ export class Run {
     this.hasInvoked = true;
     this.point('invoking', branch, op);
     try {
-      this.inContext(op, branch, () => call(controller.signal, progress), open).then(
-        answer.resolve,
-        answer.reject,
-      );
+      this.inContext(op, branch, () => call(controller, progress), open).then(answer.resolve, answer.reject);
       const result = await answer.promise;
       this.host.failures.runs.succeeded(this.instance.definition, open.key);
       return result;
@@ -277,23 +275,30 @@ export class Run {
 
   #hold(sentAtMs: number): Lease {
     const { runtime, leaseMs } = this.host;
-    const lease = new Lease({ runtime, what: 'the lease of a saga', leaseMs, sentAtMs });
     this.#doubt?.cancel();
     this.#doubt = undefined;
+    return new Lease({
+      runtime,
+      what: 'the lease of a saga',
+      leaseMs,
+      sentAtMs,
+      onLost: this.#leaseLost.bind(this),
+    });
+  }
+
+  #leaseLost(): void {
     const giveUp = (): void => {
       // Whether a write in flight still counts is decided by its fence.
       if (this.writer.state === 'idle') this.lose();
     };
-    lease.signal.addEventListener('abort', () => {
-      const askMs = this.host.pauses.askMs();
-      if (askMs === 0) giveUp();
-      else this.#doubt = runtime.setTimer(askMs, giveUp);
-    });
-    return lease;
+    const askMs = this.host.pauses.askMs();
+    if (askMs === 0) giveUp();
+    else this.#doubt = this.host.runtime.setTimer(askMs, giveUp);
   }
 
   #stop(reason: Error): void {
     this.halt(reason);
+    this.#hasStopped = true;
     this.#stopped.abort(reason);
     this.end({ how: 'stopped' });
   }

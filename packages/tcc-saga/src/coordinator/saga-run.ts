@@ -114,7 +114,7 @@ export class SagaRun implements SagaDriver {
     const known = this.#machine.record.steps[step.name];
     const attempt = failureCount(known, op) + (known?.handOvers ?? 0) + 1;
     try {
-      return await this.#run.attempt(op, step.name, step, (signal, progress) =>
+      return await this.#run.attempt(op, step.name, step, ({ signal }, progress) =>
         this.#call(op, step, { attempt, signal, progress }),
       );
     } catch (error) {
@@ -143,14 +143,14 @@ export class SagaRun implements SagaDriver {
       // Results of other steps could make the request larger than the participant takes, when it has taken the run.
       const scope = step.scopeOf(this.#scope(record, lineOf(step, this.#definition.steps)));
       const { compensate } = step;
-      return withinRateLimits(this.#run, step, known, [attempt.signal, attempt.progress], async () => {
+      return withinRateLimits(this.#run, step, known, [attempt, attempt.progress], async () => {
         await compensate.call(step, { ...context, ...scope, op, output: outputOf(known) });
         return { outcome: 'succeeded' };
       });
     }
     const scope = step.scopeOf(whole());
     if (step.wait !== undefined) return this.#look(step.name, step.wait, scope);
-    return withinRateLimits(this.#run, step, known, [attempt.signal, attempt.progress], async () => {
+    return withinRateLimits(this.#run, step, known, [attempt, attempt.progress], async () => {
       const answer = await step.run({ ...context, ...scope, op });
       return { outcome: 'succeeded', ...storedOutput(`the result of step ${step.name}`, answer) };
     });

@@ -25,9 +25,11 @@ export function withinRateLimits(
   run: Run,
   limits: StepLimits,
   known: StepRecord | undefined,
-  [signal, progress]: readonly [AbortSignal, () => void],
+  [control, progress]: readonly [Pick<AbortController, 'signal'>, () => void],
   work: () => Promise<StepResult>,
 ): Promise<StepResult> {
+  if (limits.rateLimits.length === 0) return work();
+  const { signal } = control;
   const input = (): unknown => inputOf(run.instance);
   const refusals = known?.throttled ?? 0;
   return run.host.rateLimits.run({ limits, refusals, gid: run.id, input, signal, progress }, work);

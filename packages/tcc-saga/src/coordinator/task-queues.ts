@@ -28,9 +28,7 @@ import {
   type InstanceFilter,
   type InstanceRecord,
   MAX_MS,
-  type Store,
   type StoredInstance,
-  type Versioned,
 } from '../stores/store.js';
 import type { BeginOptions, BeginResult, MessageOptions } from './contract.js';
 import { beginOnce, type InsertHost } from './inserts.js';
@@ -86,7 +84,8 @@ export class TaskQueues {
     const begins = await Promise.all(
       items.map(async (item, at) => {
         const begin = await this.#checked(task, item);
-        if (item.tx === undefined) return { ...begin, row: { ...begin.row, deferred: true } };
+        if (item.tx === undefined)
+          return { onceForMs: begin.onceForMs, row: { ...begin.row, deferred: true } };
         throw new InvalidOptionError(
           `tasks[${String(at)}].tx`,
           'a transaction',
@@ -272,12 +271,6 @@ export class TaskQueues {
       'made by a later @quorate/mongodb; update it',
     );
   }
-}
-
-/** `Store.nextDueMs`, without the tasks that are paused. */
-export async function nextDueMs(store: Store, definitions: readonly Versioned[]): Promise<number> {
-  const paused = definitions.some(isTask) ? await store.queues?.paused() : undefined;
-  return store.nextDueMs(definitions.filter(({ name }) => paused?.includes(name) !== true));
 }
 
 /** The rows in parts that fit into a statement. A row whose id or dedupe key came before is left out. */

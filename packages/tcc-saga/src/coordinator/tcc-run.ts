@@ -102,7 +102,7 @@ export class TccRun implements RunDriver {
   async #invoke(op: TccOp, branch: string): Promise<InvocationResult> {
     const { timeoutMs, name: definition } = this.#definition;
     try {
-      const answer = await this.#run.attempt(op, branch, { timeoutMs }, (signal) =>
+      const answer = await this.#run.attempt(op, branch, { timeoutMs }, ({ signal }) =>
         this.#call(op, branch, signal),
       );
       if (op !== 'try') return { outcome: 'succeeded' };

@@ -30,9 +30,10 @@ import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { CoordinatorClosedError } from '../errors.js';
 import type { FunctionSaga } from '../function/contract.js';
 import { isFunctionSaga } from '../function/define.js';
-import { FunctionRun } from './function-run.js';
+import { functionDriver } from './first-attempt.js';
 import { Journal } from './journal.js';
 import { withIncarnation } from './incarnation.js';
+import { nextDueMs } from './next-due.js';
 import { Pauses } from './pauses.js';
 import { renew, startRenewals } from './renewals.js';
 import { Run } from './run.js';
@@ -43,7 +44,6 @@ import { SagaRun } from './saga-run.js';
 import type { Census } from '../stores/census.js';
 import type { ClaimedInstance, News } from '../stores/store.js';
 import { Survivors } from './survivors.js';
-import { nextDueMs } from './task-queues.js';
 import { TccRun } from './tcc-run.js';
 
 /** The parts and settings of a worker, all checked. */
@@ -510,6 +510,6 @@ function optionalWait(): Deferred<void> {
 function driverOf(definition: AnyDefinition, run: Run): RunDriver {
   if (!('steps' in definition)) return new TccRun(run, definition);
   return new Journal(run, definition, (...loaded) =>
-    isFunctionSaga(definition) ? new FunctionRun(definition, ...loaded) : new SagaRun(definition, ...loaded),
+    isFunctionSaga(definition) ? functionDriver(definition, ...loaded) : new SagaRun(definition, ...loaded),
   );
 }

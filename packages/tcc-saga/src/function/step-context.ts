@@ -39,18 +39,24 @@ export function stepContext(
   instance: ClaimedInstance,
   { op, name, attempt }: { readonly op: SagaOp; readonly name: string; readonly attempt: number },
   step: StepRecord | undefined,
-  signal: AbortSignal,
+  control: Pick<AbortController, 'signal'>,
   progress: () => void,
 ): object {
   const output = op === 'run' ? undefined : outputOf(step);
   let copy: { readonly input: unknown } | undefined;
+  // That of a compensation may be refused, which must come before the call.
+  let caller = op === 'run' ? undefined : callerOfStep(instance, op, name, step);
   return {
     gid: instance.id,
     branch: name,
     op,
-    caller: callerOfStep(instance, op, name, step),
+    get caller(): unknown {
+      return (caller ??= callerOfStep(instance, op, name, step));
+    },
     attempt,
-    signal,
+    get signal(): AbortSignal {
+      return control.signal;
+    },
     progress,
     // Most steps never read it, and a copy for each would cost steps times input.
     get input(): unknown {

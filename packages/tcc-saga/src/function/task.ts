@@ -6,6 +6,7 @@ import { type StepContext, stepLimits } from '../definition/step.js';
 import { whyFailed } from '../operations/task-status.js';
 import type { FunctionSaga, FunctionSagaOptions, FunctionStepOptions } from './contract.js';
 import { defineSaga } from './define.js';
+import { type Request, stepRequest } from './requests.js';
 import { STANDS } from './step-context.js';
 
 /** The name of a task's step. */
@@ -73,6 +74,13 @@ export interface Task<Input = unknown, Result = unknown, Progress = unknown> ext
   readonly progressType?: Progress;
 }
 
+const requests = new WeakMap<object, Request>();
+
+/** The step that the function of a task asks for; undefined for any other saga. */
+export function requestOfTask({ body }: FunctionSaga): Request | undefined {
+  return requests.get(body);
+}
+
 const DECLARED = { version: true, deadlineMs: true, limit: true } as const;
 
 /**
@@ -126,10 +134,21 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
     ...(rateLimit !== undefined && { rateLimit }),
     async run(context) {
       const taken: { signal?: AbortSignal } = {};
-      const result = await run(context.input as Input, {
-        ...context,
-        id: context.gid,
+      const { gid, branch, op, attempt, progress, outputs, input } = context;
+      // A spread would make the caller and the signal, which most tasks never read.
+      const result = await run(input as Input, {
+        id: gid,
+        gid,
+        branch,
+        op,
+        attempt,
+        progress,
+        outputs,
+        input,
         setProgress: (value) => setProgress(context, value),
+        get caller() {
+          return (context as Required<typeof context>).caller;
+        },
         get signal() {
           return (taken.signal = context.signal);
         },
@@ -144,6 +163,7 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
   const definition = defineSaga(declared.name, (s) => s.step(TASK_STEP, step), { ...ofSaga, ...hooks });
   // A wrong option is refused now, and does not leave each task stuck.
   stepLimits(declared.name, step);
+  requests.set(definition.body, stepRequest(TASK_STEP, step));
   return Object.freeze({ ...definition, ...declared, isTask: true }) as Task<Input, Result, Progress>;
 }
 

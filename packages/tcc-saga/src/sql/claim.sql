@@ -12,10 +12,10 @@ set lease_owner = $1,
 from due
 where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
-  s.fence, s.attempts, s.mail_count, s.queued, {history} as server,
+  s.fence, s.attempts, s.mail_count, s.queued, (select {history}) as server,
   -- See `SHORT_MAIL_BYTES`.
   case when s.shape = '' or octet_length(s.mail) <= 4096 then s.mail else '' end as mail,
   (extract(epoch from s.created_at) * 1000)::float8 as created_ms,
   {pruned}::float8 as pruned_ms,
-  (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
-  (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms
+  date_part('epoch', clock_timestamp()) * 1000 as now_ms,
+  date_part('epoch', s.deadline_at - clock_timestamp()) * 1000 as remaining_ms

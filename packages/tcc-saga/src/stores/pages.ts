@@ -5,7 +5,7 @@
  * and they are not sent again unless they change. A short saga has no page. Reading applies the pages in order, then the row.
  */
 import { describeValue } from '@quorate/runtime/internal';
-import { isSagaOver, type SagaRecord, type StepRecord, without } from '../core/saga.js';
+import { isSagaOver, type SagaRecord, type StepRecord } from '../core/saga.js';
 import { TccSagaError } from '../errors.js';
 import { type InstanceRecord, isPaged, type Store, type StoreRow } from './store.js';
 
@@ -21,7 +21,7 @@ const PAGE_CHARACTERS = 1_024;
 
 /** The record of a saga that begins in the paged format. */
 export function pagedRecord({ steps, ...rest }: SagaRecord): InstanceRecord {
-  const record: PagedRecord = { ...rest, pages: 0, recent: Object.entries(steps) };
+  const record: PagedRecord = Object.assign(rest, { pages: 0, recent: Object.entries(steps) });
   return record;
 }
 
@@ -33,9 +33,9 @@ export function pageCount(record: InstanceRecord): number {
 /** The record with all of its steps, given its pages. One in another format stays as it is. */
 export function joinPages(record: InstanceRecord, texts: readonly string[] = []): InstanceRecord {
   if (!isPaged(record)) return record;
-  const { recent, ...rest } = without(record as PagedRecord, 'pages');
-  const entries = [...texts.flatMap((text) => JSON.parse(text) as Entries), ...recent];
-  const whole: SagaRecord = { ...rest, steps: Object.fromEntries(entries) };
+  const { recent, pages, ...rest } = record as PagedRecord;
+  const entries = [...texts.slice(0, pages).flatMap((text) => JSON.parse(text) as Entries), ...recent];
+  const whole: SagaRecord = Object.assign(rest, { steps: Object.fromEntries(entries) });
   return whole;
 }
 
@@ -89,9 +89,10 @@ export class Pager {
     const recent = [...unpaged];
     const [text = '', ...morePages] = pageTexts(recent, this.#maxCharacters);
     const isFull = text.length > PAGE_CHARACTERS || morePages.length > 0;
-    const record: PagedRecord = isFull
-      ? { ...rest, pages: this.#pages + 1 + morePages.length, recent: [] }
-      : { ...rest, pages: this.#pages, recent };
+    const record: PagedRecord = Object.assign(
+      rest,
+      isFull ? { pages: this.#pages + 1 + morePages.length, recent: [] } : { pages: this.#pages, recent },
+    );
     return { record, page: isFull ? { at: this.#pages, text } : undefined, morePages };
   }
 

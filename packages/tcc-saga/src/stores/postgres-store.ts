@@ -218,16 +218,17 @@ export class PostgresStore implements Store {
         );
       }),
     );
-    return rows.map((row) => ({
-      ...instanceOf(row),
-      state: row.state,
-      server: row.server,
-      fence: Number(row.fence),
-      nowMs: Number(row.now_ms),
-      remainingMs: Number(row.remaining_ms),
-      createdMs: Number(row.created_ms),
-      prunedMs: Number(row.pruned_ms),
-    }));
+    return rows.map((row) =>
+      Object.assign(instanceOf(row), {
+        state: row.state,
+        server: row.server,
+        fence: Number(row.fence),
+        nowMs: Number(row.now_ms),
+        remainingMs: Number(row.remaining_ms),
+        createdMs: Number(row.created_ms),
+        prunedMs: Number(row.pruned_ms),
+      }),
+    );
   }
 
   async renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {

@@ -56,8 +56,8 @@ export function queueTables(db: SqlDatabase<Dialect>, announce?: () => void): Qu
     const values = [
       ...[first.definition, versionColumn(first), first.shape, first.deadlineMs],
       rows.map((row) => row.id),
-      rows.map((row) => row.input),
-      rows.map((row) => stateOf(row.record)),
+      rows.map((row) => row.input).join('\n'),
+      rows.map((row) => stateOf(row.record)).join('\n'),
       rows.map((row) => row.dedupeKey ?? null),
       rows.map((row) => row.delayMs),
       rows.map((row) => queueKeyOf(row) ?? null),

@@ -1,5 +1,5 @@
 /** The part of a store that only tasks need. */
-import type { BeginRow, InstanceRecord, Versioned } from './store.js';
+import type { BeginRow, InstanceRecord } from './begin-row.js';
 
 /** The stored priorities, the highest first. */
 export const PRIORITIES = [1, 0, -1] as const;
@@ -34,7 +34,7 @@ export interface Queues<Connection> {
 }
 
 /** Whether a definition is a task. */
-export function isTask(definition: Versioned | undefined): boolean {
+export function isTask(definition: object | undefined): boolean {
   return definition !== undefined && 'isTask' in definition;
 }
 

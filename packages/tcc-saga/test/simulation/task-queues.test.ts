@@ -171,6 +171,25 @@ it("holds the worker's limit for tasks that were declared without it", async () 
   expect(started.sort()).toEqual(['a', 'b']);
 });
 
+it('stores the same for a task that ends at its first attempt as for one that is replayed', async () => {
+  const stored = [];
+  // A hook keeps the task from taking the short way.
+  for (const options of [{}, { onCompleted: () => undefined }]) {
+    const task = defineTask(
+      'mail',
+      (size: number) => (size === 0 ? undefined : [new Date(size), 'x'.repeat(size)]),
+      options,
+    );
+    const { runtime, worker } = await site(task);
+    for (const input of [0, 1, 2_000])
+      await worker.begin(task, { id: String(input), input, labels: { a: 'b' } });
+    await runtime.advance(10);
+    stored.push((await worker.list()).map((one) => ({ ...one, origin: one.origin?.startedMs })));
+  }
+  expect(stored[0]).toMatchObject([{ id: '0' }, { result: [new Date(1), 'x'] }, { status: 'completed' }]);
+  expect(stored[0]).toStrictEqual(stored[1]);
+});
+
 it('refuses wrong options, and then begins none of a batch', async () => {
   const { web } = await site();
   const declared = declareTask('mail');
