@@ -76,7 +76,7 @@ for (const { rows, row, column, chart } of headlines) {
   const bars = Object.entries(rows).map(([name, cells]) => [name, ratioIn(cells[column])]);
   await writeGenerated(join(root, chart), barChart(bars, row));
 }
-const figures = [...defaultFigures(), ...partFigures()];
+const figures = [...defaultFigures(), ...serviceFigures(), ...partFigures()];
 if (figures.length > 0) await writeBlock(join(root, 'README.md'), 'figures', figures.join('\n\n'));
 
 function defaultFigures() {
@@ -96,6 +96,21 @@ function defaultFigures() {
     'This is [`quorate()` with default options](BENCHMARKS.md#quorate) beside other libraries, on one PostgreSQL that syncs each ' +
       'commit.\nThe best figure of each row is bold.',
     markdownTable(['', 'Quorate', 'Others'], lines),
+  ];
+}
+
+function serviceFigures() {
+  const { findings = [] } = readJson('benchmarks/services.json') ?? {};
+  const { rows } = findings.find(({ title }) => title === 'Events per second from a backlog') ?? {};
+  if (rows === undefined) return [];
+  const columns = Object.keys(Object.values(rows)[0]);
+  return [
+    'These are events per second [from one service to another](BENCHMARKS.md#services), in a good case and two bad ones. In ' +
+      'parentheses is the\nrate over that of BullMQ.',
+    markdownTable(
+      ['', ...columns],
+      Object.entries(rows).map(([name, cells]) => [name, ...columns.map((column) => cells[column])]),
+    ),
   ];
 }
 

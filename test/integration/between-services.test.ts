@@ -297,6 +297,40 @@ it.each(['postgres', 'mysql'] as const)(
   },
 );
 
+it.each(['postgres', 'mysql', 'mongodb'] as const)(
+  'a batch subscriber on %s gets each event once, and the marks of a batch that fails are undone',
+  { timeout: 240_000 },
+  async (kind) => {
+    const { url } = await freshDatabase(kind);
+    const client =
+      kind === 'mongodb'
+        ? await MongoClient.connect(url)
+        : kind === 'mysql'
+          ? createPool(url)
+          : new pg.Pool({ connectionString: url });
+    onTestFinished(() => (client instanceof MongoClient ? client.close() : client.end()));
+    const db = (client instanceof MongoClient ? mongoDatabase(client.db()) : client) as never;
+    const calls: string[] = [];
+    const handleBatch = (_: unknown, events: readonly { id: string }[]) => {
+      calls.push(events.map(({ id }) => id).join(''));
+      if (events.some(({ id }) => id === 'f')) throw new NonRetryableError('no');
+    };
+    const shared = { db, broker: memoryBroker(), start: false, publishes: ['price'] };
+    const q = await open({ ...shared, service: 'stock', subscribes: { price: { handleBatch } } });
+    await q.drain();
+    for (const ids of ['ab', 'bcdcef']) {
+      await q.topics.pause('price');
+      const events = ids.split('').map((id) => ({ topic: 'price', key: 'lamp', id, payload: 1 }));
+      await q.db.transaction((tx) => q.outbox.publish(tx, events));
+      await q.drain();
+      await q.topics.resume('price');
+      await q.drain();
+    }
+    expect(calls).toEqual(['ab', 'cdef', 'cd', 'ef', 'ef', 'e', 'f']);
+    expect(await listDead(q.db)).toMatchObject([{ id: 'f', attempts: 1 }]);
+  },
+);
+
 it(
   'a subscriber on MongoDB takes effect once, in order and within its backlog',
   { timeout: 240_000 },

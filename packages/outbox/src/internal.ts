@@ -26,12 +26,7 @@ export { dedupeNameOfRow, DedupeState } from './publish/dedupe-keys.js';
 export { type TopicClaim, type Claims, SHARED } from './store-contracts/claims.js';
 export { hasEnded, processIdentity } from './relay/leases/process-identity.js';
 export { type KeyPlace, KeyWalk, type Stretch } from './relay/reading/pages.js';
-export type {
-  AdminStore,
-  DeadPlace,
-  KeptRow,
-  PublishedChoice,
-} from './store-contracts/admin-store.js';
+export type { AdminStore, DeadPlace, KeptRow, PublishedChoice } from './store-contracts/admin-store.js';
 export type { PausedTopicStore } from './store-contracts/paused-topic-store.js';
 export type { RemovalChoice, RemovalStore } from './store-contracts/removal-store.js';
 export { ERASED, MAX_COUNTED } from './store-contracts/admin-types.js';
@@ -55,7 +50,7 @@ export type { ChangeFeed, KeyHead, ParkedKeyStore, RelayStores } from './store-c
 export type { DedupeRow, DedupeStore, QueuedKey } from './store-contracts/dedupe-store.js';
 export { throwUnreadFailure, watchOutcomes } from './messages/unread-failures.js';
 export { DEDUPE_HEADER, hashKey } from './messages/message.js';
-export { type MessageTable, messageTable } from './publish/message-table.js';
+export { type MessageTable, messageTable, type TakesStored } from './publish/message-table.js';
 export {
   GROUP_HEADER,
   OPTIONS_HEADER,

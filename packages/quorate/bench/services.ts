@@ -1,125 +1,138 @@
-// From a commit in one service to a commit in another; benchmarks/services.md has the method. `--quick` only shows that it works.
-import { once } from 'node:events';
+// From a commit in one service to a commit in another; benchmarks/services.md has the method. `--quick` only shows that it works,
+// and `--far` puts both databases a millisecond away.
+import { strict as assert } from 'node:assert';
+import type { ChildProcess } from 'node:child_process';
 import { isolated } from '@quorate/testing';
-import { median, readable, reportTable } from '@quorate/testing/bench';
-import { Redis } from 'ioredis';
-import { Client, Pool } from 'pg';
-import { type Quorate, quorate } from 'quorate';
-import type { Broker } from 'quorate/brokers';
-import { redisBroker } from 'quorate/brokers/redis';
-import { createRelay, type Relay } from 'quorate/outbox';
+import {
+  ask,
+  endScripts,
+  median,
+  ratio,
+  readable,
+  recordLibrary,
+  reportTable,
+  runScript,
+} from '@quorate/testing/bench';
+import { Client, type Notification } from 'pg';
 import { sleep, systemRuntime } from 'quorate/runtime';
-import type { Dialect, SqlTransaction } from 'quorate/sql';
+import { atDistance } from './defaults/distance.js';
+import { CONTENDERS, loadPeer } from './services/contenders.js';
+import { type Load, sharedNow, type Site } from './services/contract.js';
 
-const { rounds, backlog, samples } = process.argv.includes('--quick')
-  ? { rounds: 1, backlog: 1_000, samples: 5 }
-  : { rounds: 5, backlog: 5_000, samples: 20 };
-const KEYS = 1_000;
+const [isQuick, isFar] = ['--quick', '--far'].map((flag) => process.argv.includes(flag));
+const [ROUNDS, SIZE] = isQuick ? [1, 0.05] : [3, 1];
 
-interface Pair {
-  readonly orders: Quorate;
-  readonly stock: Quorate;
-  readonly relay: Relay | undefined;
-}
-
-type Contender = (ofOrders: Pool, ofStock: Pool, broker: Broker) => Promise<Pair>;
-
-function reserve(
-  tx: SqlTransaction<Dialect>,
-  { key, payload }: { key: string; payload: unknown },
-): Promise<unknown> {
-  return tx.query(
-    `insert into reservation values ($1)${payload === 'timed' ? ` returning pg_notify('reserved', '')` : ''}`,
-    [key],
-  );
-}
-
-const CONTENDERS: Readonly<Record<string, Contender>> = {
-  async 'hand-written'(ofOrders, ofStock, broker) {
-    const [orders, stock] = [await quorate({ db: ofOrders }), await quorate({ db: ofStock })];
-    await broker.subscribe(['placed'], 'stock', (message) =>
-      stock.inbox('stock').transaction(stock.db, message, async (tx) => {
-        await reserve(tx, message);
-      }),
-    );
-    const relay = createRelay({ db: orders.db, publish: broker.publish });
-    await relay.start();
-    return { orders, stock, relay };
-  },
-  async 'publishes and subscribes'(ofOrders, ofStock, broker) {
-    const stock = await quorate({ db: ofStock, service: 'stock', broker, subscribes: { placed: reserve } });
-    const orders = await quorate({ db: ofOrders, service: 'orders', broker, publishes: ['placed'] });
-    return { orders, stock, relay: orders.relay };
-  },
+/** The number of events is multiplied by a contender's `scale`, except where batches help little. */
+const BACKLOGS: Readonly<Record<string, Omit<Load, 'from'> & { readonly scales: boolean }>> = {
+  '1,000 keys': { count: 4_000, keys: 1_000, scales: true },
+  'one key': { count: 600, keys: 1, scales: true },
+  '1 in 100 fails once': { count: 2_000, keys: 1_000, failEvery: 100, scales: false },
+};
+const TRICKLES = {
+  'at 10 a second': { count: 20, meanMs: 100 },
+  'at 200 a second': { count: 200, meanMs: 5 },
 };
 
-await using postgres = await isolated('postgres', { settings: { fsync: 'on', full_page_writes: 'on' } });
-await using redisServer = await isolated('redis', { settings: { appendonly: 'yes' } });
-const admin = new Pool({ connectionString: postgres.url });
-const redis = new Redis(redisServer.url);
+const durable = { settings: { fsync: 'on', full_page_writes: 'on' } };
+await using ofOrders = await isolated('postgres', durable);
+await using ofStock = await isolated('postgres', durable);
+await using redis = await isolated('redis', { settings: { appendonly: 'yes' } });
+recordLibrary('bullmq', (loadPeer('bullmq/package.json') as { version: string }).version);
 
-async function newPool(name: string): Promise<Pool> {
-  await admin.query(`create database ${name}`);
-  return new Pool({ connectionString: new URL(name, postgres.url).href });
+interface Pair {
+  readonly publisher: ChildProcess;
+  /** A connection to the subscriber's database. */
+  readonly observer: Client;
 }
 
-async function backlogRate({ orders, stock, relay }: Pair): Promise<number> {
-  const events = Array.from({ length: backlog }, (_, n) => ({
-    topic: 'placed',
-    key: String(n % KEYS),
-    payload: n,
-  }));
-  relay?.pause();
-  await orders.db.transaction((tx) => orders.outbox.publish(tx, events));
-  const begunAt = systemRuntime.monotonic();
-  relay?.resume();
-  const last = 'select 1 from reservation offset $1';
-  while ((await stock.db.query(last, [backlog - 1])).rows.length === 0) await sleep(systemRuntime, 20);
-  return (1_000 * backlog) / (systemRuntime.monotonic() - begunAt);
+async function newDatabase(server: string, name: string): Promise<string> {
+  const admin = new Client(server);
+  await admin.connect();
+  await admin.query(`create database ${name}`).finally(() => admin.end());
+  return new URL(name, server).href;
 }
 
-async function latencyMs({ orders }: Pair, listener: Client): Promise<number> {
-  const times: number[] = [];
-  while (times.length < samples) {
-    await sleep(systemRuntime, 250);
-    const reserved = once(listener, 'notification');
-    await orders.db.transaction((tx) =>
-      orders.outbox.publish(tx, { topic: 'placed', key: '0', payload: 'timed' }),
-    );
-    const committedAt = systemRuntime.monotonic();
-    await reserved;
-    times.push(systemRuntime.monotonic() - committedAt);
-  }
-  return median(times);
+async function startPair(contender: string, prefix: string): Promise<Pair> {
+  const start = async (role: Site['role'], direct: string): Promise<ChildProcess> => {
+    const url = isFar ? await atDistance(direct, 1) : direct;
+    const site: Site = { contender, role, url, redisPort: redis.port, prefix };
+    const child = runScript(new URL('services/service.ts', import.meta.url), site, undefined);
+    await ask(child, undefined);
+    return child;
+  };
+  const [source, target] = [await newDatabase(ofOrders.url, prefix), await newDatabase(ofStock.url, prefix)];
+  const observer = new Client(target);
+  await observer.connect();
+  await observer.query('create table reservation (at bigserial, n int, key text); listen reserved');
+  const [publisher] = await Promise.all([start('publisher', source), start('subscriber', target)]);
+  return { publisher, observer };
 }
 
-const runs: { readonly name: string; readonly rate: number; readonly ms: number }[] = [];
-for (let round = 0; round < rounds; round++)
-  for (const [name, start] of Object.entries(CONTENDERS)) {
-    const [ofOrders, ofStock] = [
-      await newPool(`orders_${runs.length}`),
-      await newPool(`stock_${runs.length}`),
-    ];
-    const listener = new Client(ofStock.options);
-    await listener.connect();
-    await listener.query('create table reservation (key text); listen reserved');
-    const broker = redisBroker(redis, { prefix: `run-${runs.length}` });
-    const pair = await start(ofOrders, ofStock, broker);
-    runs.push({ name, rate: await backlogRate(pair), ms: await latencyMs(pair, listener) });
-    for (const part of [pair.relay, pair.orders, pair.stock, broker]) await part?.close();
-    await Promise.all([listener.end(), ofOrders.end(), ofStock.end()]);
-  }
+let numbered = 0;
+const nextNumbers = (count: number): number => (numbered += count) - count;
 
-const figure = (name: string, what: 'rate' | 'ms'): number =>
-  median(runs.filter((run) => run.name === name).map((run) => run[what]));
-const rowOf = (name: string): Record<string, string> => ({
-  'backlog, per second': readable(figure(name, 'rate')),
-  'of the first': (figure(name, 'rate') / figure('hand-written', 'rate')).toFixed(2),
-  'p50 ms': readable(figure(name, 'ms')),
-});
-reportTable(
-  'Commit in one service to commit in another',
-  Object.fromEntries(Object.keys(CONTENDERS).map((name) => [name, rowOf(name)])),
+/** Works a backlog off, checks that each event took effect once, and returns the events per second. */
+async function backlogRate({ publisher, observer }: Pair, load: Omit<Load, 'from'>): Promise<number> {
+  const count = async (what: string): Promise<number> =>
+    Number((await observer.query<{ n: string }>(`select count(${what}) as n from reservation`)).rows[0]?.n);
+  await observer.query('truncate reservation');
+  await ask(publisher, { fill: { ...load, from: nextNumbers(load.count) } });
+  const begunAt = sharedNow();
+  await ask(publisher, 'resume');
+  for (let done = 0; done < load.count; done = await count('*'))
+    await sleep(systemRuntime, done < 0.8 * load.count ? 50 : 10);
+  const rate = (1_000 * load.count) / (sharedNow() - begunAt);
+  assert.deepEqual([await count('*'), await count('distinct n')], [load.count, load.count]);
+  return rate;
+}
+
+async function latencies({ publisher, observer }: Pair, count: number, meanMs: number): Promise<number[]> {
+  const [from, arrivals] = [nextNumbers(count), new Map<number, number>()];
+  const note = ({ payload }: Notification): void => void arrivals.set(Number(payload), sharedNow());
+  observer.on('notification', note);
+  const commits = await ask<number[]>(publisher, { trickle: { from, count, keys: 1_000 }, meanMs });
+  while (arrivals.size < count) await sleep(systemRuntime, 20);
+  observer.off('notification', note);
+  return commits.map((at, n) => (arrivals.get(from + n) ?? NaN) - at);
+}
+
+const pairs = new Map<string, Pair>();
+for (const name of Object.keys(CONTENDERS)) pairs.set(name, await startPair(name, `run${pairs.size}`));
+const figures = new Map<string, number[]>();
+const figuresOf = (name: string, column: string): number[] => figures.get(`${name} ${column}`) ?? [];
+const add = (name: string, column: string, ...values: number[]): void =>
+  void figures.set(`${name} ${column}`, [...figuresOf(name, column), ...values]);
+
+for (const [at, [column, { scales, ...load }]] of Object.entries(BACKLOGS).entries())
+  // The round before the first warms the processes up.
+  for (let round = at === 0 ? -1 : 0; round < ROUNDS; round++)
+    for (const [name, pair] of pairs) {
+      const { scale = 1, retries = false } = CONTENDERS[name] ?? {};
+      if (load.failEvery !== undefined && !retries) continue;
+      const rate = await backlogRate(pair, { ...load, count: SIZE * load.count * (scales ? scale : 1) });
+      if (round >= 0) add(name, column, rate);
+    }
+for (const [column, { count, meanMs }] of Object.entries(TRICKLES))
+  for (let round = 0; round < ROUNDS; round++)
+    for (const [name, pair] of pairs) add(name, column, ...(await latencies(pair, SIZE * count, meanMs)));
+
+const [first = ''] = pairs.keys();
+function report(title: string, columns: object, cell: (own: number[], ofFirst: number[]) => string): void {
+  const rowOf = (name: string): [string, string][] =>
+    Object.keys(columns).map((column) => {
+      const own = figuresOf(name, column);
+      return [column, own.length === 0 ? '' : cell(own, figuresOf(first, column))];
+    });
+  reportTable(
+    title,
+    Object.fromEntries([...pairs.keys()].map((name) => [name, Object.fromEntries(rowOf(name))])),
+  );
+}
+report(
+  'Events per second from a backlog',
+  BACKLOGS,
+  (own, ofFirst) => `${readable(median(own))} (${ratio(own, ofFirst).toFixed(2)})`,
 );
-redis.disconnect();
-await admin.end();
+report('Median ms from commit to commit', TRICKLES, (own) => readable(median(own)));
+await endScripts();
+for (const { observer } of pairs.values()) await observer.end();

@@ -9,6 +9,9 @@ import type { Session } from './session.js';
 /** The pause between two polls of a part that is idle and gets hints. */
 export const REST_MS = 5_000;
 
+/** A hint that only the receivers on the same pool get, and that therefore costs no statement. */
+export const LOCAL_HINT = 'local';
+
 /** The side of a part that receives hints. None of these may throw. */
 export interface HintReceiver {
   readonly onHint: (hint: string) => void;
@@ -88,11 +91,12 @@ export class Hints {
    * session. So they wait in no queue, and are not lost when the caller ends the pool at once.
    */
   sendAfterCommit(hints: ReadonlyMap<string, string>, session: Session): void {
-    const isKept = this.#sending === undefined && this.listener !== undefined;
+    const isSent = [...hints.values()].some((hint) => hint !== LOCAL_HINT);
+    const isKept = isSent && this.#sending === undefined && this.listener !== undefined;
     if (!isKept) session.release();
     detached(() => {
       for (const [channel, hint] of hints) this.#add(channel, hint);
-      this.#sending ??= this.#sendAll(isKept ? session : undefined);
+      if (isSent) this.#sending ??= this.#sendAll(isKept ? session : undefined);
     });
   }
 
@@ -103,7 +107,7 @@ export class Hints {
 
   #add(channel: string, hint: string): void {
     const payload = this.listener?.deliver(channel, hint) ?? hint;
-    this.#unsent.set(`${channel} ${hint}`, { channel, payload });
+    if (hint !== LOCAL_HINT) this.#unsent.set(`${channel} ${hint}`, { channel, payload });
   }
 
   async #sendAll(first?: Session): Promise<void> {

@@ -6,6 +6,7 @@ import { connectionOption, USED_AS_TRANSACTION } from './drivers/connection-opti
 import type { Dialect, SqlConnection, SqlDatabase, SqlTransaction } from './contract.js';
 import { DIALECTS } from './core/dialects.js';
 import { qualify, schemaOption } from './core/own-names.js';
+import { TAKES_SCRIPTS } from './core/script.js';
 import { HINT_AFTER_COMMIT, HINTS, type HintSource } from './hints.js';
 
 type Handle = SqlConnection<Dialect>;
@@ -20,6 +21,7 @@ type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> &
     undoable?: SqlTransaction<Dialect>['savepoint'];
     [USED_AS_TRANSACTION]?: () => void;
     [THEIRS]?: Handle;
+    [TAKES_SCRIPTS]?: boolean;
   };
 
 /**
@@ -111,6 +113,7 @@ function viewOf(
   if (has('ping')) view.ping = given.ping.bind(given);
   if (has(USED_AS_TRANSACTION)) view[USED_AS_TRANSACTION] = given[USED_AS_TRANSACTION].bind(given);
   view[HINTS] = given[HINTS];
+  view[TAKES_SCRIPTS] = given[TAKES_SCRIPTS];
   view[HINT_AFTER_COMMIT] = given[HINT_AFTER_COMMIT];
   return view;
 }

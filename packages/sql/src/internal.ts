@@ -7,6 +7,7 @@ export { sharedSpare, SPARE_CONNECTIONS } from './spare-connections.js';
 export { type ClientFlaw, clientFlaws, flawError } from './client-flaws.js';
 export { binaryOf, ownNames, rowsWith, withOwnNames } from './core/column-names.js';
 export { isDefiniteCommitFailure } from './core/classify.js';
+export { BEGINS_WITH_OURS, scriptOf, TAKES_SCRIPTS } from './core/script.js';
 export { parentsFirst } from './core/parents-first.js';
 export { prepareSet } from './migrations/migration-set.js';
 export { type TransactionControl, transactionControl } from './core/transaction-control.js';
@@ -20,6 +21,7 @@ export {
   type HintReceiver,
   type Hints,
   hintsOf,
+  LOCAL_HINT,
   REST_MS,
   SHARED_LISTENER,
   type SharedListener,
@@ -28,7 +30,7 @@ export { type NumberedTable, SequenceCheck } from './server/sequences.js';
 export { awaitStandbys } from './server/standbys.js';
 export { checkServer } from './server/server-check.js';
 export { OldSnapshots } from './server/old-snapshots.js';
-export { type Rights, RIGHTS_SQL, withRights } from './server/rights.js';
+export { type Rights, RIGHTS_SQL, withRights, writeWithRights } from './server/rights.js';
 export { joinPoolQueue } from './pool-share.js';
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';

@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { functionOption } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlResult, SqlRow, SqlTransaction } from './contract.js';
+import { TAKES_SCRIPTS, takesScripts } from './core/script.js';
 import { TransactionMisuseError } from './errors.js';
 import { HINT_AFTER_COMMIT, type SendHint } from './hints.js';
 
@@ -51,6 +52,10 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
 
   get [HINT_AFTER_COMMIT](): SendHint | undefined {
     return this.#body.hintAfterCommit;
+  }
+
+  get [TAKES_SCRIPTS](): boolean {
+    return takesScripts(this.#body);
   }
 
   async query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {

@@ -13,10 +13,11 @@ import {
 import { backoffOptions, reportUnknownOptions, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
+import { asScript, BEGINS_WITH_OURS, TAKES_SCRIPTS, takesScripts } from './core/script.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
-import type { Hints, SendHint } from './hints.js';
+import { type Hints, LOCAL_HINT, type SendHint } from './hints.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
-import type { Session, SessionSource } from './session.js';
+import { beginStatements, type Session, type SessionSource } from './session.js';
 import { PING_TIMEOUT_MS } from './silent-connections.js';
 import { CONNECTING, limitOption, StatementLimit, type Watchdog } from './statement-limit.js';
 
@@ -88,7 +89,8 @@ async function attempt<T>(
   const session = await limit.time(source.acquire(signal), CONNECTING);
   const transaction = new Transaction(source.dialect, session, limit, options, hints);
   try {
-    await transaction.own(() => session.begin(signal === undefined ? options : { ...options, signal }));
+    if (BEGINS_WITH_OURS in options && takesScripts(session)) transaction.beginWithFirstStatement();
+    else await transaction.own(() => session.begin(signal === undefined ? options : { ...options, signal }));
     const result = await abortable(work(new SavepointTransaction(transaction)), signal);
     signal?.throwIfAborted();
     await transaction.commit();
@@ -122,6 +124,8 @@ class Transaction implements TransactionBody {
   #unusable: Error | undefined;
   /** Whether beginning anew would lose nothing. The first statement ends that. */
   #mayRestart: boolean;
+  /** The statements that begin it, while they are still to be sent. */
+  #opening: readonly string[] | undefined;
 
   constructor(
     readonly dialect: Dialect,
@@ -130,7 +134,12 @@ class Transaction implements TransactionBody {
     private readonly options: TransactionOptions,
     private readonly hints: Hints | undefined,
   ) {
-    this.hintAfterCommit = hints && ((channel, hint) => (this.#unsent ??= new Map()).set(channel, hint));
+    this.hintAfterCommit =
+      hints &&
+      ((channel, hint) => {
+        this.#unsent ??= new Map();
+        if (hint !== LOCAL_HINT || !this.#unsent.has(channel)) this.#unsent.set(channel, hint);
+      });
     // A new transaction would lose the idle limit, or the snapshot that its caller has asked for.
     const { idleTimeoutMs, isolation = 'read committed' } = options;
     this.#mayRestart =
@@ -140,7 +149,19 @@ class Transaction implements TransactionBody {
     });
   }
 
+  get [TAKES_SCRIPTS](): boolean {
+    return takesScripts(this.session);
+  }
+
+  beginWithFirstStatement(): void {
+    this.#opening = beginStatements('postgres', this.options);
+  }
+
   async query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
+    if (this.#opening !== undefined) {
+      [text, values] = [[...this.#opening, text].join('; '), asScript(values)];
+      this.#opening = undefined;
+    }
     if (this.#ended) throw endedError('transaction');
     if (this.#undone) throw new TransactionAbortedError(this.#failure);
     this.#mayRestart = false;

@@ -2,7 +2,7 @@ export { benchDisk, type DiskRun } from './bench/disk.js';
 export { separateCpus, type Where } from './bench/cpus.js';
 export { etcdIsThere, startEtcdCluster } from './bench/etcd-cluster.js';
 export { connectEtcd, connectEtcdCalls, type EtcdCall } from './bench/etcd-session.js';
-export { recordServer, reportNote, reportTable } from './bench/figures.js';
+export { recordLibrary, recordServer, reportNote, reportTable } from './bench/figures.js';
 export { type Load, LOAD_KEYS, type LoadResult, serveLoad } from './bench/load.js';
 export { installPeers, nodeOfAtLeast } from './bench/peers.js';
 export { ask, cpuUs, endProcesses, endScripts, runProgram, runScript, until } from './bench/processes.js';

@@ -1,6 +1,6 @@
 // One process of one service, with the default options of `quorate()`.
 import pg from 'pg';
-import { type Quorate, quorate, type QuorateOptions, type TopicMessage } from 'quorate';
+import { BatchItemError, type Quorate, quorate, type QuorateOptions, type TopicMessage } from 'quorate';
 import { describeError, retry, seededRandom, sleep, systemRuntime } from 'quorate/runtime';
 import type { Dialect, SqlTransaction } from 'quorate/sql';
 import { BROKERS } from './brokers.js';
@@ -12,6 +12,8 @@ type Events = Record<string, { n: number }>;
 const KEYS = 40;
 const CHECKOUT_SHARE = 0.25;
 const FAILING_SHARE = 0.03;
+/** Every so-many-th event of a key makes its batch fail until it has used attempts of its own. */
+const POISON = { every: 7, attempts: 2 };
 
 const settings = JSON.parse(process.argv[2] ?? '') as Settings;
 const { service } = settings;
@@ -28,12 +30,12 @@ function failSometimes(): void {
   if (random() < FAILING_SHARE) throw new Error('a planned failure');
 }
 
-async function publish(tx: SqlTransaction<Dialect>, key: string): Promise<void> {
+async function publish(tx: SqlTransaction<Dialect>, key: string, id?: string): Promise<void> {
   const count = 'insert into sent values ($1, 1) on conflict (key) do update set n = sent.n + 1 returning n';
   const { rows } = await tx.query<{ n: number }>(count, [key]);
   await q.outbox.publish(
     tx,
-    rows.map((payload) => ({ topic: publishes, key, payload })),
+    rows.map((payload) => ({ topic: publishes, key, payload, id })),
   );
 }
 
@@ -45,6 +47,25 @@ async function apply(
   if (topic === answers) await publish(tx, key);
   failSometimes();
 }
+
+async function applyAll(
+  tx: SqlTransaction<Dialect>,
+  events: readonly TopicMessage<string, { n: number }>[],
+): Promise<void> {
+  for (const event of events) {
+    const { id, topic, key, payload, attempts } = event;
+    await tx.query('insert into effect (topic, key, n) values ($1, $2, $3)', [topic, key, payload.n]);
+    if (topic === answers) await publish(tx, key, `${id}/${service}`);
+    if (payload.n % POISON.every > 0 || attempts >= POISON.attempts) continue;
+    const error = new Error('a poisoned event');
+    throw random() < 0.5 ? error : new BatchItemError(event, error);
+  }
+  failSometimes();
+}
+
+/** Each process draws its kind of subscriber, so both kinds follow each other on the same events. */
+const subscriber = () =>
+  random() < 0.5 ? apply : { handleBatch: applyAll, maxBatch: random() < 0.5 ? 5 : 100 };
 
 async function mail({ key, payload }: TopicMessage<string, { n: number }>): Promise<void> {
   failSometimes();
@@ -73,7 +94,7 @@ const options: QuorateOptions<Events> = {
   service,
   broker,
   publishes: [publishes],
-  subscribes: Object.fromEntries(subscribes.map((topic) => [topic, apply])),
+  subscribes: Object.fromEntries(subscribes.map((topic) => [topic, subscriber()])),
   events: service === 'orders' ? { [publishes]: mail } : {},
   sagas: [checkout],
   waitForDatabase: true,

@@ -1,5 +1,5 @@
 /** Gives each event from the broker its rows, one for each subscriber, and counts those that wait. */
-import type { StoredRow } from '@quorate/outbox/internal';
+import type { StoredRow, TakesStored } from '@quorate/outbox/internal';
 import { describeValue } from '@quorate/runtime/internal';
 import { BrokerError } from '../errors.js';
 import type { LinkSettings } from './link-options.js';
@@ -31,43 +31,53 @@ export class Arrivals {
     return this.#queues.databaseName;
   }
 
-  /** Stores events, at most one of each key. Those without a subscriber here are set aside for a replica that has one. */
-  async store(events: readonly Arrival[], signal: AbortSignal): Promise<void> {
+  /** Stores events in their order, and passes them on to the relay. Those without a subscriber here are set aside for a replica that has one. */
+  async store(events: readonly Arrival[], signal: AbortSignal, relay: TakesStored): Promise<void> {
     const aside = new Set<string>();
     for (const topic of new Set(events.map((event) => event.topic)))
       if (await this.#goesAside(topic, signal)) aside.add(topic);
     const rows = events.flatMap((event) =>
       aside.has(event.topic) ? this.#rowOf(event, ANY_SUBSCRIBER, false) : [],
     );
-    if (rows.length > 0) await this.#store.table.store(rows, signal);
+    if (rows.length > 0) await this.#store.table.store(rows, signal, relay);
     await this.distribute(
       events.filter(({ topic }) => !aside.has(topic)),
       signal,
+      relay,
     );
   }
 
   /** Stores events for the subscribers of this replica. */
-  async distribute(events: readonly Arrival[], signal: AbortSignal): Promise<void> {
+  async distribute(events: readonly Arrival[], signal: AbortSignal, relay?: TakesStored): Promise<void> {
     const { table, once } = this.#store;
     // A transaction for each subscriber keeps to the size of the batch.
     const bySubscriber = new Map<string, StoredRow[]>();
+    const keys = new Set<string>();
+    const flush = async (): Promise<void> => {
+      for (const rows of bySubscriber.values()) await table.store(rows, signal, relay);
+      bySubscriber.clear();
+      keys.clear();
+    };
     for (const event of events) {
       const names = [...(this.#settings.subscribes.get(event.topic)?.keys() ?? [])];
       if (event.options.replaces === true) {
+        if (keys.has(event.key)) await flush();
         // A duplicate must not replace the events that came after its original.
         const mark = markOf(event, event.headers[SOURCE_HEADER], ANY_SUBSCRIBER, event.options.occurrence);
         await once(mark, signal, async (tx) => {
           for (const name of names) await table.insert(tx, [this.#rowOf(event, name, true)]);
         });
+        relay?.wake();
         continue;
       }
+      keys.add(event.key);
       for (const name of names) {
         const rows = bySubscriber.get(name) ?? [];
         bySubscriber.set(name, rows);
         rows.push(this.#rowOf(event, name, false));
       }
     }
-    for (const rows of bySubscriber.values()) await table.store(rows, signal);
+    await flush();
   }
 
   /**

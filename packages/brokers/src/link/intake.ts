@@ -2,7 +2,7 @@
  * Moves events from the broker into the service's own tables. A batch is acknowledged once it has committed there.
  *
  * No code of the user runs here, and copies are not dropped here: the relay and the inbox do both. One batch is stored at a time,
- * with at most one message of each key, so the rows of a key are in the broker's order.
+ * so the rows of a key are in the broker's order.
  *
  * Waits are in real time, because a broker does not follow the clock of a test.
  */
@@ -185,11 +185,10 @@ export class Intake {
         .slice(0, this.#room)
         .filter(({ payload }) => (bytes += Buffer.byteLength(payload)) <= MAX_BYTES);
       this.#room -= some.length;
-      await this.#arrivals.store(some, signal);
+      await this.#arrivals.store(some, signal, this.#relay);
       this.stored += some.length;
       this.#storeFailure = undefined;
       this.#health.regains('database');
-      this.#relay.wake();
       return some.length;
     } catch (error) {
       this.#storeFailure = signal.aborted ? undefined : { error };

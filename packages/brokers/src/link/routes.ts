@@ -27,7 +27,6 @@ import {
   setHistory,
   type StoredRow,
   stringifyPayload,
-  stringsOf,
 } from '@quorate/outbox/internal';
 import { isIdentifier } from '@quorate/runtime/internal';
 import type { BrokerRecord } from '../contract.js';
@@ -114,6 +113,7 @@ export function receivedRow(
   const dedupeKey = replaces ? headers[DEDUPE_HEADER] : undefined;
   const ownKey = dedupeKey && JSON.stringify([headers[SOURCE_HEADER], dedupeKey]);
   const facts = { service, subscriber, ...(queue !== topic && { id }), dedupeKey };
+  const sent = optionsHeader(id, options);
   const row = rowOf({
     ...event,
     id: queue === topic ? id : rowIdOf(id, queue),
@@ -121,7 +121,7 @@ export function receivedRow(
     headers: {
       ...headers,
       ...(ownKey && { [DEDUPE_HEADER]: ownKey }),
-      ...stringsOf({ [OPTIONS_HEADER]: optionsHeader(id, options) }),
+      ...(sent && { [OPTIONS_HEADER]: sent }),
       [ROUTE_HEADER]: `received ${event.createdAt} ${JSON.stringify(facts)}`,
     },
   });

@@ -1,6 +1,7 @@
 import type { Topics } from '@quorate/outbox';
 import { throwUnreadFailure } from '@quorate/outbox/internal';
 import { type Deferred, deferred, functionOption, integerOption, linkSignals } from '@quorate/runtime';
+import type { Follower, Followers } from './key-lines.js';
 import {
   type ConsumerHandler,
   MAX_IN_FLIGHT,
@@ -40,6 +41,7 @@ interface Member<T extends object> {
   readonly message: ReceivedMessage<T>;
   readonly signal: AbortSignal;
   readonly done: Deferred<void>;
+  readonly followers: Followers | undefined;
 }
 
 /** The most handlers that a subscription runs at a time. */
@@ -47,7 +49,7 @@ const MAX_MESSAGES = 10_000;
 
 /**
  * Turns a handler of batches into one of messages, with the options for it. Order, attempts and dead letters remain those of
- * single messages: the next of a key begins when the last has ended, so a batch has at most one of each.
+ * single messages: the next of a key begins when the last has ended, so a batch has at most one of each. `key-lines.ts` has the exception.
  */
 export function batched<T extends object>(
   handler: BatchHandler<T>,
@@ -65,27 +67,46 @@ export function batched<T extends object>(
   let isPlanned = false;
 
   /** Halves a batch that fails, so that only the messages that fail alone use up an attempt. Never rejects. */
-  async function run(batch: readonly Member<T>[]): Promise<void> {
+  async function run(batch: readonly Member<T>[], followers: readonly Follower[] = []): Promise<void> {
     checkLease();
     for (const { signal, done } of batch) if (signal.aborted) done.reject(signal.reason);
     const members = batch.filter(({ signal }) => !signal.aborted);
     if (members.length === 0) return;
     try {
-      await call(members);
+      // A follower must not pass its key's first message.
+      if (members.length < batch.length) followers = [];
+      await call(members, followers);
+      for (const { markHandled } of followers) markHandled();
       for (const { done } of members) done.resolve();
     } catch (error) {
-      if (members.length === 1) members[0]?.done.reject(error);
+      if (followers.length > 0) await run(members);
+      else if (members.length === 1) members[0]?.done.reject(error);
       else for (const half of halves(members)) await run(half);
     }
   }
 
-  async function call(members: readonly Member<T>[]): Promise<void> {
+  async function fill(batch: readonly Member<T>[]): Promise<Follower[]> {
+    const all: Follower[] = [];
+    for (const { followers } of batch) {
+      const room = maxBatch - batch.length - all.length;
+      if (followers !== undefined && room > 0) all.push(...(await followers(room)));
+    }
+    return all;
+  }
+
+  async function call(members: readonly Member<T>[], followers: readonly Follower[]): Promise<void> {
     using any = linkSignals(...members.map(({ signal }) => signal));
     const result = await handler(
-      members.map(({ message }) => message),
+      [...members, ...followers].map(({ message }) => message as ReceivedMessage<T>),
       any.signal,
     );
     throwUnreadFailure(result, any.signal);
+  }
+
+  async function runNext(batch: readonly Member<T>[]): Promise<void> {
+    await run(batch, batch[0]?.followers && (await fill(batch)));
+    running--;
+    plan();
   }
 
   function plan(): void {
@@ -95,16 +116,13 @@ export function batched<T extends object>(
     setImmediate(() => {
       isPlanned = false;
       for (; running < concurrency && waiting.length > 0; running++)
-        void run(waiting.splice(0, maxBatch)).then(() => {
-          running--;
-          plan();
-        });
+        void runNext(waiting.splice(0, maxBatch));
     });
   }
 
-  const join: ConsumerHandler<T> = (message, signal) => {
+  const join = (message: ReceivedMessage<T>, signal: AbortSignal, followers?: Followers): Promise<void> => {
     const done = deferred();
-    waiting.push({ message, signal, done });
+    waiting.push({ message, signal, done, followers });
     plan();
     return done.promise;
   };

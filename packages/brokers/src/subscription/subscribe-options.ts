@@ -109,7 +109,7 @@ export interface StoringOptions {
 /** Options with every default in place. */
 export interface SubscribeSettings {
   readonly group: string;
-  readonly handler: (message: never, signal: AbortSignal) => unknown;
+  readonly handler: (message: never, signal: AbortSignal, ...more: never[]) => unknown;
   /** The slots of a topic that has no `localConcurrency`. */
   readonly concurrency: number;
   /** The slots of all topics together, if the user has limited them. */

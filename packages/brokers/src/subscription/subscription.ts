@@ -38,6 +38,7 @@ import { deadLetterGroupCheck, deadLetterPublisher } from './dead-letter.js';
 import { DispatchingMember } from '../dispatch/member.js';
 import { BrokerError, UnusableMessageError } from '../errors.js';
 import { FinishedMessages } from './finished-messages.js';
+import { KeyLines } from './key-lines.js';
 import { readMessage } from './read-message.js';
 import { forGroup } from './redriven.js';
 import { HandlerHealth } from './handler-health.js';
@@ -90,6 +91,8 @@ export class GroupSubscription implements Subscription {
   readonly #losses = new LossCounts();
   /** The end of the last message of each key. */
   readonly #tails = new Map<string, Promise<void>>();
+  /** Only the intake of a service has them. */
+  readonly #lines: KeyLines | undefined;
   readonly #held: HeldMessages;
   readonly #finished: FinishedMessages;
   readonly #crashes: CrashNotes | undefined;
@@ -124,6 +127,7 @@ export class GroupSubscription implements Subscription {
     this.#slots = new HandlerSlots(runtime, topics, settings);
     this.#held = new HeldMessages(settings.maxInFlight, settings.maxBlockedBytes, () => this.#wanted());
     this.#finished = new FinishedMessages(runtime, () => this.#slots.waiting);
+    this.#lines = settings.readRecord && new KeyLines();
     this.#life = new HealthTracker(runtime);
     this.#handlers = new HandlerHealth(runtime, settings.overdueMs, this.#report);
     const record = settings.readRecord === undefined ? crashRecord(driver, settings.group) : undefined;
@@ -256,9 +260,11 @@ export class GroupSubscription implements Subscription {
     const { key } = delivery.record;
     const predecessor = this.#settings.ordered ? this.#tails.get(key) : undefined;
     const forget = this.#held.add(delivery.record);
+    this.#lines?.add(delivery);
     const end = this.#take(delivery, predecessor, refusal).then(() => {
       if (this.#tails.get(key) === end) this.#tails.delete(key);
       this.#underWay.delete(end);
+      this.#lines?.delete(delivery);
       forget();
       delivery.released?.();
     });
@@ -276,7 +282,9 @@ export class GroupSubscription implements Subscription {
     let isHandled = false;
     try {
       const own = forGroup(delivery, this.#settings.group);
-      isHandled = own !== undefined && (await this.#handle(own, refusal));
+      isHandled =
+        own !== undefined &&
+        (this.#lines?.isHandled(delivery) === true || (await this.#handle(own, refusal)));
       this.#failed.forget(delivery.record);
       await this.#finished.add();
       await this.#acknowledge(delivery);
@@ -393,10 +401,14 @@ export class GroupSubscription implements Subscription {
       setHistory(message, historyOf(signal));
       this.#checkStart(delivery);
       hasBegun = true;
-      const { handler, group, readRecord } = this.#settings;
-      const call = (): unknown => handler(message as never, ending.signal);
+      const { handler, group } = this.#settings;
       const result = await detached(() =>
-        readRecord === undefined ? withSpan(() => processSpan(record, group), call) : call(),
+        this.#lines === undefined
+          ? withSpan(
+              () => processSpan(record, group),
+              () => handler(message as never, ending.signal),
+            )
+          : handler(message as never, ending.signal, this.#lines.behind(delivery) as never),
       );
       throwUnreadFailure(result, ending.signal);
       return undefined;

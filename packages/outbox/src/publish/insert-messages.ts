@@ -1,12 +1,21 @@
-import { type Dialect, type SqlResult, type SqlRow, sqlStateOf, type SqlTransaction } from '@quorate/sql';
-import type { Hints } from '@quorate/sql/internal';
+import {
+  type Dialect,
+  type SqlDatabase,
+  type SqlResult,
+  type SqlRow,
+  sqlStateOf,
+  type SqlTransaction,
+} from '@quorate/sql';
+import { channelOf, type Hints, hintsOf } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
+import { CHANNEL, Hint } from '../messages/hints.js';
 import type { MessageRow } from '../messages/message.js';
 import { lacksMigration, runPlain } from '../database/plain-sql.js';
 import { insertDedupeKeys } from './dedupe-keys.js';
 import { hashesToLock, lockKeysInMysql } from './key-locks.js';
 import { notifierOf } from './notifier.js';
 import { sql } from '../sql.gen.js';
+import type { MessageColumns } from '../store-contracts/relay-store.js';
 
 /**
  * Writes messages as part of `tx`. With `inCommitOrder`, their keys are locked before the first number is drawn and until the
@@ -28,18 +37,49 @@ export async function insertMessages(
       const ofDue = due.length > 0 ? await insertPostgres(tx, due, hashes, reachable) : undefined;
       const ofLater = scheduled.length > 0 ? await schedulePostgres(tx, scheduled, reachable) : undefined;
       const wanted = ofDue ?? ofLater;
-      if (wanted !== undefined) notifier.notify(wanted);
+      if (wanted !== undefined || due.length > 0) notifier.notify(wanted);
     } else {
       if (due.length > 0) await insertPlain(tx, due, hashes);
       if (scheduled.length > 0) await schedulePlain(tx, scheduled);
     }
     await insertDedupeKeys(tx, rows);
   } catch (error) {
-    if (!lacksMigration(error) && !NOT_MIGRATED.has(sqlStateOf(error))) throw error;
-    throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
-      cause: error,
-    });
+    throw explained(error);
   }
+}
+
+/** Messages that were just stored. */
+export interface Stored {
+  /** Those that are first in their keys, as a relay would read them. */
+  readonly firsts: readonly MessageColumns[];
+  readonly count: number;
+  /** Tells the relays of other processes, if they have asked for that. */
+  readonly notify: () => void;
+}
+
+/** Writes messages that are due and have no dedupe key, in one statement of PostgreSQL that commits by itself. */
+export async function storeMessages(db: SqlDatabase<Dialect>, given: readonly MessageRow[]): Promise<Stored> {
+  const { rows } = await db.query(sql['store.postgres'], columnsOf(given)).catch((error: unknown) => {
+    throw explained(error);
+  });
+  if (rows.length !== given.length) throw new OutboxNotMigratedError('outbox_settings has no row');
+  const firsts = given.flatMap((row, at) => {
+    const { partition, seq, createdAt, isFirst } = rows[at] ?? {};
+    return Number(isFirst) === 1
+      ? ({ ...row, partition, seq, createdAt, attempts: 0 } as MessageColumns)
+      : [];
+  });
+  const notify = (): void => {
+    if (typeof rows[0]?.['wanted'] === 'string') hintsOf(db)?.send(channelOf(db, CHANNEL), Hint.committed);
+  };
+  return { firsts, count: rows.length, notify };
+}
+
+function explained(error: unknown): unknown {
+  if (!lacksMigration(error) && !NOT_MIGRATED.has(sqlStateOf(error))) return error;
+  return new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
+    cause: error,
+  });
 }
 
 /** An undefined function, and an undefined schema. */

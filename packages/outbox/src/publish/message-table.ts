@@ -8,13 +8,25 @@ import { inboxTransaction } from '../inbox/work-not-begun.js';
 import { sql } from '../sql.gen.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import type { StoredRow } from '../store-contracts/publish-store.js';
-import { insertMessages } from './insert-messages.js';
+import { insertMessages, type Stored, storeMessages } from './insert-messages.js';
+
+/** The member of a relay that runs a write, and begins the stored messages without reading them again. */
+export const TAKE_STORED = Symbol.for('@quorate/outbox#takeStored');
+
+/** A relay, if it has that member. */
+export interface TakesStored {
+  [TAKE_STORED]?(write: () => Promise<Stored>): Promise<void>;
+  wake(): void;
+}
+
+/** More messages at a time are a backlog, for which a page costs less than a look at each key. */
+const MAX_HANDED_OVER = 32;
 
 /** Writes and counts messages. It locks no key. */
 export interface MessageTable {
   insert(tx: unknown, rows: readonly StoredRow[]): Promise<void>;
-  /** Inserts in a transaction of its own. */
-  store(rows: readonly StoredRow[], signal: AbortSignal): Promise<void>;
+  /** Inserts in a transaction of its own. The `relay` gets the messages, or else is woken. */
+  store(rows: readonly StoredRow[], signal: AbortSignal, relay?: TakesStored): Promise<void>;
   /** Counts the messages of the topics that have not failed, and whose keys are not blocked. It may stop at `most`. */
   countReady(topics: readonly string[], most: number, signal: AbortSignal): Promise<number>;
   /** Whether a topic has messages that are neither scheduled nor dead. */
@@ -32,7 +44,10 @@ export function messageTable(db: SqlDatabase<Dialect> | EventDatabase, runtime: 
     const { publish, admin } = storesOf(db);
     return {
       insert: (tx, rows) => publish.insert(publish.transactionOf(tx), rows, false),
-      store: (rows, signal) => db.transaction((tx) => publish.insert(tx, rows, false), { signal }),
+      async store(rows, signal, relay) {
+        await db.transaction((tx) => publish.insert(tx, rows, false), { signal });
+        relay?.wake();
+      },
       countReady: (topics, most) => admin.countReady?.(topics, most) ?? admin.countPending(topics),
       hasPending: async (topic) => admin.hasPending?.(topic) ?? (await admin.countPending([topic])) > 0,
       count: (topics) => admin.countPending(topics),
@@ -44,7 +59,13 @@ export function messageTable(db: SqlDatabase<Dialect> | EventDatabase, runtime: 
     insertMessages(ours(tx as SqlTransaction<Dialect>), rows, false);
   return {
     insert,
-    store: (rows, signal) => inboxTransaction(db, { ...limits, signal }, (tx) => insert(tx, rows)),
+    async store(rows, signal, relay) {
+      const isPlain = rows.every(({ deliverAt, dedupeKey }) => (deliverAt ?? dedupeKey) === undefined);
+      if (db.dialect === 'postgres' && isPlain && rows.length <= MAX_HANDED_OVER && relay?.[TAKE_STORED])
+        return relay[TAKE_STORED](() => storeMessages(boundedDatabase(db, { ...limits, signal }), rows));
+      await inboxTransaction(db, { ...limits, signal }, (tx) => insert(tx, rows));
+      relay?.wake();
+    },
     countReady: (topics, most, signal) =>
       countIn(boundedDatabase(db, { ...limits, signal }), topics, READY, most),
     hasPending: async (topic, signal) =>

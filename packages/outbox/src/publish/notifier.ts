@@ -1,6 +1,6 @@
 /** A publisher's way to notify relays on PostgreSQL from outside of its transaction. */
 import type { Dialect, SqlTransaction } from '@quorate/sql';
-import { channelOf, hintAfterCommitOf, type Hints } from '@quorate/sql/internal';
+import { channelOf, hintAfterCommitOf, type Hints, LOCAL_HINT } from '@quorate/sql/internal';
 import { CHANNEL, Hint } from '../messages/hints.js';
 import { localRelays } from '../messages/local-relays.js';
 
@@ -8,16 +8,28 @@ interface Notifier {
   /** The argument of `outbox_notify`. */
   readonly reachable: string;
   /** Takes the result of `outbox_notify`. */
-  notify(outbox: string): void;
+  notify(outbox: string | undefined): void;
 }
 
-/** Notifies after the commit if `tx` is ours, else at once through `hints`, and else through a relay of this process. */
+/**
+ * Notifies after the commit if `tx` is ours, else at once through `hints`, and else through a relay of this process. After our own
+ * commit, a relay on the same pool is told even if it has not asked.
+ */
 export function notifierOf(tx: SqlTransaction<Dialect>, hints: Hints | undefined): Notifier {
   const channel = channelOf(tx, CHANNEL);
   const afterCommit = hintAfterCommitOf(tx);
   if (afterCommit !== undefined)
-    return { reachable: 'all', notify: () => afterCommit(channel, Hint.committed) };
-  if (hints !== undefined) return { reachable: 'all', notify: () => hints.send(channel, Hint.soon) };
+    return {
+      reachable: 'all',
+      notify: (outbox) => afterCommit(channel, outbox === undefined ? LOCAL_HINT : Hint.committed),
+    };
+  if (hints !== undefined)
+    return {
+      reachable: 'all',
+      notify(outbox) {
+ if (outbox !== undefined) hints.send(channel, Hint.soon);
+ },
+    };
   const relays = [...localRelays.values()].filter((relay) => relay.channel === channel);
   return {
     reachable: relays.map(({ outbox }) => outbox).join(),

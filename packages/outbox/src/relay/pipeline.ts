@@ -8,10 +8,17 @@
  * The parts are joined here. `poller.ts` and `drain.ts` decide when a page is read.
  */
 import { deferred } from '@quorate/runtime';
-import { SerialQueue } from '@quorate/runtime/internal';
+import { detached, SerialQueue } from '@quorate/runtime/internal';
 import { InFlight } from '../core/delivery.js';
+import { hasTopic } from '../core/topics.js';
 import { isMark } from '../messages/removal-marks.js';
-import type { Fetched, Judged, Settlement } from '../store-contracts/relay-store.js';
+import type { Stored } from '../publish/insert-messages.js';
+import {
+  type Fetched,
+  fetchedMessage,
+  type Judged,
+  type Settlement,
+} from '../store-contracts/relay-store.js';
 import type { RelayStores } from '../store-contracts/relay-stores.js';
 import { Courier } from './delivery/courier.js';
 import { CrashWatch } from './delivery/crash-watch.js';
@@ -19,7 +26,7 @@ import { forgetDedupeKeys, markReplaced } from './delivery/dedupe.js';
 import { reportRepeatedId } from './delivery/repeated-ids.js';
 import { StartLog } from './delivery/start-log.js';
 import { TopicSlots } from './delivery/topic-slots.js';
-import { type Hold, LeaseKeeper } from './leases/leases.js';
+import { type Hold, LeaseKeeper, leasesOf } from './leases/leases.js';
 import { LimitedTopics } from './limits/limited-topics.js';
 import type { RelaySettings } from './options/relay-options.js';
 import { Leftovers } from './reading/leftovers.js';
@@ -63,6 +70,12 @@ export class Pipeline<T extends object> {
   readonly #lastPartitionOf = new Map<string, number>();
   /** Whether the last page filled a call of the publisher. */
   #hasFilledBatch = false;
+  /** Whether the last page was full, so that new messages have to wait for their turn. */
+  #hasBacklog = false;
+  /** Whether the last page may have left messages behind, or one of its messages has come back. */
+  #hasLeftSome = true;
+  /** The rows of all reads so far. */
+  #rowsRead = 0;
   #readApartAt = 0;
   #change = deferred();
 
@@ -139,6 +152,11 @@ export class Pipeline<T extends object> {
     });
   }
 
+  /** Whether the end of a call may free messages that a read has passed over. */
+  get mayFreeMessages(): boolean {
+    return this.#hasLeftSome || this.courier.queue.backedUp.length > 0;
+  }
+
   /** The page that the ordinary topics read next, if any. */
   nextPage(): NextPage | undefined {
     // Pages are read one after the other, so a backlog drains faster when each feeds two calls.
@@ -152,14 +170,50 @@ export class Pipeline<T extends object> {
    */
   deliverPage(request: NextPage, signal: AbortSignal): Promise<number> {
     return this.#reads.run(async () => {
+      this.#hasLeftSome = this.inFlight.messages > 0 || request.withoutTopics.length > 0;
       const { page, holds } = await this.#read(request, signal);
       const calls = this.#admit(page, holds);
       const { publishBatch, batchSize } = this.settings;
-      this.#hasFilledBatch =
-        publishBatch !== undefined && calls.reduce((sum, { length }) => sum + length, 0) >= batchSize;
+      const admitted = calls.reduce((sum, { length }) => sum + length, 0);
+      this.#rowsRead += page.length;
+      this.#hasBacklog = page.length === request.limit;
+      this.#hasLeftSome ||= this.#hasBacklog || admitted < page.length;
+      this.#hasFilledBatch = publishBatch !== undefined && admitted >= batchSize;
       this.courier.accept(calls);
       return page.length;
     });
+  }
+
+  /**
+   * Runs a write, and sends its messages on their way as if a page had brought them. That needs a relay without a backlog, and no
+   * read meanwhile that may have had them. Any others wait for a page.
+   */
+  async takeStored(write: () => Promise<Stored>, isRunning: () => boolean): Promise<void> {
+    const [holds, rowsRead] = [this.leases.usable(), this.#rowsRead];
+    const { firsts, count, notify } = await write();
+    const isOpen = ({ topic, partition }: Fetched<T>): boolean =>
+      !this.pauses.topics.has(topic) &&
+      ![...this.limited.topics, ...this.courier.queue.backedUp].includes(topic) &&
+      holds.some((hold) => hold.partition === partition && hasTopic(this.leases.topicsOf(hold), topic));
+    const admit = async (): Promise<number> => {
+      await this.#crashes.prepare();
+      if (!isRunning() || this.#hasBacklog || this.#rowsRead !== rowsRead || this.nextPage() === undefined)
+        return 0;
+      const leases = leasesOf(holds);
+      const page = firsts.map((row) => fetchedMessage<T>(row, leases)).filter(isOpen);
+      this.#crashes.fetched(page, []);
+      const calls = this.#admit(page, holds);
+      this.courier.accept(calls);
+      return calls.flat().length;
+    };
+    // The write has succeeded, whatever becomes of this.
+    void detached(() => this.#reads.run(admit))
+      .catch(() => 0)
+      .then((admitted) => {
+        if (admitted === count) return;
+        notify();
+        this.#listener.wake();
+      });
   }
 
   /** Reads for each topic that is backed up what it can start, and returns the number of rows. */
@@ -208,6 +262,7 @@ export class Pipeline<T extends object> {
     const read = await this.#pages.read({ limit, topic, withoutTopics: [] }, holds);
     const page = await markReplaced(this.stores.dedupe, read);
     signal.throwIfAborted();
+    this.#rowsRead += page.length;
     this.#lastPartitionOf.set(topic, page.at(-1)?.partition ?? -1);
     this.#crashes.fetched(page, []);
     this.courier.accept(this.#admit(page, holds));
@@ -266,6 +321,7 @@ export class Pipeline<T extends object> {
 
   /** Writes verdicts down: a message is deleted, waits for another attempt, or becomes a dead letter. */
   async #settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+    this.#hasLeftSome ||= judged.some(({ verdict }) => verdict.do !== 'ack');
     this.#listener.onJudged(judged);
     this.leftovers.onJudged(judged);
     const settlement = await this.leases.settle(judged);

@@ -11,6 +11,8 @@ import { WakeUps } from './reading/wake-ups.js';
 
 /** How late a scheduled message may be when the relay is never idle. */
 const MAX_LATE_MS = 200;
+/** How often a relay that is notified of scheduled messages asks for them all the same. */
+const NOTIFIED_DUE_MS = 1_000;
 
 /** The result of a poll. */
 export interface Poll {
@@ -28,7 +30,9 @@ export class Poller<T extends object> implements PipelineListener<T> {
   #isBackedUp = false;
   /** Whether verdicts were written since the last page. */
   #hasSettled = false;
-  #lookForDueAt = 0;
+  /** Whether somebody has woken the relay since the last page began. */
+  #isWoken = false;
+  #lookedForDueAt = -Infinity;
   #nextDueAt = Infinity;
   #searchAt = 0;
 
@@ -67,6 +71,7 @@ export class Poller<T extends object> implements PipelineListener<T> {
   }
 
   wake(): void {
+    this.#isWoken = true;
     this.idle.stir();
     this.#loop?.wake();
     this.pipeline.limited.wake();
@@ -86,7 +91,8 @@ export class Poller<T extends object> implements PipelineListener<T> {
 
   onSettled(): void {
     this.#hasSettled = true;
-    this.#loop?.wake(this.#isBackedUp ? 0 : MIN_POLL_MS);
+    if (this.#isBackedUp) this.#loop?.wake();
+    else if (this.pipeline.mayFreeMessages || !this.wakeUps.isListening) this.#loop?.wake(MIN_POLL_MS);
   }
 
   /** Reads one page. There is no pause while pages come back full, then a growing one, and after `sleepAfterMs` the relay may sleep. */
@@ -116,17 +122,22 @@ export class Poller<T extends object> implements PipelineListener<T> {
     if (isSearch && begunAt < this.#searchAt)
       return { pauseMs: Math.min(patienceMs, this.#searchAt - begunAt) };
 
+    const wasWoken = this.#isWoken;
+    this.#isWoken = false;
     const fetched = await this.pipeline.deliverPage(page, signal);
     const isFull = fetched === page.limit;
     const now = runtime.monotonic();
     if (isSearch && !isFull) this.#searchAt = now + SEARCH_PAUSE_FACTOR * (now - begunAt);
     // Each write of verdicts causes a poll, so a busy relay has many pages that are not full.
-    const isBusy = isFull || (this.#hasSettled && inFlight.messages > 0 && now < this.#nextDueAt);
+    const isFed = this.#hasSettled || (wasWoken && this.wakeUps.isListening);
+    const isBusy = isFull || (isFed && inFlight.messages > 0 && now < this.#nextDueAt);
     this.#hasSettled = false;
-    if (!isBusy || now >= this.#lookForDueAt) await this.deliverDue();
-    else if (!isFull) this.#loop?.wake(Math.min(this.#lookForDueAt, this.#nextDueAt) - now);
+    const isTold = this.wakeUps.isNotified && !wasWoken && now < this.#nextDueAt;
+    const lookForDueAt = this.#lookedForDueAt + (isBusy ? MAX_LATE_MS : isTold ? NOTIFIED_DUE_MS : 0);
+    if (now >= lookForDueAt) await this.deliverDue();
+    else if (!isFull) this.#loop?.wake(Math.min(isBusy ? lookForDueAt : Infinity, this.#nextDueAt) - now);
     if (isFull) return { pauseMs: 0 };
-    const pauseMs = this.wakeUps.pauseAfter(fetched);
+    const pauseMs = this.wakeUps.pauseAfter(fetched, wasWoken);
     if (this.idle.isSleepy && inFlight.messages === 0) return { pauseMs, maySleep: true };
     return { pauseMs: isSearch ? Math.min(patienceMs, pauseMs) : pauseMs };
   }
@@ -137,7 +148,7 @@ export class Poller<T extends object> implements PipelineListener<T> {
     const dueMs = await stores.messages.deliverDue(leases.usable().map(({ partition }) => partition));
     if (dueMs !== undefined) this.#loop?.wake(dueMs);
     if (dueMs === 0) limited.wake();
-    this.#lookForDueAt = settings.runtime.monotonic() + MAX_LATE_MS;
+    this.#lookedForDueAt = settings.runtime.monotonic();
     this.#nextDueAt = settings.runtime.monotonic() + (dueMs ?? Infinity);
     return dueMs;
   }

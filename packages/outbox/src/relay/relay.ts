@@ -40,6 +40,8 @@ import {
 import { boundedDatabase } from '@quorate/sql/internal';
 import { LeaseLostError, RelayStateError } from '../errors.js';
 import type { Topics } from '../messages/message.js';
+import type { Stored } from '../publish/insert-messages.js';
+import { TAKE_STORED } from '../publish/message-table.js';
 import { hasStores, storesOf } from '../store-contracts/event-stores.js';
 import { finishVisit, publishDue } from './drain.js';
 import { HANDOVER_MS } from './leases/leases.js';
@@ -187,6 +189,10 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   expect(): void {
     this.#poller.expect(this.#state === 'asleep');
+  }
+
+  [TAKE_STORED](write: () => Promise<Stored>): Promise<void> {
+    return this.#pipeline.takeStored(write, () => this.#state === 'running');
   }
 
   pause(): void {

@@ -30,8 +30,11 @@ export interface Call extends Span {
   /** The time at which it really ended. That is after `to` if it ignored its signal. */
   goneAt: number;
   readonly attempts: number;
-  /** A call is `interrupted` when its signal aborts before its time limit. */
-  end: 'done' | 'failed' | 'dead' | 'waits' | 'interrupted';
+  /** The messages of one call of `handleBatch` have the same number. */
+  readonly batch: number;
+  readonly maxBatch: number;
+  /** A call is `interrupted` when its signal aborts before its time limit, and `divided` when it fails for several messages. */
+  end: 'done' | 'failed' | 'dead' | 'waits' | 'interrupted' | 'divided';
   /** The pause before the next attempt, by the options of its release or the handler's wish. */
   pauseMs: number;
 }
@@ -90,6 +93,9 @@ export function judge(ledger: Ledger): number {
 type Check = (holds: boolean, fault: string) => void;
 
 const callsOf = (messages: readonly Sent[]): Call[] => messages.flatMap(({ calls }) => calls);
+const oneForEachBatch = (calls: readonly Call[]): Call[] => [
+  ...new Map(calls.map((call) => [call.batch, call])).values(),
+];
 const doneAt = ({ calls }: Sent): number => calls.find(({ end }) => end === 'done')?.to ?? Infinity;
 const numbersOf = ({ limits }: Rule): number[] => limits.filter((limit) => limit !== undefined);
 
@@ -119,7 +125,9 @@ function isHit({ faults, leaseMs }: Ledger, call: Call): boolean {
 
 /** The calls of a process that hold a slot at a moment. */
 function holding(calls: readonly Call[], process: number, at: number): Call[] {
-  return calls.filter((call) => call.process === process && call.from <= at && at < call.goneAt);
+  return oneForEachBatch(
+    calls.filter((call) => call.process === process && call.from <= at && at < call.goneAt),
+  );
 }
 
 /** The slots of a topic just before a moment, and just after it. */
@@ -142,6 +150,11 @@ function checkSlots({ sent, processes }: Ledger): void {
     assert.ok(
       fits,
       `${JSON.stringify(call)} began as one of ${own.length} and ${all.length} in ${JSON.stringify(process)}`,
+    );
+    const size = calls.filter(({ batch }) => batch === call.batch).length;
+    assert.ok(
+      size <= (call.attempts > 0 ? 1 : call.maxBatch),
+      `${JSON.stringify(call)} had ${size} messages`,
     );
     assert.ok(call.from <= process.closedAt, `${JSON.stringify(call)} began in a closing process`);
   }
@@ -217,7 +230,7 @@ function checkAttempts(ledger: Ledger, message: Sent, check: Check): void {
 
 function checkOrder(ledger: Ledger, message: Sent, check: Check): void {
   const line = lineOf(ledger, message);
-  check(mostAtOnce(callsOf(line)) <= 1, 'its key ran twice at a time');
+  check(mostAtOnce(oneForEachBatch(callsOf(line))) <= 1, 'its key ran twice at a time');
   for (const at of message.redrivenAt) {
     const isStale = replacementsOf(ledger, message).some((later) => doneAt(later) < at);
     check(!isStale || message.calls.every(({ from }) => from < at), 'was redriven over its replacement');
@@ -229,7 +242,9 @@ function checkOrder(ledger: Ledger, message: Sent, check: Check): void {
     ({ number, priority }) => number > message.number && priority === message.priority,
   );
   check(
-    callsOf(behind).every(({ from }) => from >= leftAt),
+    callsOf(behind).every(
+      ({ from, batch }) => from >= leftAt || message.calls.some((own) => own.batch === batch),
+    ),
     'was overtaken',
   );
 }
@@ -268,7 +283,15 @@ function reasonsToWait(ledger: Ledger, message: Sent): Span[] {
       : sent.flatMap(({ calls }) =>
           calls.filter((_, index) => calls.slice(0, index).some((call) => isHit(ledger, call))),
         );
+  // The parts of a batch that has failed run one after the other.
+  const divided = callsOf(line).filter(({ end }) => end === 'divided');
+  const mates = sent.filter(({ calls }) =>
+    calls.some(({ batch }) => divided.some((one) => one.batch === batch)),
+  );
   return [
+    ...callsOf(mates).filter((call) =>
+      divided.some(({ process, to }) => call.process === process && call.from >= to),
+    ),
     ...deployments.map((at) => ({ from: at, to: at + (2 * leaseMs) / 3 })),
     ...faults.map(({ from, to }) => ({ from, to: to + (4 * leaseMs) / 3 })),
     ...suspects.map(({ from, to }) => ({ from: from - 10_000, to })),

@@ -1,7 +1,10 @@
 // One random history of topics in virtual time: every option of a topic in two releases, handlers from a millisecond to an hour
-// that may hang or ignore their signal, slots that change, replicas that join, close, crash or lose their line, pauses, replacements and redrives. `topics-model.ts` judges it.
+// that may hang or ignore their signal, slots that change, replicas that join, close, crash or lose their line, pauses, replacements and redrives.
+// With `hasBatches`, most topics have handlers of batches, and some messages are poisoned. `topics-model.ts` judges it.
 import assert from 'node:assert/strict';
 import {
+  BatchItemError,
+  type BatchTopicOptions,
   createOutbox,
   createRelay,
   listDead,
@@ -10,6 +13,7 @@ import {
   RetryAfterError,
   type TableRelay,
   topicAdmin,
+  type TopicMessage,
   type TopicOptions,
 } from '@quorate/outbox';
 import { seededRandom, sleep } from '@quorate/runtime';
@@ -23,7 +27,10 @@ const TOPICS = ['a', 'b', 'free'];
 const HOUR_MS = 3_600_000;
 
 /** Runs one history, and throws if it breaks a rule. Returns counts of what happened. */
-export async function topicsTrial(seed: number): Promise<Record<string, number>> {
+export async function topicsTrial(
+  seed: number,
+  { hasBatches = false } = {},
+): Promise<Record<string, number>> {
   const random = seededRandom(seed);
   const below = (bound: number): number => Math.floor(random() * bound);
   const pick = <T>(...values: T[]): T => values[below(values.length)] as T;
@@ -62,10 +69,11 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
   const mostFaults = pick(0, 1, 2);
   let longCalls = pick(0, 2, 3);
   let isCalm = false;
+  let lastBatch = 0;
   const total = rarely(3, pick(1, 2, 3));
   const hasFewSlots = below(2) === 0;
 
-  function optionsOf(topic: string, release: number): (process: number) => TopicOptions {
+  function optionsOf(topic: string, release: number): (process: number) => TopicOptions | BatchTopicOptions {
     const limits = rules.flatMap(({ topics, limits: { [release]: limit }, perMs, byTenant }) => {
       if (limit === undefined || !topics.includes(topic)) return [];
       const key = byTenant
@@ -76,49 +84,69 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
     const [maxAttempts, backoffMs] = [pick(1, 2, Infinity), pick(50, 2_000)];
     const timeoutMs = rarely(3, 1_500) ?? 2 * HOUR_MS;
     const localConcurrency = hasFewSlots && topic !== INDEX ? pick(1, 2, 4, undefined) : undefined;
-    return (process) => ({
-      ...{ maxAttempts, timeoutMs, localConcurrency },
-      concurrency: limits.flatMap(({ perMs, ...limit }) => (perMs === 0 ? limit : [])),
-      rateLimit: limits.filter(({ perMs }) => perMs > 0),
-      afterDead: ledger.blocking.includes(topic) ? 'block-key' : 'continue-key',
-      backoff: { minMs: backoffMs, maxMs: backoffMs, jitter: 'none' },
-      async handle({ payload, attempts }, signal) {
+    const maxBatch = hasBatches && topic !== INDEX ? pick(2, 5, 100, undefined) : undefined;
+
+    async function run(
+      process: number,
+      messages: readonly TopicMessage<string, unknown>[],
+      signal: AbortSignal,
+    ) {
+      const [from, batch] = [runtime.now(), ++lastBatch];
+      const own = messages.map(({ payload, attempts }) => {
         const call: Call = {
-          ...{ release, process, topic, attempts, from: runtime.now() },
+          ...{ release, process, topic, attempts, from, batch, maxBatch: maxBatch ?? 1 },
           ...{ to: Infinity, goneAt: Infinity, end: 'done', pauseMs: 0 },
         };
         const calls = sent[Number(payload)]?.calls ?? [];
         calls.push(call);
-        const isSteady = isCalm || topic === INDEX;
-        const hangs = timeoutMs < HOUR_MS && below(4) === 0;
-        const takesMs = isSteady
-          ? 100
-          : hangs || (below(3) === 0 && longCalls-- > 0)
-            ? longMs
-            : pick(1, 1, 1, 400, below(beatMs));
-        // For the relay, such a call ends with its signal. Only its slots stay taken.
-        const isDeaf = calls.length === 1 && below(3) === 0;
-        const work = isDeaf ? sleep(runtime, takesMs) : undefined;
-        try {
-          await sleep(runtime, takesMs, { signal });
-          if (isSteady || below(takesMs === longMs ? 2 : 6) > 0) return;
-          const later = new RetryAfterError(below(2_000), { usesAttempt: below(2) === 0 });
-          throw pick<Error>(new Error('no luck'), new NonRetryableError('never'), later);
-        } catch (error) {
-          const isLast = error instanceof NonRetryableError || attempts + 1 >= maxAttempts;
-          if (signal.aborted && runtime.now() < call.from + timeoutMs - 1) call.end = 'interrupted';
+        return { call, isFirst: calls.length === 1 };
+      });
+      const isSteady = isCalm || topic === INDEX;
+      const hangs = timeoutMs < HOUR_MS && below(4) === 0;
+      const takesMs = isSteady
+        ? 100
+        : hangs || (below(3) === 0 && longCalls-- > 0)
+          ? longMs
+          : pick(1, 1, 1, 400, below(beatMs));
+      // For the relay, such a call ends with its signal. Only its slots stay taken.
+      const isDeaf = own.every(({ isFirst }) => isFirst) && below(3) === 0;
+      const work = isDeaf ? sleep(runtime, takesMs) : undefined;
+      const poisoned = messages.find(({ payload }) => maxBatch !== undefined && Number(payload) % 5 === 3);
+      try {
+        await sleep(runtime, takesMs, { signal });
+        if (isSteady || (poisoned === undefined && below(takesMs === longMs ? 2 : 6) > 0)) return;
+        const later = new RetryAfterError(below(2_000), { usesAttempt: below(2) === 0 });
+        throw pick<Error>(new Error('no luck'), new NonRetryableError('never'), later);
+      } catch (error) {
+        for (const { call } of own) {
+          const isLast = error instanceof NonRetryableError || call.attempts + 1 >= maxAttempts;
+          if (signal.aborted && runtime.now() < from + timeoutMs - 1) call.end = 'interrupted';
+          else if (own.length > 1) call.end = 'divided';
           else if (error instanceof RetryAfterError && !error.usesAttempt) call.end = 'waits';
           else call.end = isLast ? 'dead' : 'failed';
-          if (call.end !== 'dead')
+          if (call.end !== 'dead' && own.length === 1)
             call.pauseMs = error instanceof RetryAfterError ? error.retryAfterMs : backoffMs;
-          throw error;
-        } finally {
-          call.to = runtime.now();
-          if (signal.aborted) await work;
-          call.goneAt = runtime.now();
         }
-      },
-    });
+        throw poisoned !== undefined && below(2) === 0 ? new BatchItemError(poisoned, error) : error;
+      } finally {
+        for (const { call } of own) call.to = runtime.now();
+        if (signal.aborted) await work;
+        for (const { call } of own) call.goneAt = runtime.now();
+      }
+    }
+
+    return (process) => {
+      const options = {
+        ...{ maxAttempts, timeoutMs, localConcurrency },
+        concurrency: limits.flatMap(({ perMs, ...limit }) => (perMs === 0 ? limit : [])),
+        rateLimit: limits.filter(({ perMs }) => perMs > 0),
+        afterDead: ledger.blocking.includes(topic) ? 'block-key' : 'continue-key',
+        backoff: { minMs: backoffMs, maxMs: backoffMs, jitter: 'none' },
+      } as const;
+      return maxBatch === undefined
+        ? { ...options, handle: (message, signal) => run(process, [message], signal) }
+        : { ...options, maxBatch, handleBatch: (messages, signal) => run(process, messages, signal) };
+    };
   }
 
   // With one more topic in the second release, relays lease topics in place of whole partitions.
@@ -280,7 +308,7 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
     await join();
     if (kind === 'document') await keepChanging();
     for (let step = 0; step < (kind === 'document' ? 1 : 4); step++) {
-      await publishSome(step === 0 ? 7 : pick(1, 3, 6));
+      await publishSome((hasBatches ? 2 : 1) * (step === 0 ? 7 : pick(1, 3, 6)));
       await runtime.advance(below(2 * beatMs));
       if (hasFewSlots && below(2) === 0) resize();
       if (faults.length < mostFaults && below(2) === 0) await fail();
@@ -305,6 +333,7 @@ export async function topicsTrial(seed: number): Promise<Record<string, number>>
     const calls = sent.flatMap((message) => message.calls);
     return {
       ...{ messages: sent.length, calls: calls.length, faults: faults.length, rules: rules.length, reached },
+      divided: calls.filter(({ end }) => end === 'divided').length,
       overruns: calls.filter(({ to, goneAt }) => goneAt > to).length,
       hours: calls.filter(({ from, to }) => to - from >= HOUR_MS).length,
       outlasting: calls.filter(({ from, to }) =>

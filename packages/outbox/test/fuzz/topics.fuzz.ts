@@ -4,4 +4,4 @@ import { runSeeds } from './run-seeds.js';
 import { topicsTrial } from './topics-trial.js';
 
 if (process.argv.some((argument) => argument.startsWith('--database'))) await import('./rate-on-servers.js');
-else await runSeeds(topicsTrial);
+else await runSeeds((seed) => topicsTrial(seed, { hasBatches: seed % 2 === 0 }));

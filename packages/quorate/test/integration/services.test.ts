@@ -4,13 +4,14 @@ import { NestFactory } from '@nestjs/core';
 import { freshDatabase } from '@quorate/testing';
 import Database from 'better-sqlite3';
 import pg from 'pg';
-import { type Quorate, quorate } from 'quorate';
+import { NonRetryableError, type Quorate, quorate, type Subscribers } from 'quorate';
 import { memoryBroker } from 'quorate/brokers';
 import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { OnOutboxEvent, QUORATE, quorateModule } from 'quorate/nestjs';
+import { listDead } from 'quorate/outbox';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
-it('stores a backlog in batches, and adds three round trips to each call of a subscriber', async () => {
+it('stores a backlog in batches, and adds two round trips to each call of a subscriber', async () => {
   const db = new pg.Pool({ connectionString: (await freshDatabase('postgres')).url });
   onTestFinished(() => db.end());
   const shared = { db, broker: memoryBroker(), start: false, retention: false } as const;
@@ -43,9 +44,78 @@ it('stores a backlog in batches, and adds three round trips to each call of a su
   const having = (part: string) => committed.filter((texts) => texts.join().includes(part));
   const trips = having('as reserved').map((texts) => texts.length);
   // A transaction that stalls for seconds also sends heartbeats.
-  expect([trips.length, Math.min(...trips)]).toEqual([100, 4]);
+  expect([trips.length, Math.min(...trips)]).toEqual([100, 3]);
   // One that stores the batch, and a few of the relay.
   expect(committed.length - trips.length).toBeLessThan(25);
+});
+
+/** A service that subscribes to what it publishes, and the texts of its statements from now on. */
+async function counted(placed: NonNullable<Subscribers['placed']>, start: boolean) {
+  const db = new pg.Pool({ connectionString: (await freshDatabase('postgres')).url });
+  onTestFinished(() => db.end());
+  const broker = memoryBroker();
+  const stock = await quorate({
+    db,
+    schema: 'stock',
+    broker,
+    start,
+    service: 'stock',
+    subscribes: { placed },
+  });
+  onTestFinished(() => stock.close());
+  await stock.drain();
+  const query = vi.spyOn(pg.Client.prototype, 'query');
+  onTestFinished(() => query.mockRestore());
+  const rest = { topic: 'placed', headers: {}, createdAt: 0, attempts: 0, partition: 0, seq: 0 };
+  const send = (events: { id: string; key: string }[]) =>
+    broker.publish(
+      events.map((event) => ({ ...rest, ...event, payload: event.id })),
+      new AbortController().signal,
+    );
+  const texts = () => (query.mock.calls as unknown as [string][]).map(([text]) => text);
+  return { stock, send, texts };
+}
+
+it('stores the events of one key together, and gives them to a batch subscriber in few round trips', async () => {
+  const got: unknown[] = [];
+  const { stock, send, texts } = await counted(
+    { handleBatch: (_, events) => got.push(...events.map(({ payload }) => payload)) },
+    false,
+  );
+  const ids = Array.from({ length: 1_000 }, (_, n) => String(n));
+  await send(ids.map((id) => ({ id, key: 'lamp' })));
+  await stock.drain();
+  expect(got).toEqual(ids);
+  expect(texts().filter((text) => text.includes('into inbox_seen')).length).toBeLessThan(30);
+  expect(texts().length).toBeLessThan(300);
+});
+
+it('begins a lone event without reading it again, but not behind an event of its key that has failed', async () => {
+  const got: unknown[] = [];
+  const { stock, send } = await counted(
+    {
+      maxAttempts: 1,
+      handle(_, { id }) {
+        if (id === 'bad') throw new NonRetryableError('never');
+        got.push(id);
+      },
+    },
+    true,
+  );
+  // From here on no page has any row.
+  const read = stock.db.query.bind(stock.db);
+  vi.spyOn(stock.db, 'query').mockImplementation((text, ...rest) =>
+    text.includes('fetch_heads') ? Promise.resolve({ rows: [], rowCount: 0 }) : read(text, ...rest),
+  );
+  const odd = String.raw`it's \ $1 é outbox_message`;
+  await send([{ id: odd, key: 'lamp' }]);
+  await expect.poll(() => got, { timeout: 20_000 }).toEqual([odd]);
+  expect(await stock.inbox('stock').has(stock.db, JSON.stringify([odd, 'placed', '']))).toBe(true);
+  await send([{ id: 'bad', key: 'desk' }]);
+  await expect.poll(() => listDead(stock.db), { timeout: 20_000 }).toHaveLength(1);
+  await send([{ id: 'behind', key: 'desk' }]);
+  await send([{ id: 'beside', key: 'sofa' }]);
+  await expect.poll(() => got, { timeout: 20_000 }).toEqual([odd, 'beside']);
 });
 
 it("gives derived ids in a subscriber's transaction and its savepoints, and random ones in another", async () => {

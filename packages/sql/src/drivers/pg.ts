@@ -19,10 +19,12 @@ import {
   driverCallOf,
   LentPgClient,
   LentPool,
+  scriptOf,
   SHARED_LISTENER,
   sharedSpare,
   SPARE_CONNECTIONS,
   sqlConnection,
+  TAKES_SCRIPTS,
 } from '@quorate/sql/internal';
 import { cancelStatementOf } from './pg-cancel.js';
 import {
@@ -202,7 +204,11 @@ function session(
   };
   const connection = sqlConnection('postgres', run);
   return {
-    query: (text, values) => connection.query(text, values),
+    ...{ [TAKES_SCRIPTS]: true },
+    query(text, values) {
+      const script = scriptOf(text, values);
+      return script === undefined ? connection.query(text, values) : connection.query(script);
+    },
     async begin(options) {
       for (const statement of beginStatements('postgres', options)) await run(statement, undefined);
     },

@@ -22,6 +22,7 @@ import type { TopicSlots } from './topic-slots.js';
 export const BACKED_UP_MS = 250;
 /** The time after which a slot that was kept for a read goes to the next topic. */
 const RESERVED_MS = 2_000;
+const BACKLOG = 64;
 
 /** A call that has got its slot. */
 export interface Turn<T extends object> {
@@ -85,6 +86,11 @@ export class CallQueue<T extends object> {
   /** The lane of a message. */
   laneOf({ topic }: Fetched<T>): string {
     return this.#settings.handlers === undefined ? '' : topic;
+  }
+
+  /** Whether so many messages of a topic wait in memory that its slots stay busy for a while. */
+  hasBacklog(topic: string): boolean {
+    return this.#lanes.messages(topic, 'fresh') >= BACKLOG;
   }
 
   add(call: readonly Fetched<T>[], nowMs: number): void {

@@ -201,9 +201,11 @@ export class Call<T extends object> implements StoppableClock {
     const settle = async (given: readonly Fetched<T>[]): Promise<void> => {
       const batch = given.filter(({ key }) => !stopped.has(key));
       if (batch.length === 0 || !this.#mayBegin()) return;
-      if (!batch.every((fetched) => this.#host.mayBegin(fetched))) return this.#end('skipped');
-      const recorded = this.#record(batch);
-      if (recorded && !(await recorded)) return this.#end('skipped');
+      const recorded = batch.every((fetched) => this.#host.mayBegin(fetched)) && this.#record(batch);
+      if (recorded !== undefined && !(await recorded)) {
+        this.#end('skipped');
+        return;
+      }
       let outcomes: readonly PublishOutcome[];
       try {
         outcomes = await this.#callBatch(topic, batch);
@@ -225,7 +227,8 @@ export class Call<T extends object> implements StoppableClock {
       if (topic.limits.length > 0 && !this.#isJudged) {
         batches.singleOut(atFault === undefined ? batch : [atFault]);
         this.#reportBatch(error);
-        return this.#end('skipped');
+        this.#end('skipped');
+        return;
       }
       for (const part of partsOf(batch, atFault)) await settle(part);
       // Otherwise the failure of a message tells the user of it.

@@ -232,7 +232,7 @@ export class Courier<T extends object> {
     if (verdict.do === 'ack') this.queue.rests.accepted(topic);
     else if (verdict.do === 'retry' && errorCode(verdict.error) === 'NO_SUBSCRIBER')
       if (this.#settings.handlers?.get(topic)?.isSender === true) this.queue.rest(topic);
-    this.verdicts.add(fetched, verdict);
+    this.verdicts.add(fetched, verdict, verdict.do === 'ack' && this.queue.hasBacklog(topic));
   }
 
   #slowCalls(): Call<T>[] {

@@ -1,5 +1,5 @@
 /** Writes verdicts down, and reports the failures among them. */
-import { abortable, backoff, type Health, sleep } from '@quorate/runtime';
+import { abortable, backoff, type Health, sleep, type Timer } from '@quorate/runtime';
 import { HealthTracker, OVERDUE_MS, worstHealth } from '@quorate/runtime/internal';
 import { attemptsAfter, type InFlight, type Verdict } from '../../core/delivery.js';
 import { outboxEvents } from '../../events.js';
@@ -7,6 +7,9 @@ import type { Fetched, Judged, Settlement } from '../../store-contracts/relay-st
 import type { RelaySettings } from '../options/relay-options.js';
 import { callOnFailed } from './last-failure.js';
 import { isWaiting } from './verdicts.js';
+
+/** The longest wait of an acknowledgement in a backlog. Without it, a subscriber's relay wrote once for every four events. */
+const GATHER_MS = 25;
 
 /** The destination of verdicts. */
 export interface VerdictSink<T extends object> {
@@ -28,6 +31,8 @@ export class VerdictWriter<T extends object> {
   readonly #hooks = new Set<Promise<void>>();
   #verdicts: Judged<T>[] = [];
   #writing: Promise<void> | undefined;
+  /** Set while all verdicts that are not being written may wait for more. */
+  #gathering: Timer | undefined;
   /** Aborts when a write that fails is not repeated any more. */
   #giveUp: AbortSignal | undefined;
 
@@ -46,7 +51,8 @@ export class VerdictWriter<T extends object> {
     this.#publishes = new HealthTracker(settings.runtime, { stalledAfterMs: Infinity });
   }
 
-  add(fetched: Fetched<T>, verdict: Verdict): void {
+  /** In a backlog a verdict `mayWait`, because the slots have other work meanwhile. */
+  add(fetched: Fetched<T>, verdict: Verdict, mayWait = false): void {
     const { handlers, publishTimeoutMs } = this.#settings;
     if (verdict.do === 'ack') this.#publishes.regains(fetched.topic);
     else if (verdict.do !== 'release' && !isWaiting(verdict.error)) {
@@ -56,7 +62,10 @@ export class VerdictWriter<T extends object> {
       this.#publishes.lacks(fetched.topic, verdict.error, { lapsesAfterMs });
     }
     const hook = verdict.do === 'bury' ? callOnFailed(this.#settings, fetched, verdict.error) : undefined;
-    if (hook === undefined) return this.#enqueue({ fetched, verdict });
+    if (hook === undefined) {
+      this.#enqueue({ fetched, verdict }, mayWait);
+      return;
+    }
     const called = hook.then(() => {
       if (this.#hooks.delete(called)) this.#enqueue({ fetched, verdict });
     });
@@ -77,14 +86,23 @@ export class VerdictWriter<T extends object> {
   async close(ended: Promise<void>, giveUp: AbortSignal): Promise<void> {
     this.#giveUp = giveUp;
     await ended;
+    if (this.#gathering !== undefined) this.#flush();
     if (this.#hooks.size > 0)
       await abortable(Promise.all(this.#hooks), giveUp).catch(() => this.#hooks.clear());
     await this.#writing;
     this.#publishes.stopped();
   }
 
-  #enqueue(judged: Judged<T>): void {
+  #enqueue(judged: Judged<T>, mayWait = false): void {
     this.#verdicts.push(judged);
+    if (!mayWait) this.#flush();
+    else if (this.#verdicts.length === 1)
+      this.#gathering = this.#settings.runtime.setTimer(GATHER_MS, () => this.#flush());
+  }
+
+  #flush(): void {
+    this.#gathering?.cancel();
+    this.#gathering = undefined;
     this.#writing ??= this.#write();
   }
 
@@ -94,7 +112,7 @@ export class VerdictWriter<T extends object> {
     const delays = backoff(runtime, { minMs: 20, maxMs: 1_000 });
     // Verdicts that come in the same turn share the statement.
     await Promise.resolve();
-    while (this.#verdicts.length > 0) {
+    while (this.#verdicts.length > 0 && this.#gathering === undefined) {
       const judged = this.#verdicts;
       this.#verdicts = [];
       let refused: Settlement<T>['refused'] = [];

@@ -196,7 +196,8 @@ export function handlerOption(
   if (handleBatch === undefined) {
     if (maxBatch !== undefined)
       throw new InvalidOptionError(`${at}.maxBatch`, maxBatch, 'left out, or used with `handleBatch`');
-    return { handle: functionOption(`${at}.handle`, handle as MessageHandler).bind(options) };
+    if (typeof handle !== 'function') throw new InvalidOptionError(`${at}.handle`, handle, 'a function');
+    return { handle: handle.bind(options) };
   }
   if (handle !== undefined)
     throw new InvalidOptionError(`${at}.handle`, handle, 'left out beside `handleBatch`');

@@ -16,7 +16,7 @@
 import type { Runtime, Timer } from '@quorate/runtime';
 import { IdleClock } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { channelOf, hintsOf, REST_MS, type SharedListener } from '@quorate/sql/internal';
+import { channelOf, hintsOf, LOCAL_HINT, REST_MS, type SharedListener } from '@quorate/sql/internal';
 import type { EventDatabase } from '../../database/event-database.js';
 import { CHANNEL, Hint } from '../../messages/hints.js';
 import { localRelays } from '../../messages/local-relays.js';
@@ -31,6 +31,8 @@ import type { ChangeFeed } from '../../store-contracts/relay-stores.js';
 const IDLE_PAUSE_MS = 40;
 /** So many notifications in half a second make the relays poll. At 200 a second, the shortest pause is just as quick. */
 const BUSY = { notifications: 100, changes: 40, withinMs: 500 };
+/** The most commits of its own pool in that time for which a relay polls at once. More of them are cheaper in pages. */
+const MAX_LOCAL_HINTS = 200;
 /** How long the relays poll after they found publishers busy, before one asks for notifications again. */
 const BUSY_MS = 2_000;
 /** The polls for a commit that is near. Each pause is half of the time so far, up to `longestMs`. */
@@ -70,7 +72,7 @@ export class WakeUps {
   #isClosed = false;
   #state: 'unconnected' | 'polling' | 'asking' | 'notified' = 'unconnected';
   #askAt = 0;
-  #recent = { since: 0, count: 0 };
+  #recent = { since: 0, count: 0, local: 0 };
   #pauseMs = MIN_POLL_MS;
   /** The time of the last message, hint, retry or request for notifications. */
   #quietSince = 0;
@@ -92,6 +94,15 @@ export class WakeUps {
   /** Whether a heartbeat should keep the publishers notifying. */
   get wantsNotifications(): boolean {
     return this.#settings.listener !== undefined || this.#state === 'notified';
+  }
+
+  /** Whether it has a listener or a change stream of its own, whether or not it has asked for notifications. */
+  get isListening(): boolean {
+    return this.#state !== 'unconnected';
+  }
+
+  get isNotified(): boolean {
+    return this.#state === 'notified';
   }
 
   /** Without notifications the relay is slower but just as correct, so nothing waits for them. Never rejects. */
@@ -123,8 +134,8 @@ export class WakeUps {
     }
   }
 
-  /** The pause after a page that was not full. It doubles while pages are empty. */
-  pauseAfter(fetched: number): number {
+  /** The pause after a page that was not full. It doubles while pages are empty, and begins anew when messages came unannounced. */
+  pauseAfter(fetched: number, wasWoken = false): number {
     const { runtime, pollMs } = this.#settings;
     const now = runtime.monotonic();
     if (fetched > 0) {
@@ -134,7 +145,10 @@ export class WakeUps {
     // A transaction that published before the request does not notify, however late it commits. So pauses grow slowly.
     const longestMs =
       this.#state === 'notified' ? Math.max(pollMs, Math.min(REST_MS, (now - this.#quietSince) / 4)) : pollMs;
-    this.#pauseMs = fetched > 0 ? MIN_POLL_MS : Math.min(longestMs, this.#pauseMs * 2);
+    if (fetched === 0) this.#pauseMs = Math.min(longestMs, this.#pauseMs * 2);
+    else
+      this.#pauseMs =
+        wasWoken && this.isListening ? Math.min(pollMs, Math.max(MIN_POLL_MS, this.#pauseMs)) : MIN_POLL_MS;
     if (this.#state === 'polling' && this.#pauseMs >= IDLE_PAUSE_MS && now >= this.#askAt) void this.#ask();
     return this.#pauseMs;
   }
@@ -170,7 +184,13 @@ export class WakeUps {
   #onRequestedHint(hint: string): void {
     const { db, changes, runtime } = this.#settings;
     const now = runtime.monotonic();
-    if (now - this.#recent.since > BUSY.withinMs) this.#recent = { since: now, count: 0 };
+    if (now - this.#recent.since > BUSY.withinMs) this.#recent = { since: now, count: 0, local: 0 };
+    if (hint === LOCAL_HINT) {
+      if (++this.#recent.local <= MAX_LOCAL_HINTS) this.#onHint(hint);
+      else this.#pauseMs = MIN_POLL_MS;
+      if (this.#recent.local === MAX_LOCAL_HINTS + 1) this.#wake();
+      return;
+    }
     const isBusy = ++this.#recent.count === (hasStores(db) ? BUSY.changes : BUSY.notifications);
     if (isBusy) void (hasStores(db) ? changes?.close() : db.query(TURN_OFF).catch(() => undefined));
     if ((isBusy || hint === Hint.off) && this.#state !== 'unconnected') {
