@@ -103,7 +103,7 @@ const server = await isolated(kind);
 const { db, fill, rowsRead, close } = SERVERS[kind](server.url);
 try {
   const [resize, report] = ['resize', 'report'].map((name) => defineTask(name, () => undefined));
-  await using q = await quorate({ db, sagas: [resize, report], start: false });
+  const q = await quorate({ db, sagas: [resize, report], start: false });
   const publish = (topic, length) =>
     q.db.transaction((tx) =>
       q.outbox.publish(
@@ -125,6 +125,7 @@ try {
       `${kind}, ${size} events and ${size} tasks: ${(await rowsRead()) - before} rows read (${ready.join(', ')})`,
     );
   }
+  await q.close();
 } finally {
   await close();
   await server.stop();

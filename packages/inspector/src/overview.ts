@@ -52,7 +52,13 @@ export class Overview {
     const sources = Object.values(parts).filter(
       (part): part is Part & QueueSource => typeof part.queues === 'function',
     );
-    this.#queues = sources.length > 0 ? queueReading(sources) : undefined;
+    this.#queues =
+      sources.length > 0
+        ? queueReading(
+            sources,
+            panels.some(({ name }) => name === 'Sagas'),
+          )
+        : undefined;
     this.#readings = [...(this.#queues ? [this.#queues] : []), ...panels].map((panel) => ({
       ...unread,
       panel,
@@ -181,6 +187,8 @@ export class Overview {
     const { figures, causes = [] } = report;
     // The table of queues knows more than a panel can infer from ages.
     const problems = (report.problems ?? []).filter((one) => !(this.#queues && 'isAboutWaiting' in one));
+    // The table shows them.
+    if (panel === this.#queues && problems.length === 0) return undefined;
     const isBad = problems.some(({ tone }) => tone === 'bad');
     return {
       ...part,

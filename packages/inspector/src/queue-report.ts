@@ -12,8 +12,8 @@ export const ABOUT_WAITING = { isAboutWaiting: true };
 
 const NEEDS_A_PERSON: readonly QueueStatus['reason'][] = ['stuck', 'no-process', 'dead-letter'];
 
-/** Lets the overview read the queues of some parts as it reads a panel. It has no tab. */
-export function queueReading(sources: readonly QueueSource[]): Panel {
+/** Lets the overview read the queues of some parts as it reads a panel. It has no tab. The panel of sagas names stuck ones itself. */
+export function queueReading(sources: readonly QueueSource[], hasSagaPanel: boolean): Panel {
   return {
     name: 'Queues',
     columns: [],
@@ -25,7 +25,9 @@ export function queueReading(sources: readonly QueueSource[]): Panel {
       const weight = ({ status, reason }: QueueStatus): number =>
         Number(status === 'degraded') + Number(reason !== undefined);
       const queues = [...rows.values()].sort((a, b) => weight(b) - weight(a));
-      return { queues, problems: queues.filter(({ status }) => status === 'degraded').map(problemOf) };
+      const isProblem = ({ status, reason, kind }: QueueStatus): boolean =>
+        status === 'degraded' && !(hasSagaPanel && reason === 'stuck' && kind !== 'schedule');
+      return { queues, problems: queues.filter(isProblem).map(problemOf) };
     },
   };
 }

@@ -85,6 +85,18 @@ describe('a topic', () => {
       expect(healthHandler({ q }, { restartAfterMs: 0 }).fetch({ url: `http://q/${probe}` }).status).toBe(
         200,
       );
+    const token = 'a-token-of-enough-length';
+    const inspector = q.inspector({ token, sampleMs: Infinity });
+    const request = new Request('http://shop.invalid/?overview', {
+      headers: { authorization: `Bearer ${token}` },
+    });
+    const { value } = await (await inspector.fetch(request)).body!.getReader().read();
+    const overview = JSON.parse(Buffer.from(value!).toString().slice('data:'.length));
+    expect(overview.queues).toMatchObject([{ name: 'mail', cure: expect.stringContaining('dead letter') }]);
+    expect(overview.parts[0].problems).toMatchObject([
+      { text: expect.stringMatching(/^The topic mail has 50 events/) },
+    ]);
+    await inspector.close();
     await discardDead(web.db, [(await listDead(web.db))[0]!.id]);
     await after(20);
     expect([q.health().status, other.health().status]).toEqual(['working', 'working']);
@@ -179,7 +191,7 @@ describe.each(['tables', 'memory'])('tasks and sagas in %s', (where) => {
       {
         kind: 'task',
         counts: { ready: 2, running: 1, blocked: 1 },
-        detail: expect.stringContaining('2 of version 1'),
+        detail: expect.stringContaining('2 tasks of version 1'),
       },
     ]);
     await start(defineTask('import', work, { limit }));

@@ -138,7 +138,9 @@ describe.each(['postgres', 'mysql', 'mongodb'] as const)('the queues on %s', (ki
       ]);
     await expect.poll(async () => outline(await web.queues()), SLOWLY).toEqual(expected);
     expect(outline(JSON.parse(await command('--json')).queues)).toEqual(expected);
-    expect(await command()).toMatch(/^topic +scan +4 +1 .* limited$[^]*The saga "order" has 1 stuck\. Fix/m);
+    expect(await command()).toMatch(
+      /^topic +scan +4 +1 .* limited$[^]*The saga "order" has 1 instance stuck\. Fix/m,
+    );
     for (const id of ['events', 'tasks'])
       expect((await q.schedules.get(id))?.recent[0]?.outcome).toBe('overlap');
 

@@ -72,25 +72,27 @@ interface Growth {
 }
 
 const WORDS: Readonly<Record<QueueReason, readonly [detail: string, cure?: string]>> = {
-  stuck: ['stuck', 'Fix the cause. Then retry them in the inspector, or with `quorate saga retry`.'],
+  stuck: ['stuck', 'Fix the cause. Then retry in the inspector, or with the command quorate saga retry.'],
   'no-process': [
-    'due, and no running process would take them',
+    'due that no running process would take',
     'Start a process that has the handler, or the definition in this version. Or remove the work.',
   ],
   'dead-letter': [
-    'behind a dead letter of their key',
-    'Fix the cause. Then retry or delete the dead letter in the inspector, or with `quorate outbox`.',
+    'behind a dead letter with the same key',
+    'Fix the cause. Then retry or delete the dead letter in the inspector, or with the command quorate outbox.',
   ],
-  failing: ['failing, or behind work that fails', 'Fix the error that `onError` and the inspector show.'],
+  failing: ['failing, or behind work that fails', 'Fix the error that onError and the inspector show.'],
   'no-progress': [
     'due, and nothing has begun for a minute',
-    'Look for work that hangs or runs long. Raise `localConcurrency`, or add a process.',
+    'Look for work that hangs or runs long. Raise localConcurrency, or add a process.',
   ],
-  growing: ['due, and more arrive than are done', 'Raise `localConcurrency`, or add a process.'],
+  growing: ['due, and more arrive than are done', 'Raise localConcurrency, or add a process.'],
   paused: ['paused', 'Resume the queue.'],
   limited: ['held back by a limit'],
   busy: ['due, and next in line'],
 };
+
+const NOUNS = { topic: 'event', subscriber: 'event', task: 'task', saga: 'instance', schedule: 'tick' };
 
 const SCHEDULE_CURES: Partial<Record<QueueReason, string>> = {
   stuck: 'Upgrade this process, or remove the schedule.',
@@ -251,6 +253,7 @@ function explain(
   const cure = (kind === 'schedule' ? SCHEDULE_CURES[reason] : undefined) ?? usual;
   const versions = [...new Set(orphans.flatMap(({ version }) => version ?? []))].sort((a, b) => a - b);
   const which = versions.length === 0 ? '' : ` of version ${versions.join(', ')}`;
-  const detail = `${count.toLocaleString('en')}${atLeast ? '+' : ''}${which} ${words}`;
+  const noun = `${NOUNS[kind]}${count === 1 ? '' : 's'}`;
+  const detail = `${count.toLocaleString('en')}${atLeast ? '+' : ''} ${noun}${which} ${words}`;
   return { reason, detail, ...(cure !== undefined && { cure }) };
 }
