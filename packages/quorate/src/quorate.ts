@@ -226,8 +226,9 @@ async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<
 }
 
 function tasksOption(tasks: QuorateOptions['tasks'] = []): NonNullable<QuorateOptions['tasks']> {
+  const given: unknown = tasks;
   const isTask = (one: unknown): boolean => typeof one === 'object' && one !== null && 'isTask' in one;
-  if (Array.isArray(tasks as unknown) && tasks.every(isTask)) return tasks;
+  if (Array.isArray(given) && given.every(isTask)) return tasks;
   throw new InvalidOptionError('tasks', tasks, 'an array of tasks that defineTask() has made');
 }
 

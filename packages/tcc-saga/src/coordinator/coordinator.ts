@@ -40,11 +40,11 @@ import type {
   WaitOptions,
 } from './contract.js';
 import { eraseInstances } from './erasure.js';
-import { headersOfBegin } from './headers.js';
 import { withReusableId } from './incarnation.js';
 import { beginOnce, insert, type InsertHost } from './inserts.js';
 import { LATER, laterBegins } from './later-begins.js';
 import { listInstances } from './listing.js';
+import { type RowMaker, rowMaker } from './row-maker.js';
 import { rerunRow } from './rerun-row.js';
 import { forceEnd, postMessage, signalKey } from './messages.js';
 import { MailWatch } from './mail-watch.js';
@@ -59,10 +59,9 @@ import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError } from '..
 import { tccSagaEvents } from '../events.js';
 import { PoolQueue } from './pool-queue.js';
 import { Failures } from './failures.js';
-import { firstRow } from './first-row.js';
 import { heldCopy, keyOf } from './held-definitions.js';
 import { isFunctionSaga } from '../function/define.js';
-import type { Task, TaskDeclaration } from '../function/task.js';
+import type { Task } from '../function/task.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { scopeOption } from '../participant/caller.js';
 import { offerSurvey } from '../operations/survey-sagas.js';
@@ -70,15 +69,8 @@ import { type StoredMessage, storedSignal } from '../stores/mail.js';
 import { checkSignal, checkSkip } from './message-checks.js';
 import type { Session } from '../saga-database.js';
 import { type Backend, backendOf, defaultTimeoutMs } from './backend.js';
-import { labelsOption } from '../stores/labels.js';
 import { withSteps } from '../stores/pages.js';
-import {
-  type BeginRow,
-  MAX_MS,
-  type Store,
-  type StoredInstance,
-  type StoreOptions,
-} from '../stores/store.js';
+import { type BeginRow, type Store, type StoredInstance, type StoreOptions } from '../stores/store.js';
 import { RateLimits } from './rate-limits.js';
 import { STOP_CLAIMING } from './stop-claiming.js';
 import { TASK_QUEUES, TaskQueues } from './task-queues.js';
@@ -114,7 +106,7 @@ class TccCoordinator implements Coordinator {
     () => this.#store,
   );
   readonly #leaseMs: number;
-  readonly #pagedSteps: boolean;
+  readonly #rowOf: RowMaker;
   readonly #headers: () => unknown;
   readonly #scope: ReturnType<typeof scopeOption>;
   readonly #waiters: Waiters;
@@ -132,7 +124,6 @@ class TccCoordinator implements Coordinator {
     this.#runtime = options.runtime ?? systemRuntime;
     this.owner = identifierOption('owner', options.owner ?? `coordinator-${randomId(this.#runtime)}`);
     this.#leaseMs = numberOption('leaseMs', options.leaseMs ?? 15_000, { min: 100, max: 86_400_000 });
-    this.#pagedSteps = options.pagedSteps !== false;
     this.#headers = functionOption('headers', options.headers ?? (() => undefined));
     const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
     for (const definition of options.definitions ?? []) this.register(definition);
@@ -149,6 +140,10 @@ class TccCoordinator implements Coordinator {
     };
     const backend = (this.#backend = backendOf(options.db, limits));
     this.#scope = scopeOption(options, this.owner, this.#runtime);
+    this.#rowOf = rowMaker(this.#runtime, this.#headers, {
+      paged: options.pagedSteps !== false,
+      ...this.#scope,
+    });
     // The calls of users go on working after `close`.
     this.#store = backend.store();
     offerSurvey(this, this.#runtime, backend.survey);
@@ -221,7 +216,7 @@ class TccCoordinator implements Coordinator {
         this.#refuseWhenClosed('begin');
         return 'body' in task ? (heldCopy(task as Task, this.#definitions) as Task) : task;
       },
-      rowOf: this.#rowOf.bind(this),
+      rowOf: this.#rowOf,
       checkTransaction: backend.checkTransaction,
     });
   }
@@ -297,27 +292,6 @@ class TccCoordinator implements Coordinator {
     optionNames('options', options, BEGIN_OPTIONS);
     if (options.tx !== undefined) this.#backend.checkTransaction(options.tx);
     return beginOnce(this.#inserts, await this.#rowOf(definition, options), options.tx);
-  }
-
-  async #rowOf(
-    definition: AnyDefinition | TaskDeclaration,
-    options: BeginOptions<unknown>,
-  ): Promise<BeginRow> {
-    const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
-    const { tx, dedupeKey, input } = options;
-    const headers = headersOfBegin(LATER in options ? {} : this.#headers(), options.headers);
-    const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
-    const isNamed = options.id !== undefined;
-    const labels = labelsOption(options.labels);
-    const beginning = { id, input, headers, labels, paged: this.#pagedSteps, ...this.#scope };
-    const first = await firstRow(this.#runtime, definition, beginning);
-    return {
-      ...first,
-      record: isNamed ? withReusableId(first.record) : first.record,
-      dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
-      delayMs,
-      deferred: tx !== undefined || delayMs > 0,
-    };
   }
 
   async status(id: string): Promise<Instance | undefined> {

@@ -96,7 +96,10 @@ class FirstAttempt implements SagaDriver {
     );
     if (run.isStopped()) return;
     const answer = (this.#answer = { call, result, atMs: run.nowMs() });
-    if (typeof this.#state === 'object') return this.#state.answered(answer);
+    if (typeof this.#state === 'object') {
+      this.#state.answered(answer);
+      return;
+    }
     if (result.outcome === 'succeeded' && this.#definition.hooks.completed === undefined) {
       // Only a cancellation that has overtaken the write makes it fail.
       if ((await this.#complete(result, answer.atMs)) !== 'hook-failed') return;

@@ -79,8 +79,8 @@ export class TaskQueues {
     options: InTransaction = {},
   ): Promise<BeginResult[]> {
     const [task, callers] = [this.#host.accept(given), this.#txOption(options)];
-    if (!Array.isArray(items as unknown))
-      throw new InvalidOptionError('tasks', items, 'an array such as [{ input }]');
+    const list: unknown = items;
+    if (!Array.isArray(list)) throw new InvalidOptionError('tasks', items, 'an array such as [{ input }]');
     const begins = await Promise.all(
       items.map(async (item, at) => {
         const begin = await this.#checked(task, item);

@@ -29,22 +29,19 @@ import { FairClaims } from './claims.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { CoordinatorClosedError } from '../errors.js';
 import type { FunctionSaga } from '../function/contract.js';
-import { isFunctionSaga } from '../function/define.js';
-import { functionDriver } from './first-attempt.js';
-import { Journal } from './journal.js';
+import { isLimited } from '../function/define.js';
+import { driverOf } from './drivers.js';
 import { withIncarnation } from './incarnation.js';
 import { nextDueMs } from './next-due.js';
 import { Pauses } from './pauses.js';
 import { renew, startRenewals } from './renewals.js';
 import { Run } from './run.js';
-import type { RunDriver, RunHost } from './run-host.js';
+import type { RunHost } from './run-host.js';
 import { RunSlot } from './run-slot.js';
 import { watchSagas } from './saga-queues.js';
-import { SagaRun } from './saga-run.js';
 import type { Census } from '../stores/census.js';
 import type { ClaimedInstance, News } from '../stores/store.js';
 import { Survivors } from './survivors.js';
-import { TccRun } from './tcc-run.js';
 
 /** The parts and settings of a worker, all checked. */
 export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | 'survivors'> {
@@ -213,9 +210,8 @@ export class Worker {
 
   /** Whether an instance is due while calls that nobody waits for hold its slots. */
   async #lacksSlots(): Promise<boolean> {
-    const { store, definitions } = this.#options;
-    const full = definitions().filter(({ name }) => this.#claims.full.has(name));
-    return full.length > 0 && (await nextDueMs(store, full)) <= 0;
+    const full = this.#options.definitions().filter(({ name }) => this.#claims.full.has(name));
+    return full.length > 0 && (await nextDueMs(this.#options.store, full)) <= 0;
   }
 
   /** Lets runs go on until `cutOff`, and hands the rest over. */
@@ -496,20 +492,9 @@ export class Worker {
   }
 }
 
-function isLimited(definition: AnyDefinition): definition is FunctionSaga {
-  return isFunctionSaga(definition) && definition.limit !== undefined;
-}
-
 /** A promise that nobody has to wait for. */
 function optionalWait(): Deferred<void> {
   const wait = deferred();
   wait.promise.catch(() => undefined);
   return wait;
-}
-
-function driverOf(definition: AnyDefinition, run: Run): RunDriver {
-  if (!('steps' in definition)) return new TccRun(run, definition);
-  return new Journal(run, definition, (...loaded) =>
-    isFunctionSaga(definition) ? functionDriver(definition, ...loaded) : new SagaRun(definition, ...loaded),
-  );
 }

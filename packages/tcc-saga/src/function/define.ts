@@ -75,3 +75,8 @@ function limitOption(limit: SagaLimit<unknown>): FunctionSaga['limit'] {
         : functionOption('limit.key', key as () => string),
   };
 }
+
+/** Whether it has a `limit` that all processes share. */
+export function isLimited(definition: AnyDefinition): definition is FunctionSaga {
+  return isFunctionSaga(definition) && definition.limit !== undefined;
+}

@@ -41,10 +41,10 @@ export type TaskDeclarationOptions<Input> = Pick<
 >;
 
 /** The name and the types of a task, without its function. Made by {@link declareTask}; each {@link Task} is one too. */
-export interface TaskDeclaration<Input = unknown, Result = unknown, Progress = unknown> extends Pick<
+export type TaskDeclaration<Input = unknown, Result = unknown, Progress = unknown> = Pick<
   Task<Input, Result, Progress>,
   'name' | 'version' | 'deadlineMs' | 'limit' | 'isTask' | 'types' | 'progressType'
-> {}
+>;
 
 /** Options of {@link defineTask}. `onCompensated` runs for a task that has failed or was cancelled. */
 export interface TaskOptions<Input, Result, Tx = SqlTransaction>
