@@ -19,7 +19,7 @@ import { checkDefinition, observersOf, snapshots } from './snapshots.js';
  */
 export function taskClient<Input, Result, Progress, Tx>(
   coordinator: Coordinator<Tx>,
-  task: TaskDeclaration<Input, Result, Progress>,
+  task: Task<Input, Result, Progress> | TaskDeclaration<Input, Result, Progress>,
 ): TaskClient<Input, Result, Progress, Tx> {
   const observers = observersOf(coordinator);
   const queues = (coordinator as unknown as { readonly [TASK_QUEUES]: TaskQueues })[TASK_QUEUES];

@@ -41,10 +41,21 @@ export type TaskDeclarationOptions<Input> = Pick<
 >;
 
 /** The name and the types of a task, without its function. Made by {@link declareTask}; each {@link Task} is one too. */
-export type TaskDeclaration<Input = unknown, Result = unknown, Progress = unknown> = Pick<
-  Task<Input, Result, Progress>,
-  'name' | 'version' | 'deadlineMs' | 'limit' | 'isTask' | 'types' | 'progressType'
->;
+export interface TaskDeclaration<Input = unknown, Result = unknown, Progress = unknown> {
+  readonly name: string;
+  readonly version: number;
+  readonly deadlineMs: number;
+  readonly limit: FunctionSaga['limit'];
+  readonly isTask: true;
+  /** Carries the types; never set. */
+  readonly types?: {
+    readonly input: Input;
+    readonly outputs: Readonly<Record<string, unknown>>;
+    readonly result: Result;
+  };
+  /** Carries the type of its progress; never set. */
+  readonly progressType?: Progress;
+}
 
 /** Options of {@link defineTask}. `onCompensated` runs for a task that has failed or was cancelled. */
 export interface TaskOptions<Input, Result, Tx = SqlTransaction>
