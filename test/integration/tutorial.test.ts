@@ -110,6 +110,8 @@ it(
       /the card was declined[^]*reserve +compensated[^]*state: "charging the card"/,
     );
 
+    expect(await (await shop.get('/orders/order-2/invoice')).text()).toBe('Invoice for order-2');
+
     await quorate('job run --name report');
     await expect.poll(() => shop.printed(), SOON).toContain('Report: 2 orders so far');
 

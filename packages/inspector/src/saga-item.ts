@@ -24,6 +24,12 @@ export const TONES: Readonly<Record<Instance['status'], Tone>> = {
   cancelled: 'neutral',
 };
 
+const CANCEL: ItemAction = {
+  name: 'compensate',
+  title: 'cancel',
+  warning: 'No further attempt begins, and a running one is asked to stop.',
+};
+
 /** An instance as a row. */
 export function rowOf(instance: Instance): PanelRow {
   const { id, definition, status, attempts, createdAt } = instance;
@@ -71,7 +77,7 @@ export function itemOf(instance: Instance, seen: readonly FailedAttempt[], progr
   const skips = Object.entries(steps).flatMap(([name, step]) => skipOf(instance, name, step) ?? []);
   const mayForce = instance.endedAt === undefined && Object.keys(branches).length === 0;
   return {
-    status,
+    status: instance.taskStatus ?? status,
     tone: toneOf(instance),
     cause: troubleOf(instance) ?? refusalOf(instance),
     advice: adviceOf(instance),
@@ -105,7 +111,9 @@ export function itemOf(instance: Instance, seen: readonly FailedAttempt[], progr
     },
     actions: [
       ...signalsOf(instance),
-      ...actionsOf(instance).map((name) => ({ name })),
+      ...actionsOf(instance).map((name) =>
+        name === 'compensate' && instance.taskStatus ? CANCEL : { name },
+      ),
       ...skips,
       ...(mayForce ? [{ name: 'force-end' }] : []),
     ],
@@ -153,6 +161,7 @@ function nextAttemptOf({ status, owner, queued, createdAt, nextRunAt }: Instance
 }
 
 function toneOf(instance: Instance): Tone {
+  if (instance.taskStatus === 'failed') return 'bad';
   return instance.status !== 'stuck' && troubleOf(instance) !== undefined
     ? 'warning'
     : TONES[instance.status];
@@ -162,9 +171,12 @@ function secondOf(status: Instance['status']): string {
   return status === 'confirming' || status === 'confirmed' ? 'confirm' : 'cancel';
 }
 
-function actionsOf({ status, reason, endedAt }: Instance): string[] {
-  if (endedAt !== undefined) return [];
-  return reason === undefined && status !== 'confirming' ? ['retry', 'compensate'] : ['retry'];
+function actionsOf({ status, reason, endedAt, taskStatus, parent, erased }: Instance): string[] {
+  // The child of a saga is neither retried nor removed alone.
+  const task = parent === undefined ? taskStatus : undefined;
+  if (endedAt !== undefined) return task === 'failed' && !erased ? ['retry'] : [];
+  const orders = reason === undefined && status !== 'confirming' ? ['retry', 'compensate'] : ['retry'];
+  return task === 'waiting' || task === 'stuck' ? [...orders, 'remove'] : orders;
 }
 
 /** An action for each signal that the saga waits for now. */
@@ -215,6 +227,9 @@ function skipOf({ id, status, endedAt }: Instance, name: string, step: StepRecor
 }
 
 function adviceOf(instance: Instance): string | undefined {
+  if (instance.erased) return 'Its input, results and errors were erased.';
+  if (instance.taskStatus === 'failed') return 'It has failed. Fix the cause, and retry it under its id.';
+  if (instance.taskStatus === 'cancelled') return 'It was cancelled.';
   if (instance.forced !== undefined)
     return 'It was ended by force. The effects of its steps were left as they stood.';
   if (instance.status === 'stuck')

@@ -11,6 +11,7 @@ import type {
 import { choiceOption, integerOption, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import {
   type Coordinator,
+  declareTask,
   type EndedMinute,
   type Instance,
   type MessageOptions,
@@ -18,6 +19,7 @@ import {
   type StatusCount,
   type SurveyFilter,
   surveySagas,
+  taskClient,
   tccSagaEvents,
 } from '@quorate/tcc-saga';
 import { causeOf, groupByCause } from './causes.js';
@@ -56,7 +58,7 @@ const isEnd = (word: string): boolean => ENDS.some((ends) => ends.includes(word 
  * or errors. `retry` (right `sagas.retry`) tries at once what waits for another attempt; `compensate` (right `sagas.compensate`)
  * asks a saga to compensate; `skip` (right `sagas.skip`) takes a failing step or compensation for done; `force-end` (right
  * `sagas.force-end`) ends a hopeless saga as it stands, and asks who does so and why; `signal` (right `sagas.signal`) sends a signal
- * that a saga waits for.
+ * that a saga waits for. `retry` also runs a failed task again, and `remove` (right `sagas.remove`) removes a task that waits.
  */
 export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
   coordinator: Pick<Coordinator<Tx>, 'list' | 'retry' | 'cancel'> &
@@ -113,6 +115,11 @@ export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
         warning: 'The steps that were done are compensated, and the saga does not go on.',
         run: (id) => coordinator.cancel(id, by),
       },
+      remove: {
+        right: 'sagas.remove',
+        warning: 'A removed task never runs. One that has started goes on.',
+        run: (id) => removeTask(coordinator as Coordinator<Tx>, id),
+      },
       ...(signal && {
         signal: {
           right: 'sagas.signal',
@@ -124,6 +131,14 @@ export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
       ...(forceEnd && { 'force-end': forcedEnd(forceEnd) }),
     },
   };
+}
+
+async function removeTask<Tx>(coordinator: Coordinator<Tx>, id: string): Promise<void> {
+  const found = await coordinator.status(id);
+  const answer =
+    found?.taskStatus && (await taskClient(coordinator, declareTask(found.definition)).remove(id));
+  if (answer !== 'removed')
+    throw new InvalidOptionError('id', id, `that of a waiting task, but it is ${answer ?? 'no task'}`);
 }
 
 function payloadOf(input = ''): unknown {

@@ -9,7 +9,7 @@ import { createBrokerLink, memoryBroker } from '@quorate/brokers';
 import { createOutbox, createRelay, inboxSchema, outboxEvents, outboxSchema } from '@quorate/outbox';
 import { nodeEvents } from '@quorate/replicated-log';
 import { replicationEvents } from '@quorate/replication-adapters';
-import { deferred, QuorateError, traceHeaders, withSpan } from '@quorate/runtime';
+import { addRedaction, deferred, QuorateError, traceHeaders, withSpan } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import {
@@ -105,6 +105,18 @@ describe('spans', () => {
     const { status, attributes } = recorder.span('reserve');
     expect(status).toEqual({ code: SpanStatusCode.ERROR, message: 'NO_STOCK: nothing is left' });
     expect(attributes).toEqual({ 'error.type': 'NO_STOCK' });
+  });
+
+  it('show only what the hook redact lets through', () => {
+    const stop = addRedaction((text) => text.replace('ann@example.com', '(address)'));
+    const work = (): never => {
+      throw new Error('550 ann@example.com');
+    };
+    const options = { name: 'mail', kind: 'internal', attributes: { to: 'ann@example.com' } } as const;
+    expect(() => withSpan(() => options, work)).toThrow('550 ann@example.com');
+    stop();
+    const { status, attributes } = recorder.span('mail');
+    expect([status.message, attributes['to']]).toEqual(['550 (address)', '(address)']);
   });
 
   it('of a saga continue the trace in which it was begun, and else have its id', async () => {

@@ -38,7 +38,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     run: async (args, output) => (await import('./commands/queues.js')).queues(args, output),
   },
   outbox: {
-    summary: 'Shows, retries and replays events.',
+    summary: 'Shows, retries, removes and replays events.',
     run: async (args, output) =>
       (await import('@quorate/outbox-and-event-sync/cli')).main(args, as('outbox', output)),
   },
@@ -50,6 +50,11 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   saga: {
     summary: 'Shows, steers and checks sagas and TCCs.',
     run: async (args, output) => (await import('@quorate/tcc-saga/cli')).main(args, as('saga', output)),
+  },
+  task: {
+    summary: 'Lists, retries, removes and pauses tasks.',
+    run: async (args, output) =>
+      (await import('@quorate/tcc-saga/cli')).main(['task', ...args], as('task', output)),
   },
   sync: {
     summary: 'Makes tables of one database equal to those of another, or compares them.',

@@ -9,13 +9,14 @@ import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { transactionPanel } from '@quorate/inspector/transactions';
 import type { Broker } from '@quorate/brokers';
-import { findMessages, type JobAdmin, jobAdmin, type ScheduleAdmin } from '@quorate/outbox';
-import type { Runtime } from '@quorate/runtime';
+import { findMessages, type JobAdmin, jobAdmin, type ScheduleAdmin, topicAdmin } from '@quorate/outbox';
+import type { QueueSource, Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, qualify, textOf } from '@quorate/sql/internal';
 import type { Coordinator } from '@quorate/tcc-saga';
 import type { AnyDatabase } from './any-database.js';
 import { storesOf } from './own-stores.js';
+import { queuePanel } from './queue-panel.js';
 import { RETENTION_JOB } from './retention.js';
 import { isSessionDatabase } from './session-database.js';
 
@@ -24,6 +25,7 @@ export interface Shown {
   readonly db: AnyDatabase;
   readonly runtime: Runtime;
   readonly hasOutbox: boolean;
+  readonly queues: QueueSource;
   /** @defaultValue those of the tables, if there is an outbox */
   readonly jobs?: JobAdmin;
   readonly schedules: Omit<ScheduleAdmin, 'set'> | undefined;
@@ -40,7 +42,7 @@ export interface Shown {
 
 const LIMITS = { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 };
 
-/** Sagas, outbox, jobs and locks; transactions in doubt; on PostgreSQL also the groups of its queue, and trials. */
+/** Sagas, outbox, jobs, queues and locks; transactions in doubt; on PostgreSQL also the groups of its queue, and trials. */
 export function databasePanels(shown: Shown): Panel[] {
   const { db, runtime, hasOutbox, jobs, coordinator, locks, hasLeaseRows, broker } = shown;
   const panels: Panel[] = [];
@@ -63,6 +65,8 @@ export function databasePanels(shown: Shown): Panel[] {
       },
     );
   }
+  if (hasOutbox || coordinator !== undefined)
+    panels.push(queuePanel(shown.queues, topicAdmin(db), coordinator));
   if (shown.schedules !== undefined) panels.push(usedIfFilled(schedulePanel(shown.schedules)));
   if (broker !== undefined) panels.push(usedIfFilled(groupPanel(broker)));
   if (isSessionDatabase(db)) {

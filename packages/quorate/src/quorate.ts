@@ -377,6 +377,7 @@ function join<Events extends object>(
           db,
           runtime,
           hasOutbox: true,
+          queues,
           jobs,
           schedules,
           coordinator,

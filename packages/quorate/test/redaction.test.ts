@@ -15,7 +15,7 @@ it('hides the same texts and fields in the logs, the inspector and the commands'
   await using database = await openDatabase('sqlite');
   const fail = () =>
     Promise.reject(Object.assign(new NonRetryableError('550 ann77@example.com'), { row: ann }));
-  const bounce = defineTask('bounce', (_: typeof ann) => fail());
+  const bounce = defineTask<typeof ann>('bounce', fail);
   const logged: Error[] = [];
   const q = await quorate({
     ...database.options,

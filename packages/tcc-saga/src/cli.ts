@@ -12,24 +12,23 @@ import {
   runCli,
 } from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
-import { withAnyDatabase, withDatabase } from '@quorate/sql/internal/open-database';
+import { withDatabase } from '@quorate/sql/internal/open-database';
 import {
   type AnyDefinition,
   barrierSchema,
   type CheckedInstance,
   type Coordinator,
-  createCoordinator,
   describeInstance,
   drawInstance,
   type Instance,
   type ListFilter,
   replayDefinitions,
   sagaClient,
-  type SagaDatabase,
   SagaNotFoundError,
   TccSagaError,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
+import { taskCommands, withCoordinator } from './task-commands.js';
 import { codec, decodeFields, encodeFields } from './values.js';
 
 const id: CliOption = { value: 'ID', help: 'one saga' };
@@ -223,6 +222,7 @@ const migrateTables: CliCommand = {
 
 /** The command `quorate-saga`. Resolves with the exit code. */
 export function main(args: readonly string[], output?: CliOutput): Promise<number> {
+  if (args[0] === 'task') return runCli('quorate-saga task', taskCommands, args.slice(1), output);
   const commands = {
     list,
     show,
@@ -235,23 +235,13 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
     check,
     export: exportHistories,
     migrate: migrateTables,
+    // Only for the list of commands.
+    task: { ...list, summary: 'Lists, retries, removes and pauses tasks; see task --help.' },
   };
   return runCli('quorate-saga', commands, args, output);
 }
 
 type Values = Readonly<Record<string, string>>;
-
-function withCoordinator<T>(
-  values: Values,
-  work: (coordinator: Coordinator<never>) => Promise<T>,
-): Promise<T> {
-  // Never started, so it claims nothing.
-  return withAnyDatabase(
-    values,
-    (db) => work(createCoordinator({ db })),
-    (db: SagaDatabase) => work(createCoordinator({ db })),
-  );
-}
 
 /** Sends an order to one saga, or to all that fit. Only sagas in one of `statuses` can take it. */
 function order(

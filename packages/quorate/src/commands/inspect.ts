@@ -30,6 +30,7 @@ export function inspect(args: readonly string[], output: CliOutput): Promise<num
         db,
         runtime: systemRuntime,
         hasOutbox: has('outbox'),
+        queues: queuesOf(source, coordinator),
         schedules: source.hasSchedules ? createSchedules({ db: asSql(db) }) : undefined,
         coordinator,
         locks,
@@ -47,7 +48,7 @@ export function inspect(args: readonly string[], output: CliOutput): Promise<num
       const inspector = createInspector({
         token,
         panels,
-        parts: { Queues: queuePart(queuesOf(source, coordinator)) },
+        parts: { Queues: queuePart(shown.queues) },
         enabled: true,
         rights: rights === 'all' ? every : rights.split(',').flatMap((one) => one.trim() || []),
       });

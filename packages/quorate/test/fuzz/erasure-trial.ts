@@ -1,8 +1,7 @@
 // Random removals and erasures beside two workers that are replaced now and then. The oracle is a ledger of what handlers saw
 // and what the calls answered, and a search for each person's address in all tables.
 import assert from 'node:assert/strict';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { seededRandom } from '@quorate/runtime';
+import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
 import { defineSaga, defineTask, NonRetryableError, type Quorate, quorate } from 'quorate';
 import { findMessages } from 'quorate/outbox';
 import { type Kind, openDatabase } from './databases.js';
@@ -43,7 +42,7 @@ export async function erasureTrial(kind: Kind, seed: number, steps = 120): Promi
       const job = payload as Job;
       entry(job.id).starts++;
       entry(job.id).running++;
-      await sleep(job.ms);
+      await sleep(systemRuntime, job.ms);
       entry(job.id).running--;
       if (attempts < job.failures) throw new Error(`451 try ${job.address} later`);
       entry(job.id).end = 'done';
@@ -55,7 +54,7 @@ export async function erasureTrial(kind: Kind, seed: number, steps = 120): Promi
   } as const;
   const work = async ({ id, address, failures, ms }: Job): Promise<string> => {
     ran.set(id, (ran.get(id) ?? 0) + 1);
-    await sleep(ms);
+    await sleep(systemRuntime, ms);
     if (failures > 1) throw new NonRetryableError(`550 no such user ${address}`);
     return address.repeat(failures > 0 ? 200 : 1);
   };
@@ -102,7 +101,7 @@ export async function erasureTrial(kind: Kind, seed: number, steps = 120): Promi
     if (kind === 'sqlite') await web.topics.allowRemoval(name);
     const inTransaction = web.db.transaction(async (tx) => {
       const answer = await call({ tx: tx as never });
-      await sleep(10);
+      await sleep(systemRuntime, 10);
       if (way === 'rolled back') throw ROLLBACK;
       return answer;
     });
@@ -161,7 +160,8 @@ export async function erasureTrial(kind: Kind, seed: number, steps = 120): Promi
     const isBusy = async (): Promise<boolean> =>
       (await findMessages(web.db, { limit: 10_000 })).some(({ state }) => state !== 'dead') ||
       (await web.coordinator.list({ unfinished: true })).length > 0;
-    for (let polls = 0; await isBusy(); polls++) await sleep(polls < 600 ? 100 : assert.fail('work is left'));
+    for (let polls = 0; await isBusy(); polls++)
+      await sleep(systemRuntime, polls < 600 ? 100 : assert.fail('work is left'));
 
     for (const [id, { starts, end, removedAt, wasToldRunning }] of ledger) {
       if (removedAt !== undefined)

@@ -1,6 +1,5 @@
 // @tier slow
-import { setTimeout as sleep } from 'node:timers/promises';
-import { deferred } from '@quorate/runtime';
+import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { defineSaga, defineTask, NonRetryableError, type Quorate, quorate } from 'quorate';
 import { discardDead, findMessages, type OutgoingMessage, redrive } from 'quorate/outbox';
 import { describe, expect, it } from 'vitest';
@@ -44,7 +43,7 @@ describe.each(KINDS)('on %s', { timeout: 120_000 }, (kind) => {
       expect(await web.topics.remove('mail', 'd', { tx })).toBe('removed');
       expect(await web.topics.clear('mail', { tx })).toBe(2);
       release.resolve();
-      await sleep(300);
+      await sleep(systemRuntime, 300);
       expect(started).toEqual(['a']);
       throw new Error('undo');
     });

@@ -9,7 +9,8 @@
  *
  * From then on the row decides: the relay starts a message only if it could write the start into its row.
  */
-import { coalesce, sleep } from '@quorate/runtime';
+import { sleep } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
 import { readyMark, relayMark, requestMark, requestsIn } from '../../messages/removal-marks.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
 import type { RemovalStore } from '../../store-contracts/removal-store.js';

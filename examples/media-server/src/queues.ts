@@ -1,0 +1,19 @@
+// The four queues. The web process imports only this file of the background work.
+import { declareTask } from 'quorate';
+
+/** Reads an upload, and begins the work that it needs. */
+export const metadata = declareTask<{ assetId: string }, { kind: 'photo' | 'video'; bytes: number }>(
+  'metadata',
+);
+export const thumbnail = declareTask<{ assetId: string }, unknown>('thumbnail');
+/** Its progress is in percent. */
+export const transcode = declareTask<{ assetId: string }, unknown, number>('transcode', {
+  limit: { total: 2 },
+});
+/** Tells the owner that a video is ready. */
+export const mail = declareTask<{ assetId: string; to: string }, unknown>('mail');
+
+/** An asset has at most one task in each queue. */
+export const idOf = (queue: { readonly name: string }, assetId: string): string => `${queue.name}/${assetId}`;
+
+export const redact = (text: string): string => text.replaceAll(/[\w.+-]+@[\w.-]+/g, '(address)');

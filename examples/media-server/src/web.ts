@@ -1,0 +1,84 @@
+// Takes uploads, and serves the admin page. It begins tasks, and runs none.
+import express from 'express';
+import { Pool } from 'pg';
+import { quorate } from 'quorate';
+import { idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
+
+const pool = new Pool({ connectionString: process.env['DATABASE_URL'] });
+const q = await quorate({ db: pool, schema: 'quorate', start: false, redact });
+const queues = [metadata, thumbnail, transcode, mail];
+const inspector = q.inspector({
+  token: process.env['ADMIN_TOKEN'] ?? '',
+  enabled: true,
+  rights: ['queues.pause', 'queues.clear', 'queues.retry', 'sagas.retry', 'sagas.remove', 'sagas.compensate'],
+});
+
+interface Upload {
+  readonly id: string;
+  readonly content: string;
+}
+
+const app = express().use(express.json()).use('/admin', inspector.handler);
+
+// A single upload has somebody waiting for it, so it overtakes an import of many.
+app.post('/users/:user/assets', async (request, response) => {
+  const { user } = request.params;
+  const uploads = request.body as Upload[];
+  const priority = uploads.length === 1 ? 'high' : 'low';
+  await q.db.transaction(async (tx) => {
+    for (const { id, content } of uploads)
+      await tx.query('insert into assets (id, owner, content) values ($1, $2, $3)', [id, user, content]);
+    await q.task(metadata).beginMany(
+      uploads.map(({ id }) => ({
+        id: idOf(metadata, id),
+        input: { assetId: id },
+        priority,
+        labels: { user },
+      })),
+      { tx },
+    );
+  });
+  response.sendStatus(202);
+});
+
+app.get('/assets/:id/progress', async (request, response) => {
+  response.json((await q.task(transcode).read(idOf(transcode, request.params.id))) ?? {});
+});
+
+// However often somebody clicks, an asset has one such task. The id is free again when the task has ended.
+app.post('/assets/:id/thumbnail', async (request, response) => {
+  const assetId = request.params.id;
+  response.json(
+    await q.task(thumbnail).begin({ id: idOf(thumbnail, assetId), input: { assetId }, onceForMs: 0 }),
+  );
+});
+
+app.delete('/assets/:id', async (request, response) => {
+  const assetId = request.params.id;
+  const answers = await q.db.transaction(async (tx) => {
+    await tx.query('delete from assets where id = $1', [assetId]);
+    const byQueue: Record<string, string> = {};
+    for (const queue of queues)
+      byQueue[queue.name] = await q
+        .task<unknown, unknown, unknown>(queue)
+        .remove(idOf(queue, assetId), { tx });
+    return byQueue;
+  });
+  response.json(answers);
+});
+
+app.delete('/users/:user', async (request, response) => {
+  const { user } = request.params;
+  await pool.query('delete from users where id = $1', [user]);
+  response.json(await q.erase({ labels: { user } }));
+});
+
+const server = app.listen(Number(process.env['PORT']), '127.0.0.1');
+
+async function shutDown(): Promise<void> {
+  await inspector.close();
+  await new Promise((resolve) => server.close(resolve));
+  await q.close();
+  await pool.end();
+}
+process.once('SIGTERM', () => void shutDown());

@@ -1,0 +1,97 @@
+// Runs the tasks. A task may run again after a crash, so each write is either idempotent, or in a hook that commits with the task's end.
+import { Pool } from 'pg';
+import { defineTask, NonRetryableError, type Quorate, quorate, type TaskContext } from 'quorate';
+import { sleep, systemRuntime } from 'quorate/runtime';
+import type { SqlTransaction } from 'quorate/sql';
+import { idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
+
+/** Release 1 cannot read HEIC. */
+const release = Number(process.env['RELEASE']);
+const pool = new Pool({ connectionString: process.env['DATABASE_URL'] });
+
+interface Asset {
+  readonly owner: string;
+  readonly address: string;
+  readonly content: string;
+}
+
+/** Undefined if it was deleted while its task was running. */
+async function assetOf(id: string, tx?: SqlTransaction): Promise<Asset | undefined> {
+  const text =
+    'select owner, address, content from assets join users on users.id = owner where assets.id = $1';
+  return (await (tx ?? q.db).query<Asset>(text, [id])).rows[0];
+}
+
+const addRendition = (tx: SqlTransaction, assetId: string, kind: string): Promise<unknown> =>
+  tx.query('insert into renditions select id, $2, $3 from assets where id = $1', [assetId, kind, release]);
+
+const readMetadata = defineTask(
+  metadata,
+  async ({ assetId }) => {
+    const { content = '' } = (await assetOf(assetId)) ?? {};
+    if (content.startsWith('heic') && release < 2) throw new NonRetryableError('HEIC is not supported');
+    return {
+      kind: content.startsWith('mp4') ? ('video' as const) : ('photo' as const),
+      bytes: content.length,
+    };
+  },
+  {
+    onFailed: (tx, { input, error }) =>
+      tx.query('update assets set problem = $2 where id = $1', [input.assetId, error]),
+    async onCompleted(tx, { input, result }) {
+      const asset = await assetOf(input.assetId, tx);
+      if (asset === undefined) return;
+      await tx.query('update assets set kind = $2, problem = null where id = $1', [
+        input.assetId,
+        result?.kind,
+      ]);
+      const next = { input, labels: { user: asset.owner }, tx };
+      await q.task(thumbnail).begin({ ...next, id: idOf(thumbnail, input.assetId) });
+      if (result?.kind === 'video')
+        await q.task(transcode).begin({ ...next, id: idOf(transcode, input.assetId) });
+    },
+  },
+);
+
+const makeThumbnail = defineTask(thumbnail, () => sleep(systemRuntime, 50), {
+  localConcurrency: 4,
+  onCompleted: (tx, { input }) => addRendition(tx, input.assetId, 'thumbnail'),
+});
+
+const transcodeVideo = defineTask(
+  transcode,
+  async (_, { setProgress, signal }: TaskContext<number>) => {
+    for (let percent = 0; percent < 100; percent += 10) {
+      setProgress(percent);
+      await sleep(systemRuntime, 200, { signal });
+    }
+  },
+  {
+    async onCompleted(tx, { input: { assetId } }) {
+      const asset = await assetOf(assetId, tx);
+      if (asset === undefined) return;
+      await addRendition(tx, assetId, 'stream');
+      const input = { assetId, to: asset.address };
+      await q.task(mail).begin({ id: idOf(mail, assetId), input, labels: { user: asset.owner }, tx });
+    },
+  },
+);
+
+// The table stands in for a mail provider that takes an idempotency key.
+const sendMail = defineTask(
+  mail,
+  async ({ assetId }, { id }) => {
+    await pool.query('insert into mails values ($1, $2) on conflict do nothing', [id, assetId]);
+  },
+  { rateLimit: { name: 'mail provider', limit: 10, perMs: 1_000 } },
+);
+
+const q: Quorate = await quorate({
+  db: pool,
+  schema: 'quorate',
+  tasks: [readMetadata, makeThumbnail, transcodeVideo, sendMail],
+  redact,
+});
+console.log(`a worker of release ${release} is ready`);
+
+process.once('SIGTERM', () => void q.close().then(() => pool.end()));

@@ -1,0 +1,83 @@
+/** The inspector's panel that steers whole queues of tasks and events. */
+import { listPanel, type Panel, type PanelRow } from '@quorate/inspector';
+import type { TopicAdmin } from '@quorate/outbox';
+import type { QueueSource } from '@quorate/runtime';
+import { type Coordinator, declareTask, type TaskClient, taskClient } from '@quorate/tcc-saga';
+
+const TASK = 'task ';
+const COUNTS = ['ready', 'running', 'retrying', 'blocked', 'paused', 'scheduled', 'failed'] as const;
+/** The most failed tasks that one click retries. */
+const RETRIED = 10_000;
+
+/** The rights are `queues.pause`, `queues.clear` and `queues.retry`. */
+export function queuePanel(
+  source: QueueSource,
+  topics: TopicAdmin,
+  coordinator: Coordinator | undefined,
+): Panel {
+  const tasksOf = (id: string): TaskClient | undefined =>
+    coordinator && id.startsWith(TASK)
+      ? taskClient(coordinator, declareTask(id.slice(TASK.length)))
+      : undefined;
+  const steer =
+    (method: 'pause' | 'resume' | 'clear') =>
+    (id: string): Promise<unknown> =>
+      tasksOf(id)?.[method]() ?? topics[method](id.slice(id.indexOf(' ') + 1));
+
+  async function rows(): Promise<PanelRow[]> {
+    const all = (await source.queues()).filter(({ kind }) => kind !== 'saga' && kind !== 'schedule');
+    const paused = all.some(({ kind }) => kind !== 'task') ? await topics.paused() : [];
+    const listed: PanelRow[] = [];
+    for (const { kind, name, counts, status } of all) {
+      const id = `${kind} ${name}`;
+      const isPaused = (await tasksOf(id)?.isPaused()) ?? paused.includes(name);
+      listed.push({
+        id,
+        cells: { name, kind, state: isPaused ? 'paused' : status, ...counts },
+        tone: isPaused ? 'neutral' : status === 'working' ? 'good' : 'warning',
+        actions: [
+          isPaused ? 'resume' : 'pause',
+          'clear',
+          ...(kind === 'task' && counts.failed > 0 ? ['retry'] : []),
+        ],
+      });
+    }
+    return listed;
+  }
+
+  return listPanel({
+    name: 'Queues',
+    description: 'Single tasks are under Sagas, and single events under Outbox.',
+    columns: ['name', 'kind', 'state', ...COUNTS],
+    badge: 'state',
+    empty: 'No task or topic has work or a worker.',
+    refreshMs: 3_000,
+    list: async () => ({ rows: await rows() }),
+    // The overview has a table of its own.
+    report: () => undefined,
+    isUsed: async () => (await rows()).length > 0,
+    actions: {
+      pause: { right: 'queues.pause', inRow: true, run: steer('pause') },
+      resume: { right: 'queues.pause', inRow: true, run: steer('resume') },
+      clear: {
+        right: 'queues.clear',
+        title: 'empty',
+        inRow: true,
+        warning: 'All work of this queue that has not started is removed, and never runs.',
+        run: steer('clear'),
+      },
+      retry: {
+        right: 'queues.retry',
+        title: 'retry failed',
+        inRow: true,
+        async run(id) {
+          const tasks = tasksOf(id);
+          const errors: unknown[] = [];
+          for (const failed of (await tasks?.list({ status: 'failed', limit: RETRIED })) ?? [])
+            await tasks?.retry(failed.id, { by: 'inspector' }).catch((error: unknown) => errors.push(error));
+          if (errors.length > 0) throw new AggregateError(errors);
+        },
+      },
+    },
+  });
+}

@@ -1,0 +1,103 @@
+/** The commands of `quorate task`. */
+import { describeError } from '@quorate/runtime';
+import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
+import { withAnyDatabase } from '@quorate/sql/internal/open-database';
+import {
+  type Coordinator,
+  createCoordinator,
+  declareTask,
+  type SagaDatabase,
+  type TaskClient,
+  taskClient,
+  type TaskStatus,
+} from '@quorate/tcc-saga';
+
+type Values = Readonly<Record<string, string>>;
+type Tasks = TaskClient<unknown, unknown, unknown, never>;
+
+/** Opens the database of `--database` for as long as `work` takes. The coordinator is never started, so it claims nothing. */
+export function withCoordinator<T>(
+  values: Values,
+  work: (coordinator: Coordinator<never>) => Promise<T>,
+): Promise<T> {
+  return withAnyDatabase(
+    values,
+    (db) => work(createCoordinator({ db })),
+    (db: SagaDatabase) => work(createCoordinator({ db })),
+  );
+}
+
+function command(
+  summary: string,
+  options: Readonly<Record<string, CliOption>>,
+  run: (tasks: Tasks, values: Values) => Promise<Readonly<Record<string, unknown>>>,
+): CliCommand {
+  const name = { value: 'NAME', required: true, help: 'the name of the task, as quorate queues shows it' };
+  return {
+    summary,
+    options: { ...DATABASE_OPTIONS, name, ...options },
+    run: (values) =>
+      withCoordinator(values, (coordinator) =>
+        run(taskClient(coordinator, declareTask(values['name'] ?? '')), values),
+      ),
+  };
+}
+
+const id = { value: 'ID', required: true, help: 'the id of one task' };
+const limit = { value: 'COUNT', help: 'at most so many, 100 by default' };
+
+/** The commands by their names. */
+export const taskCommands: Readonly<Record<string, CliCommand>> = {
+  list: command(
+    'Lists the tasks of a name, the oldest first.',
+    { status: { value: 'STATUS', help: 'waiting, running, stuck, completed, failed or cancelled' }, limit },
+    async (tasks, { status, limit = 100 }) => {
+      const found = await tasks.list({ status: status as TaskStatus | undefined, limit: Number(limit) });
+      return Object.fromEntries(
+        found.map(({ id, status, createdAt, error }) => [
+          id,
+          { status, since: createdAt.toISOString(), ...(error !== undefined && { error }) },
+        ]),
+      );
+    },
+  ),
+  retry: command(
+    'Runs failed tasks again under their ids: one, or without --id the oldest ones.',
+    { id: { ...id, required: false }, limit },
+    async (tasks, { id, limit = 100 }) => {
+      const chosen =
+        id === undefined ? await tasks.list({ status: 'failed', limit: Number(limit) }) : [{ id }];
+      const by = process.env['USER'] ?? 'quorate-saga';
+      const answers = new Map<string, string>();
+      for (const one of chosen)
+        answers.set(
+          one.id,
+          await tasks.retry(one.id, { by }).catch((error: unknown) => {
+            if (id !== undefined) throw error;
+            return `failed: ${describeError(error)}`;
+          }),
+        );
+      return Object.fromEntries(answers);
+    },
+  ),
+  remove: command(
+    'Removes a task that waits. Answers removed, running, ended or missing.',
+    { id },
+    async (tasks, { id = '' }) => ({ [id]: await tasks.remove(id) }),
+  ),
+  cancel: command('Cancels a task, also one that runs.', { id }, async (tasks, { id = '' }) => {
+    await tasks.cancel(id);
+    return { [id]: 'told' };
+  }),
+  clear: command('Removes all tasks of a name that wait.', {}, async (tasks) => ({
+    removed: await tasks.clear(),
+  })),
+  pause: command('Keeps all processes from starting tasks of a name.', {}, async (tasks) => {
+    await tasks.pause();
+    return { paused: true };
+  }),
+  resume: command('Ends a pause.', {}, async (tasks) => {
+    await tasks.resume();
+    return { paused: false };
+  }),
+};
