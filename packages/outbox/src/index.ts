@@ -39,6 +39,7 @@ export type {
   ScheduleCallOptions,
   ScheduledEvent,
   ScheduleFilter,
+  ScheduleRemoveOptions,
   Schedules,
   SchedulesOptions,
   ScheduleStatus,

@@ -90,14 +90,21 @@ describe('a topic', () => {
     const request = new Request('http://shop.invalid/?overview', {
       headers: { authorization: `Bearer ${token}` },
     });
-    const { value } = await (await inspector.fetch(request)).body!.getReader().read();
-    const overview = JSON.parse(Buffer.from(value!).toString().slice('data:'.length));
+    const { value } = (await (await inspector.fetch(request)).body?.getReader().read()) ?? {};
+    const overview = JSON.parse(
+      Buffer.from(value ?? [])
+        .toString()
+        .slice('data:'.length),
+    );
     expect(overview.queues).toMatchObject([{ name: 'mail', cure: expect.stringContaining('dead letter') }]);
     expect(overview.parts[0].problems).toMatchObject([
       { text: expect.stringMatching(/^The topic mail has 50 events/) },
     ]);
     await inspector.close();
-    await discardDead(web.db, [(await listDead(web.db))[0]!.id]);
+    await discardDead(
+      web.db,
+      (await listDead(web.db)).map(({ id }) => id),
+    );
     await after(20);
     expect([q.health().status, other.health().status]).toEqual(['working', 'working']);
   });
@@ -207,12 +214,12 @@ describe.each(['tables', 'memory'])('tasks and sagas in %s', (where) => {
       await s.step('pay', { run: () => 1, compensate });
       throw new Error('sold out');
     });
-    const both = [await start(order), await start()];
-    await both[0]!.begin(order, { id: 'it', input: null });
+    const both = [await start(order), await start()] as const;
+    await both[0].begin(order, { id: 'it', input: null });
     await after(400);
     for (const one of both) expect(one.health()).toMatchObject(degraded('SAGA_STUCK', 'order'));
     isBroken = false;
-    await both[1]!.retry('it');
+    await both[1].retry('it');
     await after(15);
     expect(both.map((one) => one.health().status)).toEqual(['working', 'working']);
     expect(await rows()).toMatchObject([{ kind: 'saga', counts: { ...NONE, failed: 1 } }]);
@@ -274,7 +281,7 @@ describe('a schedule', () => {
   it.each(['task', 'saga', 'event'])('drops its own waiting ticks when it is removed: %s', async (kind) => {
     const { runtime, replica, after } = await stage();
     const started: string[] = [];
-    const work = (id: string) => (started.push(tickOf(id)!.schedule), sleep(runtime, 8 * SECOND));
+    const work = (id: string) => (started.push(tickOf(id)?.schedule ?? id), sleep(runtime, 8 * SECOND));
     const limit = { total: 1 };
     const poll =
       kind === 'task'

@@ -361,7 +361,7 @@ it('keeps no viewer who comes back after its close, so that the server around it
 it("lets a valid cookie in beside a sign-in proxy's bearer token, and nobody with that token alone", async () => {
   const url = await listening({});
   const signedIn = await fetch(`${url}?token=${TOKEN}`, { redirect: 'manual' });
-  const [cookie = ''] = signedIn.headers.get('set-cookie')!.split(';');
+  const [cookie = ''] = String(signedIn.headers.get('set-cookie')).split(';');
   const statusWith = async (more: object) =>
     (await fetch(`${url}?panels`, { headers: { authorization: 'Bearer of-the-proxy', ...more } })).status;
   expect([

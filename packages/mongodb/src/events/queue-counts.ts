@@ -60,9 +60,9 @@ export async function topicsOn(statements: Statements, shelf: Shelf): Promise<st
 
 /** The counts of one part. */
 export function queueStore(statements: Statements): QueueStore {
-  const { handle, timeoutMs } = statements;
+  const { handle, timeoutMs, signal } = statements;
   return {
-    reports: workerReports(handle, OUTBOX_SET, OUTBOX_STATE, { timeoutMs }),
+    reports: workerReports(handle, OUTBOX_SET, OUTBOX_STATE, { timeoutMs, signal }),
     async hasWork() {
       const any = [{ $limit: 1 }, { $project: { _id: 1 } }];
       // This process's clock is good enough for a hint.

@@ -14,7 +14,7 @@ const IS_HELD = { $gt: ['$owner', null] };
 /** The census of one coordinator. */
 export function census(access: Access): Census {
   const { handle, options } = access;
-  const limits = { timeoutMs: options.timeoutMs };
+  const limits = { timeoutMs: options.timeoutMs, signal: access.signal };
 
   /** The first saga in an index that meets a condition. */
   async function first(hint: string, filter: Document, order: Document): Promise<Named | undefined> {

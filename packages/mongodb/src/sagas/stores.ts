@@ -17,7 +17,7 @@ export function sagaStores(handle: Handle): SagaStores<ClientSession> {
     checkTransaction: (tx) => void handle.sessionOf(tx, 'the option tx'),
     buckets: ({ timeoutMs }, signal) => limitStore(handle, { timeoutMs, signal }),
     survey: (options) => new MongoSurvey(new Access(handle, options)),
-    census: (options) => census(new Access(handle, options)),
+    census: (options, signal) => census(new Access(handle, options, signal)),
     barrier: barrierOf(handle),
   };
 }

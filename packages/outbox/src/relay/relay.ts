@@ -123,7 +123,7 @@ class OutboxRelay<T extends object> implements TableRelay {
         });
     this.#poller = new Poller(settings, stores);
     this.#pipeline = this.#poller.pipeline;
-    this.#queues = watchRelay(given.db, this.#pipeline, () => this.#state === 'asleep');
+    this.#queues = watchRelay(given.db, this.#pipeline, () => this.#state === 'asleep', signal);
     this.#life = new HealthTracker(settings.runtime);
     this.#life.stopped();
     const { starts } = this.#pipeline;
@@ -180,6 +180,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   queues(): Promise<QueueStatus[]> {
+    if (this.#state === 'closed') return Promise.reject(new RelayStateError(this.#state, 'queues'));
     return this.#queues.queues();
   }
 

@@ -1,5 +1,5 @@
 /** The queues of the topics: the facts that the tables have, and those that a relay adds. */
-import { InvalidOptionError, type QueueStatus, type Runtime, systemRuntime } from '@quorate/runtime';
+import { InvalidOptionError, type QueueStatus, systemRuntime } from '@quorate/runtime';
 import {
   type QueueTables,
   QueueWatch,
@@ -14,13 +14,14 @@ import { DIALECTS } from '../database/plain-sql.js';
 import { OutboxError } from '../errors.js';
 import { isMark } from '../messages/removal-marks.js';
 import type { PausedTopicStore } from '../store-contracts/paused-topic-store.js';
-import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { hasStores, type StoreLimits, storesOf } from '../store-contracts/event-stores.js';
 import type { MessageGroup, QueueStore } from '../store-contracts/queue-store.js';
 import type { Pipeline } from './pipeline.js';
 import { sqlPausedTopics } from './stores/paused-topics.js';
 import { sqlQueueStore } from './stores/queue-counts.js';
 
 type Database = SqlDatabase<Dialect> | EventDatabase;
+type Limits = Omit<StoreLimits, 'runtime'>;
 
 const TIMEOUT_MS = 10_000;
 const STATES = {
@@ -41,16 +42,21 @@ export async function topicQueues(db: Database): Promise<QueueStatus[]> {
 export function watchTopics(
   db: Database,
   options: Omit<QueueWatchOptions, 'kind' | 'tables'>,
-  timeoutMs = TIMEOUT_MS,
+  { timeoutMs, signal }: Limits = { timeoutMs: TIMEOUT_MS, signal: new AbortController().signal },
 ): QueueWatch {
-  return new QueueWatch({ ...options, kind: 'topic', tables: tablesOf(db, options.runtime, timeoutMs) });
+  return new QueueWatch({
+    ...options,
+    kind: 'topic',
+    tables: tablesOf(db, { runtime: options.runtime, timeoutMs, signal }),
+  });
 }
 
-/** The watch of a relay. `db` is the one that the user gave, so that `queues()` also works after a close. */
+/** The watch of a relay. `signal` gives up its statements. */
 export function watchRelay<T extends object>(
   db: Database,
   pipeline: Pipeline<T>,
   isAsleep: () => boolean,
+  signal: AbortSignal,
 ): QueueWatch {
   const { runtime, owner, failures, timeoutMs } = pipeline.settings;
   return watchTopics(
@@ -64,7 +70,7 @@ export function watchRelay<T extends object>(
       errorOf: ({ reason }, message) =>
         reason === 'no-progress' ? new OutboxError('MESSAGE_NOT_STARTED', message) : undefined,
     },
-    timeoutMs,
+    { timeoutMs, signal },
   );
 }
 
@@ -85,14 +91,15 @@ function queuesOf<T extends object>({ settings, slots, pauses, inFlight }: Pipel
   ];
 }
 
-function tablesOf(db: Database, runtime: Runtime, timeoutMs: number): QueueTables {
+function tablesOf(db: Database, limits: StoreLimits): QueueTables {
+  const { timeoutMs, ...rest } = limits;
   if (!hasStores(db)) {
     databaseOption('db', db, ...DIALECTS);
-    const bounded = boundedDatabase(db, { runtime, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs });
+    const bounded = boundedDatabase(db, { ...rest, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs });
     return topicTables(sqlQueueStore(bounded), sqlPausedTopics(bounded));
   }
   const stores = storesOf(db);
-  const store = stores.queues?.({ runtime, timeoutMs, signal: new AbortController().signal });
+  const store = stores.queues?.(limits);
   if (store !== undefined) return topicTables(store, stores.admin.pausedTopics);
   const refusal = new InvalidOptionError(
     'db',

@@ -53,6 +53,16 @@ export interface ScheduleCallOptions<Tx = SqlTransaction<Dialect>> {
   readonly tx?: Tx | undefined;
 }
 
+/** Options of {@link ScheduleAdmin.remove}. */
+export interface ScheduleRemoveOptions<Tx = SqlTransaction<Dialect>> extends ScheduleCallOptions<Tx> {
+  /**
+   * Also removes the ticks that it has started, if they are events or tasks that wait, or sagas that have not begun. It reads all
+   * waiting work of that topic or definition. For events, the rules of `topics.remove` hold.
+   * @defaultValue false
+   */
+  readonly dropWaiting?: boolean;
+}
+
 /** Selects a page of schedules. */
 export interface ScheduleFilter<Tx = SqlTransaction<Dialect>> extends ScheduleCallOptions<Tx> {
   /** Only ids that begin with this text. */
@@ -95,17 +105,7 @@ export interface ScheduleAdmin<T extends object = Topics, Tx = SqlTransaction<Di
   /** Goes on, first with the ticks that were due before the pause. The ticks of the pause are recorded as skipped. */
   resume(id: string, options?: ScheduleCallOptions<Tx>): Promise<void>;
   /** Deletes a schedule with its records and its due ticks. Resolves with false if there was none. */
-  remove(
-    id: string,
-    options?: ScheduleCallOptions<Tx> & {
-      /**
-       * Also removes the ticks that it has started, if they are events or tasks that wait, or sagas that have not begun. It reads all
-       * waiting work of that topic or definition. For events, the rules of `topics.remove` hold.
-       * @defaultValue false
-       */
-      readonly dropWaiting?: boolean;
-    },
-  ): Promise<boolean>;
+  remove(id: string, options?: ScheduleRemoveOptions<Tx>): Promise<boolean>;
   /** One schedule, or undefined. */
   get(id: string, options?: ScheduleCallOptions<Tx>): Promise<ScheduleStatus | undefined>;
   /** A page of schedules, in the order of their ids. */

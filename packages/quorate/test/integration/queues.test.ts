@@ -56,7 +56,7 @@ async function stage(kind: 'postgres' | 'mysql' | 'mongodb') {
     replica,
     web,
     publish: (messages: OutgoingMessage[]) => web.db.transaction((tx) => web.outbox.publish(tx, messages)),
-    async command(...args: string[]) {
+    command: async (...args: string[]) => {
       const lines: string[] = [];
       const output = { out: (line: string) => lines.push(line), error: (line: string) => lines.push(line) };
       await main(['queues', '--database', fresh.url, ...schema, ...args], {

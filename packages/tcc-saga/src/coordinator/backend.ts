@@ -36,7 +36,7 @@ export interface Backend {
   /** Without a survey, the coordinator's `list` answers. */
   readonly survey?: () => SagaSurvey;
   /** Undefined on a database of an earlier release. */
-  readonly census: Census | undefined;
+  readonly census: (signal: AbortSignal) => Census | undefined;
   readonly joinQueue?: JoinQueue;
   readonly oldSnapshots?: (signal: AbortSignal, report: ErrorReporter) => OldSnapshots | undefined;
 }
@@ -49,7 +49,7 @@ export function backendOf(
   if (db instanceof MemoryStore)
     return {
       store: () => db,
-      census: db.census(),
+      census: () => db.census(),
       checkTransaction: (tx) => transactionOption('tx', tx as never, ...db.dialects),
     };
   return isSagaDatabase(db) ? sessionBackend(db, options) : sqlBackend(db, options);
@@ -71,7 +71,7 @@ function sqlBackend(db: SqlDatabase<Dialect>, options: StoreOptions): Backend {
     channel: hints && { hints, name: channelOf(db, 'quorate_saga_news') },
     checkTransaction: (tx) => transactionOption('tx', tx as never, db.dialect),
     buckets: (signal) => sqlLimitStore(bounded(signal)),
-    census: sqlCensus(bounded()),
+    census: (signal) => sqlCensus(bounded(signal)),
     survey: () => tableSurvey(db, store(), timeoutMs),
     oldSnapshots: (signal, report) =>
       db.dialect === 'postgres' ? new OldSnapshots(bounded(signal), options.runtime, report) : undefined,
@@ -88,7 +88,7 @@ function sessionBackend(db: SagaDatabase, options: StoreOptions): Backend {
       stores.checkTransaction(tx);
     },
     buckets: (signal) => stores.buckets(options, signal),
-    census: stores.census?.(options),
+    census: (signal) => stores.census?.(options, signal),
     survey: () => stores.survey(options),
   };
 }

@@ -181,7 +181,7 @@ class TccCoordinator implements Coordinator {
       ...host,
       ...background,
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
-      census: backend.census,
+      census: backend.census(this.#abandon.signal),
       restsWhenIdle: mayListen,
       rateLimits: this.#rateLimits,
       oldSnapshots: backend.oldSnapshots?.(this.#abandon.signal, report),

@@ -16,7 +16,7 @@ export interface SagaStores<Tx = Session> {
   /** The buckets of rate limits. */
   buckets(options: StoreOptions, signal: AbortSignal): LimitStore;
   survey(options: StoreOptions): SagaSurvey;
-  census?(options: StoreOptions): Census;
+  census?(options: StoreOptions, signal: AbortSignal): Census;
   readonly barrier: BarrierRows<Tx> & {
     readonly prune: (olderThanMs: number, limit: number) => Promise<number>;
   };

@@ -9,7 +9,7 @@ import {
 } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
 import { type TopicClaim, type Claims, SHARED } from '../../store-contracts/claims.js';
-import { fairShare, planLeases } from '../../core/assignment.js';
+import { planLeases } from '../../core/assignment.js';
 import { planClaims, type TopicSet } from '../../core/topics.js';
 import { LeaseLostError } from '../../errors.js';
 import { outboxEvents } from '../../events.js';
