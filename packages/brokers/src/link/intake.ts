@@ -23,6 +23,7 @@ import {
   DATABASE_NAME,
   READ_RECORD,
   type ReceivedMessage,
+  ROOM,
   type StoringOptions,
 } from '../subscription/subscribe-options.js';
 import type { BatchOptions } from '../subscription/batches.js';
@@ -149,6 +150,7 @@ export class Intake {
       retry: { attempts: Infinity },
       overdueMs: Infinity,
       [DATABASE_NAME]: this.#arrivals.databaseName,
+      [ROOM]: () => this.#room,
       [READ_RECORD]: (record) => readRecord(record, this.#topics, runtime),
     };
     return (this.#subscription ??= broker

@@ -6,6 +6,8 @@ import {
   type ConsumerHandler,
   MAX_IN_FLIGHT,
   type ReceivedMessage,
+  ROOM,
+  type StoringOptions,
   type SubscribeOptions,
 } from './subscribe-options.js';
 
@@ -87,8 +89,9 @@ export function batched<T extends object>(
 
   async function fill(batch: readonly Member<T>[]): Promise<Follower[]> {
     const all: Follower[] = [];
+    const most = Math.min(maxBatch, (options as StoringOptions)[ROOM]?.() ?? 0);
     for (const { followers } of batch) {
-      const room = maxBatch - batch.length - all.length;
+      const room = most - batch.length - all.length;
       if (followers !== undefined && room > 0) all.push(...(await followers(room)));
     }
     return all;

@@ -104,7 +104,11 @@ export interface StoringOptions {
   /** Replaces each record as it arrives. Must not throw. */
   readonly [READ_RECORD]?: (record: BrokerRecord) => BrokerRecord;
   readonly [DATABASE_NAME]?: string | undefined;
+  readonly [ROOM]?: () => number;
 }
+
+/** Names the option that counts the messages which can be stored without a wait. A batch takes followers along only up to that. */
+export const ROOM = Symbol.for('@quorate/brokers#room');
 
 /** Options with every default in place. */
 export interface SubscribeSettings {
