@@ -294,7 +294,7 @@ export async function topicsTrial(
     const overdue = blocking
       .filter((dead) => sent.some((one) => isBehind(one, dead)))
       .map(({ topic }) => topic);
-    await assertNamed(relays(), ['unknown', ...overdue]);
+    await finish(assertNamed(relays(), ['unknown', ...overdue]));
     world.sqlite.exec(`delete from outbox_message where topic = 'unknown'`);
   }
 
