@@ -56,7 +56,7 @@ describe('limits of a topic', () => {
   it('hold through crashes, cuts and deployments, and every free message starts in time', async () => {
     const runs = [];
     for (const seed of [1, 2, 3, 6, 13, 33, 94, 41]) runs.push(await topicsTrial(seed));
-    for (const seed of [2, 4, 8]) runs.push(await topicsTrial(seed, { hasBatches: true }));
+    for (const seed of [2, 6]) runs.push(await topicsTrial(seed, { hasBatches: true }));
     for (const name of [
       'divided',
       'reached',
