@@ -27,8 +27,8 @@ export function notifierOf(tx: SqlTransaction<Dialect>, hints: Hints | undefined
     return {
       reachable: 'all',
       notify(outbox) {
- if (outbox !== undefined) hints.send(channel, Hint.soon);
- },
+        if (outbox !== undefined) hints.send(channel, Hint.soon);
+      },
     };
   const relays = [...localRelays.values()].filter((relay) => relay.channel === channel);
   return {
