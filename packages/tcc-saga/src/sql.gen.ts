@@ -215,7 +215,7 @@ from unnest('{1,0,-1}'::smallint[]) as p (priority),
       lateral (
         select s.id, s.next_run_at
         from saga_instance s
-        where coalesce(s.ended_at is null, false)
+        where coalesce(s.ended_at is null, true)
           and s.definition = w.definition and s.version = w.version and s.priority = p.priority
           and s.next_run_at <= statement_timestamp()
           and ($6::boolean or s.attempts = 0)
@@ -642,8 +642,9 @@ create table saga_instance_paused (
 
 create index saga_instance_turn on saga_instance (queued, ended_ms, definition, priority, limit_key, created_ms)`,
   'saga-8.postgres': `-- A statement that repeats this coalesce cannot use saga_instance_due, along which it would read the backlogs of all definitions.
+-- It differs from the coalesce of the statements that find a row by its id, so that those cannot scan this index.
 create index saga_instance_ready on saga_instance (definition, version, priority, next_run_at)
-  where coalesce(ended_at is null, false);
+  where coalesce(ended_at is null, true);
 
 create index saga_instance_turn on saga_instance (definition, priority, limit_key, created_at)
   where queued = 1 and ended_at is null`,

@@ -7,7 +7,7 @@ from unnest('{1,0,-1}'::smallint[]) as p (priority),
       lateral (
         select s.id, s.next_run_at
         from saga_instance s
-        where coalesce(s.ended_at is null, false)
+        where coalesce(s.ended_at is null, true)
           and s.definition = w.definition and s.version = w.version and s.priority = p.priority
           and s.next_run_at <= statement_timestamp()
           and ($6::boolean or s.attempts = 0)

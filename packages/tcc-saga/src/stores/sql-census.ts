@@ -20,7 +20,7 @@ const DIALECTS = {
   postgres: {
     open: 'ended_at is null',
     // The predicate of the index `saga_instance_ready`.
-    isReady: 'coalesce(ended_at is null, false)',
+    isReady: 'coalesce(ended_at is null, true)',
     due: 'next_run_at',
     created: 'created_at',
     now: 'statement_timestamp()',
