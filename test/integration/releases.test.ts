@@ -67,6 +67,7 @@ test.for([
       'saga-state-mongodb',
       'schedules-mongodb',
       'call-incarnations-mongodb',
+      'task-queues-mongodb',
     ].includes(name),
   ),
 ])('$name is written, restored elsewhere and read', async (store) => {

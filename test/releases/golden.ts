@@ -9,6 +9,7 @@ import { commitStores } from './stores/commits.js';
 import { configStores } from './stores/config.js';
 import { copyStores } from './stores/copies.js';
 import { crashNoteStores } from './stores/crash-notes.js';
+import { erasureStore } from './stores/erasures.js';
 import { functionStores } from './stores/function-sagas.js';
 import { groupBackupStores } from './stores/group-backups.js';
 import { groupStores } from './stores/groups.js';
@@ -62,6 +63,7 @@ const STORES = [
   sagaBranchStores,
   brokerLinkStore,
   sharedLinkStore,
+  erasureStore,
   sagaHeaderStore,
   sagaPromiseStore,
   sagaRaceStores,
