@@ -18,7 +18,7 @@ export function heldCopy(given: AnyDefinition, held: ReadonlyMap<string, AnyDefi
     throw new InvalidOptionError(
       'definition',
       key,
-      'registered at this coordinator: list it in the option sagas of quorate(), or in definitions of createCoordinator()',
+      'registered at this coordinator: list it in the option sagas of quorate(), or in definitions of createCoordinator(); a task goes in the option tasks, or comes from declareTask',
     );
   if (found === given || outlineOf(found) === outlineOf(given)) return found;
   throw new InvalidOptionError(
