@@ -5,13 +5,13 @@ import { declareTask } from 'quorate';
 export const metadata = declareTask<{ assetId: string }, { kind: 'photo' | 'video'; bytes: number }>(
   'metadata',
 );
-export const thumbnail = declareTask<{ assetId: string }, unknown>('thumbnail');
+export const thumbnail = declareTask<{ assetId: string }>('thumbnail');
 /** Its progress is in percent. */
 export const transcode = declareTask<{ assetId: string }, unknown, number>('transcode', {
   limit: { total: 2 },
 });
 /** Tells the owner that a video is ready. */
-export const mail = declareTask<{ assetId: string; to: string }, unknown>('mail');
+export const mail = declareTask<{ assetId: string; to: string }>('mail');
 
 /** An asset has at most one task in each queue. */
 export const idOf = (queue: { readonly name: string }, assetId: string): string => `${queue.name}/${assetId}`;
