@@ -18,7 +18,7 @@ import type { Outbox } from '../publish/outbox.js';
 /** The ticks of a schedule, with the options of a job. It needs either `cron` or `everyMs`. */
 export type ScheduleTimes = Pick<JobOptions, 'cron' | 'timeZone' | 'everyMs' | 'missed' | 'graceMs'> & {
   /**
-   * What happens to a tick while the saga or task of the last one has not ended, or its event is still in this service's outbox.
+   * The rule for a tick while the saga or task of the last one has not ended, or its event is still in this service's outbox.
    * `skip` records it as skipped, `wait` treats it as missed when that work has ended, and `allow` starts it.
    * @defaultValue 'allow'
    */

@@ -47,7 +47,7 @@ export interface QueueStatus {
   readonly reason?: QueueReason;
   /** The reason in words. It contains no payload and no error text. */
   readonly detail?: string;
-  /** What to do about it. */
+  /** The action that ends the wait. */
   readonly cure?: string;
   /** Of a subscriber: the events of its topic that still wait on the broker. Left out if the broker does not tell. */
   readonly lag?: number;
