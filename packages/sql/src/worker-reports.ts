@@ -1,7 +1,7 @@
 /** The table in which running workers say which queues they take. */
 import { REPORT_MS, type WorkerReports } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from './contract.js';
-import { isUndefinedTable } from './core/classify.js';
+import { isRetryable, isUndefinedTable } from './core/classify.js';
 import { NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
 
 type Text = string | Uint8Array;
@@ -30,7 +30,9 @@ export function sqlWorkerReports(db: SqlDatabase<Dialect>, table: string): Worke
       if (!isFirst) return;
       isFirst = false;
       // Processes that were killed have left their rows. If this meets a conflict, the next process deletes them.
-      await run(`delete from ${table} where expires_at < ${now}`, []).catch(() => undefined);
+      await run(`delete from ${table} where expires_at < ${now}`, []).catch((error: unknown) => {
+        if (!isRetryable(error)) throw error;
+      });
     },
     async remove(owner) {
       await run(`delete from ${table} where owner = ?`, [owner], true);

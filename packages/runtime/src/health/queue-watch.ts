@@ -7,6 +7,7 @@
  */
 import { QuorateError } from '../errors/errors.js';
 import { isOutage } from '../errors/outage.js';
+import { errorCode } from '../errors/thrown-values.js';
 import type { Runtime } from '../runtime.js';
 import { type Loop, startLoop } from '../scheduling/loop.js';
 import type { Health, HealthSource } from './health.js';
@@ -48,7 +49,7 @@ export interface QueueWatchOptions {
   /** The kind of a queue for which no worker names one. */
   readonly kind: QueueStatus['kind'];
   readonly tables: QueueTables;
-  /** Gets lasting conditions that no failed attempt reports, and failures of the watch other than outages. Must not throw. */
+  /** Gets lasting conditions that no failed attempt reports, and the watch's own failures. Must not throw. */
   readonly report?: (error: unknown, what: string) => void;
   /** This process, if it works on the queues. */
   readonly worker?: { readonly owner: string; readonly queues: () => readonly WorkerQueue[] };
@@ -207,9 +208,13 @@ export class QueueWatch implements QueueSource, HealthSource {
     );
   }
 
-  /** The other loops of the part report an outage. Any other failure is reported once, until a turn succeeds. */
+  /**
+   * Reports a failure once, until a turn succeeds. The other loops of the part report an outage, but a silent connection may have
+   * swallowed only this loop's statement.
+   */
   #note(error: unknown): void {
-    const hasFailed = error !== undefined && !isOutage(error) && !this.#isStopped;
+    const isMetByOthers = isOutage(error) && errorCode(error) !== 'DEADLINE_EXCEEDED';
+    const hasFailed = error !== undefined && !isMetByOthers && !this.#isStopped;
     if (hasFailed && !this.#hasFailed)
       this.#options.report?.(error, 'reading the queues failed, so the health may miss work that waits');
     this.#hasFailed = hasFailed;

@@ -48,6 +48,15 @@ export class Failures {
     this.#report(error, FAILED[during]);
   }
 
+  /**
+   * A poll beside the regular loops failed. Those loops meet a failure of the database too, and report it. But a silent connection
+   * may swallow this one statement only.
+   */
+  readonly extraPoll = (error: unknown): void => {
+    if (errorCode(error) === 'DEADLINE_EXCEEDED')
+      this.#report(error, 'asking for news of sagas failed, and will be repeated');
+  };
+
   /** An attempt at an operation failed. Its text names no saga, so that a participant that is down is one warning. */
   attempt(event: AttemptFailedEvent, repeated = true): void {
     if (tccSagaEvents.attemptFailed.active) tccSagaEvents.attemptFailed.publish(event);

@@ -2,12 +2,14 @@
 import type { Runtime, Timer } from '@quorate/runtime';
 import { detached } from '@quorate/runtime/internal';
 import type { Store } from '../stores/store.js';
+import type { Failures } from './failures.js';
 import type { Run } from './run.js';
 
 /** The parts and settings of a {@link MailWatch}, all checked. */
 export interface MailWatchOptions {
   readonly store: Store;
   readonly runtime: Runtime;
+  readonly failures: Failures;
   readonly pollMs: number;
   readonly leaseMs: number;
   readonly runs: () => Run[];
@@ -27,11 +29,10 @@ export class MailWatch {
 
   /** Polls for as long as there are runs, unless their renewals bring the mail just as soon. */
   start(): void {
-    const { store, runtime, pollMs, leaseMs, runs } = this.#options;
+    const { store, runtime, failures, pollMs, leaseMs, runs } = this.#options;
     if (this.#next !== undefined || store.mailCounts === undefined || pollMs >= leaseMs / 3) return;
     const poll = async (): Promise<void> => {
-      // The renewals meet the same failure, and report it.
-      await this.#poll().catch(() => undefined);
+      await this.#poll().catch(failures.extraPoll);
       this.#next = undefined;
       if (runs().length > 0) this.start();
     };

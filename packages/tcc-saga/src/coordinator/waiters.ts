@@ -48,10 +48,10 @@ interface Entry {
 export class Waiters {
   readonly #options: WaitersOptions;
   readonly #waiting = new Map<string, Entry>();
-  /** Polls outside of the regular turns, which report a failure of the database. */
+  /** Polls outside of the regular turns. */
   readonly #pollNow = coalesce(
     async (ids: readonly string[]) => {
-      await detached(() => this.#poll([...new Set(ids)])).catch(() => undefined);
+      await detached(() => this.#poll([...new Set(ids)])).catch(this.#options.failures.extraPoll);
       return ids;
     },
     { maxItems: 500 },
