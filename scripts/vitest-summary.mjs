@@ -1,10 +1,16 @@
+import { appendFileSync } from 'node:fs';
+
 /** Files that take longer than this are listed, the slowest first. */
 const LONG_S = 10;
 const NAMED = 25;
+/** The file that .ci/run prints last. A run of vitest that a test starts must not write to it. */
+const { TEST_SUMMARY } = process.env;
+delete process.env.TEST_SUMMARY;
 
 // Ends a run with a list of the slowest files, and one plain line that any tool can read.
 export default class SummaryReporter {
-  onTestRunEnd(modules) {
+  onTestRunEnd(modules, unhandledErrors) {
+    if (TEST_SUMMARY) appendFileSync(TEST_SUMMARY, failuresOf(modules, unhandledErrors).join(''));
     let passed = 0;
     let failed = 0;
     let skipped = 0;
@@ -33,6 +39,26 @@ export default class SummaryReporter {
       `\n${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}\n`,
     );
   }
+}
+
+/** A line for each error of a file, a suite or a test, and for each that nobody handled. */
+function failuresOf(modules, unhandledErrors) {
+  const lines = (where, errors = []) =>
+    errors.map(({ message }) => `FAIL ${where}: ${String(message).slice(0, 400)}\n`);
+  return modules
+    .flatMap((module) => [
+      ...[module, ...module.children.allSuites()].flatMap((one) =>
+        lines(module.relativeModuleId, one.errors()),
+      ),
+      ...[...module.children.allTests('failed')].flatMap((test) =>
+        lines(`${module.relativeModuleId} > ${test.fullName}`, test.result().errors),
+      ),
+    ])
+    .concat(
+      unhandledErrors.flatMap((error) =>
+        lines(`unhandled in ${error.VITEST_TEST_PATH ?? 'the run'}`, [error]),
+      ),
+    );
 }
 
 /** A line about what a file left out because a server or the browser is missing, if it did. */
