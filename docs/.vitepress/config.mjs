@@ -1,85 +1,32 @@
 // The site: its navigation, and what makes GitHub's Markdown work in VitePress.
 import { readFileSync } from 'node:fs';
 import { defineConfig } from 'vitepress';
-import { base, pages, REPOSITORY, root, routeOf, translate } from './pages.mjs';
+import { books } from './books.mjs';
+import { base, REPOSITORY, root, routeOf, translate } from './pages.mjs';
 
 const read = (path) => readFileSync(root + path, 'utf8');
-const docs = (...names) => names.map((name) => `docs/${name}.md`);
-const below = (folder) => pages.filter((page) => page.startsWith(folder));
-
 const titleOf = (page) => /^# (?:@quorate\/)?(.*)/m.exec(read(page))?.[1] ?? page;
-const listed = new Set();
+const entry = (page) => ({ text: titleOf(page), link: routeOf(page) });
 
-/** Entries of the sidebar for those of the pages that have none yet. */
-function entries(...members) {
-  const fresh = [...new Set(members)].filter((page) => !listed.has(page));
-  for (const page of fresh) listed.add(page);
-  return fresh.map((page) => ({ text: titleOf(page), link: routeOf(page) }));
+/** A page of plain HTML, which the router does not know. */
+const THREE_PHASES = {
+  text: 'Two- and three-phase commit',
+  link: '/docs/internals/three-phase-commit.html',
+  target: '_self',
+};
+
+function chapter([text, members]) {
+  const items = members.map(entry);
+  if (text === 'Start') return items;
+  return { text, collapsed: true, items: text === 'Internals' ? [...items, THREE_PHASES] : items };
 }
 
-const group = (text, ...members) => ({ text, collapsed: true, items: entries(...members) });
-/** A package's README, and then the pages of its manual in the order of the README's list. */
-function pagesOf(name) {
-  const readme = `packages/${name}/README.md`;
-  const text = read(readme);
-  return [readme, ...below(`docs/${name}/`).sort((a, b) => text.lastIndexOf(a) - text.lastIndexOf(b))];
-}
-
-const task = (text, ...names) => group(text, ...names.flatMap(pagesOf));
-
-const sidebar = [
-  {
-    text: 'Start',
-    items: entries(
-      'README.md',
-      ...docs('start', 'tutorial', 'production', 'which-guarantee', 'quorate/coming-from'),
-    ),
-  },
-  {
-    text: 'Guides by task',
-    items: [
-      task('Set up a service', 'quorate', 'nestjs'),
-      task('Send events and run jobs', 'outbox', 'brokers', 'outbox-and-event-sync'),
-      task('Run sagas', 'tcc-saga'),
-      task('Handle requests and webhooks', 'http'),
-      task('Take locks', 'distributed-lock'),
-      task('Work with SQL', 'sql'),
-      task('Work with MongoDB', 'mongodb'),
-      task('Commit in several databases', 'atomic-commit'),
-      task('Replicate data', 'table-sync', 'replication-adapters'),
-      group('Choose a protocol or placement', ...docs('guides/consensus', 'guides/choosing-a-placement')),
-      task('Run a consensus cluster', 'replicated-log', 'raft-core', 'paxos-core', 'zab-core', 'durable-log'),
-      task('Share configuration', 'config-and-naming'),
-      task('Connect processes', 'transport'),
-      task('Place keys and order events', 'hash-ring', 'logical-clocks'),
-      task('Test with faults', 'simulator', 'runtime'),
-      task('Watch and debug', 'inspector', 'opentelemetry', 'flight-recorder'),
-      ...entries(...docs('guides/operations')),
-      group('Examples', ...docs('guides/examples'), ...below('examples/')),
-      ...entries(...below('docs/guides/')),
-    ],
-  },
-  {
-    text: 'Reference',
-    collapsed: true,
-    items: entries(...below('docs/reference/'), ...docs('upgrading'), 'BENCHMARKS.md', 'SECURITY.md'),
-  },
-  {
-    text: 'Internals',
-    collapsed: true,
-    items: [
-      ...entries(...docs('architecture'), ...below('docs/internals/')),
-      {
-        text: 'Two- and three-phase commit',
-        link: '/docs/internals/three-phase-commit.html',
-        target: '_self',
-      },
-      group('Write an adapter', ...below('docs/extending/')),
-      // Every other page, so that none is missing from the navigation.
-      group('Contribute', ...pages),
-    ],
-  },
-];
+/** Only the first book is open, and the one that has the current page. */
+const sidebar = Object.entries(books).map(([text, book], at) => ({
+  text,
+  collapsed: at > 0,
+  items: text in book ? book[text].map(entry) : Object.entries(book).flatMap(chapter),
+}));
 
 function fromGitHub(markdown) {
   markdown.core.ruler.push('links', ({ tokens, env }) => {
@@ -143,6 +90,7 @@ export default defineConfig({
       { text: 'Start', link: '/docs/start' },
       { text: 'Tutorial', link: '/docs/tutorial' },
       { text: 'Which guarantee?', link: '/docs/which-guarantee' },
+      { text: 'Clusters', link: '/docs/guides/clusters' },
       { text: 'Playground', link: '/docs/internals/playground' },
       { text: 'API', link: '/api/', target: '_self' },
       { text: 'GitHub', link: REPOSITORY },

@@ -1,0 +1,89 @@
+// The list of which page is in which book. The sidebar follows it, and `npm run generate:docs` prints the words of each book.
+import { readFileSync } from 'node:fs';
+import { pages, root } from './pages.mjs';
+
+const read = (path) => readFileSync(root + path, 'utf8');
+const docs = (...names) => names.map((name) => `docs/${name}.md`);
+const below = (folder) => pages.filter((page) => page.startsWith(folder));
+
+/** A package's README, and then the pages of its manual in the order of the README's list. */
+function manualOf(name) {
+  const readme = `packages/${name}/README.md`;
+  const text = read(readme);
+  return [readme, ...below(`docs/${name}/`).sort((a, b) => text.lastIndexOf(a) - text.lastIndexOf(b))];
+}
+
+/** Pages that belong to the second book, although their packages are in the first. */
+const ON_CONSENSUS = docs(
+  'distributed-lock/consensus',
+  'atomic-commit/ordered-log',
+  'atomic-commit/three-phase',
+);
+const manuals = (...names) => names.flatMap(manualOf).filter((page) => !ON_CONSENSUS.includes(page));
+
+/** The pages of each book, by chapter. The last three entries are the pages outside the two books. */
+export const books = {
+  'Book 1: Services': {
+    Start: [
+      'README.md',
+      ...docs('start', 'tutorial', 'production', 'which-guarantee', 'quorate/coming-from', 'guides/examples'),
+    ],
+    'Set up a service': manuals('quorate', 'nestjs').filter((page) => !page.endsWith('/coming-from.md')),
+    'Send events and run jobs': manuals('outbox'),
+    'Reach other services': manuals('brokers', 'outbox-and-event-sync'),
+    'Run tasks and sagas': manuals('tcc-saga'),
+    'Handle requests and webhooks': manuals('http'),
+    'Take locks': manuals('distributed-lock'),
+    'Work with SQL': manuals('sql'),
+    'Work with MongoDB': manuals('mongodb'),
+    'Commit in several databases': manuals('atomic-commit'),
+    'Copy tables': manuals('table-sync'),
+    'Watch and operate': [
+      ...docs('guides/operations', 'guides/queues'),
+      ...manuals('inspector', 'opentelemetry'),
+    ],
+    'Limits and upgrades': [...docs('reference/limits', 'reference/comparison', 'upgrading'), 'SECURITY.md'],
+  },
+  'Book 2: Clusters': {
+    Start: docs('guides/clusters'),
+    'Replicate data': manuals('replication-adapters'),
+    'Run a consensus cluster': [
+      ...docs('guides/consensus'),
+      ...manuals('replicated-log', 'raft-core', 'paxos-core', 'zab-core', 'durable-log'),
+    ],
+    'Lock and commit by consensus': ON_CONSENSUS,
+    'Share configuration': manuals('config-and-naming'),
+    'Connect processes': manuals('transport'),
+    'Place keys and order events': [
+      ...docs('guides/choosing-a-placement'),
+      ...manuals('hash-ring', 'logical-clocks'),
+    ],
+    'Test and debug': manuals('simulator', 'runtime', 'flight-recorder'),
+  },
+  Examples: { Examples: below('examples/') },
+  'Error codes': { 'Error codes': docs('reference/errors') },
+  'For contributors': {
+    Internals: [...docs('architecture'), ...below('docs/internals/')],
+    'Stored data': docs('reference/tables', 'reference/formats', 'reference/positions'),
+    'Write an adapter': below('docs/extending/'),
+    Contribute: ['CONTRIBUTING.md', 'BENCHMARKS.md', ...manuals('testing', 'consensus-simulation')],
+  },
+};
+
+const pagesOf = (book) => Object.values(book).flat();
+
+/** Names each page that is not in exactly one book. */
+export function bookProblems() {
+  const listed = Object.values(books).flatMap(pagesOf);
+  return pages
+    .filter((page) => listed.filter((one) => one === page).length !== 1)
+    .map((page) => `${page}: list it exactly once in docs/.vitepress/books.mjs`);
+}
+
+/** The size of each book. Words are counted as `wc -w` does, so code and the bars of tables count too. */
+export function bookSizes() {
+  return Object.entries(books).map(([title, book]) => {
+    const words = pagesOf(book).flatMap((page) => read(page).match(/\S+/g)).length;
+    return `${title}: ${words} words`;
+  });
+}
