@@ -1,6 +1,7 @@
 // An import may only go to a floor below one's own. The floor of a package is the field `quorate.floor` of its
 // package.json; docs/architecture.md explains them, and a test keeps the two in step.
 // `quorate.folders` does the same within a package: each line names the folders and files of `src` on one floor, the lowest first.
+// Folders that are joined by `+` count as one, and may import each other.
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 
@@ -30,8 +31,10 @@ function placeOf(file, workspace, folders) {
     .split(sep);
   for (let depth = steps.length; depth > 0; depth--) {
     const name = steps.slice(0, depth).join('/');
-    const floor = folders.findIndex((line) => line.split(' ').includes(name));
-    if (floor >= 0) return { name, floor };
+    for (const [floor, line] of folders.entries()) {
+      const entry = line.split(' ').find((one) => one.split('+').includes(name));
+      if (entry !== undefined) return { name: entry, floor };
+    }
   }
   return { name: steps[0], floor: steps.length === 1 ? folders.length : undefined };
 }

@@ -1,8 +1,8 @@
 import type { Config, MirrorStatus, Naming, Release, Schemas } from '@quorate/config-and-naming';
 import { listPanel, type Panel, type PanelRow } from '@quorate/inspector';
-import { audienceOf, hideSecret } from './trials.js';
+import { audienceOf, hideSecret } from './panels/trials.js';
 
-export { trialPanel, type TrialSources } from './trials.js';
+export { trialPanel, type TrialSources } from './panels/trials.js';
 
 /**
  * A panel of the releases of a configuration, the newest first, with what each changed and which one this process has. It shows

@@ -3,7 +3,7 @@ import { listPanel, type Panel, type PanelRow, type SourceOptions } from '@quora
 import { type Broker, type ReceivedMessage, type Subscription, UnusableMessageError } from '@quorate/brokers';
 import { describeError, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { askAll } from './sources.js';
+import { askAll } from './parts/sources.js';
 
 /** A panel, and the way to subscribe so that it sees the messages. */
 export interface ConsumerPanel<T extends object> extends Panel {

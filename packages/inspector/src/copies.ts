@@ -9,7 +9,7 @@ import {
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { SyncHealth } from '@quorate/table-sync';
 import { describeError } from '@quorate/runtime';
-import { askAll, byId } from './sources.js';
+import { askAll, byId } from './parts/sources.js';
 
 const TONES: Readonly<Record<string, Tone>> = { streaming: 'good', loading: 'busy', waiting: 'warning' };
 

@@ -2,10 +2,10 @@ import { type Finding, listPanel, type Panel, type PanelItem, type PanelRow } fr
 import type { Broker, DeadLetter } from '@quorate/brokers';
 import { choiceOption, describeError, errorCode, InvalidOptionError } from '@quorate/runtime';
 import { reportUnknownOptions, redacted } from '@quorate/runtime/internal';
-import { causeOf, groupByCause } from './causes.js';
-import { causeFilter, menuFilter, spellings } from './filters.js';
-import { traceIdOf } from './trace-id.js';
-import { counted } from './words.js';
+import { causeOf, groupByCause } from './parts/causes.js';
+import { causeFilter, menuFilter, spellings } from './parts/filters.js';
+import { traceIdOf } from './parts/trace-id.js';
+import { counted } from './parts/words.js';
 
 /** A consumer group, and the topics that it takes. */
 export interface ConsumerGroup {

@@ -1,7 +1,7 @@
-export { eventFeed, type EventFeedOptions } from './event-feed.js';
-export { createInspector, type Inspector, type InspectorOptions } from './inspector.js';
-export { listPanel, type ListPanelOptions } from './list-panel.js';
-export type { SourceOptions, Sources } from './sources.js';
+export { eventFeed, type EventFeedOptions } from './panels/event-feed.js';
+export { createInspector, type Inspector, type InspectorOptions } from './server/inspector.js';
+export { listPanel, type ListPanelOptions } from './panels/list-panel.js';
+export type { SourceOptions, Sources } from './parts/sources.js';
 export {
   type ActionField,
   type FailedAttempt,

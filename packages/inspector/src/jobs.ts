@@ -1,7 +1,7 @@
 import { listPanel, type Panel, type PanelRow, type TimelineSpan, type Tone } from '@quorate/inspector';
 import type { JobAdmin, JobRun, JobStatus } from '@quorate/outbox';
 
-export { schedulePanel } from './schedule-panel.js';
+export { schedulePanel } from './panels/schedule-panel.js';
 
 const TONES: Readonly<Record<JobStatus['state'] | JobRun['outcome'], Tone>> = {
   idle: 'neutral',

@@ -1,7 +1,7 @@
 import { type LockEvent, lockEvents, type Locks } from '@quorate/distributed-lock';
 import { listPanel, type Panel, type PanelRow, type SourceOptions } from '@quorate/inspector';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { askAll, byId } from './sources.js';
+import { askAll, byId } from './parts/sources.js';
 
 /** Options of {@link lockPanel}. */
 export interface LockPanelOptions extends SourceOptions {

@@ -3,7 +3,7 @@ import { listPanel, type Panel, type PanelRow, type SourceOptions, type Sources 
 import type { CoreStatus, NodeStatus } from '@quorate/replicated-log';
 import { describeError } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { askAll, byId } from './sources.js';
+import { askAll, byId } from './parts/sources.js';
 
 /**
  * A panel of the members of a replicated log, each as it sees itself: role, term, leader, positions and troubles. The chart of the

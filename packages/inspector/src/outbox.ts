@@ -28,14 +28,14 @@ import {
 import { discardOne } from '@quorate/outbox/internal';
 import { choiceOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { redacted, reportUnknownOptions } from '@quorate/runtime/internal';
-import { causeOf, groupByCause } from './causes.js';
-import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
+import { causeOf, groupByCause } from './parts/causes.js';
+import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './parts/filters.js';
 import { pageFromStart } from './panel.js';
-import { ABOUT_WAITING } from './queue-report.js';
-import { mapInTurns } from './turns.js';
-import { traceIdOf } from './trace-id.js';
-import { counted } from './words.js';
-import { RecentFailures } from './recent-failures.js';
+import { ABOUT_WAITING } from './parts/queue-report.js';
+import { mapInTurns } from './parts/turns.js';
+import { traceIdOf } from './parts/trace-id.js';
+import { counted } from './parts/words.js';
+import { RecentFailures } from './parts/recent-failures.js';
 
 type Database = Parameters<typeof listDead>[0];
 type State = FoundMessage['state'];

@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 import { listPanel, type Panel, type PanelRow, type SourceOptions, type Sources } from '@quorate/inspector';
 import type { PrimaryStatus } from '@quorate/replication-adapters';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { askAll, byId } from './sources.js';
+import { askAll, byId } from './parts/sources.js';
 
 /**
  * A panel of a group with one primary: roles, positions, and how far each replica is behind. Only the primary knows the lag; if it

@@ -22,15 +22,15 @@ import {
   taskClient,
   tccSagaEvents,
 } from '@quorate/tcc-saga';
-import { causeOf, groupByCause } from './causes.js';
-import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
+import { causeOf, groupByCause } from './parts/causes.js';
+import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './parts/filters.js';
 import { pageFromStart } from './panel.js';
-import { ABOUT_WAITING } from './queue-report.js';
-import { RecentFailures } from './recent-failures.js';
-import { itemOf, rowOf, TONES, troubleOf } from './saga-item.js';
-import { labelled, progressOf } from './saga-lookups.js';
-import { mapInTurns } from './turns.js';
-import { counted } from './words.js';
+import { ABOUT_WAITING } from './parts/queue-report.js';
+import { RecentFailures } from './parts/recent-failures.js';
+import { itemOf, rowOf, TONES, troubleOf } from './panels/saga-item.js';
+import { labelled, progressOf } from './panels/saga-lookups.js';
+import { mapInTurns } from './parts/turns.js';
+import { counted } from './parts/words.js';
 
 type Status = Instance['status'];
 

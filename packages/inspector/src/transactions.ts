@@ -2,7 +2,7 @@ import type { listInDoubt, TransactionInDoubt } from '@quorate/atomic-commit/in-
 import { listPanel, type Panel, type PanelItem, type PanelRow } from '@quorate/inspector';
 import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { counted } from './words.js';
+import { counted } from './parts/words.js';
 
 type Database = Parameters<typeof listInDoubt>[0];
 
@@ -36,7 +36,7 @@ export function transactionPanel(
   let seenAt = new Map<string, Date>();
 
   async function read(): Promise<Prepared[]> {
-    const { listInDoubt } = await import('./in-doubt.js');
+    const { listInDoubt } = await import('./panels/in-doubt.js');
     const all = new Map<string, Prepared>();
     for (const db of databases)
       for (const one of await listInDoubt(db, decisions)) {
@@ -82,7 +82,7 @@ export function transactionPanel(
         title: 'finish as decided',
         warning: 'Each is committed or rolled back, as its recorded decision says.',
         async run(id) {
-          const { finishAsDecided } = await import('./in-doubt.js');
+          const { finishAsDecided } = await import('./panels/in-doubt.js');
           // Its manager may have finished it meanwhile.
           const found = await find(id);
           if (found !== undefined) await finishAsDecided(found.db, id, decisions);

@@ -1,8 +1,8 @@
 import type { Panel } from '@quorate/inspector';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { Overview } from '../src/overview.js';
-import { itemView } from '../src/page-json.js';
+import { Overview } from '../src/server/overview.js';
+import { itemView } from '../src/parts/page-json.js';
 import type { OverviewView } from '../src/wire.js';
 
 const panel = (name: string, rest: Partial<Panel>): Panel => ({

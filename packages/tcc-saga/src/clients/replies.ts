@@ -9,10 +9,10 @@ import {
   randomId,
 } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import { checkSignal } from '../coordinator/message-checks.js';
-import { signalKey } from '../coordinator/messages.js';
-import type { Observers } from '../coordinator/observers.js';
-import { FIRST_POLL_MS } from '../coordinator/waiters.js';
+import { checkSignal } from '../coordinator/messages/message-checks.js';
+import { signalKey } from '../coordinator/messages/messages.js';
+import type { Observers } from '../coordinator/client/observers.js';
+import { FIRST_POLL_MS } from '../coordinator/client/waiters.js';
 import type { SagaRecord, StepRecord } from '../core/saga.js';
 import { RequestRefusedError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import { FUNCTION_SHAPE } from '../function/define.js';

@@ -1,7 +1,7 @@
 /** Reads and watches the sagas of one definition. */
 import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
-import { derivedId } from '../coordinator/first-row.js';
-import { OBSERVERS, type Observers } from '../coordinator/observers.js';
+import { derivedId } from '../coordinator/rows/first-row.js';
+import { OBSERVERS, type Observers } from '../coordinator/client/observers.js';
 import { SagaConflictError, SagaNotFoundError } from '../errors.js';
 import { isHeld } from '../operations/task-status.js';
 import type { StoredInstance } from '../stores/store.js';

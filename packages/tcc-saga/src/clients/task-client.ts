@@ -2,7 +2,7 @@
 import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { Coordinator } from '../coordinator/contract.js';
-import { TASK_QUEUES, type TaskQueues } from '../coordinator/task-queues.js';
+import { TASK_QUEUES, type TaskQueues } from '../coordinator/client/task-queues.js';
 import type { SagaRecord } from '../core/saga.js';
 import { erasedError, TccSagaError } from '../errors.js';
 import { type Task, TASK_STEP, type TaskDeclaration } from '../function/task.js';

@@ -21,8 +21,8 @@ import { PostgresStore } from '../stores/postgres-store.js';
 import { storesOf } from '../stores/saga-stores.js';
 import { sqlCensus } from '../stores/sql-census.js';
 import type { Store, StoreOptions } from '../stores/store.js';
-import type { JoinQueue } from './pool-queue.js';
-import type { HintChannel } from './notifications.js';
+import type { JoinQueue } from './host/pool-queue.js';
+import type { HintChannel } from './messages/notifications.js';
 
 /** A database, as a coordinator uses it. A `signal` gives up the statements in flight. */
 export interface Backend {

@@ -39,43 +39,43 @@ import type {
   SignalOptions,
   WaitOptions,
 } from './contract.js';
-import { eraseInstances } from './erasure.js';
-import { withReusableId } from './incarnation.js';
-import { beginOnce, insert, type InsertHost } from './inserts.js';
-import { LATER, laterBegins } from './later-begins.js';
-import { listInstances } from './listing.js';
-import { type RowMaker, rowMaker } from './row-maker.js';
-import { rerunRow } from './rerun-row.js';
-import { forceEnd, postMessage, signalKey } from './messages.js';
-import { MailWatch } from './mail-watch.js';
-import { nextDueMs } from './next-due.js';
-import { Notifications } from './notifications.js';
-import { OBSERVERS, Observers } from './observers.js';
-import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './option-names.js';
-import { pruner } from './pruning.js';
+import { eraseInstances } from './client/erasure.js';
+import { withReusableId } from './rows/incarnation.js';
+import { beginOnce, insert, type InsertHost } from './client/inserts.js';
+import { LATER, laterBegins } from './client/later-begins.js';
+import { listInstances } from './client/listing.js';
+import { type RowMaker, rowMaker } from './client/row-maker.js';
+import { rerunRow } from './client/rerun-row.js';
+import { forceEnd, postMessage, signalKey } from './messages/messages.js';
+import { MailWatch } from './worker/mail-watch.js';
+import { nextDueMs } from './worker/next-due.js';
+import { Notifications } from './messages/notifications.js';
+import { OBSERVERS, Observers } from './client/observers.js';
+import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './client/option-names.js';
+import { pruner } from './client/pruning.js';
 import type { SagaOrder } from '../core/saga.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
-import { PoolQueue } from './pool-queue.js';
-import { Failures } from './failures.js';
-import { heldCopy, keyOf } from './held-definitions.js';
+import { PoolQueue } from './host/pool-queue.js';
+import { Failures } from './host/failures.js';
+import { heldCopy, keyOf } from './client/held-definitions.js';
 import { isFunctionSaga } from '../function/define.js';
 import type { Task } from '../function/task.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { scopeOption } from '../participant/caller.js';
 import { offerSurvey } from '../operations/survey-sagas.js';
 import { type StoredMessage, storedSignal } from '../stores/mail.js';
-import { checkSignal, checkSkip } from './message-checks.js';
+import { checkSignal, checkSkip } from './messages/message-checks.js';
 import type { Session } from '../saga-database.js';
 import { type Backend, backendOf, defaultTimeoutMs } from './backend.js';
 import { withSteps } from '../stores/pages.js';
 import { type BeginRow, type Store, type StoredInstance, type StoreOptions } from '../stores/store.js';
-import { RateLimits } from './rate-limits.js';
-import { STOP_CLAIMING } from './stop-claiming.js';
-import { TASK_QUEUES, TaskQueues } from './task-queues.js';
-import { Waiters } from './waiters.js';
-import { Worker } from './worker.js';
+import { RateLimits } from './host/rate-limits.js';
+import { STOP_CLAIMING } from './client/stop-claiming.js';
+import { TASK_QUEUES, TaskQueues } from './client/task-queues.js';
+import { Waiters } from './client/waiters.js';
+import { Worker } from './worker/worker.js';
 
 /**
  * Makes a coordinator of sagas and TCC transactions over an SQL database or MongoDB. Several on several machines share the work.

@@ -22,7 +22,7 @@ export const faults = [
   },
   {
     what: 'a call of a saga with the id of a pruned one counts as a repetition',
-    file: 'coordinator/pruning.ts',
+    file: 'coordinator/client/pruning.ts',
     find: 'await store.markPruned?.(last.endedMs);',
     replace: 'await store.markPruned?.(0);',
     found: /without the effect|a good order was turned back/,

@@ -1,0 +1,160 @@
+/**
+ * The calls of this process that watch a saga or wait for its reply. They poll at the same moments, so they share their statements.
+ * A write of this process wakes them at once, and so does a notification.
+ */
+import { abortable, type Deferred, deferred, type Runtime } from '@quorate/runtime';
+import { coalesce, detached } from '@quorate/runtime/internal';
+import type { SagaRecord } from '../../core/saga.js';
+import { CoordinatorClosedError, TccSagaError } from '../../errors.js';
+import type { StoredMessage } from '../../stores/mail.js';
+import { withSteps } from '../../stores/pages.js';
+import { remembered } from '../../stores/remembered.js';
+import type { ClaimedInstance, Store, StoredInstance } from '../../stores/store.js';
+import { latestRuns } from '../messages/children.js';
+import type { Failures } from '../host/failures.js';
+import type { Notifications } from '../messages/notifications.js';
+
+/** Under this key a coordinator has its observers, also for another copy of this module. */
+export const OBSERVERS: unique symbol = Symbol.for('quorate.saga.observers');
+
+/** The parts and settings of {@link Observers}, all checked. */
+export interface ObserversOptions {
+  readonly store: Store;
+  readonly runtime: Runtime;
+  readonly failures: Failures;
+  readonly notifications: Notifications;
+  readonly pollMs: number;
+  /** Stores a message. Returns the id of the run that has it; undefined for a repeat. */
+  readonly post: (
+    id: string,
+    content: Omit<StoredMessage, 'atMs'>,
+    options: { readonly by?: string },
+    check: (found: StoredInstance) => void,
+  ) => Promise<string | undefined>;
+}
+
+type Reader<T> = (id: string) => Promise<T | undefined>;
+
+/** See the top of this file. */
+export class Observers {
+  readonly runtime: Runtime;
+  /** Reads the run with just this id, the latest run of its loop, and the progress of a run. A run comes without its mail. */
+  readonly run: Reader<StoredInstance>;
+  readonly latestRun: Reader<StoredInstance>;
+  readonly progress: Reader<string>;
+  readonly #options: ObserversOptions;
+  readonly #sleepers = new Map<string, Set<Deferred<void>>>();
+  readonly #posts = new Set<Promise<unknown>>();
+  readonly #steps = new WeakMap<StoredInstance, Map<number, Promise<StoredInstance>>>();
+  #isClosed = false;
+
+  constructor(options: ObserversOptions) {
+    const { store, runtime } = (this.#options = options);
+    this.runtime = runtime;
+    this.run = batched(
+      async (ids) =>
+        new Map((await store.find({ ids, limit: ids.length, mailIf: false })).map((one) => [one.id, one])),
+    );
+    this.latestRun = batched((ids) => latestRuns(store, ids, { mailIf: false }));
+    this.progress = batched(async (ids) => store.progress?.read(ids));
+  }
+
+  /** The steps of a run that was read, without those that were last stored before the page `from`. */
+  async stepsOf(found: StoredInstance, from = 0): Promise<SagaRecord['steps']> {
+    const { store } = this.#options;
+    const read = async (_: string, count: number): Promise<string[]> => [
+      ...Array<string>(Math.min(from, count)).fill('[]'),
+      ...(await remembered(store).pages.read(found, count, from)),
+    ];
+    const known = this.#steps.get(found) ?? new Map<number, Promise<StoredInstance>>();
+    const whole = known.get(from) ?? withSteps(store, found, read);
+    this.#steps.set(found, known.set(from, whole));
+    return ((await whole).record as SagaRecord).steps;
+  }
+
+  /** The lines of the messages of a run that was read, from `from` up to but not including `to`. */
+  messagesOf(found: StoredInstance, from: number, to: number): Promise<readonly string[]> {
+    return remembered(this.#options.store).mail.read(found, to, from);
+  }
+
+  /** Stores a message. */
+  post(...call: Parameters<ObserversOptions['post']>): Promise<string | undefined> {
+    if (this.#isClosed) throw new CoordinatorClosedError('nothing was sent');
+    const posted = this.#options.post(...call).finally(() => this.#posts.delete(posted));
+    this.#posts.add(posted);
+    return posted;
+  }
+
+  /** The requests that are being stored. Their callers cannot await just that, so a drain does. */
+  get posts(): ReadonlySet<Promise<unknown>> {
+    return this.#posts;
+  }
+
+  /**
+   * Calls `look` until it finds something. The pauses double from `firstMs` up to `pollMs`. A failure of the database is reported,
+   * and the wait goes on.
+   */
+  async until<T>(
+    id: string,
+    look: () => Promise<T | undefined>,
+    signal: AbortSignal | undefined,
+    firstMs = Infinity,
+  ): Promise<T> {
+    const { pollMs, failures, notifications } = this.#options;
+    const failed = (error: unknown): undefined => {
+      if (error instanceof TccSagaError) throw error;
+      if (!this.#isClosed) failures.error('wait', error, id);
+      return undefined;
+    };
+    for (let pauseMs = firstMs; !this.#isClosed; pauseMs *= 2) {
+      signal?.throwIfAborted();
+      // Registered before the look, so that a write in between is not missed.
+      const [woken, sleepers] = [deferred(), this.#sleepers.get(id) ?? new Set<Deferred<void>>()];
+      this.#sleepers.set(id, sleepers.add(woken));
+      const unwatch = notifications.watch(id, woken.resolve);
+      try {
+        const found = await abortable(look().catch(failed), signal);
+        if (found !== undefined) return found;
+        notifications.listen();
+        await this.#sleep(woken, Math.min(pauseMs, pollMs), signal);
+      } finally {
+        unwatch();
+        sleepers.delete(woken);
+        if (sleepers.size === 0) this.#sleepers.delete(id);
+      }
+    }
+    throw new CoordinatorClosedError('the wait was given up');
+  }
+
+  /** This process has written to a run. */
+  changed({ id, record }: ClaimedInstance): void {
+    if (this.#sleepers.size === 0) return;
+    this.#wake(id);
+    this.#wake((record as SagaRecord).firstRun ?? id);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const id of this.#sleepers.keys()) this.#wake(id);
+  }
+
+  #wake(id: string): void {
+    for (const woken of this.#sleepers.get(id) ?? []) woken.resolve();
+  }
+
+  /** Sleeps until the multiple of `pauseMs` that is nearest to one pause from now. */
+  async #sleep(woken: Deferred<void>, pauseMs: number, signal: AbortSignal | undefined): Promise<void> {
+    const nowMs = this.runtime.monotonic();
+    const dueMs = (Math.round(nowMs / pauseMs) + 1) * pauseMs;
+    const timer = this.runtime.setTimer(dueMs - nowMs, woken.resolve, { keepAlive: true });
+    await abortable(woken.promise, signal).finally(() => timer.cancel());
+  }
+}
+
+function batched<T>(read: (ids: string[]) => Promise<ReadonlyMap<string, T> | undefined>): Reader<T> {
+  const readAll = async (ids: readonly string[]): Promise<(T | undefined)[]> => {
+    const found = await detached(() => read([...new Set(ids)]));
+    return ids.map((id) => found?.get(id));
+  };
+  return coalesce(readAll, { maxItems: 500 });
+}

@@ -1,0 +1,68 @@
+/** Pruning that spares what a living saga needs: the earlier runs of a loop that goes on, and the children of a parent that does. */
+import type { SagaRecord } from '../../core/saga.js';
+import type { OldInstance, OldPosition, Store } from '../../stores/store.js';
+import { latestRuns } from '../messages/children.js';
+
+/** Makes the function that deletes the next batch, for one call of `prune`. */
+export function pruner(store: Store): (olderThanMs: number, batchSize: number) => Promise<number> {
+  let position: OldPosition = { endedMs: 0, skip: 0 };
+  /** For the runs that were seen, and the next of each: whether their loop goes on. So each loop is followed once. */
+  const goesOn = new Map<string, boolean>();
+  return async (olderThanMs, batchSize) => {
+    let deleted = 0;
+    while (deleted < batchSize) {
+      const old = await store.oldest(olderThanMs, position, batchSize);
+      const living = await livingParents(store, old);
+      await followLoops(store, old, goesOn);
+      const free = old.filter(
+        ({ id, record }) => goesOn.get(id) !== true && !living.has((record as SagaRecord).parent ?? ''),
+      );
+      const batch = free.slice(0, batchSize - deleted);
+      const ids = batch.map(({ id }) => id);
+      const last = batch.at(-1);
+      // First the mark, so that a saga which takes one of these ids finds it.
+      if (last !== undefined) await store.markPruned?.(last.endedMs);
+      const count = ids.length === 0 ? 0 : await store.prune(olderThanMs, ids.length, ids);
+      deleted += count;
+      const next = free[ids.length];
+      // A row that could not be deleted, because it is locked, has to be passed too.
+      const gone = new Set(ids.slice(0, count));
+      for (const { id, endedMs } of next === undefined ? old : old.slice(0, old.indexOf(next)))
+        position = {
+          endedMs,
+          skip: (endedMs === position.endedMs ? position.skip : 0) + (gone.has(id) ? 0 : 1),
+        };
+      if (old.length < batchSize) break;
+    }
+    return deleted;
+  };
+}
+
+async function livingParents(store: Store, old: readonly OldInstance[]): Promise<Set<string>> {
+  const parents = [...new Set(old.flatMap(({ record }) => (record as SagaRecord).parent ?? []))];
+  const filter = { ids: parents, unfinished: true, limit: parents.length };
+  return new Set((parents.length === 0 ? [] : await store.find(filter)).map(({ id }) => id));
+}
+
+/** Enters the runs among `old` into `goesOn`. */
+async function followLoops(
+  store: Store,
+  old: readonly OldInstance[],
+  goesOn: Map<string, boolean>,
+): Promise<void> {
+  const nextOf = new Map(
+    old.flatMap(({ id, record }) => {
+      const { continuedAs } = record as SagaRecord;
+      return continuedAs === undefined ? [] : [[id, continuedAs] as const];
+    }),
+  );
+  const later = new Set(nextOf.values());
+  const earliest = [...nextOf].filter(([id]) => !later.has(id));
+  const unknown = earliest.flatMap(([id, next]) => (goesOn.has(id) ? [] : [next]));
+  const latest = await latestRuns(store, unknown);
+  for (const [first, next] of earliest) {
+    const run = latest.get(next);
+    const isLiving = goesOn.get(first) ?? (run !== undefined && run.endedMs === undefined);
+    for (let id: string | undefined = first; id !== undefined; id = nextOf.get(id)) goesOn.set(id, isLiving);
+  }
+}

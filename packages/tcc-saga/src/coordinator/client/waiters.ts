@@ -1,0 +1,204 @@
+import {
+  abortable,
+  deadline,
+  type Deferred,
+  deferred,
+  errorCode,
+  type Runtime,
+  type Timer,
+} from '@quorate/runtime';
+import { coalesce, detached, type Loop, startLoop } from '@quorate/runtime/internal';
+import type { Outcome } from '../../definition/definition.js';
+import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../../errors.js';
+import type { Failures } from '../host/failures.js';
+import type { Notifications } from '../messages/notifications.js';
+import { endOf } from '../../operations/instance.js';
+import { withSteps } from '../../stores/pages.js';
+import type { Store, StoredInstance } from '../../stores/store.js';
+
+/** The parts and settings of {@link Waiters}, all checked. */
+export interface WaitersOptions {
+  readonly store: Store;
+  readonly runtime: Runtime;
+  readonly failures: Failures;
+  readonly notifications: Notifications;
+  readonly pollMs: number;
+  readonly timeoutMs: number;
+  readonly isHeldHere: (id: string) => boolean;
+  /** Whether this process would take the instance up. */
+  readonly runsHere: (instance: StoredInstance) => boolean;
+}
+
+/** An instance that is due for this long, and for three polls, seems to have no coordinator. */
+const UNCLAIMED_MS = 5_000;
+
+/** The first pause of a caller that is not notified. The pauses double up to `pollMs`. */
+export const FIRST_POLL_MS = 16;
+
+/** The calls that wait for one instance. */
+interface Entry {
+  readonly calls: Set<Deferred<Outcome>>;
+  readonly unwatch: () => void;
+  /** The next of the short pauses. */
+  soon?: Timer;
+  warned: boolean;
+}
+
+/** The calls of this process that wait for the end of an instance. One query polls for all of them. */
+export class Waiters {
+  readonly #options: WaitersOptions;
+  readonly #waiting = new Map<string, Entry>();
+  /** Polls outside of the regular turns. */
+  readonly #pollNow = coalesce(
+    async (ids: readonly string[]) => {
+      await detached(() => this.#poll([...new Set(ids)])).catch(this.#options.failures.extraPoll);
+      return ids;
+    },
+    { maxItems: 500 },
+  );
+  /** Starts the polls. Most waits end before it, and a loop costs far more than a timer. */
+  #firstPoll: Timer | undefined;
+  /** Runs while somebody waits. Like the timer, it keeps the process alive. */
+  #polls: Loop | undefined;
+
+  constructor(options: WaitersOptions) {
+    this.#options = options;
+  }
+
+  /** Resolves when the instance has ended, as far as this process learns it or the poll finds it. */
+  async wait(
+    id: string,
+    { timeoutMs, signal }: { readonly timeoutMs?: number; readonly signal?: AbortSignal },
+  ): Promise<Outcome> {
+    const call = deferred<Outcome>();
+    // A caller that has given up does not handle the rejection on closing.
+    call.promise.catch(() => undefined);
+    const entry = this.#waiting.get(id) ?? {
+      calls: new Set(),
+      unwatch: this.#options.notifications.watch(id, () => void this.#pollNow(id)),
+      warned: false,
+    };
+    entry.calls.add(call);
+    this.#waiting.set(id, entry);
+    const { runtime, pollMs } = this.#options;
+    this.#firstPoll ??= runtime.setTimer(pollMs, () => (this.#polls = this.#startPolls()), {
+      keepAlive: true,
+    });
+    const limit =
+      timeoutMs === undefined
+        ? undefined
+        : deadline(runtime, timeoutMs, { signal, what: `waiting for saga ${id}` });
+    try {
+      return await abortable(call.promise, limit?.signal ?? signal);
+    } finally {
+      limit?.[Symbol.dispose]();
+      entry.calls.delete(call);
+      if (entry.calls.size === 0) {
+        this.#waiting.delete(id);
+        entry.unwatch();
+        entry.soon?.cancel();
+      }
+      if (this.#waiting.size === 0) void this.stopPolls();
+    }
+  }
+
+  /** Polls once when a wait begins. Returns whether the instance is under way. Never rejects. */
+  async pollOne(id: string): Promise<boolean> {
+    try {
+      await this.#poll([id]);
+    } catch (error) {
+      // The next poll has a new connection.
+      if (errorCode(error) === 'DEADLINE_EXCEEDED') this.#options.failures.error('wait', error, id);
+      else this.#reject(id, error);
+    }
+    const entry = this.#waiting.get(id);
+    if (entry === undefined) return false;
+    if (entry.soon === undefined) this.#pollSoon(id, entry, FIRST_POLL_MS);
+    return true;
+  }
+
+  /** Resolves the waits for an instance that has ended, each with a copy of its own. */
+  notify(id: string, outcome: () => Outcome): void {
+    for (const call of this.#waiting.get(id)?.calls ?? []) call.resolve(outcome());
+  }
+
+  /** Resolves when no poll is in flight. */
+  async stopPolls(): Promise<void> {
+    const polls = this.#polls;
+    this.#firstPoll?.cancel();
+    this.#firstPoll = this.#polls = undefined;
+    await polls?.stop(Infinity);
+  }
+
+  close(): void {
+    for (const id of this.#waiting.keys())
+      this.#reject(id, new CoordinatorClosedError('the wait was given up'));
+  }
+
+  #reject(id: string, error: unknown): void {
+    for (const call of this.#waiting.get(id)?.calls ?? []) call.reject(error);
+  }
+
+  /** Pauses until a multiple of `pauseMs`, so that many callers share a statement. */
+  #pollSoon(id: string, entry: Entry, pauseMs: number): void {
+    const { runtime, pollMs, notifications, isHeldHere } = this.#options;
+    if (pauseMs >= pollMs || notifications.isListening) return;
+    const nowMs = runtime.monotonic();
+    entry.soon = runtime.setTimer((Math.round(nowMs / pauseMs) + 1) * pauseMs - nowMs, () => {
+      if (isHeldHere(id)) return;
+      notifications.listen();
+      void this.#pollNow(id);
+      this.#pollSoon(id, entry, 2 * pauseMs);
+    });
+  }
+
+  #startPolls(): Loop {
+    const { runtime, pollMs, timeoutMs, failures } = this.#options;
+    return startLoop({
+      runtime,
+      what: 'asking for the end of sagas',
+      turnTimeoutMs: 2 * timeoutMs,
+      backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
+      report: (error) => {
+        failures.error('wait', error);
+      },
+      turn: () => this.#poll([...this.#waiting.keys()]).then(() => pollMs),
+    });
+  }
+
+  async #poll(ids: readonly string[]): Promise<void> {
+    const found = await this.#options.store.find({ ids, limit: ids.length, mailIf: '"forced"' });
+    const missing = new Set(ids);
+    for (const instance of found) {
+      missing.delete(instance.id);
+      if (instance.endedMs === undefined) this.#warnIfUnclaimed(instance);
+      else await this.#ended(instance);
+    }
+    for (const id of missing) this.#reject(id, new SagaNotFoundError(id));
+  }
+
+  async #ended(instance: StoredInstance): Promise<void> {
+    try {
+      const whole = await withSteps(this.#options.store, instance);
+      this.notify(instance.id, () => endOf(whole));
+    } catch (error) {
+      if (errorCode(error) !== 'STEPS_MISSING') throw error;
+      this.#reject(instance.id, error);
+    }
+  }
+
+  #warnIfUnclaimed(instance: StoredInstance): void {
+    const { pollMs, failures, runsHere } = this.#options;
+    const { id, definition, version, nextRunMs, nowMs = nextRunMs } = instance;
+    const entry = this.#waiting.get(id);
+    if (
+      entry?.warned !== false ||
+      nowMs - nextRunMs < Math.max(UNCLAIMED_MS, 3 * pollMs) ||
+      runsHere(instance)
+    )
+      return;
+    entry.warned = true;
+    const message = `no coordinator takes up sagas of ${definition} version ${version}, or all are busy, or the task is paused; list the definition in one, and call its start()`;
+    failures.unclaimed(id, new TccSagaError('NO_COORDINATOR', message));
+  }
+}

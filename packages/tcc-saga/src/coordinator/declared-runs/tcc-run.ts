@@ -1,0 +1,239 @@
+import { describeError, NonRetryableError } from '@quorate/runtime';
+import { UnstorableValueError } from '@quorate/runtime/internal';
+import {
+  advance,
+  handOverTcc,
+  type InvocationResult,
+  isTerminal,
+  resume,
+  type TccCommand,
+  type TccMachine,
+  type TccOp,
+  type TccRecord,
+  type TccStep,
+} from '../../core/tcc.js';
+import type { TccBranch, TccDefinition } from '../../definition/definition.js';
+import { DefinitionMismatchError } from '../../errors.js';
+import type { CoordinatorErrorEvent } from '../../events.js';
+import { readMail } from '../../stores/mail.js';
+import { byBranch, outcomeOf, outputsOf } from '../../definition/outcome.js';
+import { callerOf } from '../../participant/caller.js';
+import { conflictIn, isConflictText, isRefusal } from '../../participant/error-kinds.js';
+import { requestedPauseMs } from '../run/retry-policy.js';
+import type { Run } from '../run/run.js';
+import type { RunDriver } from '../host/run-host.js';
+import type { EndHook, StoreRow } from '../../stores/store.js';
+import { inputOf, storedOutput } from '../../values.js';
+
+/** A TCC in the hands of one coordinator. It executes what the core commands: the only place where operations are invoked. */
+export class TccRun implements RunDriver {
+  readonly mailCount: number;
+  readonly #run: Run;
+  readonly #definition: TccDefinition;
+  readonly #stored: TccRecord;
+  #machine: TccMachine | undefined;
+  #attempt: number;
+  /** The longest pause that a participant has asked for in this round. */
+  #requestedMs = 0;
+
+  constructor(run: Run, definition: TccDefinition) {
+    const { instance } = run;
+    this.mailCount = instance.mailCount;
+    this.#run = run;
+    this.#definition = definition;
+    this.#stored = instance.record as TccRecord;
+    this.#attempt = instance.attempts;
+  }
+
+  start(): void {
+    this.#run.point('claimed');
+    const stored = Object.keys(this.#stored.branches);
+    const { branchNames, name, version } = this.#definition;
+    if (stored.length !== branchNames.length || stored.some((branch) => !branchNames.includes(branch))) {
+      this.#giveUp('load', new DefinitionMismatchError(this.#run.id, name, version, stored.join(', ')));
+      return;
+    }
+    const { remainingMs } = this.#run.instance;
+    if (this.#stored.status === 'trying' && remainingMs > 0) {
+      this.#run.onDeadline(() => {
+        if (this.#machine !== undefined) this.#apply(advance(this.#machine, { type: 'deadline' }));
+      });
+    }
+    this.#apply(resume(this.#stored, remainingMs <= 0 || asksToCancel(this.#run.instance.mail)));
+  }
+
+  /** An order to cancel brings the deadline forward. Other messages only end a pause. */
+  receive(mail: string): void {
+    if (this.#machine !== undefined && asksToCancel(mail))
+      this.#apply(advance(this.#machine, { type: 'deadline' }));
+  }
+
+  handOverRow(): StoreRow | undefined {
+    if (this.#machine === undefined) return undefined;
+    // A TCC has no limit of attempts, so a round that was cut short may count.
+    const attempts = this.#machine.storing === 'decision' ? 0 : this.#attempt;
+    return { ...this.#row('retry', handOverTcc(this.#machine)), attempts, delayMs: 0 };
+  }
+
+  #apply(step: TccStep): void {
+    if (this.#run.isStopped()) return;
+    this.#machine = step.machine;
+    for (const command of step.commands) this.#execute(command);
+  }
+
+  #execute(command: TccCommand): void {
+    switch (command.type) {
+      case 'invoke':
+        for (const branch of command.branches) {
+          void this.#invoke(command.op, branch).then((result) => {
+            if (this.#machine !== undefined)
+              this.#apply(advance(this.#machine, { type: 'returned', op: command.op, branch, result }));
+          });
+        }
+        return;
+      case 'interrupt':
+        this.#run.interrupt('will be cancelled whatever this try does');
+        return;
+      case 'store':
+        this.#run.writer.last = this.#write(command.why, command.record);
+    }
+  }
+
+  async #invoke(op: TccOp, branch: string): Promise<InvocationResult> {
+    const { timeoutMs, name: definition } = this.#definition;
+    try {
+      const answer = await this.#run.attempt(op, branch, { timeoutMs }, ({ signal }) =>
+        this.#call(op, branch, signal),
+      );
+      if (op !== 'try') return { outcome: 'succeeded' };
+      return { outcome: 'succeeded', ...storedOutput(`the output of branch ${branch}`, answer) };
+    } catch (thrown) {
+      const error = conflictIn(thrown) ?? thrown;
+      this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.#run.host.runtime, error));
+      // Another try would do no better, and every branch is cancelled whatever its try did.
+      if (op === 'try' && (error instanceof UnstorableValueError || error instanceof NonRetryableError)) {
+        this.#run.host.failures.unstorable(this.#run.id, definition, branch, error);
+        return { outcome: 'refused', error: describeError(error) };
+      }
+      const isFirstCall = this.#machine?.record.branches[branch]?.tryError === undefined;
+      const refused = op === 'try' && isRefusal(error, isFirstCall);
+      if (!refused && !this.#run.isStopped())
+        this.#run.host.failures.attempt({
+          id: this.#run.id,
+          definition,
+          branch,
+          op,
+          attempt: this.#attempt,
+          error,
+        });
+      return { outcome: refused ? 'refused' : 'failed', error: describeError(error) };
+    }
+  }
+
+  // Async, so that what an operation throws synchronously becomes a rejection.
+  async #call(op: TccOp, branch: string, signal: AbortSignal): Promise<unknown> {
+    const branches: Readonly<Record<string, TccBranch>> = this.#definition.branches;
+    const operations = branches[branch];
+    const record = this.#machine?.record;
+    const outputs = op === 'try' || record === undefined ? {} : outputsOf(record);
+    const hadConflict = op === 'cancel' && isConflictText(record?.branches[branch]?.tryError);
+    const context = {
+      gid: this.#run.id,
+      branch,
+      caller: callerOf(this.#run.instance, hadConflict),
+      input: inputOf(this.#run.instance),
+      outputs,
+      attempt: this.#attempt,
+      signal,
+    };
+    switch (op) {
+      case 'try':
+        return await operations?.try({ ...context, op });
+      case 'confirm':
+        return await operations?.confirm({ ...context, op });
+      case 'cancel':
+        return await operations?.cancel({ ...context, op });
+    }
+  }
+
+  async #write(why: StoreRow['why'], record: TccRecord): Promise<void> {
+    if (this.#machine === undefined) return;
+    this.#run.endDeadline();
+    const row = this.#row(why, record);
+    const before = why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending';
+    this.#run.point(before);
+    const result = await this.#run.writer.save(row, why === 'end' ? this.#hook(record) : undefined);
+    if (this.#run.isStopped() || result === 'stopped') return;
+    if (result === 'hook-failed') {
+      this.#apply(advance(this.#machine, { type: 'end-failed' }));
+      return;
+    }
+    switch (why) {
+      case 'decision':
+        this.#attempt = 1;
+        this.#requestedMs = 0;
+        this.#run.instanceError = undefined;
+        this.#run.point('decided');
+        this.#apply(advance(this.#machine, { type: 'stored' }));
+        return;
+      case 'retry':
+        this.#run.point('paused');
+        this.#reportStuck(record);
+        this.#run.end({ how: 'paused', delayMs: row.delayMs });
+        return;
+      case 'end':
+        this.#run.point('ended');
+        this.#run.end({ how: 'ended', outcome: () => outcomeOf({ ...this.#run.instance, record }) });
+    }
+  }
+
+  #row(why: StoreRow['why'], record: TccRecord): StoreRow {
+    const { leaseMs } = this.#run.host;
+    const common = { id: this.#run.id, fence: this.#run.fence, why, record, mailCount: this.mailCount };
+    if (why === 'decision') return { ...common, error: undefined, attempts: 1, delayMs: leaseMs };
+    if (why === 'end') return { ...common, error: undefined, attempts: this.#attempt, delayMs: 0 };
+    const delayMs = Math.max(this.#requestedMs, this.#run.retryMs(this.#attempt, this.#definition.retry));
+    const leftMs =
+      record.status === 'trying' ? Math.max(0, this.#run.untilDeadlineMs()) : Number.POSITIVE_INFINITY;
+    return {
+      ...common,
+      error: this.#run.instanceError,
+      attempts: this.#attempt,
+      delayMs: Math.min(delayMs, leftMs),
+    };
+  }
+
+  #hook(record: TccRecord): EndHook | undefined {
+    const definition = this.#definition;
+    const name = record.status === 'confirmed' ? 'onConfirmed' : 'onCancelled';
+    if (!(name in definition)) return undefined;
+    return (tx) => definition[name]?.(tx, outcomeOf({ ...this.#run.instance, record }));
+  }
+
+  /** Gives an instance up that cannot even begin, until its next attempt. */
+  #giveUp(during: CoordinatorErrorEvent['during'], error: unknown): void {
+    this.#run.report(during, error);
+    this.#run.instanceError = describeError(error);
+    const record = this.#stored;
+    this.#machine = { record, inFlight: new Set(), deadlinePassed: false, storing: 'retry' };
+    this.#run.writer.last = this.#write('retry', record);
+  }
+
+  #reportStuck(record: TccRecord): void {
+    const errors = byBranch(record, (known) => known.secondError ?? known.tryError);
+    const isStuck = this.#attempt >= this.#run.host.stuckAfter || Object.values(errors).some(isConflictText);
+    if (!isStuck || isTerminal(record.status)) return;
+    if (this.#run.instanceError !== undefined) errors[''] = this.#run.instanceError;
+    this.#run.host.failures.stuck({
+      id: this.#run.id,
+      definition: this.#definition.name,
+      status: record.status,
+      attempts: this.#attempt,
+      errors,
+    });
+  }
+}
+
+function asksToCancel(mail: string): boolean {
+  return readMail(mail).some(({ order }) => order?.type === 'cancel');
+}

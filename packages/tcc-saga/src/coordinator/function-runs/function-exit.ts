@@ -1,0 +1,147 @@
+/** The last write of a run of a function saga: the saga joins a queue, pauses, is stuck, ends, or continues as a new run. */
+import { describeError, identifierOption } from '@quorate/runtime';
+import * as core from '../../core/function.js';
+import { NEVER_MS, type SagaRecord, without } from '../../core/saga.js';
+import type { FunctionSaga } from '../../function/contract.js';
+import * as mistakes from '../../function/mistakes.js';
+import { remembered } from '../../stores/remembered.js';
+import { type EndHook, NEW_MAIL } from '../../stores/store.js';
+import { inputOf } from '../../values.js';
+import { noteRecentRun } from '../messages/children.js';
+import { beginNextRun } from './next-run.js';
+import type { FunctionMachine } from './function-machine.js';
+import { park } from './parked-replays.js';
+import type { Journal } from '../run/journal.js';
+import type { Run } from '../run/run.js';
+import type { FunctionWriter } from './function-writer.js';
+import { announce, rowOfSuccessor } from './successors.js';
+
+/** A queued saga looks this often whether its definition still has a limit. */
+const QUEUED_MS = 3_600_000;
+
+/** See the top of this file. */
+export class FunctionExit {
+  readonly #run: Run;
+  readonly #journal: Journal;
+  readonly #saga: FunctionMachine;
+  readonly #writer: FunctionWriter;
+
+  constructor(journal: Journal, saga: FunctionMachine, writer: FunctionWriter) {
+    this.#run = journal.run;
+    this.#journal = journal;
+    this.#saga = saga;
+    this.#writer = writer;
+  }
+
+  /** Makes the last write of this run: the saga pauses, is stuck, or ends. New mail may keep it from ending. */
+  async rest(move: Extract<core.Move, { type: 'pause' | 'stick' | 'end' }>): Promise<'new mail' | undefined> {
+    const saga = this.#saga;
+    const { end } = saga.replay;
+    // Only the end of a saga that completes is refused after a cancellation, so other ends carry no replies.
+    if (move.type === 'end' && move.status === 'compensated' && saga.outgoing.hasReplies)
+      await this.#writer.write('decision');
+    saga.record = { ...without(saga.record, 'halfDone'), ...('steps' in move && { halfDone: move.steps }) };
+    if (core.openChildren(saga).length > 0 || saga.waits.wantsSignal())
+      park(this.#run.host, this.#run.id, saga.replay);
+    if (move.type === 'pause') await this.#writer.write('retry', move.untilMs);
+    else if (move.type === 'stick') await this.#stickFor(move);
+    else if (move.status === 'compensated' || end === undefined || 'error' in end)
+      await this.#finish({ status: 'compensated' });
+    else if ('next' in end) return this.#continueAs(end.next, end.version);
+    // The function has to be replayed, because it has seen the time-out.
+    else if (saga.takeBackTimeOut()) await this.#writer.write('retry');
+    else return this.#finish({ status: 'completed', result: end.result });
+    return undefined;
+  }
+
+  async joinQueue({ limit }: FunctionSaga): Promise<void> {
+    const record = without(this.#saga.takeChanges(), 'startedMs');
+    let queueKey = record.key;
+    try {
+      queueKey ??= identifierOption('limit.key', limit?.key(inputOf(this.#run.instance)));
+    } catch (error) {
+      // It was begun without this limit, and nobody is there to refuse its input.
+      this.#run.report('load', error);
+    }
+    const row = this.#journal.row('retry', record, this.#run.nowMs() + QUEUED_MS);
+    await (this.#run.writer.last = this.#journal.write({ ...row, queueKey: queueKey ?? 'all' }, record));
+  }
+
+  /** A saga that is stuck is replayed now and then, unless it waits for a person. */
+  stick(
+    error: Error | string | undefined,
+    untilMs: number = this.#saga.record.halted === undefined ? this.#journal.retryAtMs() : NEVER_MS,
+  ): Promise<void> {
+    this.#run.instanceError = typeof error === 'object' ? describeError(error) : error;
+    return this.#writer.write('retry', untilMs, 'stuck');
+  }
+
+  #stickFor(move: Extract<core.Move, { type: 'stick' }>): Promise<void> {
+    if (move.why === 'compensation') return this.stick(undefined, NEVER_MS);
+    if (move.why === 'half done') return this.stick(mistakes.branchNotFinished(move.steps));
+    return this.stick(move.why === 'stalled' ? mistakes.functionStalled() : this.#saga.whyHalted());
+  }
+
+  async #continueAs(input: unknown, version: number | undefined): Promise<'new mail' | undefined> {
+    const { reason } = this.#saga.table;
+    const { parent, firstRun = this.#run.id, published, steps } = this.#saga.recordAtEnd({});
+    const next = await rowOfSuccessor(
+      this.#run,
+      this.#saga,
+      'next run',
+      { name: this.#run.instance.definition, version },
+      { input, parent, firstRun, published },
+    );
+    if (next === undefined) {
+      await this.stick(this.#saga.whyHalted());
+      return undefined;
+    }
+    if (firstRun !== this.#run.id) await noteRecentRun(this.#run.host.store, firstRun, this.#run.id);
+    // The store refuses the end only for a cancellation that this run does not know, and one may have come meanwhile.
+    if (this.#saga.table.reason !== reason) return 'new mail';
+    let mail: readonly string[] = [];
+    const news = await this.#finish({ status: 'completed', continuedAs: next.id }, async (tx) => {
+      mail = await beginNextRun(this.#journal, tx, next, this.#saga.waits.taken, steps);
+    });
+    if (news !== undefined || this.#run.instanceError !== undefined) return news;
+    if (!this.#run.isStopped()) remembered(this.#run.host.store).mail.remember(next.id, mail);
+    announce(this.#run, next);
+    return undefined;
+  }
+
+  async #finish(end: Partial<SagaRecord>, beginNext?: EndHook): Promise<'new mail' | undefined> {
+    if (this.#run.isStopped()) return undefined;
+    const record = this.#saga.recordAtEnd(end);
+    const row = this.#journal.row('end', record, 0);
+    const written = this.#journal.write(row, record, beginNext ?? this.#lastHook(record, row.mailCount));
+    this.#run.writer.last = written;
+    const hasFailed = (await written) === 'hook-failed';
+    if (hasFailed && this.#journal.mail.length > row.mailCount) return 'new mail';
+    if (hasFailed) await this.#writer.write('retry', this.#journal.retryAtMs());
+    else this.#announceEnd(record);
+    return undefined;
+  }
+
+  /** The coordinator notifies the callers of every run that ends. Those of its loop, and its parent, learn of it here. */
+  #announceEnd({ firstRun, parent }: SagaRecord): void {
+    const { host } = this.#run;
+    if (firstRun !== undefined) host.notifications.changed(firstRun);
+    if (parent === undefined) return;
+    host.wake();
+    host.notifications.mail(parent);
+  }
+
+  /** The work in the transaction that ends the saga. Its row is locked by then, so no signal can follow the last look at the mail. */
+  #lastHook(record: SagaRecord, mailCount: number): EndHook | undefined {
+    const [{ store }, own] = [this.#run.host, this.#journal.hookOf(record)];
+    const readsMail = record.status === 'completed' && this.#saga.waits.hasEmptyMailbox;
+    if (!readsMail && record.parent === undefined) return own;
+    return async (tx) => {
+      if (readsMail) await this.#journal.readMail(tx);
+      if (this.#journal.mail.length > mailCount) throw NEW_MAIL;
+      if (record.parent !== undefined) await store.nudge(tx, record.parent);
+      // Last, because the user's hook may change the role or the search path.
+      await own?.(tx);
+    };
+  }
+}

@@ -1,0 +1,181 @@
+/**
+ * The main loop of a function saga: poll, hand the function its outcomes, and make the next move. `core/function.ts` chooses the move
+ * from the saga's state: `forward`, `joining`, `halted`, `stopping` or `undoing`.
+ *
+ * The loop stores each decision before it acts on it. Each write returns new messages, so a cancellation stops the next step.
+ */
+import { describeError, sleep } from '@quorate/runtime';
+import * as core from '../../core/function.js';
+import type { SagaClaim, SagaOrder, SagaRecord } from '../../core/saga.js';
+import type { FunctionSaga } from '../../function/contract.js';
+import { halfDoneSteps } from '../../function/half-done.js';
+import * as mistakes from '../../function/mistakes.js';
+import { isTask } from '../../stores/queues.js';
+import type { StoreRow } from '../../stores/store.js';
+import { inputOf } from '../../values.js';
+import type { Answer } from './arrivals.js';
+import { lookAtChildren } from './child-steps.js';
+import { FunctionMachine } from './function-machine.js';
+import type { Journal, SagaDriver } from '../run/journal.js';
+import type { Run } from '../run/run.js';
+import type { StepAttempt } from '../run/step-attempts.js';
+import { Wakeups } from './wakeups.js';
+import { FunctionExit } from './function-exit.js';
+import { FunctionSteps } from './function-steps.js';
+import { FunctionWriter } from './function-writer.js';
+import { beginChildren } from './successors.js';
+
+/** Other work goes on between the trial replays of a run with more outcomes than this. */
+const LONG_RUN = 50;
+
+/** A function saga in the hands of one coordinator. */
+export class FunctionRun implements SagaDriver {
+  readonly #definition: FunctionSaga;
+  readonly #run: Run;
+  readonly #journal: Journal;
+  readonly #stored: SagaRecord;
+  readonly #claim: SagaClaim;
+  readonly #saga: FunctionMachine;
+  readonly #writer: FunctionWriter;
+  readonly #steps: FunctionSteps;
+  readonly #exit: FunctionExit;
+  readonly #wakeups = new Wakeups();
+
+  /** `inFlight` is an attempt that has begun already. Its result must be given to `answered`. */
+  constructor(
+    definition: FunctionSaga,
+    journal: Journal,
+    stored: SagaRecord,
+    claim: SagaClaim,
+    inFlight?: StepAttempt,
+  ) {
+    this.#definition = definition;
+    this.#run = journal.run;
+    this.#journal = journal;
+    this.#stored = stored;
+    this.#claim = claim;
+    this.#saga = new FunctionMachine(journal, stored, claim, inFlight);
+    this.#writer = new FunctionWriter(journal, this.#saga);
+    this.#steps = new FunctionSteps(this.#run, this.#saga, this.#writer, this.#wakeups);
+    this.#exit = new FunctionExit(journal, this.#saga, this.#writer);
+  }
+
+  start(): void {
+    this.#saga.replay.onOutside = (error) => {
+      this.#saga.record = { ...this.#saga.record, halted: describeError(error) };
+      this.#wakeups.wake();
+    };
+    this.#work().catch((error: unknown) => {
+      this.#run.report('load', error);
+      this.#run.lose();
+    });
+  }
+
+  onMail(orders: readonly SagaOrder[]): void {
+    this.#saga.follow(orders);
+    this.#wakeups.wake();
+  }
+
+  answered(answer: Answer): void {
+    this.#saga.arrivals.answers.push(answer);
+    this.#wakeups.wake();
+  }
+
+  onLate(): void {
+    this.#saga.table.wantTurn('deadline');
+    this.onMail([]);
+  }
+
+  onEnd(): void {
+    this.#wakeups.wake();
+  }
+
+  handOverRow(): StoreRow | undefined {
+    return this.#writer.handOverRow();
+  }
+
+  /** The life of this run. */
+  async #work(): Promise<void> {
+    if (this.#needsAdmission()) return this.#exit.joinQueue(this.#definition);
+    const saga = this.#saga;
+    const difference = await saga.catchUp(this.#definition);
+    if (difference !== undefined) return this.#departed(difference);
+
+    while (!this.#run.isStopped()) {
+      this.#wakeups.reset();
+      if (saga.pollMs() <= this.#run.nowMs()) await this.#poll();
+      await saga.tellFunction();
+      const nowMs = this.#run.nowMs();
+      if (saga.isFull) await this.#writer.write('decision');
+      else if (!this.#run.isStopped() && !this.#wakeups.hasCome && saga.pollMs() > nowMs) {
+        const move = saga.nextMove(nowMs);
+        if (move.type === 'invoke') await this.#steps.invokeAll(move);
+        else if (move.type === 'turn') saga.table.turn();
+        else if (move.type === 'fail') saga.replay.failByBranch();
+        else if (move.type === 'undo-losers') saga.table.amend(move.steps, { lost: true });
+        else if (move.type === 'examine') await this.#examine(move.steps);
+        else if ((await this.#exit.rest(move)) !== 'new mail') return;
+      }
+    }
+  }
+
+  #needsAdmission(): boolean {
+    const isWaiting = this.#definition.limit !== undefined && this.#run.instance.queued !== false;
+    // A task has its intent from the start if it was begun without knowledge of the limit. One that has begun may have given
+    // up its place: see `saga-queues.ts`.
+    const isNew = isTask(this.#definition)
+      ? this.#stored.startedMs === undefined || this.#run.instance.queued === undefined
+      : !this.#saga.table.hasOwnSteps();
+    return isWaiting && isNew && this.#saga.table.reason === undefined;
+  }
+
+  /** The function has departed from its history. If that has only the intents of `begin`, perhaps by older code, it starts afresh. */
+  async #departed(difference: string): Promise<void> {
+    const { steps, startedMs } = this.#stored;
+    const hasRun = Object.values(steps).some(({ handOvers }) => handOvers !== undefined);
+    if (hasRun || startedMs !== undefined || this.#run.isStopped())
+      await this.#exit.stick(mistakes.notDeterministic(this.#run.id, difference));
+    else this.#journal.restartWithoutSteps(this.#stored, this.#claim);
+  }
+
+  /** Reads new mail and the ends of children, cancels the children that nobody wants, and begins those that were asked for. */
+  async #poll(): Promise<void> {
+    const [saga, sinceMs] = [this.#saga, this.#run.nowMs()];
+    saga.arrivals.polling(sinceMs);
+    const unwanted = core.unwantedChildren(saga, sinceMs);
+    // Replies do not share the transaction that begins children: see `FunctionWriter.write`.
+    const hasNewChild = core.openChildren(saga).some(([, { child }]) => child === undefined);
+    if (unwanted.size > 0 ? saga.hasChanges : hasNewChild && saga.outgoing.hasReplies)
+      await this.#writer.write('decision');
+    try {
+      if (saga.waits.wantsSignal()) await this.#journal.readMail();
+      const cancels = (name: string): boolean => unwanted.has(name) && !this.#run.isStopped();
+      const { ends, missing } = await lookAtChildren(
+        this.#run.host,
+        this.#run.id,
+        core.openChildren(saga),
+        cancels,
+      );
+      [saga.arrivals.childEnds, saga.arrivals.knownMs] = [ends, sinceMs];
+      saga.problem = missing ?? saga.problem;
+      if (core.isGoing(saga) && !this.#run.isStopped()) await beginChildren(this.#run, saga, this.#writer);
+    } catch (error) {
+      this.#run.report('load', error);
+      saga.arrivals.pollFailed(this.#run.nowMs());
+    }
+  }
+
+  /** Finds out which of these steps are half done. */
+  async #examine(names: readonly string[]): Promise<void> {
+    const { replay } = this.#saga;
+    const standing = names.map((name) => this.#saga.asked(name));
+    replay.halfDone = await halfDoneSteps(replay, standing, async (steps) => {
+      if (replay.delivered > LONG_RUN) await sleep(this.#run.host.runtime, 0);
+      this.#run.stopSignal.throwIfAborted();
+      return replay.without(new Set(steps), this.#definition, inputOf(this.#run.instance));
+    }).catch((error: unknown) => {
+      if (!this.#run.isStopped()) throw error;
+      return undefined;
+    });
+  }
+}

@@ -1,0 +1,91 @@
+/**
+ * Stores the changes of a function saga, alone or in the transaction of a step. It is:
+ *
+ * - `working` while the machine holds all that is durable, so that it may be written;
+ * - `committing` while only the database knows whether a step's transaction has happened. A hand-over then writes nothing.
+ */
+import type { SqlTransaction } from '@quorate/sql';
+import type { SagaRecord } from '../../core/saga.js';
+import type { StoreRow } from '../../stores/store.js';
+import type { FunctionMachine } from './function-machine.js';
+import type { Journal } from '../run/journal.js';
+import type { Run } from '../run/run.js';
+
+/** See the top of this file. */
+export class FunctionWriter {
+  readonly #run: Run;
+  readonly #journal: Journal;
+  readonly #saga: FunctionMachine;
+  #state: 'working' | 'committing' = 'working';
+
+  constructor(journal: Journal, saga: FunctionMachine) {
+    this.#run = journal.run;
+    this.#journal = journal;
+    this.#saga = saga;
+  }
+
+  /** The store refuses a write with replies if a cancellation may have come. Then the saga reads its mail, and writes again. */
+  async write(why: 'decision' | 'retry', untilMs = 0, status?: 'stuck'): Promise<void> {
+    for (let dueMs = untilMs; !this.#run.isStopped(); dueMs = 0) {
+      const record = this.#saga.takeChanges(status);
+      const row = this.#row(why, record, dueMs);
+      const written = this.#journal.write(row, record).then((result) => {
+        if (typeof result !== 'object') return result;
+        // Callers know a loop by the id of its first run.
+        if (this.#saga.outgoing.hasReplies)
+          this.#run.host.notifications.changed(record.firstRun ?? row.id, row.id);
+        this.#saga.outgoing.stored();
+        return result;
+      });
+      this.#run.writer.last = written;
+      if ((await written) !== 'hook-failed') return;
+      await this.#journal.refreshMail();
+    }
+  }
+
+  /** Commits `work` together with the change of these steps that it returns. If it rejects, they have not changed. */
+  async commitWith(
+    names: string[],
+    timeoutMs: number | undefined,
+    work: (tx: SqlTransaction) => Promise<() => void>,
+  ): Promise<void> {
+    let sent: { readonly row: StoreRow; readonly takeBack: () => void } | undefined;
+    const rolledBack = (): void => {
+      sent?.takeBack();
+      if (sent !== undefined && this.#run.untilDeadlineMs() <= 0) this.#journal.onLate();
+      [sent, this.#state] = [undefined, 'working'];
+    };
+    const result = await this.#run.writer
+      .saveAfter(async (tx) => {
+        rolledBack();
+        const change = await work(tx);
+        this.#saga.takeAnswers();
+        const takeBack = this.#saga.table.savepoint(names);
+        change();
+        this.#state = 'committing';
+        this.#run.point('deciding');
+        return (sent = { row: this.#journal.row('decision', this.#saga.takeChanges(), 0), takeBack }).row;
+      }, timeoutMs)
+      .catch((error: unknown) => {
+        rolledBack();
+        throw error;
+      });
+    if (sent === undefined || result === 'stopped') return;
+    this.#state = 'working';
+    this.#saga.outgoing.stored();
+    this.#journal.decided(sent.row, result.mail);
+  }
+
+  handOverRow(): StoreRow | undefined {
+    if (this.#state !== 'working') return undefined;
+    this.#saga.takeAnswers();
+    this.#saga.table.handOver(this.#saga.inFlight.keys());
+    return this.#row('retry', this.#saga.takeChanges(), 0);
+  }
+
+  #row(why: StoreRow['why'], record: SagaRecord, untilMs: number): StoreRow {
+    const row = this.#journal.row(why, record, untilMs);
+    const { outgoing, table } = this.#saga;
+    return outgoing.hasReplies && !table.isPastPivot ? { ...row, unlessCancelled: true } : row;
+  }
+}

@@ -1,0 +1,64 @@
+/** The sagas that a function saga begins: its children, and its next run. */
+import { asError } from '@quorate/runtime';
+import * as core from '../../core/function.js';
+import type { BeginRow } from '../../stores/store.js';
+import { rowOfHeld, type Wanted } from './child-steps.js';
+import { derivedId, type Origin } from '../rows/first-row.js';
+import type { FunctionMachine } from './function-machine.js';
+import type { Run } from '../run/run.js';
+import type { FunctionWriter } from './function-writer.js';
+
+/** Children begin in the fenced write that records them, so a coordinator that was replaced begins none. */
+export async function beginChildren(run: Run, saga: FunctionMachine, writer: FunctionWriter): Promise<void> {
+  const rows = new Map<string, BeginRow>();
+  for (const [name, step] of core.openChildren(saga)) {
+    const { child } = saga.asked(name).request;
+    if (step.child !== undefined || child === undefined || (step.dueMs ?? 0) > run.nowMs()) continue;
+    const what = step.failedChild === undefined ? `child ${name}` : `child after ${step.failedChild}`;
+    const row = await rowOfSuccessor(run, saga, what, child.definition, {
+      input: child.input,
+      parent: run.id,
+    });
+    if (row === undefined) return;
+    rows.set(name, row);
+  }
+  if (rows.size === 0 || run.isStopped()) return;
+  const committed = writer.commitWith([...rows.keys()], undefined, async (tx) => {
+    for (const row of rows.values()) await run.host.store.beginIn(tx, row);
+    return () => {
+      for (const [name, row] of rows) {
+        const timeoutMs = saga.asked(name).request.child?.timeoutMs;
+        const limit = timeoutMs !== undefined && { untilMs: run.nowMs() + timeoutMs };
+        saga.table.amend([name], { child: row.id, ...limit });
+      }
+    };
+  });
+  run.writer.last = committed.catch(() => undefined);
+  await committed;
+  for (const row of rows.values()) announce(run, row);
+  run.host.notifications.due();
+  // One that has lost its race already is cancelled now.
+  if (core.unwantedChildren(saga, run.nowMs()).size > 0) saga.arrivals.childrenMs = 0;
+}
+
+/** The row of a child or of the next run; undefined if there is a problem with it. */
+export async function rowOfSuccessor(
+  run: Run,
+  saga: FunctionMachine,
+  what: string,
+  wanted: Wanted,
+  facts: Origin,
+): Promise<BeginRow | undefined> {
+  const id = derivedId(`${what} of ${run.id} ${String(saga.record.seed)}`);
+  const { headers, labels } = run.instance.record;
+  return rowOfHeld(run.host, wanted, { id, headers, labels, ...facts }).catch((error: unknown) => {
+    saga.problem = asError(error);
+    return undefined;
+  });
+}
+
+/** Tells the coordinator of a saga that this run has begun. */
+export function announce(run: Run, row: BeginRow): void {
+  if (!run.isStopped()) run.host.begun(row);
+  run.host.wake();
+}

@@ -1,0 +1,46 @@
+/**
+ * Notices that this process stood still, as when a step blocks the event loop. Its leases may have run out although the database
+ * works and nobody has taken them. A run then does not give up at once: it begins no step, and one renewal asks whether its fence
+ * still holds. If it does, the steps in flight go on, and their results count.
+ */
+import type { Runtime } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
+import { TccSagaError } from '../../errors.js';
+
+/** The time for that renewal, which may need a new connection. */
+const ASK_MS = 2_000;
+
+/** See the top of this file. */
+export class Pauses {
+  readonly #runtime: Runtime;
+  readonly #leaseMs: number;
+  #renewalAt = Infinity;
+  #noticedAt = -Infinity;
+
+  constructor(runtime: Runtime, leaseMs: number) {
+    this.#runtime = runtime;
+    this.#leaseMs = leaseMs;
+  }
+
+  /** The monotonic time at which the timer of the next renewal is due; `Infinity` while none is set. */
+  expectRenewal(atMs: number): void {
+    this.askMs();
+    this.#renewalAt = atMs;
+  }
+
+  /** The time that is left to ask the database after a pause; 0 if there was none. */
+  askMs(): number {
+    const now = this.#runtime.monotonic();
+    if (now - this.#renewalAt > this.#leaseMs / 4) [this.#noticedAt, this.#renewalAt] = [now, Infinity];
+    return Math.max(0, this.#noticedAt + ASK_MS - now);
+  }
+}
+
+/** The error of a saga whose lease was lost in a pause, while a step ran. */
+export function lostInPause(definition: string, leaseMs: number): TccSagaError {
+  return new TccSagaError(
+    'PROCESS_PAUSED',
+    `this process stood still until the lease of a saga of ${describeValue(definition)} had run out, so its step is repeated. If a ` +
+      `step blocks the event loop, move that work to a worker thread, or raise leaseMs above ${String(leaseMs)}`,
+  );
+}

@@ -1,0 +1,101 @@
+import type { ErrorReporter, Health, Runtime } from '@quorate/runtime';
+import { type Debt, describeValue, HealthTracker, OVERDUE_MS, worstHealth } from '@quorate/runtime/internal';
+import { TccSagaError } from '../../errors.js';
+
+/** A failure ends after this time even if the tables are not read, as in a process that sleeps. */
+const LAPSE_MS = 120_000;
+/** A write that failed is repeated within seconds. */
+const WRITE_LAPSE_MS = 30_000;
+/** The time that a failure may take to reach the tables. */
+const WRITTEN_MS = 5_000;
+
+/** The last failure of a piece of a definition. */
+interface Failure {
+  readonly definition: string;
+  readonly piece: string;
+  readonly id: string;
+  readonly at: number;
+}
+
+/**
+ * The health of the sagas that a coordinator runs: `degraded` from the moment that a step, a hook or a write fails, and while a saga
+ * hangs. A failure ends with the next success, or when the tables show that nothing of its definition fails any more. It is never
+ * `stalled`, because the other sagas go on.
+ */
+export class RunHealth {
+  /** Each of these failures is reported where it happens. */
+  readonly #failures: HealthTracker;
+  readonly #hangs: HealthTracker;
+  readonly #open = new Map<string, Failure>();
+  readonly #runtime: Runtime;
+
+  constructor(runtime: Runtime, report: ErrorReporter) {
+    this.#runtime = runtime;
+    this.#failures = new HealthTracker(runtime, { stalledAfterMs: Infinity });
+    this.#hangs = new HealthTracker(runtime, {
+      stalledAfterMs: Infinity,
+      report: (error) => {
+        report(error, 'a saga seems to hang');
+      },
+    });
+  }
+
+  /** Whether a failure waits for a reading of the tables. */
+  get hasFailures(): boolean {
+    return this.#open.size > 0;
+  }
+
+  /** `piece` is a step, or what a run did when it failed, such as `hook`. */
+  failed(definition: string, piece: string, id: string, error: unknown): void {
+    const key = `${definition}\n${piece}`;
+    // A write that fails leaves no trace in the tables.
+    const isWrite = piece.startsWith('store');
+    if (!isWrite) this.#open.set(key, { definition, piece, id, at: this.#runtime.monotonic() });
+    this.#failures.lacks(key, error, { lapsesAfterMs: isWrite ? WRITE_LAPSE_MS : LAPSE_MS });
+  }
+
+  succeeded(definition: string, piece: string): void {
+    if (!this.#failures.hasProblems) return;
+    this.#open.delete(`${definition}\n${piece}`);
+    this.#failures.regains(`${definition}\n${piece}`);
+  }
+
+  /** Ends the failures that are over by a reading of the tables. Newer ones may not be written yet. */
+  endFailures(readAt: number, isOver: (failure: Failure) => boolean): void {
+    for (const [key, failure] of this.#open) {
+      const ageMs = readAt - failure.at;
+      if (ageMs < WRITTEN_MS || (ageMs < LAPSE_MS && !isOver(failure))) continue;
+      this.#open.delete(key);
+      this.#failures.regains(key);
+    }
+  }
+
+  /** A write succeeded. It does not end the failure of another kind of write, which is the piece `store <why>`. */
+  stored(definition: string, why: string): void {
+    if (this.#failures.hasProblems)
+      for (const piece of ['store', `store ${why}`]) this.succeeded(definition, piece);
+  }
+
+  /** A run must write or begin a step every minute. Steps have time limits of their own, and do not count. */
+  owesProgress(definition: string, id: string): Debt {
+    return this.#hangs.owes(definition, OVERDUE_MS, () => {
+      const saga = `saga ${describeValue(id)} of ${describeValue(definition)}`;
+      return new TccSagaError(
+        'SAGA_HANGS',
+        `${saga} has neither run a step nor stored anything for ${String(OVERDUE_MS)} ms. Look for a hook or a function that ` +
+          'awaits something outside its steps, for a step that runs on after its time limit, and for an open transaction that has locked its row',
+      );
+    });
+  }
+
+  /** Includes the health of the `slots`. If they are blocked, it names that error, not the older one of the step that blocks them. */
+  health(slots: Health): Health {
+    const worst = worstHealth(slots, this.#failures.health(), this.#hangs.health());
+    return slots.status === 'working' ? worst : { ...worst, lastError: slots.lastError };
+  }
+
+  close(): void {
+    this.#failures.stopped();
+    this.#hangs.stopped();
+  }
+}

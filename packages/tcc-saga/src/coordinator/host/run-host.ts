@@ -1,0 +1,58 @@
+/** The contracts of a run with its coordinator, and with its driver. */
+import type { RestoreContext, Runtime } from '@quorate/runtime';
+import type { Quarantine } from '@quorate/runtime/internal';
+import type { AnyDefinition, Outcome } from '../../definition/definition.js';
+import type { Failures } from './failures.js';
+import type { Pauses } from './pauses.js';
+import type { Notifications } from '../messages/notifications.js';
+import type { RateLimits } from './rate-limits.js';
+import type { PoolQueue } from './pool-queue.js';
+import type { Survivors } from './survivors.js';
+import type { BeginRow, ClaimedInstance, Store, StoreRow } from '../../stores/store.js';
+
+/** The coordinator, as its runs see it. */
+export interface RunHost {
+  readonly store: Store;
+  readonly runtime: Runtime;
+  readonly failures: Failures;
+  readonly notifications: Notifications;
+  readonly rateLimits: RateLimits;
+  readonly poolQueue: PoolQueue;
+  readonly pauses: Pauses;
+  readonly quarantine: Quarantine;
+  readonly survivors: Survivors;
+  readonly owner: string;
+  readonly leaseMs: number;
+  readonly stuckAfter: number;
+  readonly restoreContext?: RestoreContext | undefined;
+  readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
+  readonly definitions: () => readonly AnyDefinition[];
+  /** An instance has begun. */
+  readonly begun: (row: Omit<BeginRow, 'lease'>) => void;
+  /** A claim or a write of an instance is durable. */
+  readonly changed: (instance: ClaimedInstance) => void;
+  /** Another instance may be due. */
+  readonly wake: () => void;
+}
+
+/** The way in which a run ended. */
+export type RunEnd =
+  | { readonly how: 'ended'; readonly outcome: () => Outcome }
+  /** Given up until its next attempt. */
+  | { readonly how: 'paused'; readonly delayMs: number }
+  /** The lease is gone, or was given back on closing. */
+  | { readonly how: 'stopped' };
+
+/** The part of a run that depends on the kind of instance. */
+export interface RunDriver {
+  /** The number of messages that it knows. */
+  readonly mailCount: number;
+  start(): void;
+  /** Messages came in since the last claim or write. */
+  receive(mail: string): void;
+  /** The write with which the next coordinator goes on at once; undefined if this run has learned nothing. */
+  handOverRow(): StoreRow | undefined;
+  /** Marks the last message that it knows: see `markOfLast`. */
+  lastMessage?(): string;
+  onEnd?(): void;
+}

@@ -1,0 +1,38 @@
+import type { Runtime } from '@quorate/runtime';
+import type { Survivor } from '../../core/lost-leases.js';
+import type { StoredMessage } from '../../stores/mail.js';
+import type { Store } from '../../stores/store.js';
+
+/** Tells sagas that their watched runs in this process have lost their leases, but did not die; see `core/lost-leases.ts`. */
+export class Survivors {
+  readonly #store: Store;
+  readonly #runtime: Runtime;
+  readonly #owed = new Map<string, { readonly id: string; readonly survivor: Survivor }>();
+  #isPosting = false;
+
+  constructor(store: Store, runtime: Runtime) {
+    this.#store = store;
+    this.#runtime = runtime;
+  }
+
+  add(id: string, survivor: Survivor): void {
+    // On a full disk, claims may succeed for hours while notes fail. Those runs must not fill the saga's mail afterwards.
+    this.#owed.set(`${survivor.hadBegun ? String(survivor.fence) : 'unbegun'} ${id}`, { id, survivor });
+  }
+
+  /** Posts the messages that are owed. One that fails is left to the next call. Never rejects. */
+  async post(): Promise<void> {
+    if (this.#isPosting) return;
+    this.#isPosting = true;
+    for (const [key, owed] of [...this.#owed]) {
+      const message: StoredMessage = { atMs: this.#runtime.now(), survivor: owed.survivor };
+      try {
+        await this.#store.post(undefined, owed.id, JSON.stringify(message));
+        if (this.#owed.get(key) === owed) this.#owed.delete(key);
+      } catch {
+        // The worker's own statements report a database that fails.
+      }
+    }
+    this.#isPosting = false;
+  }
+}

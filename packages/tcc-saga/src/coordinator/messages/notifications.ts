@@ -1,0 +1,174 @@
+/**
+ * Tells other processes at once that a saga is due, has mail, or has a reply or an end for its callers.
+ *
+ * These are hints: they go out after the write, outside of its transaction, and nobody waits for them. A process that misses one
+ * learns the same from its next poll. A hint is a list of words, and names a saga only by a digest of its id.
+ */
+import type { Runtime, Timer } from '@quorate/runtime';
+import { hintAfterCommitOf, type Hints } from '@quorate/sql/internal';
+import { derivedId } from '../rows/first-row.js';
+
+/** The least time between two hints of a coordinator. Words that come meanwhile share the next one. */
+const GAP_MS = 10;
+/** After a long hint the time is a millisecond for each word, so that a backlog causes few statements. */
+const MAX_GAP_MS = 100;
+/** Keeps a hint below the 8000 bytes of a notification. */
+const MAX_WORDS = 500;
+/** A process without a worker listens for this long after its last caller has stopped waiting. */
+const LINGER_MS = 3_000;
+
+const DUE = 'due';
+/** The sender's transaction may commit at any moment. */
+const SOON = 'soon';
+const MAIL = 'm:';
+const CHANGED = 'c:';
+
+/** The way of a database's hints. */
+export interface HintChannel {
+  readonly hints: Hints;
+  readonly name: string;
+}
+
+/** A worker, as notifications reach it. */
+export interface NotifiedWorker {
+  wake(): void;
+  expect(): void;
+  /** Sagas have mail. Returns the number of them that this process holds. */
+  onMail(hasMail: (id: string) => boolean): number;
+}
+
+/** The words for each open transaction, which has room for one hint. */
+const wordsAfterCommit = new WeakMap<object, Set<string>>();
+
+/** See the top of this file. Without a channel it does nothing. */
+export class Notifications {
+  /** Whether the hints of other processes arrive. */
+  isListening = false;
+  readonly #channel: HintChannel | undefined;
+  readonly #runtime: Runtime;
+  readonly #unsent = new Set<string>();
+  readonly #watchers = new Map<string, Set<() => void>>();
+  #mayListen: boolean;
+  #worker: NotifiedWorker | undefined;
+  #unsubscribe: (() => Promise<void>) | undefined;
+  #unsubscribed: Promise<void> | undefined;
+  #linger: Timer | undefined;
+  #gap: Timer | undefined;
+  /** Set while the receivers in this process get a hint of ours. */
+  #isSending = false;
+
+  constructor(channel: HintChannel | undefined, runtime: Runtime, mayListen: boolean) {
+    this.#channel = channel;
+    this.#runtime = runtime;
+    this.#mayListen = mayListen;
+  }
+
+  /** A saga is due: now, or when `tx` commits. */
+  due(tx?: object): void {
+    this.#send(() => [DUE], tx);
+  }
+
+  /** A saga has a message, or a child that has ended. */
+  mail(id: string, tx?: object): void {
+    this.#send(() => [wordOf(MAIL, id)], tx);
+  }
+
+  /** A saga has stored a reply, or has ended. Its callers know it by one of these ids. */
+  changed(...ids: readonly string[]): void {
+    this.#send(() => ids.map((id) => wordOf(CHANGED, id)), undefined);
+  }
+
+  /** Listens for this worker until `close`. */
+  serve(worker: NotifiedWorker): void {
+    this.#worker = worker;
+    this.listen();
+  }
+
+  /** Calls `onChange` when a saga may have changed, while this process listens. Returns the function that ends that. */
+  watch(id: string, onChange: () => void): () => void {
+    if (this.#channel === undefined) return () => undefined;
+    const word = wordOf(CHANGED, id);
+    const watchers = this.#watchers.get(word) ?? new Set();
+    this.#watchers.set(word, watchers.add(onChange));
+    this.#linger?.cancel();
+    return () => {
+      if (watchers.delete(onChange) && watchers.size === 0) this.#watchers.delete(word);
+      if (this.#watchers.size > 0 || this.#worker !== undefined || this.#unsubscribe === undefined) return;
+      this.#linger?.cancel();
+      this.#linger = this.#runtime.setTimer(LINGER_MS, () => this.#stopListening());
+    };
+  }
+
+  /** Listens for as long as there is a worker or a watcher. */
+  listen(): void {
+    if (!this.#mayListen || (this.#worker === undefined && this.#watchers.size === 0)) return;
+    this.#linger?.cancel();
+    this.#unsubscribe ??= this.#channel?.hints.listener?.subscribe(this.#channel.name, {
+      onHint: (hint) => {
+        if (!this.#isSending) this.#receive(hint.split(','));
+      },
+      onListening: (isListening) => {
+        this.isListening = isListening;
+        this.#receive([DUE, ...this.#watchers.keys()]);
+      },
+      // The polls go on. A worker reports the same failure when it wants to rest.
+      onError: () => undefined,
+    });
+  }
+
+  /** Stops listening, and sends what is left. Never rejects. */
+  async close(): Promise<void> {
+    this.#mayListen = false;
+    this.#stopListening();
+    this.#flush();
+    await Promise.all([this.#unsubscribed, this.#channel?.hints.flush()]);
+  }
+
+  #stopListening(): void {
+    this.#linger?.cancel();
+    this.#unsubscribed = this.#unsubscribe?.() ?? this.#unsubscribed;
+    this.#unsubscribe = undefined;
+    this.isListening = false;
+  }
+
+  #receive(words: readonly string[]): void {
+    const mail = new Set(words.filter((word) => word.startsWith(MAIL)));
+    const held = mail.size === 0 ? 0 : (this.#worker?.onMail((id) => mail.has(wordOf(MAIL, id))) ?? 0);
+    // Mail makes a saga due if nobody holds it.
+    if (words.includes(DUE) || held < mail.size) this.#worker?.wake();
+    if (words.includes(SOON)) this.#worker?.expect();
+    for (const word of words) for (const onChange of this.#watchers.get(word) ?? []) onChange();
+  }
+
+  #send(news: () => string[], tx: object | undefined): void {
+    if (this.#channel === undefined) return;
+    const afterCommit = tx && hintAfterCommitOf(tx);
+    if (afterCommit === undefined) {
+      for (const word of tx === undefined ? news() : [SOON]) this.#unsent.add(word);
+      if (this.#gap === undefined) this.#flush();
+      return;
+    }
+    const words = wordsAfterCommit.get(afterCommit) ?? new Set();
+    wordsAfterCommit.set(afterCommit, words);
+    for (const word of words.size < MAX_WORDS ? news() : [DUE]) words.add(word);
+    afterCommit(this.#channel.name, [...words].join());
+  }
+
+  #flush(): void {
+    this.#gap?.cancel();
+    this.#gap = undefined;
+    if (this.#channel === undefined || this.#unsent.size === 0) return;
+    const words = [...this.#unsent];
+    this.#unsent.clear();
+    this.#gap = this.#runtime.setTimer(Math.min(Math.max(GAP_MS, words.length), MAX_GAP_MS), () =>
+      this.#flush(),
+    );
+    this.#isSending = true;
+    while (words.length > 0) this.#channel.hints.send(this.#channel.name, words.splice(0, MAX_WORDS).join());
+    this.#isSending = false;
+  }
+}
+
+function wordOf(kind: string, id: string): string {
+  return kind + derivedId(id).slice(0, 10);
+}

@@ -1,0 +1,48 @@
+/** The time limit of one attempt at a step or a branch. */
+import { DeadlineError, type Runtime, type Timer } from '@quorate/runtime';
+import type { BarrierOp } from '../../core/barrier.js';
+
+/** The limit of an attempt. One that `hasConnection` waits for no pool, so the pool's queue gives it no more time. */
+export interface AttemptTerms {
+  readonly timeoutMs: number;
+  readonly hasConnection?: boolean;
+}
+
+type Clock = Pick<Runtime, 'monotonic' | 'setTimer'>;
+
+/** Calls `onLate` when `timeoutMs` have passed since the start, or since the last report of progress. */
+export class AttemptLimit {
+  readonly #runtime: Clock;
+  #timer: Timer;
+  #reportedMs: number | undefined;
+
+  constructor(runtime: Clock, timeoutMs: number, onLate: () => void) {
+    this.#runtime = runtime;
+    // A report only notes the time, so that a step may report for each of a million rows.
+    const check = (): void => {
+      const leftMs = (this.#reportedMs ?? -Infinity) + timeoutMs - runtime.monotonic();
+      this.#reportedMs = undefined;
+      if (leftMs > 0) this.#timer = runtime.setTimer(leftMs, check);
+      else onLate();
+    };
+    this.#timer = runtime.setTimer(timeoutMs, check);
+  }
+
+  progress(): void {
+    this.#reportedMs = this.#runtime.monotonic();
+  }
+
+  cancel(): void {
+    this.#timer.cancel();
+  }
+}
+
+/** The error of an attempt whose time is over. It names the ways to allow more. */
+export function lateAttempt(id: string, op: BarrierOp, name: string, timeoutMs: number): DeadlineError {
+  const isStep = op === 'run' || op === 'compensate';
+  const what = `the ${op} of ${isStep ? 'step' : 'branch'} ${name} of saga ${id}`;
+  const cure = isStep
+    ? "raise the step's option timeoutMs, or call progress() of its context while it works"
+    : "raise the definition's option timeoutMs";
+  return new DeadlineError(timeoutMs, what, `if it needs longer, ${cure}`);
+}

@@ -1,0 +1,259 @@
+/**
+ * The writes of one run. Each takes effect only if the run's fence and its basis still hold. The writer is:
+ *
+ * - `idle` between two writes, while renewals keep the lease;
+ * - `writing` while a write is in flight, which renews the lease itself;
+ * - `in hook` while a write with a hook is in flight. It waits for a connection like any other work, so it needs renewals.
+ *   So does a pause or an end that waits for a call that keeps the saga's place; see `run-slot.ts`.
+ */
+import { describeError, QuorateError, retry, sleep } from '@quorate/runtime';
+import { backoffDelayMs, detached } from '@quorate/runtime/internal';
+import type { CoordinatorErrorEvent, StepPoint } from '../../events.js';
+import { History } from './history.js';
+import {
+  type CheckedRow,
+  type ClaimedInstance,
+  type EndHook,
+  NEW_MAIL,
+  RolledBack,
+  type RowWork,
+  type StepWork,
+  type Store,
+  type Stored,
+  type StoreRow,
+} from '../../stores/store.js';
+import type { RunDriver, RunEnd, RunHost } from '../host/run-host.js';
+import type { RunSlot } from './run-slot.js';
+
+/** The result of a write: its effect, or why it has none. After `stopped` the run does nothing more. */
+export type Saved = Stored | 'stopped' | 'hook-failed';
+
+/** The pauses before a write is repeated: after a failure, and while another transaction has locked the row. */
+const AFTER_FAILURE = { minMs: 50, maxMs: 2_000 };
+const WHILE_LOCKED = { minMs: 5, maxMs: 250 };
+
+/** The members of `Run` that its writer needs. */
+export interface WritingRun {
+  readonly host: RunHost;
+  readonly instance: ClaimedInstance;
+  readonly driver: RunDriver;
+  readonly slot: RunSlot;
+  readonly stopSignal: AbortSignal;
+  instanceError: string | undefined;
+  written(sentAt: number): void;
+  halt(reason: Error): void;
+  lose(): void;
+  end(end: RunEnd): void;
+  report(during: CoordinatorErrorEvent['during'], error: unknown, piece?: string): void;
+  point(point: StepPoint): void;
+  inContext<T>(op: 'end', branch: undefined, call: () => Promise<T>): Promise<T>;
+}
+
+/** See the top of this file. */
+export class FencedWriter {
+  /** The driver's last write, including what the driver does with its result. A hand-over waits for it. */
+  last: Promise<unknown> | undefined;
+  readonly #run: WritingRun;
+  readonly #history: History;
+  #state: FencedWriter['state'] = 'idle';
+
+  constructor(run: WritingRun) {
+    this.#run = run;
+    this.#history = new History(run.instance, run.host.owner);
+  }
+
+  get state(): 'idle' | 'writing' | 'in hook' {
+    return this.#state;
+  }
+
+  /** Writes the state, in one transaction with `hook` if there is one. A run whose fence has moved on is lost. */
+  async save(row: StoreRow, hook: EndHook | undefined): Promise<Saved> {
+    if (row.why !== 'decision' && this.#run.slot.keepsPlace && !(await this.#callsHaveEnded()))
+      return 'stopped';
+    this.#state = hook === undefined ? 'writing' : 'in hook';
+    const result =
+      hook === undefined ? await this.#saveAlone(row) : await detached(() => this.#saveWith(row, hook));
+    this.#state = 'idle';
+    // An end that a cancellation has overtaken is undone like one whose hook failed. The next claim follows the order.
+    if (typeof result === 'object' && result.locked === true) return 'hook-failed';
+    if (result !== undefined) return result;
+    await this.refused();
+    return 'stopped';
+  }
+
+  /**
+   * Commits `work` with the row that it returns. Rejects if the transaction was rolled back. If the commit may have happened, the
+   * run stops, and the next claim reads the answer.
+   *
+   * A transaction that cannot begin, as for want of a connection, is no failure of `work`: it is tried until it begins.
+   */
+  async saveAfter(work: StepWork, timeoutMs?: number): Promise<Stored | 'stopped'> {
+    const { runtime, store } = this.#run.host;
+    const signal = this.#run.stopSignal;
+    const progress: { hasBegun?: true; sent?: { readonly row: CheckedRow; readonly atMs: number } } = {};
+    const rowOf: RowWork = async (tx) => {
+      signal.throwIfAborted();
+      progress.hasBegun = true;
+      const row = this.#checked(await work(tx));
+      this.#state = 'writing';
+      progress.sent = { row, atMs: runtime.monotonic() };
+      return row;
+    };
+    let stored: Stored | undefined;
+    try {
+      stored = await retry(runtime, () => store.storeAfter(this.#run.instance, rowOf, timeoutMs), {
+        ...AFTER_FAILURE,
+        attempts: Infinity,
+        signal,
+        retryable: () => progress.hasBegun !== true && !signal.aborted,
+        onRetry: (error) => {
+          this.#run.report('store', error);
+        },
+      });
+    } catch (error) {
+      this.#state = 'idle';
+      if (error instanceof RolledBack) throw error.cause;
+      if (progress.sent === undefined) throw error;
+      this.#run.report('store', error);
+      this.#run.lose();
+    }
+    this.#state = 'idle';
+    if (stored === undefined) await this.refused();
+    else if (progress.sent !== undefined) this.#confirmed(progress.sent.row, progress.sent.atMs);
+    return stored ?? 'stopped';
+  }
+
+  /** The next write takes effect only if this other instance has still ended. */
+  dependOnEnd(id: string): void {
+    this.#history.dependOnEnd(id);
+  }
+
+  /** Gives the instance back with all that the stopped run knows of it. Never rejects. */
+  async handOver(): Promise<void> {
+    // A write in flight would otherwise take back the lease that is given up here.
+    await this.last;
+    const row = this.#run.driver.handOverRow();
+    try {
+      // A renewal may hold the row for a moment.
+      for (let tries = 1; row !== undefined && tries <= 5; tries++) {
+        if ((await this.#run.host.store.store(this.#checked(row)))?.locked !== true) return;
+        await sleep(this.#run.host.runtime, 10 * tries);
+      }
+    } catch (error) {
+      // The lease runs out by itself.
+      this.#run.report('release', error);
+    }
+  }
+
+  /** Stops the run because the store has refused a write or a renewal. If the database has gone back, the instance resumes from it. */
+  async refused(): Promise<void> {
+    if (this.#run.stopSignal.aborted) return;
+    this.#run.lose();
+    const { store, leaseMs, runtime } = this.#run.host;
+    try {
+      const loss = await this.#history.resume(store, leaseMs, runtime.now());
+      if (loss === undefined) return;
+      this.#run.host.failures.historyLost(this.#run.instance.id, loss);
+      this.#run.host.wake();
+    } catch (error) {
+      // The lease runs out by itself.
+      this.#run.report('release', error);
+    }
+  }
+
+  /** Keeps the lease until the calls that hold the saga's place have returned. Resolves with false if the run stops first. */
+  async #callsHaveEnded(): Promise<boolean> {
+    const { slot, stopSignal } = this.#run;
+    this.#state = 'in hook';
+    while (slot.keepsPlace && !stopSignal.aborted) await slot.nextChange(stopSignal).catch(() => undefined);
+    this.#state = 'idle';
+    return !stopSignal.aborted;
+  }
+
+  /**
+   * Writes until it is known whether the fence held; undefined if it did not.
+   *
+   * A write that got no answer may still arrive, at any time, and would undo later writes with the same fence. So it is
+   * this run's last: a decision becomes a hand-over, and the next claim goes on with a new fence.
+   */
+  async #saveAlone(row: StoreRow): Promise<Saved | undefined> {
+    const { runtime, store } = this.#run.host;
+    const write = (one: StoreRow) => this.#whenUnlocked(one, store.store);
+    try {
+      return await write(row);
+    } catch (error) {
+      if (this.#run.stopSignal.aborted) return 'stopped';
+      this.#run.report('store', error);
+    }
+    const isDecision = row.why === 'decision';
+    if (isDecision)
+      this.#run.halt(new QuorateError('ATTEMPT_ABANDONED', `saga ${this.#run.instance.id} is handed over`));
+    const last = (isDecision ? this.#run.driver.handOverRow() : undefined) ?? row;
+    try {
+      const stored = await retry(runtime, () => write(last), {
+        ...AFTER_FAILURE,
+        attempts: Infinity,
+        signal: this.#run.stopSignal,
+        onRetry: (error) => {
+          this.#run.report('store', error, `store ${last.why}`);
+        },
+      });
+      if (stored === undefined || !isDecision) return stored;
+      this.#run.end({ how: 'paused', delayMs: 0 });
+    } catch {
+      // The run was stopped meanwhile, and others decide what is stored.
+    }
+    return 'stopped';
+  }
+
+  /**
+   * The last write and the hook, in one transaction. The write comes first: its row lock keeps everybody else away
+   * for as long as the hook takes, and a lease that is gone is noticed before the hook runs.
+   */
+  async #saveWith(row: StoreRow, hook: EndHook): Promise<Saved | undefined> {
+    try {
+      return await this.#whenUnlocked(row, (checked) =>
+        this.#run.host.store.storeWith(checked, async (tx) => {
+          await this.#run.inContext('end', undefined, async () => await hook(tx));
+          this.#run.host.failures.runs.succeeded(this.#run.instance.definition, 'hook');
+          this.#run.point('hooked');
+        }),
+      );
+    } catch (error) {
+      if (this.#run.stopSignal.aborted) return 'stopped';
+      if (error === NEW_MAIL) return 'hook-failed';
+      this.#run.report('hook', error);
+      this.#run.instanceError = describeError(error);
+      return 'hook-failed';
+    }
+  }
+
+  /** Repeats a write while another transaction has locked the row. It holds no connection meanwhile. */
+  async #whenUnlocked(row: StoreRow, write: Store['store']): Promise<Stored | undefined> {
+    const { runtime } = this.#run.host;
+    const checked = this.#checked(row);
+    for (let tries = 1; ; tries++) {
+      const sentAt = runtime.monotonic();
+      const stored = await write(checked).catch((error: unknown) => {
+        this.#history.unanswered(checked);
+        throw error;
+      });
+      if (stored?.locked === true && stored.mail !== undefined) return stored;
+      if (stored?.locked !== true) {
+        if (stored !== undefined) this.#confirmed(checked, sentAt);
+        return stored;
+      }
+      await sleep(runtime, backoffDelayMs(runtime, tries, WHILE_LOCKED), { signal: this.#run.stopSignal });
+    }
+  }
+
+  #checked(row: StoreRow): CheckedRow {
+    return this.#history.check(row, this.#run.driver.lastMessage?.() ?? '');
+  }
+
+  #confirmed(row: CheckedRow, sentAt: number): void {
+    this.#history.confirmed(row);
+    this.#run.host.failures.runs.stored(this.#run.instance.definition, row.why);
+    this.#run.written(sentAt);
+  }
+}

@@ -1,0 +1,71 @@
+/** An attempt at a step of either kind of saga: its rate limits, and the meaning of its errors. */
+import { describeError } from '@quorate/runtime';
+import { stackTraceOf, UnstorableValueError } from '@quorate/runtime/internal';
+import type { SagaOp, StepRecord, StepResult } from '../../core/saga.js';
+import type { StepLimits } from '../../definition/step.js';
+import { inputOf } from '../../values.js';
+import { isOfOneAmongSeveral } from '../../participant/attempt-calls.js';
+import { cameAfterUndo, conflictIn, InputMismatch, isRefusal } from '../../participant/error-kinds.js';
+import { retryTerms } from './retry-policy.js';
+import type { Run } from './run.js';
+
+/** An attempt at a step. */
+export interface StepAttempt {
+  readonly op: SagaOp;
+  readonly name: string;
+  /** Counts from 1. */
+  readonly attempt: number;
+  readonly limits: StepLimits;
+  /** The step as it was before this attempt. */
+  readonly known: StepRecord | undefined;
+}
+
+/** Calls the user's code within an attempt, unless a rate limit makes the step wait. */
+export function withinRateLimits(
+  run: Run,
+  limits: StepLimits,
+  known: StepRecord | undefined,
+  [control, progress]: readonly [Pick<AbortController, 'signal'>, () => void],
+  work: () => Promise<StepResult>,
+): Promise<StepResult> {
+  if (limits.rateLimits.length === 0) return work();
+  const { signal } = control;
+  const input = (): unknown => inputOf(run.instance);
+  const refusals = known?.throttled ?? 0;
+  return run.host.rateLimits.run({ limits, refusals, gid: run.id, input, signal, progress }, work);
+}
+
+/** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */
+export function resultOfError(
+  run: Run,
+  call: StepAttempt,
+  thrown: unknown,
+  repeated: boolean,
+  isPastPivot: boolean,
+): StepResult {
+  const { op, name, attempt } = call;
+  const conflict = conflictIn(thrown);
+  const error = conflict ?? thrown;
+  const refused = op === 'run' && isRefusal(error, call.known?.unsure !== true);
+  const { definition } = run.instance;
+  if (op === 'run' && (error instanceof UnstorableValueError || conflict !== undefined)) {
+    run.host.failures.unstorable(run.id, definition, name, error);
+    return { outcome: 'unstorable', error: describeError(error) };
+  }
+  const terms = retryTerms(run.host.runtime, call, error, run.nowMs());
+  const goesOn =
+    terms.isFinal === true ? isPastPivot && op === 'run' : repeated || terms.usesAttempt === false;
+  if (!refused && !run.isStopped())
+    run.host.failures.attempt({ id: run.id, definition, branch: name, op, attempt, error }, goesOn);
+  const stack = refused ? undefined : stackTraceOf(error);
+  // A mismatch is not stored, so only a compensation keeps a late copy of the call from running on another replica.
+  const isPartial =
+    refused && (isOfOneAmongSeveral(error) || cameAfterUndo(error) || error instanceof InputMismatch);
+  return {
+    outcome: refused ? 'refused' : 'failed',
+    error: describeError(error),
+    ...terms,
+    isPartial,
+    stack,
+  };
+}

@@ -1,0 +1,116 @@
+/** The queues of sagas and tasks: one for each definition. */
+import { type ErrorReporter, InvalidOptionError, type QueueStatus, type Runtime } from '@quorate/runtime';
+import {
+  type QueueFacts,
+  type QueueTables,
+  QueueWatch,
+  type Slots,
+  type WorkerQueue,
+} from '@quorate/runtime/internal';
+import type { AnyDefinition } from '../../definition/definition.js';
+import { TccSagaError } from '../../errors.js';
+import { type Census, tallyOf, TROUBLES } from '../../stores/census.js';
+import { isTask } from '../../stores/queues.js';
+import type { RunHealth } from '../host/run-health.js';
+
+/** The parts of a coordinator that its watch needs. */
+export interface SagaQueueOptions {
+  readonly runtime: Runtime;
+  readonly owner: string;
+  /** Undefined on a database of an earlier release. */
+  readonly census: Census | undefined;
+  readonly paused: () => Promise<readonly string[]>;
+  readonly definitions: () => readonly AnyDefinition[];
+  readonly report: ErrorReporter;
+  readonly runHealth: RunHealth;
+  readonly slots: Slots;
+  readonly isAsleep: () => boolean;
+  /** Whether this process runs an attempt at the piece of this instance. */
+  readonly attempts: (id: string, piece: string) => boolean;
+}
+
+/** The watch of a coordinator, not yet started. */
+export function watchSagas(options: SagaQueueOptions): QueueWatch {
+  const { runtime, owner, report, runHealth, isAsleep } = options;
+  return new QueueWatch({
+    ...{ runtime, report, isAsleep },
+    kind: 'saga',
+    tables: tablesOf(options),
+    worker: { owner, queues: () => queuesOf(options) },
+    isUrgent: () => runHealth.hasFailures,
+    async onReading(rows, facts, begunAt) {
+      const failing = facts.tallies.filter(({ hasFailed, state }) => hasFailed === true || state === 'stuck');
+      runHealth.endFailures(
+        begunAt,
+        ({ definition, id, piece }) =>
+          !failing.some(({ queue }) => queue === definition) && !options.attempts(id, piece),
+      );
+      await freePlaces(options, rows, facts);
+    },
+    errorOf: ({ reason }, message) =>
+      reason === 'stuck' ? new TccSagaError('SAGA_STUCK', message) : undefined,
+  });
+}
+
+function queuesOf({ definitions, slots }: SagaQueueOptions): WorkerQueue[] {
+  const all = definitions().toSorted((a, b) => a.version - b.version);
+  return [...new Map(all.map((one) => [one.name, one]))].map(([name, newest]) => {
+    const { idleMs, limited } = slots.usageOf(name, newest.localConcurrency !== undefined);
+    const versions = all.filter((one) => one.name === name).map(({ version }) => version);
+    return { name, kind: isTask(newest) ? 'task' : 'saga', versions, idleMs, limited };
+  });
+}
+
+/**
+ * Tasks of a version that no process has would keep their places under a limit for ever. They give them up. A saga keeps its place,
+ * because it may be half done.
+ */
+async function freePlaces(
+  { census, definitions }: SagaQueueOptions,
+  rows: readonly QueueStatus[],
+  { tallies, workers }: QueueFacts,
+): Promise<void> {
+  for (const { name, status, reason } of rows) {
+    const isLimitedTask = definitions().some(
+      (one) => one.name === name && isTask(one) && 'limit' in one && one.limit !== undefined,
+    );
+    if (!isLimitedTask || status !== 'degraded' || reason !== 'no-process') continue;
+    const own = tallies.filter(({ queue }) => queue === name);
+    const dropped = new Set(own.flatMap(({ version }) => version ?? []));
+    for (const worker of workers)
+      if (worker.name === name) for (const one of worker.versions ?? []) dropped.delete(one);
+    for (const { state, version } of own)
+      if (state === 'running' && version !== undefined) dropped.delete(version);
+    for (const version of dropped) await census?.dequeue(name, version);
+  }
+}
+
+function tablesOf({ census, paused }: SagaQueueOptions): QueueTables {
+  if (census === undefined) {
+    const refusal = new InvalidOptionError(
+      'db',
+      'one without queues',
+      'from the same release of @quorate/mongodb',
+    );
+    return { hasWork: () => Promise.resolve(false), read: () => Promise.reject(refusal) };
+  }
+  const kinds = new Map<string, 'task' | 'saga'>();
+  return {
+    reports: census.reports,
+    hasWork: () => census.hasWork(),
+    async read(owedOnly) {
+      const tallies = (await census.open()).map(tallyOf);
+      for (const status of owedOnly ? (['stuck'] as const) : TROUBLES)
+        for (const [queue, count] of await census.troubled(status))
+          tallies.push({ queue, count, state: status === 'stuck' ? status : 'failed', ageMs: 0, head: 0 });
+      const names = [...new Set(tallies.map(({ queue }) => queue))];
+      for (const name of names)
+        if (!kinds.has(name)) kinds.set(name, (await census.isTask(name)) ? 'task' : 'saga');
+      // These take nothing. They name the kind of a queue whose workers are gone.
+      const workers = names.flatMap((name) =>
+        kinds.get(name) === 'task' ? { name, kind: 'task' as const, versions: [] } : [],
+      );
+      return { tallies, workers, paused: owedOnly && names.length === 0 ? [] : await paused() };
+    },
+  };
+}

@@ -1,0 +1,500 @@
+import {
+  abortable,
+  type Deferred,
+  deferred,
+  errorCode,
+  type ErrorReporter,
+  type Health,
+} from '@quorate/runtime';
+import {
+  addSleeper,
+  CLOSE_GRACE_MS,
+  detached,
+  type DrainLimit,
+  HealthTracker,
+  IdleClock,
+  type Loop,
+  Quarantine,
+  type QueueWatch,
+  SerialQueue,
+  settleWithin,
+  Slots,
+  startLoop,
+  type Turn,
+  wakeSleepers,
+  worstHealth,
+} from '@quorate/runtime/internal';
+import type { OldSnapshots } from '@quorate/sql/internal';
+import { FairClaims } from './claims.js';
+import type { AnyDefinition, Outcome } from '../../definition/definition.js';
+import { CoordinatorClosedError } from '../../errors.js';
+import type { FunctionSaga } from '../../function/contract.js';
+import { isLimited } from '../../function/define.js';
+import { driverOf } from './drivers.js';
+import { withIncarnation } from '../rows/incarnation.js';
+import { nextDueMs } from './next-due.js';
+import { Pauses } from '../host/pauses.js';
+import { renew, startRenewals } from './renewals.js';
+import { Run } from '../run/run.js';
+import type { RunHost } from '../host/run-host.js';
+import { RunSlot } from '../run/run-slot.js';
+import { watchSagas } from './saga-queues.js';
+import type { Census } from '../../stores/census.js';
+import type { ClaimedInstance, News } from '../../stores/store.js';
+import { Survivors } from '../host/survivors.js';
+
+/** The parts and settings of a worker, all checked. */
+export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | 'survivors'> {
+  readonly pollMs: number;
+  readonly sleepAfterMs: number;
+  /** Whether it may poll less often while it is idle and the store notifies it. */
+  readonly restsWhenIdle: boolean;
+  readonly timeoutMs: number;
+  /** The most instances of all definitions together, if the user gave a number. */
+  readonly concurrency: number | undefined;
+  readonly report: ErrorReporter;
+  /** The newest version of a definition, which sets the number of slots for all of them. */
+  readonly newestOf: (name: string) => AnyDefinition | undefined;
+  readonly oldSnapshots: OldSnapshots | undefined;
+  readonly census: Census | undefined;
+  readonly onEnded: (id: string, outcome: () => Outcome) => void;
+}
+
+/** The first delay before the worker polls for the commit of an enlisted begin; it doubles up to the poll interval. */
+const EXPECT_MS = 10;
+/** The slots of a definition, unless an option sets them. */
+const DEFAULT_SLOTS = 64;
+/** The time that a worker leaves to others between two parts of a burst, unless a run ends earlier. */
+const BURST_PAUSE_MS = 50;
+
+/**
+ * Claims instances that are due, holds their leases and runs them.
+ *
+ * One loop claims as many as each definition has free slots. Then it sleeps until the next poll, or until it is woken: an instance
+ * may be due. Another loop renews all leases with one request.
+ *
+ * Where a notification wakes all workers together, the quickest would take a whole burst. So a poll there claims at most twice as many
+ * as the one before.
+ */
+export class Worker {
+  readonly queues: QueueWatch;
+  readonly #options: WorkerOptions & RunHost;
+  readonly #runs = new Map<string, Run>();
+  readonly #slots: Slots;
+  readonly #claims: FairClaims;
+  readonly #notStarted: HealthTracker;
+  readonly #idleClock: IdleClock;
+  #firstPoll = optionalWait();
+  /** Whether `#firstPoll` found no tables, so that another start asks again. */
+  #lackedTables = false;
+  #draining = false;
+  readonly #drains = new SerialQueue();
+  #closing = false;
+  #polls: Loop | undefined;
+  #renewals: Loop | undefined;
+  #removeSleeper: (() => void) | undefined;
+  /** The most instances that the next poll claims, where workers are notified. */
+  #burstPart = 1;
+  #pausesInBurst = false;
+  #expectMs = Infinity;
+  /** Resolves when a run or a call ends next, or a slot is freed. */
+  #freed: Deferred<void> | undefined;
+
+  constructor(options: WorkerOptions) {
+    const { runtime, concurrency } = options;
+    const quarantine = new Quarantine(runtime, () => {
+      this.#roomMade();
+    });
+    const pauses = new Pauses(runtime, options.leaseMs);
+    this.#options = { ...options, pauses, quarantine, survivors: new Survivors(options.store, runtime) };
+    this.#slots = new Slots(runtime, {
+      sizeOf: (name) => options.newestOf(name)?.localConcurrency ?? concurrency ?? DEFAULT_SLOTS,
+      total: concurrency,
+      onFree: () => {
+        this.#roomMade();
+      },
+      report: (error) => {
+        if (!this.#closing) options.report(error, 'sagas wait for a slot');
+      },
+    });
+    this.#claims = new FairClaims(this.#slots, () => quarantine.isOpen && this.isWorking());
+    this.#idleClock = new IdleClock(runtime, options.sleepAfterMs);
+    this.#notStarted = new HealthTracker(runtime);
+    this.#notStarted.stopped();
+    this.queues = watchSagas({
+      ...options,
+      paused: async () => (await options.store.queues?.paused()) ?? [],
+      runHealth: options.failures.runs,
+      slots: this.#slots,
+      isAsleep: () => this.#idleClock.isSleepy && this.#isIdle(),
+      attempts: (id, piece) => this.#runs.get(id)?.slot.isCalling(piece) === true,
+    });
+  }
+
+  /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
+  start(): Promise<void> {
+    const { runtime, store, pollMs, leaseMs, timeoutMs, failures } = this.#options;
+    if (this.#lackedTables) this.#firstPoll = optionalWait();
+    this.#lackedTables = false;
+    // A poll answers only the starts that came before it.
+    let asked = this.#firstPoll;
+    this.#renewals ??= startRenewals(this.#options, this.#runs);
+    if (this.#options.sleepAfterMs < Infinity) this.#removeSleeper ??= addSleeper(() => this.wake());
+    if (!this.#closing) this.queues.start();
+    this.#polls ??= startLoop({
+      runtime,
+      what: 'claiming sagas',
+      // Each statement has its own deadline, and a claim has up to four.
+      turnTimeoutMs: Math.max(leaseMs, 4 * timeoutMs),
+      backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
+      report: (error) => {
+        failures.error('claim', error);
+        const lacksTables = errorCode(error) === 'SCHEMA_MISSING';
+        if (lacksTables) asked.reject(error);
+        else asked.resolve();
+        if (lacksTables && asked === this.#firstPoll) this.#lackedTables = true;
+      },
+      turn: async (turn) => {
+        asked = this.#firstPoll;
+        if (store.news !== undefined && (await this.#mayRest(store.news))) {
+          asked.resolve();
+          return store.news.restMs;
+        }
+        const most = store.news === undefined ? Infinity : this.#burstPart;
+        const claimed = await this.#claimDue(most, turn);
+        asked.resolve();
+        // A worker that is merely out of slots is still within its burst.
+        if (claimed === most || this.#claims.full.size === 0) this.#burstPart = Math.max(1, 2 * claimed);
+        this.#pausesInBurst = claimed === most;
+        if (this.#pausesInBurst) return Math.min(BURST_PAUSE_MS, pollMs);
+        // More may have become due meanwhile.
+        if (claimed > 0) return 0;
+        const delayMs = Math.min(this.#expectMs, pollMs);
+        this.#expectMs *= 2;
+        if (!this.#idleClock.isSleepy || !this.#isIdle()) return delayMs;
+        const sleepMs = await this.#idleClock.sleepMs(() => nextDueMs(store, this.#options.definitions()));
+        return Math.max(delayMs, sleepMs);
+      },
+    });
+    return this.#firstPoll.promise;
+  }
+
+  /** Works until nothing is due and nothing runs. Calls take turns, because each would wait for the claims of the other. */
+  drain(limit?: DrainLimit): Promise<void> {
+    return this.#drains.run(() => this.#drain(limit));
+  }
+
+  async #drain(limit: DrainLimit | undefined): Promise<void> {
+    if (this.#closing) throw new CoordinatorClosedError('drain');
+    this.#renewals ??= startRenewals(this.#options, this.#runs);
+    this.#draining = true;
+    try {
+      while (limit?.stop.aborted !== true) {
+        // The quarantine opens a moment after its last suspect has ended, and nothing is claimed until then.
+        const wasIdle = this.#isIdle() && this.#options.quarantine.isOpen;
+        const claimed = await this.#claimDue(Infinity);
+        if (!this.isWorking()) throw new CoordinatorClosedError('drain');
+        const freed = this.#nextChange();
+        const isDone = wasIdle && claimed === 0 && this.#isIdle();
+        if (isDone && !(await this.#lacksSlots())) return;
+        if (isDone || !this.#isIdle() || !this.#options.quarantine.isOpen)
+          await abortable(freed, limit?.stop).catch(() => undefined);
+      }
+      // A worker that was started keeps its runs.
+      if (this.#polls === undefined) await this.#windDown(limit.cutOff);
+    } finally {
+      this.#draining = false;
+      this.#stopUnusedRenewals();
+    }
+  }
+
+  /** Whether an instance is due while calls that nobody waits for hold its slots. */
+  async #lacksSlots(): Promise<boolean> {
+    const full = this.#options.definitions().filter(({ name }) => this.#claims.full.has(name));
+    return full.length > 0 && (await nextDueMs(this.#options.store, full)) <= 0;
+  }
+
+  /** Lets runs go on until `cutOff`, and hands the rest over. */
+  async #windDown(cutOff: AbortSignal): Promise<void> {
+    await abortable(this.#idle(), cutOff).catch(() => undefined);
+    if (this.#polls !== undefined) return;
+    await this.#handOverAll();
+    await this.#idle();
+  }
+
+  #handOverAll(): Promise<unknown> {
+    const runs = [...this.#runs.values()];
+    return Promise.all(
+      runs.map((run) => run.handOver(new CoordinatorClosedError(`saga ${run.id} was given back`))),
+    );
+  }
+
+  health(): Health {
+    const polls = this.#polls ?? this.#notStarted;
+    const { failures, oldSnapshots } = this.#options;
+    return worstHealth(
+      polls.health(),
+      this.#renewals?.health(),
+      failures.runs.health(this.#slots.health()),
+      oldSnapshots?.health(),
+      this.queues.health(),
+    );
+  }
+
+  /** Whether this worker takes up instances. */
+  isWorking(): boolean {
+    return !this.#closing && (this.#polls !== undefined || this.#draining);
+  }
+
+  /** Whether this process works on the instance. */
+  holds(id: string): boolean {
+    return this.#runs.has(id);
+  }
+
+  /** The instances that this process works on. */
+  runs(): Run[] {
+    return [...this.#runs.values()];
+  }
+
+  /** A message was posted: a run of this process need not wait for its next renewal to learn of it. */
+  async deliver(id: string): Promise<void> {
+    const run = this.#runs.get(id);
+    if (run?.renewable !== true) {
+      this.wake();
+      return;
+    }
+    await detached(() => renew(this.#options, [run])).catch((error: unknown) => {
+      this.#options.failures.error('renew', error);
+    });
+    // It paused meanwhile, and the message has made it due.
+    if (!this.#runs.has(id)) this.wake();
+  }
+
+  /** Keeps a slot for an instance that is being inserted with a lease; false when there is none, or others wait for it. */
+  reserve(name: string): boolean {
+    if (this.#polls === undefined || this.#claims.full.has(name) || this.#claims.room(name) <= 0)
+      return false;
+    this.#claims.reserve([name], 1);
+    return true;
+  }
+
+  /** Gives a reserved slot back: to the instance itself, when it was inserted. `sentAt` is from before the insert. */
+  async unreserve(name: string, instance: ClaimedInstance | undefined, sentAt: number): Promise<void> {
+    await this.#takeUp(instance === undefined ? [] : [instance], [name], 1, sentAt);
+    this.#roomMade();
+  }
+
+  /** An instance was inserted in a transaction that may commit at any time: poll again soon, then less and less often. */
+  expect(): void {
+    this.#stir();
+    this.#expectMs = EXPECT_MS;
+    this.#polls?.wake(EXPECT_MS);
+  }
+
+  /** Something may become due later. Polls that had ended because of `sleepAfterMs` go on. */
+  stayAwake(): void {
+    if (this.#idleClock.isSleepy) this.#polls?.wake(this.#options.pollMs);
+    this.#stir();
+  }
+
+  /** Something may be due: polls now. */
+  wake(): void {
+    this.#stir();
+    this.#polls?.wake();
+  }
+
+  /** Changes the number of slots of a definition. */
+  resize(name: string, size: number): void {
+    this.#slots.resize(name, size);
+  }
+
+  /** Takes up no more instances. Those that run go on. */
+  stopClaiming(): void {
+    this.#closing = true;
+    this.#changed();
+  }
+
+  /** Lets runs go on for `drainMs`, and hands the rest over. Resolves with whether the store answered in time. */
+  async close(drainMs: number, alsoAwaited: () => Promise<void>): Promise<boolean> {
+    const { runtime, store } = this.#options;
+    this.stopClaiming();
+    this.#removeSleeper?.();
+    this.#options.failures.runs.close();
+    this.#options.oldSnapshots?.close();
+    this.#firstPoll.resolve();
+    const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
+    if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
+    const handOvers = this.#handOverAll().then(() => store.news?.flush());
+    const rest = [
+      polled,
+      this.#renewals?.stop(CLOSE_GRACE_MS),
+      this.#idle(),
+      store.news?.close(),
+      this.queues.stop(),
+      alsoAwaited(),
+    ];
+    const answered = await settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([handOvers, ...rest]));
+    // Only this worker may have known when its sagas are due.
+    if (this.#options.sleepAfterMs < Infinity) wakeSleepers();
+    return answered;
+  }
+
+  #stir(): void {
+    this.#idleClock.stir();
+    this.#options.store.news?.stir();
+  }
+
+  /** Nothing notifies of room for a queued saga, so a worker with limits never rests. */
+  async #mayRest(news: News): Promise<boolean> {
+    const { restsWhenIdle, leaseMs } = this.#options;
+    if (!restsWhenIdle || !this.#isIdle()) return false;
+    const definitions = this.#options.definitions();
+    if (definitions.some(isLimited)) return false;
+    return news.mayRest(
+      definitions,
+      leaseMs,
+      () => this.expect(),
+      (error) => this.#options.failures.notNotified(error),
+    );
+  }
+
+  #isIdle(): boolean {
+    return this.#runs.size === 0 && !this.#claims.hasReserved;
+  }
+
+  async #idle(): Promise<void> {
+    while (!this.#isIdle()) await this.#nextChange();
+  }
+
+  #nextChange(): Promise<void> {
+    return (this.#freed ??= deferred()).promise;
+  }
+
+  #changed(): void {
+    this.#freed?.resolve();
+    this.#freed = undefined;
+  }
+
+  #roomMade(): void {
+    if (this.#pausesInBurst || this.#claims.mayGoOn) this.wake();
+    this.#changed();
+    this.#stopUnusedRenewals();
+  }
+
+  /** Claims up to `most` due instances as long as there are slots, and returns how many. */
+  async #claimDue(most: number, turn?: Turn): Promise<number> {
+    const { store, runtime, owner, leaseMs } = this.#options;
+    const definitions = this.#options.definitions();
+    const names = [...new Set(definitions.map(({ name }) => name))];
+    // After a pause of the process, it would claim what it still runs.
+    if (this.#options.pauses.askMs() > 0)
+      await renew(
+        this.#options,
+        [...this.#runs.values()].filter((run) => !run.isStopped()),
+      );
+    void this.#options.survivors.post();
+    if (definitions.some(isLimited)) await this.#admit(definitions.filter(isLimited), turn);
+    const count = await this.#claims.claimDue(names, most, async (group, limit) => {
+      const wanted = definitions.filter(({ name }) => group.includes(name));
+      const sentAt = runtime.monotonic();
+      let claimed: readonly ClaimedInstance[] = [];
+      this.#claims.reserve(group, limit);
+      try {
+        claimed = await abortable(store.claim(owner, wanted, limit, leaseMs, true), turn?.signal);
+        turn?.progress();
+      } finally {
+        await this.#takeUp(claimed, group, limit, sentAt);
+      }
+      return claimed.length;
+    });
+    // A slot that was freed while the loop was on its way out woke nobody.
+    if (this.#claims.mayGoOn) this.wake();
+    return count;
+  }
+
+  /** Lets queued sagas have their turn. The newest version of a definition sets the limit for all of them. */
+  async #admit(limited: readonly FunctionSaga[], turn: Turn | undefined): Promise<void> {
+    const { store, failures } = this.#options;
+    const byVersion = limited.toSorted((a, b) => a.version - b.version);
+    for (const [name, limit] of new Map(byVersion.map((one) => [one.name, one.limit]))) {
+      if (limit === undefined || !this.isWorking()) continue;
+      // Other definitions are claimed all the same.
+      await store.admit(name, limit).catch((error: unknown) => {
+        failures.error('claim', error);
+      });
+      turn?.progress();
+    }
+  }
+
+  /** Runs claimed instances in the slots that were `reserved` for them. A worker that closes gives them back untouched. */
+  async #takeUp(
+    claimed: readonly ClaimedInstance[],
+    names: readonly string[],
+    reserved: number,
+    sentAt: number,
+  ): Promise<void> {
+    const { store, failures } = this.#options;
+    if (!this.#closing) for (const instance of claimed) detached(() => this.#adopt(instance, sentAt));
+    else if (claimed.length > 0)
+      await store.release(claimed).catch((error: unknown) => {
+        // The leases run out by themselves.
+        failures.error('release', error);
+      });
+    this.#claims.reserve(names, -reserved);
+    this.#changed();
+  }
+
+  #adopt(instance: ClaimedInstance, sentAt: number): void {
+    const definition = this.#options.definitionOf(instance.definition, instance.version);
+    // Claims name the versions that are held, so there always is one.
+    if (definition === undefined) return;
+    // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
+    this.#runs.get(instance.id)?.lose();
+    const slot = this.#slotFor(definition);
+    const run = new Run(this.#options, withIncarnation(instance), sentAt, slot, (one) =>
+      driverOf(definition, one),
+    );
+    this.#runs.set(instance.id, run);
+    this.#claims.served(definition.name);
+    void run.finished.then((end) => {
+      if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
+      this.stayAwake();
+      void this.#options.oldSnapshots?.worked();
+      if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
+      else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
+      // It has joined the queue, or made room.
+      if (isLimited(definition) && (end.how === 'ended' || instance.queued !== false)) this.wake();
+      slot.runEnded();
+      this.#roomMade();
+    });
+    // A claim that had to wait, as for a connection, has used up a part of its lease.
+    if (this.#options.runtime.monotonic() - sentAt > this.#options.leaseMs / 3) this.#renewals?.wake();
+    run.driver.start();
+  }
+
+  #slotFor(definition: AnyDefinition): RunSlot {
+    return new RunSlot({
+      runtime: this.#options.runtime,
+      isLimited: isLimited(definition),
+      take: () => this.#slots.take(definition.name),
+      hasRoom: () => this.#claims.room(definition.name) > 0,
+      nextChange: () => this.#nextChange(),
+      changed: () => this.#changed(),
+    });
+  }
+
+  /** A worker that only drains must not keep the process alive afterwards. */
+  #stopUnusedRenewals(): void {
+    if (this.#polls !== undefined || this.#draining || !this.#isIdle()) return;
+    void this.#renewals?.stop(Infinity);
+    this.#renewals = undefined;
+    this.#options.pauses.expectRenewal(Infinity);
+  }
+}
+
+/** A promise that nobody has to wait for. */
+function optionalWait(): Deferred<void> {
+  const wait = deferred();
+  wait.promise.catch(() => undefined);
+  return wait;
+}
