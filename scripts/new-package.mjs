@@ -41,7 +41,7 @@ const manifest = {
     test: `npm --prefix ../.. test -- packages/${name}/`,
     build: 'tsup --config ../../tsup.config.ts',
   },
-  dependencies: floor === '0' ? {} : { '@quorate/runtime': `^${manifestOf('runtime').version}` },
+  dependencies: floor === '0' ? {} : { '@quorate/runtime': manifestOf('runtime').version },
 };
 
 const files = {

@@ -32,7 +32,7 @@ function workspaces(group: string) {
     });
 }
 
-it("a package that imports another one's /internal accepts no other major version of it", () => {
+it("a package that imports another one's /internal pins its version", () => {
   const packages = workspaces('packages').filter((one) => one.private !== true);
   const uses = packages.flatMap(({ name, internals, dependencies, peerDependencies }) =>
     internals.map((used) => ({
@@ -43,11 +43,7 @@ it("a package that imports another one's /internal accepts no other major versio
     })),
   );
   expect(uses).not.toEqual([]);
-  // A peer gets its range with its first version.
-  const unbounded = uses.filter(
-    ({ range, version }) => range?.replace('^', '') !== version && !(range === '*' && version === '0.0.0'),
-  );
-  expect(unbounded).toEqual([]);
+  expect(uses.filter(({ range, version }) => range !== version)).toEqual([]);
 });
 
 it('no example imports /internal', () => {

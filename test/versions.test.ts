@@ -1,8 +1,7 @@
-// The ranges between our packages decide what a change releases. `npm run test:installs -- registry` rehearses such releases.
+// Our packages share `/internal`, so they are released together. `npm run test:installs -- registry` rehearses such releases.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { QuorateInstrumentation } from '@quorate/opentelemetry';
-import semver from 'semver';
 import { expect, it } from 'vitest';
 
 interface Manifest {
@@ -18,19 +17,17 @@ const published = readdirSync(packages)
   .map((folder) => JSON.parse(readFileSync(join(packages, folder, 'package.json'), 'utf8')) as Manifest)
   .filter((one) => one.private !== true);
 
-it('quorate pins its packages, and all others accept later versions of each other', () => {
-  for (const { name, dependencies = {}, peerDependencies = {} } of published) {
-    for (const { name: used, version } of published) {
-      const where = `${used} in ${name}`;
-      // A peer gets its range with its first version.
-      const range = dependencies[used] ?? (version === '0.0.0' ? undefined : peerDependencies[used]);
-      if (range === undefined) continue;
-      // A package that is not released again keeps its range, which may therefore begin below the version.
-      const expected = name === 'quorate' && used in dependencies ? version : `^${semver.minVersion(range)}`;
-      expect(range, where).toBe(expected);
-      expect(semver.satisfies(version, range), where).toBe(true);
-    }
-  }
+it('all packages have one version', () => {
+  // A new package gets the version with its first release.
+  const versions = published.map(({ version }) => version).filter((version) => version !== '0.0.0');
+  expect([...new Set(versions)]).toHaveLength(1);
+});
+
+it('all packages pin each other, also as peers', () => {
+  for (const { name, dependencies = {}, peerDependencies = {} } of published)
+    for (const { name: used, version } of published)
+      for (const range of [dependencies[used], peerDependencies[used]])
+        if (range !== undefined) expect(range, `${used} in ${name}`).toBe(version);
 });
 
 it('the instrumentation reports the version of its package', () => {

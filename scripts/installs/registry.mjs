@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import semver from 'semver';
 import { build } from '../bundle.mjs';
 import { manifestOf } from '../packed.mjs';
 import { startRegistry } from './loopback-registry.mjs';
@@ -17,6 +18,7 @@ import { copyWorkspace } from './workspace-copy.mjs';
 const MANAGERS = ['npm', 'pnpm'];
 const OPTIONAL = ['nestjs', 'opentelemetry'];
 const SQL = '@quorate/sql';
+const ON_SQL = ['@quorate/outbox', '@quorate/tcc-saga'];
 const PG = `pg@${manifestOf('sql').devDependencies.pg}`;
 
 build();
@@ -87,37 +89,47 @@ async function installBesideQuorate() {
   }
 }
 
-/** Services that have installed the release update nothing but `sql`. */
+/** Services that have installed the release update `sql` first, and then the rest. */
 async function mixVersions() {
   const services = [];
   for (const manager of MANAGERS) {
     const [singles, whole] = [registry.project(manager), registry.project(manager)];
-    await singles.add(
-      PG,
-      ...[SQL, '@quorate/outbox', '@quorate/tcc-saga', '@quorate/distributed-lock'].map(specOf),
-    );
+    await singles.add(PG, ...[SQL, ...ON_SQL].map(specOf));
     await whole.add(PG, specOf('quorate'));
     services.push({ manager, singles, whole });
   }
+  // The locks take `sql` as a peer. Only npm refuses a peer of another version; pnpm warns.
+  const locks = registry.project('npm');
+  await locks.add(...[SQL, '@quorate/distributed-lock'].map(specOf));
 
   const patches = await releaseOf(SQL, 'patch');
   for (const { folder } of patches) await registry.publish(folder);
-  const patch = patches.find(({ name }) => name === SQL);
+  const patchOf = (wanted) => patches.find(({ name }) => name === wanted);
 
+  await check('npm refuses the patch of sql as the peer of the earlier locks', () =>
+    assert.rejects(locks.add(registry.specOf(patchOf(SQL))), /ERESOLVE/),
+  );
   for (const { manager, singles, whole } of services) {
-    const update = async ({ folder, add }) => {
-      await add(registry.specOf(patch));
+    const update = async ({ folder, add }, ...names) => {
+      await add(...names.map((name) => registry.specOf(patchOf(name))));
       if (manager === 'npm') await inProject(folder, ['npm', 'ls', '--all']);
     };
-    await check(`${manager}: single packages run on the patch of sql`, async () => {
-      await update(singles);
-      for (const name of ['outbox', 'tcc-saga']) {
-        assert.equal(sqlVersionOf(singles, `@quorate/${name}`), patch.version);
-        await runSnippet(singles.folder, snippetsIn(`packages/${name}`)[0]);
+    const runSinglesOn = async ({ version }) => {
+      for (const name of ON_SQL) {
+        assert.equal(sqlVersionOf(singles, name), version);
+        await runSnippet(singles.folder, snippetsIn(name.replace('@quorate', 'packages'))[0]);
       }
+    };
+    await check(`${manager}: single packages keep their version of sql beside its patch`, async () => {
+      await update(singles, SQL);
+      await runSinglesOn(release.get(SQL));
+    });
+    await check(`${manager}: single packages that are updated too run on the patch`, async () => {
+      await update(singles, ...ON_SQL);
+      await runSinglesOn(patchOf(SQL));
     });
     await check(`${manager}: quorate runs on a database from another version of sql`, async () => {
-      await update(whole);
+      await update(whole, SQL);
       assert.equal(sqlVersionOf(whole, 'quorate'), release.get(SQL).version);
       await runSnippet(
         whole.folder,
@@ -129,11 +141,17 @@ async function mixVersions() {
 }
 
 async function releaseOf(name, type) {
+  const next = semver.inc(workspace.packages()[0].version, type);
   workspace.addChangeset(name, type);
   const released = await workspace.version();
-  await check(`a ${type} change of ${name} releases only that package and quorate`, () =>
-    assert.deepEqual(released.map((one) => one.name).sort(), [name, 'quorate']),
-  );
+  await check(`a ${type} change of ${name} releases every package as a ${type}, with pins`, () => {
+    assert.equal(released.length, release.size);
+    for (const { version, dependencies, peerDependencies } of released) {
+      assert.equal(version, next);
+      for (const [used, range] of Object.entries({ ...dependencies, ...peerDependencies }))
+        if (release.has(used)) assert.equal(range, next);
+    }
+  });
   return released;
 }
 

@@ -2,9 +2,7 @@
 //
 //   npm run generate:api-reports [-- PACKAGE ...]            writes api/PACKAGE.api.txt, and compares with every release
 //   npm run check:api [PACKAGE ...]    writes nothing; a stale report fails, too
-//   npm run generate:api-reports -- --release NAME [--from CHECKOUT]    records the surface as api/releases/NAME.json,
-//                                                                       and that of `/internal` as api/internal/NAME.json
-//   npm run check:api -- --internal    compares `/internal` with those records
+//   npm run generate:api-reports -- --release NAME [--from CHECKOUT]    records the surface as api/releases/NAME.json
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -33,7 +31,6 @@ const { values, positionals: names } = parseArgs({
   allowPositionals: true,
   options: {
     check: { type: 'boolean' },
-    internal: { type: 'boolean' },
     release: { type: 'string' },
     from: { type: 'string' },
   },
@@ -47,7 +44,6 @@ process.exitCode = problems.length > 0 ? 1 : 0;
 
 async function guard(): Promise<string[]> {
   const all = publishedPackages(root);
-  if (values.internal) return compareWithReleases(readInternals(root, all), 'internal');
   const unknown = names.filter((name) => !all.some((one) => one.name === name));
   if (unknown.length > 0)
     return [`no such package: ${unknown.join(', ')}; choose from ${all.map((one) => one.name).join(', ')}`];
@@ -55,7 +51,7 @@ async function guard(): Promise<string[]> {
   const surface = await readSurface(root, chosen);
   const found = [
     ...chosen.flatMap(({ name }) => updateReport(name, surface)),
-    ...compareWithReleases(surface, 'releases'),
+    ...compareWithReleases(surface),
   ];
   const count = Object.values(surface.entries).flatMap((exports) => Object.keys(exports)).length;
   if (found.length === 0) console.log(`Surface: ${count} exports, compatible with every release`);
@@ -67,12 +63,6 @@ async function readSurface(checkout: string, packages: readonly Package[]): Prom
   for (const one of packages) commands[one.name] = await readCommands(one);
   const entries = Object.fromEntries(packages.flatMap((one) => Object.entries(one.entries)));
   return { ...readExports(checkout, entries), commands };
-}
-
-/** A published package runs on later versions of the others, so their `/internal` must stay compatible too. */
-function readInternals(checkout: string, packages: readonly Package[]): Surface {
-  const entries = Object.fromEntries(packages.flatMap((one) => Object.entries(one.internals)));
-  return { ...readExports(checkout, entries), commands: {} };
 }
 
 function updateReport(name: string, surface: Surface): string[] {
@@ -88,13 +78,13 @@ function updateReport(name: string, surface: Surface): string[] {
   return [];
 }
 
-function compareWithReleases(surface: Surface, folder: 'releases' | 'internal'): string[] {
+function compareWithReleases(surface: Surface): string[] {
   const { sealed, accepted } = JSON.parse(readFileSync(join(api, 'exceptions.json'), 'utf8')) as Exceptions;
   const packages = names.length > 0 ? names : undefined;
   const [breaks, unused]: [string[], string[]] = [[], []];
-  for (const file of existsSync(join(api, folder)) ? readdirSync(join(api, folder)) : []) {
-    const name = (folder === 'internal' ? 'internal/' : '') + basename(file, '.json');
-    const release = JSON.parse(readFileSync(join(api, folder, file), 'utf8')) as Surface;
+  for (const file of readdirSync(join(api, 'releases'))) {
+    const name = basename(file, '.json');
+    const release = JSON.parse(readFileSync(join(api, 'releases', file), 'utf8')) as Surface;
     const changes = incompatibleChanges(release, surface, { sealed, packages });
     const reviewed = accepted[name]?.flatMap((group) => group.changes) ?? [];
     for (const change of changes) if (!reviewed.includes(change)) breaks.push(`breaks ${name}: ${change}`);
@@ -108,9 +98,7 @@ function compareWithReleases(surface: Surface, folder: 'releases' | 'internal'):
 async function record(name: string, checkout: string): Promise<string[]> {
   const file = join(api, 'releases', `${name}.json`);
   if (existsSync(file)) return [`api/releases/${name}.json exists, and a release never changes`];
-  const packages = publishedPackages(checkout);
-  writeRecord(file, await readSurface(checkout, packages));
-  writeRecord(join(api, 'internal', `${name}.json`), readInternals(checkout, packages));
+  writeRecord(file, await readSurface(checkout, publishedPackages(checkout)));
   return [];
 }
 

@@ -8,8 +8,6 @@ export interface Package {
   readonly name: string;
   /** The source file of each public import path, such as `sql/pg`. `/internal` is not public. */
   readonly entries: Readonly<Record<string, string>>;
-  /** The same for the `/internal` paths. */
-  readonly internals: Readonly<Record<string, string>>;
   /** The file of each program. */
   readonly programs: Readonly<Record<string, string>>;
 }
@@ -27,14 +25,13 @@ export function publishedPackages(root: string): Package[] {
     const manifest = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as Manifest;
     if (manifest.private === true) return [];
     const entries: Record<string, string> = {};
-    const internals: Record<string, string> = {};
     for (const [subpath, target] of Object.entries(manifest.exports)) {
-      if (typeof target === 'string' || subpath.includes('*')) continue;
-      const group = /^\.\/internal(\/|$)/.test(subpath) ? internals : entries;
-      group[name + subpath.slice(1)] = join(folder, target['@quorate/source']);
+      if (typeof target === 'string' || subpath.includes('*') || /^\.\/internal(\/|$)/.test(subpath))
+        continue;
+      entries[name + subpath.slice(1)] = join(folder, target['@quorate/source']);
     }
     const programs: Record<string, string> = {};
     for (const [program, file] of Object.entries(manifest.bin ?? {})) programs[program] = join(folder, file);
-    return [{ name, entries, internals, programs }];
+    return [{ name, entries, programs }];
   });
 }
