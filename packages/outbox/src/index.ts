@@ -20,8 +20,7 @@ export {
   type RelayLeasesEvent,
   type RelaySettledEvent,
 } from './events.js';
-export { countMessages } from './admin/count-messages.js';
-export { findMessages } from './admin/find-messages.js';
+export { countMessages, findMessages } from './admin/find-messages.js';
 export { createInbox, createSessionInbox, type Inbox, type SessionInboxOptions } from './inbox/inbox.js';
 export type { InboxOptions } from './inbox/inbox-options.js';
 export type { OnceResult } from './inbox/once-result.js';

@@ -14,7 +14,7 @@ export {
 } from './database/history.js';
 export { batchesOf } from './inbox/inbox-batches.js';
 export { neverBegan } from './inbox/work-not-begun.js';
-export { KEPT_RUNS, parseJob } from './jobs/job-format.js';
+export { KEPT_RUNS, parseJob } from './core/job-format.js';
 export type { JobStore } from './store-contracts/job-store.js';
 export { SEQUENCE_HEADER } from './messages/key-gaps.js';
 export { headersOf, stringsOf } from './messages/headers.js';
@@ -26,11 +26,23 @@ export { dedupeNameOfRow, DedupeState } from './publish/dedupe-keys.js';
 export { type TopicClaim, type Claims, SHARED } from './store-contracts/claims.js';
 export { hasEnded, processIdentity } from './relay/leases/process-identity.js';
 export { type KeyPlace, KeyWalk, type Stretch } from './relay/reading/pages.js';
-export type { AdminStore, DeadPlace, KeptRow, PublishedChoice } from './store-contracts/admin-store.js';
+export type {
+  AdminStore,
+  ArchiveStore,
+  DeadPlace,
+  KeptRow,
+  PublishedChoice,
+} from './store-contracts/admin-store.js';
 export type { PausedTopicStore } from './store-contracts/paused-topic-store.js';
 export type { RemovalChoice, RemovalStore } from './store-contracts/removal-store.js';
 export { ERASED, MAX_COUNTED } from './store-contracts/admin-types.js';
-export type { EventStores, StoreLimits } from './store-contracts/event-stores.js';
+export type {
+  AnyDatabase,
+  EventStores,
+  Place,
+  SessionStores,
+  StoreLimits,
+} from './store-contracts/event-stores.js';
 export type { InboxStore } from './store-contracts/inbox-store.js';
 export type { PublishStore, StoredRow } from './store-contracts/publish-store.js';
 export {
@@ -50,7 +62,7 @@ export type { ChangeFeed, KeyHead, ParkedKeyStore, RelayStores } from './store-c
 export type { DedupeRow, DedupeStore, QueuedKey } from './store-contracts/dedupe-store.js';
 export { throwUnreadFailure, watchOutcomes } from './messages/unread-failures.js';
 export { DEDUPE_HEADER, hashKey } from './messages/message.js';
-export { type MessageTable, messageTable, type TakesStored } from './publish/message-table.js';
+export type { MessageTable, TakesStored } from './store-contracts/message-table.js';
 export {
   GROUP_HEADER,
   OPTIONS_HEADER,
@@ -65,11 +77,13 @@ export { type AnyHandler, checkedHandlers, handlerEntries } from './relay/option
 export { parsedBatch } from './relay/options/parsed-handler.js';
 export { CALL_WEIGHT } from './relay/options/topic-options.js';
 export { ON_PEERS } from './relay/options/peer-check.js';
-export { hasStores } from './store-contracts/event-stores.js';
+export { adminStoreOf, storesOf } from './stores/stores-of.js';
+export { type AnyInbox, inboxIn } from './inbox/inbox.js';
 export { orderKey } from './core/delivery.js';
 export { KEY_LEASE_REASON, type KeyLeaseStore } from './store-contracts/key-leases.js';
 export { SCHEDULED_SAGAS, type ScheduledSagas } from './schedules/targets.js';
 export type { ReadSchedule, ScheduleRow, ScheduleStore } from './store-contracts/schedule-store.js';
+export { relayOn } from './relay/relay.js';
 export { watchTopics } from './relay/topic-queues.js';
 export { watchSchedules } from './schedules/schedules.js';
 export type { MessageGroup, QueueStore, Shelf } from './store-contracts/queue-store.js';

@@ -2,6 +2,7 @@ import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import type { SqlDatabase } from '@quorate/sql';
 import { describe, expect, it, vi } from 'vitest';
 import { WakeUps } from '../src/relay/reading/wake-ups.js';
+import { sqlChangeFeed } from '../src/relay/stores/sql-change-feed.js';
 
 /** The decisions alone. integration/own-listener.test.ts runs the statements and the listener on a server. */
 async function stage(restMs = 5_000) {
@@ -15,13 +16,16 @@ async function stage(restMs = 5_000) {
   const link: { hear?: (payload: string) => void; lose?: () => void } = {};
   const wakeUps = new WakeUps(
     {
-      db: { query } as unknown as SqlDatabase,
       runtime,
       failures: { error: (_, error) => expect.unreachable(String(error)) },
       leaseMs: 10_000,
       pollMs: 200,
       listener: undefined,
       sleepAfterMs: Infinity,
+      listensItself: true,
+    },
+    {
+      ...sqlChangeFeed({ query } as unknown as SqlDatabase),
       sharedListener: {
         restMs,
         deliver: (_channel, hint) => hint,

@@ -10,7 +10,13 @@ import {
   type TableRelay,
   type TopicHandlers,
 } from '@quorate/outbox';
-import { type AnyHandler, checkedHandlers, handlerEntries, schemasOption } from '@quorate/outbox/internal';
+import {
+  type AnyHandler,
+  checkedHandlers,
+  handlerEntries,
+  schemasOption,
+  storesOf as eventStoresOf,
+} from '@quorate/outbox/internal';
 import { type ErrorReportOptions, InvalidOptionError, type Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type LimitStore, limitStoreOf, WITH_LIMIT_STORE } from '@quorate/sql/internal';
@@ -77,7 +83,11 @@ export function eventParts<Events extends object>(
           publish,
           () =>
             link?.createRelay(all) ??
-            createRelay<Events>({ ...all, db, publish: checkedHandlers(publish, schemas, db) }),
+            createRelay<Events>({
+              ...all,
+              db,
+              publish: checkedHandlers(publish, schemas, eventStoresOf(db)),
+            }),
         );
       });
     },

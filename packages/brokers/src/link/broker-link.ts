@@ -9,7 +9,6 @@
 import {
   type BatchTopicOptions,
   createOutbox,
-  createRelay,
   type EventDatabase,
   type KeepingValues,
   type Outbox,
@@ -24,11 +23,12 @@ import {
 import {
   checkedHandlers,
   handlerEntries,
-  hasStores,
   IDS_IN,
+  relayOn,
   ROUTE_ROW,
   type RoutingOptions,
   type StoredRow,
+  storesOf,
 } from '@quorate/outbox/internal';
 import { InvalidOptionError } from '@quorate/runtime';
 import { Arrivals } from './arrivals.js';
@@ -68,15 +68,12 @@ export function createBrokerLink<T extends object = Topics, Tx extends Session =
  */
 export function createBrokerLink<T extends object = Topics>(options: BrokerLinkOptions<T>): BrokerLink<T>;
 export function createBrokerLink(
-  given: BrokerLinkOptions | SessionBrokerLinkOptions,
+  options: BrokerLinkOptions | SessionBrokerLinkOptions,
 ): BrokerLink<Topics, unknown> {
-  // The parts are joined with the types of SQL; the overloads give users the true ones.
-  const options = given as BrokerLinkOptions;
   const settings = linkSettings(options);
   const { service, schemas, publishes, subscribes, runtime, reporting } = settings;
-  const { db } = options;
-  const place = hasStores(given.db) ? { db: given.db } : { schema: db.quorateSchema };
-  const store = linkStore(options, settings);
+  const stores = storesOf(options.db);
+  const store = linkStore(options, stores, settings);
   const queues = new Queues(settings, store);
   const arrivals = new Arrivals(settings, store, queues);
   const causes = new Causes(settings, store);
@@ -110,16 +107,19 @@ export function createBrokerLink(
         ...reporting,
         ...(schemas && { schemas }),
         ...outboxOptions,
-        ...place,
+        ...stores.place,
         ...routing,
       });
     },
     createRelay({ publish = {}, ...relayOptions } = {}) {
       const local = new Map(
-        handlerEntries<TopicOptions | BatchTopicOptions>('publish', checkedHandlers(publish, schemas, db)),
+        handlerEntries<TopicOptions | BatchTopicOptions>(
+          'publish',
+          checkedHandlers(publish, schemas, stores),
+        ),
       );
       const handlers = { ...linkedHandlers(settings, { store, queues, arrivals, causes, checks }, local) };
-      const relay = createRelay({ runtime, ...reporting, ...relayOptions, db, publish: handlers });
+      const relay = relayOn(stores, { runtime, ...reporting, ...relayOptions, publish: handlers });
       const sentOnly = new Set([...publishes].filter((topic) => !local.has(topic)));
       async function prepare(signal?: AbortSignal): Promise<void> {
         await queues.claim(signal);

@@ -2,7 +2,6 @@
 import {
   BatchItemError,
   type BatchTopicOptions,
-  type Inbox,
   NonRetryableError,
   RetryAfterError,
   type TopicHandlers,
@@ -10,6 +9,7 @@ import {
   withPayloadSchema,
 } from '@quorate/outbox';
 import {
+  type AnyInbox,
   CALL_WEIGHT,
   type LiveRelay,
   ON_PEERS,
@@ -20,7 +20,6 @@ import {
 } from '@quorate/outbox/internal';
 import { InvalidOptionError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { Arrivals } from './arrivals.js';
 import type { Causes } from './causes.js';
 import { asCloudEvent, UNUSABLE_HEADER } from './formats.js';
@@ -153,7 +152,7 @@ export function linkedHandlers(
   }
 
   function receive(
-    subscriber: SubscriberOptions,
+    subscriber: SubscriberOptions<string, unknown, unknown>,
     row: ReadRow,
     name: string,
     signal: AbortSignal,
@@ -171,7 +170,7 @@ export function linkedHandlers(
   }
 
   async function receiveAll(
-    subscriber: BatchSubscriberOptions,
+    subscriber: BatchSubscriberOptions<string, unknown, unknown>,
     topic: string,
     rows: readonly ReadRow[],
     name: string,
@@ -284,11 +283,7 @@ function subscriberMark(message: AnyMessage, name: string, occurrence: string | 
  * Release 1.0.0 marks an event with `onceForMs` by its id alone, and stores no result. This writes that mark too, so that such a
  * replica drops a duplicate. A mark that such a replica wrote counts for the first occurrence that meets it.
  */
-async function wasTakenById(
-  tx: SqlTransaction<Dialect>,
-  inbox: Inbox,
-  message: AnyMessage,
-): Promise<boolean> {
+async function wasTakenById(tx: unknown, inbox: AnyInbox, message: AnyMessage): Promise<boolean> {
   const source = message.headers[SOURCE_HEADER] ?? '';
   const { result } = await inbox.once<true | undefined>(tx, markOf(message, source), () => true);
   if (result === true) return false;

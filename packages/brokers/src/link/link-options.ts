@@ -84,7 +84,8 @@ export type Subscribers<T extends object = Topics, Tx = SqlTransaction<Dialect>>
 };
 
 /** A subscriber of either kind. */
-export type AnySubscriber = SubscriberOptions | BatchSubscriberOptions;
+export type AnySubscriber =
+  SubscriberOptions<string, unknown, unknown> | BatchSubscriberOptions<string, unknown, unknown>;
 
 /** Options of {@link createBrokerLink}. */
 export interface BrokerLinkOptions<T extends object = Topics> extends ErrorReportOptions {
@@ -160,7 +161,7 @@ const WILDCARD = /(?:^|[./:])[*#>+](?:$|[./:])|\*$/;
 const MAX_NAME_BYTES = 240;
 
 /** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
-export function linkSettings(options: BrokerLinkOptions): LinkSettings {
+export function linkSettings(options: BrokerLinkOptions | SessionBrokerLinkOptions): LinkSettings {
   optionNames('options', options, {
     db: true,
     service: true,

@@ -1,14 +1,14 @@
 /** The service's database, as the link uses it. */
-import { createInbox, createSessionInbox, type Inbox } from '@quorate/outbox';
 import {
+  type AnyDatabase,
+  type AnyInbox,
   batchesOf,
   deferStartOf,
-  hasStores,
+  inboxIn,
   type MessageTable,
-  messageTable,
+  type storesOf,
 } from '@quorate/outbox/internal';
-import type { Dialect, SqlTransaction } from '@quorate/sql';
-import type { BrokerLinkOptions, LinkSettings } from './link-options.js';
+import type { LinkSettings } from './link-options.js';
 import type { AnyMessage } from './routes.js';
 
 /** The outbox and the inbox. */
@@ -18,13 +18,13 @@ export interface LinkStore {
   readonly once: (
     mark: AnyMessage | string,
     signal: AbortSignal,
-    work: (tx: SqlTransaction<Dialect>, inbox: Inbox) => unknown,
+    work: (tx: unknown, inbox: AnyInbox) => unknown,
   ) => Promise<unknown>;
   /** The same for a batch. `work` gets the marks that are new, if there are any. */
   readonly onceEach: (
     marks: readonly AnyMessage[],
     signal: AbortSignal,
-    work: (tx: SqlTransaction<Dialect>, inbox: Inbox, fresh: readonly AnyMessage[]) => unknown,
+    work: (tx: unknown, inbox: AnyInbox, fresh: readonly AnyMessage[]) => unknown,
   ) => Promise<unknown>;
   /** Whether a transaction sees a mark of the service's inbox. Always false on MongoDB, where the session tells. */
   readonly sees: (tx: unknown, mark: string) => Promise<boolean>;
@@ -37,18 +37,14 @@ const NAMES = 'quorate:names';
 
 /** The store of a link. */
 export function linkStore(
-  { db, inbox }: BrokerLinkOptions,
+  { db, inbox }: { readonly db: AnyDatabase; readonly inbox?: (() => AnyInbox) | undefined },
+  stores: ReturnType<typeof storesOf>,
   { service, runtime, reporting }: LinkSettings,
 ): LinkStore {
-  const table = messageTable(db, runtime);
-  const given: unknown = db;
-  const inboxOf = (consumer: string): Inbox =>
-    hasStores(given)
-      ? (createSessionInbox({ consumer, ...reporting, db: given }) as unknown as Inbox)
-      : createInbox({ consumer, ...reporting, schema: db.quorateSchema });
+  const inboxOf = (consumer: string): AnyInbox => inboxIn(stores.place, { consumer, ...reporting });
   const [own, names] = [inboxOf(service), inboxOf(NAMES)];
   return {
-    table,
+    table: stores.messages(runtime),
     once(mark, signal, work) {
       const marks = inbox?.() ?? own;
       return untilEnded(signal, (run) =>
@@ -61,8 +57,7 @@ export function linkStore(
         batchesOf(marks)(db, batch, (tx, fresh) => run(() => work(tx, marks, fresh)), { signal }),
       );
     },
-    sees: async (tx, mark) =>
-      !hasStores(given) && (inbox?.() ?? own).has(tx as SqlTransaction<Dialect>, mark),
+    sees: async (tx, mark) => stores.wrapsTransactions && (inbox?.() ?? own).has(tx, mark),
     agree: async (name, value, signal) =>
       (await names.transaction(db, name, () => value, signal && { signal })).result,
   };

@@ -8,29 +8,22 @@ import type {
 } from '@quorate/outbox';
 import {
   type AdminStore,
+  type ArchiveStore,
   type DeadPlace,
   ERASED,
   MAX_COUNTED,
   type PublishedChoice,
+  type PublishStore,
   type Shelf,
 } from '@quorate/outbox/internal';
 import type { Document } from 'mongodb';
+import type { Transaction } from '../open-transaction.js';
 import { AS_STORED, withKeptValues } from './kept-values.js';
 import { NOT_LEASED } from './key-leases.js';
-import {
-  BLOCKS,
-  BY,
-  EXISTS,
-  type MessageDocument,
-  NEVER,
-  NOW,
-  OUTBOX,
-  PARTITIONS,
-  queuedIn,
-} from './layout.js';
-import { LeaseDocument } from './lease-document.js';
+import { BLOCKS, BY, EXISTS, type MessageDocument, NEVER, NOW, OUTBOX, PARTITIONS } from './layout.js';
+import type { LeaseDocument } from './lease-document.js';
 import { messagesOn, topicsOn } from './queue-counts.js';
-import { erase, removalStore } from './removal.js';
+import { erase } from './removal.js';
 import type { Statements } from './statements.js';
 
 type State = FoundMessage['state'];
@@ -96,32 +89,12 @@ const SOURCES: readonly {
 ];
 
 /** The store behind them. */
-export function adminStore(statements: Statements): AdminStore {
+export function adminStore(statements: Statements, leases: LeaseDocument): AdminStore {
   const { messages } = statements;
-  const leases = new LeaseDocument(statements);
   const deadOf = (ids: readonly string[]): Document => ({ id: { $in: ids }, ...DEAD });
   return {
-    pausedTopics: leases,
-    removals: removalStore(statements),
-    erase: (key, blocked) => erase(statements, key, blocked),
     status: () => status(statements, leases),
     countMessages: (withinMs) => countMessages(statements, withinMs),
-    async countPending(topics) {
-      const [counted] = await statements.aggregate<{ n: number }>(WHAT, BY.queue, [
-        { $match: { rank: EXISTS, topic: { $in: topics } } },
-        { $count: 'n' },
-      ]);
-      return counted?.n ?? 0;
-    },
-    async countReady(topics) {
-      let count = 0;
-      for (const topic of topics) count += await countReady(statements, topic);
-      return count;
-    },
-    async hasPending(topic) {
-      const first = [{ $match: queuedIn(topic) }, { $limit: 1 }, { $project: { _id: 1 } }];
-      return (await statements.aggregate(WHAT, BY.key, first)).length > 0;
-    },
     findMessages: (options) => findMessages(statements, options),
     listDead: (topic, after, limit) => listDead(statements, topic, after, limit),
     redrive: async (ids) => {
@@ -163,6 +136,14 @@ export function adminStore(statements: Statements): AdminStore {
         ...shown(document),
         publishedAt: document.publishedAt,
       })),
+  };
+}
+
+/** The store behind `eraseMessages` and `replayPublished`. */
+export function archiveStore(statements: Statements, publish: PublishStore<Transaction>): ArchiveStore {
+  return {
+    erase: (key, blocked) => erase(statements, key, blocked),
+    replay: (rows) => statements.handle.transaction((tx) => publish.insert(tx, rows, true)),
     async *publishedPages(choice, size) {
       const filters = [
         publishedFilter(choice),
@@ -179,20 +160,6 @@ export function adminStore(statements: Statements): AdminStore {
       }
     },
   };
-}
-
-/** A key does not count while one of its messages, queued or dead, has an `until`. */
-async function countReady(statements: Statements, topic: string): Promise<number> {
-  const blocks = [{ $match: { topic, until: EXISTS } }, { $project: { line: 1, blocks: { $literal: 1 } } }];
-  const [counted] = await statements.aggregate<{ n: number }>(WHAT, BY.key, [
-    { $match: queuedIn(topic) },
-    { $project: { _id: 0, line: 1 } },
-    { $unionWith: { coll: OUTBOX, pipeline: blocks } },
-    { $group: { _id: '$line', n: { $sum: 1 }, blocks: { $sum: '$blocks' } } },
-    { $match: { blocks: 0 } },
-    { $group: { _id: null, n: { $sum: '$n' } } },
-  ]);
-  return counted?.n ?? 0;
 }
 
 async function status(statements: Statements, leases: LeaseDocument): Promise<OutboxStatus> {

@@ -35,6 +35,7 @@ const REFUSALS = new Set<number | undefined>([13, 115, 40573]);
 export function changeFeed(statements: Statements): ChangeFeed {
   let stop = new AbortController();
   return {
+    busyHints: 40,
     async open(hear, lost) {
       const { maxPoolSize } = statements.handle.own.client.options;
       if (maxPoolSize !== 0 && maxPoolSize < MIN_POOL) return false;
@@ -52,10 +53,8 @@ export function changeFeed(statements: Statements): ChangeFeed {
       });
       return opened.promise;
     },
-    close() {
-      stop.abort();
-      return Promise.resolve();
-    },
+    pause: () => stop.abort(),
+    close: () => stop.abort(),
   };
 }
 

@@ -1,26 +1,14 @@
 import { choiceOption, identifierOption, integerOption, numberOption } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection } from '@quorate/sql';
-import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
-import { DIALECTS, NEVER, runPlain, textOf } from '../database/plain-sql.js';
-import { sql } from '../sql.gen.js';
 import type { EventDatabase } from '../database/event-database.js';
-import { hasStores, storesOf } from '../store-contracts/event-stores.js';
-import { type FindMessagesOptions, type FoundMessage, STATES } from '../store-contracts/admin-types.js';
-
-type Text = string | Uint8Array;
-
-interface Columns {
-  readonly id: Text;
-  readonly state: FoundMessage['state'];
-  readonly topic: Text;
-  readonly key: Text;
-  readonly payload: string;
-  readonly headers: string;
-  readonly attempts: number | string;
-  readonly reason: string | null;
-  readonly created_at: number | string;
-}
+import {
+  type FindMessagesOptions,
+  type FoundMessage,
+  type MessageCount,
+  STATES,
+} from '../store-contracts/admin-types.js';
+import { adminStoreOf } from '../stores/stores-of.js';
 
 /** Finds messages that are not published, the oldest first. Reads the whole outbox: for people, not for every request. */
 export async function findMessages(
@@ -36,36 +24,26 @@ export async function findMessages(
     'withinMs',
     'limit',
   ]);
-  const { id, state, topic, key, content } = options;
+  const { id, state, topic, key } = options;
   for (const [option, value] of Object.entries({ id, topic, key }))
     if (value !== undefined) identifierOption(option, value);
   if (state !== undefined) choiceOption('state', state, STATES);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
-  const withinMs = Math.round(numberOption('withinMs', options.withinMs ?? NEVER));
-  if (hasStores(connection)) return storesOf(connection).admin.findMessages({ ...options, limit });
-  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
-  const wanted = [id, state, topic, key, content];
-  const { rows } = await withSchema('outboxSchema', () =>
-    dialect === 'postgres'
-      ? ours(connection).query<Columns>(sql['find.postgres'], [
-          ...wanted.map((value) => value ?? null),
-          limit,
-          withinMs,
-        ])
-      : runPlain<Columns>(ours(connection), sql['find.plain'].replace('{limit}', String(limit)), [
-          ...wanted.flatMap((value = '') => [value, value]),
-          withinMs,
-        ]),
-  );
-  return rows.map((row) => ({
-    id: textOf(row.id),
-    state: row.state,
-    topic: textOf(row.topic),
-    key: textOf(row.key),
-    payload: JSON.parse(row.payload) as unknown,
-    headers: JSON.parse(row.headers) as Record<string, string>,
-    attempts: Number(row.attempts),
-    reason: row.reason ?? undefined,
-    createdAt: Number(row.created_at),
-  }));
+  numberOption('withinMs', options.withinMs ?? 0);
+  return adminStoreOf(connection).findMessages({ ...options, limit });
+}
+
+/**
+ * Counts unpublished messages by state, topic and error. For each topic, it reads at most 10,000 each of the pending, the scheduled and
+ * the dead. `queues()` also tells running messages from waiting ones.
+ * @param options `withinMs`: only those that were published within this many milliseconds
+ */
+export async function countMessages(
+  connection: SqlConnection<Dialect> | EventDatabase,
+  options: { readonly withinMs?: number | undefined } = {},
+): Promise<MessageCount[]> {
+  reportUnknownOptions('countMessages', options, ['withinMs']);
+  const withinMs =
+    options.withinMs === undefined ? undefined : Math.round(numberOption('withinMs', options.withinMs));
+  return adminStoreOf(connection).countMessages(withinMs);
 }

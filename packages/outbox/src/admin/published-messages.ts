@@ -1,4 +1,4 @@
-// Messages that a relay with `keepPublishedMs` has published. They have a table of their own, so the outbox stays small.
+// Messages that a relay with `keepPublishedMs` has published.
 import {
   booleanOption,
   identifierOption,
@@ -10,8 +10,6 @@ import {
 } from '@quorate/runtime';
 import { reportUnknownOptions, wakeSleepers } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { connectionOption, databaseOption, ours, withSchema } from '@quorate/sql/internal';
-import { insertMessages } from '../publish/insert-messages.js';
 import { SEQUENCE_HEADER } from '../messages/key-gaps.js';
 import { hashKey, timeOption, uuid7 } from '../messages/message.js';
 import {
@@ -23,17 +21,11 @@ import {
   REPLAY_HEADER,
   sentOptionsOf,
 } from '../messages/route.js';
-import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
 import type { StoredRow } from '../store-contracts/publish-store.js';
 import type { EventDatabase } from '../database/event-database.js';
-import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { adminStoreOf, storesOf } from '../stores/stores-of.js';
 import type { KeptRow, PublishedChoice } from '../store-contracts/admin-store.js';
 import type { PublishedFilter, PublishedMessage } from '../store-contracts/admin-types.js';
-
-interface Columns
-  extends
-    Readonly<Record<'id' | 'topic' | 'key' | 'payload' | 'headers', string | Uint8Array>>,
-    Readonly<Record<'seq' | 'priority' | 'created_at' | 'published_at', number | string>> {}
 
 /** Small, because producers of the same keys wait for each page. */
 const REPLAY_PAGE = 100;
@@ -59,9 +51,7 @@ export async function findPublished(
   ]);
   const { limit = 100, ...filter } = options;
   const [choice, most] = [choiceOf(filter), integerOption('limit', limit, { min: 1, max: 10_000 })];
-  if (hasStores(connection)) return storesOf(connection).admin.findPublished(choice, most);
-  connectionOption('connection', connection, ...DIALECTS);
-  return (await readPage(connection, choice, most)).map(messageOf);
+  return adminStoreOf(connection).findPublished(choice, most);
 }
 
 /** Options of {@link replayPublished}. */
@@ -112,21 +102,18 @@ export async function replayPublished(
   const choice = choiceOf(filter);
   const groups = services === undefined ? [undefined] : servicesOption(services);
   if (keepIds !== undefined) booleanOption('keepIds', keepIds);
+  const { archive } = storesOf(db);
 
   async function replay(topic: string | undefined, keepsIds: boolean): Promise<number> {
-    const pages = hasStores(db)
-      ? storesOf(db).admin.publishedPages({ ...choice, topic }, REPLAY_PAGE)
-      : pagesInSql(databaseOption('db', db, ...DIALECTS), { ...choice, topic });
     let replayed = 0;
-    for await (const page of pages) {
+    for await (const page of archive.publishedPages({ ...choice, topic }, REPLAY_PAGE)) {
       const chosen = page
         .filter((row) => filter.id !== undefined || !(REPLAY_HEADER in headersOf(row)))
         .filter((row) => services === undefined || isOutgoing(row.topic));
       const copies = chosen.flatMap((row) =>
         groups.map((group) => copyOf(row, keepsIds ? row.id : uuid7(runtime), group)),
       );
-      if (hasStores(db)) await db.transaction((tx) => storesOf(db).publish.insert(tx, copies, true));
-      else await db.transaction((tx) => insertMessages(ours(tx), copies, true));
+      await archive.replay(copies);
       replayed += chosen.length;
       wakeSleepers();
     }
@@ -145,27 +132,6 @@ function servicesOption(services: readonly string[]): string[] {
   return [...new Set(services.map((name, at) => identifierOption(`services[${at}]`, name)))];
 }
 
-async function* pagesInSql(db: SqlDatabase<Dialect>, choice: PublishedChoice): AsyncIterable<KeptRow[]> {
-  // Relays go on adding messages meanwhile.
-  const { rows } = await withSchema('outboxSchema', () =>
-    ours(db).query('select max(seq) as seq from outbox_published'),
-  );
-  const range = { after: 0, last: Number(rows[0]?.['seq'] ?? 0) };
-  for (;;) {
-    const page = await readPage(db, choice, REPLAY_PAGE, range);
-    if (page.length === 0) return;
-    yield page.map((row) => ({
-      id: textOf(row.id),
-      topic: textOf(row.topic),
-      key: textOf(row.key),
-      payload: textOf(row.payload),
-      headers: textOf(row.headers),
-      priority: Number(row.priority),
-    }));
-    range.after = Number(page.at(-1)?.seq);
-  }
-}
-
 function choiceOf(filter: PublishedFilter): PublishedChoice {
   // A mistyped filter must not choose everything.
   const names = { id: true, topic: true, key: true, content: true, since: true, until: true } as const;
@@ -180,44 +146,10 @@ function choiceOf(filter: PublishedFilter): PublishedChoice {
   };
 }
 
-async function readPage(
-  connection: SqlConnection<Dialect>,
-  { id, topic, key, content, since, until }: PublishedChoice,
-  limit: number,
-  range?: { readonly after: number; readonly last: number },
-): Promise<readonly Columns[]> {
-  const conditions = new Map<string, unknown>([['seq > ?', range?.after ?? 0]]);
-  if (range !== undefined) conditions.set('seq <= ?', range.last);
-  for (const [name, value] of Object.entries({ id, topic, key }))
-    if (value !== undefined) conditions.set(`m.${name} = ?`, value);
-  if (since !== undefined) conditions.set('published_at >= ?', since);
-  if (until !== undefined) conditions.set('published_at < ?', until);
-  if (content !== undefined)
-    conditions.set(`${connection.dialect === 'postgres' ? 'strpos' : 'instr'}(payload, ?) > 0`, content);
-  const text = `select * from outbox_published as m where ${[...conditions.keys()].join(' and ')} order by seq limit ${limit}`;
-  return (
-    await withSchema('outboxSchema', () =>
-      runPlain<Columns>(ours(connection), text, [...conditions.values()]),
-    )
-  ).rows;
-}
-
 /** An object also where a producer in SQL has written other JSON. */
-const headersOf = (row: Pick<Columns, 'headers'>): Record<string, string> => ({
-  ...(JSON.parse(textOf(row.headers)) as object),
+const headersOf = (row: KeptRow): Record<string, string> => ({
+  ...(JSON.parse(row.headers) as object),
 });
-
-function messageOf(row: Columns): PublishedMessage {
-  return {
-    id: textOf(row.id),
-    topic: textOf(row.topic),
-    key: textOf(row.key),
-    payload: JSON.parse(textOf(row.payload)) as unknown,
-    headers: headersOf(row),
-    createdAt: Number(row.created_at),
-    publishedAt: Number(row.published_at),
-  };
-}
 
 /** A replay replaces no pending message, which may be newer. */
 function copyOf(row: KeptRow, id: string, group: string | undefined): StoredRow {

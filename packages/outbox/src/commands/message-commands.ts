@@ -1,5 +1,4 @@
 import {
-  createOutbox,
   discardDead,
   eraseMessages,
   findMessages,
@@ -17,13 +16,10 @@ import { redacted } from '@quorate/runtime/internal';
 import { type CliCommand, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
 import { withDatabase } from '@quorate/sql/internal/open-database';
-import { ours } from '@quorate/sql/internal';
 import { discardOne } from '../admin/discard-one.js';
-import { hasStores, storesOf } from '../store-contracts/event-stores.js';
-import { KEY_LEASE_REASON } from '../store-contracts/key-leases.js';
+import { adminStoreOf } from '../stores/stores-of.js';
 import { type CommandDatabase, withOutbox } from './command-database.js';
 import { columns } from '../core/columns.js';
-import { NEVER, runPlain } from '../database/plain-sql.js';
 import { pausedTopics, topicCommands } from './topic-commands.js';
 
 const database = { ...DATABASE_OPTIONS, database: { ...DATABASE_OPTIONS.database, required: false } };
@@ -42,9 +38,7 @@ const status: CliCommand = {
   options: { ...database },
   run: (values) =>
     withOutbox(values, async (db) => {
-      const { relays, unhandledTopics, ...counts } = await (hasStores(db)
-        ? createOutbox({ db }).status(db)
-        : createOutbox().status(db));
+      const { relays, unhandledTopics, ...counts } = await adminStoreOf(db).status();
       const texts = {
         relays: relays.join(', '),
         unhandledTopics: unhandledTopics.join(', '),
@@ -142,7 +136,7 @@ const replay: CliCommand = {
         'used with --published',
       );
       const wanted = values['topic'] === undefined ? {} : { topic: values['topic'] };
-      let replayed = await endBackoff(db, values['topic']);
+      let replayed = await adminStoreOf(db).endBackoff(values['topic']);
       let page = await listDead(db, wanted);
       // Each page begins after the last, so this ends even if the messages die again at once.
       for (let after = page.at(-1); after !== undefined; after = page.at(-1)) {
@@ -243,18 +237,6 @@ function timeOf(option: string, text: string | undefined): number | undefined {
 function refuse(values: Values, names: readonly string[], expected: string): void {
   for (const name of names)
     if (name in values) throw new InvalidOptionError(`--${name}`, values[name], expected);
-}
-
-/** Ends the wait of messages for their next attempt, and returns their number. A dead message keeps its key blocked. */
-async function endBackoff(db: CommandDatabase, topic: string | undefined): Promise<number> {
-  if (hasStores(db)) return storesOf(db).admin.endBackoff(topic);
-  const [never, parameter] = db.dialect === 'postgres' ? [`'infinity'`, '$1'] : [NEVER, '?'];
-  const text = `delete from outbox_key_block where until > {now} and until < ${never} and topic = coalesce(${parameter}, topic)
-    and reason not like '${KEY_LEASE_REASON}%'`;
-  const { rowCount } = await (db.dialect === 'postgres'
-    ? ours(db).query(text.replace('{now}', 'now()'), [topic ?? null])
-    : runPlain(ours(db), text, [topic ?? null]));
-  return rowCount;
 }
 
 async function one(db: CommandDatabase, id = ''): Promise<Listed> {

@@ -1,11 +1,19 @@
 /** Lets a link to a broker mark whole batches in the inbox that it was given, with that inbox's consumer and `onGap`. */
 import { InvalidOptionError } from '@quorate/runtime';
-import type { BatchInbox } from './batch-inbox.js';
+import type { InboxMessage } from '../messages/key-gaps.js';
 
 /** Registered, because the inbox and the link may come from different bundles. */
 const BATCHES = Symbol.for('@quorate/outbox#batches');
 
-/** Gives an inbox its transactions for batches. On a database with stores of its own, they have that database's types. */
+/** `BatchInbox.transaction` on any kind of database. */
+type BatchTransaction = <M extends InboxMessage>(
+  db: unknown,
+  messages: readonly M[],
+  work: (tx: unknown, fresh: readonly M[]) => unknown,
+  options: { readonly signal: AbortSignal },
+) => Promise<unknown>;
+
+/** Gives an inbox its transactions for batches. */
 export function withBatches<I extends object>(
   inbox: I,
   transaction: (...args: never[]) => Promise<unknown>,
@@ -14,8 +22,8 @@ export function withBatches<I extends object>(
 }
 
 /** The transactions for batches of an inbox. */
-export function batchesOf(inbox: object): BatchInbox['transaction'] {
-  const { [BATCHES]: transaction } = inbox as { readonly [BATCHES]?: BatchInbox['transaction'] };
+export function batchesOf(inbox: object): BatchTransaction {
+  const { [BATCHES]: transaction } = inbox as { readonly [BATCHES]?: BatchTransaction };
   if (transaction !== undefined) return transaction;
   throw new InvalidOptionError(
     'inbox',

@@ -25,7 +25,7 @@ import {
   writeWithRights,
 } from '@quorate/sql/internal';
 import type { EventDatabase, Session } from '../database/event-database.js';
-import { eventDatabaseOption } from '../store-contracts/event-stores.js';
+import { type Place, sessionStores } from '../store-contracts/event-stores.js';
 import { type ServerHistory, historyOf, readHistory } from '../database/history.js';
 import { createBatchInbox } from './batch-inbox.js';
 import { withBatches } from './inbox-batches.js';
@@ -129,8 +129,29 @@ const SQL = {
 export function createSessionInbox<Tx extends Session>(options: SessionInboxOptions<Tx>): SessionInbox<Tx> {
   const names = { consumer: true, onGap: true, onError: true, logger: true, db: true } as const;
   const { db, consumer } = optionNames('options', options, names);
-  eventDatabaseOption(db);
-  return sessionInbox(db, identifierOption('consumer', consumer), gapCheck(options));
+  return sessionInbox(db, sessionStores(db).inbox(identifierOption('consumer', consumer)), gapCheck(options));
+}
+
+/** An {@link Inbox} or a {@link SessionInbox}, for code that only passes databases and transactions on. */
+export interface AnyInbox {
+  once<R>(
+    tx: unknown,
+    message: string | InboxMessage,
+    work: () => R | PromiseLike<R>,
+  ): Promise<OnceResult<R>>;
+  transaction<R>(
+    db: unknown,
+    message: string | InboxMessage,
+    work: (tx: unknown) => R | PromiseLike<R>,
+    options?: { readonly signal?: AbortSignal | undefined },
+  ): Promise<OnceResult<R>>;
+  has(db: unknown, messageId: string): Promise<boolean>;
+  prune(db: unknown, options: PruneOptions): Promise<number>;
+}
+
+/** An inbox for one consumer, in the `place` of a database's stores. */
+export function inboxIn(place: Place, options: InboxOptions): AnyInbox {
+  return 'db' in place ? createSessionInbox({ ...options, ...place }) : createInbox({ ...options, ...place });
 }
 
 /** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */

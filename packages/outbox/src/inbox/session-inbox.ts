@@ -4,7 +4,7 @@ import type { PruneOptions } from '@quorate/sql';
 import { pruneInBatches } from '@quorate/sql/internal';
 import type { EventDatabase, Session, SessionOptions } from '../database/event-database.js';
 import { historyOf } from '../database/history.js';
-import { storesOf } from '../store-contracts/event-stores.js';
+import type { InboxStore } from '../store-contracts/inbox-store.js';
 import { withBatches } from './inbox-batches.js';
 import { resultCodec } from './inbox-result.js';
 import { identify, type InboxMessage, type KeySequence } from '../messages/key-gaps.js';
@@ -37,10 +37,9 @@ export interface SessionInbox<Tx extends Session = Session> {
 /** The inbox of a consumer whose options are checked. */
 export function sessionInbox<Tx extends Session>(
   own: EventDatabase<Tx>,
-  consumer: string,
+  store: InboxStore<Session>,
   checkGap: (sequence: KeySequence, last: number) => Promise<void>,
 ): SessionInbox<Tx> {
-  const store = storesOf(own).inbox(consumer);
   const refuseOther = (db: unknown): void => {
     if (db !== own) throw new InvalidOptionError('db', `another ${typeof db}`, 'the database of this inbox');
   };
@@ -66,9 +65,7 @@ export function sessionInbox<Tx extends Session>(
   /** Marks the messages, and returns the new ones. */
   async function takeAll(tx: Session, messages: readonly InboxMessage[]): Promise<InboxMessage[]> {
     const ids = [...new Set(messages.map(({ id }) => id))];
-    const marked = new Set(await store.markAll?.(tx, ids));
-    if (store.markAll === undefined)
-      for (const id of ids) if ((await store.mark(tx, id)) === undefined) marked.add(id);
+    const marked = new Set(await store.markAll(tx, ids));
     const fresh = messages.filter(({ id }) => marked.delete(id));
     for (const { sequence } of fresh.map(identify))
       if (sequence !== undefined)

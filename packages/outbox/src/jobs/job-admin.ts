@@ -1,14 +1,11 @@
 import { identifierOption, integerOption } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { EventDatabase } from '../database/event-database.js';
-import { DIALECTS } from '../database/plain-sql.js';
-import { hasStores, storesOf } from '../store-contracts/event-stores.js';
-import { KEPT_RUNS } from './job-format.js';
+import { storesOf } from '../stores/stores-of.js';
+import { KEPT_RUNS } from '../core/job-format.js';
 import { type JobRow, type JobRun, type JobState, openRun, pauseJob, troubleOf } from '../core/job-state.js';
-import { SqlJobStore } from './sql-job-store.js';
 import type { JobStore } from '../store-contracts/job-store.js';
 
 /** A job as its row describes it. Times are milliseconds since the Unix epoch. */
@@ -50,9 +47,7 @@ const OVERDUE_MS = 60_000;
 
 /** The jobs of a database, for a program that does not run them. */
 export function jobAdmin(db: SqlDatabase<Dialect> | EventDatabase): JobAdmin {
-  if (hasStores(db)) return adminOf(storesOf(db).jobs());
-  databaseOption('db', db, ...DIALECTS);
-  return adminOf(new SqlJobStore(boundedDatabase(db, { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 })));
+  return adminOf(storesOf(db).jobs());
 }
 
 /** The operations on a store. `prepare` runs before each one, and `changed` after each change. */

@@ -33,10 +33,9 @@ import {
   type Turn,
   worstHealth,
 } from '@quorate/runtime/internal';
-import { boundedDatabase, databaseOption, hintsOf, REST_MS } from '@quorate/sql/internal';
+import { hintsOf, REST_MS } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
-import { DIALECTS } from '../database/plain-sql.js';
-import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { storesOf } from '../stores/stores-of.js';
 import { attempt, type AttemptContext, type Claimed, reasonOf } from './attempt.js';
 import { adminOf, type JobAdmin } from './job-admin.js';
 import { type JobSettings, jobSettings } from './job-options.js';
@@ -57,7 +56,6 @@ import {
   troubleOf,
 } from '../core/job-state.js';
 import { followSchedule } from '../core/schedule-changes.js';
-import { SqlJobStore } from './sql-job-store.js';
 import type { Scheduler, SchedulerOptions } from './scheduler-contract.js';
 import { looksLikeAwsCron } from '../core/calendar.js';
 
@@ -137,7 +135,7 @@ class JobScheduler {
       onError: true,
       logger: true,
     });
-    if (!hasStores(db)) databaseOption('db', db, ...DIALECTS);
+    const stores = storesOf(db);
     if (typeof jobs !== 'object' || (jobs as unknown) === null || Array.isArray(jobs))
       throw new InvalidOptionError('jobs', jobs, 'an object with a job for each name');
     const leaseMs = integerOption('leaseMs', options.leaseMs ?? 30_000, { min: 100, max: 3_600_000 });
@@ -145,15 +143,12 @@ class JobScheduler {
     integerOption('pollMs', pollMs ?? REST_MS, { min: 1 });
     this.#pollMs = () => pollMs ?? hintsOf(db)?.listener?.restMs ?? REST_MS;
     this.#timeoutMs = integerOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
-    const limits = {
+    const store = stores.jobs({
       runtime,
-      statementTimeoutMs: this.#timeoutMs,
+      timeoutMs: this.#timeoutMs,
       idleTimeoutMs: renewalSchedule(leaseMs).turnTimeoutMs,
       signal: this.#abandon.signal,
-    };
-    const store = hasStores(db)
-      ? storesOf(db).jobs({ ...limits, timeoutMs: this.#timeoutMs })
-      : new SqlJobStore(boundedDatabase(db, limits));
+    });
     const report = errorReporter(runtime, options);
     this.#context = { runtime, store, report, leaseMs, cutOff: this.#cutOff.signal };
     this.#jobs = Object.entries(jobs).map(([name, job]) => ({

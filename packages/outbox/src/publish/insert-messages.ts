@@ -15,6 +15,7 @@ import { insertDedupeKeys } from './dedupe-keys.js';
 import { hashesToLock, lockKeysInMysql } from './key-locks.js';
 import { notifierOf } from './notifier.js';
 import { sql } from '../sql.gen.js';
+import type { Stored } from '../store-contracts/message-table.js';
 import type { MessageColumns } from '../store-contracts/relay-store.js';
 
 /**
@@ -46,15 +47,6 @@ export async function insertMessages(
   } catch (error) {
     throw explained(error);
   }
-}
-
-/** Messages that were just stored. */
-export interface Stored {
-  /** Those that are first in their keys, as a relay would read them. */
-  readonly firsts: readonly MessageColumns[];
-  readonly count: number;
-  /** Tells the relays of other processes, if they have asked for that. */
-  readonly notify: () => void;
 }
 
 /** Writes messages that are due and have no dedupe key, in one statement of PostgreSQL that commits by itself. */

@@ -1,5 +1,5 @@
 /** The ids of messages with `onceForMs`. Each is claimed in the publisher's transaction, so a rollback frees it. */
-import { InvalidOptionError, randomId, type Runtime } from '@quorate/runtime';
+import { randomId, type Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { inPowersOfTwo, unprepared } from '@quorate/sql/internal';
 import { lacksMigration, runPlain, textOf } from '../database/plain-sql.js';
@@ -24,12 +24,6 @@ export async function withoutRepeats<Tx, Row extends MessageRow>(
   }
   // In one order, so that two calls cannot deadlock.
   const sorted = [...ids.values()].sort((a, b) => (a.hash < b.hash ? -1 : 1));
-  if (store.claimIds === undefined)
-    throw new InvalidOptionError(
-      'onceForMs',
-      sorted[0]?.forMs,
-      'left out until the package of this database is upgraded',
-    );
   const claimed = new Set(await store.claimIds(tx, sorted, randomId(runtime)));
   return rows.filter(
     ({ topic, id, onceForMs }) => onceForMs === undefined || claimed.delete(hashInTopic(topic, id)),

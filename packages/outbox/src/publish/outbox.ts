@@ -30,7 +30,7 @@ import {
 } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { EventDatabase, Session } from '../database/event-database.js';
-import { eventDatabaseOption, storesOf } from '../store-contracts/event-stores.js';
+import { sessionStores } from '../store-contracts/event-stores.js';
 import type { PublishStore, StoredRow } from '../store-contracts/publish-store.js';
 import { insertMessages } from './insert-messages.js';
 import { type MessageTemplates, TEMPLATES } from './message-templates.js';
@@ -194,7 +194,7 @@ export function createOutbox(
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
   const numbered = booleanOption('numbered', options.numbered ?? false);
   const slot = options.slot === undefined ? undefined : slotOption(options.slot);
-  const stores = options.db === undefined ? undefined : storesOf(eventDatabaseOption(options.db));
+  const stores = options.db === undefined ? undefined : sessionStores(options.db);
   const schema = schemaOption(options.schema);
   if (stores !== undefined && (slot ?? schema) !== undefined)
     throw new InvalidOptionError(
@@ -218,7 +218,7 @@ export function createOutbox(
     let routed = route === undefined ? rows : rows.flatMap(route);
     // Each route has its own debounce.
     if (routed.some(({ latestAt }) => latestAt !== undefined))
-      routed = await limitDebounces(async (hash) => store.debounceEnd?.(tx, hash), routed);
+      routed = await limitDebounces((hash) => store.debounceEnd(tx, hash), routed);
     await store.insert(tx, routed, inCommitOrder);
     onPublish?.();
   };
@@ -273,7 +273,7 @@ export function createOutbox(
       );
     },
     async status(connection) {
-      if (stores !== undefined) return storesOf(eventDatabaseOption(connection)).admin.status();
+      if (stores !== undefined) return sessionStores(connection).admin.status();
       if (slot !== undefined)
         throw new OutboxError('NO_TABLES', `the log cannot be counted; call outboxSlotStatus(db, '${slot}')`);
       return readStatus(ours(inSchema(connectionOption('connection', connection, ...DIALECTS), schema)));

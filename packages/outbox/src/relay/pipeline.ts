@@ -12,7 +12,7 @@ import { detached, SerialQueue } from '@quorate/runtime/internal';
 import { InFlight } from '../core/delivery.js';
 import { hasTopic } from '../core/topics.js';
 import { isMark } from '../messages/removal-marks.js';
-import type { Stored } from '../publish/insert-messages.js';
+import type { Stored } from '../store-contracts/message-table.js';
 import {
   type Fetched,
   fetchedMessage,

@@ -38,8 +38,7 @@ export class Poller<T extends object> implements PipelineListener<T> {
 
   constructor(settings: RelaySettings<T>, stores: RelayStores<T>) {
     this.pipeline = new Pipeline(settings, stores, this);
-    const changes = settings.listensItself ? stores.changes : undefined;
-    this.wakeUps = new WakeUps({ ...settings, changes }, () => {
+    this.wakeUps = new WakeUps(settings, stores.changes, () => {
       this.wake();
     });
     this.idle = this.wakeUps.idle;

@@ -18,6 +18,7 @@ import {
   type DrainResult,
   type ErrorReporter,
   type Health,
+  InvalidOptionError,
   linkSignals,
   type QueueStatus,
 } from '@quorate/runtime';
@@ -37,12 +38,11 @@ import {
   wakeSleepers,
   worstHealth,
 } from '@quorate/runtime/internal';
-import { boundedDatabase } from '@quorate/sql/internal';
 import { LeaseLostError, RelayStateError } from '../errors.js';
 import type { Topics } from '../messages/message.js';
-import type { Stored } from '../publish/insert-messages.js';
-import { TAKE_STORED } from '../publish/message-table.js';
-import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import type { EventStores } from '../store-contracts/event-stores.js';
+import { type Stored, TAKE_STORED } from '../store-contracts/message-table.js';
+import { storesOf } from '../stores/stores-of.js';
 import { finishVisit, publishDue } from './drain.js';
 import { HANDOVER_MS } from './leases/leases.js';
 import {
@@ -56,7 +56,6 @@ import { Poller } from './poller.js';
 import type { RelayStatus, TableRelay } from './relay-contract.js';
 import { type TopicAdmin, topicAdminOf } from './stores/topic-operations.js';
 import { startPruning } from './stores/pruning.js';
-import { sqlRelayStores } from './stores/sql-relay-stores.js';
 import { watchRelay } from './topic-queues.js';
 
 /** A relay, not yet started. Run one per process; any number share the work fairly, whatever their topics. */
@@ -64,7 +63,17 @@ export function createRelay<T extends object = Topics>(options: SessionRelayOpti
 // eslint-disable-next-line @typescript-eslint/unified-signatures -- a union would leave the parameters of handlers untyped
 export function createRelay<T extends object = Topics>(options: RelayOptions<T>): TableRelay;
 export function createRelay(options: RelayOptions | SessionRelayOptions): TableRelay {
-  return new OutboxRelay(relaySettings(options as RelayOptions));
+  return relayOn(storesOf(options.db), options);
+}
+
+/** The same for a caller that has the stores of the database already. */
+export function relayOn<T extends object>(
+  database: EventStores,
+  options: Omit<RelayOptions<T>, 'db'>,
+): TableRelay {
+  if (options.listener !== undefined && !database.notifies)
+    throw new InvalidOptionError('listener', options.listener, 'left out, because only PostgreSQL notifies');
+  return new OutboxRelay(relaySettings(options), database);
 }
 
 /** Each state, with the name under which `status()` shows it. */
@@ -97,33 +106,23 @@ class OutboxRelay<T extends object> implements TableRelay {
   #removeSleeper: (() => void) | undefined;
   #closed: Promise<void> | undefined;
 
-  constructor(given: RelaySettings<T>) {
+  constructor(settings: RelaySettings<T>, database: EventStores) {
     const { signal } = this.#abandon;
-    const db = hasStores(given.db)
-      ? given.db
-      : boundedDatabase(given.db, {
-          runtime: given.runtime,
-          statementTimeoutMs: given.timeoutMs,
-          // Our transactions run no code of the user, and the others must be able to renew their leases behind one that hangs.
-          idleTimeoutMs: renewalSchedule(given.leaseMs).turnTimeoutMs,
-          signal,
-        });
-    const settings = { ...given, db };
     const report: ErrorReporter = (error, what) => {
       // After a drain or a close, the pool may have ended under a statement that nobody waits for.
-      if (this.#mayHaveRows && !this.#isEnding()) given.failures.report(error, what);
+      if (this.#mayHaveRows && !this.#isEnding()) settings.failures.report(error, what);
     };
-    const stores = hasStores(db)
-      ? storesOf(db).relay<T>({ ...settings, signal })
-      : sqlRelayStores<T>({
-          ...settings,
-          db,
-          report,
-          wantsNotifications: () => this.#poller.wakeUps.wantsNotifications,
-        });
+    const stores = database.relay<T>({
+      ...settings,
+      // Our transactions run no code of the user, and the others must be able to renew their leases behind one that hangs.
+      idleTimeoutMs: renewalSchedule(settings.leaseMs).turnTimeoutMs,
+      signal,
+      report,
+      wantsNotifications: () => this.#poller.wakeUps.wantsNotifications,
+    });
     this.#poller = new Poller(settings, stores);
     this.#pipeline = this.#poller.pipeline;
-    this.#queues = watchRelay(given.db, this.#pipeline, () => this.#state === 'asleep', signal);
+    this.#queues = watchRelay(database, this.#pipeline, () => this.#state === 'asleep', signal);
     this.#life = new HealthTracker(settings.runtime);
     this.#life.stopped();
     const { starts } = this.#pipeline;

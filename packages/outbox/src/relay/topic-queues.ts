@@ -1,5 +1,5 @@
 /** The queues of the topics: the facts that the tables have, and those that a relay adds. */
-import { InvalidOptionError, type QueueStatus, systemRuntime } from '@quorate/runtime';
+import { type QueueStatus, systemRuntime } from '@quorate/runtime';
 import {
   type QueueTables,
   QueueWatch,
@@ -8,20 +8,15 @@ import {
   type WorkerQueue,
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import type { EventDatabase } from '../database/event-database.js';
-import { DIALECTS } from '../database/plain-sql.js';
 import { OutboxError } from '../errors.js';
 import { isMark } from '../messages/removal-marks.js';
-import type { PausedTopicStore } from '../store-contracts/paused-topic-store.js';
-import { hasStores, type StoreLimits, storesOf } from '../store-contracts/event-stores.js';
-import type { MessageGroup, QueueStore } from '../store-contracts/queue-store.js';
+import type { EventStores, StoreLimits } from '../store-contracts/event-stores.js';
+import type { MessageGroup } from '../store-contracts/queue-store.js';
+import { storesOf } from '../stores/stores-of.js';
 import type { Pipeline } from './pipeline.js';
-import { sqlPausedTopics } from './stores/paused-topics.js';
-import { sqlQueueStore } from './stores/queue-counts.js';
 
 type Database = SqlDatabase<Dialect> | EventDatabase;
-type Limits = Omit<StoreLimits, 'runtime'>;
 
 const TIMEOUT_MS = 10_000;
 const STATES = {
@@ -39,39 +34,30 @@ export async function topicQueues(db: Database): Promise<QueueStatus[]> {
 }
 
 /** A watch of the topics, not yet started. */
-export function watchTopics(
-  db: Database,
-  options: Omit<QueueWatchOptions, 'kind' | 'tables'>,
-  { timeoutMs, signal }: Limits = { timeoutMs: TIMEOUT_MS, signal: new AbortController().signal },
-): QueueWatch {
-  return new QueueWatch({
-    ...options,
-    kind: 'topic',
-    tables: tablesOf(db, { runtime: options.runtime, timeoutMs, signal }),
-  });
+export function watchTopics(db: Database, options: Omit<QueueWatchOptions, 'kind' | 'tables'>): QueueWatch {
+  const limits = { runtime: options.runtime, timeoutMs: TIMEOUT_MS, signal: new AbortController().signal };
+  return new QueueWatch({ ...options, kind: 'topic', tables: topicTables(storesOf(db), limits) });
 }
 
 /** The watch of a relay. `signal` gives up its statements. */
 export function watchRelay<T extends object>(
-  db: Database,
+  stores: EventStores,
   pipeline: Pipeline<T>,
   isAsleep: () => boolean,
   signal: AbortSignal,
 ): QueueWatch {
   const { runtime, owner, failures, timeoutMs } = pipeline.settings;
-  return watchTopics(
-    db,
-    {
-      runtime,
-      isAsleep,
-      worker: { owner, queues: () => queuesOf(pipeline) },
-      report: (error, what) => failures.report(error, what),
-      reported: ['no-progress'],
-      errorOf: ({ reason }, message) =>
-        reason === 'no-progress' ? new OutboxError('MESSAGE_NOT_STARTED', message) : undefined,
-    },
-    { timeoutMs, signal },
-  );
+  return new QueueWatch({
+    kind: 'topic',
+    tables: topicTables(stores, { runtime, timeoutMs, signal }),
+    runtime,
+    isAsleep,
+    worker: { owner, queues: () => queuesOf(pipeline) },
+    report: (error, what) => failures.report(error, what),
+    reported: ['no-progress'],
+    errorOf: ({ reason }, message) =>
+      reason === 'no-progress' ? new OutboxError('MESSAGE_NOT_STARTED', message) : undefined,
+  });
 }
 
 function queuesOf<T extends object>({ settings, slots, pauses, inFlight }: Pipeline<T>): WorkerQueue[] {
@@ -91,25 +77,9 @@ function queuesOf<T extends object>({ settings, slots, pauses, inFlight }: Pipel
   ];
 }
 
-function tablesOf(db: Database, limits: StoreLimits): QueueTables {
-  const { timeoutMs, ...rest } = limits;
-  if (!hasStores(db)) {
-    databaseOption('db', db, ...DIALECTS);
-    const bounded = boundedDatabase(db, { ...rest, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs });
-    return topicTables(sqlQueueStore(bounded), sqlPausedTopics(bounded));
-  }
-  const stores = storesOf(db);
-  const store = stores.queues?.(limits);
-  if (store !== undefined) return topicTables(store, stores.admin.pausedTopics);
-  const refusal = new InvalidOptionError(
-    'db',
-    'one without queues',
-    'from the same release of @quorate/mongodb',
-  );
-  return { hasWork: () => Promise.resolve(false), read: () => Promise.reject(refusal) };
-}
-
-function topicTables(store: QueueStore, paused: PausedTopicStore): QueueTables {
+function topicTables(stores: EventStores, limits: StoreLimits): QueueTables {
+  const store = stores.queues(limits);
+  const { pausedTopics } = stores.topics(limits);
   return {
     reports: store.reports,
     hasWork: () => store.hasWork(),
@@ -123,7 +93,7 @@ function topicTables(store: QueueStore, paused: PausedTopicStore): QueueTables {
       const relays = await store.relays();
       return {
         tallies,
-        paused: (await paused.list()).filter((entry) => !isMark(entry)),
+        paused: (await pausedTopics.list()).filter((entry) => !isMark(entry)),
         workers: relays.flatMap(({ topics }) => (topics ?? ['']).map((name) => ({ name }))),
         alive: relays.map(({ owner }) => owner),
       };

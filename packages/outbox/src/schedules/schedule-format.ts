@@ -1,7 +1,7 @@
 /** The state of a schedule as every store keeps it. */
 import { type Calendar, calendarFromText } from '../core/calendar.js';
 import { calendarTextOf, dueTimeOf, type ScheduleState } from '../core/schedule-state.js';
-import { parseJob } from '../jobs/job-format.js';
+import { parseJob } from '../core/job-format.js';
 import type { ScheduleProgress } from '../store-contracts/schedule-store.js';
 
 /** Undefined for a corrupt row, or a format that this release does not know. */

@@ -7,7 +7,6 @@ import {
   integerOption,
   InvalidOptionError,
   optionNames,
-  type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import {
@@ -24,22 +23,17 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, databaseOption, hintsOf, REST_MS } from '@quorate/sql/internal';
+import { hintsOf, REST_MS } from '@quorate/sql/internal';
 import type { EventDatabase, Session } from '../database/event-database.js';
-import { DIALECTS } from '../database/plain-sql.js';
 import { OutboxError } from '../errors.js';
 import type { Topics } from '../messages/message.js';
 import { type MessageTemplates, TEMPLATES } from '../publish/message-templates.js';
 import { createOutbox } from '../publish/outbox.js';
-import type { Remover } from '../relay/stores/removal.js';
-import { sqlRemovals } from '../relay/stores/removal-rows.js';
-import { hasStores, type StoreLimits, storesOf } from '../store-contracts/event-stores.js';
-import type { ScheduleStore } from '../store-contracts/schedule-store.js';
+import { storesOf } from '../stores/stores-of.js';
 import { DueTicks } from './due-ticks.js';
 import { problemsAt, scheduleAdmin, type ScheduleContext } from './schedule-admin.js';
 import { scheduleTables } from './schedule-queues.js';
 import type { Schedules, SchedulesOptions } from './schedules-contract.js';
-import { sqlScheduleStore } from './sql-schedule-store.js';
 import { SCHEDULED_SAGAS, type ScheduledSagas, Targets } from './targets.js';
 
 /** Schedules on MongoDB, whose calls take a session. */
@@ -63,10 +57,11 @@ export function createSchedules(options: SchedulesOptions): Schedules<Topics, un
   const { db, pollMs, runtime = systemRuntime } = options;
   integerOption('pollMs', pollMs ?? REST_MS, { min: 1 });
   const timeoutMs = integerOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
-  const storeUntil = (signal: AbortSignal): ScheduleStore => storeOf(db, { runtime, timeoutMs, signal });
+  const stores = storesOf(db);
   // The calls of users go on working after `close`.
-  const store = storeUntil(new AbortController().signal);
-  const { outbox = hasStores(db) ? createOutbox({ db, runtime }) : createOutbox({ runtime }) } = options;
+  const limits = { runtime, timeoutMs, signal: new AbortController().signal };
+  const store = stores.schedules(limits);
+  const { outbox = createOutbox({ runtime, ...stores.place }) } = options;
   const messages = (Object(outbox) as { [TEMPLATES]?: MessageTemplates })[TEMPLATES];
   if (messages === undefined)
     throw new InvalidOptionError('outbox', outbox, 'the result of createOutbox() without a slot');
@@ -78,14 +73,14 @@ export function createSchedules(options: SchedulesOptions): Schedules<Topics, un
   const abandon = new AbortController();
   const poller = new SchedulePoller({
     ...{ runtime, targets, timeoutMs, abandon },
-    store: storeUntil(abandon.signal),
+    store: stores.schedules({ ...limits, signal: abandon.signal }),
     report: errorReporter(runtime, options),
     pollMs: () => pollMs ?? hintsOf(db)?.listener?.restMs ?? REST_MS,
   });
   const watch = new QueueWatch({ runtime, kind: 'schedule', tables: scheduleTables(store) });
   return {
     queues: () => watch.queues(),
-    ...scheduleAdmin({ runtime, store, targets }, removerOf(db, runtime, timeoutMs), () =>
+    ...scheduleAdmin({ runtime, store, targets }, { runtime, store: stores.topics(limits).removals }, () =>
       poller.expectChange(),
     ),
     start: () => poller.start(),
@@ -105,33 +100,12 @@ export function watchSchedules(
   db: SchedulesOptions['db'],
   options: Pick<QueueWatchOptions, 'runtime' | 'report'>,
 ): QueueWatch {
-  const store = storeOf(db, {
+  const store = storesOf(db).schedules({
     runtime: options.runtime,
     timeoutMs: 10_000,
     signal: new AbortController().signal,
   });
   return new QueueWatch({ ...options, kind: 'schedule', tables: scheduleTables(store) });
-}
-
-function removerOf(db: SchedulesOptions['db'], runtime: Runtime, timeoutMs: number): Remover {
-  const limits = { runtime, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs };
-  return {
-    runtime,
-    store: hasStores(db) ? storesOf(db).admin.removals : sqlRemovals(boundedDatabase(db, limits)),
-  };
-}
-
-function storeOf(db: SchedulesOptions['db'], limits: StoreLimits): ScheduleStore {
-  if (hasStores(db)) {
-    const store = storesOf(db).schedules?.(limits);
-    if (store !== undefined) return store;
-    throw new InvalidOptionError('db', 'one without schedules', 'from the same release of @quorate/mongodb');
-  }
-  databaseOption('db', db, ...DIALECTS);
-  const { timeoutMs, ...rest } = limits;
-  return sqlScheduleStore(
-    boundedDatabase(db, { ...rest, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs }),
-  );
 }
 
 interface PollerOptions extends ScheduleContext {

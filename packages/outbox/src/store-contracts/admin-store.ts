@@ -1,7 +1,5 @@
-/** The reads and writes of the admin functions on a database that brings its own stores. All arguments are checked. */
+/** The reads and writes of the admin functions. All arguments are checked. */
 import type { StoredRow } from './publish-store.js';
-import type { PausedTopicStore } from './paused-topic-store.js';
-import type { RemovalStore } from './removal-store.js';
 import type {
   DeadMessage,
   FindMessagesOptions,
@@ -24,20 +22,10 @@ export type KeptRow = Pick<StoredRow, 'id' | 'topic' | 'key' | 'payload' | 'head
 /** The place in the dead letters after which a page begins. */
 export type DeadPlace = Pick<DeadMessage, 'partition' | 'seq' | 'id'>;
 
-/** See the functions of the same names. */
+/** See the functions of the same names. On SQL, they also work in a transaction of the caller. */
 export interface AdminStore {
-  readonly pausedTopics: PausedTopicStore;
-  readonly removals: RemovalStore;
-  /** See `eraseMessages`. Dead letters that block their key in one of the topics `blocked` stay. Returns the number. */
-  erase(key: string, blocked: readonly string[]): Promise<number>;
   status(): Promise<OutboxStatus>;
   countMessages(withinMs: number | undefined): Promise<MessageCount[]>;
-  /** Counts the messages of the topics that are neither scheduled nor dead. */
-  countPending(topics: readonly string[]): Promise<number>;
-  /** Counts the messages of the topics that have not failed, and whose keys are not blocked. It may stop at `most`. */
-  countReady?(topics: readonly string[], most: number): Promise<number>;
-  /** Whether a topic has messages that are neither scheduled nor dead. */
-  hasPending?(topic: string): Promise<boolean>;
   findMessages(options: FindMessagesOptions & { readonly limit: number }): Promise<FoundMessage[]>;
   listDead(topic: string | undefined, after: DeadPlace, limit: number): Promise<DeadMessage[]>;
   redrive(ids: readonly string[]): Promise<number>;
@@ -45,6 +33,14 @@ export interface AdminStore {
   /** Ends the wait of messages for their next attempt, and returns their number. A dead message keeps its key blocked. */
   endBackoff(topic: string | undefined): Promise<number>;
   findPublished(choice: PublishedChoice, limit: number): Promise<PublishedMessage[]>;
+}
+
+/** Erases and replays messages that were published or given up, in transactions of its own. */
+export interface ArchiveStore {
+  /** See `eraseMessages`. Dead letters that block their key in one of the topics `blocked` stay. Returns the number. */
+  erase(key: string, blocked: readonly string[]): Promise<number>;
   /** The messages that were kept before the first page, in their order. */
   publishedPages(choice: PublishedChoice, size: number): AsyncIterable<readonly KeptRow[]>;
+  /** Adds messages to the end of their keys' queues. */
+  replay(rows: readonly StoredRow[]): Promise<void>;
 }

@@ -7,7 +7,7 @@ export interface InboxStore<Tx> {
   /** Marks a message. If it was marked before, returns the result that was kept. */
   mark(tx: Tx, id: string): Promise<{ readonly result?: string } | undefined>;
   /** Marks messages with different ids together, and returns the ids that were not marked before. */
-  markAll?(tx: Tx, ids: readonly string[]): Promise<readonly string[]>;
+  markAll(tx: Tx, ids: readonly string[]): Promise<readonly string[]>;
   /** Keeps the result of a marked message for its duplicates. */
   keep(tx: Tx, id: string, result: string): Promise<void>;
   /** Raises the highest number of a series, and returns the one before; 0 for a new series. */

@@ -31,9 +31,9 @@ export interface PublishStore<Tx> {
   /** Adds to the counter of `row`'s key. A counter that is new gets the name `series`. */
   count(tx: Tx, row: MessageRow, by: number, series: string): Promise<KeyCounter>;
   /** The `latestAt` of the newest waiting message of a dedupe key, unless that message is pinned. */
-  debounceEnd?(tx: Tx, hash: string): Promise<number | undefined>;
+  debounceEnd(tx: Tx, hash: string): Promise<number | undefined>;
   /** Takes the ids that are free, under a name that only this call has, and returns their hashes. */
-  claimIds?(tx: Tx, ids: readonly OnceId[], claim: string): Promise<readonly string[]>;
+  claimIds(tx: Tx, ids: readonly OnceId[], claim: string): Promise<readonly string[]>;
   /** With `inCommitOrder`, the messages of a key get their places in the order of the commits. */
   insert(tx: Tx, rows: readonly StoredRow[], inCommitOrder: boolean): Promise<void>;
 }

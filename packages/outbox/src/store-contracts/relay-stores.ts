@@ -1,5 +1,5 @@
 /** All that a relay reads and writes. `sql-relay-stores.ts` has it for SQL. */
-import type { LimitStore } from '@quorate/sql/internal';
+import type { LimitStore, SharedListener } from '@quorate/sql/internal';
 import type { PausedTopicStore } from './paused-topic-store.js';
 import type { SharedText } from '../crashes/crash-notes.js';
 import type { KeyLeaseStore } from './key-leases.js';
@@ -76,10 +76,20 @@ export interface ParkedKeyStore<T extends object> {
 
 /** A feed of hints that messages were committed. A relay that misses one finds the message with its next poll. */
 export interface ChangeFeed {
-  /** Resolves once commits are noticed, and with false if they never will be. `lost` is called when the feed ends by itself. */
-  open(hear: () => void, lost: () => void): Promise<boolean>;
-  /** Never rejects. The feed may be opened again. */
-  close(): Promise<void>;
+  /** The channel on which listeners receive the hints. Without one, the feed passes them to `hear` by itself. */
+  readonly channel?: string;
+  /** The listener of the database's pool, if it has one. */
+  readonly sharedListener?: SharedListener | undefined;
+  /** So many hints in half a second cost more than polling. */
+  readonly busyHints: number;
+  /**
+   * Asks for hints for at least `forMs`. Resolves once commits are noticed, and with false if they never will be. `lost` is called
+   * when the feed ends by itself.
+   */
+  open(hear: () => void, lost: () => void, forMs: number): Promise<boolean>;
+  /** Ends the hints until the next `open`. */
+  pause(): void;
+  close(): void;
 }
 
 /** The stores of one relay. */
@@ -94,7 +104,7 @@ export interface RelayStores<T extends object> {
   readonly crashNotes: SharedText;
   readonly pausedTopics: PausedTopicStore;
   readonly removals: RemovalStore;
-  readonly changes?: ChangeFeed | undefined;
+  readonly changes: ChangeFeed;
   /** Finds out which partitions may have messages of the topics, at a cost that does not depend on the backlog. */
   findTopics(topics: readonly string[], partitions: readonly number[]): Promise<readonly TopicPlace[]>;
   /** The milliseconds until a message of `topics` is due, or `Infinity`; null stands for all topics that are not paused. */

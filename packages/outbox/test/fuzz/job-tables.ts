@@ -56,7 +56,7 @@ export function tablesInMaps(startMs: number, seed: number): JobTables {
   };
   return {
     runtime,
-    client: (line) => ({ quorateEvents: { jobs: () => storeOf(line) } }) as never,
+    client: (line) => ({ quorateEvents: { keepsValues: false, jobs: () => storeOf(line) } }) as never,
     standby() {
       const copy = structuredClone(tables);
       return () => {

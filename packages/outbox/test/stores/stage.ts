@@ -15,11 +15,9 @@ import {
   type TableRelay,
   type Topics,
 } from '@quorate/outbox';
-import type { DedupeStore } from '@quorate/outbox/internal';
+import { type DedupeStore, storesOf } from '@quorate/outbox/internal';
 import { systemRuntime } from '@quorate/runtime';
 import { onTestFinished } from 'vitest';
-import { sqlDedupe } from '../../src/relay/stores/dedupe-rows.js';
-import { hasStores, storesOf } from '../../src/store-contracts/event-stores.js';
 
 /** An empty database. One of SQL plays the part too, because every function under test takes both kinds. */
 export interface Subject {
@@ -67,7 +65,6 @@ export class Stage {
 
   /** The notes on dedupe keys, for a test that plays a slow relay. */
   dedupeStore(): DedupeStore {
-    if (!hasStores(this.db)) return sqlDedupe(this.db);
     return storesOf(this.db).relay({
       runtime: systemRuntime,
       signal: new AbortController().signal,

@@ -2,7 +2,7 @@
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
 import type { TopicMessage } from '../../messages/message.js';
 import type { PayloadSchemas } from '../../messages/payload-schema.js';
-import { hasStores } from '../../store-contracts/event-stores.js';
+import type { EventStores } from '../../store-contracts/event-stores.js';
 import { parsedBatch, withPayloadSchema } from './parsed-handler.js';
 import {
   type BatchTopicOptions,
@@ -40,13 +40,13 @@ export function handlerEntries<Options extends AnyHandler>(
 export function checkedHandlers<T extends object>(
   handlers: TopicHandlers<T>,
   schemas: PayloadSchemas<T> | undefined,
-  db: unknown,
+  { keepsValues }: Pick<EventStores, 'keepsValues'>,
 ): TopicHandlers<T> {
   if (schemas === undefined) return handlers;
   const byTopic = new Map(Object.entries(schemas as PayloadSchemas));
   // The message is a copy that was made for this call.
   const asStored = <M extends TopicMessage<string, unknown>>(message: M): M =>
-    hasStores(db)
+    keepsValues
       ? message
       : Object.assign(message, { payload: JSON.parse(JSON.stringify(message.payload ?? null)) as unknown });
   const entries = handlerEntries<TopicOptions | BatchTopicOptions>('publish', handlers).map(

@@ -21,14 +21,11 @@ import {
   sleepAfterOption,
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { databaseOption, hintsOf, type SharedListener } from '@quorate/sql/internal';
 import type { CallShape, RetryPolicy } from '../../core/delivery.js';
 import type { EventDatabase } from '../../database/event-database.js';
 import type { KeepingValues } from '../../messages/json-values.js';
-import { hasStores } from '../../store-contracts/event-stores.js';
 import { Failures } from './failures.js';
 import type { Topics } from '../../messages/message.js';
-import { DIALECTS } from '../../database/plain-sql.js';
 import { type PeerCheck, peerCheck } from './peer-check.js';
 import type { PublishBatch } from './publisher.js';
 import { DEFAULT_SLOTS, HandlerTable, type TopicHandlers } from './topic-options.js';
@@ -163,7 +160,6 @@ export interface SessionRelayOptions<T extends object = Topics> extends Omit<
 
 /** Options with every default in place. */
 export interface RelaySettings<T extends object> {
-  readonly db: SqlDatabase<Dialect> | EventDatabase;
   /** Undefined if the topics have handlers. */
   readonly publishBatch: PublishBatch<T> | undefined;
   readonly restoreContext: RestoreContext | undefined;
@@ -191,7 +187,6 @@ export interface RelaySettings<T extends object> {
   readonly listener: NotificationListener | undefined;
   /** Whether the relay listens by itself, if its database lets it. */
   readonly listensItself: boolean;
-  readonly sharedListener: SharedListener | undefined;
   readonly sleepAfterMs: number;
 }
 
@@ -199,9 +194,11 @@ const MAX_BATCH = 10_000;
 const MAX_OWNER_BYTES = 200;
 const MAX_PER_KEY = 16;
 
-/** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
-export function relaySettings<T extends object>(options: RelayOptions<T>): RelaySettings<T> {
-  const { db, publish, runtime = systemRuntime } = options;
+/** Checks all options but `db`, and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
+export function relaySettings<T extends object>(
+  options: Omit<RelayOptions<T>, 'db'> & { readonly db?: unknown },
+): RelaySettings<T> {
+  const { publish, runtime = systemRuntime } = options;
   optionNames('options', options, {
     db: true,
     publish: true,
@@ -228,9 +225,6 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     onError: true,
     logger: true,
   });
-  if (!hasStores(options.db)) databaseOption('db', db, ...DIALECTS);
-  if (options.listener !== undefined && db.dialect !== 'postgres')
-    throw new InvalidOptionError('listener', options.listener, 'left out, because only PostgreSQL notifies');
   const owner = identifierOption('owner', options.owner ?? 'relay');
   if (Buffer.byteLength(owner) > MAX_OWNER_BYTES)
     throw new InvalidOptionError('owner', owner, `at most ${String(MAX_OWNER_BYTES)} bytes long`);
@@ -277,7 +271,6 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   const listensItself =
     runtime === systemRuntime && (listener ?? options.pollMs ?? options.sleepAfterMs) === undefined;
   return {
-    db,
     publishBatch: typeof publish === 'function' ? publish : undefined,
     restoreContext,
     handlers,
@@ -309,7 +302,6 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
     listener,
     listensItself,
-    sharedListener: listensItself ? hintsOf(db)?.listener : undefined,
     sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
   };
 }

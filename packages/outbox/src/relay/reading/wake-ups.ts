@@ -15,12 +15,8 @@
  */
 import type { Runtime, Timer } from '@quorate/runtime';
 import { IdleClock } from '@quorate/runtime/internal';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { channelOf, hintsOf, LOCAL_HINT, REST_MS, type SharedListener } from '@quorate/sql/internal';
-import type { EventDatabase } from '../../database/event-database.js';
-import { CHANNEL, Hint } from '../../messages/hints.js';
-import { localRelays } from '../../messages/local-relays.js';
-import { hasStores } from '../../store-contracts/event-stores.js';
+import { LOCAL_HINT, REST_MS, type SharedListener } from '@quorate/sql/internal';
+import { Hint } from '../../messages/hints.js';
 import type { Failures } from '../options/failures.js';
 import { CrowdClock } from './crowd-clock.js';
 import { MIN_POLL_MS } from './pages.js';
@@ -29,8 +25,8 @@ import type { ChangeFeed } from '../../store-contracts/relay-stores.js';
 
 /** A relay whose pauses have grown to this length counts as idle. */
 const IDLE_PAUSE_MS = 40;
-/** So many notifications in half a second make the relays poll. At 200 a second, the shortest pause is just as quick. */
-const BUSY = { notifications: 100, changes: 40, withinMs: 500 };
+/** The time in which hints are counted; see `ChangeFeed.busyHints`. */
+const COUNTED_MS = 500;
 /** The most commits of its own pool in that time for which a relay polls at once. More of them are cheaper in pages. */
 const MAX_LOCAL_HINTS = 200;
 /** How long the relays poll after they found publishers busy, before one asks for notifications again. */
@@ -38,27 +34,15 @@ const BUSY_MS = 2_000;
 /** The polls for a commit that is near. Each pause is half of the time so far, up to `longestMs`. */
 const SOON = { firstMs: 1, longestMs: 1_000, untilMs: 30_000 };
 
-/** Returns a row unless the server allows two-phase commit, because `outbox_publish` notifies in its transaction. */
-const ASK = `with allowed as (select where current_setting('max_prepared_transactions') = '0'),
-  asked as (
-    update outbox_settings set notify_until = clock_timestamp() + 2 * $1::float8 * interval '1 millisecond'
-    from allowed where notify_until < clock_timestamp() + $1::float8 * interval '1 millisecond'
-  )
-  select outbox_identity() as outbox from allowed`;
-const TURN_OFF = `update outbox_settings set notify_until = '-infinity' where notify_until > clock_timestamp()
-  returning pg_notify('quorate_outbox', '${Hint.off}')::text as sent`;
-
 /** The settings of a relay that its wake-ups depend on. */
 export interface WakeUpSettings {
-  readonly db: SqlDatabase<Dialect> | EventDatabase;
   readonly runtime: Runtime;
   readonly failures: Pick<Failures, 'error'>;
   readonly leaseMs: number;
   readonly pollMs: number;
   readonly listener: NotificationListener | undefined;
   readonly sleepAfterMs: number;
-  readonly sharedListener: SharedListener | undefined;
-  readonly changes?: ChangeFeed | undefined;
+  readonly listensItself: boolean;
 }
 
 /** The pauses of a relay, and the listener that cuts them short. */
@@ -66,6 +50,8 @@ export class WakeUps {
   /** Says when the relay may give up its partitions and sleep. */
   readonly idle: Pick<IdleClock, 'stir' | 'isSleepy' | 'sleepMs'>;
   readonly #settings: WakeUpSettings;
+  readonly #changes: ChangeFeed;
+  readonly #sharedListener: SharedListener | undefined;
   readonly #wake: () => void;
   #commitPoll: { readonly timer: Timer; readonly waitedMs: number } | undefined;
   #stopListening: (() => Promise<void>) | undefined;
@@ -77,10 +63,13 @@ export class WakeUps {
   /** The time of the last message, hint, retry or request for notifications. */
   #quietSince = 0;
 
-  constructor(settings: WakeUpSettings, wake: () => void) {
+  constructor(settings: WakeUpSettings, changes: ChangeFeed, wake: () => void) {
     this.#settings = settings;
+    this.#changes = changes;
     this.#wake = wake;
-    const { runtime, sharedListener, sleepAfterMs } = settings;
+    const { runtime, listensItself, sleepAfterMs } = settings;
+    const sharedListener = listensItself ? changes.sharedListener : undefined;
+    this.#sharedListener = sharedListener;
     this.idle =
       sharedListener === undefined
         ? new IdleClock(runtime, sleepAfterMs)
@@ -107,12 +96,14 @@ export class WakeUps {
 
   /** Without notifications the relay is slower but just as correct, so nothing waits for them. Never rejects. */
   async listen(): Promise<void> {
-    const { db, listener, sharedListener, failures, changes } = this.#settings;
+    const { listener, listensItself, failures } = this.#settings;
+    const { channel } = this.#changes;
     if (this.#isClosed) return;
-    if (changes !== undefined) this.#state = 'polling';
-    if (hasStores(db)) return;
-    const channel = channelOf(db, CHANNEL);
-    this.#stopListening = sharedListener?.subscribe(channel, {
+    if (channel === undefined) {
+      if (listensItself) this.#state = 'polling';
+      return;
+    }
+    this.#stopListening = this.#sharedListener?.subscribe(channel, {
       onHint: (hint) => this.#onRequestedHint(hint),
       onListening: (isListening) => this.#onListening(isListening),
       onError: (error) => failures.error('listen', error),
@@ -167,11 +158,11 @@ export class WakeUps {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    localRelays.delete(this);
+    this.#changes.close();
     this.#state = 'unconnected';
     this.#stopPollsForCommit();
     this.idle.stir();
-    await Promise.all([this.#stopListening?.(), this.#settings.changes?.close()]);
+    await this.#stopListening?.();
   }
 
   #onListening(isListening: boolean): void {
@@ -182,17 +173,16 @@ export class WakeUps {
 
   /** Counts the notifications that this relay has asked for, and turns them off when there are many. */
   #onRequestedHint(hint: string): void {
-    const { db, changes, runtime } = this.#settings;
-    const now = runtime.monotonic();
-    if (now - this.#recent.since > BUSY.withinMs) this.#recent = { since: now, count: 0, local: 0 };
+    const now = this.#settings.runtime.monotonic();
+    if (now - this.#recent.since > COUNTED_MS) this.#recent = { since: now, count: 0, local: 0 };
     if (hint === LOCAL_HINT) {
       if (++this.#recent.local <= MAX_LOCAL_HINTS) this.#onHint(hint);
       else this.#pauseMs = MIN_POLL_MS;
       if (this.#recent.local === MAX_LOCAL_HINTS + 1) this.#wake();
       return;
     }
-    const isBusy = ++this.#recent.count === (hasStores(db) ? BUSY.changes : BUSY.notifications);
-    if (isBusy) void (hasStores(db) ? changes?.close() : db.query(TURN_OFF).catch(() => undefined));
+    const isBusy = ++this.#recent.count === this.#changes.busyHints;
+    if (isBusy) this.#changes.pause();
     if ((isBusy || hint === Hint.off) && this.#state !== 'unconnected') {
       this.#state = 'polling';
       this.#askAt = now + BUSY_MS;
@@ -237,19 +227,11 @@ export class WakeUps {
   }
 
   /** Resolves with false if the database will never notify. */
-  async #request(forMs: number): Promise<boolean> {
-    const { db, changes } = this.#settings;
-    if (!hasStores(db)) {
-      const [row] = (await db.query<{ outbox: string }>(ASK, [forMs])).rows;
-      const hints = hintsOf(db);
-      if (row !== undefined && hints !== undefined && !this.#isClosed)
-        localRelays.set(this, { outbox: row.outbox, channel: channelOf(db, CHANNEL), hints });
-      return row !== undefined;
-    }
-    const opened = changes?.open(
+  #request(forMs: number): Promise<boolean> {
+    return this.#changes.open(
       () => this.#onRequestedHint(Hint.committed),
       () => this.#onRequestedHint(Hint.off),
+      forMs,
     );
-    return (await opened) ?? false;
   }
 }

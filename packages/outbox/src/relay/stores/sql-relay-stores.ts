@@ -15,6 +15,7 @@ import { nextDueMs } from './next-due.js';
 import { ParkedKeys } from './parked-keys.js';
 import { PlainRelayStore } from './plain-relay-store.js';
 import { PostgresRelayStore } from './postgres-relay-store.js';
+import { sqlChangeFeed } from './sql-change-feed.js';
 import type { RelayStoreOptions } from '../../store-contracts/relay-store.js';
 import type { RelayStores } from '../../store-contracts/relay-stores.js';
 
@@ -36,6 +37,7 @@ export function sqlRelayStores<T extends object>(
     crashNotes: sqlCrashNotes(db),
     pausedTopics: sqlPausedTopics(db),
     removals: sqlRemovals(db),
+    changes: sqlChangeFeed(db),
     findTopics: (topics, partitions) => findTopics(db, topics, partitions),
     nextDueMs: (topics) => nextDueMs(db, topics),
     prunePublished: () => prunePublished(db, options.keepPublishedMs),

@@ -1,10 +1,6 @@
-import { numberOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection } from '@quorate/sql';
-import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
-import { DIALECTS, runPlain, textOf } from '../database/plain-sql.js';
-import type { EventDatabase } from '../database/event-database.js';
-import { hasStores, storesOf } from '../store-contracts/event-stores.js';
+import { ours, withSchema } from '@quorate/sql/internal';
+import { runPlain, textOf } from '../database/plain-sql.js';
 import { messagesOn, topicsOn } from '../relay/stores/queue-counts.js';
 import type { Shelf } from '../store-contracts/queue-store.js';
 import { MAX_COUNTED, type MessageCount } from '../store-contracts/admin-types.js';
@@ -17,21 +13,12 @@ const TABLES = [
   ['dead', 'outbox_dead'],
 ] as const;
 
-/**
- * Counts unpublished messages by state, topic and error. For each topic, it reads at most 10,000 each of the pending, the scheduled and
- * the dead. `queues()` also tells running messages from waiting ones.
- * @param options `withinMs`: only those that were published within this many milliseconds
- */
-export async function countMessages(
-  connection: SqlConnection<Dialect> | EventDatabase,
-  options: { readonly withinMs?: number | undefined } = {},
+/** `AdminStore.countMessages` in SQL. */
+export async function countRows(
+  connection: SqlConnection<Dialect>,
+  withinMs: number | undefined,
 ): Promise<MessageCount[]> {
-  reportUnknownOptions('countMessages', options, ['withinMs']);
-  const withinMs =
-    options.withinMs === undefined ? undefined : Math.round(numberOption('withinMs', options.withinMs));
-  if (hasStores(connection)) return storesOf(connection).admin.countMessages(withinMs);
-  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
-  const isPostgres = dialect === 'postgres';
+  const isPostgres = connection.dialect === 'postgres';
   const ago = (ms: number): string =>
     isPostgres ? `now() - interval '${ms} milliseconds'` : `{now} - ${ms}`;
   const recent = withinMs === undefined ? '1 = 1' : `m.created_at >= ${ago(withinMs)}`;

@@ -1,5 +1,5 @@
 /** Jobs as every store keeps them. */
-import type { JobState } from '../core/job-state.js';
+import type { JobState } from './job-state.js';
 
 /** How many records of each job are kept. */
 export const KEPT_RUNS = 100;

@@ -4,7 +4,7 @@ import { HISTORY_SQL, upsert, type UpsertTarget } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
 import { urgently } from '../database/history.js';
 import { runPlain, textOf } from '../database/plain-sql.js';
-import { KEPT_RUNS, parseJob } from './job-format.js';
+import { KEPT_RUNS, parseJob } from '../core/job-format.js';
 import type { JobRow, JobRun, JobState } from '../core/job-state.js';
 import type { JobStore, JobSurvey } from '../store-contracts/job-store.js';
 
