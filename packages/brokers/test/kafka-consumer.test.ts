@@ -16,9 +16,8 @@ it("has the timestamp in the id of another producer's record from timestampIdsFr
     value: null,
     headers: [],
   };
-  const read = (timestampIdsFrom: number) =>
-    fromKafka(fetched, { codecs: new Map(), timestampIdsFrom }).record;
-  expect([read(30).id, read(31).id]).toEqual(['t:1:2:30', 't:1:2']);
+  const read = (timestampIdsFrom: number) => fromKafka(fetched, { codecs: new Map(), timestampIdsFrom });
+  expect([read(30).record.id, read(31).record.id]).toEqual(['t:1:2:30', 't:1:2']);
   expect(readRecord(read(31), ['t'], systemRuntime)).toMatchObject({ id: 't:1:2:30', key: 't:1:2:30' });
 });
 

@@ -203,11 +203,12 @@ describe('an error', () => {
 
 describe("another producer's record", () => {
   const ours = toKafka({ id: 'ours', topic: 't', key: 'k', payload: '[1,2]', headers: {}, createdAt: 1 });
-  const read = ({ headers = {}, ...changes }: { headers?: object; key?: Buffer | null; value?: Buffer }) =>
+  const receive = ({ headers = {}, ...changes }: { headers?: object; key?: Buffer | null; value?: Buffer }) =>
     fromKafka(
       { ...recordAt(7), ...changes, headers: Object.entries(headers) },
       { codecs: new Map(), timestampIdsFrom: Infinity },
-    ).record;
+    );
+  const read = (given: Parameters<typeof receive>[0]) => receive(given).record;
 
   it('does not have the id that it has copied, but an exact copy and a new id count', () => {
     const value = Buffer.from('1');
@@ -235,7 +236,7 @@ describe("another producer's record", () => {
 
   it('is unusable in Latin-1, with the reason and all bytes', () => {
     const value = Buffer.from('"Müller"', 'latin1');
-    const { headers, payload } = readRecord(read({ value }), ['t'], systemRuntime);
+    const { headers, payload } = readRecord(receive({ value }), ['t'], systemRuntime);
     expect(headers[UNUSABLE_HEADER]).toContain('not UTF-8');
     expect(JSON.parse(payload)).toBe(`not UTF-8, base64:${value.toString('base64')}`);
   });
@@ -249,7 +250,7 @@ describe("another producer's record", () => {
       ce_subject: 'deposit',
     };
     const keys = [Buffer.from('account'), null].map(
-      (key) => readRecord(read({ key, headers }), ['t'], systemRuntime).key,
+      (key) => readRecord(receive({ key, headers }), ['t'], systemRuntime).key,
     );
     expect(keys).toEqual(['account', 'deposit']);
   });

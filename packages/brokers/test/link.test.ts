@@ -151,7 +151,7 @@ describe('a message of another language', () => {
       Object.entries(attributes).map(([name, value]) => [prefix + name, value]),
     );
     const record = { id: '', topic: 'a', key: 'k', payload: '1', headers, createdAt: 0 };
-    expect(readRecord(record, ['a'], systemRuntime)).toMatchObject({ id: '7', key: 'k', payload: '1' });
+    expect(readRecord({ record }, ['a'], systemRuntime)).toMatchObject({ id: '7', key: 'k', payload: '1' });
   });
 
   it('never goes to the subscriber of another topic on SQS', () => {

@@ -22,7 +22,7 @@ it('a payload keeps the digits of its numbers, also through an envelope', () => 
         payload,
       };
       expect(stringifyPayload(parsePayload(payload))).toBe(payload);
-      expect(fromEnvelope(Buffer.from(toEnvelope(record)), 't')).toEqual(record);
+      expect(fromEnvelope(Buffer.from(toEnvelope(record)), 't')).toEqual({ record });
     }),
     { seed: 1, numRuns: 500 },
   );
@@ -37,7 +37,10 @@ it('has the text only where it is needed, and not for a payload that was changed
 
 it('takes an envelope whose payload is nested too deeply for the message of a stranger', () => {
   const text = `{"id":"1","key":"k","payload":${'['.repeat(100_000)}${']'.repeat(100_000)}}`;
-  expect(fromEnvelope(Buffer.from(text), 'orders')).toMatchObject({ id: '', payload: JSON.stringify(text) });
+  expect(fromEnvelope(Buffer.from(text), 'orders').record).toMatchObject({
+    id: '',
+    payload: JSON.stringify(text),
+  });
 });
 
 it('splits an envelope into tokens only if its payload needs that, whatever digits its time has', () => {

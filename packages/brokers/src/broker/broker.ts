@@ -22,7 +22,12 @@ import {
   withDeadline,
   worstHealth,
 } from '@quorate/runtime/internal';
-import { batched, type BatchHandler, type BatchOptions } from '../subscription/batches.js';
+import {
+  batched,
+  type BatchHandler,
+  type BatchOptions,
+  type StoringBatchOptions,
+} from '../subscription/batches.js';
 import type { BrokerCapabilities, BrokerDriver, BrokerRecord, GroupTopics } from '../contract.js';
 import { BrokerError } from '../errors.js';
 import { type GroupAdmin, groupAdmin, KnownGroups } from '../admin/group-admin.js';
@@ -30,9 +35,8 @@ import { namespaced } from '../driver/namespace.js';
 import { sizeOf } from '../driver/record-size.js';
 import {
   type ConsumerHandler,
-  DATABASE_NAME,
   isOrdered,
-  type StoringOptions,
+  type Storing,
   type SubscribeOptions,
   subscribeSettings,
   topicsOption,
@@ -161,6 +165,56 @@ export function createBroker<T extends object = Topics>(
     );
     publishes.close();
   };
+
+  async function subscribe<K extends keyof T & string>(
+    topics: readonly K[],
+    group: string,
+    handler: ConsumerHandler<Pick<T, K>>,
+    subscribeOptions: SubscribeOptions<Pick<T, K>>,
+    storing?: Storing,
+  ): Promise<GroupSubscription> {
+    checkOpen();
+    const names = topicsOption(topics);
+    const settings = subscribeSettings(
+      identifierOption('group', group),
+      handler,
+      subscribeOptions,
+      windowFactor,
+      storing,
+    );
+    if (names.includes(settings.deadLetter))
+      throw new InvalidOptionError('deadLetter', settings.deadLetter, 'a topic outside this subscription');
+    if (settings.partitioned && driver.capabilities.partitioned === undefined)
+      throw new BrokerError(
+        'BROKER_UNSUPPORTED',
+        `the adapter for ${driver.name} does not have the option partitioned; leave it out, and one member receives`,
+      );
+    const member = { group: settings.group, topics: names };
+    if (driver.capabilities.mixedTopics === false) checkSameTopics(driver, members, member);
+    let leave: (() => Promise<void>) | undefined;
+    const forget = (): void => {
+      void leave?.();
+      subscriptions.delete(subscription);
+      members.delete(member);
+    };
+    const subscription = new GroupSubscription(driver, names, settings, runtime, report, forget);
+    members.add(member);
+    try {
+      const database = storing?.databaseName;
+      if (database !== undefined) leave = await driver.attend?.(names, settings.group, database);
+      await driver.declare(names, settings.group, settings.ordered);
+      known.add(group, names);
+      // The group of this name keeps them until somebody subscribes as it.
+      await driver.declare([settings.deadLetter], settings.deadLetter, true);
+      subscriptions.add(subscription);
+      await subscription.start();
+    } catch (error) {
+      forget();
+      throw error;
+    }
+    return subscription;
+  }
+
   const broker: Broker<T> = {
     name: driver.name,
     capabilities: driver.capabilities,
@@ -184,54 +238,15 @@ export function createBroker<T extends object = Topics>(
       await driver.declare(names, identifierOption('group', group), isOrdered(orderBy));
       known.add(group, names);
     },
-    async subscribe(topics, group, handler, subscribeOptions = {}) {
-      checkOpen();
-      const names = topicsOption(topics);
-      const settings = subscribeSettings(
-        identifierOption('group', group),
-        handler,
-        subscribeOptions,
-        windowFactor,
-      );
-      if (names.includes(settings.deadLetter))
-        throw new InvalidOptionError('deadLetter', settings.deadLetter, 'a topic outside this subscription');
-      if (settings.partitioned && driver.capabilities.partitioned === undefined)
-        throw new BrokerError(
-          'BROKER_UNSUPPORTED',
-          `the adapter for ${driver.name} does not have the option partitioned; leave it out, and one member receives`,
-        );
-      const member = { group: settings.group, topics: names };
-      if (driver.capabilities.mixedTopics === false) checkSameTopics(driver, members, member);
-      let leave: (() => Promise<void>) | undefined;
-      const forget = (): void => {
-        void leave?.();
-        subscriptions.delete(subscription);
-        members.delete(member);
-      };
-      const subscription = new GroupSubscription(driver, names, settings, runtime, report, forget);
-      members.add(member);
-      try {
-        const database = (subscribeOptions as StoringOptions)[DATABASE_NAME];
-        if (database !== undefined) leave = await driver.attend?.(names, settings.group, database);
-        await driver.declare(names, settings.group, settings.ordered);
-        known.add(group, names);
-        // The group of this name keeps them until somebody subscribes as it.
-        await driver.declare([settings.deadLetter], settings.deadLetter, true);
-        subscriptions.add(subscription);
-        await subscription.start();
-      } catch (error) {
-        forget();
-        throw error;
-      }
-      return subscription;
-    },
+    subscribe: (topics, group, handler, subscribeOptions = {}) =>
+      subscribe(topics, group, handler, subscribeOptions),
     async subscribeBatch(topics, group, handler, batchOptions = {}) {
-      const member: { subscription?: Subscription } = {};
-      const checkLease = (): void => {
-        if (member.subscription instanceof GroupSubscription) member.subscription.checkLease();
-      };
-      const [one, options] = batched(handler, batchOptions, windowFactor, checkLease);
-      return (member.subscription = await broker.subscribe(topics, group, one, options));
+      const member: { subscription?: GroupSubscription } = {};
+      const { storing }: Pick<StoringBatchOptions, 'storing' | 'maxBatch'> = batchOptions;
+      const [one, options] = batched(handler, batchOptions, windowFactor, () =>
+        member.subscription?.checkLease(),
+      );
+      return (member.subscription = await subscribe(topics, group, one, options, storing));
     },
     group: (name) =>
       groupAdmin(driver, identifierOption('group', name), {

@@ -6,37 +6,13 @@ export const FORMAT_HEADER = 'quorate-format';
 /** The media type of such a payload. */
 export const CLOUD_EVENT_TYPE = 'application/cloudevents+json';
 
-/** The body of a message that came without an envelope. */
-export interface ForeignBody {
-  readonly text: string;
-  /** Whether the broker does not tell its topic either. */
-  readonly lacksTopic?: boolean;
-}
-
-const FOREIGN = Symbol.for('@quorate/brokers#foreignBody');
-
-/** Notes on a record the body that it was made of. Copies and comparisons do not see the note. */
-export function withForeignBody(record: BrokerRecord, body: ForeignBody): BrokerRecord {
-  return Object.defineProperty(record, FOREIGN, { value: body });
-}
-
-/** The body that {@link withForeignBody} has noted. */
-export function foreignBodyOf(record: BrokerRecord): ForeignBody | undefined {
-  return (record as { readonly [FOREIGN]?: ForeignBody })[FOREIGN];
-}
-
-type Identity = Pick<BrokerRecord, 'id' | 'key'>;
-
-const IDENTITY = Symbol.for('@quorate/brokers#storedIdentity');
-
-/** Notes the id and the key under which a link stores another producer's record, where `subscribe` shows other ones. */
-export function withStoredIdentity(record: BrokerRecord, identity: Identity): BrokerRecord {
-  return Object.defineProperty(record, IDENTITY, { value: identity });
-}
-
-/** The id and the key that {@link withStoredIdentity} has noted. The server orders by that key, so it outranks an event's own. */
-export function storedIdentityOf(record: BrokerRecord): Identity | undefined {
-  return (record as { readonly [IDENTITY]?: Identity })[IDENTITY];
+/** A record, and the facts by which a link stores it if another producer has written it. The drivers spread it into a delivery. */
+export interface Received {
+  readonly record: BrokerRecord;
+  /** The body of a message that came without an envelope. With `lacksTopic`, the broker does not tell its topic either. */
+  readonly foreignBody?: { readonly text: string; readonly lacksTopic?: boolean };
+  /** The id and the key to store, where `subscribe` shows other ones. The server orders by that key, so it outranks an event's own. */
+  readonly storedAs?: Pick<BrokerRecord, 'id' | 'key'>;
 }
 
 /** A message as one JSON text, for brokers that carry no headers. */
@@ -47,21 +23,23 @@ export function toEnvelope({ id, key, createdAt, headers, payload }: BrokerRecor
 }
 
 /** The message in a text of {@link toEnvelope}. Other bytes become a message without an id, which no handler gets. */
-export function fromEnvelope(bytes: Uint8Array, topic: string): BrokerRecord {
+export function fromEnvelope(bytes: Uint8Array, topic: string): Received {
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString();
   try {
-    const record = readEnvelope(text, topic);
-    if (record !== undefined) return record;
+    const received = readEnvelope(text, topic);
+    if (received !== undefined) return received;
   } catch {
     // No JSON, or a payload that is nested too deeply to be written again.
   }
-  return withForeignBody(
-    { id: '', topic, key: '', payload: JSON.stringify(text), headers: {}, createdAt: 0 },
-    { text },
-  );
+  return { record: foreignRecord(text, topic), foreignBody: { text } };
 }
 
-function readEnvelope(text: string, topic: string): BrokerRecord | undefined {
+/** The record of a text that is no envelope. */
+export function foreignRecord(text: string, topic: string): BrokerRecord {
+  return { id: '', topic, key: '', payload: JSON.stringify(text), headers: {}, createdAt: 0 };
+}
+
+function readEnvelope(text: string, topic: string): Received | undefined {
   const parsed: unknown = JSON.parse(text);
   const { id, key, createdAt, headers, payload } = (
     typeof parsed === 'object' && parsed !== null ? parsed : {}
@@ -76,7 +54,7 @@ function readEnvelope(text: string, topic: string): BrokerRecord | undefined {
     createdAt: typeof createdAt === 'number' ? createdAt : 0,
   };
   // Plain JSON may well have an id and a key of its own.
-  return payload === undefined ? withForeignBody(record, { text }) : record;
+  return payload === undefined ? { record, foreignBody: { text } } : { record };
 }
 
 /** The payload with all digits of its numbers. Searching the envelope for it is slow, and only needed if parsing has changed it. */

@@ -15,8 +15,8 @@ export function namespaced(driver: BrokerDriver, namespace: string | undefined):
   const outer = (name: string): string => inNamespace(namespace, name);
   const isOurs = (name: string): boolean => name.startsWith(outer(''));
   const inner = (name: string): string => (isOurs(name) ? name.slice(outer('').length) : name);
-  const sent = (record: BrokerRecord): BrokerRecord => withTopic(record, outer(record.topic));
-  const received = (record: BrokerRecord): BrokerRecord => withTopic(record, inner(record.topic));
+  const sent = (record: BrokerRecord): BrokerRecord => ({ ...record, topic: outer(record.topic) });
+  const received = (record: BrokerRecord): BrokerRecord => ({ ...record, topic: inner(record.topic) });
   const { name, capabilities, maxLetterBytes, waitingEnds, mailboxes, leases } = driver;
   const [covers, groups, missing, crashRecord, lag, waiting, redrive, remove, attend] = [
     driver.covers?.bind(driver),
@@ -74,10 +74,4 @@ export function namespaced(driver: BrokerDriver, namespace: string | undefined):
     ...(remove && { remove: (topics, group) => remove(topics.map(outer), outer(group)) }),
     ...(attend && { attend: (topics, group, database) => attend(topics.map(outer), outer(group), database) }),
   };
-}
-
-/** Keeps the notes on a record, which a spread would lose. */
-function withTopic(record: BrokerRecord, topic: string): BrokerRecord {
-  const members = { ...Object.getOwnPropertyDescriptors(record), topic: { value: topic, enumerable: true } };
-  return Object.defineProperties({}, members) as BrokerRecord;
 }

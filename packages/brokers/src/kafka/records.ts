@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import type { BrokerRecord, Delivery } from '../contract.js';
-import { withStoredIdentity } from '../driver/envelope.js';
+import type { Received } from '../driver/envelope.js';
 import { type FetchedRecord, type KafkaRecord, partitionName } from './client.js';
 import type { KafkaCodec } from './codecs.js';
 
@@ -34,7 +34,7 @@ export function toKafka(
 export function fromKafka(
   fetched: FetchedRecord,
   format: RecordFormat,
-): Pick<Delivery, 'record' | 'origin' | 'decode'> {
+): Received & Pick<Delivery, 'origin' | 'decode'> {
   const { topic, offset, timestamp = 0, value, headers } = fetched;
   const all = Object.fromEntries([...headers].map(([name, text]) => [String(name), textOf(text)]));
   const { [ID]: given = '', [CREATED_AT]: createdAt, [DIGEST]: digest, ...own } = all;
@@ -54,8 +54,8 @@ export function fromKafka(
     headers: own,
     createdAt: Number(createdAt) || 0,
   };
-  if (!isOurs) withStoredIdentity(record, { id: uniqueId, key: key ?? '' });
-  return { record, origin, ...(decode && { decode }) };
+  const storedAs = isOurs ? undefined : { id: uniqueId, key: key ?? '' };
+  return { record, origin, ...(decode && { decode }), ...(storedAs && { storedAs }) };
 }
 
 /** Some clients give the values of a repeated header as a list. A missing value is the empty text. */

@@ -10,7 +10,7 @@ import {
 } from '@quorate/outbox/internal';
 import { describeError, randomId, type Runtime } from '@quorate/runtime';
 import type { BrokerRecord } from '../contract.js';
-import { CLOUD_EVENT_TYPE, FORMAT_HEADER, foreignBodyOf, storedIdentityOf } from '../driver/envelope.js';
+import { CLOUD_EVENT_TYPE, FORMAT_HEADER, type Received } from '../driver/envelope.js';
 import { type AnyMessage, asIdentifier, SOURCE_HEADER } from './routes.js';
 
 /** Says why no subscriber can use a message. Its payload is then the text that came. */
@@ -37,23 +37,25 @@ export function asCloudEvent(message: AnyMessage, service: string): AnyMessage {
 }
 
 /** Makes a record that the tables can hold of whatever has arrived for a subscription to `topics`. Never throws. */
-export function readRecord(record: BrokerRecord, topics: readonly string[], runtime: Runtime): BrokerRecord {
-  const foreign = foreignBodyOf(record);
-  const identity = storedIdentityOf(record);
+export function readRecord(
+  { record, foreignBody, storedAs }: Received,
+  topics: readonly string[],
+  runtime: Runtime,
+): BrokerRecord {
   const given =
-    foreign === undefined
-      ? { ...record, ...identity }
-      : { ...record, id: '', key: '', payload: foreign.text };
+    foreignBody === undefined
+      ? { ...record, ...storedAs }
+      : { ...record, id: '', key: '', payload: foreignBody.text };
   let read: BrokerRecord;
   try {
     const { type, ...event } = readEvent(given);
-    read = foreign?.lacksTopic === true ? { ...event, topic: topicOf(type, topics) } : event;
+    read = foreignBody?.lacksTopic === true ? { ...event, topic: topicOf(type, topics) } : event;
   } catch (error) {
     const headers = { ...given.headers, [UNUSABLE_HEADER]: describeError(error) };
     read = { ...given, headers, payload: JSON.stringify(given.payload) };
   }
   const id = read.id === '' ? randomId(runtime) : asIdentifier(read.id);
-  const key = identity === undefined || identity.key === '' ? read.key : identity.key;
+  const key = storedAs === undefined || storedAs.key === '' ? read.key : storedAs.key;
   return { ...read, id, key: key === '' ? id : asIdentifier(key) };
 }
 

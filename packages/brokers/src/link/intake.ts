@@ -19,14 +19,8 @@ import {
 } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, HealthTracker, isOutage, settleWithin } from '@quorate/runtime/internal';
 import { BrokerError, UnusableMessageError } from '../errors.js';
-import {
-  DATABASE_NAME,
-  READ_RECORD,
-  type ReceivedMessage,
-  ROOM,
-  type StoringOptions,
-} from '../subscription/subscribe-options.js';
-import type { BatchOptions } from '../subscription/batches.js';
+import type { StoringBatchOptions } from '../subscription/batches.js';
+import type { ReceivedMessage } from '../subscription/subscribe-options.js';
 import type { Subscription } from '../subscription/subscription.js';
 import type { Arrivals } from './arrivals.js';
 import { readRecord } from './formats.js';
@@ -143,15 +137,17 @@ export class Intake {
   #subscribe(): Promise<Subscription> {
     const { broker, service, reporting, runtime } = this.#settings;
     this.#closing.signal.throwIfAborted();
-    const options: BatchOptions & StoringOptions = {
+    const options: StoringBatchOptions = {
       ...reporting,
       concurrency: 1,
       maxBatch: MAX_BATCH,
       retry: { attempts: Infinity },
       overdueMs: Infinity,
-      [DATABASE_NAME]: this.#arrivals.databaseName,
-      [ROOM]: () => this.#room,
-      [READ_RECORD]: (record) => readRecord(record, this.#topics, runtime),
+      storing: {
+        databaseName: this.#arrivals.databaseName,
+        read: (received) => readRecord(received, this.#topics, runtime),
+        room: () => this.#room,
+      },
     };
     return (this.#subscription ??= broker
       .subscribeBatch(this.#topics, service, (messages, signal) => this.#receive(messages, signal), options)

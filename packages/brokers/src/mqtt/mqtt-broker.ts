@@ -323,8 +323,8 @@ class MqttDriver implements BrokerDriver {
         await receiving?.close();
         const receive = (message: MqttMessage, { lost, acknowledgement }: Line): void => {
           if (open.aborted) return;
-          const record = fromEnvelope(Buffer.from(message.payload), this.#nameOf(message.topic));
-          deliver({ record, signal: lost, acknowledge: acknowledgement(message) });
+          const received = fromEnvelope(Buffer.from(message.payload), this.#nameOf(message.topic));
+          deliver({ ...received, signal: lost, acknowledge: acknowledgement(message) });
         };
         const line = await this.#open({ session: session.id, receiveMaximum: maxInFlight }, receive);
         receiving = line;

@@ -127,7 +127,8 @@ class TopicReader {
   #hand(message: JetStreamMessage, open: AbortSignal): void {
     const { seq } = message;
     if (open.aborted || !this.held.has(seq)) return;
-    const record = fromEnvelope(message.data, this.topic);
+    const received = fromEnvelope(message.data, this.topic);
+    const { record } = received;
     // The number alone would not do: a stream that was deleted counts anew.
     const id = record.id === '' ? record.payload : record.id;
     if (this.#handed.get(seq) === id) return;
@@ -145,7 +146,7 @@ class TopicReader {
     if ((this.#done.get(seq) ?? this.#doneBefore.get(seq)) === id) acknowledge();
     else
       this.request.deliver({
-        record,
+        ...received,
         signal: this.signal,
         acknowledge: () => this.#endOfTurn().then(acknowledge),
         redelivered: message.info.redelivered === true,

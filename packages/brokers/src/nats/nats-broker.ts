@@ -252,7 +252,7 @@ export function natsBroker<T extends object = Topics>(
             throw new BrokerError('BROKER_UNSUPPORTED', 'this client of NATS cannot delete messages');
           await admin.streams.deleteMessage(stream, message.seq, false);
         };
-        yield { record: fromEnvelope(message.data, topic), remove };
+        yield { record: fromEnvelope(message.data, topic).record, remove };
         after = message.seq;
       }
     },

@@ -81,7 +81,7 @@ export class SqsConsumer implements DriverConsumer {
     const [topic = ''] = this.request.topics;
     for (const { message, signal, remove } of receipts)
       this.request.deliver({
-        record: fromBody(message.Body ?? '', topic),
+        ...fromBody(message.Body ?? '', topic),
         signal,
         redelivered: Number(message.Attributes?.ApproximateReceiveCount) > 1,
         acknowledge: remove,

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { BrokerRecord } from '@quorate/brokers';
 import { randomId, type Runtime } from '@quorate/runtime';
-import { fromEnvelope, toEnvelope, withForeignBody } from '../driver/envelope.js';
+import { foreignRecord, fromEnvelope, type Received, toEnvelope } from '../driver/envelope.js';
 
 /** The most that SNS takes by default, in one message and in one batch. */
 export const MAX_BODY_BYTES = 262_144;
@@ -37,26 +37,18 @@ export function toOutgoing(record: BrokerRecord, runtime: Runtime): Outgoing {
 }
 
 /** The record in a body. Any other text becomes a message of `fallbackTopic` without an id, which no handler gets. */
-export function fromBody(body: string, fallbackTopic: string): BrokerRecord {
+export function fromBody(body: string, fallbackTopic: string): Received {
   const outer = fieldsOf(body);
   // A subscription without raw delivery wraps the body.
   const inner = outer['Type'] === 'Notification' ? outer['Message'] : undefined;
   const text = typeof inner === 'string' ? inner : body;
   const { topic, quorateheaders } = text === body ? outer : fieldsOf(text);
   if (typeof topic === 'string') {
-    const record = fromEnvelope(Buffer.from(text), topic);
+    const received = fromEnvelope(Buffer.from(text), topic);
     // A CloudEvent of a link names its topic too.
-    if (record.id !== '' || quorateheaders !== undefined) return record;
+    if (received.record.id !== '' || quorateheaders !== undefined) return received;
   }
-  const foreign = {
-    id: '',
-    topic: fallbackTopic,
-    key: '',
-    payload: JSON.stringify(text),
-    headers: {},
-    createdAt: 0,
-  };
-  return withForeignBody(foreign, { text, lacksTopic: true });
+  return { record: foreignRecord(text, fallbackTopic), foreignBody: { text, lacksTopic: true } };
 }
 
 /** The fields of a JSON object; none of any other text. */

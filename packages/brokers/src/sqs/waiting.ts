@@ -32,7 +32,7 @@ export async function* waitingIn(receipts: Receipts, topic: string): AsyncGenera
         // A lost message would come a second time.
         receipts.checkLeases();
         signal.throwIfAborted();
-        const record = fromBody(message.Body ?? '', topic);
+        const { record } = fromBody(message.Body ?? '', topic);
         const name = JSON.stringify([
           record.id,
           record.headers['dead-letter-topic'],

@@ -6,8 +6,7 @@ import {
   type ConsumerHandler,
   MAX_IN_FLIGHT,
   type ReceivedMessage,
-  ROOM,
-  type StoringOptions,
+  type Storing,
   type SubscribeOptions,
 } from './subscribe-options.js';
 
@@ -39,6 +38,11 @@ export interface BatchOptions<T extends object = Topics> extends Omit<
   readonly maxInFlight?: number;
 }
 
+/** The options of the intake. `storing` travels among them, because the user may have wrapped the broker's `subscribeBatch`. */
+export interface StoringBatchOptions<T extends object = Topics> extends BatchOptions<T> {
+  readonly storing?: Storing;
+}
+
 interface Member<T extends object> {
   readonly message: ReceivedMessage<T>;
   readonly signal: AbortSignal;
@@ -55,7 +59,7 @@ const MAX_MESSAGES = 10_000;
  */
 export function batched<T extends object>(
   handler: BatchHandler<T>,
-  { maxBatch = 100, concurrency = 4, ...options }: BatchOptions<T>,
+  { maxBatch = 100, concurrency = 4, storing, ...options }: StoringBatchOptions<T>,
   /** Multiplies the default of `maxInFlight` in a partitioned group. */
   windowFactor: number,
   /** Aborts the signals of messages whose lease has run out while they waited for their batch. */
@@ -89,7 +93,7 @@ export function batched<T extends object>(
 
   async function fill(batch: readonly Member<T>[]): Promise<Follower[]> {
     const all: Follower[] = [];
-    const most = Math.min(maxBatch, (options as StoringOptions)[ROOM]?.() ?? 0);
+    const most = Math.min(maxBatch, storing?.room() ?? 0);
     for (const { followers } of batch) {
       const room = most - batch.length - all.length;
       if (followers !== undefined && room > 0) all.push(...(await followers(room)));

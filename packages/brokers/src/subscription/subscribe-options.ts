@@ -18,6 +18,7 @@ import {
   reportUnknownOptions,
 } from '@quorate/runtime/internal';
 import type { BrokerRecord } from '../contract.js';
+import type { Received } from '../driver/envelope.js';
 
 /** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
 export type ReceivedMessage<T extends object = Topics> = {
@@ -93,22 +94,18 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   readonly schemas?: { readonly [K in keyof T & string]?: PayloadSchema<T[K]> };
 }
 
-/** Names the option of a subscription that only stores its messages. Registered, because a broker may come from another bundle. */
-export const READ_RECORD = Symbol.for('@quorate/brokers#readRecord');
-
-/** Names its option with the random name of the database that it stores them in. */
-export const DATABASE_NAME = Symbol.for('@quorate/brokers#databaseName');
-
-/** Those options. No code of the user runs in such a subscription, so it has no spans and no notes on crashes. It takes every topic that arrives. */
-export interface StoringOptions {
-  /** Replaces each record as it arrives. Must not throw. */
-  readonly [READ_RECORD]?: (record: BrokerRecord) => BrokerRecord;
-  readonly [DATABASE_NAME]?: string | undefined;
-  readonly [ROOM]?: () => number;
+/**
+ * The settings of a subscription that only stores its messages, as the intake of a service does. No code of the user runs in it, so it
+ * has no spans and no notes on crashes. It takes every topic that arrives.
+ */
+export interface Storing {
+  /** The random name of the database that it stores them in. */
+  readonly databaseName: string | undefined;
+  /** Makes the record to store of each one that arrives. Must not throw. */
+  readonly read: (received: Received) => BrokerRecord;
+  /** Counts the messages that can be stored without a wait. A batch takes followers along only up to that number. */
+  readonly room: () => number;
 }
-
-/** Names the option that counts the messages which can be stored without a wait. A batch takes followers along only up to that. */
-export const ROOM = Symbol.for('@quorate/brokers#room');
 
 /** Options with every default in place. */
 export interface SubscribeSettings {
@@ -130,7 +127,7 @@ export interface SubscribeSettings {
   readonly growth: BackoffOptions;
   readonly deadLetter: string;
   readonly schemas: Readonly<Record<string, PayloadSchema | undefined>>;
-  readonly readRecord: StoringOptions[typeof READ_RECORD];
+  readonly storing: Storing | undefined;
   readonly reporting: ErrorReportOptions;
 }
 
@@ -145,6 +142,7 @@ export function subscribeSettings<T extends object>(
   options: SubscribeOptions<T>,
   /** Multiplies the default of `maxInFlight` in a partitioned group. */
   windowFactor: number,
+  storing?: Storing,
 ): SubscribeSettings {
   optionNames('options', options, {
     concurrency: true,
@@ -194,7 +192,7 @@ export function subscribeSettings<T extends object>(
     growth: backoffOptions(options.retry, { minMs: 100, maxMs: 30_000 }),
     deadLetter: identifierOption('deadLetter', options.deadLetter ?? `${group}.dead`),
     schemas: options.schemas ?? {},
-    readRecord: (options as StoringOptions)[READ_RECORD],
+    storing,
     reporting: { onError: options.onError, logger: options.logger },
   };
 }

@@ -127,10 +127,10 @@ export class GroupSubscription implements Subscription {
     this.#slots = new HandlerSlots(runtime, topics, settings);
     this.#held = new HeldMessages(settings.maxInFlight, settings.maxBlockedBytes, () => this.#wanted());
     this.#finished = new FinishedMessages(runtime, () => this.#slots.waiting);
-    this.#lines = settings.readRecord && new KeyLines();
+    this.#lines = settings.storing && new KeyLines();
     this.#life = new HealthTracker(runtime);
     this.#handlers = new HandlerHealth(runtime, settings.overdueMs, this.#report);
-    const record = settings.readRecord === undefined ? crashRecord(driver, settings.group) : undefined;
+    const record = settings.storing === undefined ? crashRecord(driver, settings.group) : undefined;
     this.#crashes =
       record &&
       new CrashNotes(record, {
@@ -175,7 +175,7 @@ export class GroupSubscription implements Subscription {
         this.#held.onUnblocked = wake;
       },
       deliver: (delivery) => {
-        const record = this.#settings.readRecord?.(delivery.record);
+        const record = this.#settings.storing?.read(delivery);
         this.#accept(record === undefined ? delivery : { ...delivery, record });
       },
       failed: (error) => {
@@ -188,7 +188,7 @@ export class GroupSubscription implements Subscription {
     const [driver, runtime, refuse] = [this.#driver, this.#runtime, this.#accept.bind(this)];
     const { mailboxes, leases, capabilities } = driver;
     const consume = (one: ConsumeRequest): Promise<DriverConsumer> =>
-      capabilities.mixedTopics === false && this.#settings.readRecord === undefined
+      capabilities.mixedTopics === false && this.#settings.storing === undefined
         ? new SharedQueueConsumer(driver, one, { runtime, attempts, growth, refuse }).start()
         : driver.consume(one);
     const dispatch = { runtime, consume, maxBytes: capabilities.maxBytes, drained: this.#ending.signal };
