@@ -13,15 +13,16 @@ function manualOf(name) {
   return [readme, ...below(`docs/${name}/`).sort((a, b) => text.lastIndexOf(a) - text.lastIndexOf(b))];
 }
 
-/** Pages that belong to the second book, although their packages are in the first. */
-const ON_CONSENSUS = docs(
+/** Pages of the second book whose packages are in the first. They need a transport or a consensus cluster. */
+const ON_CLUSTERS = docs(
   'distributed-lock/consensus',
+  'atomic-commit/participants',
   'atomic-commit/ordered-log',
   'atomic-commit/three-phase',
 );
-const manuals = (...names) => names.flatMap(manualOf).filter((page) => !ON_CONSENSUS.includes(page));
+const manuals = (...names) => names.flatMap(manualOf).filter((page) => !ON_CLUSTERS.includes(page));
 
-/** The pages of each book, by chapter. The last three entries are the pages outside the two books. */
+/** The pages of each book, by chapter. The entries after the two books hold all other pages. */
 export const books = {
   'Book 1: Services': {
     Start: [
@@ -51,17 +52,19 @@ export const books = {
       ...docs('guides/consensus'),
       ...manuals('replicated-log', 'raft-core', 'paxos-core', 'zab-core', 'durable-log'),
     ],
-    'Lock and commit by consensus': ON_CONSENSUS,
+    'Lock and commit in a cluster': ON_CLUSTERS,
     'Share configuration': manuals('config-and-naming'),
     'Connect processes': manuals('transport'),
     'Place keys and order events': [
       ...docs('guides/choosing-a-placement'),
       ...manuals('hash-ring', 'logical-clocks'),
     ],
+    'Operate and upgrade': docs('guides/cluster-operations', 'guides/cluster-upgrades'),
     'Test and debug': manuals('simulator', 'runtime', 'flight-recorder'),
   },
   Examples: { Examples: below('examples/') },
   'Error codes': { 'Error codes': docs('reference/errors') },
+  'Release notes': { 'Release notes': docs('reference/release-notes') },
   'For contributors': {
     Internals: [...docs('architecture'), ...below('docs/internals/')],
     'Stored data': docs('reference/tables', 'reference/formats', 'reference/positions'),

@@ -6,7 +6,7 @@ import { probe } from './probes.js';
 import type { Row, Running } from './row.js';
 import { LEASE_MS, openWorld, TIMEOUT_MS } from './site.js';
 
-/** The bounds of docs/guides/operations.md, for the matrix's lease and deadline. */
+/** The bounds of docs/internals/silence.md, for the matrix's lease and deadline. */
 const TOLD_WITHIN_MS = LEASE_MS + 2 * TIMEOUT_MS;
 const BACK_WITHIN_MS = 3 * LEASE_MS + 4 * TIMEOUT_MS;
 const DRAIN_MS = 500;

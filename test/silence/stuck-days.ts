@@ -9,7 +9,7 @@ export interface StuckRow {
   /** Such as `Relay on sqlite`. */
   readonly part: string;
   readonly day: string;
-  /** The bound of docs/guides/operations.md for the default options. */
+  /** The bound of docs/internals/silence.md for the default options. */
   readonly withinMs: number;
   /** The cause, as `health().lastError` and `onError` name it. */
   readonly cause: RegExp;

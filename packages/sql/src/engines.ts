@@ -26,7 +26,7 @@ export class UnsupportedEngineError extends SqlError {
   }
 }
 
-/** The first that fits `version()` counts. docs/sql/engines.md has the sources. */
+/** The first that fits `version()` counts. docs/internals/sql.md has the sources. */
 const ENGINES: readonly (readonly [mark: RegExp, name: string, flaw?: string])[] = [
   [/-TiDB-/i, 'TiDB', 'SKIP LOCKED locks nothing, and AUTO_INCREMENT gives each node its own block of ids'],
   [/-(?:Vitess|PlanetScale)/i, 'Vitess', 'shards have neither a common commit nor a common AUTO_INCREMENT'],
