@@ -3,9 +3,6 @@ import { abortable, integerOption, InvalidOptionError, QuorateError } from '@quo
 import { processWide } from '@quorate/runtime/internal';
 import { Refusal } from './refusal.js';
 
-/** On a request whose body an adapter has written from a parser's result: the error for those who need the bytes that were sent. */
-export const REWRITTEN = Symbol.for('@quorate/http#rewritten');
-
 /** The default limit on the size of a body. */
 export const MEBIBYTE = 1_048_576;
 
@@ -17,12 +14,6 @@ export function acceptRequestsOf(bytes: number | undefined): number {
   const checked = sizeOption('maxRequestBytes', bytes);
   largestRequest.bytes = Math.max(largestRequest.bytes, checked);
   return checked;
-}
-
-/** Throws unless the body of the request is the one that the client sent. */
-export function requireSentBytes(request: Request): void {
-  const error = (request as { [REWRITTEN]?: Error })[REWRITTEN];
-  if (error !== undefined) throw error;
 }
 
 /** Checks a limit on the size of a body, which is 1 MiB by default. */

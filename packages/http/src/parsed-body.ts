@@ -4,7 +4,12 @@
  */
 import { isBytes } from '@quorate/runtime/internal';
 
-const PARSED = Symbol.for('@quorate/http#parsed');
+/** A symbol, because the request passes from an adapter through the user's handler, perhaps to another copy of this package. */
+const PARSED = Symbol.for('@quorate/http#parsedRequest');
+
+interface ParsedRequest {
+  readonly [PARSED]?: { readonly parsed: ParsedBody; readonly rewritten: Error | undefined };
+}
 
 /** A body of which only a parser's result is left. */
 export interface Unrecorded {
@@ -27,15 +32,25 @@ export interface ParsedBody {
 
 /** The framework's side of the body of a request, if an adapter has made it after a parser. */
 export function parsedBodyOf(request: Request): ParsedBody | undefined {
-  return (request as { [PARSED]?: ParsedBody })[PARSED];
+  return (request as ParsedRequest)[PARSED]?.parsed;
 }
 
-/** Gives a request, and all its clones, the framework's side of its body. No subclass, because a host may replace `Request`. */
-export function withParsedBody(request: Request, parsed: ParsedBody | undefined): Request {
+/** Throws unless the body of the request is the one that the client sent. */
+export function requireSentBytes(request: Request): void {
+  const error = (request as ParsedRequest)[PARSED]?.rewritten;
+  if (error !== undefined) throw error;
+}
+
+/**
+ * Gives a request, and all its clones, the framework's side of its body. No subclass, because a host may replace `Request`.
+ *
+ * @param rewritten for a body that was written from the parser's result: the error for those who need the bytes that were sent
+ */
+export function withParsedBody(request: Request, parsed: ParsedBody | undefined, rewritten?: Error): Request {
   if (parsed === undefined) return request;
   const [json, clone] = [request.json.bind(request), request.clone.bind(request)];
   return Object.assign(request, {
-    [PARSED]: parsed,
+    [PARSED]: { parsed, rewritten },
     clone: () => withParsedBody(clone(), parsed),
     // A body that was read is refused by the standard's own method.
     json: () => (parsed.value === undefined || !isUsable(request) ? json() : jsonOf(request, parsed.value)),

@@ -2,7 +2,7 @@ import { linkSignals, retry, type Runtime, systemRuntime } from '@quorate/runtim
 import { Deadlines } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlResult, StatementOptions } from './contract.js';
 import { isRetryable } from './core/classify.js';
-import { HINTS, hintsOf, type HintSource } from './hints.js';
+import { hintsOf, INTERNALS, type WithInternals } from './handle-internals.js';
 import { ours, theirs } from './in-schema.js';
 import { StatementLimit } from './statement-limit.js';
 
@@ -45,10 +45,10 @@ export function boundedDatabase<D extends Dialect>(
     const signal = both?.signal ?? own ?? limits.signal;
     return await call(signal === undefined ? {} : { signal });
   };
-  return ours<SqlDatabase<D> & HintSource>({
+  return ours<SqlDatabase<D> & WithInternals>({
     dialect: db.dialect,
     quorateSchema: db.quorateSchema,
-    [HINTS]: hintsOf(db),
+    [INTERNALS]: { hints: hintsOf(db) },
     query: <Row>(text: string, values?: readonly unknown[], options: StatementOptions = {}) =>
       withSignal(options.signal, async ({ signal }): Promise<SqlResult<Row>> => {
         const { timeoutMs = statementTimeoutMs, urgent } = options;

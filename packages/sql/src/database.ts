@@ -14,11 +14,12 @@ import type {
 } from './contract.js';
 import { withOwnNames } from './core/column-names.js';
 import { driverCallOf } from './drivers/driver-call.js';
-import { Hints, HINTS, type HintSource, REST_MS, SHARED_LISTENER } from './hints.js';
+import { type HandleInternals, INTERNALS } from './handle-internals.js';
+import { Hints, REST_MS, type SharedListener } from './hints.js';
 import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
-import { PoolShare, RUNS_USER_CODE } from './pool-share.js';
+import { PoolShare, userCodeOf } from './pool-share.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
@@ -181,25 +182,36 @@ export interface DatabaseOptions {
 /** Makes a database of a driver: the way to write an adapter for another one. */
 export function createDatabase<D extends Dialect>(
   driver: SqlDriver<D>,
-  { runtime = systemRuntime, schema }: DatabaseOptions = {},
+  options: DatabaseOptions = {},
+): SqlDatabase<D> {
+  return databaseOn(driver, options, undefined);
+}
+
+/** {@link createDatabase} for a driver whose pool may have a listener. */
+export function databaseOn<D extends Dialect>(
+  driver: SqlDriver<D>,
+  { runtime = systemRuntime, schema }: DatabaseOptions,
+  listener: SharedListener | undefined,
 ): SqlDatabase<D> {
   const database: SqlDatabase<Dialect> = driver.single
     ? new SingleDatabase(driver, runtime)
-    : new PooledDatabase(driver, runtime);
+    : new PooledDatabase(driver, runtime, listener);
   return inSchema(database as SqlDatabase<D>, schema);
 }
 
 class PooledDatabase implements SqlDatabase<Dialect> {
   protected readonly watchdog: Watchdog;
+  /** No `#` member, because a user's proxy may be the receiver of its getter. */
+  private readonly internals: HandleInternals = {};
   readonly #connection: SqlConnection<Dialect>;
   readonly #urgent: SessionSource;
-  readonly #hints: Hints | undefined;
   readonly #share: PoolShare;
   #isPinging = false;
 
   constructor(
     protected readonly driver: SqlDriver<Dialect>,
     runtime: Runtime,
+    listener?: SharedListener,
   ) {
     this.#connection = sqlConnection(driver.dialect, driver.run);
     const onSilence = (): void => {
@@ -213,21 +225,20 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     this.#share = new PoolShare(driver, runtime);
     this.#urgent = driver.openSpare === undefined ? driver : new UrgentSource(driver, this.watchdog);
     if (driver.dialect === 'postgres' && !driver.single)
-      this.#hints = new Hints(
-        (statement, session) => {
+      this.internals = {
+        hints: new Hints((statement, session) => {
           const own = session && { dialect: driver.dialect, acquire: () => Promise.resolve(session) };
           return runStatement(own ?? this.#urgent, this.watchdog, statement, { timeoutMs: REST_MS });
-        },
-        (driver as HintSource)[SHARED_LISTENER],
-      );
+        }, listener),
+      };
   }
 
   get dialect(): Dialect {
     return this.driver.dialect;
   }
 
-  get [HINTS](): Hints | undefined {
-    return this.#hints;
+  get [INTERNALS](): HandleInternals {
+    return this.internals;
   }
 
   query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
@@ -252,11 +263,10 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       'idleTimeoutMs',
       'urgent',
     ]);
-    const [source, run] =
-      RUNS_USER_CODE in options
-        ? this.#share.around(work)
-        : [options.urgent === true ? this.#urgent : this.#share.plain, work];
-    return runTransaction(source, this.watchdog, run, options, this.#hints);
+    const [source, run] = userCodeOf(options)
+      ? this.#share.around(work)
+      : [options.urgent === true ? this.#urgent : this.#share.plain, work];
+    return runTransaction(source, this.watchdog, run, options, this.internals.hints);
   }
 
   session<T>(
@@ -264,7 +274,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     options: SessionOptions = {},
   ): Promise<T> {
     reportUnknownOptions('SqlDatabase.session', options, ['signal', 'statementTimeoutMs', 'onLost']);
-    const source = RUNS_USER_CODE in options ? this.#share.around(work)[0] : this.#share.plain;
+    const source = userCodeOf(options) ? this.#share.around(work)[0] : this.#share.plain;
     return runSession(source, this.watchdog, work, options);
   }
 }

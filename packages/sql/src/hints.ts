@@ -31,29 +31,7 @@ export interface SharedListener {
   deliver(channel: string, hint: string): string;
 }
 
-/** The member of a driver that has its {@link SharedListener}. */
-export const SHARED_LISTENER = Symbol.for('@quorate/sql#sharedListener');
-/** The member of a database that has its {@link Hints}. */
-export const HINTS = Symbol.for('@quorate/sql#hints');
-/** The member of a transaction that sends a hint after its commit. A transaction that somebody else commits lacks it. */
-export const HINT_AFTER_COMMIT = Symbol.for('@quorate/sql#hintAfterCommit');
-
 export type SendHint = (channel: string, hint: string) => void;
-
-/** A driver, database or transaction, with those of the members that it has. */
-export interface HintSource {
-  [SHARED_LISTENER]?: SharedListener | undefined;
-  [HINTS]?: Hints | undefined;
-  [HINT_AFTER_COMMIT]?: SendHint | undefined;
-}
-
-export function hintsOf(db: object): Hints | undefined {
-  return (db as HintSource)[HINTS];
-}
-
-export function hintAfterCommitOf(tx: object): SendHint | undefined {
-  return (tx as HintSource)[HINT_AFTER_COMMIT];
-}
 
 /** Runs a statement within {@link REST_MS}: on `session`, which it releases, or else on any connection. */
 type Query = (

@@ -2,27 +2,19 @@
  * The option `schema`. A handle only carries the name, and passes statements on as they are. The toolkit runs its own
  * statements on a second view of that handle, which rewrites them.
  */
-import { connectionOption, USED_AS_TRANSACTION } from './drivers/connection-options.js';
+import { connectionOption } from './drivers/connection-options.js';
 import type { Dialect, SqlConnection, SqlDatabase, SqlTransaction } from './contract.js';
 import { DIALECTS } from './core/dialects.js';
 import { qualify, schemaOption } from './core/own-names.js';
-import { TAKES_SCRIPTS } from './core/script.js';
-import { HINT_AFTER_COMMIT, HINTS, type HintSource } from './hints.js';
+import { type HandleInternals, INTERNALS, internalsOf, type WithInternals } from './handle-internals.js';
 
 type Handle = SqlConnection<Dialect>;
 type Owner = Pick<Handle, 'quorateSchema'>;
 
-/** Leads from the view that rewrites to the handle under it. */
-const THEIRS = Symbol.for('@quorate/sql#theirs');
-
-type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> &
-  HintSource & {
-    ping?: () => Promise<void>;
-    undoable?: SqlTransaction<Dialect>['savepoint'];
-    [USED_AS_TRANSACTION]?: () => void;
-    [THEIRS]?: Handle;
-    [TAKES_SCRIPTS]?: boolean;
-  };
+type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> & {
+  ping?: () => Promise<void>;
+  undoable?: SqlTransaction<Dialect>['savepoint'];
+};
 
 /**
  * The same database or transaction, on which the toolkit keeps its tables in `schema`: a schema of PostgreSQL, or the prefix
@@ -52,6 +44,7 @@ function carrying(handle: Handle, schema: string | undefined): Handle {
     schema,
     (text) => text,
     (inner) => carrying(inner, schema),
+    { ...internalsOf(handle), theirs: undefined },
   );
 }
 
@@ -62,20 +55,20 @@ function carrying(handle: Handle, schema: string | undefined): Handle {
 export function ours<H extends Handle>(handle: H, owner: Owner = handle): H {
   const { quorateSchema: schema } = owner;
   if (schema === undefined) return theirs(handle);
-  if (THEIRS in handle && handle.quorateSchema === schema) return handle;
+  if (theirs(handle) !== handle && handle.quorateSchema === schema) return handle;
   const under = carrying(theirs(handle), schema);
-  const view = viewOf(
+  return viewOf(
     under,
     schema,
     (text) => qualified(handle.dialect, schema, text),
     (inner) => ours(inner, owner),
-  );
-  return Object.assign(view, { [THEIRS]: under }) as Handle as H;
+    { ...internalsOf(under), theirs: under },
+  ) as H;
 }
 
 /** The handle for the user's code, which rewrites nothing. */
 export function theirs<H extends Handle>(handle: H): H {
-  return ((handle as Members)[THEIRS] as H | undefined) ?? handle;
+  return (internalsOf(handle).theirs as H | undefined) ?? handle;
 }
 
 /** The channel on which the statements of {@link ours} notify when they name `channel`. */
@@ -94,6 +87,7 @@ function viewOf(
   schema: string,
   rewrite: (text: string) => string,
   wrap: (inner: Handle) => Handle,
+  internals: HandleInternals,
 ): Handle {
   const given = handle as Required<Members>;
   const has = (member: keyof Members): boolean => typeof given[member] === 'function';
@@ -101,9 +95,10 @@ function viewOf(
     <H extends Handle, T>(work: (inner: H) => T) =>
     (inner: H): T =>
       work(wrap(inner) as H);
-  const view: Members & Handle = {
+  const view: Members & Handle & WithInternals = {
     dialect: handle.dialect,
     quorateSchema: schema,
+    [INTERNALS]: internals,
     query: <Row>(text: string, ...rest: []) => handle.query<Row>(rewrite(text), ...rest),
   };
   if (has('transaction')) view.transaction = (work, options) => given.transaction(inside(work), options);
@@ -111,10 +106,6 @@ function viewOf(
   if (has('savepoint')) view.savepoint = (work) => given.savepoint(inside(work));
   if (has('undoable')) view.undoable = (work) => given.undoable(inside(work));
   if (has('ping')) view.ping = given.ping.bind(given);
-  if (has(USED_AS_TRANSACTION)) view[USED_AS_TRANSACTION] = given[USED_AS_TRANSACTION].bind(given);
-  view[HINTS] = given[HINTS];
-  view[TAKES_SCRIPTS] = given[TAKES_SCRIPTS];
-  view[HINT_AFTER_COMMIT] = given[HINT_AFTER_COMMIT];
   return view;
 }
 

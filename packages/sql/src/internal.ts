@@ -7,7 +7,8 @@ export { sharedSpare, SPARE_CONNECTIONS } from './spare-connections.js';
 export { type ClientFlaw, clientFlaws, flawError } from './client-flaws.js';
 export { binaryOf, ownNames, rowsWith, withOwnNames } from './core/column-names.js';
 export { isDefiniteCommitFailure } from './core/classify.js';
-export { BEGINS_WITH_OURS, scriptOf, TAKES_SCRIPTS } from './core/script.js';
+export { databaseOn } from './database.js';
+export type { ScriptSession } from './session.js';
 export { parentsFirst } from './core/parents-first.js';
 export { prepareSet } from './migrations/migration-set.js';
 export { type TransactionControl, transactionControl } from './core/transaction-control.js';
@@ -16,16 +17,8 @@ export { checkEngine, type Engine, engineNamed, engineOf } from './engines.js';
 export { channelOf, lockKeyOf, ours, theirs } from './in-schema.js';
 export { qualify, schemaOption } from './core/own-names.js';
 export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js';
-export {
-  hintAfterCommitOf,
-  type HintReceiver,
-  type Hints,
-  hintsOf,
-  LOCAL_HINT,
-  REST_MS,
-  SHARED_LISTENER,
-  type SharedListener,
-} from './hints.js';
+export { hintAfterCommitOf, hintsOf } from './handle-internals.js';
+export { type HintReceiver, type Hints, LOCAL_HINT, REST_MS, type SharedListener } from './hints.js';
 export { type NumberedTable, SequenceCheck } from './server/sequences.js';
 export { awaitStandbys } from './server/standbys.js';
 export { checkServer } from './server/server-check.js';
@@ -38,7 +31,7 @@ export { whereTablesAre } from './migrations/find-tables.js';
 export { dialectOfSyntax, ormDialect } from './orms/orm-dialect.js';
 export { copyIn } from './drivers/pg-copy.js';
 export { SCAN_SETTINGS, sumRows } from './core/pg-row-sum.js';
-export { STREAM_CONTROL, type StreamControl } from './core/stream-control.js';
+export type { StreamControl } from './core/stream-control.js';
 export { amended, type CopyText, unreadText, withText } from './core/copy-text.js';
 export { unprepared, withLiterals } from './unprepared.js';
 export { inPowersOfTwo, upsert, type UpsertTarget } from './upsert.js';
@@ -46,7 +39,12 @@ export type { Bucket, BucketState } from './limits/bucket.js';
 export { bucketsOf, concurrencyOption, type Limit, rateLimitOption } from './limits/limit-options.js';
 export { endOf, LIMIT_TABLE, type LimitStore, sqlLimitStore } from './limits/limit-store.js';
 export { Limiter, type Refusal } from './limits/limiter.js';
-export { limitStoreOf, WITH_LIMIT_STORE } from './limits/handler-store.js';
+export {
+  askingForLimitStore,
+  limitStoreOf,
+  WITH_LIMIT_STORE,
+  withLimitStore,
+} from './limits/handler-store.js';
 export { Permit } from './limits/permit.js';
 export { optionalRoutine } from './migrations/optional-routine.js';
 export { sqlWorkerReports } from './worker-reports.js';

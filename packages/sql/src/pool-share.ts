@@ -22,8 +22,24 @@ import type { Dialect, SqlDatabase } from './contract.js';
 import { SqlError } from './errors.js';
 import type { Session, SessionSource } from './session.js';
 
-/** A member of the options of a transaction or session, so that it passes the wrappers of a database. */
-export const RUNS_USER_CODE = Symbol.for('@quorate/sql#runsUserCode');
+/** A symbol, because the options of a transaction or session pass through the wrappers that users write around a database. */
+const RUNS_USER_CODE = Symbol.for('@quorate/sql#runsUserCode');
+
+/** Describes a transaction or session that we open around the user's code. */
+export interface UserCode {
+  /** The first statement is ours. Where it can, `begin` travels with that statement. */
+  readonly beginsWithOurs?: boolean | undefined;
+}
+
+/** The options for a transaction or session around the user's code. */
+export function aroundUserCode<Options extends object>(options: Options, code: UserCode = {}): Options {
+  return { ...options, [RUNS_USER_CODE]: code };
+}
+
+/** Undefined unless the options come from {@link aroundUserCode}. */
+export function userCodeOf(options: object): UserCode | undefined {
+  return (options as { readonly [RUNS_USER_CODE]?: UserCode })[RUNS_USER_CODE];
+}
 
 /** A smaller pool has no connection to leave free. */
 const LEAST_SIZE = 3;
@@ -219,6 +235,5 @@ export class PoolShare {
 
 /** Waits for a connection as long as a transaction around the user's code would, and gives it back. */
 export async function joinPoolQueue(db: SqlDatabase<Dialect>, signal: AbortSignal): Promise<void> {
-  const options = { signal, [RUNS_USER_CODE]: true };
-  await db.session(() => Promise.resolve(), options);
+  await db.session(() => Promise.resolve(), aroundUserCode({ signal }));
 }

@@ -2,13 +2,12 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { functionOption } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlResult, SqlRow, SqlTransaction } from './contract.js';
-import { TAKES_SCRIPTS, takesScripts } from './core/script.js';
 import { TransactionMisuseError } from './errors.js';
-import { HINT_AFTER_COMMIT, type SendHint } from './hints.js';
+import { type HandleInternals, INTERNALS } from './handle-internals.js';
 
 /** The statements of an open transaction, ours or the caller's own. */
-export interface TransactionBody extends SqlConnection<Dialect> {
-  readonly hintAfterCommit?: SendHint | undefined;
+export interface TransactionBody
+  extends SqlConnection<Dialect>, Pick<HandleInternals, 'hintAfterCommit' | 'takesScripts'> {
   /** Runs `work` between a savepoint and its release. When it throws, its effects are undone and the error thrown on. */
   savepoint<T>(name: string, work: () => Promise<T>): Promise<T>;
   /** Like `savepoint`, but may undo `work` by beginning the transaction anew, if nothing else has run in it. */
@@ -50,12 +49,9 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     return this.#body.dialect;
   }
 
-  get [HINT_AFTER_COMMIT](): SendHint | undefined {
-    return this.#body.hintAfterCommit;
-  }
-
-  get [TAKES_SCRIPTS](): boolean {
-    return takesScripts(this.#body);
+  get [INTERNALS](): HandleInternals {
+    const { hintAfterCommit, takesScripts } = this.#body;
+    return { hintAfterCommit, takesScripts };
   }
 
   async query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {

@@ -29,6 +29,11 @@ export interface Session {
   release(broken?: Error): void;
 }
 
+/** A session that may run the result of `asScript`. */
+export interface ScriptSession extends Session {
+  readonly takesScripts?: boolean;
+}
+
 /** Where transactions get their connections. */
 export interface SessionSource {
   readonly dialect: Dialect;

@@ -13,11 +13,12 @@ import {
 import { backoffOptions, reportUnknownOptions, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
-import { asScript, BEGINS_WITH_OURS, TAKES_SCRIPTS, takesScripts } from './core/script.js';
+import { asScript } from './drivers/pg-script.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
 import { type Hints, LOCAL_HINT, type SendHint } from './hints.js';
+import { userCodeOf } from './pool-share.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
-import { beginStatements, type Session, type SessionSource } from './session.js';
+import { beginStatements, type ScriptSession, type SessionSource } from './session.js';
 import { PING_TIMEOUT_MS } from './silent-connections.js';
 import { CONNECTING, limitOption, StatementLimit, type Watchdog } from './statement-limit.js';
 
@@ -89,7 +90,8 @@ async function attempt<T>(
   const session = await limit.time(source.acquire(signal), CONNECTING);
   const transaction = new Transaction(source.dialect, session, limit, options, hints);
   try {
-    if (BEGINS_WITH_OURS in options && takesScripts(session)) transaction.beginWithFirstStatement();
+    if (userCodeOf(options)?.beginsWithOurs === true && transaction.takesScripts)
+      transaction.beginWithFirstStatement();
     else await transaction.own(() => session.begin(signal === undefined ? options : { ...options, signal }));
     const result = await abortable(work(new SavepointTransaction(transaction)), signal);
     signal?.throwIfAborted();
@@ -129,7 +131,7 @@ class Transaction implements TransactionBody {
 
   constructor(
     readonly dialect: Dialect,
-    readonly session: Session,
+    readonly session: ScriptSession,
     private readonly limit: StatementLimit,
     private readonly options: TransactionOptions,
     private readonly hints: Hints | undefined,
@@ -149,8 +151,8 @@ class Transaction implements TransactionBody {
     });
   }
 
-  get [TAKES_SCRIPTS](): boolean {
-    return takesScripts(this.session);
+  get takesScripts(): boolean {
+    return this.session.takesScripts === true;
   }
 
   beginWithFirstStatement(): void {

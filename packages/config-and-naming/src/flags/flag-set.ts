@@ -1,2 +1,2 @@
-/** Marks the values that are sets of flags. It is the same in every copy of this package. */
+/** Marks the values that are sets of flags. A symbol, because they pass through the user's schemas among values of any shape. */
 export const FLAG_SET: unique symbol = Symbol.for('@quorate/config-and-naming#FlagSet');

@@ -1,7 +1,7 @@
 /** Turns the request of a Node framework into a `Request`, whatever has happened to its body. */
 import type { Readable } from 'node:stream';
 import { isBytes } from '@quorate/runtime/internal';
-import { largestRequest, rawBodyMissing, REWRITTEN, tooLarge } from '../body.js';
+import { largestRequest, rawBodyMissing, tooLarge } from '../body.js';
 import { decompress } from '../content-encoding.js';
 import { type Unrecorded, withParsedBody } from '../parsed-body.js';
 import { type NodeRequest, recordingOf } from './recording.js';
@@ -45,9 +45,7 @@ export async function toRequest(raw: NodeRequest, parsed: ParsedRequest, cure: s
   if ((left ?? recording?.bytes ?? injected(raw)) === undefined && isRewritable(parsed.body, headers)) {
     for (const name of ['content-encoding', 'content-length']) headers.delete(name);
     const error = recording === undefined ? rawBodyMissing(cure) : tooLarge(largestRequest.bytes);
-    return Object.assign(withParsedBody(withBody(rewritten(parsed.body)), parsedBody), {
-      [REWRITTEN]: error,
-    });
+    return withParsedBody(withBody(rewritten(parsed.body)), parsedBody, error);
   }
   return withParsedBody(withBody(await replayed(raw, left, headers, cure)), parsedBody);
 }

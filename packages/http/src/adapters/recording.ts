@@ -15,6 +15,7 @@ export interface NodeRequest extends Readable {
   readonly headers: IncomingHttpHeaders;
 }
 
+/** A symbol, because one copy of this package records for the whole process, and the adapters of every copy read the recording. */
 const RECORDING = Symbol.for('@quorate/http#recording');
 /** Parsers hold bodies of these types in memory anyway. Other types may be uploads. */
 const PARSED_TYPES = /^(?:text\/|application\/(?:[^;]*(?:json|xml)|x-www-form-urlencoded))/i;

@@ -14,8 +14,8 @@ import {
 import { isBytes, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { schemaOption, type WorkLimits, workLimits } from '@quorate/sql/internal';
-import { acceptRequestsOf, readRequest, requestOption, requireSentBytes, sizeOption } from '../body.js';
-import { parsedBodyOf, withParsedBody } from '../parsed-body.js';
+import { acceptRequestsOf, readRequest, requestOption, sizeOption } from '../body.js';
+import { parsedBodyOf, requireSentBytes, withParsedBody } from '../parsed-body.js';
 import { answerRefusal, Refusal } from '../refusal.js';
 import { runnerOf, type TransactionSource } from '../transactions.js';
 import {

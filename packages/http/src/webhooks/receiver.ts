@@ -12,7 +12,8 @@ import {
 } from '@quorate/runtime';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import { workLimits } from '@quorate/sql/internal';
-import { acceptRequestsOf, readRequest, requestOption, requireSentBytes } from '../body.js';
+import { acceptRequestsOf, readRequest, requestOption } from '../body.js';
+import { requireSentBytes } from '../parsed-body.js';
 import { answerRefusal, Refusal } from '../refusal.js';
 import { runnerOf, type TransactionSource } from '../transactions.js';
 import type { WebhookSecret } from './signature.js';

@@ -19,7 +19,7 @@ import {
   withDeadline,
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { databaseOption, DIALECTS, limitStoreOf, WITH_LIMIT_STORE } from '@quorate/sql/internal';
+import { askingForLimitStore, databaseOption, DIALECTS, limitStoreOf } from '@quorate/sql/internal';
 import { addressGuard } from './address-guard.js';
 import { type Dial, type Network, post, type Resolve } from './connection.js';
 import { EndpointGate, type Reply } from './endpoint-gate.js';
@@ -183,7 +183,7 @@ export function sendWebhooks(options: SendWebhooksOptions): TopicOptions {
   return {
     handle:
       db === undefined
-        ? Object.assign(handlerOn(), { [WITH_LIMIT_STORE]: handlerOn })
+        ? askingForLimitStore(handlerOn)
         : handlerOn(limitStoreOf(databaseOption('db', db, ...DIALECTS), runtime)),
     localConcurrency: SLOTS,
     concurrency: { limit, key: ({ headers }) => headers['endpoint'] ?? '' },

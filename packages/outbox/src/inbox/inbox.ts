@@ -9,7 +9,6 @@ import type {
 } from '@quorate/sql';
 import {
   awaitStandbys,
-  BEGINS_WITH_OURS,
   connectionOption,
   databaseOption,
   DIALECTS,
@@ -214,7 +213,7 @@ export function createInbox(options: InboxOptions): Inbox {
     async transaction(db, message, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
       const identity = identify(message);
-      const limits = { ...workLimits(), ...transactionOptions, [BEGINS_WITH_OURS]: true } as WorkLimits;
+      const limits = { ...workLimits(), ...transactionOptions, beginsWithOurs: true } as WorkLimits;
       return inboxTransaction(db, limits, (tx, begun) =>
         take(own(tx), identity, historyOf(message), () => work(tx), begun),
       );

@@ -8,7 +8,7 @@ import {
   sqlStateOf,
   type SqlTransaction,
 } from '@quorate/sql';
-import { BEGINS_WITH_OURS, type WorkLimits, workTransaction } from '@quorate/sql/internal';
+import { type WorkLimits, workTransaction } from '@quorate/sql/internal';
 import { stopClockOf } from '../messages/time-limit.js';
 
 const NOT_BEGUN = Symbol.for('@quorate/outbox-and-event-sync#notBegun');
@@ -36,7 +36,7 @@ export async function inboxTransaction<R, D extends Dialect>(
   try {
     return await workTransaction(db, limits, (tx) => {
       progress.hasConnection = true;
-      if (!(BEGINS_WITH_OURS in limits)) begun();
+      if (limits.beginsWithOurs !== true) begun();
       return work(tx, begun);
     });
   } catch (error) {

@@ -4,7 +4,10 @@ import type { Lineage } from '../core/lineage.js';
 import type { Position } from '../core/position.js';
 import type { ReplicaStore } from '../store.js';
 
-/** The method of a node that returns a {@link GroupSource}. The symbol is the same in every copy of the package. */
+/**
+ * The method of a node that returns a {@link GroupSource}. A symbol, because the user hands the node to `backup`, which may be of another
+ * copy of this package.
+ */
 export const GROUP_SOURCE = Symbol.for('@quorate/replication-adapters#groupSource');
 
 /** The node's own store, which has caught up with the group. */

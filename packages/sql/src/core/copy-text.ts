@@ -19,6 +19,7 @@ interface Batch {
   readonly changes: readonly unknown[];
 }
 
+/** A symbol, because a batch passes through the sources and targets that users write around ours. */
 const UNREAD = Symbol.for('@quorate/sql#unreadText');
 const ESCAPED: Readonly<Record<string, string>> = { b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v' };
 

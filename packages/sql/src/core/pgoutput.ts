@@ -26,7 +26,7 @@ export interface PgTable {
 
 /**
  * The value of a large column that an update did not touch: the server does not send it. It is sent with
- * `alter table … replica identity full`.
+ * `alter table … replica identity full`. Every copy of this package has the same symbol.
  */
 export const UNCHANGED: unique symbol = Symbol.for('quorate.sql.unchanged');
 

@@ -1,8 +1,5 @@
 /** The access that a copy of tables has to its stream of `pgChanges`, beyond the batches. Tables are named as in `health()`. */
 
-/** The property of a stream that holds its {@link StreamControl}. */
-export const STREAM_CONTROL: unique symbol = Symbol.for('@quorate/sql#streamControl');
-
 /** A table that streams. */
 interface StreamedTable {
   /** Changes with any change to the definition of the table, its partitions or the types of its columns. */

@@ -1,9 +1,9 @@
 // The first release accepted any connection as a transaction. Its ways to make one end here.
 import { InvalidOptionError } from '@quorate/runtime';
-import { USED_AS_TRANSACTION } from './connection-options.js';
 import type { Dialect, SqlConnection, SqlTransaction } from '../contract.js';
 import { mysqlErrorNumber, sqlStateOf } from '../core/classify.js';
 import { adoptTransaction, sqlConnection, type RunStatement } from '../database.js';
+import { INTERNALS, type WithInternals } from '../handle-internals.js';
 
 const NO_ACTIVE_TRANSACTION = '25P01';
 const NO_SUCH_SAVEPOINT = 1305;
@@ -23,8 +23,9 @@ export function checkedConnection<D extends Dialect>(dialect: D, run: RunStateme
     return check ? check.then(work) : work();
   }
 
-  const made: SqlTransaction<D> = {
+  const made: SqlTransaction<D> & WithInternals = {
     dialect,
+    [INTERNALS]: { expectTransaction: () => void (isCheckDue = true) },
     query: (...statement) => afterCheck(() => connection.query(...statement)),
     savepoint(work) {
       const adapter = {
@@ -36,7 +37,7 @@ export function checkedConnection<D extends Dialect>(dialect: D, run: RunStateme
       );
     },
   };
-  return Object.assign(made, { [USED_AS_TRANSACTION]: () => (isCheckDue = true) });
+  return made;
 }
 
 async function checkInTransaction(connection: SqlConnection<Dialect>): Promise<void> {

@@ -1,5 +1,6 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, ServerDialect, SqlConnection, SqlDatabase, SqlTransaction } from '../contract.js';
+import { internalsOf } from '../handle-internals.js';
 
 /** The dialects that a function accepts unless it names others. */
 const SERVERS: readonly ServerDialect[] = ['postgres', 'mysql'];
@@ -65,12 +66,9 @@ export function transactionOption<D extends Dialect = ServerDialect>(
       `a transaction under way, as in db.transaction((tx) => ...)${adapterFor(value, 'transaction')}`,
     );
   }
-  (given as { [USED_AS_TRANSACTION]?: () => void })[USED_AS_TRANSACTION]?.();
+  internalsOf(given).expectTransaction?.();
   return connectionOption(option, value, ...dialects) as SqlTransaction<D>;
 }
-
-/** The method by which a connection that may be outside of a transaction learns that one is expected. */
-export const USED_AS_TRANSACTION = Symbol.for('@quorate/sql#usedAsTransaction');
 
 /** Clients that people hand over directly, by what only they have, with the function that adapts each. */
 const ADAPTERS: readonly (readonly [property: string, database: string, transaction: string])[] = [

@@ -6,8 +6,12 @@
 import type { StatementResult } from '../statement-result.js';
 
 /** Runs the statement on the driver's own connection. */
-export type DriverCall = (client: never) => Promise<StatementResult | readonly StatementResult[]>;
+export type DriverCall = (
+  client: never,
+  text: string,
+) => Promise<StatementResult | readonly StatementResult[]>;
 
+/** A symbol, because the values pass through the wrappers that users write around a transaction. */
 const CALL = Symbol.for('@quorate/sql#driverCall');
 
 /** A copy of `values` with which an adapter that knows of driver calls runs `call` in place of the statement. */

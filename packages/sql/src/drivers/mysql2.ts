@@ -162,7 +162,7 @@ function runOn(client: MysqlQueryable): RunStatement {
   const inside = callbacksOf(client);
   return (text, values) => {
     const call = driverCallOf(values);
-    if (call !== undefined) return call(client as never);
+    if (call !== undefined) return call(client as never, text);
     const statement: Statement = { sql: text, rowsAsArray: false, nestTables: false };
     // Statements about transactions and DDL cannot all be prepared; those with values can.
     const bound = values === undefined || values.length === 0 ? undefined : (values.map(bindable) as never[]);

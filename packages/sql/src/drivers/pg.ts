@@ -3,7 +3,6 @@ import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Dialect,
   adoptTransaction,
-  createDatabase,
   type DatabaseOptions,
   type RunStatement,
   type Session,
@@ -15,16 +14,15 @@ import {
   beginStatements,
   borrowConnection,
   checkedConnection,
+  databaseOn,
   destroySocketSoon,
   driverCallOf,
   LentPgClient,
   LentPool,
-  scriptOf,
-  SHARED_LISTENER,
   sharedSpare,
   SPARE_CONNECTIONS,
+  type ScriptSession,
   sqlConnection,
-  TAKES_SCRIPTS,
 } from '@quorate/sql/internal';
 import { cancelStatementOf } from './pg-cancel.js';
 import {
@@ -67,7 +65,7 @@ export function pgDatabase(client: PgPool | PgClient, given: PgDatabaseOptions =
       throw new InvalidOptionError('extraPool', extraPool, 'a second Pool of pg, beside a first one');
     watchPool(extraPool);
   }
-  return createDatabase(
+  return databaseOn(
     {
       dialect: 'postgres',
       single,
@@ -76,9 +74,9 @@ export function pgDatabase(client: PgPool | PgClient, given: PgDatabaseOptions =
       ...(!single && { pool: { client, size: () => sizeBesideListeners(client) } }),
       idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
       ...(!single && { openSpare: () => openSpare(client, extraPool) }),
-      ...(!single && { [SHARED_LISTENER]: sharedListener(client, extraPool) }),
     },
     options,
+    single ? undefined : sharedListener(client, extraPool),
   );
 }
 
@@ -138,7 +136,7 @@ function isPool(client: PgPool | PgClient | PgPoolClient): client is PgPool {
 
 function runOn(client: PgQueryable): RunStatement {
   return (text, values) =>
-    driverCallOf(values)?.(client as never) ?? client.query(text, values as unknown[] | undefined);
+    driverCallOf(values)?.(client as never, text) ?? client.query(text, values as unknown[] | undefined);
 }
 
 async function borrow(
@@ -179,7 +177,7 @@ function session(
   client: Omit<PgClient, 'end'>,
   giveBack: (broken: Error | undefined) => void,
   pool?: PgPool,
-): Session {
+): ScriptSession {
   // A single client must end at once, before the next transaction takes its turn on it.
   const isPooled = pool !== undefined;
   // A client that loses its connection while nothing runs on it emits an event `error`, which
@@ -204,11 +202,8 @@ function session(
   };
   const connection = sqlConnection('postgres', run);
   return {
-    ...{ [TAKES_SCRIPTS]: true },
-    query(text, values) {
-      const script = scriptOf(text, values);
-      return script === undefined ? connection.query(text, values) : connection.query(script);
-    },
+    takesScripts: true,
+    query: (text, values) => connection.query(text, values),
     async begin(options) {
       for (const statement of beginStatements('postgres', options)) await run(statement, undefined);
     },

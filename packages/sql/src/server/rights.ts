@@ -1,6 +1,7 @@
 /** Statements of ours that follow the user's code in one transaction, which may have set another role or search path. */
 import type { Dialect, SqlConnection } from '../contract.js';
-import { asScript, takesScripts } from '../core/script.js';
+import { asScript } from '../drivers/pg-script.js';
+import { internalsOf } from '../handle-internals.js';
 
 /** The settings of PostgreSQL that decide whether a statement finds our tables and may write to them. */
 export interface Rights {
@@ -37,7 +38,8 @@ export function writeWithRights(
   text: string,
   values: readonly unknown[],
 ): Promise<unknown> {
-  if (rights === undefined || !takesScripts(tx)) return withRights(tx, rights, () => tx.query(text, values));
+  if (rights === undefined || internalsOf(tx).takesScripts !== true)
+    return withRights(tx, rights, () => tx.query(text, values));
   const script = [
     NOTE,
     takeRights(`$${String(values.length + 1)}`, `$${String(values.length + 2)}`),

@@ -2,7 +2,7 @@
 import type { SourceTable, TargetCall } from '../contract.js';
 import type { ColumnType } from './compared-texts.js';
 
-/** The method of our own targets that answers them. It survives a spread. */
+/** The method of our own targets that answers them. A symbol, because a target passes through the user's code, which may spread it. */
 export const COMPARE: unique symbol = Symbol.for('quorate.sync.compare');
 
 export type CompareRequest =

@@ -1,14 +1,9 @@
 /** The collect step over PostgreSQL's logical replication: a full load, then every change, without a gap. */
 import { errorReporter, identifierOption, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
-import {
-  type PgChangeBatch,
-  pgChanges,
-  type PgChangesOptions,
-  type PgChangeStream,
-  type PgPublishedTable,
-} from '@quorate/sql/pg-changes';
-import { STREAM_CONTROL, type StreamControl, unreadText, withText } from '@quorate/sql/internal';
+import type { PgChangeBatch, PgChangesOptions, PgPublishedTable } from '@quorate/sql/pg-changes';
+import { unreadText, withText } from '@quorate/sql/internal';
+import { controlledChanges } from '@quorate/sql/internal/pg-changes';
 import { OutboxError } from '../errors.js';
 import type { ChangeBatch, SyncSource } from '../contract.js';
 import { idOf, LogTable, pickTable } from '../tables/log-table.js';
@@ -106,7 +101,7 @@ function logSource(
       let isReload = false;
       let isOpen = false;
       const reloadTables = run?.reloads === 'tables' && stream.snapshot !== false;
-      const batches: PgChangeStream = pgChanges({
+      const { stream: batches, control } = controlledChanges({
         // Targets have deadlines of their own.
         overdueMs: Infinity,
         ...(form === 'many' && { maxChanges: run?.batchSize ?? 5_000 }),
@@ -146,7 +141,6 @@ function logSource(
           ? { ...changesOf(batch, known, form), ...fields }
           : withText(fields, text, () => changesOf(batch, known, form).changes);
       };
-      const control = Reflect.get(batches, STREAM_CONTROL) as StreamControl;
       if (reloadTables && run.waiting !== undefined) control.hold(run.waiting.held(), run.waiting.pauseMs);
       run?.watch({ health: () => comparisons?.describe(batches.health()) ?? batches.health() });
       // If the publication leaves out a kind of change, a missing or surplus row is no evidence of a fault.

@@ -120,7 +120,7 @@ export interface Contents {
   readonly isMerged: boolean;
 }
 
-/** The property that holds the {@link Contents}. It survives a spread. */
+/** The property that holds the {@link Contents}. A symbol, because a table passes through the user's code, which may spread it. */
 export const CONTENTS: unique symbol = Symbol.for('quorate.sync.contents');
 
 /** The deadline of a scan of a whole table, in milliseconds. */

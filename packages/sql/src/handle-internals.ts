@@ -1,0 +1,38 @@
+/** The abilities of our own databases and transactions that their public contract does not name. */
+import type { Dialect, SqlConnection } from './contract.js';
+import type { Hints, SendHint } from './hints.js';
+
+/** A handle that a user has written has none of these, so each caller has a way without them. */
+export interface HandleInternals {
+  /** Sends and receives the hints of a database. */
+  readonly hints?: Hints | undefined;
+  /** Sends a hint after the commit. A transaction that somebody else commits lacks it. */
+  readonly hintAfterCommit?: SendHint | undefined;
+  /** Whether the transaction runs the result of `asScript`. */
+  readonly takesScripts?: boolean | undefined;
+  /** Tells a connection that may be outside of a transaction that one is expected. */
+  readonly expectTransaction?: (() => void) | undefined;
+  /** The handle under a view of `ours`. */
+  readonly theirs?: SqlConnection<Dialect> | undefined;
+}
+
+/** A symbol, because a handle reaches the other packages only through the user's code, which may spread it or put a proxy around it. */
+export const INTERNALS = Symbol.for('@quorate/sql#internals');
+
+export interface WithInternals {
+  readonly [INTERNALS]?: HandleInternals;
+}
+
+const NONE: HandleInternals = {};
+
+export function internalsOf(handle: object): HandleInternals {
+  return (handle as WithInternals)[INTERNALS] ?? NONE;
+}
+
+export function hintsOf(db: object): Hints | undefined {
+  return internalsOf(db).hints;
+}
+
+export function hintAfterCommitOf(tx: object): SendHint | undefined {
+  return internalsOf(tx).hintAfterCommit;
+}
