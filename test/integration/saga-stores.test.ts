@@ -35,7 +35,7 @@ describe.each(Object.entries(kinds))('the saga store on %s', (kind, open) => {
   beforeAll(async () => {
     opened = await open();
     const options = { runtime: systemRuntime, hooksPerCommit: 1, timeoutMs: 120_000, idleTimeoutMs: 120_000 };
-    store = backendOf(opened.db, options).store();
+    store = backendOf(opened.db).store(options);
   });
   beforeEach(() => {
     definition = `$order.${String(++count)}`;

@@ -172,7 +172,7 @@ export type { BarrierOp } from './core/barrier.js';
 export type { Caller, CallerScope, CallList } from './core/call.js';
 export type { Instance } from './operations/instance.js';
 export type { EndedMinute, SagaSurvey, StatusCount, SurveyFilter } from './operations/survey.js';
-export { surveySagas } from './operations/survey-sagas.js';
+export { surveySagas } from './clients/survey-sagas.js';
 export type { Forced, SagaMessage } from './stores/mail.js';
 export { memoryStore, type MemoryStore } from './stores/memory-store.js';
 export {

@@ -1,6 +1,5 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
-export { laterBeginsOf } from './coordinator/client/later-begins.js';
-export { stopClaiming } from './coordinator/client/stop-claiming.js';
+export { laterBeginsOf, stopClaiming } from './coordinator/client/internals.js';
 export { barrierRows } from './core/barrier.js';
 export { instancesOf, placeOf, SURVEY } from './operations/survey.js';
 export { type FirstCall, guard } from './participant/guard.js';

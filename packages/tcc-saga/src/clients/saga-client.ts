@@ -1,5 +1,6 @@
 /** The client that asks sagas how they are doing. */
 import { identifierOption } from '@quorate/runtime';
+import { internalsOf } from '../coordinator/client/internals.js';
 import type { Coordinator } from '../coordinator/contract.js';
 import type { SagaRecord } from '../core/saga.js';
 import type { AnyDefinition } from '../definition/definition.js';
@@ -7,7 +8,7 @@ import { shownError, shownStatus } from '../stores/store.js';
 import { outputOf } from '../values.js';
 import type { RequestOptions, SagaClient } from './contract.js';
 import { request } from './replies.js';
-import { observersOf, snapshots } from './snapshots.js';
+import { snapshots } from './snapshots.js';
 
 /**
  * Reads, watches and sends requests to the sagas of a definition, with its types; without one, to any saga. The coordinator needs
@@ -17,7 +18,7 @@ export function sagaClient<Definition extends AnyDefinition = AnyDefinition>(
   coordinator: Pick<Coordinator, 'list'>,
   definition?: Definition,
 ): SagaClient<Definition> {
-  const observers = observersOf(coordinator);
+  const { observers } = internalsOf(coordinator);
   const wanted = definition && identifierOption('definition.name', definition.name);
   return {
     ...snapshots(observers, wanted, ({ record, error }, progress) => {

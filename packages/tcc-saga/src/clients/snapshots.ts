@@ -1,7 +1,7 @@
 /** Reads and watches the sagas of one definition. */
-import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { identifierOption, optionNames } from '@quorate/runtime';
 import { derivedId } from '../coordinator/rows/first-row.js';
-import { OBSERVERS, type Observers } from '../coordinator/client/observers.js';
+import type { Observers } from '../coordinator/client/observers.js';
 import { SagaConflictError, SagaNotFoundError } from '../errors.js';
 import { isHeld } from '../operations/task-status.js';
 import type { StoredInstance } from '../stores/store.js';
@@ -9,17 +9,6 @@ import { codec, outputOf, type StoredOutput } from '../values.js';
 import type { SagaSnapshot, WatchOptions } from './contract.js';
 
 type Snapshot<Fields> = Fields & Pick<SagaSnapshot, 'id' | 'ended' | 'cursor'>;
-
-/** The observers of a coordinator. */
-export function observersOf(coordinator: unknown): Observers {
-  const observers = (coordinator as { [OBSERVERS]?: Observers } | null | undefined)?.[OBSERVERS];
-  if (observers !== undefined) return observers;
-  throw new InvalidOptionError(
-    'coordinator',
-    coordinator,
-    'the result of createCoordinator(), or q.coordinator',
-  );
-}
 
 /** Refuses a saga of another definition. */
 export function checkDefinition(id: string, wanted: string | undefined, found: StoredInstance): void {

@@ -2,7 +2,7 @@
 import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { Coordinator } from '../coordinator/contract.js';
-import { TASK_QUEUES, type TaskQueues } from '../coordinator/client/task-queues.js';
+import { internalsOf } from '../coordinator/client/internals.js';
 import type { SagaRecord } from '../core/saga.js';
 import { erasedError, TccSagaError } from '../errors.js';
 import { type Task, TASK_STEP, type TaskDeclaration } from '../function/task.js';
@@ -11,7 +11,7 @@ import { labelsOption } from '../stores/labels.js';
 import { shownError, type StoredInstance } from '../stores/store.js';
 import { inputOf, outputOf } from '../values.js';
 import type { ListedTask, TaskClient } from './contract.js';
-import { checkDefinition, observersOf, snapshots } from './snapshots.js';
+import { checkDefinition, snapshots } from './snapshots.js';
 
 /**
  * Begins, reads and steers the tasks of a definition. The coordinator need not be started. With a declaration of
@@ -21,8 +21,7 @@ export function taskClient<Input, Result, Progress, Tx>(
   coordinator: Coordinator<Tx>,
   task: Task<Input, Result, Progress> | TaskDeclaration<Input, Result, Progress>,
 ): TaskClient<Input, Result, Progress, Tx> {
-  const observers = observersOf(coordinator);
-  const queues = (coordinator as unknown as { readonly [TASK_QUEUES]: TaskQueues })[TASK_QUEUES];
+  const { observers, taskQueues: queues } = internalsOf(coordinator);
   if ((task as Partial<Task> | undefined)?.isTask !== true)
     throw new InvalidOptionError('task', task, 'made by defineTask() or declareTask()');
   const { name } = task;

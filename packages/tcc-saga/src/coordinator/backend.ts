@@ -1,5 +1,5 @@
-/** The parts of a coordinator that depend on its kind of database. */
-import { type ErrorReporter, systemRuntime } from '@quorate/runtime';
+/** Chooses the stores of a coordinator. Nothing else in it asks which database it has. */
+import { systemRuntime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import {
   boundedDatabase,
@@ -7,93 +7,57 @@ import {
   databaseOption,
   hintsOf,
   joinPoolQueue,
-  type LimitStore,
   OldSnapshots,
   sqlLimitStore,
   transactionOption,
 } from '@quorate/sql/internal';
-import { type SagaSurvey, tableSurvey } from '../operations/survey.js';
+import { tableSurvey } from '../operations/survey.js';
 import { isSagaDatabase, type SagaDatabase } from '../saga-database.js';
-import type { Census } from '../stores/census.js';
 import { MemoryStore } from '../stores/memory-store.js';
 import { PortableStore } from '../stores/portable-store.js';
 import { PostgresStore } from '../stores/postgres-store.js';
-import { storesOf } from '../stores/saga-stores.js';
+import { type Backend, storesOf } from '../stores/saga-stores.js';
 import { sqlCensus } from '../stores/sql-census.js';
 import type { Store, StoreOptions } from '../stores/store.js';
-import type { JoinQueue } from './host/pool-queue.js';
-import type { HintChannel } from './messages/notifications.js';
 
-/** A database, as a coordinator uses it. A `signal` gives up the statements in flight. */
-export interface Backend {
-  readonly store: (signal?: AbortSignal) => Store;
-  /** Throws unless a caller's `tx` is a transaction that the store takes. */
-  readonly checkTransaction: (tx: unknown) => unknown;
-  /** Without a channel, processes learn of each other's writes by polling. */
-  readonly channel?: HintChannel | undefined;
-  /** Without buckets, nothing is limited. */
-  readonly buckets?: (signal: AbortSignal) => LimitStore;
-  /** Without a survey, the coordinator's `list` answers. */
-  readonly survey?: () => SagaSurvey;
-  /** Undefined on a database of an earlier release. */
-  readonly census: (signal: AbortSignal) => Census | undefined;
-  readonly joinQueue?: JoinQueue;
-  readonly oldSnapshots?: (signal: AbortSignal, report: ErrorReporter) => OldSnapshots | undefined;
-}
+const TIMEOUT_MS = 10_000;
 
 /** Checks the option `db`. */
-export function backendOf(
-  db: SqlDatabase<Dialect> | MemoryStore | SagaDatabase,
-  options: StoreOptions,
-): Backend {
+export function backendOf(db: SqlDatabase<Dialect> | MemoryStore | SagaDatabase): Backend {
   if (db instanceof MemoryStore)
     return {
+      timeoutMs: TIMEOUT_MS,
       store: () => db,
       census: () => db.census(),
       checkTransaction: (tx) => transactionOption('tx', tx as never, ...db.dialects),
     };
-  return isSagaDatabase(db) ? sessionBackend(db, options) : sqlBackend(db, options);
+  return isSagaDatabase(db) ? storesOf(db) : sqlBackend(db);
 }
 
-function sqlBackend(db: SqlDatabase<Dialect>, options: StoreOptions): Backend {
-  const { timeoutMs, idleTimeoutMs } = options;
+function sqlBackend(db: SqlDatabase<Dialect>): Backend {
   databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
-  const bounded = (signal?: AbortSignal): SqlDatabase<Dialect> =>
+  const bounded = ({ timeoutMs, idleTimeoutMs }: StoreOptions, signal?: AbortSignal): SqlDatabase<Dialect> =>
     boundedDatabase(db, { statementTimeoutMs: timeoutMs, idleTimeoutMs, signal });
-  const store = (signal?: AbortSignal): Store =>
+  const store = (options: StoreOptions, signal?: AbortSignal): Store =>
     db.dialect === 'postgres'
-      ? new PostgresStore(bounded(signal) as SqlDatabase, options)
-      : new PortableStore(bounded(signal), options);
-  // Notifications arrive in real time.
-  const hints = options.runtime === systemRuntime ? hintsOf(db) : undefined;
+      ? new PostgresStore(bounded(options, signal) as SqlDatabase, options)
+      : new PortableStore(bounded(options, signal), options);
   return {
+    timeoutMs: TIMEOUT_MS,
     store,
-    channel: hints && { hints, name: channelOf(db, 'quorate_saga_news') },
+    channel({ runtime }) {
+      // Notifications arrive in real time.
+      const hints = runtime === systemRuntime ? hintsOf(db) : undefined;
+      return hints && { hints, name: channelOf(db, 'quorate_saga_news') };
+    },
     checkTransaction: (tx) => transactionOption('tx', tx as never, db.dialect),
-    buckets: (signal) => sqlLimitStore(bounded(signal)),
-    census: (signal) => sqlCensus(bounded(signal)),
-    survey: () => tableSurvey(db, store(), timeoutMs),
-    oldSnapshots: (signal, report) =>
-      db.dialect === 'postgres' ? new OldSnapshots(bounded(signal), options.runtime, report) : undefined,
+    buckets: (options, signal) => sqlLimitStore(bounded(options, signal)),
+    census: (options, signal) => sqlCensus(bounded(options, signal)),
+    survey: (options) => tableSurvey(db, store(options), options.timeoutMs),
+    oldSnapshots: (options, signal, report) =>
+      db.dialect === 'postgres'
+        ? new OldSnapshots(bounded(options, signal), options.runtime, report)
+        : undefined,
     joinQueue: (signal) => joinPoolQueue(db, signal),
   };
-}
-
-function sessionBackend(db: SagaDatabase, options: StoreOptions): Backend {
-  const stores = storesOf(db);
-  return {
-    // The coordinator names the transactions of SQL, but only passes them on.
-    store: (signal) => stores.store(options, signal) as unknown as Store,
-    checkTransaction: (tx) => {
-      stores.checkTransaction(tx);
-    },
-    buckets: (signal) => stores.buckets(options, signal),
-    census: (signal) => stores.census?.(options, signal),
-    survey: () => stores.survey(options),
-  };
-}
-
-/** The deadline of a statement, unless the coordinator has a `timeoutMs`. On MongoDB it outlasts an election. */
-export function defaultTimeoutMs(db: unknown): number {
-  return isSagaDatabase(db) ? Math.min(storesOf(db).timeoutMs, 86_400_000) : 10_000;
 }

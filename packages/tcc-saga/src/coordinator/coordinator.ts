@@ -41,41 +41,39 @@ import type {
 } from './contract.js';
 import { eraseInstances } from './client/erasure.js';
 import { withReusableId } from './rows/incarnation.js';
-import { beginOnce, insert, type InsertHost } from './client/inserts.js';
-import { LATER, laterBegins } from './client/later-begins.js';
+import { begin, type BeginHost, insert } from './client/begins.js';
+import { laterBegins } from './client/later-begins.js';
 import { listInstances } from './client/listing.js';
-import { type RowMaker, rowMaker } from './client/row-maker.js';
 import { rerunRow } from './client/rerun-row.js';
 import { forceEnd, postMessage, signalKey } from './messages/messages.js';
-import { MailWatch } from './worker/mail-watch.js';
 import { nextDueMs } from './worker/next-due.js';
 import { Notifications } from './messages/notifications.js';
-import { OBSERVERS, Observers } from './client/observers.js';
-import { BEGIN_OPTIONS, COORDINATOR_OPTIONS } from './client/option-names.js';
+import { Observers } from './client/observers.js';
+import { COORDINATOR_OPTIONS } from './client/option-names.js';
 import { pruner } from './client/pruning.js';
 import type { SagaOrder } from '../core/saga.js';
-import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
+import type { AnyDefinition, OutcomeOf } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError } from '../errors.js';
-import { tccSagaEvents } from '../events.js';
 import { PoolQueue } from './host/pool-queue.js';
+import { RunHealth } from './host/run-health.js';
 import { Failures } from './host/failures.js';
-import { heldCopy, keyOf } from './client/held-definitions.js';
-import { isFunctionSaga } from '../function/define.js';
-import type { Task } from '../function/task.js';
+import { HeldDefinitions } from './host/held-definitions.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { scopeOption } from '../participant/caller.js';
-import { offerSurvey } from '../operations/survey-sagas.js';
 import { type StoredMessage, storedSignal } from '../stores/mail.js';
 import { checkSignal, checkSkip } from './messages/message-checks.js';
 import type { Session } from '../saga-database.js';
-import { type Backend, backendOf, defaultTimeoutMs } from './backend.js';
+import type { Backend } from '../stores/saga-stores.js';
+import { backendOf } from './backend.js';
 import { withSteps } from '../stores/pages.js';
-import { type BeginRow, type Store, type StoredInstance, type StoreOptions } from '../stores/store.js';
+import type { AnyStore, StoredInstance, StoreOptions, Transaction } from '../stores/store.js';
 import { RateLimits } from './host/rate-limits.js';
-import { STOP_CLAIMING } from './client/stop-claiming.js';
-import { TASK_QUEUES, TaskQueues } from './client/task-queues.js';
+import { INTERNALS, type Internals } from './client/internals.js';
+import { TaskQueues } from './client/task-queues.js';
 import { Waiters } from './client/waiters.js';
 import { Worker } from './worker/worker.js';
+
+const DAY_MS = 86_400_000;
 
 /**
  * Makes a coordinator of sagas and TCC transactions over an SQL database or MongoDB. Several on several machines share the work.
@@ -89,31 +87,20 @@ export function createCoordinator(
   return new TccCoordinator(options);
 }
 
-class TccCoordinator implements Coordinator {
+class TccCoordinator implements Coordinator<Transaction> {
   readonly owner: string;
-  readonly [OBSERVERS]: Observers;
-  readonly [TASK_QUEUES]: TaskQueues;
+  readonly [INTERNALS]: Internals;
   readonly #backend: Backend;
-  readonly #store: Store;
+  readonly #store: AnyStore;
   readonly #runtime: Runtime;
-  readonly #definitions = new Map<string, AnyDefinition>();
-  /** The newest version of each definition, by name. */
-  readonly #newest = new Map<string, AnyDefinition>();
-  readonly [LATER] = laterBegins(
-    this,
-    this.#definitions,
-    () => this.#headers(),
-    () => this.#store,
-  );
-  readonly #leaseMs: number;
-  readonly #rowOf: RowMaker;
-  readonly #headers: () => unknown;
+  readonly #definitions = new HeldDefinitions();
   readonly #scope: ReturnType<typeof scopeOption>;
+  readonly #begins: BeginHost;
+  readonly #taskQueues: TaskQueues;
   readonly #waiters: Waiters;
+  readonly #observers: Observers;
   readonly #notifications: Notifications;
-  readonly #mailWatch: MailWatch;
   readonly #worker: Worker;
-  readonly #inserts: InsertHost;
   readonly #rateLimits: RateLimits;
   /** Drops the connections of the worker and the waiters when `close` runs out of time. */
   readonly #abandon = new AbortController();
@@ -121,113 +108,86 @@ class TccCoordinator implements Coordinator {
 
   constructor(options: CoordinatorOptions | SessionCoordinatorOptions) {
     optionNames('options', options, COORDINATOR_OPTIONS);
-    this.#runtime = options.runtime ?? systemRuntime;
-    this.owner = identifierOption('owner', options.owner ?? `coordinator-${randomId(this.#runtime)}`);
-    this.#leaseMs = numberOption('leaseMs', options.leaseMs ?? 15_000, { min: 100, max: 86_400_000 });
-    this.#headers = functionOption('headers', options.headers ?? (() => undefined));
+    const runtime = (this.#runtime = options.runtime ?? systemRuntime);
+    const owner = (this.owner = identifierOption(
+      'owner',
+      options.owner ?? `coordinator-${randomId(runtime)}`,
+    ));
+    const leaseMs = numberOption('leaseMs', options.leaseMs ?? 15_000, { min: 100, max: DAY_MS });
+    const headers = functionOption('headers', options.headers ?? (() => undefined));
     const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
     for (const definition of options.definitions ?? []) this.register(definition);
-    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? defaultTimeoutMs(options.db), {
+    const backend = (this.#backend = backendOf(options.db));
+    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? Math.min(backend.timeoutMs, DAY_MS), {
       min: 1,
-      max: 86_400_000,
+      max: DAY_MS,
     });
     const limits: StoreOptions = {
-      runtime: this.#runtime,
+      runtime,
       hooksPerCommit: integerOption('hooksPerCommit', options.hooksPerCommit ?? 1, { min: 1, max: 256 }),
       timeoutMs,
-      idleTimeoutMs: Math.max(this.#leaseMs, 1_000),
+      idleTimeoutMs: Math.max(leaseMs, 1_000),
       readsLongMail: true,
     };
-    const backend = (this.#backend = backendOf(options.db, limits));
-    this.#scope = scopeOption(options, this.owner, this.#runtime);
-    this.#rowOf = rowMaker(this.#runtime, this.#headers, {
-      paged: options.pagedSteps !== false,
-      ...this.#scope,
-    });
+    this.#scope = scopeOption(options, owner, runtime);
     // The calls of users go on working after `close`.
-    this.#store = backend.store();
-    offerSurvey(this, this.#runtime, backend.survey);
-    const report = errorReporter(this.#runtime, options);
-    this.#rateLimits = new RateLimits(
-      backend.buckets?.(this.#abandon.signal),
-      this.#runtime,
-      this.#leaseMs,
-      report,
-    );
+    const store = (this.#store = backend.store(limits));
+    const { signal } = this.#abandon;
+    const report = errorReporter(runtime, options);
+    const health = new RunHealth(runtime, report);
     const mayListen = (options.pollMs ?? options.sleepAfterMs) === undefined;
-    this.#notifications = new Notifications(backend.channel, this.#runtime, mayListen);
-    const background = {
+    this.#rateLimits = new RateLimits(backend.buckets?.(limits, signal), runtime, leaseMs, report);
+    this.#notifications = new Notifications(backend.channel?.(limits), runtime, mayListen);
+    const common = {
+      ...{ runtime, owner, leaseMs, pollMs, timeoutMs },
+      definitions: this.#definitions,
       notifications: this.#notifications,
-      store: backend.store(this.#abandon.signal),
-      runtime: this.#runtime,
-      failures: new Failures(this.owner, report, this.#runtime),
-      pollMs,
-      timeoutMs,
+      failures: new Failures(owner, report, health),
+      store: backend.store(limits, signal),
     };
-    this.#waiters = new Waiters({
-      ...background,
-      isHeldHere: (id) => this.#worker.holds(id),
-      runsHere: (found) => this.#worker.isWorking() && this.#definitionOf(found) !== undefined,
-    });
-    this[OBSERVERS] = new Observers({ ...background, store: this.#store, post: this.#post.bind(this) });
-    const wake = this.wake.bind(this);
-    const host = {
-      owner: this.owner,
-      leaseMs: this.#leaseMs,
-      definitionOf: (name: string, version: number) => this.#definitions.get(keyOf({ name, version })),
-      begun: this.#begun.bind(this),
-    };
-    this.#worker = new Worker({
-      ...host,
-      ...background,
+    this.#observers = new Observers({ ...common, store, post: this.#post.bind(this) });
+    const worker = (this.#worker = new Worker({
+      ...common,
       sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
-      census: backend.census(this.#abandon.signal),
+      census: backend.census?.(limits, signal),
       restsWhenIdle: mayListen,
       rateLimits: this.#rateLimits,
-      oldSnapshots: backend.oldSnapshots?.(this.#abandon.signal, report),
-      poolQueue: new PoolQueue(this.#runtime, backend.joinQueue),
+      oldSnapshots: backend.oldSnapshots?.(limits, signal, report),
+      poolQueue: new PoolQueue(runtime, backend.joinQueue),
       concurrency:
         options.concurrency == null ? undefined : localConcurrencyOption('concurrency', options.concurrency),
       report,
-      newestOf: (name) => this.#newest.get(name),
+      health,
       stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
       restoreContext: options.restoreContext && functionOption('restoreContext', options.restoreContext),
-      definitions: () => [...this.#definitions.values()],
-      wake,
-      changed: (instance) => {
-        this[OBSERVERS].changed(instance);
-        this.#mailWatch.start();
-      },
+      changed: (instance) => this.#observers.changed(instance),
       onEnded: (id, outcome) => {
         this.#waiters.notify(id, outcome);
         this.#notifications.changed(id);
       },
-    });
-    this.#mailWatch = new MailWatch({
-      ...background,
-      leaseMs: this.#leaseMs,
-      runs: () => this.#worker.runs(),
-      deliver: (id) => this.#worker.deliver(id),
-    });
-    this.#inserts = { ...host, ...background, store: this.#store, worker: this.#worker };
-    this[TASK_QUEUES] = new TaskQueues({
-      ...this.#inserts,
-      accept: (task) => {
-        this.#refuseWhenClosed('begin');
-        return 'body' in task ? (heldCopy(task as Task, this.#definitions) as Task) : task;
-      },
-      rowOf: this.#rowOf,
+    }));
+    this.#waiters = new Waiters({ ...common, worker });
+    this.#begins = {
+      ...common,
+      ...this.#scope,
+      ...{ store, worker, headers },
+      paged: options.pagedSteps !== false,
       checkTransaction: backend.checkTransaction,
-    });
+      refuseWhenClosed: (what) => this.#refuseWhenClosed(what),
+    };
+    this.#taskQueues = new TaskQueues(this.#begins);
+    this[INTERNALS] = {
+      ...{ coordinator: this, runtime, worker },
+      observers: this.#observers,
+      taskQueues: this.#taskQueues,
+      laterBegins: laterBegins(this.#begins, this.#taskQueues),
+      survey: () => backend.survey?.(limits),
+    };
   }
 
   start(): PromiseLike<void> {
     this.#refuseWhenClosed('start');
-    this.#notifications.serve({
-      wake: () => this.#worker.wake(),
-      expect: () => this.#worker.expect(),
-      onMail: (hasMail) => this.#mailWatch.notified(hasMail),
-    });
+    this.#notifications.serve(this.#worker);
     return this.#worker.start();
   }
 
@@ -235,10 +195,10 @@ class TccCoordinator implements Coordinator {
   drain(options: DrainOptions): Promise<DrainResult>;
   async drain(options?: DrainOptions): Promise<unknown> {
     this.#refuseWhenClosed('drain');
-    if (this[OBSERVERS].posts.size > 0) await Promise.allSettled(this[OBSERVERS].posts);
+    if (this.#observers.posts.size > 0) await Promise.allSettled(this.#observers.posts);
     return limitedDrain(this.#runtime, options, {
       work: (limit) => this.#worker.drain(limit).then(() => this.#rateLimits.flush()),
-      nextDueMs: () => nextDueMs(this.#store, [...this.#definitions.values()]),
+      nextDueMs: () => nextDueMs(this.#store, this.#definitions.all()),
     });
   }
 
@@ -247,30 +207,16 @@ class TccCoordinator implements Coordinator {
   }
 
   queues(): Promise<QueueStatus[]> {
-    return this.#worker.queues.queues();
+    return this.#worker.queues();
   }
 
   register<Definition extends AnyDefinition>(definition: Definition): Definition {
-    const key = keyOf(definition);
-    if ('steps' in definition && definition.steps.length === 0 && !isFunctionSaga(definition))
-      throw new InvalidOptionError('definitions', key, 'of at least one step');
-    if ('isTask' in definition && !('body' in definition))
-      throw new InvalidOptionError(
-        'definitions',
-        key,
-        'made by defineTask(); a declaration needs no listing',
-      );
-    if (this.#definitions.has(key)) {
-      throw new InvalidOptionError('definitions', key, 'of different names or versions');
-    }
-    this.#definitions.set(key, definition);
-    if (definition.version > (this.#newest.get(definition.name)?.version ?? -1))
-      this.#newest.set(definition.name, definition);
+    this.#definitions.add(definition);
     return definition;
   }
 
   setLocalConcurrency(name: string, localConcurrency: number): void {
-    if (!this.#newest.has(name))
+    if (this.#definitions.newest(name) === undefined)
       throw new InvalidOptionError(
         'name',
         name,
@@ -279,19 +225,8 @@ class TccCoordinator implements Coordinator {
     this.#worker.resize(name, localConcurrency);
   }
 
-  [STOP_CLAIMING](): void {
-    this.#worker.stopClaiming();
-  }
-
-  async begin<Definition extends AnyDefinition>(
-    given: Definition,
-    options: BeginOptions<InputOf<Definition>>,
-  ): Promise<BeginResult> {
-    this.#refuseWhenClosed('begin');
-    const definition = heldCopy(given, this.#definitions);
-    optionNames('options', options, BEGIN_OPTIONS);
-    if (options.tx !== undefined) this.#backend.checkTransaction(options.tx);
-    return beginOnce(this.#inserts, await this.#rowOf(definition, options), options.tx);
+  begin(definition: AnyDefinition, options: BeginOptions<unknown, Transaction>): Promise<BeginResult> {
+    return begin(this.#begins, definition, options);
   }
 
   async status(id: string): Promise<Instance | undefined> {
@@ -314,17 +249,20 @@ class TccCoordinator implements Coordinator {
     options.signal?.throwIfAborted();
     const { timeoutMs } = options;
     const sinceMs = this.#runtime.monotonic();
-    let outcome = await this.#waitForRun(id, options);
+    let outcome = await this.#waiters.wait(id, options);
     while ('continuedAs' in outcome) {
       this.#refuseWhenClosed('wait');
       const leftMs = Math.max(0, (timeoutMs ?? 0) - (this.#runtime.monotonic() - sinceMs));
       const rest = { ...options, ...(timeoutMs !== undefined && { timeoutMs: leftMs }) };
-      outcome = await this.#waitForRun(outcome.continuedAs as string, rest);
+      outcome = await this.#waiters.wait(outcome.continuedAs as string, rest);
     }
     return outcome as OutcomeOf<Definition>;
   }
 
-  handle<Definition extends AnyDefinition>(definition: Definition, id: string): SagaHandle<Definition> {
+  handle<Definition extends AnyDefinition>(
+    definition: Definition,
+    id: string,
+  ): SagaHandle<Definition, Transaction> {
     identifierOption('id', id);
     const check = (found: Pick<StoredInstance, 'definition'> | undefined): void => {
       if (found !== undefined && found.definition !== definition.name)
@@ -340,7 +278,7 @@ class TccCoordinator implements Coordinator {
     };
   }
 
-  signal(id: string, name: string, payload?: unknown, options?: SignalOptions): Promise<void> {
+  signal(id: string, name: string, payload?: unknown, options?: SignalOptions<Transaction>): Promise<void> {
     return this.#signal(id, name, payload, options);
   }
 
@@ -348,7 +286,7 @@ class TccCoordinator implements Coordinator {
     id: string,
     name: string,
     payload: unknown,
-    options: SignalOptions = {},
+    options: SignalOptions<Transaction> = {},
     check?: (found: StoredInstance) => void,
   ): Promise<void> {
     identifierOption('name', name);
@@ -356,25 +294,24 @@ class TccCoordinator implements Coordinator {
     const key = dedupeKey !== undefined && { key: signalKey(name, dedupeKey) };
     await this.#post(id, { signal: storedSignal(name, payload), ...key }, rest, (found) => {
       check?.(found);
-      checkSignal(found, name, this.#definitionOf(found));
+      checkSignal(found, name, this.#definitions.of(found));
     });
   }
 
-  cancel(id: string, options?: MessageOptions): Promise<void> {
+  cancel(id: string, options?: MessageOptions<Transaction>): Promise<void> {
     return this.#order(id, { type: 'cancel' }, options);
   }
 
-  async retry(id: string, options?: MessageOptions): Promise<void> {
+  async retry(id: string, options?: MessageOptions<Transaction>): Promise<void> {
     try {
       await this.#order(id, { type: 'retry' }, options);
     } catch (error) {
       const mayHaveFailed = error instanceof SagaNotFoundError && this.#store.queues !== undefined;
-      if (!mayHaveFailed || (await this[TASK_QUEUES].retry(undefined, id, options)) !== 'retried')
-        throw error;
+      if (!mayHaveFailed || (await this.#taskQueues.retry(undefined, id, options)) !== 'retried') throw error;
     }
   }
 
-  async skip(id: string, step: string, options?: MessageOptions): Promise<void> {
+  async skip(id: string, step: string, options?: MessageOptions<Transaction>): Promise<void> {
     await this.#post(
       id,
       { order: { type: 'skip', step: identifierOption('step', step) } },
@@ -396,7 +333,7 @@ class TccCoordinator implements Coordinator {
     this.#refuseWhenClosed('rerun');
     const row = await rerunRow(this.#store, this.#runtime, id, step, options);
     const record = withReusableId({ ...row.record, ...this.#scope });
-    const created = await insert(this.#inserts, { ...row, record });
+    const created = await insert(this.#begins, { ...row, record });
     if (!created) await this.#store.confirm?.(undefined);
     return { id: row.id, created };
   }
@@ -429,35 +366,18 @@ class TccCoordinator implements Coordinator {
       await Promise.all([this.#waiters.stopPolls(), this.#notifications.close(), this.#rateLimits.close()]);
     });
     this.#waiters.close();
-    this[OBSERVERS].close();
+    this.#observers.close();
     if (!answered) this.#abandon.abort(new CoordinatorClosedError('a statement was given up'));
   }
 
-  #definitionOf({
-    definition,
-    version,
-  }: Pick<BeginRow, 'definition' | 'version'>): AnyDefinition | undefined {
-    return this.#definitions.get(keyOf({ name: definition, version }));
-  }
-
-  #waitForRun(id: string, options: WaitOptions): Promise<Outcome> {
-    // Registered before the look, so that an end in between is not missed.
-    const outcome = this.#waiters.wait(id, options);
-    if (!this.#worker.holds(id))
-      void this.#waiters.pollOne(id).then((isUnderWay) => {
-        if (isUnderWay) this.wake();
-      });
-    return outcome;
-  }
-
-  async #order(id: string, order: SagaOrder, options?: MessageOptions): Promise<void> {
+  async #order(id: string, order: SagaOrder, options?: MessageOptions<Transaction>): Promise<void> {
     await this.#post(id, { order }, options);
   }
 
   async #post(
     id: string,
     content: Omit<StoredMessage, 'atMs'>,
-    options: MessageOptions = {},
+    options: MessageOptions<Transaction> = {},
     check?: (found: StoredInstance) => unknown,
   ): Promise<string | undefined> {
     const { by, tx } = optionNames('options', options, { by: true, tx: true });
@@ -467,7 +387,7 @@ class TccCoordinator implements Coordinator {
     const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
     const run = await postMessage(this.#store, tx, id, message, check);
     if (run === undefined) return undefined;
-    if (tx === undefined && this.#mailWatch.notified((held) => held === run) > 0) return run;
+    if (tx === undefined && this.#worker.onMail((held) => held === run) > 0) return run;
     if (tx === undefined) this.#worker.wake();
     else this.#worker.expect();
     this.#notifications.mail(run, tx);
@@ -476,10 +396,5 @@ class TccCoordinator implements Coordinator {
 
   #refuseWhenClosed(what: string): void {
     if (this.#closing !== undefined) throw new CoordinatorClosedError(what);
-  }
-
-  #begun(row: Omit<BeginRow, 'lease'>): void {
-    if (!tccSagaEvents.step.active) return;
-    tccSagaEvents.step.publish({ point: 'begun', id: row.id, definition: row.definition, owner: this.owner });
   }
 }

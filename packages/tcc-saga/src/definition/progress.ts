@@ -2,7 +2,10 @@
 import { functionOption } from '@quorate/runtime';
 import type { StepContext } from './step.js';
 
-/** Under this key, the function `progress` of a context has the function that publishes a value. */
+/**
+ * Under this key, the function `progress` of a context has the function that publishes a value. It is a registered symbol, because the
+ * context passes through the user's code, perhaps to another copy of this package.
+ */
 export const PUBLISH_PROGRESS: unique symbol = Symbol.for('quorate.saga.publishProgress');
 
 /**

@@ -90,6 +90,11 @@ export class Asked implements Promise<unknown> {
     this.answer.reject(new BranchCancelled(this.name));
   }
 
+  /** A branch that was cancelled has asked for it. */
+  markCleanup(): void {
+    this.fate = 'cleanup';
+  }
+
   watch(change: 1 | -1): void {
     const was = this.isAbandoned;
     this.watchers += change;

@@ -40,6 +40,11 @@ export class Branches {
     this.#host = host;
   }
 
+  /** A turn begins with the outcome of a step of this item. */
+  enter(item: Scope | undefined): void {
+    this.item = item;
+  }
+
   /** The items that still run, although another item of their map has failed. */
   siblings(): Scope[] {
     return [...this.#failedMaps].flatMap((items) => [...items]);

@@ -94,6 +94,8 @@ export interface ContinueOptions {
   readonly version?: number;
 }
 
+// These two are registered symbols, because their values pass through the user's function, which another copy of this package may run.
+
 /** The type of {@link SagaContext.timedOut}. */
 export const TIMED_OUT: unique symbol = Symbol.for('quorate.saga.timedOut');
 /** Marks a {@link Continuation}. */

@@ -80,8 +80,6 @@ export interface Trial {
 export class Replay {
   /** All steps that the function has asked for, by their numbered names. */
   readonly asked: Map<string, Asked> = new Map<string, Asked>();
-  /** Steps that were asked for, abandoned or awaited again. The caller empties it. */
-  readonly news: Asked[] = [];
   readonly turns: Turn[] = [];
   readonly branches: Branches = new Branches({
     turn: () => this.delivered,
@@ -99,12 +97,8 @@ export class Replay {
   end: FunctionEnd | undefined;
   /** The turn in which the function returned. */
   endedIn = 0;
-  /** The verdict of `half-done.ts`. It holds until the next outcome. */
-  halfDone: readonly string[] | undefined;
   /** The first mistake of the code. The function gets nothing more after it. */
   mistake: Error | undefined;
-  /** Learns of a call on the context that came between two turns. */
-  onOutside: (error: Error) => void = () => undefined;
   /** Whether the function has read the time. */
   usedClock = false;
   /** Whether a rerun has drawn a UUID of the saga that it repeats. */
@@ -115,18 +109,22 @@ export class Replay {
   readonly #outcomes: (readonly [name: string, step: StepRecord])[] = [];
   /** How often each name was used, and in which turn last. */
   readonly #uses = new Map<string, { readonly count: number; readonly turn: number }>();
+  readonly #news: Asked[] = [];
   readonly #rejections = new Rejections();
   /** The item of `s.map` that asked for each step. */
   readonly #items = new Map<string, Scope>();
   readonly #rejectedCalls = new Map<Scope, number>();
   readonly #observer: AskedObserver = {
     turn: () => this.delivered,
-    changed: (step) => this.news.push(step),
+    changed: (step) => this.#news.push(step),
   };
   readonly #weighed = { outcomes: 0, characters: 0 };
   /** Whether the function has returned, even with a mistake. */
   #hasResolved = false;
   #wasCalledOutside = false;
+  #onOutside: ((error: Error) => void) | undefined;
+  /** The verdict of `half-done.ts`. It holds until the next outcome. */
+  #halfDone: readonly string[] | undefined;
   #inTurn = false;
   #nowMs: number;
   #draws = 0;
@@ -145,6 +143,24 @@ export class Replay {
 
   get hasReturned(): boolean {
     return this.end !== undefined && !('error' in this.end);
+  }
+
+  /** Steps that were asked for, abandoned or awaited again. */
+  get news(): readonly Asked[] {
+    return this.#news;
+  }
+
+  takeNews(): Asked[] {
+    return this.#news.splice(0);
+  }
+
+  /** Sets the listener for calls on the context that come between two turns. */
+  onOutside(listener: ((error: Error) => void) | undefined): void {
+    this.#onOutside = listener;
+  }
+
+  examined(halfDone: readonly string[] | undefined): void {
+    this.#halfDone = halfDone;
   }
 
   /** Whether the function is without fault and unfinished, and has got just what it would get from this stored saga. */
@@ -187,8 +203,8 @@ export class Replay {
   deliver(name: string, step: StepRecord): Promise<void> {
     this.#outcomes.push([name, step]);
     this.#nowMs = Math.max(this.#nowMs, step.endedMs ?? 0);
-    this.halfDone = undefined;
-    this.branches.item = this.#items.get(name);
+    this.#halfDone = undefined;
+    this.branches.enter(this.#items.get(name));
     const asked = this.asked.get(name);
     return this.#turn({ step: asked, outcome: step }, () => asked?.settle(step));
   }
@@ -223,7 +239,7 @@ export class Replay {
     const [rejections, asked] = [this.#rejections, this.asked];
     return {
       siblings: this.branches.siblings(),
-      halfDone: this.halfDone,
+      halfDone: this.#halfDone,
       get hasUncaught() {
         return rejections.uncaught() !== undefined || forgotten(asked) !== undefined;
       },
@@ -251,7 +267,7 @@ export class Replay {
     settled.sort(([, a], [, b]) => (a.seq ?? 0) - (b.seq ?? 0));
     if (this.turns.length === 0) await this.begin(definition);
     // The intents of these steps may not be in this history.
-    else for (const asked of this.asked.values()) if (!asked.isAnswered) this.news.push(asked);
+    else for (const asked of this.asked.values()) if (!asked.isAnswered) this.#news.push(asked);
     for (const [name, step] of settled) {
       const difference = this.#difference(name, step, steps);
       if (difference !== undefined) return difference;
@@ -386,12 +402,12 @@ export class Replay {
       const name = this.#numbered(given, mayRepeat);
       const step = Rejections.ownedBy(undefined, () => new Asked(name, request, this.#drawn, this.#observer));
       this.branches.confinement.admit(step, scope);
-      if (cancelled !== undefined) step.fate = 'cleanup';
+      if (cancelled !== undefined) step.markCleanup();
       if (item !== undefined) this.#items.set(name, item);
       for (const owner of [scope, item]) owner?.add(step);
       this.asked.set(name, step);
       this.turns.at(-1)?.asked.push(step);
-      this.news.push(step);
+      this.#news.push(step);
       return step;
     });
   }
@@ -448,7 +464,7 @@ export class Replay {
       `${what} was asked for inside another step, or after an await of something that is no step; ask for it in the saga's function, and move other awaits into steps`,
     );
     this.#wasCalledOutside = true;
-    this.onOutside(error);
+    this.#onOutside?.(error);
     throw error;
   }
 }

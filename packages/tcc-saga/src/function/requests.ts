@@ -6,7 +6,6 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import type { SqlTransaction } from '@quorate/sql';
 import type { StepKind, StepRecord } from '../core/saga.js';
 import {
   refuseBareFunction,
@@ -15,14 +14,14 @@ import {
   type StepOptions,
   type WaitForOptions,
 } from '../definition/step.js';
-import { MAX_MS } from '../stores/store.js';
+import { MAX_MS, type Transaction } from '../stores/store.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
 import type { ChildOptions, FunctionSaga } from './contract.js';
 import { FUNCTION_SHAPE } from './define.js';
 import type { Publications } from './publications.js';
 
 /** A run or a compensation. `tx` is there for a step in the coordinator's database. */
-type Call = (context: object, tx: SqlTransaction | undefined) => unknown;
+type Call = (context: object, tx: Transaction | undefined) => unknown;
 
 /** A step that the function asks for. */
 export interface Request extends StepLimits {

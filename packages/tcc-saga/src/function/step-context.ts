@@ -8,9 +8,6 @@ import { inputOf, outputOf } from '../values.js';
 import type { Asked } from './asked.js';
 import type { Request } from './requests.js';
 
-/** A run sets this member of its context to make its success final: see `StepRecord.stands`. */
-export const STANDS: unique symbol = Symbol.for('quorate.saga.stands');
-
 /** The next attempt at a step: at its run, or once that is over at its compensation. */
 export function attemptAt(
   table: StepTable,
@@ -39,7 +36,7 @@ export function stepContext(
   instance: ClaimedInstance,
   { op, name, attempt }: { readonly op: SagaOp; readonly name: string; readonly attempt: number },
   step: StepRecord | undefined,
-  control: Pick<AbortController, 'signal'>,
+  signalOf: () => AbortSignal,
   progress: () => void,
 ): object {
   const output = op === 'run' ? undefined : outputOf(step);
@@ -55,7 +52,7 @@ export function stepContext(
     },
     attempt,
     get signal(): AbortSignal {
-      return control.signal;
+      return signalOf();
     },
     progress,
     // Most steps never read it, and a copy for each would cost steps times input.

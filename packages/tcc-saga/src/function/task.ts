@@ -7,7 +7,6 @@ import { whyFailed } from '../operations/task-status.js';
 import type { FunctionSaga, FunctionSagaOptions, FunctionStepOptions } from './contract.js';
 import { defineSaga } from './define.js';
 import { type Request, stepRequest } from './requests.js';
-import { STANDS } from './step-context.js';
 
 /** The name of a task's step. */
 export const TASK_STEP = 'run';
@@ -143,11 +142,10 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
     timeoutMs,
     ...(retry !== undefined && { retry }),
     ...(rateLimit !== undefined && { rateLimit }),
-    async run(context) {
-      const taken: { signal?: AbortSignal } = {};
+    run(context) {
       const { gid, branch, op, attempt, progress, outputs, input } = context;
       // A spread would make the caller and the signal, which most tasks never read.
-      const result = await run(input as Input, {
+      return run(input as Input, {
         id: gid,
         gid,
         branch,
@@ -161,12 +159,9 @@ export function defineTask<Input = unknown, Result = unknown, Progress = unknown
           return (context as Required<typeof context>).caller;
         },
         get signal() {
-          return (taken.signal = context.signal);
+          return context.signal;
         },
       });
-      // A function that was asked to stop may have returned early. Any other has done its work.
-      if (taken.signal?.aborted !== true) Object.assign(context, { [STANDS]: true });
-      return result;
     },
   };
   const declared = declarationIn(name, ofSaga);

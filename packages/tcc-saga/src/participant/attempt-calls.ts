@@ -10,6 +10,8 @@ import { digestOf } from './digest.js';
 import { warnOfDoubt } from './doubts.js';
 import { isObject } from '../values.js';
 
+// These two are registered symbols, because a call passes through the user's code, perhaps to a participant of another copy of this package.
+
 /** Marks a call that `each` has numbered. Its `seq` is no sign that the user repeats a call on purpose. */
 export const NUMBERED_BY_EACH: unique symbol = /* @__PURE__ */ Symbol.for('@quorate/tcc-saga#numberedByEach');
 

@@ -4,7 +4,7 @@
  * has another history by now.
  */
 import { linesOf, type MailRange } from './mail-lines.js';
-import type { Store } from './store.js';
+import type { AnyStore, Transaction } from './store.js';
 
 /** The most characters of pages that one store remembers, and the same of messages. */
 const REMEMBERED_CHARACTERS = 8_000_000;
@@ -79,10 +79,10 @@ export class RememberedTexts {
   }
 }
 
-const memories = new WeakMap<Store, { readonly pages: RememberedTexts; readonly mail: RememberedTexts }>();
+const memories = new WeakMap<AnyStore, { readonly pages: RememberedTexts; readonly mail: RememberedTexts }>();
 
 /** The memory of a store. */
-export function remembered(store: Store): {
+export function remembered(store: AnyStore): {
   readonly pages: RememberedTexts;
   readonly mail: RememberedTexts;
 } {
@@ -95,11 +95,7 @@ export function remembered(store: Store): {
 }
 
 /** `Store.messages`, also for a store that lacks it. */
-export async function readMessages(
-  store: Store,
-  range: MailRange,
-  tx?: Parameters<Store['find']>[1],
-): Promise<string[]> {
+export async function readMessages(store: AnyStore, range: MailRange, tx?: Transaction): Promise<string[]> {
   if (store.messages !== undefined) return store.messages(range, tx);
   const [found] = await store.find({ ids: [range.id], limit: 1 }, tx);
   return linesOf(found?.mail ?? '').slice(range.from, range.to);

@@ -1,22 +1,40 @@
-/** The stores that a database without SQL brings. */
-import type { LimitStore } from '@quorate/sql/internal';
+/** The stores of sagas in one database. A database without SQL brings its own. */
+import type { ErrorReporter } from '@quorate/runtime';
+import type { Hints, LimitStore, OldSnapshots } from '@quorate/sql/internal';
 import type { SagaSurvey } from '../operations/survey.js';
 import type { BarrierRows } from '../participant/guard.js';
 import type { SagaDatabase, Session } from '../saga-database.js';
 import type { Census } from './census.js';
-import type { Store, StoreOptions } from './store.js';
+import type { Store, StoreOptions, Transaction } from './store.js';
 
-/** The member `quorateSagas` of a `SagaDatabase`. A `signal` gives up the statements in flight. */
-export interface SagaStores<Tx = Session> {
-  /** The default of a coordinator's `timeoutMs`. */
+/** The way of a database's hints. */
+export interface HintChannel {
+  readonly hints: Hints;
+  readonly name: string;
+}
+
+/** A database, as a coordinator uses it. A `signal` gives up the statements in flight. */
+export interface Backend<Tx = Transaction> {
+  /** The default of a coordinator's `timeoutMs`. On MongoDB it outlasts an election. */
   readonly timeoutMs: number;
   store(options: StoreOptions, signal?: AbortSignal): Store<Tx, Tx>;
-  /** Throws unless a caller's `tx` is an open transaction of this database. */
-  checkTransaction(tx: unknown): void;
-  /** The buckets of rate limits. */
-  buckets(options: StoreOptions, signal: AbortSignal): LimitStore;
-  survey(options: StoreOptions): SagaSurvey;
+  /** Throws unless a caller's `tx` is a transaction that the store takes. */
+  readonly checkTransaction: (tx: unknown) => unknown;
+  /** The buckets of rate limits. Without them, nothing is limited. */
+  buckets?(options: StoreOptions, signal: AbortSignal): LimitStore;
+  /** Without a survey, the coordinator's `list` answers. */
+  survey?(options: StoreOptions): SagaSurvey;
+  /** Missing on a database of an earlier release. */
   census?(options: StoreOptions, signal: AbortSignal): Census;
+  /** Without a channel, processes learn of each other's writes by polling. */
+  channel?(options: StoreOptions): HintChannel | undefined;
+  oldSnapshots?(options: StoreOptions, signal: AbortSignal, report: ErrorReporter): OldSnapshots | undefined;
+  /** Waits for a connection of the pool, and gives it back. */
+  readonly joinQueue?: (signal: AbortSignal) => Promise<unknown>;
+}
+
+/** The member `quorateSagas` of a `SagaDatabase`. */
+export interface SagaStores<Tx = Session> extends Backend<Tx> {
   readonly barrier: BarrierRows<Tx> & {
     readonly prune: (olderThanMs: number, limit: number) => Promise<number>;
   };

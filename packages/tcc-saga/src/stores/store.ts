@@ -103,7 +103,7 @@ export interface CheckedRow extends StoreRow {
 export type RowWork<Tx = SqlTransaction> = (tx: Tx) => Promise<CheckedRow>;
 
 /** The same before the write has its basis. */
-export type StepWork = (tx: SqlTransaction) => Promise<StoreRow>;
+export type StepWork = (tx: Transaction) => Promise<StoreRow>;
 
 /** A transaction has certainly not committed. Its `cause` says why. */
 export class RolledBack extends Error {
@@ -245,7 +245,7 @@ export interface News {
 
 /**
  * Where instances are kept. Every time in it is the store's own; no clock of a client enters. All coordinators of one store share
- * the work. `Connection` is the type of a caller's transaction, and `Tx` that of the store's own. A coordinator only passes them on.
+ * the work. `Connection` is the type of a caller's transaction, and `Tx` that of the store's own.
  */
 export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction> {
   /** The server that answered the last insert. */
@@ -350,6 +350,12 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   /** Ends an instance as it stands; false if it has ended already. */
   endByForce(end: ForcedEnd): Promise<boolean>;
 }
+
+/** A transaction of SQL, or a session of MongoDB. A coordinator only passes it on. */
+export type Transaction = object;
+
+/** The store of any database, as a coordinator sees it. */
+export type AnyStore = Store<Transaction, Transaction>;
 
 /** A hundred years: the longest time that the databases' timestamps can hold for sure. */
 export const MAX_MS = 100 * 365 * 86_400_000;

@@ -10,7 +10,7 @@ import {
   type InstanceFilter,
   type InstanceRecord,
   isPaged,
-  type Store,
+  type AnyStore,
   type StoredInstance,
 } from '../../stores/store.js';
 import { latestRuns } from '../messages/children.js';
@@ -26,7 +26,7 @@ const ALL = 2 ** 31 - 1;
 const IDS_AT_ONCE = 500;
 
 /** Erases the chosen instances, together with their children, later runs and reruns. */
-export async function eraseInstances(store: Store, choice: EraseChoice): Promise<ErasedInstances> {
+export async function eraseInstances(store: AnyStore, choice: EraseChoice): Promise<ErasedInstances> {
   const seen = new Set<string>();
   const living: ErasedInstances['living'][number][] = [];
   let erased = 0;
@@ -69,7 +69,7 @@ function relatedTo({ id, record }: StoredInstance): string[] {
 }
 
 /** Whether it has not ended, or a living parent or loop may still read it. */
-async function isNeeded(store: Store, { record, endedMs }: StoredInstance): Promise<boolean> {
+async function isNeeded(store: AnyStore, { record, endedMs }: StoredInstance): Promise<boolean> {
   if (endedMs === undefined) return true;
   const { parent, continuedAs } = record as SagaRecord;
   const readers = [parent, continuedAs].filter((one) => one !== undefined);
@@ -77,7 +77,7 @@ async function isNeeded(store: Store, { record, endedMs }: StoredInstance): Prom
   return [...runs.values()].some((run) => run.endedMs === undefined);
 }
 
-function strip(store: Store, { id, record, mail }: StoredInstance, wasPaged: boolean): Promise<boolean> {
+function strip(store: AnyStore, { id, record, mail }: StoredInstance, wasPaged: boolean): Promise<boolean> {
   const { steps, branches } = record as Partial<Pick<SagaRecord, 'steps'> & Pick<TccRecord, 'branches'>>;
   const each = (all: Readonly<Record<string, object>>): object =>
     Object.fromEntries(Object.entries(all).map(([name, one]) => [name, withoutPersonal(one)]));

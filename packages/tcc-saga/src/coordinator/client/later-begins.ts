@@ -1,15 +1,12 @@
 /** Begins that are checked in one call and happen later, in any process, as at the ticks of a schedule. */
 import { InvalidOptionError } from '@quorate/runtime';
 import type { AnyDefinition } from '../../definition/definition.js';
-import type { Store } from '../../stores/store.js';
+import type { Transaction } from '../../stores/store.js';
 import { isObject } from '../../values.js';
-import type { BeginOptions, Coordinator } from '../contract.js';
+import type { BeginOptions } from '../contract.js';
 import { headersOfBegin, type SagaHeaders, withoutTrace } from '../rows/headers.js';
-import { heldCopy } from './held-definitions.js';
-import { isRemovable, TASK_QUEUES, type TaskQueues } from './task-queues.js';
-
-/** Names this side of a coordinator. Among the options of `begin`, it says that the headers are complete. */
-export const LATER = Symbol.for('@quorate/tcc-saga#later');
+import { begin, type BeginHost } from './begins.js';
+import { isRemovable, type TaskQueues } from './task-queues.js';
 
 /** The two halves of `begin`. */
 export interface LaterBegins {
@@ -25,39 +22,32 @@ export interface LaterBegins {
   drop(name: string, chooses: (id: string) => boolean, tx: unknown): Promise<unknown>;
 }
 
-/** Makes that side. `headers` is the coordinator's option. */
-export function laterBegins(
-  coordinator: Coordinator & { readonly [TASK_QUEUES]: TaskQueues },
-  held: ReadonlyMap<string, AnyDefinition>,
-  headers: () => unknown,
-  store: () => Store,
-): LaterBegins {
+/** Makes the two halves for a coordinator. */
+export function laterBegins(host: BeginHost, queues: TaskQueues): LaterBegins {
+  const { store, definitions, headers } = host;
+  // The headers that `check` has returned are complete.
+  const withoutHeaders = { ...host, headers: () => undefined };
   return {
-    names: () => [...new Set([...held.values()].map(({ name }) => name))],
-    async isOpen(id, tx) {
-      const [found] = await store().find({ ids: [id], limit: 1, mailIf: false }, tx as never);
+    names: () => definitions.names(),
+    async isOpen(id, tx: Transaction) {
+      const [found] = await store.find({ ids: [id], limit: 1, mailIf: false }, tx);
       return found !== undefined && found.endedMs === undefined;
     },
-    drop: (name, chooses, tx) =>
-      coordinator[TASK_QUEUES].clear(name, { tx } as never, (one) => chooses(one.id) && isRemovable(one)),
+    drop: (name, chooses, tx: Transaction) =>
+      queues.clear(name, { tx }, (one) => chooses(one.id) && isRemovable(one)),
     check(definition) {
       if (!isObject(definition))
         throw new InvalidOptionError('saga', definition, 'the definition of a saga or a task');
       const given = definition as unknown as AnyDefinition;
       // The tick of a declared task is left to a process that holds it.
       const { name } =
-        'isTask' in given && !('body' in given) ? (given as AnyDefinition) : heldCopy(given, held);
+        'isTask' in given && !('body' in given) ? (given as AnyDefinition) : definitions.copyOf(given);
       return { name, headers: withoutTrace(headersOfBegin(headers())) };
     },
-    begin(name, options) {
-      const versions = [...held.values()].filter((one) => one.name === name);
-      const newest = versions.reduce((a, b) => (a.version > b.version ? a : b));
-      return coordinator.begin(newest, { ...options, [LATER]: true } as never);
+    begin(name, options: BeginOptions<unknown, Transaction>) {
+      const newest = definitions.newest(name);
+      if (newest === undefined) throw new InvalidOptionError('saga', name, 'registered at this coordinator');
+      return begin(withoutHeaders, newest, options);
     },
   };
-}
-
-/** That side of a coordinator of `createCoordinator`. */
-export function laterBeginsOf(coordinator: object): LaterBegins {
-  return (coordinator as { readonly [LATER]: LaterBegins })[LATER];
 }

@@ -3,12 +3,12 @@ import type { ListFilter } from '../contract.js';
 import { type Instance, instanceOf } from '../../operations/instance.js';
 import { labelsOption } from '../../stores/labels.js';
 import { withSteps } from '../../stores/pages.js';
-import type { Store } from '../../stores/store.js';
+import type { AnyStore } from '../../stores/store.js';
 
 const ENDED: readonly Instance['status'][] = ['completed', 'compensated', 'confirmed', 'cancelled'];
 
 /** `Coordinator.list`. */
-export async function listInstances(store: Store, filter: ListFilter): Promise<Instance[]> {
+export async function listInstances(store: AnyStore, filter: ListFilter): Promise<Instance[]> {
   optionNames('filter', filter, {
     definition: true,
     statuses: true,

@@ -9,17 +9,14 @@ import { CoordinatorClosedError, TccSagaError } from '../../errors.js';
 import type { StoredMessage } from '../../stores/mail.js';
 import { withSteps } from '../../stores/pages.js';
 import { remembered } from '../../stores/remembered.js';
-import type { ClaimedInstance, Store, StoredInstance } from '../../stores/store.js';
+import type { ClaimedInstance, AnyStore, StoredInstance } from '../../stores/store.js';
 import { latestRuns } from '../messages/children.js';
 import type { Failures } from '../host/failures.js';
 import type { Notifications } from '../messages/notifications.js';
 
-/** Under this key a coordinator has its observers, also for another copy of this module. */
-export const OBSERVERS: unique symbol = Symbol.for('quorate.saga.observers');
-
 /** The parts and settings of {@link Observers}, all checked. */
 export interface ObserversOptions {
-  readonly store: Store;
+  readonly store: AnyStore;
   readonly runtime: Runtime;
   readonly failures: Failures;
   readonly notifications: Notifications;

@@ -1,10 +1,10 @@
 /** Pruning that spares what a living saga needs: the earlier runs of a loop that goes on, and the children of a parent that does. */
 import type { SagaRecord } from '../../core/saga.js';
-import type { OldInstance, OldPosition, Store } from '../../stores/store.js';
+import type { OldInstance, OldPosition, AnyStore } from '../../stores/store.js';
 import { latestRuns } from '../messages/children.js';
 
 /** Makes the function that deletes the next batch, for one call of `prune`. */
-export function pruner(store: Store): (olderThanMs: number, batchSize: number) => Promise<number> {
+export function pruner(store: AnyStore): (olderThanMs: number, batchSize: number) => Promise<number> {
   let position: OldPosition = { endedMs: 0, skip: 0 };
   /** For the runs that were seen, and the next of each: whether their loop goes on. So each loop is followed once. */
   const goesOn = new Map<string, boolean>();
@@ -38,7 +38,7 @@ export function pruner(store: Store): (olderThanMs: number, batchSize: number) =
   };
 }
 
-async function livingParents(store: Store, old: readonly OldInstance[]): Promise<Set<string>> {
+async function livingParents(store: AnyStore, old: readonly OldInstance[]): Promise<Set<string>> {
   const parents = [...new Set(old.flatMap(({ record }) => (record as SagaRecord).parent ?? []))];
   const filter = { ids: parents, unfinished: true, limit: parents.length };
   return new Set((parents.length === 0 ? [] : await store.find(filter)).map(({ id }) => id));
@@ -46,7 +46,7 @@ async function livingParents(store: Store, old: readonly OldInstance[]): Promise
 
 /** Enters the runs among `old` into `goesOn`. */
 async function followLoops(
-  store: Store,
+  store: AnyStore,
   old: readonly OldInstance[],
   goesOn: Map<string, boolean>,
 ): Promise<void> {

@@ -7,11 +7,11 @@ import { erasedError, SagaNotFoundError, TccSagaError } from '../../errors.js';
 import { derivedId } from '../rows/first-row.js';
 import { FUNCTION_SHAPE } from '../../function/define.js';
 import { pagedRecord, withSteps } from '../../stores/pages.js';
-import { type BeginRow, isPaged, MAX_MS, type Store } from '../../stores/store.js';
+import { type BeginRow, isPaged, MAX_MS, type AnyStore } from '../../stores/store.js';
 
 /** The first row of a saga that repeats an ended one from `step` on. */
 export async function rerunRow(
-  store: Store,
+  store: AnyStore,
   runtime: Runtime,
   id: string,
   step: string,

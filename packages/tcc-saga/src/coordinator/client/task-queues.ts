@@ -13,12 +13,11 @@ import {
   randomId,
 } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { RemoveResult, RetryResult, TaskBeginOptions } from '../../clients/contract.js';
 import type { SagaRecord } from '../../core/saga.js';
 import { SagaConflictError, TccSagaError } from '../../errors.js';
 import { FUNCTION_SHAPE } from '../../function/define.js';
-import { TASK_STEP, type TaskDeclaration } from '../../function/task.js';
+import { type Task, TASK_STEP, type TaskDeclaration } from '../../function/task.js';
 import { TASK_FILTERS, type TaskStatus, taskStatusOf } from '../../operations/task-status.js';
 import type { StoredMessage } from '../../stores/mail.js';
 import { joinPages, pagedRecord } from '../../stores/pages.js';
@@ -29,25 +28,15 @@ import {
   type InstanceRecord,
   MAX_MS,
   type StoredInstance,
+  type Transaction,
 } from '../../stores/store.js';
-import type { BeginOptions, BeginResult, MessageOptions } from '../contract.js';
-import { beginOnce, type InsertHost } from './inserts.js';
+import type { BeginResult, MessageOptions } from '../contract.js';
+import { publishBegun } from '../rows/first-row.js';
+import { type BeginHost, beginOnce, rowOf } from './begins.js';
 import { BEGIN_OPTIONS } from './option-names.js';
 
-/** Under this key a coordinator has its queues, also for another copy of this module. */
-export const TASK_QUEUES: unique symbol = Symbol.for('quorate.saga.taskQueues');
-
-type Tx = SqlTransaction<Dialect>;
-type InTransaction = Pick<MessageOptions, 'tx'>;
-
-/** The parts of a coordinator that its queues need. */
-export interface TaskQueuesHost extends InsertHost {
-  /** Throws unless the coordinator may begin this task. Returns its own copy, if it has one. */
-  readonly accept: (task: TaskDeclaration) => TaskDeclaration;
-  /** Checks the options of `Coordinator.begin`, except for `tx`. */
-  readonly rowOf: (task: TaskDeclaration, options: BeginOptions<unknown>) => Promise<BeginRow>;
-  readonly checkTransaction: (tx: unknown) => unknown;
-}
+type InTransaction = Pick<MessageOptions<Transaction>, 'tx'>;
+type Options = TaskBeginOptions<unknown, Transaction>;
 
 /** A row to insert, and the time for which an earlier task keeps its id. */
 interface Begin {
@@ -62,23 +51,23 @@ const BATCH_CHARACTERS = 2_000_000;
 
 /** See the top of this file. */
 export class TaskQueues {
-  readonly #host: TaskQueuesHost;
+  readonly #host: BeginHost;
 
-  constructor(host: TaskQueuesHost) {
+  constructor(host: BeginHost) {
     this.#host = host;
   }
 
-  async begin(task: TaskDeclaration, options: TaskBeginOptions<unknown>): Promise<BeginResult> {
-    const begin = await this.#checked(this.#host.accept(task), options);
+  async begin(task: TaskDeclaration, options: Options): Promise<BeginResult> {
+    const begin = await this.#checked(this.#accept(task), options);
     return this.#beginOne(begin, this.#transactionOf(options.tx));
   }
 
   async beginMany(
     given: TaskDeclaration,
-    items: readonly TaskBeginOptions<unknown>[],
+    items: readonly Options[],
     options: InTransaction = {},
   ): Promise<BeginResult[]> {
-    const [task, callers] = [this.#host.accept(given), this.#txOption(options)];
+    const [task, callers] = [this.#accept(given), this.#txOption(options)];
     const list: unknown = items;
     if (!Array.isArray(list)) throw new InvalidOptionError('tasks', items, 'an array such as [{ input }]');
     const begins = await Promise.all(
@@ -101,7 +90,7 @@ export class TaskQueues {
       const answers: BeginResult[] = [];
       for (const begin of begins) {
         const created = inserted.delete(begin.row.id);
-        if (created) this.#host.begun(begin.row);
+        if (created) publishBegun(this.#host.owner, begin.row);
         answers.push(created ? { id: begin.row.id, created } : await this.#beginOne(begin, tx));
       }
       return answers;
@@ -141,9 +130,13 @@ export class TaskQueues {
   }
 
   /** Without a `name`, it retries any row that is known to be a task. */
-  async retry(name: string | undefined, id: string, options: MessageOptions = {}): Promise<RetryResult> {
+  async retry(
+    name: string | undefined,
+    id: string,
+    options: MessageOptions<Transaction> = {},
+  ): Promise<RetryResult> {
     const { by, tx: given } = optionNames('options', options, { by: true, tx: true });
-    const { store, runtime, definitionOf } = this.#host;
+    const { store, runtime, definitions } = this.#host;
     const message: StoredMessage = {
       atMs: runtime.now(),
       ...(by !== undefined && { by: identifierOption('by', by) }),
@@ -152,14 +145,13 @@ export class TaskQueues {
     for (const callers = this.#transactionOf(given); ;) {
       const found = await this.#find(name, id, callers);
       if (found === undefined) return 'missing';
-      if (name === undefined && !(found.record.task ?? isTask(definitionOf(found.definition, found.version))))
-        return 'missing';
+      if (name === undefined && !(found.record.task ?? isTask(definitions.of(found)))) return 'missing';
       const status = taskStatusOf(found);
       if (status !== 'failed') return status;
       if ('erased' in found.record) return 'erased';
       refuseChild(found);
       const row = rowOfRetry(found, randomId(runtime));
-      const note = (tx: Tx): Promise<boolean> => store.post(tx, id, JSON.stringify(message));
+      const note = (tx: Transaction): Promise<boolean> => store.post(tx, id, JSON.stringify(message));
       if (await this.#replace(found, row, callers, note)) return 'retried';
     }
   }
@@ -181,8 +173,15 @@ export class TaskQueues {
     return this.#host.store.find({ ...filter, ...chosen, mailIf: false });
   }
 
+  /** Throws unless the coordinator may begin this task. Returns its own copy, if it has one. */
+  #accept(task: TaskDeclaration): TaskDeclaration {
+    const { refuseWhenClosed, definitions } = this.#host;
+    refuseWhenClosed('begin');
+    return 'body' in task ? (definitions.copyOf(task as Task) as Task) : task;
+  }
+
   /** It reads the input before its first await. */
-  async #checked(task: TaskDeclaration, options: TaskBeginOptions<unknown>): Promise<Begin> {
+  async #checked(task: TaskDeclaration, options: Options): Promise<Begin> {
     const { priority = 'normal', onceForMs } = optionNames('options', options, TASK_OPTIONS);
     const isNormal = choiceOption('priority', priority, ['high', 'normal', 'low']) === 'normal';
     if (onceForMs !== undefined) {
@@ -191,12 +190,12 @@ export class TaskQueues {
         throw new InvalidOptionError('onceForMs', onceForMs, 'given with an id, and without a dedupeKey');
     }
     if (!isNormal || onceForMs !== undefined) this.#queues();
-    const row = await this.#host.rowOf(task, options);
+    const row = await rowOf(this.#host, task, options);
     if (isNormal) return { row, onceForMs };
     return { row: { ...row, record: { ...row.record, priority: priority === 'high' ? 1 : -1 } }, onceForMs };
   }
 
-  async #beginOne({ row, onceForMs }: Begin, tx: Tx | undefined): Promise<BeginResult> {
+  async #beginOne({ row, onceForMs }: Begin, tx: Transaction | undefined): Promise<BeginResult> {
     for (;;) {
       const result = await beginOnce(this.#host, row, tx);
       if (result.created || onceForMs === undefined) return result;
@@ -215,8 +214,8 @@ export class TaskQueues {
   async #replace(
     ended: StoredInstance,
     row: BeginRow,
-    callers: Tx | undefined,
-    after?: (tx: Tx) => Promise<unknown>,
+    callers: Transaction | undefined,
+    after?: (tx: Transaction) => Promise<unknown>,
   ): Promise<boolean> {
     const isReplaced = await this.#within(callers, async (tx, queues) => {
       // The seed is random, so it tells the tasks of one id apart.
@@ -225,12 +224,16 @@ export class TaskQueues {
       await after?.(tx);
       return true;
     });
-    if (isReplaced) this.#host.begun(row);
+    if (isReplaced) publishBegun(this.#host.owner, row);
     if (isReplaced) this.#mayBeDue(callers);
     return isReplaced;
   }
 
-  async #find(name: string | undefined, id: string, tx: Tx | undefined): Promise<StoredInstance | undefined> {
+  async #find(
+    name: string | undefined,
+    id: string,
+    tx: Transaction | undefined,
+  ): Promise<StoredInstance | undefined> {
     const [found] = await this.#host.store.find(
       { ids: [identifierOption('id', id)], limit: 1, mailIf: false },
       tx,
@@ -241,30 +244,33 @@ export class TaskQueues {
     return found;
   }
 
-  #mayBeDue(tx: Tx | undefined): void {
+  #mayBeDue(tx: Transaction | undefined): void {
     const { worker, notifications } = this.#host;
     if (tx === undefined) worker.wake();
     else worker.expect();
     notifications.due(tx);
   }
 
-  #within<T>(tx: Tx | undefined, work: (tx: Tx, queues: Queues<Tx>) => Promise<T>): Promise<T> {
+  #within<T>(
+    tx: Transaction | undefined,
+    work: (tx: Transaction, queues: Queues<Transaction>) => Promise<T>,
+  ): Promise<T> {
     const queues = this.#queues();
     return tx === undefined ? queues.transaction((own) => work(own, queues)) : work(tx, queues);
   }
 
-  #txOption(options: InTransaction): Tx | undefined {
+  #txOption(options: InTransaction): Transaction | undefined {
     return this.#transactionOf(optionNames('options', options, { tx: true }).tx);
   }
 
-  #transactionOf(tx: Tx | undefined): Tx | undefined {
+  #transactionOf(tx: Transaction | undefined): Transaction | undefined {
     if (tx !== undefined) this.#host.checkTransaction(tx);
     return tx;
   }
 
-  #queues(): Queues<Tx> {
+  #queues(): Queues<Transaction> {
     const { queues } = this.#host.store;
-    if (queues !== undefined) return queues as Queues<Tx>;
+    if (queues !== undefined) return queues;
     throw new InvalidOptionError(
       'db',
       'a database of version 1.0',
@@ -291,8 +297,8 @@ function* batchesOf(begins: readonly Begin[]): Generator<BeginRow[]> {
 }
 
 async function removeAll(
-  queues: Queues<Tx>,
-  tx: Tx,
+  queues: Queues<Transaction>,
+  tx: Transaction,
   name: string,
   tasks: readonly WaitingTask[],
 ): Promise<number> {

@@ -11,22 +11,23 @@ import { coalesce, detached, type Loop, startLoop } from '@quorate/runtime/inter
 import type { Outcome } from '../../definition/definition.js';
 import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../../errors.js';
 import type { Failures } from '../host/failures.js';
+import type { HeldDefinitions } from '../host/held-definitions.js';
+import type { Worker } from '../worker/worker.js';
 import type { Notifications } from '../messages/notifications.js';
 import { endOf } from '../../operations/instance.js';
 import { withSteps } from '../../stores/pages.js';
-import type { Store, StoredInstance } from '../../stores/store.js';
+import type { AnyStore, StoredInstance } from '../../stores/store.js';
 
 /** The parts and settings of {@link Waiters}, all checked. */
 export interface WaitersOptions {
-  readonly store: Store;
+  readonly store: AnyStore;
   readonly runtime: Runtime;
   readonly failures: Failures;
   readonly notifications: Notifications;
   readonly pollMs: number;
   readonly timeoutMs: number;
-  readonly isHeldHere: (id: string) => boolean;
-  /** Whether this process would take the instance up. */
-  readonly runsHere: (instance: StoredInstance) => boolean;
+  readonly worker: Worker;
+  readonly definitions: HeldDefinitions;
 }
 
 /** An instance that is due for this long, and for three polls, seems to have no coordinator. */
@@ -80,7 +81,7 @@ export class Waiters {
     };
     entry.calls.add(call);
     this.#waiting.set(id, entry);
-    const { runtime, pollMs } = this.#options;
+    const { runtime, pollMs, worker } = this.#options;
     this.#firstPoll ??= runtime.setTimer(pollMs, () => (this.#polls = this.#startPolls()), {
       keepAlive: true,
     });
@@ -88,6 +89,8 @@ export class Waiters {
       timeoutMs === undefined
         ? undefined
         : deadline(runtime, timeoutMs, { signal, what: `waiting for saga ${id}` });
+    // The call is registered before the poll, so that an end in between is not missed.
+    if (!worker.holds(id)) void this.#pollOne(id);
     try {
       return await abortable(call.promise, limit?.signal ?? signal);
     } finally {
@@ -102,19 +105,20 @@ export class Waiters {
     }
   }
 
-  /** Polls once when a wait begins. Returns whether the instance is under way. Never rejects. */
-  async pollOne(id: string): Promise<boolean> {
+  /** Polls once when a wait begins. Wakes the worker if the instance has not ended. Never rejects. */
+  async #pollOne(id: string): Promise<void> {
+    const { failures, worker } = this.#options;
     try {
       await this.#poll([id]);
     } catch (error) {
       // The next poll has a new connection.
-      if (errorCode(error) === 'DEADLINE_EXCEEDED') this.#options.failures.error('wait', error, id);
+      if (errorCode(error) === 'DEADLINE_EXCEEDED') failures.error('wait', error, id);
       else this.#reject(id, error);
     }
     const entry = this.#waiting.get(id);
-    if (entry === undefined) return false;
+    if (entry === undefined) return;
     if (entry.soon === undefined) this.#pollSoon(id, entry, FIRST_POLL_MS);
-    return true;
+    worker.wake();
   }
 
   /** Resolves the waits for an instance that has ended, each with a copy of its own. */
@@ -141,11 +145,11 @@ export class Waiters {
 
   /** Pauses until a multiple of `pauseMs`, so that many callers share a statement. */
   #pollSoon(id: string, entry: Entry, pauseMs: number): void {
-    const { runtime, pollMs, notifications, isHeldHere } = this.#options;
+    const { runtime, pollMs, notifications, worker } = this.#options;
     if (pauseMs >= pollMs || notifications.isListening) return;
     const nowMs = runtime.monotonic();
     entry.soon = runtime.setTimer((Math.round(nowMs / pauseMs) + 1) * pauseMs - nowMs, () => {
-      if (isHeldHere(id)) return;
+      if (worker.holds(id)) return;
       notifications.listen();
       void this.#pollNow(id);
       this.#pollSoon(id, entry, 2 * pauseMs);
@@ -188,13 +192,13 @@ export class Waiters {
   }
 
   #warnIfUnclaimed(instance: StoredInstance): void {
-    const { pollMs, failures, runsHere } = this.#options;
+    const { pollMs, failures, worker, definitions } = this.#options;
     const { id, definition, version, nextRunMs, nowMs = nextRunMs } = instance;
     const entry = this.#waiting.get(id);
     if (
       entry?.warned !== false ||
       nowMs - nextRunMs < Math.max(UNCLAIMED_MS, 3 * pollMs) ||
-      runsHere(instance)
+      (worker.isWorking() && definitions.of(instance) !== undefined)
     )
       return;
     entry.warned = true;

@@ -106,7 +106,7 @@ export class SagaRun implements SagaDriver {
         });
         return;
       case 'store':
-        this.#run.writer.last = this.#write(command);
+        void this.#run.writing(this.#write(command));
     }
   }
 

@@ -20,15 +20,17 @@ import { byBranch, outcomeOf, outputsOf } from '../../definition/outcome.js';
 import { callerOf } from '../../participant/caller.js';
 import { conflictIn, isConflictText, isRefusal } from '../../participant/error-kinds.js';
 import { requestedPauseMs } from '../run/retry-policy.js';
+import type { FencedWriter } from '../run/fenced-writer.js';
 import type { Run } from '../run/run.js';
 import type { RunDriver } from '../host/run-host.js';
-import type { EndHook, StoreRow } from '../../stores/store.js';
+import type { EndHook, StoreRow, Transaction } from '../../stores/store.js';
 import { inputOf, storedOutput } from '../../values.js';
 
 /** A TCC in the hands of one coordinator. It executes what the core commands: the only place where operations are invoked. */
 export class TccRun implements RunDriver {
   readonly mailCount: number;
   readonly #run: Run;
+  readonly #writer: FencedWriter;
   readonly #definition: TccDefinition;
   readonly #stored: TccRecord;
   #machine: TccMachine | undefined;
@@ -36,17 +38,17 @@ export class TccRun implements RunDriver {
   /** The longest pause that a participant has asked for in this round. */
   #requestedMs = 0;
 
-  constructor(run: Run, definition: TccDefinition) {
+  constructor(run: Run, writer: FencedWriter, definition: TccDefinition) {
     const { instance } = run;
     this.mailCount = instance.mailCount;
     this.#run = run;
+    this.#writer = writer;
     this.#definition = definition;
     this.#stored = instance.record as TccRecord;
     this.#attempt = instance.attempts;
   }
 
   start(): void {
-    this.#run.point('claimed');
     const stored = Object.keys(this.#stored.branches);
     const { branchNames, name, version } = this.#definition;
     if (stored.length !== branchNames.length || stored.some((branch) => !branchNames.includes(branch))) {
@@ -95,7 +97,7 @@ export class TccRun implements RunDriver {
         this.#run.interrupt('will be cancelled whatever this try does');
         return;
       case 'store':
-        this.#run.writer.last = this.#write(command.why, command.record);
+        void this.#run.writing(this.#write(command.why, command.record));
     }
   }
 
@@ -162,7 +164,7 @@ export class TccRun implements RunDriver {
     const row = this.#row(why, record);
     const before = why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending';
     this.#run.point(before);
-    const result = await this.#run.writer.save(row, why === 'end' ? this.#hook(record) : undefined);
+    const result = await this.#writer.save(row, why === 'end' ? this.#hook(record) : undefined);
     if (this.#run.isStopped() || result === 'stopped') return;
     if (result === 'hook-failed') {
       this.#apply(advance(this.#machine, { type: 'end-failed' }));
@@ -172,7 +174,7 @@ export class TccRun implements RunDriver {
       case 'decision':
         this.#attempt = 1;
         this.#requestedMs = 0;
-        this.#run.instanceError = undefined;
+        this.#run.noteError(undefined);
         this.#run.point('decided');
         this.#apply(advance(this.#machine, { type: 'stored' }));
         return;
@@ -203,20 +205,19 @@ export class TccRun implements RunDriver {
     };
   }
 
-  #hook(record: TccRecord): EndHook | undefined {
+  #hook(record: TccRecord): EndHook<Transaction> | undefined {
     const definition = this.#definition;
     const name = record.status === 'confirmed' ? 'onConfirmed' : 'onCancelled';
     if (!(name in definition)) return undefined;
-    return (tx) => definition[name]?.(tx, outcomeOf({ ...this.#run.instance, record }));
+    return (tx) => definition[name]?.(tx as never, outcomeOf({ ...this.#run.instance, record }));
   }
 
   /** Gives an instance up that cannot even begin, until its next attempt. */
   #giveUp(during: CoordinatorErrorEvent['during'], error: unknown): void {
-    this.#run.report(during, error);
-    this.#run.instanceError = describeError(error);
+    this.#run.fail(during, error);
     const record = this.#stored;
     this.#machine = { record, inFlight: new Set(), deadlinePassed: false, storing: 'retry' };
-    this.#run.writer.last = this.#write('retry', record);
+    void this.#run.writing(this.#write('retry', record));
   }
 
   #reportStuck(record: TccRecord): void {

@@ -64,8 +64,8 @@ export async function rowOfHeld(
   { name, version }: Wanted,
   beginning: Beginning,
 ): Promise<BeginRow> {
-  const held = host
-    .definitions()
+  const held = host.definitions
+    .all()
     .filter(isFunctionSaga)
     .filter((one) => one.name === name && (version === undefined || one.version === version));
   const [newest] = held.sort((a, b) => b.version - a.version);

@@ -16,9 +16,8 @@ import { requestOfTask, TASK_STEP } from '../../function/task.js';
 import type { StoreRow } from '../../stores/store.js';
 import type { Answer } from './arrivals.js';
 import { FunctionRun } from './function-run.js';
-import { callStep } from './function-steps.js';
 import type { Journal, SagaDriver } from '../run/journal.js';
-import { resultOfError, type StepAttempt } from '../run/step-attempts.js';
+import { callStep, resultOfError, type StepAttempt } from '../run/step-attempts.js';
 
 /** The driver of a function saga or a task. */
 export function functionDriver(
@@ -97,7 +96,7 @@ class FirstAttempt implements SagaDriver {
     const [{ run }, call] = [this.#journal, this.#call];
     // The worker first takes up the rest of its claim.
     await Promise.resolve();
-    const result = await callStep(run, call, call.limits, undefined).catch((error: unknown) =>
+    const result = await callStep(run, call, call.limits, { isTask: true }).catch((error: unknown) =>
       resultOfError(run, call, error, call.limits.attempts > 1 && !this.#mustTurn(), false),
     );
     if (run.isStopped()) return;
@@ -127,7 +126,7 @@ class FirstAttempt implements SagaDriver {
     };
     const end = { status: 'completed', steps: { [TASK_STEP]: step }, startedMs: this.#claim.nowMs, read: 0 };
     const record = Object.assign({}, this.#stored, end, { result: { output, types } });
-    return (this.#journal.run.writer.last = this.#journal.write(this.#journal.row('end', record, 0), record));
+    return this.#journal.write(this.#journal.row('end', record, 0), record);
   }
 
   #mustTurn(): boolean {

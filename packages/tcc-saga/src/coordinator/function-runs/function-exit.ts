@@ -1,16 +1,15 @@
 /** The last write of a run of a function saga: the saga joins a queue, pauses, is stuck, ends, or continues as a new run. */
-import { describeError, identifierOption } from '@quorate/runtime';
-import * as core from '../../core/function.js';
+import { identifierOption } from '@quorate/runtime';
+import type * as core from '../../core/function.js';
 import { NEVER_MS, type SagaRecord, without } from '../../core/saga.js';
 import type { FunctionSaga } from '../../function/contract.js';
 import * as mistakes from '../../function/mistakes.js';
 import { remembered } from '../../stores/remembered.js';
-import { type EndHook, NEW_MAIL } from '../../stores/store.js';
+import { type EndHook, NEW_MAIL, type Transaction } from '../../stores/store.js';
 import { inputOf } from '../../values.js';
 import { noteRecentRun } from '../messages/children.js';
 import { beginNextRun } from './next-run.js';
 import type { FunctionMachine } from './function-machine.js';
-import { park } from './parked-replays.js';
 import type { Journal } from '../run/journal.js';
 import type { Run } from '../run/run.js';
 import type { FunctionWriter } from './function-writer.js';
@@ -36,13 +35,11 @@ export class FunctionExit {
   /** Makes the last write of this run: the saga pauses, is stuck, or ends. New mail may keep it from ending. */
   async rest(move: Extract<core.Move, { type: 'pause' | 'stick' | 'end' }>): Promise<'new mail' | undefined> {
     const saga = this.#saga;
-    const { end } = saga.replay;
+    const { end } = saga;
     // Only the end of a saga that completes is refused after a cancellation, so other ends carry no replies.
-    if (move.type === 'end' && move.status === 'compensated' && saga.outgoing.hasReplies)
+    if (move.type === 'end' && move.status === 'compensated' && saga.hasReplies)
       await this.#writer.write('decision');
-    saga.record = { ...without(saga.record, 'halfDone'), ...('steps' in move && { halfDone: move.steps }) };
-    if (core.openChildren(saga).length > 0 || saga.waits.wantsSignal())
-      park(this.#run.host, this.#run.id, saga.replay);
+    saga.rest('steps' in move ? move.steps : undefined);
     if (move.type === 'pause') await this.#writer.write('retry', move.untilMs);
     else if (move.type === 'stick') await this.#stickFor(move);
     else if (move.status === 'compensated' || end === undefined || 'error' in end)
@@ -64,15 +61,15 @@ export class FunctionExit {
       this.#run.report('load', error);
     }
     const row = this.#journal.row('retry', record, this.#run.nowMs() + QUEUED_MS);
-    await (this.#run.writer.last = this.#journal.write({ ...row, queueKey: queueKey ?? 'all' }, record));
+    await this.#journal.write({ ...row, queueKey: queueKey ?? 'all' }, record);
   }
 
   /** A saga that is stuck is replayed now and then, unless it waits for a person. */
   stick(
     error: Error | string | undefined,
-    untilMs: number = this.#saga.record.halted === undefined ? this.#journal.retryAtMs() : NEVER_MS,
+    untilMs: number = this.#saga.isHaltedForGood ? NEVER_MS : this.#journal.retryAtMs(),
   ): Promise<void> {
-    this.#run.instanceError = typeof error === 'object' ? describeError(error) : error;
+    this.#run.noteError(error);
     return this.#writer.write('retry', untilMs, 'stuck');
   }
 
@@ -101,7 +98,7 @@ export class FunctionExit {
     if (this.#saga.table.reason !== reason) return 'new mail';
     let mail: readonly string[] = [];
     const news = await this.#finish({ status: 'completed', continuedAs: next.id }, async (tx) => {
-      mail = await beginNextRun(this.#journal, tx, next, this.#saga.waits.taken, steps);
+      mail = await beginNextRun(this.#journal, tx, next, this.#saga.mailbox.taken, steps);
     });
     if (news !== undefined || this.#run.instanceError !== undefined) return news;
     if (!this.#run.isStopped()) remembered(this.#run.host.store).mail.remember(next.id, mail);
@@ -109,12 +106,11 @@ export class FunctionExit {
     return undefined;
   }
 
-  async #finish(end: Partial<SagaRecord>, beginNext?: EndHook): Promise<'new mail' | undefined> {
+  async #finish(end: Partial<SagaRecord>, beginNext?: EndHook<Transaction>): Promise<'new mail' | undefined> {
     if (this.#run.isStopped()) return undefined;
     const record = this.#saga.recordAtEnd(end);
     const row = this.#journal.row('end', record, 0);
     const written = this.#journal.write(row, record, beginNext ?? this.#lastHook(record, row.mailCount));
-    this.#run.writer.last = written;
     const hasFailed = (await written) === 'hook-failed';
     if (hasFailed && this.#journal.mail.length > row.mailCount) return 'new mail';
     if (hasFailed) await this.#writer.write('retry', this.#journal.retryAtMs());
@@ -132,9 +128,9 @@ export class FunctionExit {
   }
 
   /** The work in the transaction that ends the saga. Its row is locked by then, so no signal can follow the last look at the mail. */
-  #lastHook(record: SagaRecord, mailCount: number): EndHook | undefined {
+  #lastHook(record: SagaRecord, mailCount: number): EndHook<Transaction> | undefined {
     const [{ store }, own] = [this.#run.host, this.#journal.hookOf(record)];
-    const readsMail = record.status === 'completed' && this.#saga.waits.hasEmptyMailbox;
+    const readsMail = record.status === 'completed' && this.#saga.mailbox.hasEmptyMailbox;
     if (!readsMail && record.parent === undefined) return own;
     return async (tx) => {
       if (readsMail) await this.#journal.readMail(tx);

@@ -4,15 +4,12 @@
  *
  * The loop stores each decision before it acts on it. Each write returns new messages, so a cancellation stops the next step.
  */
-import { describeError, sleep } from '@quorate/runtime';
 import * as core from '../../core/function.js';
 import type { SagaClaim, SagaOrder, SagaRecord } from '../../core/saga.js';
 import type { FunctionSaga } from '../../function/contract.js';
-import { halfDoneSteps } from '../../function/half-done.js';
 import * as mistakes from '../../function/mistakes.js';
 import { isTask } from '../../stores/queues.js';
 import type { StoreRow } from '../../stores/store.js';
-import { inputOf } from '../../values.js';
 import type { Answer } from './arrivals.js';
 import { lookAtChildren } from './child-steps.js';
 import { FunctionMachine } from './function-machine.js';
@@ -24,9 +21,6 @@ import { FunctionExit } from './function-exit.js';
 import { FunctionSteps } from './function-steps.js';
 import { FunctionWriter } from './function-writer.js';
 import { beginChildren } from './successors.js';
-
-/** Other work goes on between the trial replays of a run with more outcomes than this. */
-const LONG_RUN = 50;
 
 /** A function saga in the hands of one coordinator. */
 export class FunctionRun implements SagaDriver {
@@ -56,15 +50,12 @@ export class FunctionRun implements SagaDriver {
     this.#claim = claim;
     this.#saga = new FunctionMachine(journal, stored, claim, inFlight);
     this.#writer = new FunctionWriter(journal, this.#saga);
-    this.#steps = new FunctionSteps(this.#run, this.#saga, this.#writer, this.#wakeups);
+    this.#steps = new FunctionSteps(this.#run, this.#saga, this.#writer, this.#wakeups, isTask(definition));
     this.#exit = new FunctionExit(journal, this.#saga, this.#writer);
   }
 
   start(): void {
-    this.#saga.replay.onOutside = (error) => {
-      this.#saga.record = { ...this.#saga.record, halted: describeError(error) };
-      this.#wakeups.wake();
-    };
+    this.#saga.haltOnOutsideCall(() => this.#wakeups.wake());
     this.#work().catch((error: unknown) => {
       this.#run.report('load', error);
       this.#run.lose();
@@ -77,13 +68,13 @@ export class FunctionRun implements SagaDriver {
   }
 
   answered(answer: Answer): void {
-    this.#saga.arrivals.answers.push(answer);
+    this.#saga.answered(answer);
     this.#wakeups.wake();
   }
 
   onLate(): void {
-    this.#saga.table.wantTurn('deadline');
-    this.onMail([]);
+    this.#saga.deadlinePassed();
+    this.#wakeups.wake();
   }
 
   onEnd(): void {
@@ -110,10 +101,8 @@ export class FunctionRun implements SagaDriver {
       else if (!this.#run.isStopped() && !this.#wakeups.hasCome && saga.pollMs() > nowMs) {
         const move = saga.nextMove(nowMs);
         if (move.type === 'invoke') await this.#steps.invokeAll(move);
-        else if (move.type === 'turn') saga.table.turn();
-        else if (move.type === 'fail') saga.replay.failByBranch();
-        else if (move.type === 'undo-losers') saga.table.amend(move.steps, { lost: true });
-        else if (move.type === 'examine') await this.#examine(move.steps);
+        else if (move.type === 'turn' || move.type === 'fail' || move.type === 'undo-losers') saga.make(move);
+        else if (move.type === 'examine') await saga.examine(move.steps, this.#definition);
         else if ((await this.#exit.rest(move)) !== 'new mail') return;
       }
     }
@@ -141,41 +130,23 @@ export class FunctionRun implements SagaDriver {
   /** Reads new mail and the ends of children, cancels the children that nobody wants, and begins those that were asked for. */
   async #poll(): Promise<void> {
     const [saga, sinceMs] = [this.#saga, this.#run.nowMs()];
-    saga.arrivals.polling(sinceMs);
+    saga.polling(sinceMs);
     const unwanted = core.unwantedChildren(saga, sinceMs);
     // Replies do not share the transaction that begins children: see `FunctionWriter.write`.
     const hasNewChild = core.openChildren(saga).some(([, { child }]) => child === undefined);
-    if (unwanted.size > 0 ? saga.hasChanges : hasNewChild && saga.outgoing.hasReplies)
+    if (unwanted.size > 0 ? saga.hasChanges : hasNewChild && saga.hasReplies)
       await this.#writer.write('decision');
     try {
-      if (saga.waits.wantsSignal()) await this.#journal.readMail();
+      if (saga.mailbox.wantsSignal()) await this.#journal.readMail();
       const cancels = (name: string): boolean => unwanted.has(name) && !this.#run.isStopped();
-      const { ends, missing } = await lookAtChildren(
-        this.#run.host,
-        this.#run.id,
-        core.openChildren(saga),
-        cancels,
+      saga.polled(
+        await lookAtChildren(this.#run.host, this.#run.id, core.openChildren(saga), cancels),
+        sinceMs,
       );
-      [saga.arrivals.childEnds, saga.arrivals.knownMs] = [ends, sinceMs];
-      saga.problem = missing ?? saga.problem;
       if (core.isGoing(saga) && !this.#run.isStopped()) await beginChildren(this.#run, saga, this.#writer);
     } catch (error) {
       this.#run.report('load', error);
-      saga.arrivals.pollFailed(this.#run.nowMs());
+      saga.pollFailed();
     }
-  }
-
-  /** Finds out which of these steps are half done. */
-  async #examine(names: readonly string[]): Promise<void> {
-    const { replay } = this.#saga;
-    const standing = names.map((name) => this.#saga.asked(name));
-    replay.halfDone = await halfDoneSteps(replay, standing, async (steps) => {
-      if (replay.delivered > LONG_RUN) await sleep(this.#run.host.runtime, 0);
-      this.#run.stopSignal.throwIfAborted();
-      return replay.without(new Set(steps), this.#definition, inputOf(this.#run.instance));
-    }).catch((error: unknown) => {
-      if (!this.#run.isStopped()) throw error;
-      return undefined;
-    });
   }
 }

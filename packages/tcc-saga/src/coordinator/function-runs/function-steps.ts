@@ -1,13 +1,11 @@
 /** Calls the steps and compensations of a function saga, and gives their results to its machine. */
-import type { SqlTransaction } from '@quorate/sql';
 import * as core from '../../core/function.js';
 import { NEVER_MS, type StepResult } from '../../core/saga.js';
-import type { Request } from '../../function/requests.js';
-import { attemptAt, STANDS, stepContext } from '../../function/step-context.js';
-import { storedOutput } from '../../values.js';
+import { attemptAt } from '../../function/step-context.js';
+import type { Transaction } from '../../stores/store.js';
 import type { FunctionMachine } from './function-machine.js';
 import type { Run } from '../run/run.js';
-import { resultOfError, type StepAttempt, withinRateLimits } from '../run/step-attempts.js';
+import { callStep, resultOfError, type StepAttempt } from '../run/step-attempts.js';
 import type { Wakeups } from './wakeups.js';
 import type { FunctionWriter } from './function-writer.js';
 
@@ -17,12 +15,14 @@ export class FunctionSteps {
   readonly #saga: FunctionMachine;
   readonly #writer: FunctionWriter;
   readonly #wakeups: Wakeups;
+  readonly #isTask: boolean;
 
-  constructor(run: Run, saga: FunctionMachine, writer: FunctionWriter, wakeups: Wakeups) {
+  constructor(run: Run, saga: FunctionMachine, writer: FunctionWriter, wakeups: Wakeups, isTask: boolean) {
     this.#run = run;
     this.#saga = saga;
     this.#writer = writer;
     this.#wakeups = wakeups;
+    this.#isTask = isTask;
   }
 
   /** Invokes the steps that are still due once they are durable. Then it waits for a transaction among them, or the next event. */
@@ -38,7 +38,7 @@ export class FunctionSteps {
     const local = ready.find(isLocal);
     const untilMs = Math.min(move.untilMs, saga.pollMs());
     if (local !== undefined)
-      await (this.#run.writer.last = saga.asked(local).scope.runInAsyncScope(() => this.#transact(local)));
+      await this.#run.writing(saga.asked(local).scope.runInAsyncScope(() => this.#transact(local)));
     else
       await this.#wakeups.sleep(
         this.#run.host.runtime,
@@ -47,11 +47,9 @@ export class FunctionSteps {
   }
 
   async #invoke(name: string): Promise<void> {
-    const { table, inFlight, arrivals } = this.#saga;
-    const call = attemptAt(table, this.#saga.asked(name));
-    inFlight.set(name, call);
+    const call = this.#saga.beginAttempt(name);
     const result = await this.#call(call, undefined).catch((error: unknown) => this.#failed(call, error));
-    if (!this.#run.isStopped()) arrivals.answers.push({ call, result, atMs: this.#run.nowMs() });
+    if (!this.#run.isStopped()) this.#saga.answered({ call, result, atMs: this.#run.nowMs() });
     this.#wakeups.wake();
   }
 
@@ -61,7 +59,7 @@ export class FunctionSteps {
     const call = attemptAt(table, this.#saga.asked(name));
     const before = table.steps.get(name)?.state;
     const apply = (result: StepResult): void => {
-      table.returned(name, call.op, result, call.limits, this.#run.nowMs());
+      this.#saga.returned(call, result, this.#run.nowMs());
     };
     try {
       await this.#writer.commitWith([name], call.limits.timeoutMs, async (tx) => {
@@ -75,9 +73,12 @@ export class FunctionSteps {
     }
   }
 
-  #call(call: StepAttempt, tx: SqlTransaction | undefined): Promise<StepResult> {
+  #call(call: StepAttempt, tx: Transaction | undefined): Promise<StepResult> {
     const known = this.#saga.table.steps.get(call.name);
-    return callStep(this.#run, { ...call, known }, this.#saga.asked(call.name).request, tx);
+    return callStep(this.#run, { ...call, known }, this.#saga.asked(call.name).request, {
+      tx,
+      isTask: this.#isTask,
+    });
   }
 
   #failed(call: StepAttempt, error: unknown): StepResult {
@@ -91,26 +92,4 @@ export class FunctionSteps {
       table.isPastPivot,
     );
   }
-}
-
-/** Makes one attempt at a step or a compensation. */
-export function callStep(
-  run: Run,
-  call: StepAttempt,
-  request: Request,
-  tx: SqlTransaction | undefined,
-): Promise<StepResult> {
-  const { op, name, limits, known } = call;
-  const terms = { timeoutMs: limits.timeoutMs, hasConnection: tx !== undefined };
-  return run.attempt(op, name, terms, (control, progress) =>
-    withinRateLimits(run, limits, known, [control, progress], async () => {
-      const context = stepContext(run.instance, call, known, control, progress);
-      const answer = await request[op]?.(context, tx);
-      return {
-        outcome: 'succeeded',
-        ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
-        ...(STANDS in context && { stands: true }),
-      };
-    }),
-  );
 }

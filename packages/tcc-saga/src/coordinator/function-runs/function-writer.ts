@@ -4,9 +4,8 @@
  * - `working` while the machine holds all that is durable, so that it may be written;
  * - `committing` while only the database knows whether a step's transaction has happened. A hand-over then writes nothing.
  */
-import type { SqlTransaction } from '@quorate/sql';
 import type { SagaRecord } from '../../core/saga.js';
-import type { StoreRow } from '../../stores/store.js';
+import type { StoreRow, Transaction } from '../../stores/store.js';
 import type { FunctionMachine } from './function-machine.js';
 import type { Journal } from '../run/journal.js';
 import type { Run } from '../run/run.js';
@@ -32,13 +31,11 @@ export class FunctionWriter {
       const written = this.#journal.write(row, record).then((result) => {
         if (typeof result !== 'object') return result;
         // Callers know a loop by the id of its first run.
-        if (this.#saga.outgoing.hasReplies)
-          this.#run.host.notifications.changed(record.firstRun ?? row.id, row.id);
-        this.#saga.outgoing.stored();
+        if (this.#saga.hasReplies) this.#run.host.notifications.changed(record.firstRun ?? row.id, row.id);
+        this.#saga.stored();
         return result;
       });
-      this.#run.writer.last = written;
-      if ((await written) !== 'hook-failed') return;
+      if ((await this.#run.writing(written)) !== 'hook-failed') return;
       await this.#journal.refreshMail();
     }
   }
@@ -47,7 +44,7 @@ export class FunctionWriter {
   async commitWith(
     names: string[],
     timeoutMs: number | undefined,
-    work: (tx: SqlTransaction) => Promise<() => void>,
+    work: (tx: Transaction) => Promise<() => void>,
   ): Promise<void> {
     let sent: { readonly row: StoreRow; readonly takeBack: () => void } | undefined;
     const rolledBack = (): void => {
@@ -55,13 +52,10 @@ export class FunctionWriter {
       if (sent !== undefined && this.#run.untilDeadlineMs() <= 0) this.#journal.onLate();
       [sent, this.#state] = [undefined, 'working'];
     };
-    const result = await this.#run.writer
-      .saveAfter(async (tx) => {
+    const result = await this.#journal
+      .writeAfter(async (tx) => {
         rolledBack();
-        const change = await work(tx);
-        this.#saga.takeAnswers();
-        const takeBack = this.#saga.table.savepoint(names);
-        change();
+        const takeBack = this.#saga.tentatively(names, await work(tx));
         this.#state = 'committing';
         this.#run.point('deciding');
         return (sent = { row: this.#journal.row('decision', this.#saga.takeChanges(), 0), takeBack }).row;
@@ -72,20 +66,18 @@ export class FunctionWriter {
       });
     if (sent === undefined || result === 'stopped') return;
     this.#state = 'working';
-    this.#saga.outgoing.stored();
+    this.#saga.stored();
     this.#journal.decided(sent.row, result.mail);
   }
 
   handOverRow(): StoreRow | undefined {
     if (this.#state !== 'working') return undefined;
-    this.#saga.takeAnswers();
-    this.#saga.table.handOver(this.#saga.inFlight.keys());
-    return this.#row('retry', this.#saga.takeChanges(), 0);
+    return this.#row('retry', this.#saga.handOver(), 0);
   }
 
   #row(why: StoreRow['why'], record: SagaRecord, untilMs: number): StoreRow {
     const row = this.#journal.row(why, record, untilMs);
-    const { outgoing, table } = this.#saga;
-    return outgoing.hasReplies && !table.isPastPivot ? { ...row, unlessCancelled: true } : row;
+    const { hasReplies, table } = this.#saga;
+    return hasReplies && !table.isPastPivot ? { ...row, unlessCancelled: true } : row;
   }
 }

@@ -1,8 +1,7 @@
 /** The mail that a loop passes from one run to the next. */
-import type { SqlTransaction } from '@quorate/sql';
 import type { SagaRecord } from '../../core/saga.js';
 import { keysIn, readMessage, repeatsIn, type StoredMessage } from '../../stores/mail.js';
-import { type BeginRow, MAX_MESSAGES, NO_LIMIT } from '../../stores/store.js';
+import { type BeginRow, MAX_MESSAGES, NO_LIMIT, type Transaction } from '../../stores/store.js';
 import type { Journal } from '../run/journal.js';
 
 /** Keeps a post of several messages far below the 16 MB of MariaDB and MongoDB. */
@@ -18,7 +17,7 @@ const SMALL_BACKLOG = 32;
  */
 export async function beginNextRun(
   journal: Journal,
-  tx: SqlTransaction,
+  tx: Transaction,
   next: BeginRow,
   taken: ReadonlySet<number>,
   steps: SagaRecord['steps'],

@@ -19,7 +19,6 @@ interface Lot {
   weight: number;
 }
 
-const ignore = (): void => undefined;
 const lots = new WeakMap<RunHost, Lot>();
 
 /** Keeps the function of a saga that pauses, if that is worth it. */
@@ -32,7 +31,7 @@ export function park(host: RunHost, id: string, replay: Replay): void {
   if (weight > MAX_WEIGHT) return;
   lot.weight += weight;
   // The run that has ended, with its mail, must not stay in memory with the function.
-  replay.onOutside = ignore;
+  replay.onOutside(undefined);
   lot.parked.set(id, { replay, weight, atMs: host.runtime.monotonic() });
 }
 

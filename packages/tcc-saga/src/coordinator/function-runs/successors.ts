@@ -1,9 +1,8 @@
 /** The sagas that a function saga begins: its children, and its next run. */
-import { asError } from '@quorate/runtime';
 import * as core from '../../core/function.js';
 import type { BeginRow } from '../../stores/store.js';
 import { rowOfHeld, type Wanted } from './child-steps.js';
-import { derivedId, type Origin } from '../rows/first-row.js';
+import { derivedId, type Origin, publishBegun } from '../rows/first-row.js';
 import type { FunctionMachine } from './function-machine.js';
 import type { Run } from '../run/run.js';
 import type { FunctionWriter } from './function-writer.js';
@@ -26,19 +25,15 @@ export async function beginChildren(run: Run, saga: FunctionMachine, writer: Fun
   const committed = writer.commitWith([...rows.keys()], undefined, async (tx) => {
     for (const row of rows.values()) await run.host.store.beginIn(tx, row);
     return () => {
-      for (const [name, row] of rows) {
-        const timeoutMs = saga.asked(name).request.child?.timeoutMs;
-        const limit = timeoutMs !== undefined && { untilMs: run.nowMs() + timeoutMs };
-        saga.table.amend([name], { child: row.id, ...limit });
-      }
+      for (const [name, row] of rows) saga.childBegan(name, row.id);
     };
   });
-  run.writer.last = committed.catch(() => undefined);
+  void run.writing(committed.catch(() => undefined));
   await committed;
   for (const row of rows.values()) announce(run, row);
   run.host.notifications.due();
   // One that has lost its race already is cancelled now.
-  if (core.unwantedChildren(saga, run.nowMs()).size > 0) saga.arrivals.childrenMs = 0;
+  saga.pollUnwantedChildren();
 }
 
 /** The row of a child or of the next run; undefined if there is a problem with it. */
@@ -49,16 +44,16 @@ export async function rowOfSuccessor(
   wanted: Wanted,
   facts: Origin,
 ): Promise<BeginRow | undefined> {
-  const id = derivedId(`${what} of ${run.id} ${String(saga.record.seed)}`);
+  const id = derivedId(`${what} of ${run.id} ${String(saga.seed)}`);
   const { headers, labels } = run.instance.record;
   return rowOfHeld(run.host, wanted, { id, headers, labels, ...facts }).catch((error: unknown) => {
-    saga.problem = asError(error);
+    saga.noteProblem(error);
     return undefined;
   });
 }
 
 /** Tells the coordinator of a saga that this run has begun. */
 export function announce(run: Run, row: BeginRow): void {
-  if (!run.isStopped()) run.host.begun(row);
+  if (!run.isStopped()) publishBegun(run.host.owner, row);
   run.host.wake();
 }

@@ -23,10 +23,12 @@ interface Wait {
   readonly untilMs: number;
 }
 
+/** The facts of {@link Waits} that others may read. */
+export type Mailbox = Pick<Waits, 'taken' | 'hasEmptyMailbox' | 'wantsSignal'>;
+
 /** Ends waits from the mail and the clock. */
 export class Waits {
-  /** The positions of the messages that a wait has taken or refused. */
-  readonly taken: Set<number> = new Set<number>();
+  readonly #taken = new Set<number>();
   readonly #table: StepTable;
   readonly #asked: ReadonlyMap<string, Asked>;
   readonly #mail: readonly StoredMessage[];
@@ -45,9 +47,9 @@ export class Waits {
     this.#mail = mail;
     this.#accept = accept;
     for (const { state, message, ignored = [] } of table.steps.values()) {
-      if (message !== undefined) this.taken.add(message);
+      if (message !== undefined) this.#taken.add(message);
       // A wait that is still open sees its signals again, because a deployment may have corrected its `parse`.
-      if (state !== 'running') for (const at of ignored) this.taken.add(at);
+      if (state !== 'running') for (const at of ignored) this.#taken.add(at);
     }
   }
 
@@ -80,6 +82,11 @@ export class Waits {
     for (const [name = '', wait] of takers)
       if (this.#isMailbox(wait)) this.#emptyLooks.set(name, { ...wait, takeBack: this.#table.beforeWaits() });
     return this.#end(first, first.step.kind === 'signal' ? { timedOut: true } : {}, nowMs);
+  }
+
+  /** The positions of the messages that a wait has taken or refused. */
+  get taken(): ReadonlySet<number> {
+    return this.#taken;
   }
 
   /** Whether a signal could still take back a time-out. */
@@ -117,12 +124,12 @@ export class Waits {
     const mail = takers.size === 0 ? [] : this.#mail;
     const repeats = repeatsIn(mail);
     for (const [at, message] of mail.entries()) {
-      const taker = this.taken.has(at) || repeats.has(at) ? undefined : takers.get(message.signal?.name);
+      const taker = this.#taken.has(at) || repeats.has(at) ? undefined : takers.get(message.signal?.name);
       if (taker === undefined) continue;
       if ((message.storedMs ?? 0) > latestMs) break;
       const { name, request } = taker.asked;
       const payload = this.#accept(message, name, request.signal?.parse);
-      this.taken.add(at);
+      this.#taken.add(at);
       if (payload === undefined) {
         this.#ignore(name, at);
         continue;
@@ -151,7 +158,7 @@ export class Waits {
   #isMailbox({ asked: { given, request } }: Wait): boolean {
     return (
       (request.waitMs ?? Infinity) <= 0 ||
-      [...this.taken].some((at) => this.#mail[at]?.signal?.name === given)
+      [...this.#taken].some((at) => this.#mail[at]?.signal?.name === given)
     );
   }
 

@@ -1,4 +1,4 @@
-import { describeError, type ErrorReporter, errorCode, type Runtime } from '@quorate/runtime';
+import { describeError, type ErrorReporter, errorCode } from '@quorate/runtime';
 import { describeValue, stackTraceOf } from '@quorate/runtime/internal';
 import { TccSagaError } from '../../errors.js';
 import {
@@ -8,7 +8,7 @@ import {
   tccSagaEvents,
 } from '../../events.js';
 import { causesOf } from '../../participant/error-kinds.js';
-import { RunHealth } from './run-health.js';
+import type { RunHealth } from './run-health.js';
 
 const FAILED: Readonly<Record<CoordinatorErrorEvent['during'], string>> = {
   claim: 'looking for sagas that are due failed, and will be repeated',
@@ -32,12 +32,12 @@ export function thrownOf(error: unknown): { readonly thrown: string; readonly th
 
 /** Tells failures that no caller sees: to the channels of this package, and to the user's `onError` or `logger`. */
 export class Failures {
-  readonly runs: RunHealth;
+  readonly #health: RunHealth;
   readonly #owner: string;
   readonly #report: ErrorReporter;
 
-  constructor(owner: string, report: ErrorReporter, runtime: Runtime) {
-    this.runs = new RunHealth(runtime, report);
+  constructor(owner: string, report: ErrorReporter, health: RunHealth) {
+    this.#health = health;
     this.#owner = owner;
     this.#report = report;
   }
@@ -63,7 +63,7 @@ export class Failures {
     const { op, branch, definition, error } = event;
     // The coordinator interrupted it because the instance turns back: nothing is broken, and it is not repeated.
     if (causesOf(error).some((cause) => errorCode(cause) === 'ATTEMPT_ABANDONED')) return;
-    this.runs.failed(definition, `${op} ${branch}`, event.id, error);
+    this.#health.failed(definition, `${op} ${branch}`, event.id, error);
     this.#report(
       error,
       `the ${op} of branch ${describeValue(branch)} of ${describeValue(definition)} failed, and ${repeated ? 'will be' : 'is not'} repeated`,
@@ -114,7 +114,12 @@ export class Failures {
     const reason = reasons.join('; ') || 'unknown';
     const what = `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} attempts`;
     const cure = 'Fix the cause, then retry it with `quorate saga retry` or in the inspector';
-    this.runs.failed(definition, 'stuck', id, new TccSagaError('SAGA_STUCK', `${what}: ${reason}. ${cure}`));
+    this.#health.failed(
+      definition,
+      'stuck',
+      id,
+      new TccSagaError('SAGA_STUCK', `${what}: ${reason}. ${cure}`),
+    );
     this.#report(reason, what);
   }
 

@@ -1,20 +1,23 @@
 /** The contracts of a run with its coordinator, and with its driver. */
 import type { RestoreContext, Runtime } from '@quorate/runtime';
 import type { Quarantine } from '@quorate/runtime/internal';
-import type { AnyDefinition, Outcome } from '../../definition/definition.js';
+import type { Outcome } from '../../definition/definition.js';
 import type { Failures } from './failures.js';
+import type { HeldDefinitions } from './held-definitions.js';
+import type { RunHealth } from './run-health.js';
 import type { Pauses } from './pauses.js';
 import type { Notifications } from '../messages/notifications.js';
 import type { RateLimits } from './rate-limits.js';
 import type { PoolQueue } from './pool-queue.js';
 import type { Survivors } from './survivors.js';
-import type { BeginRow, ClaimedInstance, Store, StoreRow } from '../../stores/store.js';
+import type { ClaimedInstance, AnyStore, StoreRow } from '../../stores/store.js';
 
 /** The coordinator, as its runs see it. */
 export interface RunHost {
-  readonly store: Store;
+  readonly store: AnyStore;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly health: RunHealth;
   readonly notifications: Notifications;
   readonly rateLimits: RateLimits;
   readonly poolQueue: PoolQueue;
@@ -25,10 +28,7 @@ export interface RunHost {
   readonly leaseMs: number;
   readonly stuckAfter: number;
   readonly restoreContext?: RestoreContext | undefined;
-  readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
-  readonly definitions: () => readonly AnyDefinition[];
-  /** An instance has begun. */
-  readonly begun: (row: Omit<BeginRow, 'lease'>) => void;
+  readonly definitions: HeldDefinitions;
   /** A claim or a write of an instance is durable. */
   readonly changed: (instance: ClaimedInstance) => void;
   /** Another instance may be due. */

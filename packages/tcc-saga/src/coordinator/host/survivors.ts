@@ -1,16 +1,16 @@
 import type { Runtime } from '@quorate/runtime';
 import type { Survivor } from '../../core/lost-leases.js';
 import type { StoredMessage } from '../../stores/mail.js';
-import type { Store } from '../../stores/store.js';
+import type { AnyStore } from '../../stores/store.js';
 
 /** Tells sagas that their watched runs in this process have lost their leases, but did not die; see `core/lost-leases.ts`. */
 export class Survivors {
-  readonly #store: Store;
+  readonly #store: AnyStore;
   readonly #runtime: Runtime;
   readonly #owed = new Map<string, { readonly id: string; readonly survivor: Survivor }>();
   #isPosting = false;
 
-  constructor(store: Store, runtime: Runtime) {
+  constructor(store: AnyStore, runtime: Runtime) {
     this.#store = store;
     this.#runtime = runtime;
   }

@@ -1,14 +1,14 @@
 /** The ties between function sagas: a parent and its children, and a run and the one that goes on in its place. */
 import { describeValue } from '@quorate/runtime/internal';
-import type { Dialect, SqlConnection } from '@quorate/sql';
 import type { SagaRecord, StepResult } from '../../core/saga.js';
 import { forcedOf, readMail, type StoredMessage } from '../../stores/mail.js';
 import {
   type InstanceFilter,
   type InstanceRecord,
   NO_LIMIT,
-  type Store,
+  type AnyStore,
   type StoredInstance,
+  type Transaction,
 } from '../../stores/store.js';
 
 /** The number of queries after which a walk leaves a shortcut. */
@@ -29,9 +29,9 @@ interface Walk {
  * shortcuts, and gets one here.
  */
 export async function latestRuns(
-  store: Store,
+  store: AnyStore,
   ids: readonly string[],
-  { tx, mailIf }: { readonly tx?: SqlConnection<Dialect> | undefined } & Pick<InstanceFilter, 'mailIf'> = {},
+  { tx, mailIf }: { readonly tx?: Transaction | undefined } & Pick<InstanceFilter, 'mailIf'> = {},
 ): Promise<Map<string, StoredInstance>> {
   const latest = new Map<string, StoredInstance>();
   const read = new Map<string, StoredInstance>();
@@ -64,7 +64,7 @@ export async function latestRuns(
 }
 
 /** Notes a recent run in the first run of its loop. It has no transaction in common with the run, whose lock senders take last. */
-export async function noteRecentRun(store: Store, firstRun: string, recentRun: string): Promise<void> {
+export async function noteRecentRun(store: AnyStore, firstRun: string, recentRun: string): Promise<void> {
   try {
     const [first] = await store.find({ ids: [firstRun], limit: 1, mailIf: false });
     if (first === undefined) return;
@@ -94,7 +94,7 @@ export function hasFailed({ record, mail }: StoredInstance, isLate: boolean): bo
 
 /** Cancels a child, unless it has ended, turns back already or has been asked to. It follows one that goes on as a new run meanwhile. */
 export async function cancelChild(
-  store: Store,
+  store: AnyStore,
   child: StoredInstance,
   by: string,
   atMs: number,

@@ -7,12 +7,17 @@ import {
   type Runtime,
 } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { SagaRecord } from '../../core/saga.js';
 import { SagaNotFoundError, TccSagaError } from '../../errors.js';
 import { forcedOf, keysIn, readMail, type StoredMessage } from '../../stores/mail.js';
 import { withSteps } from '../../stores/pages.js';
-import { MAX_MESSAGES, NO_LIMIT, type Store, type StoredInstance } from '../../stores/store.js';
+import {
+  MAX_MESSAGES,
+  NO_LIMIT,
+  type AnyStore,
+  type StoredInstance,
+  type Transaction,
+} from '../../stores/store.js';
 import { cancelChild, latestRuns } from './children.js';
 import type { ForceEndOptions } from '../contract.js';
 import { derivedId } from '../rows/first-row.js';
@@ -29,8 +34,8 @@ export function signalKey(name: string, dedupeKey: string): string {
  * sees the run first, and may throw.
  */
 export async function postMessage(
-  store: Store,
-  tx: SqlTransaction<Dialect> | undefined,
+  store: AnyStore,
+  tx: Transaction | undefined,
   id: string,
   message: StoredMessage,
   check?: (found: StoredInstance) => unknown,
@@ -57,7 +62,7 @@ export async function postMessage(
 
 /** `Coordinator.forceEnd`. Returns the id of the run that it ended. */
 export async function forceEnd(
-  store: Store,
+  store: AnyStore,
   runtime: Runtime,
   id: string,
   options: ForceEndOptions,
@@ -91,7 +96,7 @@ export async function forceEnd(
 }
 
 /** Wakes the parent of a saga that was ended by force, and cancels its children. */
-async function cutTies(store: Store, runtime: Runtime, ended: StoredInstance): Promise<void> {
+async function cutTies(store: AnyStore, runtime: Runtime, ended: StoredInstance): Promise<void> {
   const { parent } = ended.record as SagaRecord;
   if (parent !== undefined) await store.nudge(undefined, parent);
   const { steps } = (await withSteps(store, ended)).record as SagaRecord;

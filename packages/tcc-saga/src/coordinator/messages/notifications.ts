@@ -5,7 +5,8 @@
  * learns the same from its next poll. A hint is a list of words, and names a saga only by a digest of its id.
  */
 import type { Runtime, Timer } from '@quorate/runtime';
-import { hintAfterCommitOf, type Hints } from '@quorate/sql/internal';
+import { hintAfterCommitOf } from '@quorate/sql/internal';
+import type { HintChannel } from '../../stores/saga-stores.js';
 import { derivedId } from '../rows/first-row.js';
 
 /** The least time between two hints of a coordinator. Words that come meanwhile share the next one. */
@@ -23,12 +24,6 @@ const SOON = 'soon';
 const MAIL = 'm:';
 const CHANGED = 'c:';
 
-/** The way of a database's hints. */
-export interface HintChannel {
-  readonly hints: Hints;
-  readonly name: string;
-}
-
 /** A worker, as notifications reach it. */
 export interface NotifiedWorker {
   wake(): void;
@@ -42,13 +37,12 @@ const wordsAfterCommit = new WeakMap<object, Set<string>>();
 
 /** See the top of this file. Without a channel it does nothing. */
 export class Notifications {
-  /** Whether the hints of other processes arrive. */
-  isListening = false;
   readonly #channel: HintChannel | undefined;
   readonly #runtime: Runtime;
   readonly #unsent = new Set<string>();
   readonly #watchers = new Map<string, Set<() => void>>();
   #mayListen: boolean;
+  #isListening = false;
   #worker: NotifiedWorker | undefined;
   #unsubscribe: (() => Promise<void>) | undefined;
   #unsubscribed: Promise<void> | undefined;
@@ -61,6 +55,11 @@ export class Notifications {
     this.#channel = channel;
     this.#runtime = runtime;
     this.#mayListen = mayListen;
+  }
+
+  /** Whether the hints of other processes arrive. */
+  get isListening(): boolean {
+    return this.#isListening;
   }
 
   /** A saga is due: now, or when `tx` commits. */
@@ -108,7 +107,7 @@ export class Notifications {
         if (!this.#isSending) this.#receive(hint.split(','));
       },
       onListening: (isListening) => {
-        this.isListening = isListening;
+        this.#isListening = isListening;
         this.#receive([DUE, ...this.#watchers.keys()]);
       },
       // The polls go on. A worker reports the same failure when it wants to rest.
@@ -128,7 +127,7 @@ export class Notifications {
     this.#linger?.cancel();
     this.#unsubscribed = this.#unsubscribe?.() ?? this.#unsubscribed;
     this.#unsubscribe = undefined;
-    this.isListening = false;
+    this.#isListening = false;
   }
 
   #receive(words: readonly string[]): void {

@@ -7,6 +7,7 @@ import { isFinalPivot, isWait } from '../../core/step-table.js';
 import { initialRecord } from '../../core/tcc.js';
 import type { AnyDefinition } from '../../definition/definition.js';
 import { writeKinds } from '../../definition/step-kinds.js';
+import { tccSagaEvents } from '../../events.js';
 import type { FunctionSaga } from '../../function/contract.js';
 import { FUNCTION_SHAPE, isFunctionSaga } from '../../function/define.js';
 import { Replay } from '../../function/replay.js';
@@ -83,6 +84,11 @@ export async function firstRow(
     deferred: true,
     lease: undefined,
   };
+}
+
+/** Publishes the event that an instance has begun. */
+export function publishBegun(owner: string, { id, definition }: Pick<BeginRow, 'id' | 'definition'>): void {
+  if (tccSagaEvents.step.active) tccSagaEvents.step.publish({ point: 'begun', id, definition, owner });
 }
 
 /** An id that follows from a text, so that repeating a begin begins nothing. */

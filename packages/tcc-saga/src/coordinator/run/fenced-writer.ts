@@ -6,7 +6,7 @@
  * - `in hook` while a write with a hook is in flight. It waits for a connection like any other work, so it needs renewals.
  *   So does a pause or an end that waits for a call that keeps the saga's place; see `run-slot.ts`.
  */
-import { describeError, QuorateError, retry, sleep } from '@quorate/runtime';
+import { QuorateError, retry, sleep } from '@quorate/runtime';
 import { backoffDelayMs, detached } from '@quorate/runtime/internal';
 import type { CoordinatorErrorEvent, StepPoint } from '../../events.js';
 import { History } from './history.js';
@@ -18,11 +18,12 @@ import {
   RolledBack,
   type RowWork,
   type StepWork,
-  type Store,
+  type AnyStore,
   type Stored,
   type StoreRow,
+  type Transaction,
 } from '../../stores/store.js';
-import type { RunDriver, RunEnd, RunHost } from '../host/run-host.js';
+import type { RunEnd, RunHost } from '../host/run-host.js';
 import type { RunSlot } from './run-slot.js';
 
 /** The result of a write: its effect, or why it has none. After `stopped` the run does nothing more. */
@@ -36,10 +37,10 @@ const WHILE_LOCKED = { minMs: 5, maxMs: 250 };
 export interface WritingRun {
   readonly host: RunHost;
   readonly instance: ClaimedInstance;
-  readonly driver: RunDriver;
-  readonly slot: RunSlot;
   readonly stopSignal: AbortSignal;
-  instanceError: string | undefined;
+  handOverRow(): StoreRow | undefined;
+  lastMessage(): string;
+  fail(during: 'hook', error: unknown): void;
   written(sentAt: number): void;
   halt(reason: Error): void;
   lose(): void;
@@ -51,14 +52,14 @@ export interface WritingRun {
 
 /** See the top of this file. */
 export class FencedWriter {
-  /** The driver's last write, including what the driver does with its result. A hand-over waits for it. */
-  last: Promise<unknown> | undefined;
   readonly #run: WritingRun;
+  readonly #slot: RunSlot;
   readonly #history: History;
   #state: FencedWriter['state'] = 'idle';
 
-  constructor(run: WritingRun) {
+  constructor(run: WritingRun, slot: RunSlot) {
     this.#run = run;
+    this.#slot = slot;
     this.#history = new History(run.instance, run.host.owner);
   }
 
@@ -67,9 +68,8 @@ export class FencedWriter {
   }
 
   /** Writes the state, in one transaction with `hook` if there is one. A run whose fence has moved on is lost. */
-  async save(row: StoreRow, hook: EndHook | undefined): Promise<Saved> {
-    if (row.why !== 'decision' && this.#run.slot.keepsPlace && !(await this.#callsHaveEnded()))
-      return 'stopped';
+  async save(row: StoreRow, hook: EndHook<Transaction> | undefined): Promise<Saved> {
+    if (row.why !== 'decision' && this.#slot.keepsPlace && !(await this.#callsHaveEnded())) return 'stopped';
     this.#state = hook === undefined ? 'writing' : 'in hook';
     const result =
       hook === undefined ? await this.#saveAlone(row) : await detached(() => this.#saveWith(row, hook));
@@ -91,7 +91,7 @@ export class FencedWriter {
     const { runtime, store } = this.#run.host;
     const signal = this.#run.stopSignal;
     const progress: { hasBegun?: true; sent?: { readonly row: CheckedRow; readonly atMs: number } } = {};
-    const rowOf: RowWork = async (tx) => {
+    const rowOf: RowWork<Transaction> = async (tx) => {
       signal.throwIfAborted();
       progress.hasBegun = true;
       const row = this.#checked(await work(tx));
@@ -130,9 +130,7 @@ export class FencedWriter {
 
   /** Gives the instance back with all that the stopped run knows of it. Never rejects. */
   async handOver(): Promise<void> {
-    // A write in flight would otherwise take back the lease that is given up here.
-    await this.last;
-    const row = this.#run.driver.handOverRow();
+    const row = this.#run.handOverRow();
     try {
       // A renewal may hold the row for a moment.
       for (let tries = 1; row !== undefined && tries <= 5; tries++) {
@@ -163,7 +161,7 @@ export class FencedWriter {
 
   /** Keeps the lease until the calls that hold the saga's place have returned. Resolves with false if the run stops first. */
   async #callsHaveEnded(): Promise<boolean> {
-    const { slot, stopSignal } = this.#run;
+    const [slot, { stopSignal }] = [this.#slot, this.#run];
     this.#state = 'in hook';
     while (slot.keepsPlace && !stopSignal.aborted) await slot.nextChange(stopSignal).catch(() => undefined);
     this.#state = 'idle';
@@ -188,7 +186,7 @@ export class FencedWriter {
     const isDecision = row.why === 'decision';
     if (isDecision)
       this.#run.halt(new QuorateError('ATTEMPT_ABANDONED', `saga ${this.#run.instance.id} is handed over`));
-    const last = (isDecision ? this.#run.driver.handOverRow() : undefined) ?? row;
+    const last = (isDecision ? this.#run.handOverRow() : undefined) ?? row;
     try {
       const stored = await retry(runtime, () => write(last), {
         ...AFTER_FAILURE,
@@ -210,26 +208,25 @@ export class FencedWriter {
    * The last write and the hook, in one transaction. The write comes first: its row lock keeps everybody else away
    * for as long as the hook takes, and a lease that is gone is noticed before the hook runs.
    */
-  async #saveWith(row: StoreRow, hook: EndHook): Promise<Saved | undefined> {
+  async #saveWith(row: StoreRow, hook: EndHook<Transaction>): Promise<Saved | undefined> {
     try {
       return await this.#whenUnlocked(row, (checked) =>
         this.#run.host.store.storeWith(checked, async (tx) => {
           await this.#run.inContext('end', undefined, async () => await hook(tx));
-          this.#run.host.failures.runs.succeeded(this.#run.instance.definition, 'hook');
+          this.#run.host.health.succeeded(this.#run.instance.definition, 'hook');
           this.#run.point('hooked');
         }),
       );
     } catch (error) {
       if (this.#run.stopSignal.aborted) return 'stopped';
       if (error === NEW_MAIL) return 'hook-failed';
-      this.#run.report('hook', error);
-      this.#run.instanceError = describeError(error);
+      this.#run.fail('hook', error);
       return 'hook-failed';
     }
   }
 
   /** Repeats a write while another transaction has locked the row. It holds no connection meanwhile. */
-  async #whenUnlocked(row: StoreRow, write: Store['store']): Promise<Stored | undefined> {
+  async #whenUnlocked(row: StoreRow, write: AnyStore['store']): Promise<Stored | undefined> {
     const { runtime } = this.#run.host;
     const checked = this.#checked(row);
     for (let tries = 1; ; tries++) {
@@ -248,12 +245,12 @@ export class FencedWriter {
   }
 
   #checked(row: StoreRow): CheckedRow {
-    return this.#history.check(row, this.#run.driver.lastMessage?.() ?? '');
+    return this.#history.check(row, this.#run.lastMessage());
   }
 
   #confirmed(row: CheckedRow, sentAt: number): void {
     this.#history.confirmed(row);
-    this.#run.host.failures.runs.stored(this.#run.instance.definition, row.why);
+    this.#run.host.health.stored(this.#run.instance.definition, row.why);
     this.#run.written(sentAt);
   }
 }

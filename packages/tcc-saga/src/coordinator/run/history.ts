@@ -15,7 +15,7 @@ import {
   type ClaimedInstance,
   type Columns,
   stateOf,
-  type Store,
+  type AnyStore,
   type StoreRow,
 } from '../../stores/store.js';
 
@@ -79,7 +79,7 @@ export class History {
    * Other services have not gone back, so the instance keeps its direction. One that was going back is cancelled. One that was
    * going forward gets `graceMs` to repeat its steps before its deadline can turn it.
    */
-  async resume(store: Store, graceMs: number, nowMs: number): Promise<Error | undefined> {
+  async resume(store: AnyStore, graceMs: number, nowMs: number): Promise<Error | undefined> {
     const { id } = this.#instance;
     const [found] = await store.find({ ids: [id], limit: 1 });
     if (found === undefined)

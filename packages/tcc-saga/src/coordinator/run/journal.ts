@@ -1,5 +1,4 @@
-import { deferred, type Deferred, describeError, retry } from '@quorate/runtime';
-import type { SqlTransaction } from '@quorate/sql';
+import { deferred, type Deferred, retry } from '@quorate/runtime';
 import {
   afterLostLeases,
   hasNoteOf,
@@ -16,12 +15,21 @@ import { markOfLast, messageOf, readMail, readMessage, type StoredMessage } from
 import { joinPages, pageCount, pagedRecord, Pager, withSteps } from '../../stores/pages.js';
 import { readMessages, remembered } from '../../stores/remembered.js';
 import { linesOf } from '../../stores/mail-lines.js';
-import { type EndHook, isPaged, NO_LIMIT, type StoreRow, UNSTORABLE } from '../../stores/store.js';
+import {
+  type EndHook,
+  isPaged,
+  NO_LIMIT,
+  type StepWork,
+  type Stored,
+  type StoreRow,
+  UNSTORABLE,
+  type Transaction,
+} from '../../stores/store.js';
 import { type StoredOutput, storedOutput } from '../../values.js';
 import type { StuckEvent } from '../../events.js';
 import { afterReopening } from './history.js';
 import { isConflictText } from '../../participant/error-kinds.js';
-import type { Saved } from './fenced-writer.js';
+import type { FencedWriter, Saved } from './fenced-writer.js';
 import type { Run } from './run.js';
 import type { RunDriver } from '../host/run-host.js';
 
@@ -43,6 +51,7 @@ export type SagaDriverOf = (journal: Journal, record: SagaRecord, claim: SagaCla
 export class Journal implements RunDriver {
   readonly run: Run;
   readonly mail: StoredMessage[];
+  readonly #writer: FencedWriter;
   readonly #definition: AnySaga;
   readonly #driverOf: SagaDriverOf;
   /** Undefined until the steps are loaded, and may run. */
@@ -55,8 +64,9 @@ export class Journal implements RunDriver {
   /** The last row that was made after they had returned. */
   #rowWithoutNotes: StoreRow | undefined;
 
-  constructor(run: Run, definition: AnySaga, driverOf: SagaDriverOf) {
+  constructor(run: Run, writer: FencedWriter, definition: AnySaga, driverOf: SagaDriverOf) {
     this.run = run;
+    this.#writer = writer;
     this.mail = readMail(run.instance.mail);
     this.#definition = definition;
     this.#driverOf = driverOf;
@@ -67,7 +77,6 @@ export class Journal implements RunDriver {
   }
 
   start(): void {
-    this.run.point('claimed');
     const { record, mailCount } = this.run.instance;
     if (pageCount(record) > 0 || this.mail.length < mailCount) void this.#load();
     else this.#start(joinPages(record) as SagaRecord);
@@ -121,11 +130,25 @@ export class Journal implements RunDriver {
   }
 
   /** Writes a row that was made of `record`. After a pause or the end, this run is over. */
-  async write(row: StoreRow, record: SagaRecord, hook?: EndHook): Promise<Saved> {
+  write(row: StoreRow, record: SagaRecord, hook?: EndHook<Transaction>): Promise<Saved> {
+    return this.run.writing(this.#write(row, record, hook));
+  }
+
+  /** See {@link FencedWriter.saveAfter}. */
+  writeAfter(work: StepWork, timeoutMs: number | undefined): Promise<Stored | 'stopped'> {
+    return this.#writer.saveAfter(work, timeoutMs);
+  }
+
+  /** See {@link FencedWriter.dependOnEnd}. */
+  dependOnEnd(id: string): void {
+    this.#writer.dependOnEnd(id);
+  }
+
+  async #write(row: StoreRow, record: SagaRecord, hook: EndHook<Transaction> | undefined): Promise<Saved> {
     const { why } = row;
     if (why === 'end') this.run.endDeadline();
     this.run.point(why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending');
-    const result = await this.run.writer.save(row, hook);
+    const result = await this.#writer.save(row, hook);
     if (this.run.isStopped()) return 'stopped';
     if (typeof result === 'string') return result;
     if (why !== 'decision') this.#returned?.resolve();
@@ -201,19 +224,21 @@ export class Journal implements RunDriver {
   }
 
   /** The user's hook for this end. */
-  hookOf(record: SagaRecord): EndHook | undefined {
+  hookOf(record: SagaRecord): EndHook<Transaction> | undefined {
     const hook = this.#definition.hooks[record.status === 'completed' ? 'completed' : 'compensated'];
-    return hook === undefined ? undefined : (tx) => hook(tx, sagaOutcomeOf(this.run.instance, record));
+    return hook === undefined
+      ? undefined
+      : (tx) => hook(tx as never, sagaOutcomeOf(this.run.instance, record));
   }
 
   /** Reads the messages that have come in. */
-  async readMail(tx?: SqlTransaction): Promise<void> {
+  async readMail(tx?: Transaction): Promise<void> {
     const from = this.mail.length;
     this.#receive(await this.unreadMail(tx), from);
   }
 
   /** The lines of the messages that this run does not know yet. */
-  unreadMail(tx?: SqlTransaction): Promise<string[]> {
+  unreadMail(tx?: Transaction): Promise<string[]> {
     return readMessages(this.run.host.store, { id: this.run.id, from: this.mail.length, to: NO_LIMIT }, tx);
   }
 
@@ -254,11 +279,10 @@ export class Journal implements RunDriver {
     const { claims = 0, ...record } = found;
     if (this.run.instance.shape !== shape) {
       const error = new DefinitionMismatchError(this.run.id, name, version, this.run.instance.shape);
-      this.run.report('load', error);
-      this.run.instanceError = describeError(error);
+      this.run.fail('load', error);
       // Lost leases that were not dealt with are left to the right definition.
       const unchanged = { ...record, claims: claims + 1 + sparedDeaths };
-      this.run.writer.last = this.write(this.row('retry', unchanged, this.retryAtMs()), unchanged);
+      void this.write(this.row('retry', unchanged, this.retryAtMs()), unchanged);
       return;
     }
     const verdict = afterLostLeases(record, {
@@ -293,7 +317,7 @@ export class Journal implements RunDriver {
     if (this.run.isStopped()) return;
     const returned = (this.#returned = deferred());
     const noted = withNoteOf(this.run.fence, record, watched);
-    await (this.run.writer.last = this.write(this.row('decision', noted, 0), noted));
+    await this.write(this.row('decision', noted, 0), noted);
     if (!this.run.isStopped()) {
       this.#waiting = undefined;
       this.#resume(noted);

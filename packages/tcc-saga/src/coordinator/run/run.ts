@@ -1,4 +1,11 @@
-import { type BackoffOptions, deferred, QuorateError, type Timer, withSpan } from '@quorate/runtime';
+import {
+  type BackoffOptions,
+  deferred,
+  describeError,
+  QuorateError,
+  type Timer,
+  withSpan,
+} from '@quorate/runtime';
 import { backoffDelayMs, type Debt, inRestoredContext, Lease } from '@quorate/runtime/internal';
 import type { BarrierOp } from '../../core/barrier.js';
 import { PUBLISH_PROGRESS } from '../../definition/progress.js';
@@ -6,7 +13,7 @@ import { LeaseLostError } from '../../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../../events.js';
 import { AttemptLimit, type AttemptTerms, lateAttempt } from './attempt-limit.js';
 import { spanOf } from '../rows/headers.js';
-import type { ClaimedInstance } from '../../stores/store.js';
+import type { ClaimedInstance, Renewal, StoreRow } from '../../stores/store.js';
 import { FencedWriter } from './fenced-writer.js';
 import { lostInPause } from '../host/pauses.js';
 import type { OpenCall, RunSlot } from './run-slot.js';
@@ -15,32 +22,33 @@ import { StepProgress } from './step-progress.js';
 
 /**
  * One instance in the hands of one coordinator, from claim to end, pause or loss of the lease. It holds the lease and makes the
- * attempts. Its `driver` decides what to do for a TCC or a saga, and its `writer` stores that.
+ * attempts. Its `driver` decides what to do for a TCC or a saga, and its `writer` stores that. It is:
+ *
+ * - `running` at first;
+ * - `halted` once it invokes nothing more, while it may still be handing the instance over;
+ * - `stopped` once its lease is gone or given back.
  */
 export class Run {
   readonly id: string;
   readonly fence: number;
   /** Resolves when this run does nothing more; never rejects. */
   readonly finished: Promise<RunEnd>;
-  readonly driver: RunDriver;
-  readonly writer: FencedWriter;
   readonly host: RunHost;
   readonly instance: ClaimedInstance;
-  readonly slot: RunSlot;
+  readonly #driver: RunDriver;
+  readonly #writer: FencedWriter;
+  readonly #slot: RunSlot;
+  #state: 'running' | 'halted' | 'stopped' = 'running';
   /** Aborts when this run may not go on. Node makes a signal only when it is read, which costs more than an empty step. */
   readonly #stopped = new AbortController();
-  #hasStopped = false;
   /** The attempts in flight, each with the function that ends the wait for it. */
   readonly #attempts = new Map<AbortController, (reason: Error) => void>();
-  /** The last error of the instance as a whole, such as that of its hook. */
-  instanceError: string | undefined;
-  /** Whether it has called the user's code. */
-  hasInvoked = false;
+  #instanceError: string | undefined;
+  #lastWrite: Promise<unknown> | undefined;
+  #hasInvoked = false;
   /** Whether it counts among the runs that a suspect of a crash waits for. */
   #isAmongOthers = true;
   readonly #claimedAt: number;
-  /** Whether it invokes nothing more. It may still be handing the instance over. */
-  #halted = false;
   #hasEnded = false;
   #lease: Lease;
   /** Set while the lease is out after a pause of the process, and a renewal may still win it back. */
@@ -58,55 +66,115 @@ export class Run {
     instance: ClaimedInstance,
     claimedAt: number,
     slot: RunSlot,
-    driverOf: (run: Run) => RunDriver,
+    driverOf: (run: Run, writer: FencedWriter) => RunDriver,
   ) {
     this.host = host;
     this.instance = instance;
-    this.slot = slot;
+    this.#slot = slot;
     this.id = instance.id;
     this.fence = instance.fence;
     this.#claimedAt = claimedAt;
-    this.writer = new FencedWriter(this);
+    this.#writer = new FencedWriter(this, slot);
     this.#lease = this.#hold(claimedAt);
-    this.#progress = host.failures.runs.owesProgress(instance.definition, instance.id);
+    this.#progress = host.health.owesProgress(instance.definition, instance.id);
     this.finished = this.#outcome.promise;
     host.quarantine.enter();
     host.changed(instance);
-    this.driver = driverOf(this);
+    this.#driver = driverOf(this, this.#writer);
   }
 
   /** Whether a renewal makes sense: a write under way renews the lease itself. */
   get renewable(): boolean {
-    return this.writer.state === 'idle' && !this.#halted;
+    return this.#writer.state === 'idle' && !this.isStopped();
   }
 
   /** Whether its lease depends on renewals at the moment. */
   get needsRenewal(): boolean {
-    return this.writer.state !== 'writing' && !this.#halted;
+    return this.#writer.state !== 'writing' && !this.isStopped();
   }
 
   /** The number of messages that this run knows. */
   get mailCount(): number {
-    return this.driver.mailCount;
+    return this.#driver.mailCount;
   }
 
-  /** The lease was renewed by a request that was sent at `sentAt`. */
-  renewed(sentAt: number): void {
+  /** Whether it has called the user's code. */
+  get hasInvoked(): boolean {
+    return this.#hasInvoked;
+  }
+
+  /** The last error of the instance as a whole, such as that of its hook. */
+  get instanceError(): string | undefined {
+    return this.#instanceError;
+  }
+
+  /** The driver's last write, including what the driver does with its result. A hand-over waits for it. */
+  get lastWrite(): Promise<unknown> | undefined {
+    return this.#lastWrite;
+  }
+
+  start(): void {
+    this.point('claimed');
+    this.#driver.start();
+  }
+
+  /** Takes `write` for the last write, and returns it. */
+  writing<T>(write: Promise<T>): Promise<T> {
+    return (this.#lastWrite = write);
+  }
+
+  /** Notes the error of the instance as a whole for the next write, or with undefined that there is none. */
+  noteError(error: Error | string | undefined): void {
+    this.#instanceError = typeof error === 'object' ? describeError(error) : error;
+  }
+
+  /** Reports an error of the instance as a whole, and notes it. */
+  fail(during: CoordinatorErrorEvent['during'], error: unknown): void {
+    this.report(during, error);
+    this.#instanceError = describeError(error);
+  }
+
+  handOverRow(): StoreRow | undefined {
+    return this.#driver.handOverRow();
+  }
+
+  /** Marks the last message that this run knows: see `markOfLast`. */
+  lastMessage(): string {
+    return this.#driver.lastMessage?.() ?? '';
+  }
+
+  /** Whether a call with this key is in flight. */
+  isCalling(key: string): boolean {
+    return this.#slot.isCalling(key);
+  }
+
+  /** Takes the answer to a renewal that was sent at `sentAt`. */
+  onRenewal({ renewed, lost, mail }: Renewal, sentAt: number): void {
+    if (renewed) this.#renewed(sentAt);
+    // A run that ended meanwhile did not lose its lease.
+    if (!this.renewable) return;
+    if (mail !== undefined) this.#driver.receive(mail);
+    else if (lost) void this.#writer.refused();
+  }
+
+  #renewed(sentAt: number): void {
     this.#lease.renewed(sentAt);
     // The fence held, so nobody has taken the instance while the lease was out.
-    if (!this.#lease.isHeld() && !this.#halted) this.#lease = this.#hold(sentAt);
+    if (!this.#lease.isHeld() && !this.isStopped()) this.#lease = this.#hold(sentAt);
   }
 
   /** Stops at once, and gives the instance back with all that is known of it. Never rejects. */
   async handOver(reason: Error): Promise<void> {
-    if (this.#hasStopped) return;
+    if (this.#state === 'stopped') return;
     this.#stop(reason);
-    await this.writer.handOver();
+    // A write in flight would otherwise take back the lease that is given up here.
+    await this.#lastWrite;
+    await this.#writer.handOver();
   }
 
   /** Stops because somebody else holds the lease, or may. */
   lose(): void {
-    if (this.#hasStopped) return;
+    if (this.#state === 'stopped') return;
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
     if (this.#doubt !== undefined && this.#attempts.size > 0)
@@ -116,7 +184,7 @@ export class Run {
 
   /** Whether this run was stopped. A call, because that can change during every await. */
   isStopped(): boolean {
-    return this.#halted;
+    return this.#state !== 'running';
   }
 
   /** Aborts when this run may not go on. */
@@ -147,7 +215,7 @@ export class Run {
     this.#doubt?.cancel();
     this.#deadlineTimer?.cancel();
     this.#outcome.resolve(end);
-    this.driver.onEnd?.();
+    this.#driver.onEnd?.();
   }
 
   leaveOthers(): void {
@@ -163,7 +231,7 @@ export class Run {
   report(during: CoordinatorErrorEvent['during'], error: unknown, piece: string = during): void {
     this.host.failures.error(during, error, this.id);
     if (during !== 'signal' && during !== 'release')
-      this.host.failures.runs.failed(this.instance.definition, piece, this.id, error);
+      this.host.health.failed(this.instance.definition, piece, this.id, error);
   }
 
   retryMs(attempt: number, options: BackoffOptions): number {
@@ -178,16 +246,16 @@ export class Run {
     call: (control: Pick<AbortController, 'signal'>, progress: () => void) => Promise<T>,
   ): Promise<T> {
     const open = { key: `${op} ${branch}` };
-    if (!this.#halted && !this.slot.admits(open.key)) await this.#waitForSlot(open.key);
+    if (!this.isStopped() && !this.#slot.admits(open.key)) await this.#waitForSlot(open.key);
     // After a pause of the process, the lease may be over although its timer has not run yet.
     if (!this.#lease.isHeld()) this.lose();
-    if (this.#hasStopped) throw this.#stopped.signal.reason;
+    if (this.#state === 'stopped') throw this.#stopped.signal.reason;
     const controller = new AbortController();
     const answer = deferred<T>();
     const abandon = (reason: Error): void => {
       answer.reject(reason);
       controller.abort(reason);
-      this.slot.abandon(open);
+      this.#slot.abandon(open);
     };
     const timer = new AttemptLimit(hasConnection ? this.host.runtime : this.host.poolQueue, timeoutMs, () => {
       abandon(lateAttempt(this.id, op, branch, timeoutMs));
@@ -202,19 +270,19 @@ export class Run {
     };
     this.#attempts.set(controller, abandon);
     this.#progress.settled();
-    this.hasInvoked = true;
+    this.#hasInvoked = true;
     this.point('invoking', branch, op);
     try {
       this.inContext(op, branch, () => call(controller, progress), open).then(answer.resolve, answer.reject);
       const result = await answer.promise;
-      this.host.failures.runs.succeeded(this.instance.definition, open.key);
+      this.host.health.succeeded(this.instance.definition, open.key);
       return result;
     } finally {
       timer.cancel();
       this.#attempts.delete(controller);
       this.#stepProgress?.remove(branch);
       if (this.#attempts.size === 0 && !this.#hasEnded)
-        this.#progress = this.host.failures.runs.owesProgress(this.instance.definition, this.id);
+        this.#progress = this.host.health.owesProgress(this.instance.definition, this.id);
       this.point('returned', branch, op);
     }
   }
@@ -224,8 +292,8 @@ export class Run {
     const controller = new AbortController();
     this.#attempts.set(controller, (reason) => controller.abort(reason));
     try {
-      do await this.slot.nextChange(controller.signal);
-      while (!this.slot.admits(key));
+      do await this.#slot.nextChange(controller.signal);
+      while (!this.#slot.admits(key));
     } finally {
       this.#attempts.delete(controller);
     }
@@ -248,7 +316,7 @@ export class Run {
     return withSpan(
       () => spanOf(instance, op, branch),
       () =>
-        this.slot.during(open, () =>
+        this.#slot.during(open, () =>
           inRestoredContext(host.restoreContext, instance.record.headers ?? {}, call),
         ),
     );
@@ -264,12 +332,12 @@ export class Run {
   written(sentAt: number): void {
     this.#progress.progressed();
     this.host.changed(this.instance);
-    this.renewed(sentAt);
+    this.#renewed(sentAt);
   }
 
   /** Aborts the operations in flight, and no longer waits for them. */
   halt(reason: Error): void {
-    this.#halted = true;
+    if (this.#state === 'running') this.#state = 'halted';
     for (const abandon of this.#attempts.values()) abandon(reason);
   }
 
@@ -289,7 +357,7 @@ export class Run {
   #leaseLost(): void {
     const giveUp = (): void => {
       // Whether a write in flight still counts is decided by its fence.
-      if (this.writer.state === 'idle') this.lose();
+      if (this.#writer.state === 'idle') this.lose();
     };
     const askMs = this.host.pauses.askMs();
     if (askMs === 0) giveUp();
@@ -298,7 +366,7 @@ export class Run {
 
   #stop(reason: Error): void {
     this.halt(reason);
-    this.#hasStopped = true;
+    this.#state = 'stopped';
     this.#stopped.abort(reason);
     this.end({ how: 'stopped' });
   }

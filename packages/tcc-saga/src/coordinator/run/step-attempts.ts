@@ -3,7 +3,10 @@ import { describeError } from '@quorate/runtime';
 import { stackTraceOf, UnstorableValueError } from '@quorate/runtime/internal';
 import type { SagaOp, StepRecord, StepResult } from '../../core/saga.js';
 import type { StepLimits } from '../../definition/step.js';
-import { inputOf } from '../../values.js';
+import type { Request } from '../../function/requests.js';
+import { stepContext } from '../../function/step-context.js';
+import type { Transaction } from '../../stores/store.js';
+import { inputOf, storedOutput } from '../../values.js';
 import { isOfOneAmongSeveral } from '../../participant/attempt-calls.js';
 import { cameAfterUndo, conflictIn, InputMismatch, isRefusal } from '../../participant/error-kinds.js';
 import { retryTerms } from './retry-policy.js';
@@ -18,6 +21,30 @@ export interface StepAttempt {
   readonly limits: StepLimits;
   /** The step as it was before this attempt. */
   readonly known: StepRecord | undefined;
+}
+
+/** Makes one attempt at a step or a compensation of a function saga, or at the step of a task. */
+export function callStep(
+  run: Run,
+  call: StepAttempt,
+  request: Request,
+  { tx, isTask }: { readonly tx?: Transaction | undefined; readonly isTask: boolean },
+): Promise<StepResult> {
+  const { op, name, limits, known } = call;
+  const terms = { timeoutMs: limits.timeoutMs, hasConnection: tx !== undefined };
+  return run.attempt(op, name, terms, (control, progress) =>
+    withinRateLimits(run, limits, known, [control, progress], async () => {
+      const taken: { signal?: AbortSignal } = {};
+      const context = stepContext(run.instance, call, known, () => (taken.signal = control.signal), progress);
+      const answer = await request[op]?.(context, tx);
+      return {
+        outcome: 'succeeded',
+        ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
+        // A task that was asked to stop may have returned early. Any other has done its work: see `StepRecord.stands`.
+        ...(isTask && taken.signal?.aborted !== true && { stands: true }),
+      };
+    }),
+  );
 }
 
 /** Calls the user's code within an attempt, unless a rate limit makes the step wait. */

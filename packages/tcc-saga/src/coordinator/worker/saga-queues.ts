@@ -7,10 +7,10 @@ import {
   type Slots,
   type WorkerQueue,
 } from '@quorate/runtime/internal';
-import type { AnyDefinition } from '../../definition/definition.js';
 import { TccSagaError } from '../../errors.js';
 import { type Census, tallyOf, TROUBLES } from '../../stores/census.js';
 import { isTask } from '../../stores/queues.js';
+import type { HeldDefinitions } from '../host/held-definitions.js';
 import type { RunHealth } from '../host/run-health.js';
 
 /** The parts of a coordinator that its watch needs. */
@@ -20,9 +20,9 @@ export interface SagaQueueOptions {
   /** Undefined on a database of an earlier release. */
   readonly census: Census | undefined;
   readonly paused: () => Promise<readonly string[]>;
-  readonly definitions: () => readonly AnyDefinition[];
+  readonly definitions: HeldDefinitions;
   readonly report: ErrorReporter;
-  readonly runHealth: RunHealth;
+  readonly health: RunHealth;
   readonly slots: Slots;
   readonly isAsleep: () => boolean;
   /** Whether this process runs an attempt at the piece of this instance. */
@@ -31,16 +31,16 @@ export interface SagaQueueOptions {
 
 /** The watch of a coordinator, not yet started. */
 export function watchSagas(options: SagaQueueOptions): QueueWatch {
-  const { runtime, owner, report, runHealth, isAsleep } = options;
+  const { runtime, owner, report, health, isAsleep } = options;
   return new QueueWatch({
     ...{ runtime, report, isAsleep },
     kind: 'saga',
     tables: tablesOf(options),
     worker: { owner, queues: () => queuesOf(options) },
-    isUrgent: () => runHealth.hasFailures,
+    isUrgent: () => health.hasFailures,
     async onReading(rows, facts, begunAt) {
       const failing = facts.tallies.filter(({ hasFailed, state }) => hasFailed === true || state === 'stuck');
-      runHealth.endFailures(
+      health.endFailures(
         begunAt,
         ({ definition, id, piece }) =>
           !failing.some(({ queue }) => queue === definition) && !options.attempts(id, piece),
@@ -53,7 +53,7 @@ export function watchSagas(options: SagaQueueOptions): QueueWatch {
 }
 
 function queuesOf({ definitions, slots }: SagaQueueOptions): WorkerQueue[] {
-  const all = definitions().toSorted((a, b) => a.version - b.version);
+  const all = definitions.all().toSorted((a, b) => a.version - b.version);
   return [...new Map(all.map((one) => [one.name, one]))].map(([name, newest]) => {
     const { idleMs, limited } = slots.usageOf(name, newest.localConcurrency !== undefined);
     const versions = all.filter((one) => one.name === name).map(({ version }) => version);
@@ -71,9 +71,9 @@ async function freePlaces(
   { tallies, workers }: QueueFacts,
 ): Promise<void> {
   for (const { name, status, reason } of rows) {
-    const isLimitedTask = definitions().some(
-      (one) => one.name === name && isTask(one) && 'limit' in one && one.limit !== undefined,
-    );
+    const isLimitedTask = definitions
+      .all()
+      .some((one) => one.name === name && isTask(one) && 'limit' in one && one.limit !== undefined);
     if (!isLimitedTask || status !== 'degraded' || reason !== 'no-process') continue;
     const own = tallies.filter(({ queue }) => queue === name);
     const dropped = new Set(own.flatMap(({ version }) => version ?? []));

@@ -5,6 +5,7 @@ import {
   errorCode,
   type ErrorReporter,
   type Health,
+  type QueueStatus,
 } from '@quorate/runtime';
 import {
   addSleeper,
@@ -34,7 +35,7 @@ import { driverOf } from './drivers.js';
 import { withIncarnation } from '../rows/incarnation.js';
 import { nextDueMs } from './next-due.js';
 import { Pauses } from '../host/pauses.js';
-import { renew, startRenewals } from './renewals.js';
+import { HeldRuns } from './held-runs.js';
 import { Run } from '../run/run.js';
 import type { RunHost } from '../host/run-host.js';
 import { RunSlot } from '../run/run-slot.js';
@@ -44,7 +45,7 @@ import type { ClaimedInstance, News } from '../../stores/store.js';
 import { Survivors } from '../host/survivors.js';
 
 /** The parts and settings of a worker, all checked. */
-export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | 'survivors'> {
+export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | 'survivors' | 'wake'> {
   readonly pollMs: number;
   readonly sleepAfterMs: number;
   /** Whether it may poll less often while it is idle and the store notifies it. */
@@ -53,8 +54,6 @@ export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | '
   /** The most instances of all definitions together, if the user gave a number. */
   readonly concurrency: number | undefined;
   readonly report: ErrorReporter;
-  /** The newest version of a definition, which sets the number of slots for all of them. */
-  readonly newestOf: (name: string) => AnyDefinition | undefined;
   readonly oldSnapshots: OldSnapshots | undefined;
   readonly census: Census | undefined;
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
@@ -71,15 +70,15 @@ const BURST_PAUSE_MS = 50;
  * Claims instances that are due, holds their leases and runs them.
  *
  * One loop claims as many as each definition has free slots. Then it sleeps until the next poll, or until it is woken: an instance
- * may be due. Another loop renews all leases with one request.
+ * may be due.
  *
  * Where a notification wakes all workers together, the quickest would take a whole burst. So a poll there claims at most twice as many
  * as the one before.
  */
 export class Worker {
-  readonly queues: QueueWatch;
+  readonly #queues: QueueWatch;
   readonly #options: WorkerOptions & RunHost;
-  readonly #runs = new Map<string, Run>();
+  readonly #runs: HeldRuns;
   readonly #slots: Slots;
   readonly #claims: FairClaims;
   readonly #notStarted: HealthTracker;
@@ -91,7 +90,6 @@ export class Worker {
   readonly #drains = new SerialQueue();
   #closing = false;
   #polls: Loop | undefined;
-  #renewals: Loop | undefined;
   #removeSleeper: (() => void) | undefined;
   /** The most instances that the next poll claims, where workers are notified. */
   #burstPart = 1;
@@ -101,14 +99,17 @@ export class Worker {
   #freed: Deferred<void> | undefined;
 
   constructor(options: WorkerOptions) {
-    const { runtime, concurrency } = options;
+    const { runtime, concurrency, definitions } = options;
     const quarantine = new Quarantine(runtime, () => {
       this.#roomMade();
     });
     const pauses = new Pauses(runtime, options.leaseMs);
-    this.#options = { ...options, pauses, quarantine, survivors: new Survivors(options.store, runtime) };
+    const survivors = new Survivors(options.store, runtime);
+    this.#options = { ...options, pauses, quarantine, survivors, wake: () => this.wake() };
+    this.#runs = new HeldRuns(this.#options, options.pollMs);
     this.#slots = new Slots(runtime, {
-      sizeOf: (name) => options.newestOf(name)?.localConcurrency ?? concurrency ?? DEFAULT_SLOTS,
+      // The newest version of a definition sets the number of slots for all of them.
+      sizeOf: (name) => definitions.newest(name)?.localConcurrency ?? concurrency ?? DEFAULT_SLOTS,
       total: concurrency,
       onFree: () => {
         this.#roomMade();
@@ -121,13 +122,12 @@ export class Worker {
     this.#idleClock = new IdleClock(runtime, options.sleepAfterMs);
     this.#notStarted = new HealthTracker(runtime);
     this.#notStarted.stopped();
-    this.queues = watchSagas({
+    this.#queues = watchSagas({
       ...options,
       paused: async () => (await options.store.queues?.paused()) ?? [],
-      runHealth: options.failures.runs,
       slots: this.#slots,
       isAsleep: () => this.#idleClock.isSleepy && this.#isIdle(),
-      attempts: (id, piece) => this.#runs.get(id)?.slot.isCalling(piece) === true,
+      attempts: (id, piece) => this.#runs.isCalling(id, piece),
     });
   }
 
@@ -138,9 +138,9 @@ export class Worker {
     this.#lackedTables = false;
     // A poll answers only the starts that came before it.
     let asked = this.#firstPoll;
-    this.#renewals ??= startRenewals(this.#options, this.#runs);
+    this.#runs.startRenewals();
     if (this.#options.sleepAfterMs < Infinity) this.#removeSleeper ??= addSleeper(() => this.wake());
-    if (!this.#closing) this.queues.start();
+    if (!this.#closing) this.#queues.start();
     this.#polls ??= startLoop({
       runtime,
       what: 'claiming sagas',
@@ -172,7 +172,9 @@ export class Worker {
         const delayMs = Math.min(this.#expectMs, pollMs);
         this.#expectMs *= 2;
         if (!this.#idleClock.isSleepy || !this.#isIdle()) return delayMs;
-        const sleepMs = await this.#idleClock.sleepMs(() => nextDueMs(store, this.#options.definitions()));
+        const sleepMs = await this.#idleClock.sleepMs(() =>
+          nextDueMs(store, this.#options.definitions.all()),
+        );
         return Math.max(delayMs, sleepMs);
       },
     });
@@ -186,7 +188,7 @@ export class Worker {
 
   async #drain(limit: DrainLimit | undefined): Promise<void> {
     if (this.#closing) throw new CoordinatorClosedError('drain');
-    this.#renewals ??= startRenewals(this.#options, this.#runs);
+    this.#runs.startRenewals();
     this.#draining = true;
     try {
       while (limit?.stop.aborted !== true) {
@@ -210,7 +212,7 @@ export class Worker {
 
   /** Whether an instance is due while calls that nobody waits for hold its slots. */
   async #lacksSlots(): Promise<boolean> {
-    const full = this.#options.definitions().filter(({ name }) => this.#claims.full.has(name));
+    const full = this.#options.definitions.all().filter(({ name }) => this.#claims.full.has(name));
     return full.length > 0 && (await nextDueMs(this.#options.store, full)) <= 0;
   }
 
@@ -218,27 +220,24 @@ export class Worker {
   async #windDown(cutOff: AbortSignal): Promise<void> {
     await abortable(this.#idle(), cutOff).catch(() => undefined);
     if (this.#polls !== undefined) return;
-    await this.#handOverAll();
+    await this.#runs.handOverAll();
     await this.#idle();
-  }
-
-  #handOverAll(): Promise<unknown> {
-    const runs = [...this.#runs.values()];
-    return Promise.all(
-      runs.map((run) => run.handOver(new CoordinatorClosedError(`saga ${run.id} was given back`))),
-    );
   }
 
   health(): Health {
     const polls = this.#polls ?? this.#notStarted;
-    const { failures, oldSnapshots } = this.#options;
+    const { health, oldSnapshots } = this.#options;
     return worstHealth(
       polls.health(),
-      this.#renewals?.health(),
-      failures.runs.health(this.#slots.health()),
+      this.#runs.health(),
+      health.health(this.#slots.health()),
       oldSnapshots?.health(),
-      this.queues.health(),
+      this.#queues.health(),
     );
+  }
+
+  queues(): Promise<QueueStatus[]> {
+    return this.#queues.queues();
   }
 
   /** Whether this worker takes up instances. */
@@ -251,23 +250,14 @@ export class Worker {
     return this.#runs.has(id);
   }
 
-  /** The instances that this process works on. */
-  runs(): Run[] {
-    return [...this.#runs.values()];
+  /** See {@link HeldRuns.onMail}. */
+  onMail(hasMail: (id: string) => boolean): number {
+    return this.#runs.onMail(hasMail);
   }
 
-  /** A message was posted: a run of this process need not wait for its next renewal to learn of it. */
-  async deliver(id: string): Promise<void> {
-    const run = this.#runs.get(id);
-    if (run?.renewable !== true) {
-      this.wake();
-      return;
-    }
-    await detached(() => renew(this.#options, [run])).catch((error: unknown) => {
-      this.#options.failures.error('renew', error);
-    });
-    // It paused meanwhile, and the message has made it due.
-    if (!this.#runs.has(id)) this.wake();
+  /** See {@link HeldRuns.deliver}. */
+  deliver(id: string): Promise<void> {
+    return this.#runs.deliver(id);
   }
 
   /** Keeps a slot for an instance that is being inserted with a lease; false when there is none, or others wait for it. */
@@ -319,18 +309,18 @@ export class Worker {
     const { runtime, store } = this.#options;
     this.stopClaiming();
     this.#removeSleeper?.();
-    this.#options.failures.runs.close();
+    this.#options.health.close();
     this.#options.oldSnapshots?.close();
     this.#firstPoll.resolve();
     const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
     if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
-    const handOvers = this.#handOverAll().then(() => store.news?.flush());
+    const handOvers = this.#runs.handOverAll().then(() => store.news?.flush());
     const rest = [
       polled,
-      this.#renewals?.stop(CLOSE_GRACE_MS),
+      this.#runs.close(CLOSE_GRACE_MS),
       this.#idle(),
       store.news?.close(),
-      this.queues.stop(),
+      this.#queues.stop(),
       alsoAwaited(),
     ];
     const answered = await settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([handOvers, ...rest]));
@@ -348,7 +338,7 @@ export class Worker {
   async #mayRest(news: News): Promise<boolean> {
     const { restsWhenIdle, leaseMs } = this.#options;
     if (!restsWhenIdle || !this.#isIdle()) return false;
-    const definitions = this.#options.definitions();
+    const definitions = this.#options.definitions.all();
     if (definitions.some(isLimited)) return false;
     return news.mayRest(
       definitions,
@@ -383,16 +373,12 @@ export class Worker {
 
   /** Claims up to `most` due instances as long as there are slots, and returns how many. */
   async #claimDue(most: number, turn?: Turn): Promise<number> {
-    const { store, runtime, owner, leaseMs } = this.#options;
-    const definitions = this.#options.definitions();
-    const names = [...new Set(definitions.map(({ name }) => name))];
+    const { store, runtime, owner, leaseMs, pauses, survivors } = this.#options;
+    const definitions = this.#options.definitions.all();
+    const names = this.#options.definitions.names();
     // After a pause of the process, it would claim what it still runs.
-    if (this.#options.pauses.askMs() > 0)
-      await renew(
-        this.#options,
-        [...this.#runs.values()].filter((run) => !run.isStopped()),
-      );
-    void this.#options.survivors.post();
+    if (pauses.askMs() > 0) await this.#runs.renewAll();
+    void survivors.post();
     if (definitions.some(isLimited)) await this.#admit(definitions.filter(isLimited), turn);
     const count = await this.#claims.claimDue(names, most, async (group, limit) => {
       const wanted = definitions.filter(({ name }) => group.includes(name));
@@ -445,19 +431,18 @@ export class Worker {
   }
 
   #adopt(instance: ClaimedInstance, sentAt: number): void {
-    const definition = this.#options.definitionOf(instance.definition, instance.version);
+    const definition = this.#options.definitions.of(instance);
     // Claims name the versions that are held, so there always is one.
     if (definition === undefined) return;
-    // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
-    this.#runs.get(instance.id)?.lose();
+    this.#runs.lose(instance.id);
     const slot = this.#slotFor(definition);
-    const run = new Run(this.#options, withIncarnation(instance), sentAt, slot, (one) =>
-      driverOf(definition, one),
+    const run = new Run(this.#options, withIncarnation(instance), sentAt, slot, (one, writer) =>
+      driverOf(definition, one, writer),
     );
-    this.#runs.set(instance.id, run);
+    this.#runs.add(run, sentAt);
     this.#claims.served(definition.name);
     void run.finished.then((end) => {
-      if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
+      this.#runs.delete(run);
       this.stayAwake();
       void this.#options.oldSnapshots?.worked();
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
@@ -467,9 +452,7 @@ export class Worker {
       slot.runEnded();
       this.#roomMade();
     });
-    // A claim that had to wait, as for a connection, has used up a part of its lease.
-    if (this.#options.runtime.monotonic() - sentAt > this.#options.leaseMs / 3) this.#renewals?.wake();
-    run.driver.start();
+    run.start();
   }
 
   #slotFor(definition: AnyDefinition): RunSlot {
@@ -486,9 +469,7 @@ export class Worker {
   /** A worker that only drains must not keep the process alive afterwards. */
   #stopUnusedRenewals(): void {
     if (this.#polls !== undefined || this.#draining || !this.#isIdle()) return;
-    void this.#renewals?.stop(Infinity);
-    this.#renewals = undefined;
-    this.#options.pauses.expectRenewal(Infinity);
+    this.#runs.suspendRenewals();
   }
 }
 

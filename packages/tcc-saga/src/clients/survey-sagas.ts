@@ -1,32 +1,26 @@
 // Chooses the survey of a coordinator: statements on its table, or else its `list`.
 import { type Runtime, systemRuntime } from '@quorate/runtime';
-import { processWide } from '@quorate/runtime/internal';
+import { findInternals } from '../coordinator/client/internals.js';
 import type { Coordinator, ListFilter } from '../coordinator/contract.js';
-import type { Instance } from './instance.js';
-import { placeOf, type SagaSurvey, type StatusCount, SURVEY, type SurveyFilter } from './survey.js';
+import type { Instance } from '../operations/instance.js';
+import {
+  placeOf,
+  type SagaSurvey,
+  type StatusCount,
+  SURVEY,
+  type SurveyFilter,
+} from '../operations/survey.js';
 
 type Lister = Pick<Coordinator, 'list'>;
-
-const surveys = /* @__PURE__ */ processWide(
-  'tcc-saga#surveys',
-  () => new WeakMap<Lister, () => SagaSurvey>(),
-);
 
 /**
  * The read-only questions of a dashboard: counts, pages, and rates. Given a wrapper in place of a coordinator, or one on a
  * memory store, it answers from the oldest 100,000 instances of `list`.
  */
 export function surveySagas(coordinator: Pick<Coordinator, 'list'>): SagaSurvey {
-  return surveys.get(coordinator)?.() ?? listSurvey(coordinator, systemRuntime);
-}
-
-/** Lets {@link surveySagas} reach the store of a coordinator. */
-export function offerSurvey(
-  coordinator: Lister,
-  runtime: Runtime,
-  survey: (() => SagaSurvey) | undefined,
-): void {
-  surveys.set(coordinator, survey ?? (() => listSurvey(coordinator, runtime)));
+  const internals = findInternals(coordinator);
+  if (internals?.coordinator !== coordinator) return listSurvey(coordinator, systemRuntime);
+  return internals.survey() ?? listSurvey(coordinator, internals.runtime);
 }
 
 function listSurvey(coordinator: Lister, runtime: Runtime): SagaSurvey {

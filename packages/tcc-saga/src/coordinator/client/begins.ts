@@ -1,0 +1,136 @@
+/** The begin of an instance: its options, its first row, and the insert. If this process has a free slot, the insert is also its first claim. */
+import { identifierOption, numberOption, optionNames, randomId } from '@quorate/runtime';
+import type { AnyDefinition } from '../../definition/definition.js';
+import { SagaConflictError } from '../../errors.js';
+import type { TaskDeclaration } from '../../function/task.js';
+import { labelsOption } from '../../stores/labels.js';
+import { mayBeTaken } from '../../stores/queues.js';
+import { type BeginRow, type ClaimedInstance, MAX_MS, type Transaction } from '../../stores/store.js';
+import type { BeginOptions, BeginResult } from '../contract.js';
+import type { RunHost } from '../host/run-host.js';
+import { type Beginning, firstRow, publishBegun } from '../rows/first-row.js';
+import { headersOfBegin } from '../rows/headers.js';
+import { withReusableId } from '../rows/incarnation.js';
+import type { Worker } from '../worker/worker.js';
+import { BEGIN_OPTIONS } from './option-names.js';
+
+/** The parts and settings of a coordinator that a begin needs. */
+export interface BeginHost
+  extends
+    Pick<RunHost, 'store' | 'runtime' | 'owner' | 'leaseMs' | 'definitions' | 'notifications'>,
+    Pick<Beginning, 'scope'> {
+  readonly worker: Worker;
+  readonly paged: boolean;
+  /** The coordinator's option. */
+  readonly headers: () => unknown;
+  readonly checkTransaction: (tx: unknown) => unknown;
+  readonly refuseWhenClosed: (what: string) => void;
+}
+
+/** `Coordinator.begin`. */
+export async function begin(
+  host: BeginHost,
+  given: AnyDefinition,
+  options: BeginOptions<unknown, Transaction>,
+): Promise<BeginResult> {
+  host.refuseWhenClosed('begin');
+  const definition = host.definitions.copyOf(given);
+  optionNames('options', options, BEGIN_OPTIONS);
+  if (options.tx !== undefined) host.checkTransaction(options.tx);
+  return beginOnce(host, await rowOf(host, definition, options), options.tx);
+}
+
+/** Checks the values of the options except `tx`, and makes the row. It reads the input before its first await. */
+export async function rowOf(
+  host: BeginHost,
+  definition: AnyDefinition | TaskDeclaration,
+  options: BeginOptions<unknown, Transaction>,
+): Promise<BeginRow> {
+  const { runtime, paged, scope, headers: commonHeaders } = host;
+  const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
+  const { tx, dedupeKey, input } = options;
+  const headers = headersOfBegin(commonHeaders(), options.headers);
+  const isNamed = options.id !== undefined;
+  const id = isNamed ? identifierOption('id', options.id) : randomId(runtime);
+  const labels = labelsOption(options.labels);
+  const first = await firstRow(runtime, definition, {
+    id,
+    input,
+    headers,
+    labels,
+    paged,
+    ...(scope && { scope }),
+  });
+  return {
+    ...first,
+    record: isNamed ? withReusableId(first.record) : first.record,
+    dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
+    delayMs,
+    deferred: tx !== undefined || delayMs > 0,
+  };
+}
+
+/** Begins an instance, or finds the one that has its id or dedupe key. */
+export async function beginOnce(
+  host: BeginHost,
+  row: Omit<BeginRow, 'lease'>,
+  tx: Transaction | undefined,
+): Promise<BeginResult> {
+  for (;;) {
+    const created = tx === undefined ? await insert(host, row) : await enlist(host, row, tx);
+    if (created) return { id: row.id, created };
+    const existing = await host.store.findBegun(tx, row);
+    // Undefined when the one that stood in the way was pruned between the two statements.
+    if (existing === undefined) continue;
+    await host.store.confirm?.(tx);
+    if (existing.definition === row.definition) return { id: existing.id, created };
+    throw new SagaConflictError(row.id, row.definition, existing.definition);
+  }
+}
+
+/** Inserts the row outside of any transaction. Returns false if its id or dedupe key is taken. */
+export async function insert(host: BeginHost, row: Omit<BeginRow, 'lease'>): Promise<boolean> {
+  const sentAt = host.runtime.monotonic();
+  const startsHere = row.delayMs === 0 && host.definitions.of(row) !== undefined;
+  // Only a claim knows whether a task is paused, and whether a more urgent one is waiting.
+  const lease =
+    startsHere && row.record.task !== true && host.worker.reserve(row.definition)
+      ? { owner: host.owner, leaseMs: host.leaseMs }
+      : undefined;
+  let nowMs: number | undefined;
+  try {
+    const leased = { ...row, lease };
+    const inBatch =
+      row.record.labels === undefined
+        ? host.store[mayBeTaken(row) ? 'beginNamed' : 'begin']?.(leased)
+        : undefined;
+    nowMs = await (inBatch ?? host.store.beginIn(undefined, leased));
+    if (nowMs !== undefined) publishBegun(host.owner, row);
+    return nowMs !== undefined;
+  } finally {
+    const { server, prunedMs } = host.store;
+    const claimed = nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server, prunedMs };
+    if (lease !== undefined) await host.worker.unreserve(row.definition, claimed, sentAt);
+    else if (claimed !== undefined && startsHere) host.worker.wake();
+    if (lease === undefined && claimed !== undefined && row.delayMs === 0) host.notifications.due();
+    host.worker.stayAwake();
+  }
+}
+
+async function enlist(host: BeginHost, row: Omit<BeginRow, 'lease'>, tx: Transaction): Promise<boolean> {
+  const created = (await host.store.beginIn(tx, { ...row, lease: undefined })) !== undefined;
+  if (created) {
+    publishBegun(host.owner, row);
+    host.worker.expect();
+    if (row.delayMs === 0) host.notifications.due(tx);
+  }
+  return created;
+}
+
+/** An instance that was inserted with its first claim made. */
+function claimedBy(row: Omit<BeginRow, 'lease'>, nowMs: number): ClaimedInstance {
+  const { id, definition, version, shape, record } = row;
+  const input = JSON.parse(row.input) as unknown;
+  const claim = { fence: 1, attempts: 1, nowMs, remainingMs: row.deadlineMs, mail: '', mailCount: 0 };
+  return { id, definition, version, shape, record, input, createdMs: nowMs, ...claim };
+}

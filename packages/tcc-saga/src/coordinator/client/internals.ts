@@ -1,0 +1,50 @@
+/** The way from a coordinator, which is all that a client or `quorate` gets, to its parts. */
+import { InvalidOptionError, type Runtime } from '@quorate/runtime';
+import type { SagaSurvey } from '../../operations/survey.js';
+import type { Worker } from '../worker/worker.js';
+import type { LaterBegins } from './later-begins.js';
+import type { Observers } from './observers.js';
+import type { TaskQueues } from './task-queues.js';
+
+/** A registered symbol, because a client from the ESM build may get a coordinator from the CommonJS build. */
+export const INTERNALS: unique symbol = Symbol.for('@quorate/tcc-saga#coordinator');
+
+/** The parts of a coordinator that other modules of the toolkit use. */
+export interface Internals {
+  /** Tells the coordinator from a wrapper that has copied its members. */
+  readonly coordinator: object;
+  readonly runtime: Runtime;
+  readonly observers: Observers;
+  readonly taskQueues: TaskQueues;
+  readonly laterBegins: LaterBegins;
+  readonly worker: Pick<Worker, 'stopClaiming'>;
+  /** Undefined if the store has no survey. */
+  readonly survey: () => SagaSurvey | undefined;
+}
+
+/** Undefined for anything but a coordinator. */
+export function findInternals(coordinator: unknown): Internals | undefined {
+  return (coordinator as { readonly [INTERNALS]?: Internals } | null | undefined)?.[INTERNALS];
+}
+
+/** Checks the option `coordinator`. */
+export function internalsOf(coordinator: unknown): Internals {
+  const internals = findInternals(coordinator);
+  if (internals !== undefined) return internals;
+  throw new InvalidOptionError(
+    'coordinator',
+    coordinator,
+    'the result of createCoordinator(), or q.coordinator',
+  );
+}
+
+/** The begins of schedules. */
+export function laterBeginsOf(coordinator: object): LaterBegins {
+  return internalsOf(coordinator).laterBegins;
+}
+
+/** The first half of a close: the coordinator takes up no more instances. Those that run go on, and its calls work until `close`. */
+export function stopClaiming(coordinator: object): void {
+  const { worker } = internalsOf(coordinator);
+  worker.stopClaiming();
+}
