@@ -2,6 +2,7 @@
 import { describeError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { TccSagaError } from '../errors.js';
+import type { Asked } from './asked.js';
 
 export function notDeterministic(id: string, difference: string): Error {
   return new TccSagaError(
@@ -53,4 +54,12 @@ export function rerunRepeatsUuid(): Error {
     'the function calls s.uuid() before a step that this rerun keeps, so it gets the same value as before; ' +
       'retry the saga if no step that was compensated uses that value as its key, or else cancel it and rerun it from its first step',
   );
+}
+
+/** The mistake of a step that nobody has waited for. A signal that never mattered has no effect to lose. */
+export function forgotten(asked: ReadonlyMap<string, Asked>): Error | undefined {
+  const loose = [...asked.values()].find((one) => !one.awaited && one.request.traits.kind !== 'signal');
+  if (loose === undefined) return undefined;
+  const message = `the function returned without waiting for ${describeValue(loose.name)}; await it`;
+  return new TccSagaError('STEP_NOT_AWAITED', message);
 }

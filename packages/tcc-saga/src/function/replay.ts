@@ -22,6 +22,7 @@ import {
   type StatefulContext,
   TIMED_OUT,
 } from './contract.js';
+import { forgotten } from './mistakes.js';
 import { Publications } from './publications.js';
 import { Rejections } from './rejections.js';
 import {
@@ -482,14 +483,6 @@ function rejected(error: Error): Promise<never> {
   const promise = Promise.reject(error);
   promise.catch(() => undefined);
   return promise;
-}
-
-/** The mistake of a step that nobody has waited for. A signal that never mattered has no effect to lose. */
-function forgotten(asked: ReadonlyMap<string, Asked>): Error | undefined {
-  const loose = [...asked.values()].find((one) => !one.awaited && one.request.traits.kind !== 'signal');
-  if (loose === undefined) return undefined;
-  const message = `the function returned without waiting for ${describeValue(loose.name)}; await it`;
-  return new TccSagaError('STEP_NOT_AWAITED', message);
 }
 
 function versionOf({ options = {} }: Continuation): number | undefined {

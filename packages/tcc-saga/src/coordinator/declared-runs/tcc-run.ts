@@ -22,7 +22,7 @@ import { conflictIn, isConflictText, isRefusal } from '../../participant/error-k
 import { requestedPauseMs } from '../run/retry-policy.js';
 import type { FencedWriter } from '../run/fenced-writer.js';
 import type { Run } from '../run/run.js';
-import type { RunDriver } from '../host/run-host.js';
+import type { RunDriver, RunHost } from '../host/run-host.js';
 import type { EndHook, StoreRow, Transaction } from '../../stores/store.js';
 import { inputOf, storedOutput } from '../../values.js';
 
@@ -30,6 +30,7 @@ import { inputOf, storedOutput } from '../../values.js';
 export class TccRun implements RunDriver {
   readonly mailCount: number;
   readonly #run: Run;
+  readonly #host: RunHost;
   readonly #writer: FencedWriter;
   readonly #definition: TccDefinition;
   readonly #stored: TccRecord;
@@ -42,6 +43,7 @@ export class TccRun implements RunDriver {
     const { instance } = run;
     this.mailCount = instance.mailCount;
     this.#run = run;
+    this.#host = run.host;
     this.#writer = writer;
     this.#definition = definition;
     this.#stored = instance.record as TccRecord;
@@ -111,16 +113,16 @@ export class TccRun implements RunDriver {
       return { outcome: 'succeeded', ...storedOutput(`the output of branch ${branch}`, answer) };
     } catch (thrown) {
       const error = conflictIn(thrown) ?? thrown;
-      this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.#run.host.runtime, error));
+      this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.#host.runtime, error));
       // Another try would do no better, and every branch is cancelled whatever its try did.
       if (op === 'try' && (error instanceof UnstorableValueError || error instanceof NonRetryableError)) {
-        this.#run.host.failures.unstorable(this.#run.id, definition, branch, error);
+        this.#host.failures.unstorable(this.#run.id, definition, branch, error);
         return { outcome: 'refused', error: describeError(error) };
       }
       const isFirstCall = this.#machine?.record.branches[branch]?.tryError === undefined;
       const refused = op === 'try' && isRefusal(error, isFirstCall);
       if (!refused && !this.#run.isStopped())
-        this.#run.host.failures.attempt({
+        this.#host.failures.attempt({
           id: this.#run.id,
           definition,
           branch,
@@ -190,7 +192,7 @@ export class TccRun implements RunDriver {
   }
 
   #row(why: StoreRow['why'], record: TccRecord): StoreRow {
-    const { leaseMs } = this.#run.host;
+    const { leaseMs } = this.#host;
     const common = { id: this.#run.id, fence: this.#run.fence, why, record, mailCount: this.mailCount };
     if (why === 'decision') return { ...common, error: undefined, attempts: 1, delayMs: leaseMs };
     if (why === 'end') return { ...common, error: undefined, attempts: this.#attempt, delayMs: 0 };
@@ -222,10 +224,10 @@ export class TccRun implements RunDriver {
 
   #reportStuck(record: TccRecord): void {
     const errors = byBranch(record, (known) => known.secondError ?? known.tryError);
-    const isStuck = this.#attempt >= this.#run.host.stuckAfter || Object.values(errors).some(isConflictText);
+    const isStuck = this.#attempt >= this.#host.stuckAfter || Object.values(errors).some(isConflictText);
     if (!isStuck || isTerminal(record.status)) return;
     if (this.#run.instanceError !== undefined) errors[''] = this.#run.instanceError;
-    this.#run.host.failures.stuck({
+    this.#host.failures.stuck({
       id: this.#run.id,
       definition: this.#definition.name,
       status: record.status,

@@ -1,7 +1,7 @@
 /**
  * A function saga in memory: its function, its steps and its mail. It hands the function its outcomes, and makes the moves that need
  * no input or output. `core/function.ts` names its states, and `function-run.ts` drives it. Others may read `table`, but only this
- * class changes it.
+ * class and its parts change it.
  */
 import { asError, describeError, sleep } from '@quorate/runtime';
 import { backoffDelayMs } from '@quorate/runtime/internal';
@@ -362,7 +362,8 @@ export class FunctionMachine implements core.FunctionState {
     this.table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
     this.#record = { ...this.#record, ...thrownOf(end.error) };
     this.#arrivals.pollChildrenNow();
-    this.#run.host.failures.thrown(this.#run.instance.definition, end.error);
+    const { failures } = this.#run.host;
+    failures.thrown(this.#run.instance.definition, end.error);
   }
 
   #asksForPivot(): boolean {

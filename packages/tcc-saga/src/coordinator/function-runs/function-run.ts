@@ -5,20 +5,26 @@
  * The loop stores each decision before it acts on it. Each write returns new messages, so a cancellation stops the next step.
  */
 import * as core from '../../core/function.js';
-import type { SagaClaim, SagaOrder, SagaRecord } from '../../core/saga.js';
+import {
+  NEVER_MS,
+  type SagaClaim,
+  type SagaOrder,
+  type SagaRecord,
+  type StepResult,
+} from '../../core/saga.js';
 import type { FunctionSaga } from '../../function/contract.js';
 import * as mistakes from '../../function/mistakes.js';
+import { attemptAt } from '../../function/step-context.js';
 import { isTask } from '../../stores/queues.js';
-import type { StoreRow } from '../../stores/store.js';
+import type { StoreRow, Transaction } from '../../stores/store.js';
 import type { Answer } from './arrivals.js';
 import { lookAtChildren } from './child-steps.js';
 import { FunctionMachine } from './function-machine.js';
 import type { Journal, SagaDriver } from '../run/journal.js';
 import type { Run } from '../run/run.js';
-import type { StepAttempt } from '../run/step-attempts.js';
+import { callStep, resultOfError, type StepAttempt } from '../run/step-attempts.js';
 import { Wakeups } from './wakeups.js';
 import { FunctionExit } from './function-exit.js';
-import { FunctionSteps } from './function-steps.js';
 import { FunctionWriter } from './function-writer.js';
 import { beginChildren } from './successors.js';
 
@@ -31,7 +37,6 @@ export class FunctionRun implements SagaDriver {
   readonly #claim: SagaClaim;
   readonly #saga: FunctionMachine;
   readonly #writer: FunctionWriter;
-  readonly #steps: FunctionSteps;
   readonly #exit: FunctionExit;
   readonly #wakeups = new Wakeups();
 
@@ -50,7 +55,6 @@ export class FunctionRun implements SagaDriver {
     this.#claim = claim;
     this.#saga = new FunctionMachine(journal, stored, claim, inFlight);
     this.#writer = new FunctionWriter(journal, this.#saga);
-    this.#steps = new FunctionSteps(this.#run, this.#saga, this.#writer, this.#wakeups, isTask(definition));
     this.#exit = new FunctionExit(journal, this.#saga, this.#writer);
   }
 
@@ -100,7 +104,7 @@ export class FunctionRun implements SagaDriver {
       if (saga.isFull) await this.#writer.write('decision');
       else if (!this.#run.isStopped() && !this.#wakeups.hasCome && saga.pollMs() > nowMs) {
         const move = saga.nextMove(nowMs);
-        if (move.type === 'invoke') await this.#steps.invokeAll(move);
+        if (move.type === 'invoke') await this.#invokeAll(move);
         else if (move.type === 'turn' || move.type === 'fail' || move.type === 'undo-losers') saga.make(move);
         else if (move.type === 'examine') await saga.examine(move.steps, this.#definition);
         else if ((await this.#exit.rest(move)) !== 'new mail') return;
@@ -148,5 +152,73 @@ export class FunctionRun implements SagaDriver {
       this.#run.report('load', error);
       saga.pollFailed();
     }
+  }
+
+  /** Invokes the steps that are still due once they are durable. Then it waits for a transaction among them, or the next event. */
+  async #invokeAll(move: Extract<core.Move, { type: 'invoke' }>): Promise<void> {
+    const saga = this.#saga;
+    if (move.interrupt) this.#run.interrupt('turns back whatever this step does');
+    if (saga.hasChanges) await this.#writer.write('decision');
+    const steps = new Map(this.#run.isStopped() ? [] : core.stepsToInvoke(saga));
+    const ready = move.steps.filter((name) => steps.has(name) && !saga.table.changed.has(name));
+    const isLocal = (name: string): boolean => steps.get(name)?.via === 'transaction';
+    for (const name of ready.filter((one) => !isLocal(one)))
+      void saga.asked(name).scope.runInAsyncScope(() => this.#invoke(name));
+    const local = ready.find(isLocal);
+    const untilMs = Math.min(move.untilMs, saga.pollMs());
+    if (local !== undefined)
+      await this.#run.writing(saga.asked(local).scope.runInAsyncScope(() => this.#transact(local)));
+    else
+      await this.#wakeups.sleep(
+        this.#run.host.runtime,
+        untilMs < NEVER_MS ? untilMs - this.#run.nowMs() : undefined,
+      );
+  }
+
+  async #invoke(name: string): Promise<void> {
+    const call = this.#saga.beginAttempt(name);
+    const result = await this.#call(call, undefined).catch((error: unknown) => this.#failed(call, error));
+    if (this.#run.isStopped()) this.#wakeups.wake();
+    else this.answered({ call, result, atMs: this.#run.nowMs() });
+  }
+
+  /** Runs a step in one transaction with its record. */
+  async #transact(name: string): Promise<void> {
+    const { table } = this.#saga;
+    const call = attemptAt(table, this.#saga.asked(name));
+    const before = table.steps.get(name)?.state;
+    const apply = (result: StepResult): void => {
+      this.#saga.returned(call, result, this.#run.nowMs());
+    };
+    try {
+      await this.#writer.commitWith([name], call.limits.timeoutMs, async (tx) => {
+        const result = await this.#call(call, tx);
+        if (table.steps.get(name)?.state !== before) throw new Error('the step was skipped meanwhile');
+        return apply.bind(undefined, result);
+      });
+    } catch (error) {
+      this.#saga.takeAnswers();
+      if (!this.#run.isStopped() && table.steps.get(name)?.state === before) apply(this.#failed(call, error));
+    }
+  }
+
+  #call(call: StepAttempt, tx: Transaction | undefined): Promise<StepResult> {
+    const known = this.#saga.table.steps.get(call.name);
+    return callStep(this.#run, { ...call, known }, this.#saga.asked(call.name).request, {
+      tx,
+      isTask: isTask(this.#definition),
+    });
+  }
+
+  #failed(call: StepAttempt, error: unknown): StepResult {
+    const { table } = this.#saga;
+    const step = table.steps.get(call.name);
+    return resultOfError(
+      this.#run,
+      call,
+      error,
+      step !== undefined && table.isRepeated(step, call.op, call.limits),
+      table.isPastPivot,
+    );
   }
 }

@@ -25,13 +25,14 @@ export class FunctionWriter {
 
   /** The store refuses a write with replies if a cancellation may have come. Then the saga reads its mail, and writes again. */
   async write(why: 'decision' | 'retry', untilMs = 0, status?: 'stuck'): Promise<void> {
+    const { notifications } = this.#run.host;
     for (let dueMs = untilMs; !this.#run.isStopped(); dueMs = 0) {
       const record = this.#saga.takeChanges(status);
       const row = this.#row(why, record, dueMs);
       const written = this.#journal.write(row, record).then((result) => {
         if (typeof result !== 'object') return result;
         // Callers know a loop by the id of its first run.
-        if (this.#saga.hasReplies) this.#run.host.notifications.changed(record.firstRun ?? row.id, row.id);
+        if (this.#saga.hasReplies) notifications.changed(record.firstRun ?? row.id, row.id);
         this.#saga.stored();
         return result;
       });

@@ -9,6 +9,7 @@ import type { FunctionWriter } from './function-writer.js';
 
 /** Children begin in the fenced write that records them, so a coordinator that was replaced begins none. */
 export async function beginChildren(run: Run, saga: FunctionMachine, writer: FunctionWriter): Promise<void> {
+  const { store, notifications } = run.host;
   const rows = new Map<string, BeginRow>();
   for (const [name, step] of core.openChildren(saga)) {
     const { child } = saga.asked(name).request;
@@ -23,7 +24,7 @@ export async function beginChildren(run: Run, saga: FunctionMachine, writer: Fun
   }
   if (rows.size === 0 || run.isStopped()) return;
   const committed = writer.commitWith([...rows.keys()], undefined, async (tx) => {
-    for (const row of rows.values()) await run.host.store.beginIn(tx, row);
+    for (const row of rows.values()) await store.beginIn(tx, row);
     return () => {
       for (const [name, row] of rows) saga.childBegan(name, row.id);
     };
@@ -31,7 +32,7 @@ export async function beginChildren(run: Run, saga: FunctionMachine, writer: Fun
   void run.writing(committed.catch(() => undefined));
   await committed;
   for (const row of rows.values()) announce(run, row);
-  run.host.notifications.due();
+  notifications.due();
   // One that has lost its race already is cancelled now.
   saga.pollUnwantedChildren();
 }

@@ -53,12 +53,14 @@ export interface WritingRun {
 /** See the top of this file. */
 export class FencedWriter {
   readonly #run: WritingRun;
+  readonly #host: RunHost;
   readonly #slot: RunSlot;
   readonly #history: History;
   #state: FencedWriter['state'] = 'idle';
 
   constructor(run: WritingRun, slot: RunSlot) {
     this.#run = run;
+    this.#host = run.host;
     this.#slot = slot;
     this.#history = new History(run.instance, run.host.owner);
   }
@@ -88,7 +90,7 @@ export class FencedWriter {
    * A transaction that cannot begin, as for want of a connection, is no failure of `work`: it is tried until it begins.
    */
   async saveAfter(work: StepWork, timeoutMs?: number): Promise<Stored | 'stopped'> {
-    const { runtime, store } = this.#run.host;
+    const { runtime, store } = this.#host;
     const signal = this.#run.stopSignal;
     const progress: { hasBegun?: true; sent?: { readonly row: CheckedRow; readonly atMs: number } } = {};
     const rowOf: RowWork<Transaction> = async (tx) => {
@@ -134,8 +136,8 @@ export class FencedWriter {
     try {
       // A renewal may hold the row for a moment.
       for (let tries = 1; row !== undefined && tries <= 5; tries++) {
-        if ((await this.#run.host.store.store(this.#checked(row)))?.locked !== true) return;
-        await sleep(this.#run.host.runtime, 10 * tries);
+        if ((await this.#host.store.store(this.#checked(row)))?.locked !== true) return;
+        await sleep(this.#host.runtime, 10 * tries);
       }
     } catch (error) {
       // The lease runs out by itself.
@@ -147,12 +149,12 @@ export class FencedWriter {
   async refused(): Promise<void> {
     if (this.#run.stopSignal.aborted) return;
     this.#run.lose();
-    const { store, leaseMs, runtime } = this.#run.host;
+    const { store, leaseMs, runtime } = this.#host;
     try {
       const loss = await this.#history.resume(store, leaseMs, runtime.now());
       if (loss === undefined) return;
-      this.#run.host.failures.historyLost(this.#run.instance.id, loss);
-      this.#run.host.wake();
+      this.#host.failures.historyLost(this.#run.instance.id, loss);
+      this.#host.wake();
     } catch (error) {
       // The lease runs out by itself.
       this.#run.report('release', error);
@@ -175,7 +177,7 @@ export class FencedWriter {
    * this run's last: a decision becomes a hand-over, and the next claim goes on with a new fence.
    */
   async #saveAlone(row: StoreRow): Promise<Saved | undefined> {
-    const { runtime, store } = this.#run.host;
+    const { runtime, store } = this.#host;
     const write = (one: StoreRow) => this.#whenUnlocked(one, store.store);
     try {
       return await write(row);
@@ -211,9 +213,9 @@ export class FencedWriter {
   async #saveWith(row: StoreRow, hook: EndHook<Transaction>): Promise<Saved | undefined> {
     try {
       return await this.#whenUnlocked(row, (checked) =>
-        this.#run.host.store.storeWith(checked, async (tx) => {
+        this.#host.store.storeWith(checked, async (tx) => {
           await this.#run.inContext('end', undefined, async () => await hook(tx));
-          this.#run.host.health.succeeded(this.#run.instance.definition, 'hook');
+          this.#host.health.succeeded(this.#run.instance.definition, 'hook');
           this.#run.point('hooked');
         }),
       );
@@ -227,7 +229,7 @@ export class FencedWriter {
 
   /** Repeats a write while another transaction has locked the row. It holds no connection meanwhile. */
   async #whenUnlocked(row: StoreRow, write: AnyStore['store']): Promise<Stored | undefined> {
-    const { runtime } = this.#run.host;
+    const { runtime } = this.#host;
     const checked = this.#checked(row);
     for (let tries = 1; ; tries++) {
       const sentAt = runtime.monotonic();
@@ -250,7 +252,7 @@ export class FencedWriter {
 
   #confirmed(row: CheckedRow, sentAt: number): void {
     this.#history.confirmed(row);
-    this.#run.host.health.stored(this.#run.instance.definition, row.why);
+    this.#host.health.stored(this.#run.instance.definition, row.why);
     this.#run.written(sentAt);
   }
 }

@@ -31,7 +31,7 @@ import { afterReopening } from './history.js';
 import { isConflictText } from '../../participant/error-kinds.js';
 import type { FencedWriter, Saved } from './fenced-writer.js';
 import type { Run } from './run.js';
-import type { RunDriver } from '../host/run-host.js';
+import type { RunDriver, RunHost } from '../host/run-host.js';
 
 /** Runs the steps of a saga that has been loaded. */
 export interface SagaDriver {
@@ -52,6 +52,7 @@ export class Journal implements RunDriver {
   readonly run: Run;
   readonly mail: StoredMessage[];
   readonly #writer: FencedWriter;
+  readonly #host: RunHost;
   readonly #definition: AnySaga;
   readonly #driverOf: SagaDriverOf;
   /** Undefined until the steps are loaded, and may run. */
@@ -66,6 +67,7 @@ export class Journal implements RunDriver {
 
   constructor(run: Run, writer: FencedWriter, definition: AnySaga, driverOf: SagaDriverOf) {
     this.run = run;
+    this.#host = run.host;
     this.#writer = writer;
     this.mail = readMail(run.instance.mail);
     this.#definition = definition;
@@ -80,6 +82,12 @@ export class Journal implements RunDriver {
     const { record, mailCount } = this.run.instance;
     if (pageCount(record) > 0 || this.mail.length < mailCount) void this.#load();
     else this.#start(joinPages(record) as SagaRecord);
+  }
+
+  /** Goes on with a driver whose steps need no loading, in place of `start`. */
+  adopt(whole: SagaRecord, driver: SagaDriver): void {
+    this.#pager = new Pager(this.run.instance.record, whole, this.#host.store.maxPageCharacters);
+    this.#driver = driver;
   }
 
   receive(mail: string): void {
@@ -188,7 +196,7 @@ export class Journal implements RunDriver {
     if (why !== 'retry') {
       const row = {
         attempts: 1,
-        delayMs: why === 'end' ? 0 : this.run.host.leaseMs,
+        delayMs: why === 'end' ? 0 : this.#host.leaseMs,
         ...common,
         ...pack(record),
       };
@@ -214,7 +222,7 @@ export class Journal implements RunDriver {
   /** Starts a new driver without the steps that the saga was begun with. Only for a saga that has never written. */
   restartWithoutSteps(record: SagaRecord, claim: SagaClaim): void {
     const empty: SagaRecord = { status: 'running', steps: {} };
-    this.#pager = new Pager(pagedRecord(empty), empty, this.run.host.store.maxPageCharacters);
+    this.#pager = new Pager(pagedRecord(empty), empty, this.#host.store.maxPageCharacters);
     this.#drive({ ...record, steps: {} }, claim);
   }
 
@@ -239,7 +247,7 @@ export class Journal implements RunDriver {
 
   /** The lines of the messages that this run does not know yet. */
   unreadMail(tx?: Transaction): Promise<string[]> {
-    return readMessages(this.run.host.store, { id: this.run.id, from: this.mail.length, to: NO_LIMIT }, tx);
+    return readMessages(this.#host.store, { id: this.run.id, from: this.mail.length, to: NO_LIMIT }, tx);
   }
 
   /** Like `readMail`, but it tries until it succeeds or the run stops. Never rejects. */
@@ -248,7 +256,7 @@ export class Journal implements RunDriver {
   }
 
   async #load(): Promise<void> {
-    const [{ store }, { instance }] = [this.run.host, this.run];
+    const [{ store }, { instance }] = [this.#host, this.run];
     const { pages, mail } = remembered(store);
     const loaded = await this.#retryRead(async () => {
       if (this.mail.length < instance.mailCount)
@@ -260,7 +268,7 @@ export class Journal implements RunDriver {
 
   /** Resolves with undefined if the run stops first. */
   #retryRead<T>(read: () => Promise<T>): Promise<T | undefined> {
-    return retry(this.run.host.runtime, read, {
+    return retry(this.#host.runtime, read, {
       minMs: 50,
       maxMs: 60_000,
       attempts: Infinity,
@@ -273,7 +281,7 @@ export class Journal implements RunDriver {
 
   #start(whole: SagaRecord): void {
     const { record: stored, attempts } = this.run.instance;
-    if (isPaged(stored)) this.#pager = new Pager(stored, whole, this.run.host.store.maxPageCharacters);
+    if (isPaged(stored)) this.#pager = new Pager(stored, whole, this.#host.store.maxPageCharacters);
     const { name, version, shape } = this.#definition;
     const { record: found, sparedDeaths } = afterReopening(whole);
     const { claims = 0, ...record } = found;
@@ -300,7 +308,7 @@ export class Journal implements RunDriver {
     const waiting = (this.#waiting = { ...verdict.record, status });
     if (verdict.runsAlone) this.run.leaveOthers();
     const watch = (): Promise<void> => this.#watch({ ...verdict, record: waiting });
-    (verdict.runsAlone ? this.run.host.quarantine.alone(watch) : watch()).catch((error: unknown) => {
+    (verdict.runsAlone ? this.#host.quarantine.alone(watch) : watch()).catch((error: unknown) => {
       this.run.report('load', error);
       this.run.lose();
     });
@@ -309,7 +317,7 @@ export class Journal implements RunDriver {
   /** A `retry` makes every step due at once. The margin is for a run whose estimate of the database's clock was ahead. */
   #reachMs({ read = 0 }: SagaRecord): number {
     const hasRetry = this.mail.slice(read).some(({ order }) => order?.type === 'retry');
-    return hasRetry ? Infinity : this.run.nowMs() + this.run.host.leaseMs;
+    return hasRetry ? Infinity : this.run.nowMs() + this.#host.leaseMs;
   }
 
   /** Notes this run in the watched steps, runs them, and waits until they have returned; see `core/lost-leases.ts`. */
@@ -327,7 +335,7 @@ export class Journal implements RunDriver {
       this.run.finished.then(() => true),
     ]);
     if (isLost)
-      this.run.host.survivors.add(this.run.id, { fence: this.run.fence, hadBegun: this.run.hasInvoked });
+      this.#host.survivors.add(this.run.id, { fence: this.run.fence, hadBegun: this.run.hasInvoked });
   }
 
   #resume(record: SagaRecord): void {
@@ -354,7 +362,7 @@ export class Journal implements RunDriver {
   #stuckStatus(record: SagaRecord): StuckEvent['status'] | undefined {
     const status = unstorableIn(record) === undefined ? record.status : 'stuck';
     if (isSagaOver(status)) return undefined;
-    return status === 'stuck' || failuresIn(record) >= this.run.host.stuckAfter ? status : undefined;
+    return status === 'stuck' || failuresIn(record) >= this.#host.stuckAfter ? status : undefined;
   }
 
   #reportStuck(record: SagaRecord): void {
@@ -364,7 +372,7 @@ export class Journal implements RunDriver {
     const errors = stepValues(record, (step) => step.compensationError ?? step.error);
     if (this.run.instanceError !== undefined) errors[''] = this.run.instanceError;
     const { name: definition } = this.#definition;
-    this.run.host.failures.stuck({ id: this.run.id, definition, status, attempts, errors });
+    this.#host.failures.stuck({ id: this.run.id, definition, status, attempts, errors });
   }
 }
 

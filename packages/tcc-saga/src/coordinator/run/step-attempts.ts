@@ -59,7 +59,8 @@ export function withinRateLimits(
   const { signal } = control;
   const input = (): unknown => inputOf(run.instance);
   const refusals = known?.throttled ?? 0;
-  return run.host.rateLimits.run({ limits, refusals, gid: run.id, input, signal, progress }, work);
+  const { rateLimits } = run.host;
+  return rateLimits.run({ limits, refusals, gid: run.id, input, signal, progress }, work);
 }
 
 /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */
@@ -74,16 +75,16 @@ export function resultOfError(
   const conflict = conflictIn(thrown);
   const error = conflict ?? thrown;
   const refused = op === 'run' && isRefusal(error, call.known?.unsure !== true);
-  const { definition } = run.instance;
+  const [{ definition }, { failures, runtime }] = [run.instance, run.host];
   if (op === 'run' && (error instanceof UnstorableValueError || conflict !== undefined)) {
-    run.host.failures.unstorable(run.id, definition, name, error);
+    failures.unstorable(run.id, definition, name, error);
     return { outcome: 'unstorable', error: describeError(error) };
   }
-  const terms = retryTerms(run.host.runtime, call, error, run.nowMs());
+  const terms = retryTerms(runtime, call, error, run.nowMs());
   const goesOn =
     terms.isFinal === true ? isPastPivot && op === 'run' : repeated || terms.usesAttempt === false;
   if (!refused && !run.isStopped())
-    run.host.failures.attempt({ id: run.id, definition, branch: name, op, attempt, error }, goesOn);
+    failures.attempt({ id: run.id, definition, branch: name, op, attempt, error }, goesOn);
   const stack = refused ? undefined : stackTraceOf(error);
   // A mismatch is not stored, so only a compensation keeps a late copy of the call from running on another replica.
   const isPartial =

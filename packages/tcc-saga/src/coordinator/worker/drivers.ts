@@ -11,7 +11,6 @@ import { TccRun } from '../declared-runs/tcc-run.js';
 /** The driver for each kind of definition. */
 export function driverOf(definition: AnyDefinition, run: Run, writer: FencedWriter): RunDriver {
   if (!('steps' in definition)) return new TccRun(run, writer, definition);
-  return new Journal(run, writer, definition, (...loaded) =>
-    isFunctionSaga(definition) ? functionDriver(definition, ...loaded) : new SagaRun(definition, ...loaded),
-  );
+  if (isFunctionSaga(definition)) return functionDriver(definition, run, writer);
+  return new Journal(run, writer, definition, (...loaded) => new SagaRun(definition, ...loaded));
 }
