@@ -2,7 +2,6 @@
 export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './scheduling/bounded-waits.js';
 // eslint-disable-next-line @typescript-eslint/no-deprecated -- packages of 1.0.0 import it
-export { FairShare, type FairShareOptions, type Slot } from './scheduling/deprecated-fair-share.js';
 export { type HeldSlot, localConcurrencyOption, Slots } from './scheduling/slots.js';
 export { Quarantine } from './scheduling/quarantine.js';
 export { RecentCount } from './scheduling/recent-count.js';
