@@ -33,7 +33,7 @@ export function queuePanel(
       const isPaused = (await tasksOf(id)?.isPaused()) ?? paused.includes(name);
       listed.push({
         id,
-        cells: { name, kind, state: isPaused ? 'paused' : status, ...counts },
+        cells: { queue: name, kind, state: isPaused ? 'paused' : status, ...counts },
         tone: isPaused ? 'neutral' : status === 'working' ? 'good' : 'warning',
         actions: [
           isPaused ? 'resume' : 'pause',
@@ -48,7 +48,7 @@ export function queuePanel(
   return listPanel({
     name: 'Queues',
     description: 'Single tasks are under Sagas, and single events under Outbox.',
-    columns: ['name', 'kind', 'state', ...COUNTS],
+    columns: ['queue', 'kind', 'state', ...COUNTS],
     badge: 'state',
     empty: 'No task or topic has work or a worker.',
     refreshMs: 3_000,

@@ -1,6 +1,7 @@
 // @tier slow
 import Database from 'better-sqlite3';
 import {
+  declareTask,
   defineSaga,
   defineTask,
   healthHandler,
@@ -264,6 +265,12 @@ describe.each(['tables', 'memory'])('tasks and sagas in %s', (where) => {
   });
 });
 
+it('a paused task is a task also while it has neither work nor a worker', async () => {
+  const { web, row } = await stage();
+  await web.task(declareTask('mail')).pause();
+  expect(await row('mail')).toMatchObject({ kind: 'task', counts: NONE });
+});
+
 describe('a schedule', () => {
   it('is named when its part is switched off', async () => {
     const { replica, after, row } = await stage();
@@ -276,6 +283,19 @@ describe('a schedule', () => {
     await setter.schedules.pause('report');
     await after(15);
     expect([q.health().status, (await row('report'))?.reason]).toEqual(['working', 'paused']);
+  });
+
+  it('shows a tick that waits for the one before as blocked, and as unhandled once no process runs', async () => {
+    const { replica, after, row } = await stage();
+    const poll = defineTask('poll', untilAborted, { timeoutMs: 3_600 * SECOND });
+    const q = await replica({ schedules: true, tasks: [poll] });
+    await q.schedules.set('feed', { everyMs: 10 * SECOND, overlap: 'wait', saga: poll, input: null });
+    await after(120);
+    const waiting = await row('feed');
+    expect(waiting).toMatchObject({ counts: { ...NONE, blocked: 1 }, reason: 'limited', status: 'working' });
+    expect(waiting?.oldestDueMs).toBeGreaterThanOrEqual(100 * SECOND);
+    await Promise.all([q.close({ drainMs: 0 }), after(90)]);
+    expect((await row('feed'))?.reason).toBe('no-process');
   });
 
   it.each(['task', 'saga', 'event'])('drops its own waiting ticks when it is removed: %s', async (kind) => {

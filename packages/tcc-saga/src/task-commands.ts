@@ -85,10 +85,14 @@ export const taskCommands: Readonly<Record<string, CliCommand>> = {
     { id },
     async (tasks, { id = '' }) => ({ [id]: await tasks.remove(id) }),
   ),
-  cancel: command('Cancels a task, also one that runs.', { id }, async (tasks, { id = '' }) => {
-    await tasks.cancel(id);
-    return { [id]: 'told' };
-  }),
+  cancel: command(
+    'Cancels a task, also one that runs. Answers told once the request is stored.',
+    { id },
+    async (tasks, { id = '' }) => {
+      await tasks.cancel(id);
+      return { [id]: 'told' };
+    },
+  ),
   clear: command('Removes all tasks of a name that wait.', {}, async (tasks) => ({
     removed: await tasks.clear(),
   })),

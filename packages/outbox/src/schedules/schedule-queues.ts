@@ -1,5 +1,6 @@
 /** Schedules as queues. Each has one piece of work: its next tick. */
 import { MAX_QUEUES, OVERDUE_MS, type QueueTables, type Tally } from '@quorate/runtime/internal';
+import { dueTimeOf } from '../core/schedule-state.js';
 import type { ReadSchedule, ScheduleStore } from '../store-contracts/schedule-store.js';
 import { parseSchedule } from './schedule-format.js';
 
@@ -21,12 +22,14 @@ export function scheduleTables(store: ScheduleStore): QueueTables {
           : await store.list(undefined, { from: '', to: LAST_ID, after: '', limit: MAX_QUEUES })),
         ...(first === undefined ? [] : await store.troubled(first.now, first.now - OVERDUE_MS, MAX_QUEUES)),
       ];
-      const tallies = [...new Map(rows.map((row) => [row.id, row])).values()].map(tallyOf);
+      const unique = [...new Map(rows.map((row) => [row.id, row])).values()];
       return {
-        tallies,
+        tallies: unique.map(tallyOf),
         paused: rows.flatMap(({ id, state }) => (parseSchedule(state)?.paused === true ? id : [])),
-        // Starting a tick takes no time. So a tick that is overdue shows that no process can start it.
-        workers: tallies.flatMap(({ queue, ageMs }) => (ageMs < OVERDUE_MS ? { name: queue } : [])),
+        // Starting a tick takes no time. So a row that is overdue shows that no process can start it.
+        workers: unique.flatMap(({ id, dueAt, now }) =>
+          now - (dueAt ?? now) < OVERDUE_MS ? { name: id } : [],
+        ),
       };
     },
   };
@@ -39,5 +42,8 @@ function tallyOf({ id, state: text, dueAt, now }: ReadSchedule): Tally {
   if (state.paused) return { ...tally, state: 'ready' };
   if (dueAt === null) return { ...tally, state: 'scheduled', count: 0 };
   if (state.failure !== null) return { ...tally, state: 'retrying' };
+  // With `overlap: 'wait'`, the row's time moves on while its tick waits for the work of the one before.
+  const tickAt = dueTimeOf(state) ?? dueAt;
+  if (state.overlap === 'wait' && tickAt < dueAt) return { ...tally, state: 'limited', ageMs: now - tickAt };
   return { ...tally, state: dueAt <= now ? 'ready' : 'scheduled' };
 }

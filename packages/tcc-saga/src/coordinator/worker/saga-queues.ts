@@ -106,11 +106,12 @@ function tablesOf({ census, paused }: SagaQueueOptions): QueueTables {
       const names = [...new Set(tallies.map(({ queue }) => queue))];
       for (const name of names)
         if (!kinds.has(name)) kinds.set(name, (await census.isTask(name)) ? 'task' : 'saga');
+      const pausedNames = owedOnly && names.length === 0 ? [] : await paused();
+      // Only the client of a task pauses a queue.
+      const tasks = [...new Set([...names, ...pausedNames])].filter((name) => kinds.get(name) !== 'saga');
       // These take nothing. They name the kind of a queue whose workers are gone.
-      const workers = names.flatMap((name) =>
-        kinds.get(name) === 'task' ? { name, kind: 'task' as const, versions: [] } : [],
-      );
-      return { tallies, workers, paused: owedOnly && names.length === 0 ? [] : await paused() };
+      const workers = tasks.map((name) => ({ name, kind: 'task' as const, versions: [] }));
+      return { tallies, workers, paused: pausedNames };
     },
   };
 }
