@@ -13,6 +13,7 @@ import { LockClosedError, LockUnsupportedError } from './errors.js';
 import { type Candidate, keepLeading } from './leadership.js';
 import type { Lease } from './lease.js';
 import { type AcquireOptions, keyOption } from './options.js';
+import { readOwner } from './owner.js';
 import type { Work } from './using.js';
 
 /** Options for watching an election. */
@@ -183,6 +184,5 @@ function leaderOf(holders: LockStatus['holders']): Leader | undefined {
   const [holder] = holders;
   if (holder === undefined) return undefined;
   const { owner, fence } = holder;
-  const end = owner.lastIndexOf('~');
-  return { client: end === -1 ? owner : owner.slice(0, end), owner, fence };
+  return { client: readOwner(owner).client ?? owner, owner, fence };
 }

@@ -40,6 +40,7 @@ export type { Lease, ReadWriteLease } from './lease.js';
 export type { LeaseSet } from './lease-set.js';
 export { createLocks, type LockHandle, type Locks, type PermitOptions, type ReadWriteLock } from './locks.js';
 export type { AcquireOptions, LocksOptions } from './options.js';
+export { type LockOwner, readOwner } from './owner.js';
 export type { ReentrantLocks } from './reentrant.js';
 export type { Work } from './using.js';
 // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases import it

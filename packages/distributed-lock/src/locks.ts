@@ -29,7 +29,9 @@ import { createElection, type Election, type ElectionOptions } from './election.
 import { LockClosedError, LockTimeoutError, LockUnsupportedError } from './errors.js';
 import { LockLease, type Lease, type ReadWriteLease } from './lease.js';
 import { acquireMany, type LeaseSet } from './lease-set.js';
+import { Loans } from './loans.js';
 import { type AcquireOptions, acquireOptions, keyOption, type LocksOptions, settingsOf } from './options.js';
+import { ownerNames } from './owner.js';
 import { Registry } from './registry.js';
 import { runUnder, type Work } from './using.js';
 import { createReentrant, type ReentrantLocks } from './reentrant.js';
@@ -99,6 +101,12 @@ export interface Locks extends AsyncDisposable {
   semaphore(key: string, permits: number): LockHandle<Lease, PermitOptions>;
   /** Reentrant locks: code that runs inside their `using` may take them again. */
   reentrant(): ReentrantLocks;
+  /**
+   * Runs `work` so that it, and everything that it calls and awaits, gets `lease` at once when it asks these locks for the key with
+   * `acquire`, `tryAcquire` or `using`. Such code cannot release the lease: the caller does that afterwards. Settles as `work` does, once
+   * the calls of `using` inside it have ended. Inside another `lend`, only the inner lease is lent.
+   */
+  lend<T>(lease: Lease, work: () => T | PromiseLike<T>): Promise<T>;
   /** An election on a key: the holder of its lock leads. */
   election(key: string, options?: ElectionOptions): Election;
   /** Tells who holds a key, by owner. Throws `LockUnsupportedError` where the backend cannot tell. */
@@ -159,9 +167,8 @@ class LocksOverBackend implements Locks {
   readonly #reentrant = createReentrant(this, (lease, run) => this.#keepDuring(lease, run));
   readonly #closing = new Cancellation();
   #closed: Promise<void> | undefined;
-  /** Owners are unique: the random part among clients, the number among the claims of one. */
-  readonly #owners: string;
-  #claims = 0;
+  readonly #loans = new Loans();
+  readonly #nextOwner: (hasAtLeastMs: boolean) => string;
 
   constructor(given: LockBackend, options: LocksOptions) {
     const settings = settingsOf(given, options);
@@ -179,7 +186,7 @@ class LocksOverBackend implements Locks {
       closing: this.#closing,
       track: (work) => void this.#track(work),
     };
-    this.#owners = `${client === undefined ? '' : `${client}~`}${randomId(runtime)}-`;
+    this.#nextOwner = ownerNames(client, randomId(runtime));
   }
 
   get capabilities(): LockCapabilities {
@@ -187,15 +194,22 @@ class LocksOverBackend implements Locks {
   }
 
   acquire(key: string, options: AcquireOptions = {}): Promise<Lease> {
-    return this.#acquire(key, MUTEX, options);
+    return this.#loans.borrow(key) ?? this.#acquire(key, MUTEX, options);
   }
 
   tryAcquire(key: string, options: AcquireOptions = {}): Promise<Lease | undefined> {
-    return this.#try(key, MUTEX, options);
+    return this.#loans.borrow(key) ?? this.#try(key, MUTEX, options);
   }
 
   async using<T>(key: string, ...rest: [Work<Lease, T>] | [AcquireOptions, Work<Lease, T>]): Promise<T> {
-    return this.#handle<Lease>(key, () => MUTEX).using(...(rest as [AcquireOptions, Work<Lease, T>]));
+    return (
+      this.#loans.use(key, rest.length === 1 ? rest[0] : rest[1]) ??
+      this.#handle<Lease>(key, () => MUTEX).using(...(rest as [AcquireOptions, Work<Lease, T>]))
+    );
+  }
+
+  lend<T>(lease: Lease, work: () => T | PromiseLike<T>): Promise<T> {
+    return this.#loans.lend(lease, work);
   }
 
   acquireAll(keys: Iterable<string>, options: AcquireOptions = {}): Promise<LeaseSet> {
@@ -392,8 +406,7 @@ class LocksOverBackend implements Locks {
     if (closing.isCancelled) throw new LockClosedError(key);
 
     const askedAtMs = runtime.monotonic();
-    // A scheduled job reads the owner of its lock. Without the `c`, the holder is `once`, which runs the tick in its place.
-    const owner = `${this.#owners}${wait.atLeastMs > 0 ? '' : 'c'}${String(++this.#claims)}`;
+    const owner = this.#nextOwner(wait.atLeastMs > 0);
     const request = {
       key,
       owner,

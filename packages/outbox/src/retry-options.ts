@@ -22,8 +22,7 @@ export function backoffOption(
     backoffDelayMs(runtime, 1, growth);
   } catch (error) {
     if (!(error instanceof InvalidOptionError)) throw error;
-    const expected = / must be (.*?), got /s.exec(error.message)?.[1] ?? 'valid';
-    throw new InvalidOptionError(`${option}.${error.option}`, error.value, expected);
+    throw new InvalidOptionError(`${option}.${error.option}`, error.value, error.expected);
   }
   return (attempts) => backoffDelayMs(runtime, attempts, growth);
 }

@@ -2,10 +2,9 @@
  * Runs each job under the lock with its name.
  *
  * The job's row already gives a tick to one replica. The lock gives the job its lease and its fence, keeps out other code that
- * takes the same lock, and keeps out replicas of releases that know only the lock.
+ * takes the same lock, and keeps out replicas of releases that know only the lock. A job that asks for its own lock gets it at once.
  */
-import { AsyncLocalStorage } from 'node:async_hooks';
-import { type Lease, type Locks, LockUnsupportedError, type Work } from '@quorate/distributed-lock';
+import { type Lease, type Locks, LockUnsupportedError, readOwner } from '@quorate/distributed-lock';
 import { RetryAfterError, type ScheduledJob, SkipTickError, type Tick } from '@quorate/outbox';
 import {
   type ErrorReporter,
@@ -17,13 +16,11 @@ import {
 } from '@quorate/runtime';
 import type { Job } from './jobs.js';
 
-const OWNER_PREFIX = 'quorate-';
-/** The owner of a lock that `once` has taken, or an earlier release, whose owners all look like this. */
-const TICK_OWNER = /-\d+$/;
+const CLIENT_PREFIX = 'quorate-';
 
 /** The `client` of one replica's locks. It is unique, because elections tell leaders apart by it. */
 export function lockClient(runtime: Runtime): string {
-  return OWNER_PREFIX + randomId(runtime).slice(0, 16);
+  return CLIENT_PREFIX + randomId(runtime).slice(0, 16);
 }
 
 /** The longest time after a tick for which its lock stays taken, so that an older replica that is late finds it so. */
@@ -35,24 +32,12 @@ export class JobLocks {
   readonly #locks: Locks;
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
-  readonly #tryAcquire: Locks['tryAcquire'];
-  /** The lease of the job that the calling code belongs to. */
-  readonly #current = new AsyncLocalStorage<Lease>();
-  /** The leases of running jobs, each with the calls of `using` that share it. */
-  readonly #running = new Map<Lease, Set<Promise<unknown>>>();
   readonly #lingering = new Map<string, Lease>();
 
-  /** Changes `locks`, so that a job that asks for its own lock gets it at once. */
   constructor(locks: Locks, runtime: Runtime, report: ErrorReporter) {
     this.#report = report;
     this.#locks = locks;
     this.#runtime = runtime;
-    const [acquire, using] = [locks.acquire.bind(locks), locks.using.bind(locks)];
-    this.#tryAcquire = locks.tryAcquire.bind(locks);
-    locks.acquire = (key, options) => this.#own(key) ?? acquire(key, options);
-    locks.tryAcquire = (key, options) => this.#own(key) ?? this.#tryAcquire(key, options);
-    locks.using = <T>(key: string, ...rest: unknown[]): Promise<T> =>
-      this.#share(key, rest.at(-1) as Work<Lease, T>) ?? using(key, ...(rest as [Work<Lease, T>]));
   }
 
   /** The jobs as a scheduler takes them. An invalid job is passed on, for the scheduler to refuse. */
@@ -69,23 +54,20 @@ export class JobLocks {
     using stop = linkSignals(signal, lease.signal);
     // A job that ignores its signal may never end. The scheduler decides how long the next run waits for it.
     const ignore = onAbort(signal, () => void lease[Symbol.asyncDispose]());
-    const shares = new Set<Promise<unknown>>();
-    this.#running.set(lease, shares);
     try {
-      stop.signal.throwIfAborted();
-      await this.#current.run(lease, () => job.run(stop.signal, lease, tick));
-      lease.signal.throwIfAborted();
-    } catch (cause) {
-      if (!lease.signal.aborted || job.interrupted === 'fail') throw cause;
-      // The scheduler repeats such a run without using an attempt.
-      throw new QuorateError('JOB_INTERRUPTED', `${tick.id} has lost the lock of its job`, { cause });
+      await this.#locks.lend(lease, async () => {
+        try {
+          stop.signal.throwIfAborted();
+          await job.run(stop.signal, lease, tick);
+          lease.signal.throwIfAborted();
+        } catch (cause) {
+          if (!lease.signal.aborted || job.interrupted === 'fail') throw cause;
+          // The scheduler repeats such a run without using an attempt.
+          throw new QuorateError('JOB_INTERRUPTED', `${tick.id} has lost the lock of its job`, { cause });
+        }
+      });
     } finally {
-      // The job may have left work under its lock that it did not wait for.
-      while (shares.size > 0) await Promise.allSettled(shares);
       ignore();
-      this.#running.delete(lease);
-      // While it is enabled, every promise of the process costs more.
-      if (this.#running.size === 0) this.#current.disable();
       if (!signal.aborted) await this.#release(lease, job, tick);
     }
   }
@@ -97,7 +79,7 @@ export class JobLocks {
     let runsElsewhere = false;
     try {
       await this.#lingering.get(key)?.[Symbol.asyncDispose]();
-      const lease = await this.#tryAcquire(key);
+      const lease = await this.#locks.tryAcquire(key);
       if (lease !== undefined) return lease;
       runsElsewhere = tick.attempt === 1 && !tick.manual && (await this.#isHeldForTick(key));
     } catch (error) {
@@ -111,11 +93,16 @@ export class JobLocks {
     throw skip;
   }
 
-  /** False if the backend cannot tell: a tick that runs twice is better than one that is lost. */
+  /**
+   * Whether `once` or an earlier release holds the lock outside of any `quorate()` of today. False if the backend cannot tell: a tick that
+   * runs twice is better than one that is lost.
+   */
   async #isHeldForTick(key: string): Promise<boolean> {
     try {
       const { holders } = await this.#locks.inspect(key);
-      return holders.some(({ owner }) => !owner.startsWith(OWNER_PREFIX) && TICK_OWNER.test(owner));
+      return holders
+        .map(({ owner }) => readOwner(owner))
+        .some(({ client = '', hasAtLeastMs }) => hasAtLeastMs && !client.startsWith(CLIENT_PREFIX));
     } catch (error) {
       if (error instanceof LockUnsupportedError) return false;
       throw error;
@@ -131,29 +118,5 @@ export class JobLocks {
       if (this.#lingering.get(lease.key) === lease) this.#lingering.delete(lease.key);
       void lease[Symbol.asyncDispose]();
     });
-  }
-
-  /** Runs `work` under the lease of the calling job, if that has this key. */
-  #share<T>(key: string, work: Work<Lease, T>): Promise<T> | undefined {
-    const held = this.#current.getStore();
-    const done = this.#own(key)?.then((lease) => work(lease.signal, lease));
-    if (held === undefined || done === undefined) return undefined;
-    const shares = this.#running.get(held)?.add(done);
-    return done.finally(() => shares?.delete(done));
-  }
-
-  /** The lease of the calling job if it has this key, in a form that cannot release it. */
-  #own(key: string): Promise<Lease> | undefined {
-    const lease = this.#current.getStore();
-    if (lease?.key !== key || !this.#running.has(lease) || !lease.held) return undefined;
-    const overrides = {
-      release: () => Promise.resolve(lease.held ? 'released' : 'lost'),
-      [Symbol.asyncDispose]: () => Promise.resolve(),
-    };
-    const get = (target: Lease, name: string | symbol): unknown => {
-      const member: unknown = Reflect.get(Object.hasOwn(overrides, name) ? overrides : target, name);
-      return typeof member === 'function' ? member.bind(target) : member;
-    };
-    return Promise.resolve(new Proxy(lease, { get }));
   }
 }

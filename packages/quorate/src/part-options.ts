@@ -13,8 +13,7 @@ export function part<Options extends object, Part>(
   } catch (error) {
     if (!(error instanceof InvalidOptionError)) throw error;
     const option = error.option.replace(/^options\./, '');
-    const expected = / must be (.*?), got /s.exec(error.message)?.[1];
-    if (expected === undefined || !Object.hasOwn(own ?? {}, option.replace(/\..*/, ''))) throw error;
-    throw new InvalidOptionError(`${name}.${option}`, error.value, expected);
+    if (!Object.hasOwn(own ?? {}, option.replace(/\..*/, ''))) throw error;
+    throw new InvalidOptionError(`${name}.${option}`, error.value, error.expected);
   }
 }

@@ -40,6 +40,7 @@ export { expectBsonClasses, keepBsonValues, learnBsonClasses } from './values/bs
 export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
 export { stackTraceOf } from './errors/stack-trace.js';
 export { isConnectionLoss, isOutage } from './errors/outage.js';
+export { messageWithoutCode } from './errors/errors.js';
 export { isError } from './errors/thrown-values.js';
 export * from './values/built-ins.js';
 export { processWide, shareIdentity } from './process-wide.js';

@@ -12,6 +12,14 @@ describe('QuorateError', () => {
     expect(error.name).toBe('QuorateError');
   });
 
+  it('keeps the parts of an invalid option, also where they look like the message', () => {
+    expect(new InvalidOptionError('a must be b', 3, 'one, got from two')).toMatchObject({
+      option: 'a must be b',
+      value: 3,
+      expected: 'one, got from two',
+    });
+  });
+
   it('has a cause only if one was given, even if that is undefined', () => {
     expect('cause' in new QuorateError('A', 'b')).toBe(false);
     expect('cause' in new QuorateError('A', 'b', { cause: undefined })).toBe(true);

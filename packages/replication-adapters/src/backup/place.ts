@@ -1,7 +1,7 @@
 /** Finds the backup that has a position or a time, and checks all of its files. */
 import { VersionVector } from '@quorate/logical-clocks';
 import type { Entry } from '@quorate/replication-adapters';
-import { isDate } from '@quorate/runtime/internal';
+import { isDate, messageWithoutCode } from '@quorate/runtime/internal';
 import { decodeChange } from '../core/causal.js';
 import { splitToken } from '../core/group-token.js';
 import {
@@ -89,7 +89,7 @@ export async function findPlace(storage: BackupStorage, to: string | Date | unde
       usable === undefined
         ? 'No backup is whole'
         : `The latest whole backup is ${describe(usable)}: to restore it, pass its position or time as \`to\``;
-    throw new BackupError('BACKUP_CORRUPT', `${damage.message.replace(`${damage.code}: `, '')}. ${advice}`, {
+    throw new BackupError('BACKUP_CORRUPT', `${messageWithoutCode(damage)}. ${advice}`, {
       cause: damage,
     });
   }

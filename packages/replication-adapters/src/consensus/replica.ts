@@ -1,7 +1,7 @@
 import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
 import { type Health, identifierOption, type Runtime } from '@quorate/runtime';
-import { HealthTracker, worstHealth } from '@quorate/runtime/internal';
+import { HealthTracker, messageWithoutCode, worstHealth } from '@quorate/runtime/internal';
 import type { Transport, Unsubscribe } from '@quorate/transport';
 import { GROUP_SOURCE, type GroupSource } from '../backup/group-source.js';
 import { DEFAULT_TIMEOUT_MS } from '../support/call.js';
@@ -213,7 +213,8 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
       return await work(() => ({ timeoutMs: leftMs(), ...(signal !== undefined && { signal }) }));
     } catch (error) {
       if (!(error instanceof ReplicatedLogError)) throw error;
-      throw new ReplicationError(codeOf(error), error.message.replace(`${codeOf(error)}: `, ''), {
+      const code = codeOf(error);
+      throw new ReplicationError(code, code === error.code ? messageWithoutCode(error) : error.message, {
         cause: error,
       });
     }

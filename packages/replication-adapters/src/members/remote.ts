@@ -1,5 +1,6 @@
 /** The requests by which `quorate replica members` shows and changes the members of a running group. */
 import { describeError, QuorateError } from '@quorate/runtime';
+import { messageWithoutCode } from '@quorate/runtime/internal';
 import { fromJson, toJson, type Transport, type Unsubscribe } from '@quorate/transport';
 import type { GroupMember, MemberChange, MemberStatus } from './contract.js';
 
@@ -28,7 +29,7 @@ export function serveMembers(channels: Transport, member: GroupMember): Unsubscr
       return { status: { ...member.status(), members } };
     } catch (error) {
       if (!(error instanceof QuorateError)) return { code: 'UNKNOWN_OUTCOME', message: describeError(error) };
-      return { code: error.code, message: error.message.replace(`${error.code}: `, '') };
+      return { code: error.code, message: messageWithoutCode(error) };
     }
   };
   return channels.respond(CHANNEL, async ({ body, signal }) => toJson(await answer(fromJson(body), signal)));

@@ -45,6 +45,11 @@ export class QuorateError extends Error {
   }
 }
 
+/** The message as the constructor got it, for another error that repeats it. */
+export function messageWithoutCode({ code, message }: QuorateError): string {
+  return message.replace(`${code}: `, '');
+}
+
 function ownBrand(constructor: unknown): string | undefined {
   return typeof constructor === 'function' && Object.hasOwn(constructor, 'brand')
     ? (constructor as unknown as { brand: string }).brand
@@ -59,11 +64,14 @@ export class InvalidOptionError extends QuorateError {
   readonly option: string;
   /** The value that was given. */
   readonly value: unknown;
+  /** The values that are allowed, as in the message: `an integer from 1 to 10`. */
+  readonly expected: string;
 
   constructor(option: string, value: unknown, expected: string) {
     super('INVALID_OPTION', `${option} must be ${expected}, got ${describeValue(value)}`);
     this.option = option;
     this.value = value;
+    this.expected = expected;
   }
 }
 

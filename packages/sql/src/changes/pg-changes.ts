@@ -24,6 +24,7 @@ export {
   type PgTableName,
   type PgTableStatus,
 } from './pg-changes-contract.js';
+export { isInterruption } from './pg-change-stream.js';
 export type { PgReplicationClient } from './pg-replication-client.js';
 export {
   MalformedMessageError,
