@@ -12,7 +12,6 @@ import type {
 } from '@quorate/inspector';
 import {
   countMessages,
-  createOutbox,
   type DeadMessage,
   findMessages,
   findPublished,
@@ -25,7 +24,7 @@ import {
   redrive,
   topicAdmin,
 } from '@quorate/outbox';
-import { discardOne } from '@quorate/outbox/internal';
+import { adminStoreOf, discardOne } from '@quorate/outbox/internal';
 import { choiceOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { redacted, reportUnknownOptions } from '@quorate/runtime/internal';
 import { causeOf, groupByCause } from './parts/causes.js';
@@ -82,8 +81,7 @@ const TABS = ['dead', 'blocked', 'waiting', 'scheduled'] as const;
 export function outboxPanel(db: Database, options: { readonly runtime?: Runtime } = {}): Panel {
   reportUnknownOptions('outboxPanel', options, ['runtime']);
   const { runtime = systemRuntime } = options;
-  const status = (): Promise<OutboxStatus> =>
-    'quorateEvents' in db ? createOutbox({ db }).status(db) : createOutbox().status(db);
+  const status = async (): Promise<OutboxStatus> => adminStoreOf(db).status();
   const failures = new RecentFailures();
   let delivered = { count: 0, sinceAt: runtime.monotonic(), isHere: false };
   return {

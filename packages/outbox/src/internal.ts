@@ -85,6 +85,6 @@ export { SCHEDULED_SAGAS, type ScheduledSagas } from './schedules/targets.js';
 export type { ReadSchedule, ScheduleRow, ScheduleStore } from './store-contracts/schedule-store.js';
 export { relayOn } from './relay/relay.js';
 export { watchTopics } from './relay/topic-queues.js';
-export { watchSchedules } from './schedules/schedules.js';
+export { schedulesOn, watchSchedules } from './schedules/schedules.js';
 export type { MessageGroup, QueueStore, Shelf } from './store-contracts/queue-store.js';
 export { columns } from './core/columns.js';

@@ -1,17 +1,44 @@
-/** The two kinds of database, as the code that joins the parts sees them. */
-import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { isSessionDatabase, type SessionDatabase } from './session-database.js';
+/** The two kinds of database behind one interface. `quorate()` and the commands choose once, and no part asks again. */
+import type { LockBackend } from '@quorate/distributed-lock';
+import type { Panel } from '@quorate/inspector';
+import type { EventStores, Place } from '@quorate/outbox/internal';
+import type { ErrorReportOptions } from '@quorate/runtime';
+import type { Dialect, PruneOptions, SqlDatabase } from '@quorate/sql';
+import type { LimitStore } from '@quorate/sql/internal';
+import type { SessionDatabase } from './session-database.js';
 
 /** One of SQL, or one that brings its own stores. */
 export type AnyDatabase = SqlDatabase<Dialect> | SessionDatabase;
 
-/** For a function that has a signature for each kind, and behaves alike with both. */
-export function asSql(db: AnyDatabase): SqlDatabase<Dialect> {
-  return db as SqlDatabase<Dialect>;
+/** The options of `quorate()` that concern its start. */
+export interface SetUpOptions extends ErrorReportOptions {
+  readonly start?: boolean | undefined;
+  readonly migrate?: boolean | undefined;
+  readonly partitions?: number | undefined;
+  readonly waitForDatabase?: boolean | undefined;
 }
 
-/** The options by which an outbox or an inbox finds its data, because a session or a transaction of an ORM does not tell. */
-export function placeOf(db: AnyDatabase): { readonly schema?: string; readonly db?: SessionDatabase } {
-  if (isSessionDatabase(db)) return { db };
-  return db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
+/** The stores of a service. `sql-stores.ts` has them for SQL, and `own-stores.ts` for MongoDB. */
+export interface ServiceStores {
+  /** The option `db`, in the form that a part with options for each kind accepts. */
+  readonly on: { readonly db: SqlDatabase<Dialect> } | { readonly db: SessionDatabase };
+  /** The same database with a deadline on each statement. */
+  readonly bounded: AnyDatabase;
+  readonly place: Place;
+  /** The option of an outbox by which it notifies relays, where the database can do that. */
+  readonly notifying?: { readonly notifyThrough: SqlDatabase<Dialect> } | undefined;
+  readonly events: EventStores;
+  /** Checks the server, and makes or checks the tables of all parts. */
+  setUp(options: SetUpOptions): Promise<void>;
+  limitStore(): LimitStore;
+  lockBackend(): LockBackend;
+  /** Some keys of `lockBackend` that are held or waited for. */
+  heldKeys(): Promise<string[]>;
+  pruneLocks(options: PruneOptions): Promise<number>;
+  pruneIdempotencyKeys(signal: AbortSignal | undefined): Promise<number>;
+  /** Notes how long the marks of a consumer are kept; null for ever. */
+  retainInbox(consumer: string, keepMs: number | null): Promise<void>;
+  retainedInboxes(): Promise<Map<string, number | null>>;
+  /** Puts the panels that only this kind of database has around that of the locks. */
+  panelsAround(locks: readonly Panel[], hasBroker: boolean): readonly Panel[];
 }

@@ -1,7 +1,8 @@
 /** `Quorate.erase`: joins the erasure of events and of sagas, and finds the schedules that go on. */
-import { createSchedules, type ErasedMessages, eraseMessages, type ScheduleStatus } from '@quorate/outbox';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { type ErasedMessages, eraseMessages, type ScheduleStatus } from '@quorate/outbox';
+import { schedulesOn } from '@quorate/outbox/internal';
 import type { Coordinator, EraseChoice, ErasedInstances } from '@quorate/tcc-saga';
+import type { AnyDatabase } from './any-database.js';
 
 /** The result of `Quorate.erase`. */
 export interface Erasure {
@@ -20,7 +21,7 @@ const PAGE = 1_000;
 
 /** Sagas come first, because the coordinator checks the choice. */
 export async function erase(
-  db: SqlDatabase<Dialect>,
+  db: AnyDatabase,
   coordinator: Pick<Coordinator, 'erase'>,
   choice: EraseChoice,
 ): Promise<Erasure> {
@@ -34,8 +35,8 @@ export async function erase(
   };
 }
 
-async function schedulesOf(db: SqlDatabase<Dialect>, key: string): Promise<string[]> {
-  await using schedules = createSchedules({ db });
+async function schedulesOf(db: AnyDatabase, key: string): Promise<string[]> {
+  await using schedules = schedulesOn({ db });
   const ids: string[] = [];
   let page: ScheduleStatus[] = [];
   do {

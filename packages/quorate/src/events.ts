@@ -1,9 +1,12 @@
 /** The outbox and the relay of `quorate()`, with or without a broker. */
-import { type BrokerLink, createBrokerLink, type Subscribers } from '@quorate/brokers';
+import {
+  type BrokerLink,
+  type BrokerLinkOptions,
+  createBrokerLink,
+  type Subscribers,
+} from '@quorate/brokers';
 import {
   createOutbox,
-  createRelay,
-  type Inbox,
   type Outbox,
   type OutboxOptions,
   type RelayOptions,
@@ -12,30 +15,28 @@ import {
 } from '@quorate/outbox';
 import {
   type AnyHandler,
+  type AnyInbox,
   checkedHandlers,
   handlerEntries,
+  relayOn,
   schemasOption,
-  storesOf as eventStoresOf,
 } from '@quorate/outbox/internal';
 import { type ErrorReportOptions, InvalidOptionError, type Runtime } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { type LimitStore, limitStoreOf, WITH_LIMIT_STORE } from '@quorate/sql/internal';
-import { placeOf } from './any-database.js';
+import { type LimitStore, WITH_LIMIT_STORE } from '@quorate/sql/internal';
+import type { AnyDatabase, ServiceStores } from './any-database.js';
 import type { QuorateOptions } from './contract.js';
-import { storesOf } from './own-stores.js';
 import { part } from './part-options.js';
-import { isSessionDatabase } from './session-database.js';
 
 /** The database, settings and callbacks that `quorate()` passes to the outbox and the relay. */
 export interface EventContext {
-  readonly db: SqlDatabase<Dialect>;
+  readonly stores: ServiceStores;
   readonly shared: ErrorReportOptions & { readonly runtime: Runtime };
   /** The options that `outbox` and `relay` may replace. */
   readonly defaults: {
     readonly outbox: Pick<OutboxOptions, 'headers' | 'notifyThrough'>;
     readonly relay: Pick<RelayOptions, 'restoreContext' | 'sleepAfterMs'>;
   };
-  readonly inbox: (consumer: string) => Inbox;
+  readonly inbox: (consumer: string) => AnyInbox;
   readonly onPublish: () => void;
   /** Called when a handler or a subscriber has succeeded. */
   readonly onHandled: () => unknown;
@@ -53,7 +54,7 @@ export function eventParts<Events extends object>(
   options: QuorateOptions<Events>,
   context: EventContext,
 ): EventParts<Events> {
-  const { db, shared, defaults, onPublish, onHandled } = context;
+  const { stores, shared, defaults, onPublish, onHandled } = context;
   const schemas = schemasOption(options.schemas);
   if (schemas !== undefined && options.outbox?.schemas !== undefined)
     throw new InvalidOptionError(
@@ -68,7 +69,7 @@ export function eventParts<Events extends object>(
         ...defaults.outbox,
         ...own,
         ...(schemas && { schemas }),
-        ...placeOf(db),
+        ...stores.place,
         ...shared,
         onPublish,
       };
@@ -83,10 +84,9 @@ export function eventParts<Events extends object>(
           publish,
           () =>
             link?.createRelay(all) ??
-            createRelay<Events>({
+            relayOn<Events>(stores.events, {
               ...all,
-              db,
-              publish: checkedHandlers(publish, schemas, eventStoresOf(db)),
+              publish: checkedHandlers(publish, schemas, stores.events),
             }),
         );
       });
@@ -94,9 +94,14 @@ export function eventParts<Events extends object>(
   };
 }
 
+type AnyLinkOptions<Events extends object> = Omit<BrokerLinkOptions<Events>, 'db' | 'inbox'> & {
+  readonly db: AnyDatabase;
+  readonly inbox: () => AnyInbox;
+};
+
 function linkOf<Events extends object>(
   options: QuorateOptions<Events>,
-  { db, shared, inbox, onHandled }: EventContext,
+  { stores, shared, inbox, onHandled }: EventContext,
 ): BrokerLink<Events> | undefined {
   const { service, broker, schemas, publishes, subscribes, maxBacklog, format } = options;
   if (broker === undefined) {
@@ -116,9 +121,11 @@ function linkOf<Events extends object>(
       service,
       `given beside \`broker\`: the name of this service, such as 'orders'`,
     );
-  return createBrokerLink<Events>({
+  // Its overloads only choose the types of transactions for users.
+  const createLink = createBrokerLink as (options: AnyLinkOptions<Events>) => BrokerLink<Events>;
+  return createLink({
     ...shared,
-    db,
+    ...stores.on,
     service,
     broker,
     schemas,
@@ -131,13 +138,11 @@ function linkOf<Events extends object>(
 }
 
 /** Gives the store of limits to the handlers that ask for it. The sender of webhooks shares the rests of endpoints there. */
-function withLimitStore<Handlers>(handlers: Handlers, { db, shared }: EventContext): Handlers {
+function withLimitStore<Handlers>(handlers: Handlers, { stores }: EventContext): Handlers {
   type Asking = Record<string, { handle?: { [WITH_LIMIT_STORE]?: (store: LimitStore) => unknown } }>;
   const entries = handlerEntries('events', handlers).map(([topic, given]) => {
     const bind = (handlers as Asking)[topic]?.handle?.[WITH_LIMIT_STORE];
-    const handle = bind?.(
-      isSessionDatabase(db) ? storesOf(db).limitStore() : limitStoreOf(db, shared.runtime),
-    );
+    const handle = bind?.(stores.limitStore());
     return [topic, handle === undefined ? given : { ...given, handle }];
   });
   return Object.fromEntries(entries) as Handlers;

@@ -1,14 +1,12 @@
-import { createLocks, type LockBackend } from '@quorate/distributed-lock';
+import { createLocks } from '@quorate/distributed-lock';
 import { once, stopJobs } from '@quorate/distributed-lock/cron';
-import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
-import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
 import { createInspector, eventFeed, type Inspector } from '@quorate/inspector';
 import { createScheduler, type Session, type TableRelay, topicAdmin, type Topics } from '@quorate/outbox';
+import type { AnyInbox } from '@quorate/outbox/internal';
 import {
   addRedaction,
   booleanOption,
   type DrainOptions,
-  errorCode,
   type ErrorReporter,
   errorReporter,
   type Health,
@@ -18,7 +16,6 @@ import {
   numberOption,
   optionNames,
   QuorateError,
-  type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import {
@@ -28,22 +25,14 @@ import {
   settleWithin,
   sleepAfterOption,
   wakeSleepers,
-  withDeadline,
   worstHealth,
 } from '@quorate/runtime/internal';
-import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
-import {
-  boundedDatabase,
-  checkServer,
-  clientFlaws,
-  flawError,
-  hintsOf,
-  whereTablesAre,
-} from '@quorate/sql/internal';
+import { inSchema } from '@quorate/sql';
+import { hintsOf } from '@quorate/sql/internal';
 import { createCoordinator, taskClient } from '@quorate/tcc-saga';
 import { stopClaiming } from '@quorate/tcc-saga/internal';
-import { type AnyDatabase, asSql } from './any-database.js';
-import { storesOf } from './own-stores.js';
+import type { AnyDatabase, ServiceStores } from './any-database.js';
+import { sessionStores } from './own-stores.js';
 import type {
   MongooseQuorateOptions,
   Quorate,
@@ -59,17 +48,16 @@ import { eventParts } from './events.js';
 import { reportIgnoredOptions } from './ignored-options.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
-import { refuseLostObjects } from './lost-tables.js';
 import { part } from './part-options.js';
 import { databasePanels } from './panels.js';
 import { participantsOn } from './participants.js';
-import { checkPartitions, DEFAULT_PARTITIONS, migrateOutbox } from './partitions.js';
+import { DEFAULT_PARTITIONS } from './partitions.js';
 import { allQueues, queuePart } from './queues.js';
 import { RetainedInboxes } from './retained-inboxes.js';
 import { prune, RETENTION_JOB, retentionOf } from './retention.js';
 import { NO_SCHEDULES, schedulesWithSagas } from './schedules.js';
 import { isMongooseConnection, isSessionDatabase, type SessionDatabase } from './session-database.js';
-import { missingMigrations, neededParts, tablesOf } from './tables.js';
+import { sqlStores } from './sql-stores.js';
 
 const OPTIONS = {
   db: true,
@@ -104,7 +92,6 @@ const OPTIONS = {
   logger: true,
 } as const;
 
-const CHECK_TIMEOUT_MS = 30_000;
 /** Without retries, one lost connection would leave every replica `degraded` until the next hour. */
 const RETENTION_SCHEDULE = { everyMs: 3_600_000, maxAttempts: 10 };
 
@@ -134,7 +121,7 @@ export function quorate<Events extends object = Topics>(
 ): Promise<Quorate<Events>>;
 export async function quorate(
   given: QuorateOptions | SessionQuorateOptions | MongooseQuorateOptions,
-): Promise<Quorate | SessionQuorate> {
+): Promise<AnyQuorate | SessionQuorate> {
   const options = given as QuorateOptions;
   const { db, start = true, migrate: migrates = true } = optionNames('options', options, OPTIONS);
   if (options.service !== undefined) identifierOption('service', options.service);
@@ -145,45 +132,14 @@ export async function quorate(
     const own = given as MongooseQuorateOptions;
     return quorate({ ...own, db: mongoDatabase(own.db, { runtime: own.runtime }) as SessionDatabase });
   }
-  if (isSessionDatabase(db) && options.schema !== undefined)
-    throw new InvalidOptionError(
-      'schema',
-      options.schema,
-      'left out on MongoDB; give each service its own database',
-    );
-  const { partitions } = options;
-  if (partitions !== undefined) integerOption('partitions', partitions, { min: 1, max: 1_024 });
-  if (isSessionDatabase(db) && (partitions ?? DEFAULT_PARTITIONS) !== DEFAULT_PARTITIONS)
-    throw new InvalidOptionError('partitions', partitions, 'left out on MongoDB, which always has 16');
-  const database = isSessionDatabase(given.db) ? given.db : inSchema(databaseOf(db), options.schema);
-  const q = join(database, options);
+  if (options.partitions !== undefined)
+    integerOption('partitions', options.partitions, { min: 1, max: 1_024 });
+  const stores = storesFor(options);
+  const q = join(stores, options);
   reportIgnoredOptions(options);
-  const { runtime = systemRuntime, onError, logger, waitForDatabase = false } = options;
-  const report = errorReporter(runtime, options);
-  const prepare = async (): Promise<void> => {
-    if (isSessionDatabase(database)) return storesOf(database).setUp(migrates);
-    const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
-    const bounded = boundedDatabase(q.db, limits);
-    await checkClient(bounded, report);
-    await checkServer(bounded, { writes: waitForDatabase && (start || migrates) }).catch((error: unknown) => {
-      // Locks and inboxes work on such a server.
-      if (start || errorCode(error) !== 'SERVER_UNSUITABLE') throw error;
-      report(error, 'events, sagas and jobs cannot run');
-    });
-    if (!migrates) await checkTables(q.db, runtime);
-    else
-      for (const [name, set] of Object.entries(tablesOf(q.db.dialect)))
-        await (name === 'outbox'
-          ? migrateOutbox(q.db, { wanted: partitions, option: 'partitions' }, { onError, logger })
-          : migrate(q.db, { ...set, onError, logger }));
-    if (!migrates && partitions !== undefined) await checkPartitions(q.db, partitions);
-    // The parts whose tables are whole can still work.
-    await refuseLostObjects(q.db, neededParts(q.db.dialect)).catch((error: unknown) => {
-      report(error, 'checking the tables failed');
-    });
-  };
+  const report = errorReporter(options.runtime ?? systemRuntime, options);
   try {
-    await waitingForDatabase(options, prepare);
+    await waitingForDatabase(options, () => stores.setUp(options));
     if (start) await q.start();
     else if (migrates) await declareGroup(options, report);
     return q;
@@ -191,6 +147,16 @@ export async function quorate(
     await q.close();
     throw error;
   }
+}
+
+/** Chooses the stores of the option `db`. */
+function storesFor({ db, schema, partitions, runtime = systemRuntime }: QuorateOptions): ServiceStores {
+  if (!isSessionDatabase(db)) return sqlStores(inSchema(databaseOf(db), schema), runtime);
+  if (schema !== undefined)
+    throw new InvalidOptionError('schema', schema, 'left out on MongoDB; give each service its own database');
+  if ((partitions ?? DEFAULT_PARTITIONS) !== DEFAULT_PARTITIONS)
+    throw new InvalidOptionError('partitions', partitions, 'left out on MongoDB, which always has 16');
+  return sessionStores(db);
 }
 
 /** Makes the broker keep events for a service that starts later, or only drains. Both of those try again. */
@@ -205,26 +171,6 @@ async function declareGroup(
       .catch((error: unknown) => report(error, `declaring the group on ${broker.name} failed`));
 }
 
-/** Refuses a client with which nothing would work, and reports one that changes only some text. */
-async function checkClient(db: SqlDatabase<Dialect>, report: ErrorReporter): Promise<void> {
-  const flaws = await clientFlaws(db);
-  for (const flaw of flaws) {
-    if (flaw.kind === 'basics') throw flawError(flaw);
-    if (flaw.kind === 'unicode') report(flawError(flaw), 'the database client changes text');
-  }
-}
-
-async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<void> {
-  const limit = { timeoutMs: CHECK_TIMEOUT_MS, what: 'checking the tables' };
-  const parts = neededParts(db.dialect);
-  const behind = await withDeadline(runtime, limit, (signal) => missingMigrations(db, parts, signal));
-  if (behind.length > 0)
-    throw new QuorateError(
-      'SCHEMA_MISSING',
-      `migrations have not run: ${behind.join(', ')} (${await whereTablesAre(db)}); see quorate migrate --help`,
-    );
-}
-
 function tasksOption(tasks: QuorateOptions['tasks'] = []): NonNullable<QuorateOptions['tasks']> {
   const given: unknown = tasks;
   const isTask = (one: unknown): boolean => typeof one === 'object' && one !== null && 'isTask' in one;
@@ -232,12 +178,18 @@ function tasksOption(tasks: QuorateOptions['tasks'] = []): NonNullable<QuorateOp
   throw new InvalidOptionError('tasks', tasks, 'an array of tasks that defineTask() has made');
 }
 
+/** A service on either kind of database. The overloads of `quorate()` give users the true types. */
+interface AnyQuorate<Events extends object = Topics> extends Omit<Quorate<Events>, 'db' | 'inbox'> {
+  readonly db: AnyDatabase;
+  inbox(consumer: string): AnyInbox;
+}
+
 /** Makes the parts. Nothing runs yet, and the database is not asked. */
 function join<Events extends object>(
-  database: AnyDatabase,
+  stores: ServiceStores,
   options: QuorateOptions<Events>,
-): Quorate<Events> {
-  const db = asSql(database);
+): AnyQuorate<Events> {
+  const { db } = stores.on;
   const { runtime = systemRuntime, onError, logger, retention = {} } = options;
   const sagas = [...(options.sagas ?? []), ...tasksOption(options.tasks)];
   const shared = { runtime, ...(onError && { onError }), ...(logger && { logger }) };
@@ -246,35 +198,35 @@ function join<Events extends object>(
   const sleeps = options.sleepAfterMs !== undefined && {
     sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
   };
-  const stores = options.headers && { headers: options.headers };
+  const headers = options.headers && { headers: options.headers };
   const restores = options.restoreContext && { restoreContext: options.restoreContext };
   const hints = hintsOf(db);
 
-  const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), {
+  const locks = createLocks(options.lockBackend ?? stores.lockBackend(), {
     ...shared,
     client: lockClient(runtime),
   });
   const coordinator = part('coordinator', options.coordinator, (own) =>
     createCoordinator({
-      ...stores,
+      ...headers,
       ...restores,
       service: options.service,
       ...sleeps,
       ...own,
       ...shared,
-      db,
+      ...stores.on,
       definitions: sagas,
     }),
   );
   const inboxes = new RetainedInboxes(
-    db,
+    stores,
     runtime,
     { onError, logger },
     retention === false ? Infinity : ages.inboxMs,
   );
   const participants = participantsOn(db, shared);
   const inspectors: Inspector[] = [];
-  const tables = { db, coordinator, inboxes };
+  const tables = { stores, coordinator, inboxes };
   const pruning = {
     ...RETENTION_SCHEDULE,
     run(signal: AbortSignal) {
@@ -299,10 +251,10 @@ function join<Events extends object>(
 
   let handled = 0;
   const { outbox, relayOf } = eventParts(options, {
-    db,
+    stores,
     shared,
     defaults: {
-      outbox: { ...stores, ...(hints && { notifyThrough: db }) },
+      outbox: { ...headers, ...stores.notifying },
       relay: { ...restores, ...sleeps },
     },
     inbox: (consumer) => inboxes.use(consumer),
@@ -374,7 +326,7 @@ function join<Events extends object>(
       const hasLeaseRows = options.lockBackend === undefined;
       const own = [
         ...databasePanels({
-          db,
+          stores,
           runtime,
           hasOutbox: true,
           queues,
@@ -457,15 +409,4 @@ function join<Events extends object>(
 
 function closedError(): QuorateError {
   return new QuorateError('QUORATE_CLOSED', 'this was closed; call quorate() again for a new one');
-}
-
-function leaseRows(db: AnyDatabase, runtime: Runtime): LockBackend {
-  if (isSessionDatabase(db)) return storesOf(db).lockBackend();
-  if (db.dialect === 'sqlite')
-    throw new InvalidOptionError(
-      'lockBackend',
-      undefined,
-      'given, because SQLite keeps no locks: for a single process, memoryBackend() of quorate/distributed-lock/memory',
-    );
-  return (db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows)(db as SqlDatabase, { runtime });
 }

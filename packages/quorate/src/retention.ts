@@ -1,12 +1,8 @@
-import { pruneLeases } from '@quorate/distributed-lock/postgres';
-import { pruneIdempotencyKeys } from '@quorate/http';
-import { errorCode, integerOption, optionNames } from '@quorate/runtime';
-import type { PruneOptions, SqlDatabase } from '@quorate/sql';
+import { integerOption, optionNames } from '@quorate/runtime';
+import type { PruneOptions } from '@quorate/sql';
 import { type Coordinator, pruneBarrier } from '@quorate/tcc-saga';
-import { type AnyDatabase, asSql } from './any-database.js';
-import { storesOf } from './own-stores.js';
+import type { ServiceStores } from './any-database.js';
 import type { RetainedInboxes } from './retained-inboxes.js';
-import { isSessionDatabase } from './session-database.js';
 
 /** How long rows are kept, in milliseconds: at least a minute, or `Infinity` for ever. */
 export interface Retention {
@@ -39,7 +35,7 @@ export type Pruned = Readonly<Record<'sagas' | 'inbox' | 'locks' | 'barrier', nu
 };
 
 interface Tables {
-  readonly db: AnyDatabase;
+  readonly stores: ServiceStores;
   readonly coordinator: Coordinator;
   readonly inboxes: RetainedInboxes;
 }
@@ -68,10 +64,11 @@ export function retentionOf(retention: Retention): Required<Retention> {
 
 /** Prunes one table after the other. One that fails does not stop the others; its error is thrown at the end. */
 export async function prune(
-  { db, coordinator, inboxes }: Tables,
+  { stores, coordinator, inboxes }: Tables,
   ages: Required<Retention>,
   signal?: AbortSignal,
 ): Promise<Pruned> {
+  const { db } = stores.on;
   const pruned = { sagas: 0, inbox: 0, locks: 0, barrier: 0 };
   const errors: unknown[] = [];
   const run = async (
@@ -89,18 +86,13 @@ export async function prune(
   await run('sagas', (options) => coordinator.prune(options));
   const retained = await inboxes.all(ages.inboxMs).catch((error: unknown) => void errors.push(error));
   for (const { inbox, keepMs } of retained ?? [])
-    await run('inbox', (options) => inbox.prune(asSql(db), options), keepMs);
-  if (isSessionDatabase(db)) await run('locks', (options) => storesOf(db).pruneLocks(options));
-  else if (db.dialect !== 'sqlite') await run('locks', (options) => pruneLeases(db as SqlDatabase, options));
-  await run('barrier', (options) => pruneBarrier(asSql(db), options));
-  // MongoDB removes expired idempotency keys by itself.
-  const idempotencyKeys = isSessionDatabase(db)
-    ? 0
-    : await pruneIdempotencyKeys(db, signal && { signal }).catch((error: unknown) => {
-        // With `migrate: false`, a service that takes no keys need not have their table.
-        if (errorCode(error) !== 'SCHEMA_MISSING') errors.push(error);
-        return 0;
-      });
+    await run('inbox', (options) => inbox.prune(db, options), keepMs);
+  await run('locks', (options) => stores.pruneLocks(options));
+  await run('barrier', (options) => pruneBarrier(db, options));
+  const idempotencyKeys = await stores.pruneIdempotencyKeys(signal).catch((error: unknown) => {
+    errors.push(error);
+    return 0;
+  });
   if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors, 'pruning failed');
   return idempotencyKeys > 0 ? { ...pruned, idempotencyKeys } : pruned;
 }

@@ -1,6 +1,5 @@
 /** The schedules of `quorate()`, whose ticks can also begin sagas. */
 import {
-  createSchedules,
   type EventSchedule,
   type ScheduleAdmin,
   type ScheduleCallOptions,
@@ -9,9 +8,9 @@ import {
   type ScheduleTimes,
   type Topics,
 } from '@quorate/outbox';
-import { SCHEDULED_SAGAS, type ScheduledSagas } from '@quorate/outbox/internal';
+import { SCHEDULED_SAGAS, type ScheduledSagas, schedulesOn } from '@quorate/outbox/internal';
 import { InvalidOptionError } from '@quorate/runtime';
-import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition, Coordinator, InputOf, TaskDeclaration } from '@quorate/tcc-saga';
 import { laterBeginsOf } from '@quorate/tcc-saga/internal';
 
@@ -44,10 +43,10 @@ export interface QuorateSchedules<Events extends object = Topics, Tx = SqlTransa
 /** Schedules that begin the sagas of `coordinator`. */
 export function schedulesWithSagas<Events extends object>(
   coordinator: Coordinator,
-  options: SchedulesOptions<Events, SqlDatabase<Dialect>>,
+  options: SchedulesOptions<Events>,
 ): Schedules<Events> & QuorateSchedules<Events> {
   const joined = { ...options, [SCHEDULED_SAGAS]: laterBeginsOf(coordinator) satisfies ScheduledSagas };
-  return createSchedules(joined) as Schedules<Events> & QuorateSchedules<Events>;
+  return schedulesOn(joined) as Schedules<Events> & QuorateSchedules<Events>;
 }
 
 const refuse = (): Promise<never> =>

@@ -45,6 +45,11 @@ export function createSchedules<T extends object = Topics>(
   options: SchedulesOptions<T, SqlDatabase<Dialect>>,
 ): Schedules<T>;
 export function createSchedules(options: SchedulesOptions): Schedules<Topics, unknown> {
+  return schedulesOn(options);
+}
+
+/** The same for a caller that has either kind of database. */
+export function schedulesOn<T extends object>(options: SchedulesOptions<T>): Schedules<Topics, unknown> {
   optionNames('options', options, {
     db: true,
     outbox: true,

@@ -19,7 +19,7 @@ import type { ScheduleStore } from './schedule-store.js';
 export type AnyDatabase = SqlDatabase<Dialect> | EventDatabase;
 
 /** The options by which an outbox or an inbox finds its data, because a session or a transaction of an ORM does not tell. */
-export type Place = { readonly db: EventDatabase } | { readonly schema: string | undefined };
+export type Place = { readonly db: EventDatabase } | { readonly schema?: string | undefined };
 
 /** The bounds of a part's statements. */
 export interface StoreLimits {

@@ -1,10 +1,9 @@
 import { createLocks } from '@quorate/distributed-lock';
 import { createInspector } from '@quorate/inspector';
-import { createSchedules } from '@quorate/outbox';
+import { schedulesOn } from '@quorate/outbox/internal';
 import { integerOption, QuorateError, randomId, systemRuntime } from '@quorate/runtime';
 import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
 import { createCoordinator } from '@quorate/tcc-saga';
-import { asSql } from '../any-database.js';
 import { databasePanels } from '../panels.js';
 import { queuePart } from '../queues.js';
 import { openSource, queuesOf } from './source.js';
@@ -23,15 +22,15 @@ export function inspect(args: readonly string[], output: CliOutput): Promise<num
     async run({ database = '', schema, port = '0', rights = '', json }) {
       const listening = integerOption('--port', /^\d+$/.test(port) ? Number(port) : port, { max: 65_535 });
       await using source = await openSource(database, schema, output);
-      const { db, has } = source;
-      await using coordinator = has('sagas') ? createCoordinator({ db: asSql(db) }) : undefined;
-      await using locks = has('locks') ? createLocks(source.lockBackend()) : undefined;
+      const { stores, has } = source;
+      await using coordinator = has('sagas') ? createCoordinator(stores.on) : undefined;
+      await using locks = has('locks') ? createLocks(stores.lockBackend()) : undefined;
       const shown = {
-        db,
+        stores,
         runtime: systemRuntime,
         hasOutbox: has('outbox'),
         queues: queuesOf(source, coordinator),
-        schedules: source.hasSchedules ? createSchedules({ db: asSql(db) }) : undefined,
+        schedules: source.hasSchedules ? schedulesOn(stores.on) : undefined,
         coordinator,
         locks,
         hasLeaseRows: true,

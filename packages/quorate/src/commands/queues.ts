@@ -2,7 +2,6 @@ import { columns } from '@quorate/outbox/internal';
 import { QuorateError, type QueueStatus } from '@quorate/runtime';
 import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
 import { createCoordinator } from '@quorate/tcc-saga';
-import { asSql } from '../any-database.js';
 import { openSource, queuesOf } from './source.js';
 
 const STATES = ['ready', 'running', 'retrying', 'blocked', 'paused', 'scheduled', 'failed', 'stuck'] as const;
@@ -15,13 +14,13 @@ export function queues(args: readonly string[], output: CliOutput): Promise<numb
     options: { ...DATABASE_OPTIONS },
     async run({ database = '', schema, json }) {
       await using source = await openSource(database, schema, output);
-      const { db, has } = source;
+      const { stores, has } = source;
       if (!has('outbox') && !has('sagas'))
         throw new QuorateError(
           'SCHEMA_MISSING',
           'this database has no tables of sagas or an outbox; check --database and --schema',
         );
-      await using coordinator = has('sagas') ? createCoordinator({ db: asSql(db) }) : undefined;
+      await using coordinator = has('sagas') ? createCoordinator(stores.on) : undefined;
       const rows = await queuesOf(source, coordinator).queues();
       return json === undefined ? tableOf(rows) : { queues: rows };
     },

@@ -1,16 +1,13 @@
 /** The database of the commands that read the tables of all parts. */
-import type { LockBackend } from '@quorate/distributed-lock';
-import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
-import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
 import { watchSchedules, watchTopics } from '@quorate/outbox/internal';
 import { type QueueSource, systemRuntime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import type { CliOutput } from '@quorate/runtime/internal/cli';
-import type { SqlDatabase } from '@quorate/sql';
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
-import type { AnyDatabase } from '../any-database.js';
-import { storesOf } from '../own-stores.js';
+import type { ServiceStores } from '../any-database.js';
+import { sessionStores } from '../own-stores.js';
 import { rowsOf } from '../queues.js';
+import { sqlStores } from '../sql-stores.js';
 import { missingMigrations, tablesOf } from '../tables.js';
 
 const CHECK = { timeoutMs: 15_000, what: 'the database' };
@@ -19,11 +16,10 @@ const SCHEDULES_MIGRATION = 16;
 
 /** A database that stays open until this is disposed of. */
 export interface Source extends AsyncDisposable {
-  readonly db: AnyDatabase;
+  readonly stores: ServiceStores;
   /** Whether the tables of a part are there. */
   readonly has: (part: string) => boolean;
   readonly hasSchedules: boolean;
-  lockBackend(): LockBackend;
 }
 
 /** Opens the database of a command. */
@@ -33,9 +29,10 @@ export function openSource(url: string, schema: string | undefined, output: CliO
 
 /** The queues of the parts whose tables are there. */
 export function queuesOf(
-  { db, has, hasSchedules }: Source,
+  { stores, has, hasSchedules }: Source,
   coordinator: QueueSource | undefined,
 ): QueueSource {
+  const { db } = stores.on;
   const parts = [
     has('outbox') ? watchTopics(db, { runtime: systemRuntime }) : undefined,
     coordinator,
@@ -54,17 +51,10 @@ async function sqlSource(url: string, schema: string | undefined, output: CliOut
   if (old.length > 0) output.error(`some views may fail, because migrations have not run: ${old.join(', ')}`);
   const has = (part: string): boolean =>
     parts.some(([name]) => name === part) && !behind.includes(`${part} from 1`);
-  const leaseRows = db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows;
   const hasSchedules = behind.every(
     (one) => Number(/^outbox from (\d+)$/.exec(one)?.[1] ?? Infinity) > SCHEDULES_MIGRATION,
   );
-  return {
-    db,
-    has,
-    hasSchedules,
-    lockBackend: () => leaseRows(db as SqlDatabase),
-    [Symbol.asyncDispose]: close,
-  };
+  return { stores: sqlStores(db, systemRuntime), has, hasSchedules, [Symbol.asyncDispose]: close };
 }
 
 async function mongoSource(url: string, schema: string | undefined): Promise<Source> {
@@ -72,13 +62,7 @@ async function mongoSource(url: string, schema: string | undefined): Promise<Sou
   const opened = await openMongo(url, { schema });
   const db = opened.database;
   await refuseEmpty(db).catch(closing(() => opened[Symbol.asyncDispose]()));
-  return {
-    ...opened,
-    db,
-    has: () => true,
-    hasSchedules: true,
-    lockBackend: () => storesOf(db).lockBackend(),
-  };
+  return { ...opened, stores: sessionStores(db), has: () => true, hasSchedules: true };
 }
 
 /** Closes a database before an error is thrown on. */

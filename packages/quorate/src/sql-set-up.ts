@@ -1,0 +1,67 @@
+/** The checks and migrations with which a service starts on SQL. */
+import { errorCode, type ErrorReporter, errorReporter, QuorateError, type Runtime } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
+import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
+import { boundedDatabase, checkServer, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
+import type { SetUpOptions } from './any-database.js';
+import { refuseLostObjects } from './lost-tables.js';
+import { checkPartitions, migrateOutbox } from './partitions.js';
+import { missingMigrations, neededParts, tablesOf } from './tables.js';
+
+const CHECK_TIMEOUT_MS = 30_000;
+
+/** `ServiceStores.setUp` on SQL. */
+export async function setUpSql(
+  db: SqlDatabase<Dialect>,
+  runtime: Runtime,
+  options: SetUpOptions,
+): Promise<void> {
+  const {
+    start = true,
+    migrate: migrates = true,
+    waitForDatabase = false,
+    partitions,
+    onError,
+    logger,
+  } = options;
+  const report = errorReporter(runtime, options);
+  const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
+  const bounded = boundedDatabase(db, limits);
+  await checkClient(bounded, report);
+  await checkServer(bounded, { writes: waitForDatabase && (start || migrates) }).catch((error: unknown) => {
+    // Locks and inboxes work on such a server.
+    if (start || errorCode(error) !== 'SERVER_UNSUITABLE') throw error;
+    report(error, 'events, sagas and jobs cannot run');
+  });
+  if (!migrates) await checkTables(db, runtime);
+  else
+    for (const [name, set] of Object.entries(tablesOf(db.dialect)))
+      await (name === 'outbox'
+        ? migrateOutbox(db, { wanted: partitions, option: 'partitions' }, { onError, logger })
+        : migrate(db, { ...set, onError, logger }));
+  if (!migrates && partitions !== undefined) await checkPartitions(db, partitions);
+  // The parts whose tables are whole can still work.
+  await refuseLostObjects(db, neededParts(db.dialect)).catch((error: unknown) => {
+    report(error, 'checking the tables failed');
+  });
+}
+
+/** Refuses a client with which nothing would work, and reports one that changes only some text. */
+async function checkClient(db: SqlDatabase<Dialect>, report: ErrorReporter): Promise<void> {
+  const flaws = await clientFlaws(db);
+  for (const flaw of flaws) {
+    if (flaw.kind === 'basics') throw flawError(flaw);
+    if (flaw.kind === 'unicode') report(flawError(flaw), 'the database client changes text');
+  }
+}
+
+async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<void> {
+  const limit = { timeoutMs: CHECK_TIMEOUT_MS, what: 'checking the tables' };
+  const parts = neededParts(db.dialect);
+  const behind = await withDeadline(runtime, limit, (signal) => missingMigrations(db, parts, signal));
+  if (behind.length > 0)
+    throw new QuorateError(
+      'SCHEMA_MISSING',
+      `migrations have not run: ${behind.join(', ')} (${await whereTablesAre(db)}); see quorate migrate --help`,
+    );
+}
