@@ -39,6 +39,7 @@ class Stage {
   readonly ms = (ms: number): number => ms * this.world.slowness;
   readonly has = (entry: string): boolean => this.#entries.has(entry);
   readonly hang = (): Promise<never> => new Promise(() => undefined);
+  readonly linger = (): Promise<void> => sleep(this.world.runtime, this.ms(200));
   readonly cancel = (): Promise<void> => this.client.cancel('it');
   readonly parseNumber = (payload: unknown): number => (typeof payload === 'number' ? payload : this.fail());
   readonly refuse = (): Promise<never> => Promise.reject(new BranchRefused('no'));

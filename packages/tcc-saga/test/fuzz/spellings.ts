@@ -19,8 +19,10 @@ export class Spelling {
     const next = ending === 'continue' ? `isNext ? ${this.#mark('next run')} : ` : '';
     const options =
       ending === 'deadline' ? '{ deadlineMs: w.ms(700) }' : this.#pick('{}', '{ limit: { total: 1 } }');
+    // A saga under a limit waits for a step that is past its time limit, so that step must return in the end.
+    const ownSteps = options.includes('limit') ? main.replaceAll('w.hang', 'w.linger') : main;
     this.source = `(w) => {\nconst children = {};\n${this.#children.join('\n')}
-const main = w.defineSaga("main", (s, isNext, state = []) => ${next}${main}, ${options});
+const main = w.defineSaga("main", (s, isNext, state = []) => ${next}${ownSteps}, ${options});
 return [main, ...Object.values(children)];\n}`;
   }
 

@@ -49,6 +49,10 @@ it('does not ask the pivot of a cancelled saga after a kill', async () => {
   expect(await misspellingOf(1443)).toBeUndefined();
 });
 
+it('ends a saga under a limit whose step returns after its time limit', async () => {
+  expect(await misspellingOf(42_000_004)).toBeUndefined();
+});
+
 // More seeds: npm run fuzz -- sagas --generator spellings --runs 20000
 it('ends a function saga the same way however it is spelled', async () => {
   const { from, count } = testSeeds(20);
