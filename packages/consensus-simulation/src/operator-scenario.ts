@@ -15,7 +15,8 @@ const FAULTS_MS = 800;
 /**
  * An operator starts two nodes in a wrong way. Either two of three members are lost, and come back empty under their old
  * names, empty under new ones, or from old directories. Or the cluster is whole, and two empty nodes get wrong lists of
- * voters. The two reach a member before they reach each other, which is the limit that the manual states.
+ * voters. The two reach a member before they reach each other, which is the limit that the manual states. They may then be
+ * restarted while they reach no member.
  *
  * Neither of them ever leads, and no read misses an acknowledged write. Then the operator does what the manual says: recovers
  * the survivor if the majority is lost, and adds two new nodes. In the end every member works and has every write.
@@ -104,6 +105,16 @@ class Run<M, S extends CoreStatus> {
     this.#mistaken = pair;
     await this.simulation.runFor(this.#group.draw(300, 600));
     apart();
+    if (this.#group.draw(true, false)) await this.#restartAlone(pair);
+  }
+
+  /** Restarts the two where they reach only each other. They must remember that they have met a cluster. */
+  async #restartAlone(pair: readonly string[]): Promise<void> {
+    const heal = this.simulation.network.partition([pair, FOUNDERS.filter((id) => !pair.includes(id))]);
+    for (const [id, { disk, membership }] of [...this.#setups])
+      if (pair.includes(id)) this.#start(id, disk, membership);
+    await this.simulation.runFor(600);
+    heal();
   }
 
   /** Makes the survivor's log the beginning of a new cluster. The newcomers may get a list of voters again. */

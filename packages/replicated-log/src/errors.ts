@@ -23,7 +23,7 @@ export type ReplicatedLogErrorCode =
   | 'NO_STATE'
   /** The storage was emptied or set back, or was to found a cluster that exists. Let a new leader refill it, or replace the node. */
   | 'LOST_LOG'
-  /** The storage belongs to another cluster than those of its peers. Start the node on its own storage, or replace it. */
+  /** The storage belongs to another cluster than those of its peers. Compare all logs before you empty one. */
   | 'FOREIGN_LOG'
   | 'SESSION_EXPIRED';
 
@@ -94,7 +94,8 @@ export function foreignPeer(id: NodeId, peer: NodeId): ReplicatedLogError {
 export function foreignLog(id: NodeId, peers: readonly NodeId[]): ReplicatedLogError {
   const message =
     `the log of ${JSON.stringify(id)} is of another cluster than that of ${peers.map((peer) => JSON.stringify(peer)).join(', ')}, ` +
-    'and no majority is known to share it. Nothing was erased. Start the wrong node on its own storage, or on an empty one';
+    'and no majority is known to share it. Nothing was erased. This node may have the only good log, so compare all with ' +
+    'quorate log inspect. Then start the wrong nodes on their own storages, or on empty ones';
   return new ReplicatedLogError('FOREIGN_LOG', message, { definite: true });
 }
 

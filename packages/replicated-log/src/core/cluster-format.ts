@@ -51,9 +51,14 @@ const VERSION = 1;
 const UNLISTED = 1;
 const MAX_ITEMS = 65_536;
 
-/** The bytes that go before the core's hard state. None without a record, so that earlier releases can read the state. */
+/** Whether the member knows nothing of a cluster yet. Such a record is not stored, so that earlier releases can read the state. */
+export function isBlank({ names, isLost }: Identity): boolean {
+  return names.length === 0 && !isLost;
+}
+
+/** The bytes that go before the core's hard state. */
 export function encodeRecord(record: ClusterRecord): Uint8Array {
-  if (record.names.length === 0) return new Uint8Array();
+  if (isBlank(record)) return new Uint8Array();
   const writer = writeIdentity(new ByteWriter().raw(MAGIC), record).varint(record.marks.size);
   for (const [id, { term, commit }] of record.marks) writer.string(id).varint(term).varint(commit);
   return writer.finish();

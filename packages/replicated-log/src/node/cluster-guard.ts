@@ -6,6 +6,7 @@ import {
   decodeGreeting,
   encodeGreeting,
   type Greeting,
+  isBlank,
   type Mark,
   RECOVERED,
 } from '../core/cluster-format.js';
@@ -222,7 +223,7 @@ export class ClusterGuard {
     hardState.record = record;
     const mustWait = record.names.length !== before.names.length || record.isLost !== before.isLost;
     const hasNewTerm = [...record.marks].some(([id, { term }]) => term !== before.marks.get(id)?.term);
-    if (record.names.length === 0 || !(mustWait || hasNewTerm || identityDiffers(record, before))) return;
+    if (isBlank(record) || !(mustWait || hasNewTerm || identityDiffers(record, before))) return;
     const saving = this.#save().then(() => {
       if (this.#saving !== saving) return;
       this.#saving = undefined;

@@ -1,5 +1,5 @@
 import type { LogStorage, PersistBatch } from '@quorate/durable-log';
-import { type ClusterRecord, decodeRecord, encodeRecord } from '../core/cluster-format.js';
+import { type ClusterRecord, decodeRecord, encodeRecord, isBlank } from '../core/cluster-format.js';
 
 /**
  * The hard state of a storage: the node's record of its cluster, followed by the state of its core. The record is thus
@@ -34,10 +34,10 @@ export class HardState {
   set record(record: ClusterRecord) {
     this.#record = record;
     this.#prefix = encodeRecord(record);
-    this.#isWritten = record.names.length === 0;
+    this.#isWritten = isBlank(record);
   }
 
-  /** Whether the storage was given the record. One without a name is never stored. */
+  /** Whether the storage was given the record. A blank one is never stored. */
   get isWritten(): boolean {
     return this.#isWritten;
   }
