@@ -45,7 +45,7 @@ async function topicsOf(broker: Broker, name: string, { topics: given }: Values)
   throw new InvalidOptionError(
     '--topics',
     given,
-    `given: ${broker.name} lists no group ${JSON.stringify(name)}`,
+    `given: ${broker.name} does not list the topics of the group ${JSON.stringify(name)}`,
   );
 }
 
