@@ -1,7 +1,7 @@
 // The part of a run that only Kafka has: one group beside a producer in Java, through rebalances, added partitions and retention.
 import type { Broker } from '@quorate/brokers';
 import { kafkaBroker } from '@quorate/brokers/kafka';
-import { type Deferred, deferred, describeError, seededRandom } from '@quorate/runtime';
+import { type Deferred, deferred, describeError, retry, seededRandom, systemRuntime } from '@quorate/runtime';
 import { message, NEVER } from '../../../../packages/brokers/test/integration/broker-messages.js';
 import { operatorOf, variantOf } from '../../../../packages/brokers/test/integration/kafka-variants.js';
 import { pause, until } from '../../waiting.js';
@@ -60,7 +60,15 @@ export async function runNeighbours(url: string, seed: number, log: (line: strin
   /** By partition, the group's offset and the end of the log. */
   async function offsets(): Promise<{ partition: number; from: number; to: number }[]> {
     const ends = await admin.fetchTopicOffsets(topic);
-    const [group] = await admin.fetchOffsets({ groupId: topic, topics: [topic] });
+    // The group's coordinator can move after the faults, and KafkaJS gives up on one that is loading.
+    const [group] = await retry(
+      systemRuntime,
+      () => admin.fetchOffsets({ groupId: topic, topics: [topic] }),
+      {
+        attempts: 30,
+        maxMs: 2_000,
+      },
+    );
     const committed = (partition: number) =>
       Number(group?.partitions.find((one) => one.partition === partition)?.offset);
     return ends.map(({ partition, high }) => ({
