@@ -531,6 +531,7 @@ create table tx_log_position (
   constraint tx_log_position_pkey PRIMARY KEY (prefix)
 );
 
+-- Written by migration 6 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_ack(relay text, partitions integer[], fences bigint[], priorities smallint[], ends integer[], numbers bigint[], id_list json, keep boolean)
  RETURNS integer
  LANGUAGE plpgsql
@@ -575,6 +576,7 @@ begin
 end
 $function$;
 
+-- Written by migration 6 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_check_start(wanted integer[])
  RETURNS void
  LANGUAGE plpgsql
@@ -600,6 +602,7 @@ begin
 end
 $function$;
 
+-- Written by migration 10 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_deliver_due(wanted integer[])
  RETURNS double precision
  LANGUAGE plpgsql
@@ -639,6 +642,7 @@ begin
 end
 $function$;
 
+-- Written by migration 6 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_fetch(wanted integer[], in_flight integer[], most integer)
  RETURNS SETOF outbox_message
  LANGUAGE plpgsql
@@ -681,6 +685,7 @@ begin
 end
 $function$;
 
+-- Written by migration 7 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_fetch(wanted integer[], in_flight integer[], most integer, without_topics text[])
  RETURNS SETOF outbox_message
  LANGUAGE plpgsql
@@ -724,6 +729,7 @@ begin
 end
 $function$;
 
+-- Written by migration 13 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_fetch_heads(wanted integer[], in_flight integer[], most integer, depth integer, only_topics text[], without_topics text[])
  RETURNS TABLE(partition integer, priority smallint, seq bigint, key_hash integer, id text, topic text, key text, payload json, headers json, attempts integer, created_at timestamp with time zone, is_last boolean)
  LANGUAGE plpgsql
@@ -772,6 +778,7 @@ begin
 end
 $function$;
 
+-- Written by migration 8 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_fetch_keys(queue integer, after_topic text, after_key text, in_flight integer[], depth integer, only_topics text[], without_topics text[])
  RETURNS TABLE(partition integer, priority smallint, seq bigint, key_hash integer, id text, topic text, key text, payload json, headers json, attempts integer, created_at timestamp with time zone, is_last boolean)
  LANGUAGE plpgsql
@@ -809,6 +816,7 @@ begin
 end
 $function$;
 
+-- Written by migration 13 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_find_topics(wanted integer[], topics text[])
  RETURNS TABLE(topic text, partition integer)
  LANGUAGE plpgsql
@@ -834,6 +842,7 @@ begin
 end
 $function$;
 
+-- Written by migration 11 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_has_bulk_writer()
  RETURNS boolean
  LANGUAGE plpgsql
@@ -849,6 +858,7 @@ exception when sqlstate 'QR001' then
 end
 $function$;
 
+-- Written by migration 14 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_identity()
  RETURNS text
  LANGUAGE plpgsql
@@ -859,6 +869,7 @@ begin
 end
 $function$;
 
+-- Written by migration 14 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_insert(topic text, key text, payload text, headers text, id text, priority integer, hash integer, locks_key boolean, reachable text)
  RETURNS text
  LANGUAGE plpgsql
@@ -875,6 +886,7 @@ begin
 end
 $function$;
 
+-- Written by migration 11 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_lock_keys(hashes integer[])
  RETURNS integer
  LANGUAGE plpgsql
@@ -916,6 +928,7 @@ begin
 end
 $function$;
 
+-- Written by migration 11 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_lock_rows(hashes integer[])
  RETURNS void
  LANGUAGE plpgsql
@@ -938,6 +951,7 @@ begin
 end
 $function$;
 
+-- Written by migration 11 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_may_lock_rows()
  RETURNS boolean
  LANGUAGE plpgsql
@@ -949,6 +963,7 @@ begin
 end
 $function$;
 
+-- Written by migration 6 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_move_start(wanted integer[], decided bigint, decided_under text)
  RETURNS void
  LANGUAGE plpgsql
@@ -984,6 +999,7 @@ begin
 end
 $function$;
 
+-- Written by migration 14 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_notify(reachable text)
  RETURNS text
  LANGUAGE plpgsql
@@ -1012,6 +1028,7 @@ begin
 end
 $function$;
 
+-- Written by migration 6 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_numbering()
  RETURNS text
  LANGUAGE plpgsql
@@ -1023,6 +1040,7 @@ begin
 end
 $function$;
 
+-- Written by migration 14 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_publish(topic text, key text, payload json, headers json DEFAULT '{}'::json, id text DEFAULT (gen_random_uuid())::text, priority integer DEFAULT 0, in_commit_order boolean DEFAULT true)
  RETURNS text
  LANGUAGE plpgsql
@@ -1044,6 +1062,7 @@ begin
 end
 $function$;
 
+-- Written by migration 15 of quorate_outbox.
 CREATE OR REPLACE FUNCTION outbox_scan(wanted text, partitions integer[], priorities integer[], afters bigint[], depth integer)
  RETURNS TABLE(place integer, seq double precision, key_hash integer, key text, blocked_ms double precision, parked_for text)
  LANGUAGE plpgsql
@@ -1075,6 +1094,7 @@ begin
 end
 $function$;
 
+-- Written by migration 4 of quorate_queue.
 CREATE OR REPLACE FUNCTION queue_first(wanted text, topics text[], member text, most integer, passed text[], shares integer[], after bigint)
  RETURNS bigint[]
  LANGUAGE plpgsql
@@ -1117,6 +1137,7 @@ begin
 end
 $function$;
 
+-- Written by migration 2 of quorate_queue.
 CREATE OR REPLACE FUNCTION queue_take(wanted text, topics text[], member text, lease_ms double precision, most integer, ordered boolean)
  RETURNS SETOF queue_message
  LANGUAGE plpgsql
@@ -1143,6 +1164,7 @@ begin
 end
 $function$;
 
+-- Written by migration 5 of quorate_queue.
 CREATE OR REPLACE FUNCTION queue_take_next(wanted text, topics text[], member text, lease_ms double precision, most integer, ordered boolean, passed text[], shares integer[])
  RETURNS SETOF queue_message
  LANGUAGE plpgsql
@@ -1199,6 +1221,7 @@ begin
 end
 $function$;
 
+-- Written by migration 2 of quorate_lock.
 CREATE OR REPLACE FUNCTION quorate_lock_check_fence()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -1218,6 +1241,7 @@ begin
 end
 $function$;
 
+-- Written by migration 3 of quorate_lock.
 CREATE OR REPLACE FUNCTION quorate_lock_free(keys text, fences text, states text)
  RETURNS SETOF integer
  LANGUAGE plpgsql
@@ -1243,6 +1267,7 @@ begin
 end
 $function$;
 
+-- Written by migration 3 of quorate_lock.
 CREATE OR REPLACE FUNCTION quorate_lock_take(keys text, least_fences text, heads text, leases_ms text, tails text)
  RETURNS TABLE(n bigint, fence bigint, state text, floor bigint, now_ms double precision, taken text)
  LANGUAGE plpgsql
@@ -1307,6 +1332,7 @@ begin
 end
 $function$;
 
+-- Written by migration 4 of quorate_tcc_saga.
 CREATE OR REPLACE FUNCTION saga_instance_store(text[], bigint[], text[], text[], text[], text[], text[], integer[], double precision[], integer[], text[], integer[], text[], text[], text[], text[], text[], text[], text[], text[], text[], text)
  RETURNS TABLE(at integer, mail text, locked integer)
  LANGUAGE plpgsql
@@ -1394,6 +1420,7 @@ where u.status = 'completed' and u.id in (select id from held) and u.at not in (
 end
 $function$;
 
+-- Written by migration 14 of quorate_outbox.
 CREATE OR REPLACE PROCEDURE outbox_publish_hashed(IN topic text, IN key text, IN payload text, IN headers text, IN id text, IN priority integer, IN hash integer, IN slot integer)
  LANGUAGE plpgsql
 AS $procedure$

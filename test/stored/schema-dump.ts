@@ -2,6 +2,7 @@
 // differs between versions, and between MySQL and MariaDB.
 import { join } from 'node:path';
 import { type Dialect, migrate, type MigrationSet, type SqlDatabase } from '@quorate/sql';
+import { prepareMigrations } from '../../packages/sql/src/core/migrations.js';
 import { emptyDatabase } from './databases.js';
 import { setsFor } from './migration-sets.js';
 
@@ -18,7 +19,23 @@ export async function schemaAfter(dialect: Dialect, ...rounds: (readonly Migrati
   // No migration asks for this character set, so the dump can tell a chosen one from the server's default.
   if (dialect === 'mysql') await db.query('alter database character set latin2');
   for (const sets of rounds) for (const set of setsFor(dialect, sets)) await migrate(db, set);
-  return `${[HEAD, ...(await schemaOf(db))].join('\n\n')}\n`;
+  const texts = (await schemaOf(db)).map((text) => withOrigin(text, dialect, rounds.flat()));
+  return `${[HEAD, ...texts].join('\n\n')}\n`;
+}
+
+/** Names the migration above a routine. The server keeps a body as it was sent, so the latest migration with that body has written it. */
+function withOrigin(text: string, dialect: Dialect, sets: readonly MigrationSet[]): string {
+  const [, , body] = /\bAS (\$\w*\$)(.*)\1/s.exec(text) ?? [];
+  if (body === undefined) return text;
+  const [origin] = setsFor(dialect, sets)
+    .flatMap(({ name, migrations }) =>
+      prepareMigrations(dialect, name, migrations)
+        .filter(({ statements }) => statements.some((statement) => statement.includes(body)))
+        .map(({ id }) => ({ name, id })),
+    )
+    .sort((one, other) => other.id - one.id);
+  if (origin === undefined) throw new Error(`no migration has the body of this routine:\n${text}`);
+  return `-- Written by migration ${origin.id} of ${origin.name}.\n${text}`;
 }
 
 /** Describes each table and routine of a database. */
@@ -164,7 +181,13 @@ async function dumpMysql(db: SqlDatabase<Dialect>): Promise<string[]> {
      from information_schema.triggers where trigger_schema = database()`,
   );
   const columns = rows.map((column) => ({ owner: column.owner, text: mysqlColumn(column) }));
-  return tables(endings, columns, keys, triggers);
+  const routines = await parts(
+    db,
+    `select routine_name as owner,
+       concat('create ', lower(routine_type), ' ', routine_name, ' AS $$', routine_definition, '$$;') as text
+     from information_schema.routines where routine_schema = database() order by routine_name`,
+  );
+  return [...tables(endings, columns, keys, triggers), ...routines.map(({ text }) => text)];
 }
 
 async function dumpSqlite(db: SqlDatabase<Dialect>): Promise<string[]> {
