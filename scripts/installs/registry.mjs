@@ -4,7 +4,6 @@
 //   npm run test:installs -- registry --serve     only publishes, and keeps the registry running until Ctrl+C
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import semver from 'semver';
 import { build } from '../bundle.mjs';
@@ -98,7 +97,7 @@ async function mixVersions() {
     await whole.add(PG, specOf('quorate'));
     services.push({ manager, singles, whole });
   }
-  // The locks take `sql` as a peer. Only npm refuses a peer of another version; pnpm warns.
+  // The locks take `sql` as a peer.
   const locks = registry.project('npm');
   await locks.add(...[SQL, '@quorate/distributed-lock'].map(specOf));
 
@@ -106,9 +105,13 @@ async function mixVersions() {
   for (const { folder } of patches) await registry.publish(folder);
   const patchOf = (wanted) => patches.find(({ name }) => name === wanted);
 
-  await check('npm refuses the patch of sql as the peer of the earlier locks', () =>
-    assert.rejects(locks.add(registry.specOf(patchOf(SQL))), /ERESOLVE/),
-  );
+  // npm installs a version that it is asked for by name, even against the pin of a peer.
+  const isFlagged = ({ folder }) =>
+    assert.rejects(inProject(folder, ['npm', 'ls', '--all']), /invalid: @quorate\/sql@/);
+  await check('npm flags the patch of sql as the peer of the earlier locks', async () => {
+    await locks.add(registry.specOf(patchOf(SQL)));
+    await isFlagged(locks);
+  });
   for (const { manager, singles, whole } of services) {
     const update = async ({ folder, add }, ...names) => {
       await add(...names.map((name) => registry.specOf(patchOf(name))));
@@ -116,7 +119,7 @@ async function mixVersions() {
     };
     const runSinglesOn = async ({ version }) => {
       for (const name of ON_SQL) {
-        assert.equal(sqlVersionOf(singles, name), version);
+        assert.equal(await sqlVersionOf(singles, name), version);
         await runSnippet(singles.folder, snippetsIn(name.replace('@quorate', 'packages'))[0]);
       }
     };
@@ -129,8 +132,10 @@ async function mixVersions() {
       await runSinglesOn(patchOf(SQL));
     });
     await check(`${manager}: quorate runs on a database from another version of sql`, async () => {
-      await update(whole, SQL);
-      assert.equal(sqlVersionOf(whole, 'quorate'), release.get(SQL).version);
+      await whole.add(registry.specOf(patchOf(SQL)));
+      // The logs inside `quorate` take `sql` as a peer too, and npm gives some of them the service's version.
+      if (manager === 'npm') await isFlagged(whole);
+      assert.equal(await sqlVersionOf(whole, 'quorate'), release.get(SQL).version);
       await runSnippet(
         whole.folder,
         readFileSync(join(import.meta.dirname, 'programs/two-versions.mjs'), 'utf8'),
@@ -155,8 +160,10 @@ async function releaseOf(name, type) {
   return released;
 }
 
-/** The version of `sql` that an installed package loads. */
-function sqlVersionOf({ folder }, name) {
-  const require = createRequire(realpathSync(join(folder, 'node_modules', name, 'package.json')));
-  return require(`${SQL}/package.json`).version;
+/** The version of `sql` that an installed package loads. A new process finds it, because this one caches what it has resolved. */
+async function sqlVersionOf({ folder }, name) {
+  const home = realpathSync(join(folder, 'node_modules', name));
+  return (
+    await inProject(home, [process.execPath, '--print', `require('${SQL}/package.json').version`])
+  ).trim();
 }
