@@ -88,3 +88,4 @@ export { watchTopics } from './relay/topic-queues.js';
 export { schedulesOn, watchSchedules } from './schedules/schedules.js';
 export type { MessageGroup, QueueStore, Shelf } from './store-contracts/queue-store.js';
 export { columns } from './core/columns.js';
+export type { TopicOptionError } from './relay/options/topic-options.js';

@@ -20,9 +20,10 @@ import {
   handlerEntries,
   relayOn,
   schemasOption,
+  type TopicOptionError,
 } from '@quorate/outbox/internal';
 import { type ErrorReportOptions, InvalidOptionError, type Runtime } from '@quorate/runtime';
-import { type LimitStore, WITH_LIMIT_STORE } from '@quorate/sql/internal';
+import { withLimitStore } from '@quorate/sql/internal';
 import type { AnyDatabase, ServiceStores } from './any-database.js';
 import type { QuorateOptions } from './contract.js';
 import { part } from './part-options.js';
@@ -76,7 +77,7 @@ export function eventParts<Events extends object>(
       return link?.createOutbox(all) ?? createOutbox<Events>(all);
     }),
     relayOf(events = {}) {
-      const publish = observed<TopicHandlers<Events>>('events', withLimitStore(events, context), onHandled);
+      const publish = observed<TopicHandlers<Events>>('events', sharingLimits(events, context), onHandled);
       if (link === undefined && Object.keys(publish).length === 0) return undefined;
       return part('relay', options.relay, (own) => {
         const all = { ...defaults.relay, ...own, ...shared, publish };
@@ -138,11 +139,11 @@ function linkOf<Events extends object>(
 }
 
 /** Gives the store of limits to the handlers that ask for it. The sender of webhooks shares the rests of endpoints there. */
-function withLimitStore<Handlers>(handlers: Handlers, { stores }: EventContext): Handlers {
-  type Asking = Record<string, { handle?: { [WITH_LIMIT_STORE]?: (store: LimitStore) => unknown } }>;
+function sharingLimits<Handlers>(handlers: Handlers, { stores }: EventContext): Handlers {
   const entries = handlerEntries('events', handlers).map(([topic, given]) => {
-    const bind = (handlers as Asking)[topic]?.handle?.[WITH_LIMIT_STORE];
-    const handle = bind?.(stores.limitStore());
+    // The entry has a bound copy of the function, which asks for nothing.
+    const own = (handlers as Record<string, { handle?: object }>)[topic]?.handle;
+    const handle = own && withLimitStore(own, () => stores.limitStore());
     return [topic, handle === undefined ? given : { ...given, handle }];
   });
   return Object.fromEntries(entries) as Handlers;
@@ -187,13 +188,12 @@ function namingTopics(events: object, create: () => TableRelay): TableRelay {
     return create();
   } catch (error) {
     if (!(error instanceof InvalidOptionError)) throw error;
-    const [, quoted, rest = ''] = /^publish\[("(?:[^"\\]|\\.)*")\](.*)$/s.exec(error.option) ?? [];
-    const expected = / must be (.*?), got /s.exec(error.message)?.[1];
-    if (quoted === undefined || expected === undefined) throw error;
-    const topic = JSON.parse(quoted) as string;
+    const { ofTopic, value, expected }: TopicOptionError = error;
+    if (ofTopic === undefined) throw error;
+    const { topic, path } = ofTopic;
     throw new InvalidOptionError(
-      `${Object.hasOwn(events, topic) ? 'events' : 'subscribes'}.${topic}${rest}`,
-      error.value,
+      `${Object.hasOwn(events, topic) ? 'events' : 'subscribes'}.${topic}${path}`,
+      value,
       expected,
     );
   }

@@ -39,12 +39,7 @@ export type { Bucket, BucketState } from './limits/bucket.js';
 export { bucketsOf, concurrencyOption, type Limit, rateLimitOption } from './limits/limit-options.js';
 export { endOf, LIMIT_TABLE, type LimitStore, sqlLimitStore } from './limits/limit-store.js';
 export { Limiter, type Refusal } from './limits/limiter.js';
-export {
-  askingForLimitStore,
-  limitStoreOf,
-  WITH_LIMIT_STORE,
-  withLimitStore,
-} from './limits/handler-store.js';
+export { askingForLimitStore, limitStoreOf, withLimitStore } from './limits/handler-store.js';
 export { Permit } from './limits/permit.js';
 export { optionalRoutine } from './migrations/optional-routine.js';
 export { sqlWorkerReports } from './worker-reports.js';

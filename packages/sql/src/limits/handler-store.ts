@@ -5,7 +5,7 @@ import type { Dialect, SqlDatabase } from '../contract.js';
 import { type LimitStore, sqlLimitStore } from './limit-store.js';
 
 /** A symbol, because the handler reaches `quorate()` only through the user's options. */
-export const WITH_LIMIT_STORE = Symbol.for('@quorate/sql#withLimitStore');
+const WITH_LIMIT_STORE = Symbol.for('@quorate/sql#withLimitStore');
 
 /** A handler without a store, which {@link withLimitStore} can make again with one. */
 export function askingForLimitStore<Handler extends object>(make: (store?: LimitStore) => Handler): Handler {

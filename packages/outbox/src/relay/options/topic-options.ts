@@ -181,10 +181,23 @@ export class HandlerTable {
   }
 
   #check(topic: string, given: unknown): TopicSettings {
-    const settings = topicSettings(topic, given, this.#policy, this.#runtime);
-    this.#checked.set(topic, { given, settings });
-    return settings;
+    const at = `publish[${JSON.stringify(topic)}]`;
+    try {
+      const settings = topicSettings(topic, at, given, this.#policy, this.#runtime);
+      this.#checked.set(topic, { given, settings });
+      return settings;
+    } catch (error) {
+      if (error instanceof InvalidOptionError && error.option.startsWith(at))
+        (error as TopicOptionError).ofTopic = { topic, path: error.option.slice(at.length) };
+      throw error;
+    }
   }
+}
+
+/** An invalid option of a relay. */
+export interface TopicOptionError extends InvalidOptionError {
+  /** Set for an option of one topic. `path` leads from its handler to the option, as in `.backoff.minMs`. */
+  ofTopic?: { readonly topic: string; readonly path: string };
 }
 
 /** Checks that a topic has one kind of handler, and binds it to its options. */
@@ -207,8 +220,13 @@ export function handlerOption(
   };
 }
 
-function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runtime: Runtime): TopicSettings {
-  const at = `publish[${JSON.stringify(topic)}]`;
+function topicSettings(
+  topic: string,
+  at: string,
+  given: unknown,
+  policy: RetryPolicy,
+  runtime: Runtime,
+): TopicSettings {
   if (typeof given === 'function')
     return { handle: given as MessageHandler, limits: [], policy, timeoutMs: undefined };
   if (typeof given !== 'object' || given === null)
