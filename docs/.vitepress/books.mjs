@@ -20,7 +20,10 @@ const ON_CLUSTERS = docs(
   'atomic-commit/ordered-log',
   'atomic-commit/three-phase',
 );
-const manuals = (...names) => names.flatMap(manualOf).filter((page) => !ON_CLUSTERS.includes(page));
+/** Pages of `@quorate/sql` that are about replication, and so belong to the second book too. */
+const ON_CHANGES = docs('sql/change-streams', 'sql/checkpoints');
+const manuals = (...names) =>
+  names.flatMap(manualOf).filter((page) => !ON_CLUSTERS.includes(page) && !ON_CHANGES.includes(page));
 
 /** The pages of each book, by chapter. The entries after the two books hold all other pages. */
 export const books = {
@@ -38,7 +41,6 @@ export const books = {
     'Work with SQL': manuals('sql'),
     'Work with MongoDB': manuals('mongodb'),
     'Commit in several databases': manuals('atomic-commit'),
-    'Copy tables': manuals('table-sync'),
     'Watch and operate': [
       ...docs('guides/operations', 'guides/queues'),
       ...manuals('inspector', 'opentelemetry'),
@@ -48,6 +50,7 @@ export const books = {
   'Book 2: Clusters': {
     Start: docs('guides/clusters'),
     'Replicate data': manuals('replication-adapters'),
+    'Copy tables and follow changes': [...manuals('table-sync'), ...ON_CHANGES],
     'Run a consensus cluster': [
       ...docs('guides/consensus'),
       ...manuals('replicated-log', 'raft-core', 'paxos-core', 'zab-core', 'durable-log'),
