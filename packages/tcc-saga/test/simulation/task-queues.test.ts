@@ -190,6 +190,22 @@ it('stores the same for a task that ends at its first attempt as for one that is
   expect(stored[0]).toStrictEqual(stored[1]);
 });
 
+it.each([
+  ['a cancellation', { status: 'compensated', reason: 'cancelled' }],
+  ['a close', { status: 'running', owner: undefined, steps: { run: { handOvers: 1 } } }],
+])('stores %s during the first attempt at a task at once', async (event, stored) => {
+  const task = defineTask(
+    'mail',
+    (_: null, { signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve)),
+  );
+  const { runtime, worker, web } = await site(task);
+  const { id } = await worker.begin(task, { input: null });
+  await runtime.advance(10);
+  void (event === 'a close' ? worker.close({ drainMs: 0 }) : worker.cancel(id));
+  await runtime.advance(10);
+  expect(await web.status(id)).toMatchObject(stored);
+});
+
 it('refuses wrong options, and then begins none of a batch', async () => {
   const { web } = await site();
   const declared = declareTask('mail');
