@@ -37,6 +37,7 @@ describe('docs/internals/journeys.md', () => {
       'A TCC branch',
       'A saga step',
       'A function saga',
+      'A task',
       'A transaction over two databases',
       'A replicated write',
       'A configuration change',
