@@ -1,4 +1,4 @@
-import { createInbox, createOutbox, createRelay, outboxSchemaWith } from '@quorate/outbox';
+import { createInbox, createOutbox, createRelay, listDead, outboxSchemaWith } from '@quorate/outbox';
 import { describe, expect, it } from 'vitest';
 
 /** Enough of a database to construct with; nothing here runs a statement. */
@@ -28,6 +28,14 @@ describe('options of a relay', () => {
     const make = (): unknown => createRelay({ db, publish: publisher, ...options } as never);
     expect(make).toThrow(expect.objectContaining({ code: 'INVALID_OPTION', option }) as Error);
   });
+});
+
+it('refuses the stores of @quorate/mongodb 1.0.0, and names the cure', async () => {
+  const old = { quorateEvents: { publish: {}, admin: {} }, transaction: () => {} } as never;
+  const cure = /from the same release of @quorate\/mongodb/;
+  expect(() => createOutbox({ db: old })).toThrow(cure);
+  expect(() => createRelay({ db: old, publish: { t: () => {} } })).toThrow(cure);
+  await expect(listDead(old)).rejects.toThrow(cure);
 });
 
 describe('other options', () => {

@@ -82,8 +82,6 @@ export interface PageRequest {
   readonly topics: TopicSet;
   /** Readers with different names each keep their own place in a clogged queue. */
   readonly reader?: string;
-  /** @deprecated No store reads it. It stays because packages of 1.0.0 name it. */
-  readonly isPeek?: boolean;
 }
 
 /**

@@ -65,11 +65,11 @@ export interface ParkedKeyStore<T extends object> {
   /** Blocks the keys of `parked`, after it has ended the blocks of `freed`. */
   change(freed: readonly Fetched<T>[], parked: readonly Parking<T>[]): Promise<void>;
   /** Counts the parked keys of a topic, up to `most`. */
-  count?(topic: string, most: number): Promise<number>;
+  count(topic: string, most: number): Promise<number>;
   /** Ends the blocks of all parked keys of `topics`; null stands for all topics. */
-  free?(topics: readonly string[] | null, partitions: readonly number[]): Promise<void>;
+  free(topics: readonly string[] | null, partitions: readonly number[]): Promise<void>;
   /** The first `depth` messages of each key in their order, and the keys' blocks at the same moment. */
-  heads?(topic: string, keys: readonly QueuedKey[], depth: number, leases: Leases): Promise<KeyHead<T>[]>;
+  heads(topic: string, keys: readonly QueuedKey[], depth: number, leases: Leases): Promise<KeyHead<T>[]>;
   /** The next `depth` rows behind each cursor. Absent where an index keeps parked messages out of the pages. */
   scan?(topic: string, cursors: readonly QueueCursor[], depth: number): Promise<ScannedRow[][]>;
 }
@@ -96,8 +96,7 @@ export interface ChangeFeed {
 export interface RelayStores<T extends object> {
   readonly messages: RelayStore<T>;
   readonly claims: Claims;
-  /** A store of an earlier release has none. A partition then moves when its calls have ended. */
-  readonly keyLeases?: KeyLeaseStore<T>;
+  readonly keyLeases: KeyLeaseStore<T>;
   readonly parkedKeys: ParkedKeyStore<T>;
   readonly dedupe: DedupeStore;
   readonly limits: LimitStore;

@@ -25,7 +25,7 @@ export interface KeyLeaseHooks<T extends object> {
 
 /** The leased keys of one relay. Without any it sends no statement. */
 export class KeyLeases<T extends object> {
-  readonly #store: KeyLeaseStore<T> | undefined;
+  readonly #store: KeyLeaseStore<T>;
   readonly #settings: Settings;
   readonly #hooks: KeyLeaseHooks<T>;
   /** Keys that were taken together are renewed together. */
@@ -33,7 +33,7 @@ export class KeyLeases<T extends object> {
   readonly #covered = new WeakSet<Fetched<T>>();
   readonly #releases = new Set<Promise<void>>();
 
-  constructor(store: KeyLeaseStore<T> | undefined, settings: Settings, hooks: KeyLeaseHooks<T>) {
+  constructor(store: KeyLeaseStore<T>, settings: Settings, hooks: KeyLeaseHooks<T>) {
     this.#store = store;
     this.#settings = settings;
     this.#hooks = hooks;
@@ -51,17 +51,16 @@ export class KeyLeases<T extends object> {
 
   /** Leases the keys of messages in flight, whose partitions are held under `fences`. */
   async take(messages: readonly Fetched<T>[], fences: Leases, signal: AbortSignal): Promise<void> {
-    const store = this.#store;
-    if (store === undefined || messages.length === 0) return;
+    if (messages.length === 0) return;
     const { runtime, leaseMs, failures } = this.#settings;
     const sentAtMs = runtime.monotonic();
-    const keys = await store.take(messages, fences, signal);
+    const keys = await this.#store.take(messages, fences, signal);
     signal.throwIfAborted();
     const lease: HeldLease = holdLease({
       ...{ runtime, leaseMs, sentAtMs },
       what: 'the lease on the keys of running handlers',
       renew: async (renewing) => {
-        const held = await store.renew(this.#groups.get(lease) ?? [], renewing);
+        const held = await this.#store.renew(this.#groups.get(lease) ?? [], renewing);
         this.#hooks.lost(this.#keepOnly(lease, held));
         return true;
       },
@@ -79,7 +78,7 @@ export class KeyLeases<T extends object> {
 
   /** Writes down verdicts on messages that it {@link covers}. */
   async settle(judged: readonly Judged<T>[], history: ServerHistory): Promise<Settlement<T>> {
-    return (await this.#store?.settle(judged, history)) ?? { fenced: judged.length, refused: [] };
+    return this.#store.settle(judged, history);
   }
 
   /** Releases the keys that have nothing in flight any more. If that fails, their leases run out. */
@@ -88,7 +87,7 @@ export class KeyLeases<T extends object> {
       const busy = messages.filter((fetched) => this.#hooks.inFlight.has(fetched));
       return this.#keepOnly(lease, new Set(busy.map(orderKey)));
     });
-    if (this.#store === undefined || settled.length === 0) return;
+    if (settled.length === 0) return;
     const released: Promise<void> = this.#store
       .release(settled)
       .catch((error: unknown) => {

@@ -155,7 +155,7 @@ export class TopicReader<T extends object> {
       else if (added.length > 0) this.lines.setDueAt(id, 0);
     }
     if (added.length > 0 && ids.length > 0 && !this.isCrowded)
-      this.#parked = Math.max(this.#parked, (await parkedKeys.count?.(this.#topic, CROWD)) ?? 0);
+      this.#parked = Math.max(this.#parked, await parkedKeys.count(this.#topic, CROWD));
     for (const hold of added) this.#known.add(hold);
     this.#listAt = now + (this.isCrowded ? PARK.forMs : LIST_EVERY_MS);
   }
@@ -212,7 +212,7 @@ export class TopicReader<T extends object> {
       this.#standIns = { keys, until: now + LIST_EVERY_MS };
     }
     const keys = this.#standIns.keys.filter(({ partition }) => leases.has(partition));
-    const heads = ((await parkedKeys.heads?.(this.#topic, keys, MOST.ofKey, leases)) ?? []).filter(
+    const heads = (await parkedKeys.heads(this.#topic, keys, MOST.ofKey, leases)).filter(
       ({ fetched, blockedMs, parkedFor }) =>
         !busyKeys.has(fetched.keyHash) &&
         (parkedFor === undefined ? blockedMs === 0 : (this.lines.dueAt(parkedFor) ?? 0) <= now),

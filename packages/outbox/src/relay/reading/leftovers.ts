@@ -72,7 +72,7 @@ export class Leftovers<T extends object> {
     const topics = this.#settings.topics()?.filter((topic) => !limited.includes(topic)) ?? null;
     const partitions = due.map(({ partition }) => partition);
     try {
-      if (topics?.length !== 0) await this.#stores.parkedKeys.free?.(topics, partitions);
+      if (topics?.length !== 0) await this.#stores.parkedKeys.free(topics, partitions);
     } catch (error) {
       this.#retryUnparkAt = runtime.monotonic() + leaseMs;
       throw error;
