@@ -9,14 +9,15 @@
  */
 import { setMaxListeners } from 'node:events';
 import { abortable, type Health, sleep } from '@quorate/runtime';
-import { Alarm, describeValue } from '@quorate/runtime/internal';
+import { Alarm, describeValue, worstHealth } from '@quorate/runtime/internal';
 import type { PgChangeBatch } from '@quorate/sql/pg-changes';
 import { Backlog } from '../core/backlog.js';
 import { InFlight } from '../core/delivery.js';
+import { CallQueue } from '../relay/delivery/call-queue.js';
 import { Courier } from '../relay/delivery/courier.js';
-import type { CrashWatch } from '../relay/delivery/crash-watch.js';
+import type { MessageSource } from '../relay/delivery/message-source.js';
 import type { TopicSlots } from '../relay/delivery/topic-slots.js';
-import { planPage } from '../relay/delivery/page-plan.js';
+import { VerdictWriter } from '../relay/delivery/verdict-writer.js';
 import type { Message } from '../messages/message.js';
 import type { RelaySettings } from '../relay/options/relay-options.js';
 import {
@@ -36,13 +37,15 @@ export interface LogSettings<T extends object> extends RelaySettings<T> {
 }
 
 /** Hands the messages of the log to the publisher, keys side by side. */
-export class LogDispatcher<T extends object> {
-  readonly crashes: CrashWatch<T> | undefined;
+export class LogDispatcher<T extends object> implements MessageSource<T> {
   readonly #watch: ReplayWatch<T> | undefined;
   readonly #settings: LogSettings<T>;
   readonly #isPaused: () => boolean;
   readonly #backlog = new Backlog<Fetched<T>, () => void>();
   readonly #inFlight: InFlight<Fetched<T>>;
+  readonly #slots: TopicSlots;
+  readonly #queue: CallQueue<T>;
+  readonly #verdicts: VerdictWriter<T>;
   readonly #courier: Courier<T>;
   readonly #room: Alarm;
   readonly #closing = new AbortController();
@@ -55,13 +58,15 @@ export class LogDispatcher<T extends object> {
     watch: ReplayWatch<T> | undefined,
     isPaused: () => boolean,
   ) {
-    this.crashes = watch?.crashes;
     this.#watch = watch;
     this.#settings = settings;
     this.#isPaused = isPaused;
     this.#room = new Alarm(settings.runtime);
-    this.#inFlight = new InFlight(settings.shape);
-    this.#courier = new Courier(settings, this, this.#inFlight, slots);
+    const inFlight = (this.#inFlight = new InFlight(settings.shape));
+    this.#slots = slots;
+    const queue = (this.#queue = new CallQueue(settings, this, inFlight, slots));
+    const verdicts = (this.#verdicts = new VerdictWriter(settings, this, inFlight));
+    this.#courier = new Courier(settings, { source: this, inFlight, slots, queue, verdicts, crashes: watch });
     // Every key that fails waits on this signal.
     setMaxListeners(0, this.#closing.signal);
   }
@@ -73,7 +78,7 @@ export class LogDispatcher<T extends object> {
 
   /** The condition of the publisher. */
   health(): Health {
-    return this.#courier.health();
+    return worstHealth(this.#slots.health(), this.#verdicts.health());
   }
 
   /** Takes a transaction or a part of one. Resolves when there is room for the next. */
@@ -136,7 +141,7 @@ export class LogDispatcher<T extends object> {
 
   /** Hands over what the topics that are backed up can start, and then pages of the others. */
   #handOver(): void {
-    const { queue } = this.#courier;
+    const queue = this.#queue;
     for (const topic of queue.backedUp) {
       for (let limit; this.#courier.isOpen && (limit = queue.askForRoom(topic)) > 0;) {
         const hasMore = this.#pass(limit, (one) => one === topic) === limit;
@@ -144,7 +149,7 @@ export class LogDispatcher<T extends object> {
         if (!hasMore) break;
       }
     }
-    for (let page; (page = planPage(this.#settings, this.#courier, this.#inFlight)) !== undefined;) {
+    for (let page; (page = this.#courier.nextPage()) !== undefined;) {
       const { limit, withoutTopics } = page;
       if (this.#pass(limit, (topic) => !withoutTopics.includes(topic)) === 0) return;
     }

@@ -277,7 +277,7 @@ class LogRelay<T extends object> implements Relay {
     } finally {
       this.#dispatcher?.abandon();
       this.#dispatcher = this.#stream = undefined;
-      await watch?.crashes.notes.close();
+      await watch?.close();
     }
   }
 }

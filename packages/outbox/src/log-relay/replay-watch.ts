@@ -13,20 +13,20 @@ const FIND_NOTES = `select (extract(epoch from clock_timestamp()) * 1000)::float
  * A slot does not tell whether its last reader crashed. But a message that killed that reader is older than this connection, and
  * is soon among the first, because those before it get done. So the first old messages are watched, and no others.
  */
-export class ReplayWatch<T extends object> {
-  readonly crashes: CrashWatch<T>;
+export class ReplayWatch<T extends object> extends CrashWatch<T> {
   readonly #sinceMs: number;
   #left: number;
 
   constructor(db: SqlDatabase, settings: RelaySettings<T>, sinceMs: number) {
-    this.crashes = new CrashWatch(settings, sqlCrashNotes(db));
+    super(settings, sqlCrashNotes(db));
     this.#sinceMs = sinceMs;
     this.#left = settings.maxInFlight;
+    this.expire();
   }
 
   /** Takes a message that was read from the log. */
   read(fetched: Fetched<T>): void {
-    if (fetched.message.createdAt <= this.#sinceMs && this.#left-- > 0) this.crashes.watch(fetched);
+    if (fetched.message.createdAt <= this.#sinceMs && this.#left-- > 0) this.watch(fetched);
   }
 }
 
@@ -38,6 +38,6 @@ export async function replayWatch<T extends object>(
   const [row] = (await db.query<{ now_ms: unknown }>(FIND_NOTES)).rows;
   if (row === undefined) return undefined;
   const watch = new ReplayWatch(db, settings, Number(row.now_ms));
-  await watch.crashes.notes.refresh();
+  await watch.prepare();
   return watch;
 }

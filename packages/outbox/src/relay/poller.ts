@@ -2,12 +2,10 @@
 import type { Health } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { Judged } from '../store-contracts/relay-store.js';
-import type { RelayStores } from '../store-contracts/relay-stores.js';
 import { BACKED_UP_MS } from './delivery/call-queue.js';
-import type { RelaySettings } from './options/relay-options.js';
-import { Pipeline, type PipelineListener } from './pipeline.js';
+import type { Pipeline, PipelineParts } from './pipeline.js';
 import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './reading/pages.js';
-import { WakeUps } from './reading/wake-ups.js';
+import type { WakeUps } from './reading/wake-ups.js';
 
 /** How late a scheduled message may be when the relay is never idle. */
 const MAX_LATE_MS = 200;
@@ -20,11 +18,19 @@ export interface Poll {
   readonly maySleep?: true;
 }
 
-/** The loop that feeds a relay's pipeline. */
-export class Poller<T extends object> implements PipelineListener<T> {
+/** The parts that a poller uses. */
+export interface PollerParts<T extends object> extends Pick<
+  PipelineParts<T>,
+  'settings' | 'stores' | 'leases' | 'pauses' | 'limited' | 'inFlight' | 'queue'
+> {
   readonly pipeline: Pipeline<T>;
   readonly wakeUps: WakeUps;
   readonly idle: WakeUps['idle'];
+}
+
+/** The loop that feeds a relay's pipeline. */
+export class Poller<T extends object> {
+  readonly #parts: PollerParts<T>;
   #loop: Loop | undefined;
   /** Whether nothing is read because too much is in flight. */
   #isBackedUp = false;
@@ -36,18 +42,15 @@ export class Poller<T extends object> implements PipelineListener<T> {
   #nextDueAt = Infinity;
   #searchAt = 0;
 
-  constructor(settings: RelaySettings<T>, stores: RelayStores<T>) {
-    this.pipeline = new Pipeline(settings, stores, this);
-    this.wakeUps = new WakeUps(settings, stores.changes, () => {
-      this.wake();
-    });
-    this.idle = this.wakeUps.idle;
+  constructor(parts: PollerParts<T>) {
+    this.#parts = parts;
   }
 
   /** Each `turn` calls {@link poll}, if the relay's state allows it, and returns the delay until the next. */
   start(turn: (turn: Turn) => Promise<number>): void {
-    const { runtime, timeoutMs, failures } = this.pipeline.settings;
-    void this.wakeUps.listen();
+    const { settings, wakeUps, limited } = this.#parts;
+    const { runtime, timeoutMs, failures } = settings;
+    void wakeUps.listen();
     this.#loop = startLoop({
       runtime,
       what: 'fetching messages',
@@ -58,7 +61,7 @@ export class Poller<T extends object> implements PipelineListener<T> {
         failures.error('fetch', error);
       },
     });
-    this.pipeline.limited.start(() => this.wakeUps.wantsNotifications);
+    limited.start(() => wakeUps.wantsNotifications);
   }
 
   async stop(): Promise<void> {
@@ -70,48 +73,51 @@ export class Poller<T extends object> implements PipelineListener<T> {
   }
 
   wake(): void {
+    const { idle, limited } = this.#parts;
     this.#isWoken = true;
-    this.idle.stir();
+    idle.stir();
     this.#loop?.wake();
-    this.pipeline.limited.wake();
+    limited.wake();
   }
 
   /** A commit is near. */
   expect(isAsleep: boolean): void {
-    this.idle.stir();
-    if (this.wakeUps.expect() || isAsleep) this.#loop?.wake(1);
-    if (!this.wakeUps.wantsNotifications) this.pipeline.limited.wake(MIN_POLL_MS);
+    const { idle, wakeUps, limited } = this.#parts;
+    idle.stir();
+    if (wakeUps.expect() || isAsleep) this.#loop?.wake(1);
+    if (!wakeUps.wantsNotifications) limited.wake(MIN_POLL_MS);
   }
 
+  /** Calls have ended, and their verdicts are about to be written. */
   onJudged(judged: readonly Judged<T>[]): void {
-    this.idle.stir();
-    for (const { verdict } of judged) this.wakeUps.stayAlert(verdict.do === 'retry' ? verdict.delayMs : 0);
+    const { idle, wakeUps } = this.#parts;
+    idle.stir();
+    for (const { verdict } of judged) wakeUps.stayAlert(verdict.do === 'retry' ? verdict.delayMs : 0);
   }
 
-  onSettled(): void {
+  /** Verdicts were written or a slot is free, so there is room for more messages. */
+  onRoom(): void {
+    const { pipeline, wakeUps, limited } = this.#parts;
     this.#hasSettled = true;
     if (this.#isBackedUp) this.#loop?.wake();
-    else if (this.pipeline.mayFreeMessages || !this.wakeUps.isListening) this.#loop?.wake(MIN_POLL_MS);
+    else if (pipeline.mayFreeMessages || !wakeUps.isListening) this.#loop?.wake(MIN_POLL_MS);
+    if (limited.hasMessages) limited.wake();
   }
 
   /** Reads one page. There is no pause while pages come back full, then a growing one, and after `sleepAfterMs` the relay may sleep. */
   async poll(signal: AbortSignal): Promise<Poll> {
-    const refilled = await this.pipeline.refill(signal);
+    const { pipeline, queue } = this.#parts;
+    const refilled = await pipeline.refill(signal);
     const result = await this.#pollOrdinary(signal);
     // A read of a few keys may have left slots free.
-    return refilled > 0 && this.#hasFreeBacklog() ? { pauseMs: 0 } : result;
-  }
-
-  #hasFreeBacklog(): boolean {
-    const { courier, slots } = this.pipeline;
-    return courier.queue.backedUp.some((topic) => slots.freeFor(topic) > 0);
+    return refilled > 0 && queue.hasFreeBacklog ? { pauseMs: 0 } : result;
   }
 
   async #pollOrdinary(signal: AbortSignal): Promise<Poll> {
-    const { settings, pauses, inFlight } = this.pipeline;
+    const { settings, pipeline, pauses, inFlight, wakeUps, idle } = this.#parts;
     const { pollMs, runtime, handlers } = settings;
-    const page = this.pipeline.nextPage();
-    // The courier wakes the loop when it has written something down. Calls that hang write nothing.
+    const page = pipeline.nextPage();
+    // Each write of verdicts wakes the loop. Calls that hang write nothing.
     const patienceMs = Math.min(pollMs, BACKED_UP_MS);
     this.#isBackedUp = page === undefined;
     if (page === undefined) return { pauseMs: patienceMs };
@@ -123,32 +129,42 @@ export class Poller<T extends object> implements PipelineListener<T> {
 
     const wasWoken = this.#isWoken;
     this.#isWoken = false;
-    const fetched = await this.pipeline.deliverPage(page, signal);
+    const fetched = await pipeline.deliverPage(page, signal);
     const isFull = fetched === page.limit;
     const now = runtime.monotonic();
     if (isSearch && !isFull) this.#searchAt = now + SEARCH_PAUSE_FACTOR * (now - begunAt);
     // Each write of verdicts causes a poll, so a busy relay has many pages that are not full.
-    const isFed = this.#hasSettled || (wasWoken && this.wakeUps.isListening);
+    const isFed = this.#hasSettled || (wasWoken && wakeUps.isListening);
     const isBusy = isFull || (isFed && inFlight.messages > 0 && now < this.#nextDueAt);
     this.#hasSettled = false;
-    const isTold = this.wakeUps.isNotified && !wasWoken && now < this.#nextDueAt;
+    const isTold = wakeUps.isNotified && !wasWoken && now < this.#nextDueAt;
     const lookForDueAt = this.#lookedForDueAt + (isBusy ? MAX_LATE_MS : isTold ? NOTIFIED_DUE_MS : 0);
     if (now >= lookForDueAt) await this.deliverDue();
     else if (!isFull) this.#loop?.wake(Math.min(isBusy ? lookForDueAt : Infinity, this.#nextDueAt) - now);
     if (isFull) return { pauseMs: 0 };
-    const pauseMs = this.wakeUps.pauseAfter(fetched, wasWoken);
-    if (this.idle.isSleepy && inFlight.messages === 0) return { pauseMs, maySleep: true };
+    const pauseMs = wakeUps.pauseAfter(fetched, wasWoken);
+    if (idle.isSleepy && inFlight.messages === 0) return { pauseMs, maySleep: true };
     return { pauseMs: isSearch ? Math.min(patienceMs, pauseMs) : pauseMs };
   }
 
   /** Puts scheduled messages that are due into the outbox, and sees to it that the next one is not late. */
   async deliverDue(): Promise<number | undefined> {
-    const { settings, stores, leases, limited } = this.pipeline;
+    const { settings, stores, leases, limited } = this.#parts;
     const dueMs = await stores.messages.deliverDue(leases.usable().map(({ partition }) => partition));
     if (dueMs !== undefined) this.#loop?.wake(dueMs);
     if (dueMs === 0) limited.wake();
     this.#lookedForDueAt = settings.runtime.monotonic();
     this.#nextDueAt = settings.runtime.monotonic() + (dueMs ?? Infinity);
     return dueMs;
+  }
+
+  /** Messages that wait for a limit are due with its next slot, and those of a resting topic at the end of its pause. */
+  async nextDueMs(): Promise<number> {
+    const { settings, stores, limited, queue } = this.#parts;
+    const { closed, dueMs } = limited.waits();
+    const resting = queue.backedUp.filter((topic) => queue.restMs(topic) > 0);
+    const waiting = new Set([...closed, ...resting]);
+    const open = settings.topics()?.filter((topic) => !waiting.has(topic)) ?? null;
+    return Math.min(dueMs, ...resting.map((topic) => queue.restMs(topic)), await stores.nextDueMs(open));
   }
 }

@@ -51,8 +51,7 @@ import {
   relaySettings,
   type SessionRelayOptions,
 } from './options/relay-options.js';
-import type { Pipeline } from './pipeline.js';
-import { Poller } from './poller.js';
+import { type RelayParts, relayParts } from './parts.js';
 import type { RelayStatus, TableRelay } from './relay-contract.js';
 import { type TopicAdmin, topicAdminOf } from './stores/topic-operations.js';
 import { startPruning } from './stores/pruning.js';
@@ -91,8 +90,7 @@ type State = keyof typeof SHOWN_AS;
 
 class OutboxRelay<T extends object> implements TableRelay {
   readonly topics: TopicAdmin;
-  readonly #poller: Poller<T>;
-  readonly #pipeline: Pipeline<T>;
+  readonly #parts: RelayParts<T>;
   readonly #queues: QueueWatch;
   readonly #turns = new SerialQueue();
   /** Aborts all statements when a close has run out of time. */
@@ -118,22 +116,21 @@ class OutboxRelay<T extends object> implements TableRelay {
       idleTimeoutMs: renewalSchedule(settings.leaseMs).turnTimeoutMs,
       signal,
       report,
-      wantsNotifications: () => this.#poller.wakeUps.wantsNotifications,
+      wantsNotifications: () => wakeUps.wantsNotifications,
     });
-    this.#poller = new Poller(settings, stores);
-    this.#pipeline = this.#poller.pipeline;
-    this.#queues = watchRelay(database, this.#pipeline, () => this.#state === 'asleep', signal);
+    this.#parts = relayParts(settings, stores);
+    const { wakeUps, starts, pauses }: RelayParts<T> = this.#parts;
+    this.#queues = watchRelay(database, this.#parts, () => this.#state === 'asleep', signal);
     this.#life = new HealthTracker(settings.runtime);
     this.#life.stopped();
-    const { starts } = this.#pipeline;
     const remover = {
       runtime: settings.runtime,
       store: stores.removals,
       confirmHere: starts.confirm.bind(starts),
     };
-    this.topics = topicAdminOf(stores.pausedTopics, remover, (topic, isPaused) => {
-      this.#pipeline.pauses.changed(topic, isPaused);
-    });
+    this.topics = topicAdminOf(stores.pausedTopics, remover, (topic, isPaused) =>
+      pauses.changed(topic, isPaused),
+    );
   }
 
   async start(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
@@ -149,9 +146,9 @@ class OutboxRelay<T extends object> implements TableRelay {
       throw error;
     }
     if (this.#isEnding()) return;
-    const { settings, stores } = this.#pipeline;
+    const { settings, stores, poller } = this.#parts;
     this.#life.succeeded();
-    this.#poller.start(({ signal }) => this.#poll(signal));
+    poller.start(({ signal }) => this.#poll(signal));
     this.#queues.start();
     if (settings.sleepAfterMs < Infinity) this.#removeSleeper = addSleeper(() => this.wake());
     if (settings.keepPublishedMs > 0) this.#pruning = startPruning(settings, stores);
@@ -160,20 +157,21 @@ class OutboxRelay<T extends object> implements TableRelay {
   drain(): Promise<void>;
   drain(options: DrainOptions): Promise<DrainResult>;
   drain(options?: DrainOptions): Promise<unknown> {
-    return limitedDrain(this.#pipeline.settings.runtime, options, {
+    const { settings, poller } = this.#parts;
+    return limitedDrain(settings.runtime, options, {
       work: (limit) => this.#turns.run(() => this.#drain(limit)),
-      nextDueMs: () => this.#pipeline.nextDueMs(),
+      nextDueMs: () => poller.nextDueMs(),
     });
   }
 
   health(): Health {
-    const { leases, limited, courier } = this.#pipeline;
+    const { poller, leases, limited, slots, verdicts } = this.#parts;
     return worstHealth(
       this.#life.health(),
-      this.#poller.health(),
+      poller.health(),
       this.#state === 'asleep' ? undefined : leases.health(),
       limited.health(),
-      courier.health(),
+      worstHealth(slots.health(), verdicts.health()),
       this.#queues.health(),
     );
   }
@@ -184,33 +182,38 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   wake(): void {
-    this.#poller.wake();
+    const { poller } = this.#parts;
+    poller.wake();
   }
 
   expect(): void {
-    this.#poller.expect(this.#state === 'asleep');
+    const { poller } = this.#parts;
+    poller.expect(this.#state === 'asleep');
   }
 
   [TAKE_STORED](write: () => Promise<Stored>): Promise<void> {
-    return this.#pipeline.takeStored(write, () => this.#state === 'running');
+    const { pipeline } = this.#parts;
+    return pipeline.takeStored(write, () => this.#state === 'running');
   }
 
   pause(): void {
-    this.#pipeline.pauses.isRelayPaused = true;
+    const { pauses } = this.#parts;
+    pauses.pauseRelay();
   }
 
   resume(): void {
-    this.#pipeline.pauses.isRelayPaused = false;
-    this.wake();
+    const { pauses } = this.#parts;
+    pauses.resumeRelay();
   }
 
   setLocalConcurrency(topic: string, localConcurrency: number): void {
-    this.#pipeline.slots.resize(topic, localConcurrency);
+    const { slots } = this.#parts;
+    slots.resize(topic, localConcurrency);
     this.wake();
   }
 
   status(): RelayStatus {
-    const { settings, pauses, leases, inFlight } = this.#pipeline;
+    const { settings, pauses, leases, inFlight } = this.#parts;
     const state = SHOWN_AS[this.#state];
     return {
       state: pauses.isRelayPaused && state === 'running' ? 'paused' : state,
@@ -251,19 +254,20 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   /** One turn of a started relay. Returns the delay until the next. */
   async #poll(signal: AbortSignal): Promise<number> {
-    if (this.#pipeline.pauses.isRelayPaused) return Infinity;
+    const { pauses, idle, poller } = this.#parts;
+    if (pauses.isRelayPaused) return Infinity;
     if (this.#state === 'asleep') {
-      this.#poller.idle.stir();
+      idle.stir();
       await this.#runFrom('asleep', signal);
     }
-    const { pauseMs, maySleep } = await this.#poller.poll(signal);
+    const { pauseMs, maySleep } = await poller.poll(signal);
     return maySleep ? Math.max(pauseMs, await this.#sleep()) : pauseMs;
   }
 
   /** Leaves the partitions to relays that are awake, unless work is due soon. Returns the time until it must poll again. */
   async #sleep(): Promise<number> {
-    const { idle } = this.#poller;
-    const sleepMs = await idle.sleepMs(() => this.#pipeline.nextDueMs());
+    const { idle, poller } = this.#parts;
+    const sleepMs = await idle.sleepMs(() => poller.nextDueMs());
     if (sleepMs === 0) return 0;
     return this.#turns.run(async () => {
       if (!idle.isSleepy || !this.#move('running', 'asleep')) return 0;
@@ -275,7 +279,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   async #drain(limit: DrainLimit | undefined): Promise<void> {
     if (this.#isEnding()) throw new RelayStateError(this.#state, 'drain');
     try {
-      if (this.#state === 'running') await publishDue(this.#poller, this.#abandon.signal, limit?.stop);
+      if (this.#state === 'running') await publishDue(this.#parts, this.#abandon.signal, limit?.stop);
       else await this.#visit(limit);
     } catch (error) {
       // A close cuts off the statement in flight.
@@ -285,17 +289,18 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   async #visit(limit: DrainLimit | undefined): Promise<void> {
     const { signal } = this.#abandon;
-    const resume = limit && this.#pipeline.courier.windDownAt(limit);
+    const { courier } = this.#parts;
+    const resume = limit && courier.windDownAt(limit);
     this.#move('new', 'visiting');
     try {
       await this.#join(signal, { takesAll: true });
-      await publishDue(this.#poller, signal, limit?.stop).catch(async (error: unknown) => {
+      await publishDue(this.#parts, signal, limit?.stop).catch(async (error: unknown) => {
         // After a pause of the process, the handlers that still run may keep their leases.
         if (error instanceof LeaseLostError)
-          await finishVisit(this.#pipeline, AbortSignal.abort()).catch(() => undefined);
+          await finishVisit(this.#parts, AbortSignal.abort()).catch(() => undefined);
         throw error;
       });
-      await this.#windDown(finishVisit(this.#pipeline, limit?.stop));
+      await this.#windDown(finishVisit(this.#parts, limit?.stop));
     } finally {
       if (!this.#isEnding()) await this.#leave();
       this.#move('visiting', 'new');
@@ -304,31 +309,32 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   async #close(drainMs: number): Promise<void> {
-    const { runtime, failures } = this.#pipeline.settings;
+    const { settings, pipeline, poller, wakeUps, keys } = this.#parts;
+    const { runtime, failures } = settings;
     this.#state = 'closing';
     this.#removeSleeper?.();
     this.#life.stopped();
     const report = (error: unknown): void => {
       failures.error('close', error);
     };
-    const stopped = Promise.all([this.#pipeline.close(drainMs), this.#poller.stop()]);
+    const stopped = Promise.all([pipeline.close(drainMs), poller.stop()]);
     const ended = Promise.all([
       this.#windDown(stopped).then(() => this.#leave(), report),
-      this.#poller.wakeUps.close().catch(report),
+      wakeUps.close().catch(report),
       this.#pruning?.stop(Infinity),
       this.#queues.stop(),
     ]);
     const limitMs = drainMs + CLOSE_GRACE_MS;
     await settleWithin(runtime, limitMs, ended);
     this.#abandon.abort(new DeadlineError(limitMs, 'closing the relay'));
-    this.#pipeline.leases.keys.loseAll();
+    keys.loseAll();
     this.#state = 'closed';
     // Only this relay may have known when its messages are due.
     if (this.#removeSleeper !== undefined) wakeSleepers();
   }
 
   async #join(signal: AbortSignal, { takesAll }: { readonly takesAll: boolean }): Promise<void> {
-    const { stores, leases } = this.#pipeline;
+    const { stores, leases } = this.#parts;
     await stores.messages.check();
     await stores.messages.buryRelays();
     if (this.#isEnding()) return;
@@ -338,7 +344,7 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   /** Waits for the last calls. If they take long, the other relays get the partitions meanwhile. */
   async #windDown(ended: Promise<unknown>): Promise<void> {
-    const { settings, leases, inFlight } = this.#pipeline;
+    const { settings, leases, inFlight } = this.#parts;
     await settleWithin(settings.runtime, HANDOVER_MS, ended);
     if (inFlight.messages > 0) {
       await Promise.race([ended, leases.vacate()]);
@@ -348,14 +354,15 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   async #leave(): Promise<void> {
+    const { keys } = this.#parts;
     await this.#leavePartitions();
-    await this.#pipeline.leases.keys.stop();
+    await keys.stop();
   }
 
   /** Never rejects: if the database cannot be reached, the partitions become free when the leases end. */
   async #leavePartitions(): Promise<void> {
     if (!this.#mayHaveRows) return;
-    const { settings, leases } = this.#pipeline;
+    const { settings, leases } = this.#parts;
     await leases.stop().catch((error: unknown) => {
       settings.failures.error('close', error);
     });

@@ -14,7 +14,7 @@ import { isMark } from '../messages/removal-marks.js';
 import type { EventStores, StoreLimits } from '../store-contracts/event-stores.js';
 import type { MessageGroup } from '../store-contracts/queue-store.js';
 import { storesOf } from '../stores/stores-of.js';
-import type { Pipeline } from './pipeline.js';
+import type { RelayParts } from './parts.js';
 
 type Database = SqlDatabase<Dialect> | EventDatabase;
 
@@ -42,17 +42,17 @@ export function watchTopics(db: Database, options: Omit<QueueWatchOptions, 'kind
 /** The watch of a relay. `signal` gives up its statements. */
 export function watchRelay<T extends object>(
   stores: EventStores,
-  pipeline: Pipeline<T>,
+  parts: RelayParts<T>,
   isAsleep: () => boolean,
   signal: AbortSignal,
 ): QueueWatch {
-  const { runtime, owner, failures, timeoutMs } = pipeline.settings;
+  const { runtime, owner, failures, timeoutMs } = parts.settings;
   return new QueueWatch({
     kind: 'topic',
     tables: topicTables(stores, { runtime, timeoutMs, signal }),
     runtime,
     isAsleep,
-    worker: { owner, queues: () => queuesOf(pipeline) },
+    worker: { owner, queues: () => queuesOf(parts) },
     report: (error, what) => failures.report(error, what),
     reported: ['no-progress'],
     errorOf: ({ reason }, message) =>
@@ -60,7 +60,7 @@ export function watchRelay<T extends object>(
   });
 }
 
-function queuesOf<T extends object>({ settings, slots, pauses, inFlight }: Pipeline<T>): WorkerQueue[] {
+function queuesOf<T extends object>({ settings, slots, pauses, inFlight }: RelayParts<T>): WorkerQueue[] {
   const topics = settings.topics();
   if (topics !== null)
     return topics.map((name) => {

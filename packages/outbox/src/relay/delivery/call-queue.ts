@@ -8,13 +8,14 @@
  * and is read by itself: one message for each free slot, and as many more as it has finished within the last `BACKED_UP_MS`. So
  * the backlog of a slow topic stays in the database, where an urgent message can pass it. Topics with limits are always read so.
  */
-import type { Timer } from '@quorate/runtime';
+import { errorCode, type Timer } from '@quorate/runtime';
 import { type HeldSlot, RecentCount } from '@quorate/runtime/internal';
-import type { InFlight } from '../../core/delivery.js';
+import type { InFlight, Verdict } from '../../core/delivery.js';
 import { Lanes, type Line } from '../../core/lanes.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
 import type { RelaySettings } from '../options/relay-options.js';
-import { Batches } from './batches.js';
+import type { Batches } from './batches.js';
+import type { MessageSource } from './message-source.js';
 import { TopicRests } from './topic-rests.js';
 import type { TopicSlots } from './topic-slots.js';
 
@@ -41,12 +42,11 @@ interface TopicState {
 
 /** Times are monotonic. A publisher of batches has the one lane '', which is never backed up. */
 export class CallQueue<T extends object> {
-  readonly rests: TopicRests;
-  readonly batches: Batches<T>;
   readonly #settings: RelaySettings<T>;
   readonly #slots: TopicSlots;
   readonly #inFlight: InFlight<Fetched<T>>;
-  readonly #onRoom: () => void;
+  readonly #source: MessageSource<T>;
+  readonly #rests: TopicRests;
   /** A call without messages holds the position of a topic that waits for a slot of the total before it reads. */
   readonly #lanes = new Lanes<Fetched<T>>();
   /** The slots that such calls have got. */
@@ -55,24 +55,27 @@ export class CallQueue<T extends object> {
   readonly #topics = new Map<string, TopicState>();
   #sweep: Timer | undefined;
 
-  /** `onRoom` is called when it may be worth reading again. */
   constructor(
     settings: RelaySettings<T>,
-    slots: TopicSlots,
+    source: MessageSource<T>,
     inFlight: InFlight<Fetched<T>>,
-    onRoom: () => void,
+    slots: TopicSlots,
   ) {
     this.#settings = settings;
     this.#slots = slots;
     this.#inFlight = inFlight;
-    this.#onRoom = onRoom;
-    this.rests = new TopicRests(settings.runtime);
-    this.batches = new Batches(settings);
+    this.#source = source;
+    this.#rests = new TopicRests(settings.runtime);
   }
 
   /** The topics that are backed up, in the order in which they read: the one with the fewest running calls first. */
   get backedUp(): string[] {
     return [...this.#backedUp].sort((a, b) => this.#slots.running(a) - this.#slots.running(b));
+  }
+
+  /** Whether a topic that is backed up has a free slot. */
+  get hasFreeBacklog(): boolean {
+    return [...this.#backedUp].some((topic) => this.#slots.freeFor(topic) > 0);
   }
 
   /** Whether the ordinary topics would soon leave slots empty. */
@@ -98,12 +101,12 @@ export class CallQueue<T extends object> {
     if (first === undefined) return;
     // A message with a permit must not wait beside a free slot.
     const line = first.attempts > 0 && first.admission === undefined ? 'retried' : 'fresh';
-    if (this.rests.leftMs(first.topic) > 0) this.#forget(call);
+    if (this.#rests.leftMs(first.topic) > 0) this.#forget(call);
     else this.#lanes.add(this.laneOf(first), line, call, nowMs);
   }
 
   /** Gives a slot to the next call that can start. Topics with fewer running calls come first. */
-  next(): Turn<T> | undefined {
+  next(batches: Batches<T>): Turn<T> | undefined {
     for (;;) {
       const ready = this.#lanes.names().filter((name) => this.#nextLine(name) !== undefined);
       const name = ready.find((one) => this.#reserved.has(one)) ?? this.#slots.next(ready);
@@ -112,12 +115,12 @@ export class CallQueue<T extends object> {
         this.#planSweep();
         return undefined;
       }
-      const messages = this.#take(name, line);
+      const messages = this.#take(name, line, batches);
       const slot = this.#takeReserved(name) ?? this.#slots.take(name);
       if (messages.length > 0) return this.#begin(name, line, { messages, slot });
       const timer = this.#settings.runtime.setTimer(RESERVED_MS, () => this.#takeReserved(name)?.release());
       this.#reserved.set(name, { slot, timer });
-      this.#onRoom();
+      this.#source.onRoom();
     }
   }
 
@@ -126,10 +129,19 @@ export class CallQueue<T extends object> {
     if (now - begunAt < BACKED_UP_MS) this.#stateOf(topic).finished.add(now, count);
   }
 
-  /** Pauses a topic for which the broker has no subscriber. */
-  rest(topic: string): void {
-    this.rests.refused(topic, (this.#settings.handlers?.get(topic) ?? this.#settings).policy);
+  /** Pauses a topic for which the broker has no subscriber, until one of its messages gets through. */
+  judged(topic: string, verdict: Verdict): void {
+    if (verdict.do === 'ack') this.#rests.accepted(topic);
+    if (verdict.do !== 'retry' || errorCode(verdict.error) !== 'NO_SUBSCRIBER') return;
+    const handler = this.#settings.handlers?.get(topic);
+    if (handler?.isSender !== true) return;
+    this.#rests.refused(topic, handler.policy);
     this.#backUp(topic, { fresh: 0, retried: 0 });
+  }
+
+  /** The milliseconds until such a pause ends. */
+  restMs(topic: string): number {
+    return this.#rests.leftMs(topic);
   }
 
   /**
@@ -139,8 +151,8 @@ export class CallQueue<T extends object> {
   askForRoom(topic: string): number {
     const { runtime, batchSize, maxInFlight } = this.#settings;
     const most = Math.min(batchSize, maxInFlight - this.#inFlight.messages);
-    if (this.rests.has(topic))
-      return this.rests.leftMs(topic) > 0 || this.#inFlight.perTopic.has(topic) ? 0 : Math.min(most, 1);
+    if (this.#rests.has(topic))
+      return this.#rests.leftMs(topic) > 0 || this.#inFlight.perTopic.has(topic) ? 0 : Math.min(most, 1);
     if (this.#lanes.messages(topic, 'retried') >= this.#retriedShare()) return 0;
     const now = runtime.monotonic();
     const ahead = this.#stateOf(topic).finished.at(now);
@@ -176,10 +188,10 @@ export class CallQueue<T extends object> {
   }
 
   /** Takes the next call of a line. For a handler of batches, it joins the calls of as many keys as fit into one batch. */
-  #take(name: string, line: Line): readonly Fetched<T>[] {
+  #take(name: string, line: Line, batches: Batches<T>): readonly Fetched<T>[] {
     const most = this.#settings.handlers?.get(name)?.maxBatch;
     const mayShare = ([first]: readonly Fetched<T>[]): boolean =>
-      first !== undefined && this.batches.mayShare(first);
+      first !== undefined && batches.mayShare(first);
     const joins = (call: readonly Fetched<T>[], next: readonly Fetched<T>[]): boolean =>
       most !== undefined && call.length + next.length <= most && mayShare(call) && mayShare(next);
     return this.#lanes.take(name, line, joins) ?? [];
@@ -187,7 +199,7 @@ export class CallQueue<T extends object> {
 
   /** Keys that failed before take at most half of the slots, so that healthy ones always get on. */
   #nextLine(name: string): Line | undefined {
-    if (this.rests.has(name) && (this.rests.leftMs(name) > 0 || this.#slots.running(name) > 0))
+    if (this.#rests.has(name) && (this.#rests.leftMs(name) > 0 || this.#slots.running(name) > 0))
       return undefined;
     if (this.#lanes.calls(name, 'retried') > 0) {
       const slots = Math.min(this.#slots.sizeOf(name), this.#slots.running(name) + this.#slots.freeFor(name));
@@ -228,7 +240,7 @@ export class CallQueue<T extends object> {
         });
       }
       this.#planSweep();
-      if (this.#inFlight.messages < before) this.#onRoom();
+      if (this.#inFlight.messages < before) this.#source.onRoom();
     });
   }
 

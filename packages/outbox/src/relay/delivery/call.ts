@@ -5,11 +5,15 @@
  *     new ──run()──▶ running ──▶ judged: every message has a verdict
  *      └──────abort()───┴──────────▲
  *
+ * Each message, or each batch, goes through the same steps:
+ *
+ *     note it, after a crash ─▶ #mayBegin ─▶ #recordStart ─▶ #begin ─▶ the user's code ─▶ #stop ─▶ #giveVerdict
+ *
  * An abort, such as that of the time limit, judges the messages at once. The user's code may go on; `run` resolves when it has ended.
  */
-import { DeadlineError, onAbort, type Timer } from '@quorate/runtime';
+import { DeadlineError, deferred, onAbort, type Timer } from '@quorate/runtime';
 import { type Deadlines, describeValue } from '@quorate/runtime/internal';
-import { CallJudge, type PublishOutcome, type Verdict } from '../../core/delivery.js';
+import { CallJudge, type InFlight, type PublishOutcome } from '../../core/delivery.js';
 import { BatchItemError, LeaseLostError, NoHandlerError, RelayClosedError } from '../../errors.js';
 import { neverBegan } from '../../inbox/work-not-begun.js';
 import { attachClock, type StoppableClock } from '../../messages/time-limit.js';
@@ -18,33 +22,38 @@ import { callBatchHandler, callHandler, callPublisher, type PublishBatch } from 
 import type { RelaySettings } from '../options/relay-options.js';
 import type { TopicSettings } from '../options/topic-options.js';
 import { type Batches, namedBy, partsOf } from './batches.js';
-import type { CallNotes } from './crash-watch.js';
+import type { CallQueue } from './call-queue.js';
+import type { CallNotes, CrashWatch } from './crash-watch.js';
+import type { MessageSource } from './message-source.js';
+import type { PausedRuns } from './paused-runs.js';
 import type { StartLog } from './start-log.js';
+import type { TopicSlots } from './topic-slots.js';
+import type { VerdictWriter } from './verdict-writer.js';
 import { verdictOn } from './verdicts.js';
 
 /** A key gives its slot up when it has had both that many messages and that much time. */
 const KEY_TURN = { messages: 16, ms: 250 };
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-/** The courier, as its calls see it. */
-export interface CallHost<T extends object> {
-  readonly settings: RelaySettings<T>;
+/** The parts of a relay that deliver messages. */
+export interface DeliveryParts<T extends object> {
+  readonly source: MessageSource<T>;
+  readonly inFlight: InFlight<Fetched<T>>;
+  readonly slots: TopicSlots;
+  readonly queue: CallQueue<T>;
+  readonly verdicts: VerdictWriter<T>;
+  readonly crashes: CrashWatch<T> | undefined;
+  readonly starts?: StartLog<T>;
+}
+
+/** Those parts, and the ones that the calls of one courier share. */
+export interface CallParts<T extends object> extends DeliveryParts<T> {
   /** The time limits of all calls share one timer. */
   readonly deadlines: Deadlines;
   readonly batches: Batches<T>;
-  readonly starts: StartLog<T> | undefined;
-  /** Reads the clock, and aborts or shortens the calls whose lease has run out. */
-  checkLease(): void;
+  readonly pausedRuns: PausedRuns<T>;
   /** Whether the relay closes, or its drain has stopped taking work. */
-  isStopping(): boolean;
-  /** Whether a handler may begin. Otherwise the rest of its call is skipped. */
-  mayBegin(fetched: Fetched<T>): boolean;
-  /** The error with which an attempt fails before its handler is called. */
-  refusalOf(fetched: Fetched<T>): Error | undefined;
-  onHandled(topic: string, count: number, begunAt: number, endedAt: number): void;
-  onVerdict(fetched: Fetched<T>, verdict: Verdict): void;
-  /** Every message has its verdict. Called once. */
-  onJudged(call: Call<T>): void;
+  readonly isStopping: () => boolean;
 }
 
 /** The user's code that runs, and its messages. */
@@ -57,9 +66,11 @@ interface Running<T extends object> {
 /** Times are monotonic. */
 export class Call<T extends object> implements StoppableClock {
   readonly messages: readonly Fetched<T>[];
-  readonly notes: CallNotes<T> | undefined;
-  readonly #host: CallHost<T>;
+  readonly #settings: RelaySettings<T>;
+  readonly #parts: CallParts<T>;
+  readonly #notes: CallNotes<T> | undefined;
   readonly #judge: CallJudge<Fetched<T>>;
+  readonly #judged = deferred();
   readonly #controller = new AbortController();
   /** Undefined for the publisher, and for a topic that has lost its handler. */
   readonly #topic: TopicSettings | undefined;
@@ -72,14 +83,25 @@ export class Call<T extends object> implements StoppableClock {
   #timer: Timer | undefined;
   #dueAt = 0;
 
-  constructor(messages: readonly Fetched<T>[], notes: CallNotes<T> | undefined, host: CallHost<T>) {
+  constructor(
+    messages: readonly Fetched<T>[],
+    notes: CallNotes<T> | undefined,
+    settings: RelaySettings<T>,
+    parts: CallParts<T>,
+  ) {
     this.messages = messages;
-    this.notes = notes;
-    this.#host = host;
-    this.#topic = host.settings.handlers?.get(messages[0]?.topic ?? '');
+    this.#notes = notes;
+    this.#settings = settings;
+    this.#parts = parts;
+    this.#topic = settings.handlers?.get(messages[0]?.topic ?? '');
     this.#waiting = [...messages];
-    this.#judge = new CallJudge(messages, (this.#topic ?? host.settings).policy);
+    this.#judge = new CallJudge(messages, (this.#topic ?? settings).policy);
     attachClock(this.#controller.signal, this);
+  }
+
+  /** Resolves when every message has its verdict. */
+  get judged(): Promise<void> {
+    return this.#judged.promise;
   }
 
   /** The message whose handler runs, or the first of a running batch. */
@@ -104,7 +126,7 @@ export class Call<T extends object> implements StoppableClock {
 
   /** Never rejects. */
   async run(): Promise<void> {
-    const [topic, { publishBatch }] = [this.#topic, this.#host.settings];
+    const [topic, { publishBatch }] = [this.#topic, this.#settings];
     const watches = this.messages.flatMap(({ admission, partition }) =>
       admission === undefined
         ? []
@@ -124,19 +146,20 @@ export class Call<T extends object> implements StoppableClock {
   abort(reason: Error, outcome: PublishOutcome = 'skipped'): void {
     if (this.#isJudged) return;
     this.#controller.abort(reason);
-    for (const fetched of this.#running?.messages ?? []) this.#report(fetched, outcome);
+    for (const fetched of this.#running?.messages ?? []) this.#giveVerdict(fetched, outcome);
     this.#end('skipped');
   }
 
   /** Skips the messages that have not begun. */
   shorten(): void {
     if (this.#running === undefined) this.#end('skipped');
-    else for (const fetched of this.#waiting.splice(0)) this.#report(fetched, 'skipped');
+    else for (const fetched of this.#waiting.splice(0)) this.#giveVerdict(fetched, 'skipped');
   }
 
   /** Has the messages of a running batch come alone next time. */
   singleOut(): void {
-    if (this.#isShared) this.#host.batches.singleOut(this.#running?.messages ?? []);
+    const { batches } = this.#parts;
+    if (this.#isShared) batches.singleOut(this.#running?.messages ?? []);
   }
 
   /** Gives the message back if the user's code has not begun, at no cost of an attempt. */
@@ -146,7 +169,7 @@ export class Call<T extends object> implements StoppableClock {
 
   deferStart(): () => void {
     this.#isStartDeferred = true;
-    if (this.#host.isStopping()) this.abortIfDeferred();
+    if (this.#parts.isStopping()) this.abortIfDeferred();
     return () => {
       this.#isStartDeferred = false;
     };
@@ -155,26 +178,27 @@ export class Call<T extends object> implements StoppableClock {
   stopClock(): () => void {
     const [running, timer] = [this.#running, this.#timer];
     if (timer === undefined) return () => undefined;
-    const leftMs = this.#dueAt - this.#host.settings.runtime.monotonic();
+    const leftMs = this.#dueAt - this.#settings.runtime.monotonic();
     timer.cancel();
     this.#timer = undefined;
     let isStopped = true;
     return () => {
       if (isStopped && this.#running === running && !this.#isJudged)
-        this.#startClock(this.#host.settings.runtime.monotonic(), leftMs);
+        this.#startClock(this.#settings.runtime.monotonic(), leftMs);
       isStopped = false;
     };
   }
 
   /** Rejects with the first failure, which `#end` gives to the first message without a verdict. */
   async #handleEach(): Promise<void> {
-    const { runtime, handlers, publishTimeoutMs, restoreContext } = this.#host.settings;
+    const { runtime, handlers, publishTimeoutMs, restoreContext } = this.#settings;
+    const { queue } = this.#parts;
     const { signal } = this.#controller;
     const turnEndsAt = runtime.monotonic() + KEY_TURN.ms;
     for (let count = 1, fetched; (fetched = this.#waiting.shift()) !== undefined; count++) {
-      if (this.notes !== undefined && this.#mayBegin()) await this.notes.begin([fetched]);
-      if (!this.#mayBegin() || !this.#host.mayBegin(fetched)) return;
-      const recorded = this.#record([fetched]);
+      if (this.#notes !== undefined && this.#isLive()) await this.#notes.begin([fetched]);
+      if (!this.#isLive() || !this.#mayBegin(fetched)) return;
+      const recorded = this.#recordStart([fetched]);
       if (recorded && !(await recorded)) return;
       const topic = handlers?.get(fetched.topic);
       if (topic?.handle === undefined) throw new NoHandlerError(fetched.topic, handlers?.topics() ?? []);
@@ -184,24 +208,25 @@ export class Call<T extends object> implements StoppableClock {
         await callHandler(topic.handle, fetched, signal, restoreContext);
       } finally {
         endedAt = this.#stop();
-        this.#host.onHandled(fetched.topic, 1, begunAt, endedAt);
+        queue.finished(fetched.topic, 1, begunAt, endedAt);
       }
-      this.#report(fetched, 'published');
+      this.#giveVerdict(fetched, 'published');
       if (count >= KEY_TURN.messages && endedAt >= turnEndsAt) return;
     }
   }
 
   /** Runs one batch after the other. A batch that fails runs again in parts, until the messages at fault have failed alone. */
   async #handleBatches(topic: TopicSettings): Promise<void> {
-    const { batches, settings } = this.#host;
-    const turnEndsAt = settings.runtime.monotonic() + KEY_TURN.ms;
+    const { batches } = this.#parts;
+    const { runtime } = this.#settings;
+    const turnEndsAt = runtime.monotonic() + KEY_TURN.ms;
     /** The keys whose further messages have to wait. */
     const stopped = new Set<string>();
 
     const settle = async (given: readonly Fetched<T>[]): Promise<void> => {
       const batch = given.filter(({ key }) => !stopped.has(key));
-      if (batch.length === 0 || !this.#mayBegin()) return;
-      const recorded = batch.every((fetched) => this.#host.mayBegin(fetched)) && this.#record(batch);
+      if (batch.length === 0 || !this.#isLive()) return;
+      const recorded = batch.every((fetched) => this.#mayBegin(fetched)) && this.#recordStart(batch);
       if (recorded !== undefined && !(await recorded)) {
         this.#end('skipped');
         return;
@@ -217,7 +242,7 @@ export class Call<T extends object> implements StoppableClock {
       }
       for (const [at, fetched] of batch.entries()) {
         if (outcomes[at] !== 'published') stopped.add(fetched.key);
-        this.#report(fetched, outcomes[at] ?? 'skipped');
+        this.#giveVerdict(fetched, outcomes[at] ?? 'skipped');
       }
     };
 
@@ -238,33 +263,34 @@ export class Call<T extends object> implements StoppableClock {
     do {
       const [batch, rest] = batches.next(this.#waiting, topic.maxBatch ?? 1);
       this.#waiting = rest;
-      if (this.notes !== undefined && this.#mayBegin()) await this.notes.begin(batch);
+      if (this.#notes !== undefined && this.#isLive()) await this.#notes.begin(batch);
       await settle(batch);
-    } while (this.#waiting.length > 0 && !this.#isJudged && settings.runtime.monotonic() < turnEndsAt);
+    } while (this.#waiting.length > 0 && !this.#isJudged && runtime.monotonic() < turnEndsAt);
   }
 
   async #callBatch(topic: TopicSettings, batch: readonly Fetched<T>[]): Promise<readonly PublishOutcome[]> {
-    const { publishTimeoutMs, restoreContext } = this.#host.settings;
+    const { publishTimeoutMs, restoreContext } = this.#settings;
+    const { queue } = this.#parts;
     const begunAt = this.#begin(batch, topic.timeoutMs ?? publishTimeoutMs);
     try {
       return await callBatchHandler(topic, batch, this.#controller.signal, restoreContext);
     } finally {
-      this.#host.onHandled(batch[0]?.topic ?? '', batch.length, begunAt, this.#stop());
+      queue.finished(batch[0]?.topic ?? '', batch.length, begunAt, this.#stop());
     }
   }
 
   #reportBatch(error: unknown): void {
     const topic = describeValue(this.messages[0]?.topic);
-    this.#host.settings.failures.report(error, `a batch of ${topic} failed, and is repeated in parts`);
+    this.#settings.failures.report(error, `a batch of ${topic} failed, and is repeated in parts`);
   }
 
   async #publishAll(publish: PublishBatch<T>): Promise<void> {
     this.#waiting = [];
-    if (this.notes !== undefined && this.#mayBegin()) await this.notes.begin(this.messages);
-    if (!this.#mayBegin()) return;
-    const recorded = this.#record(this.messages);
+    if (this.#notes !== undefined && this.#isLive()) await this.#notes.begin(this.messages);
+    if (!this.#isLive()) return;
+    const recorded = this.#recordStart(this.messages);
     if (recorded && !(await recorded)) return;
-    this.#begin(this.messages, this.#host.settings.publishTimeoutMs);
+    this.#begin(this.messages, this.#settings.publishTimeoutMs);
     let outcomes: readonly PublishOutcome[];
     try {
       outcomes = await callPublisher(publish, this.messages, this.#controller.signal);
@@ -272,43 +298,62 @@ export class Call<T extends object> implements StoppableClock {
       this.#stop();
     }
     for (const [index, fetched] of this.messages.entries())
-      this.#report(fetched, outcomes[index] ?? 'skipped');
+      this.#giveVerdict(fetched, outcomes[index] ?? 'skipped');
   }
 
   /** See {@link StartLog.record}. */
-  #record(messages: readonly Fetched<T>[]): Promise<boolean> | undefined {
-    return this.#host.starts?.record(messages)?.then((isRecorded) => isRecorded && this.#mayBegin());
+  #recordStart(messages: readonly Fetched<T>[]): Promise<boolean> | undefined {
+    const { starts } = this.#parts;
+    return starts?.record(messages)?.then((isRecorded) => isRecorded && this.#isLive());
   }
 
-  #mayBegin(): boolean {
-    this.#host.checkLease();
+  /** Whether the call still has its lease, and was not aborted. */
+  #isLive(): boolean {
+    const { source } = this.#parts;
+    source.checkLease?.();
     return !this.#isJudged;
   }
 
-  /** Starts the time limit of the code that is about to run, or throws if it must not run. */
+  /** Whether the handler of a message may begin. Otherwise the rest of the call is skipped. */
+  #mayBegin(fetched: Fetched<T>): boolean {
+    const { slots, source, isStopping } = this.#parts;
+    return (
+      !isStopping() &&
+      // The number of slots may have been lowered since the call got its own.
+      slots.running(fetched.topic) <= slots.sizeOf(fetched.topic) &&
+      source.mayBegin?.(fetched) !== false &&
+      fetched.admission?.isValid() !== false
+    );
+  }
+
+  /** Starts the time limit of the code that is about to run, or throws if its attempt fails without a call. */
   #begin(messages: readonly Fetched<T>[], timeoutMs: number): number {
-    const refusal = messages[0] && this.#host.refusalOf(messages[0]);
+    const { slots, pausedRuns } = this.#parts;
+    const first = messages[0];
+    const refusal = first && (slots.refusalOf(first.message) ?? pausedRuns.refusalOf(first));
     if (refusal !== undefined) throw refusal;
-    const begunAt = this.#host.settings.runtime.monotonic();
+    const begunAt = this.#settings.runtime.monotonic();
     this.#running = { messages, begunAt, timeoutMs };
     this.#startClock(begunAt, Math.min(MAX_TIMER_MS, timeoutMs));
     return begunAt;
   }
 
-  /** Returns the time. */
+  /** Ends the time limit, and returns the time. */
   #stop(): number {
+    const { source } = this.#parts;
     this.#timer?.cancel();
     this.#timer = undefined;
     // Code that has blocked the event loop ends before any timer notices.
-    if (!this.#isJudged) this.#host.checkLease();
+    if (!this.#isJudged) source.checkLease?.();
     this.#running = undefined;
-    return this.#host.settings.runtime.monotonic();
+    return this.#settings.runtime.monotonic();
   }
 
   #startClock(now: number, leftMs: number): void {
+    const { deadlines } = this.#parts;
     this.#dueAt = now + leftMs;
-    this.#timer = this.#host.deadlines.setTimer(leftMs, () => {
-      const isBatch = this.#host.settings.publishBatch !== undefined;
+    this.#timer = deadlines.setTimer(leftMs, () => {
+      const isBatch = this.#settings.publishBatch !== undefined;
       const what = isBatch ? 'publish' : `the handler of ${describeValue(this.current?.topic)}`;
       const failed = new DeadlineError(this.#running?.timeoutMs ?? 0, what);
       this.singleOut();
@@ -317,19 +362,23 @@ export class Call<T extends object> implements StoppableClock {
     });
   }
 
-  #report(fetched: Fetched<T>, outcome: PublishOutcome): void {
+  /** Turns an outcome into a verdict, and passes that on to be written. */
+  #giveVerdict(fetched: Fetched<T>, outcome: PublishOutcome): void {
+    const { batches, queue, verdicts } = this.#parts;
     const verdict = verdictOn(this.#judge, fetched, outcome);
     if (verdict === undefined) return;
-    this.notes?.end(fetched, !this.#controller.signal.aborted && verdict.do !== 'release');
-    this.#host.onVerdict(fetched, verdict);
+    this.#notes?.end(fetched, !this.#controller.signal.aborted && verdict.do !== 'release');
+    if (verdict.do !== 'release') batches.forget(fetched);
+    queue.judged(fetched.topic, verdict);
+    verdicts.add(fetched, verdict, verdict.do === 'ack' && queue.hasBacklog(fetched.topic));
   }
 
   #end(outcome: PublishOutcome): void {
     if (this.#isJudged) return;
     this.#isJudged = true;
     this.#timer?.cancel();
-    for (const fetched of this.#judge.unjudged()) this.#report(fetched, outcome);
+    for (const fetched of this.#judge.unjudged()) this.#giveVerdict(fetched, outcome);
     for (const { admission } of this.messages) admission?.cancel();
-    this.#host.onJudged(this);
+    this.#judged.resolve();
   }
 }

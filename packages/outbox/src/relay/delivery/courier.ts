@@ -1,33 +1,24 @@
 /**
- * Carries messages to their handlers or the publisher, and the verdicts back to the source.
+ * Starts the calls that can get a slot, and stops them when a lease is lost or the relay closes.
  *
- *     accept ──▶ CallQueue ──a slot──▶ Call ──▶ VerdictWriter
- *        └─────▶ suspects of a crash ──a slot, and the Quarantine──▶ Call
+ *     accept ─┬─▶ CallQueue ──a slot──────────────┬─▶ Call ──▶ VerdictWriter
+ *             └─▶ Suspects ───a slot, and alone ──┘
  */
-import { deadline, deferred, errorCode, type Health, onAbort } from '@quorate/runtime';
-import { Deadlines, type DrainLimit, Quarantine, worstHealth } from '@quorate/runtime/internal';
-import { CallJudge, type InFlight, type Verdict } from '../../core/delivery.js';
+import { deadline, deferred, onAbort } from '@quorate/runtime';
+import { Deadlines, type DrainLimit } from '@quorate/runtime/internal';
 import { LeaseLostError, RelayClosedError } from '../../errors.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
 import type { RelaySettings } from '../options/relay-options.js';
-import { Call, type CallHost } from './call.js';
-import { CallQueue, type Turn } from './call-queue.js';
-import type { CrashWatch } from './crash-watch.js';
+import { Batches } from './batches.js';
+import { Call, type CallParts, type DeliveryParts } from './call.js';
+import type { Turn } from './call-queue.js';
 import { PausedRuns } from './paused-runs.js';
-import type { StartLog } from './start-log.js';
-import type { TopicSlots } from './topic-slots.js';
-import { type VerdictSink, VerdictWriter } from './verdict-writer.js';
+import { Suspects } from './suspects.js';
 
-/** The source of the messages, as the courier sees it. */
-export interface MessageSource<T extends object> extends VerdictSink<T> {
-  /** Drops or recalls the calls whose lease has run out by the clock. */
-  checkLease?(): void;
-  /** Whether the handler of this message may begin. */
-  mayBegin?(fetched: Fetched<T>): boolean;
-  /** Called when messages have left the flight, or a slot waits for a read. */
-  onRoom(): void;
-  readonly crashes?: CrashWatch<T> | undefined;
-  readonly starts?: StartLog<T>;
+/** The size of a page, and the topics that it leaves out. */
+export interface NextPage {
+  readonly limit: number;
+  readonly withoutTopics: readonly string[];
 }
 
 /** A handler that has run for this long is slow. */
@@ -35,57 +26,29 @@ const SLOW_MS = 1_000;
 
 /** A message is in flight from `accept` until its verdict is written, or until it is forgotten without a call. */
 export class Courier<T extends object> {
-  readonly queue: CallQueue<T>;
-  readonly verdicts: VerdictWriter<T>;
   readonly #settings: RelaySettings<T>;
-  readonly #source: MessageSource<T>;
-  readonly #inFlight: InFlight<Fetched<T>>;
-  readonly #slots: TopicSlots;
-  readonly #host: CallHost<T>;
-  readonly #quarantine: Quarantine;
-  readonly #pausedRuns = new PausedRuns<T>();
-  /** The suspects that wait for a slot. */
-  readonly #suspects = new Set<Fetched<T>>();
-  /** The calls that have a slot, each with the function that says that it is judged. */
-  readonly #calls = new Map<Call<T>, () => void>();
+  readonly #parts: CallParts<T>;
+  readonly #suspects: Suspects<T>;
+  /** The calls that have a slot. */
+  readonly #calls = new Set<Call<T>>();
   readonly #idle = deferred();
   /** A drain that has stopped taking work is `windingDown`. */
   #state: 'open' | 'windingDown' | 'closing' = 'open';
   #isPumping = false;
 
-  constructor(
-    settings: RelaySettings<T>,
-    source: MessageSource<T>,
-    inFlight: InFlight<Fetched<T>>,
-    slots: TopicSlots,
-  ) {
-    const [pump, onRoom] = [(): void => this.#pump(), (): void => source.onRoom()];
+  constructor(settings: RelaySettings<T>, parts: DeliveryParts<T>) {
+    const { slots } = parts;
+    const pump = (): void => this.#pump();
     this.#settings = settings;
-    this.#source = source;
-    this.#inFlight = inFlight;
-    this.#slots = slots;
-    this.queue = new CallQueue(settings, slots, inFlight, onRoom);
-    this.verdicts = new VerdictWriter(settings, source, inFlight, onRoom);
-    this.#quarantine = new Quarantine(settings.runtime, pump);
-    slots.onFree(pump);
-    this.#host = {
-      settings,
+    this.#parts = {
+      ...parts,
       deadlines: new Deadlines(settings.runtime),
-      starts: source.starts,
-      checkLease: () => source.checkLease?.(),
+      batches: new Batches(settings),
+      pausedRuns: new PausedRuns(),
       isStopping: () => this.#state !== 'open',
-      mayBegin: (fetched) =>
-        this.#state === 'open' &&
-        // The number of slots may have been lowered since the call got its own.
-        slots.running(fetched.topic) <= slots.sizeOf(fetched.topic) &&
-        source.mayBegin?.(fetched) !== false &&
-        fetched.admission?.isValid() !== false,
-      refusalOf: (fetched) => slots.refusalOf(fetched.message) ?? this.#pausedRuns.refusalOf(fetched),
-      batches: this.queue.batches,
-      onHandled: (topic, count, begunAt, endedAt) => this.queue.finished(topic, count, begunAt, endedAt),
-      onVerdict: (fetched, verdict) => this.#onVerdict(fetched, verdict),
-      onJudged: (call) => this.#calls.get(call)?.(),
     };
+    this.#suspects = new Suspects(settings, parts, pump);
+    slots.onFree(pump);
   }
 
   get isClosing(): boolean {
@@ -99,7 +62,7 @@ export class Courier<T extends object> {
 
   /** Whether calls may begin, so that it is worth reading for them. */
   get isOpen(): boolean {
-    return this.#state === 'open' && this.#quarantine.isOpen;
+    return this.#state === 'open' && this.#suspects.isOpen;
   }
 
   /** The topics with a handler that has been running for more than a second. */
@@ -107,21 +70,30 @@ export class Courier<T extends object> {
     return [...new Set(this.#slowCalls().flatMap(({ current }) => current?.topic ?? []))];
   }
 
-  /** Makes room by skipping the messages that wait behind slow handlers. Returns whether there is such a handler. */
-  shortenSlowCalls(): boolean {
+  /**
+   * Makes room for a page of the topics that are not backed up, and returns the page to read, if any. `calls` is the number of
+   * batches that it may feed.
+   */
+  nextPage(calls = 1): NextPage | undefined {
+    const { batchSize, maxInFlight } = this.#settings;
+    const { queue, inFlight } = this.#parts;
+    if (!queue.isHungry) return undefined;
+    const withoutTopics = queue.backedUp;
+    const room = maxInFlight - inFlight.messages;
+    if (room >= batchSize)
+      return { limit: room >= calls * batchSize ? calls * batchSize : batchSize, withoutTopics };
+    // Quick handlers make room for a whole page soon. Beside slow ones, half of the room remains for one more topic.
     const slow = this.#slowCalls();
     for (const call of slow) call.shorten();
-    return slow.length > 0;
-  }
-
-  health(): Health {
-    return worstHealth(this.#slots.health(), this.verdicts.health());
+    const mustShare = slow.length > 0 || withoutTopics.length > 0;
+    return mustShare && room > 0 ? { limit: Math.ceil(room / 2), withoutTopics } : undefined;
   }
 
   /** Takes calls whose messages were admitted as in flight. */
   accept(calls: readonly (readonly Fetched<T>[])[]): void {
+    const { queue } = this.#parts;
     const now = this.#settings.runtime.monotonic();
-    for (const call of calls) this.queue.add(this.#withoutSuspects(this.#withoutReplaced(call)), now);
+    for (const call of calls) queue.add(this.#suspects.setAside(this.#withoutReplaced(call)), now);
     this.#pump();
   }
 
@@ -134,7 +106,7 @@ export class Courier<T extends object> {
   /** Ends the work on messages whose lease is lost. */
   drop(messages: Iterable<Fetched<T>>): void {
     const lost = new Set(messages);
-    for (const call of this.#calls.keys()) {
+    for (const call of this.#calls) {
       const gone = new Set(call.messages.flatMap((one) => (lost.has(one) ? one.partition : [])));
       if (gone.size > 0) call.abort(new LeaseLostError([...gone]));
     }
@@ -144,10 +116,11 @@ export class Courier<T extends object> {
   /** Reports that the process was paused for a whole lease, and counts that against the handlers that ran. */
   notePause(): void {
     const { failures, leaseMs } = this.#settings;
-    const running = [...this.#calls.keys()].flatMap(({ current }) => current ?? []);
-    for (const call of this.#calls.keys()) call.singleOut();
+    const { pausedRuns } = this.#parts;
+    const running = [...this.#calls].flatMap(({ current }) => current ?? []);
+    for (const call of this.#calls) call.singleOut();
     if (running.length > 0)
-      failures.report(this.#pausedRuns.note(running, leaseMs), 'another relay may repeat running handlers');
+      failures.report(pausedRuns.note(running, leaseMs), 'another relay may repeat running handlers');
   }
 
   /** Begins no handler after the stop of a drain, and aborts the running ones at its cut-off. The result undoes this. */
@@ -166,13 +139,14 @@ export class Courier<T extends object> {
 
   /** Begins no more handlers, lets the running ones end, aborts them after `drainMs`, and writes down their verdicts. */
   async close(drainMs: number): Promise<void> {
+    const { verdicts, deadlines } = this.#parts;
     this.#state = 'closing';
     this.#pump();
     using drain = deadline(this.#settings.runtime, drainMs);
     onAbort(drain.signal, () => this.#abortAll(drainMs));
     if (this.isIdle) this.#idle.resolve();
-    await this.verdicts.close(this.#idle.promise, drain.signal);
-    this.#host.deadlines.clear();
+    await verdicts.close(this.#idle.promise, drain.signal);
+    deadlines.clear();
   }
 
   /** Starts every call that can get a slot. */
@@ -180,110 +154,67 @@ export class Courier<T extends object> {
     // A call that starts may end at once, and free its slot.
     if (this.#isPumping) return;
     this.#isPumping = true;
+    const { queue, batches } = this.#parts;
     if (this.#state !== 'open') {
       this.#stopWaiting(() => true);
-      this.queue.clear();
-      for (const call of this.#calls.keys()) call.abortIfDeferred();
+      queue.clear();
+      for (const call of this.#calls) call.abortIfDeferred();
     }
-    for (const suspect of this.#suspects) {
-      const lane = this.queue.laneOf(suspect);
-      if (this.#slots.freeFor(lane) === 0) continue;
-      this.#suspects.delete(suspect);
-      void this.#carry({ messages: [suspect], slot: this.#slots.take(lane) }, 'alone');
-    }
-    for (let turn; this.isOpen && (turn = this.queue.next()) !== undefined;)
+    for (let turn; (turn = this.#suspects.next()) !== undefined;) void this.#carry(turn, 'alone');
+    for (let turn; this.isOpen && (turn = queue.next(batches)) !== undefined;)
       void this.#carry(turn, 'together');
     this.#isPumping = false;
   }
 
-  /** The life of a call. It holds its slot until the user's code has really ended. */
+  /** The life of a call: it runs, is judged, and gives its slot back once the user's code has really ended. */
   async #carry({ messages, slot, end }: Turn<T>, company: 'alone' | 'together'): Promise<void> {
-    const call = new Call(messages, this.#source.crashes?.notesOn(messages), this.#host);
-    const judged = deferred();
-    this.#calls.set(call, judged.resolve);
-    let ended = judged.promise;
-    const run = (): Promise<void> => {
-      ended = call.run();
-      return judged.promise;
-    };
-    if (company === 'alone') void this.#quarantine.alone(run);
-    else {
-      this.#quarantine.enter();
-      void run();
-    }
-    await judged.promise;
-    if (call.notes !== undefined) await call.notes.written;
-    if (company === 'together') this.#quarantine.leave();
+    const { crashes, slots, source } = this.#parts;
+    const notes = crashes?.notesOn(messages);
+    const call = new Call(messages, notes, this.#settings, this.#parts);
+    this.#calls.add(call);
+    if (company === 'together') this.#suspects.enter();
+    const ended = company === 'together' ? call.run() : this.#suspects.runAlone(call);
+
+    await call.judged;
+    if (notes !== undefined) await notes.written;
+    if (company === 'together') this.#suspects.leave();
     this.#calls.delete(call);
     end?.();
     if (this.isClosing && this.isIdle) this.#idle.resolve();
-    const { current } = call;
-    // The next retry may begin in another slot.
-    if (current !== undefined) this.#pump();
-    if (current === undefined) slot.release();
-    else await this.#slots.keepUntil(ended, slot, current.message, call.hasTimedOut);
-    // Otherwise the write of the verdicts is still to come, and says so.
-    if (current !== undefined || call.notes !== undefined) this.#source.onRoom();
-  }
 
-  #onVerdict(fetched: Fetched<T>, verdict: Verdict): void {
-    const { topic } = fetched;
-    if (verdict.do !== 'release') this.queue.batches.forget(fetched);
-    if (verdict.do === 'ack') this.queue.rests.accepted(topic);
-    else if (verdict.do === 'retry' && errorCode(verdict.error) === 'NO_SUBSCRIBER')
-      if (this.#settings.handlers?.get(topic)?.isSender === true) this.queue.rest(topic);
-    this.verdicts.add(fetched, verdict, verdict.do === 'ack' && this.queue.hasBacklog(topic));
+    const { current: overdue } = call;
+    if (overdue === undefined) slot.release();
+    else {
+      // The next retry may begin in another slot.
+      this.#pump();
+      await slots.keepUntil(ended, slot, overdue.message, call.hasTimedOut);
+    }
+    // Otherwise the write of the verdicts is still to come, and says so.
+    if (overdue !== undefined || notes !== undefined) source.onRoom();
   }
 
   #slowCalls(): Call<T>[] {
     const { runtime, handlers } = this.#settings;
     const before = runtime.monotonic() - SLOW_MS;
-    return handlers === undefined ? [] : [...this.#calls.keys()].filter(({ begunAt }) => begunAt <= before);
+    return handlers === undefined ? [] : [...this.#calls].filter(({ begunAt }) => begunAt <= before);
   }
 
   #abortAll(drainMs: number): void {
-    for (const call of this.#calls.keys()) call.abort(new RelayClosedError(drainMs));
+    for (const call of this.#calls) call.abort(new RelayClosedError(drainMs));
   }
 
   #stopWaiting(matches: (fetched: Fetched<T>) => boolean): void {
-    const suspects = [...this.#suspects].filter(matches);
-    for (const suspect of suspects) {
-      this.#suspects.delete(suspect);
-      suspect.admission?.cancel();
-    }
-    this.#inFlight.settle(suspects);
-    this.queue.remove(matches);
-    for (const call of this.#calls.keys()) if (call.messages.some(matches)) call.shorten();
+    const { queue } = this.#parts;
+    this.#suspects.remove(matches);
+    queue.remove(matches);
+    for (const call of this.#calls) if (call.messages.some(matches)) call.shorten();
   }
 
   /** Acknowledges the messages of a call that later ones replace, and returns the others. */
   #withoutReplaced(call: readonly Fetched<T>[]): readonly Fetched<T>[] {
     if (!call.some(({ isReplaced }) => isReplaced)) return call;
-    for (const fetched of call) if (fetched.isReplaced) this.verdicts.add(fetched, { do: 'ack' });
+    const { verdicts } = this.#parts;
+    for (const fetched of call) if (fetched.isReplaced) verdicts.add(fetched, { do: 'ack' });
     return call.filter(({ isReplaced }) => !isReplaced);
-  }
-
-  /** Ends a call before its first suspect of a crash, or sets that aside if it comes first. The rest is fetched again. */
-  #withoutSuspects(call: readonly Fetched<T>[]): readonly Fetched<T>[] {
-    const at = call.findIndex((fetched) => this.#source.crashes?.isSuspect(fetched));
-    const suspect = call[at];
-    if (suspect === undefined) return call;
-    this.#inFlight.settle(call.slice(Math.max(1, at)));
-    if (at === 0 && !this.#buryIfGuilty(suspect)) this.#suspects.add(suspect);
-    return call.slice(0, at);
-  }
-
-  /** Makes a dead letter of a message that has ended too many processes, and returns whether it is one. */
-  #buryIfGuilty(fetched: Fetched<T>): boolean {
-    const notes = this.#source.crashes?.notes;
-    const failed = notes?.verdictOn(fetched.message);
-    const { policy } = this.#settings.handlers?.get(fetched.topic) ?? this.#settings;
-    const verdict =
-      failed && new CallJudge([fetched], policy).judge(fetched, { failed, retryAfterMs: Infinity });
-    if (verdict === undefined) return false;
-    fetched.admission?.cancel();
-    this.verdicts.add(fetched, verdict);
-    void notes?.end(fetched.message, true);
-    return true;
   }
 }

@@ -7,7 +7,7 @@ import type { Fetched } from '../../store-contracts/relay-store.js';
  * that it takes within an hour after some relay has crashed, and the suspects of earlier crashes.
  */
 export class CrashWatch<T extends object> {
-  readonly notes: CrashNotes;
+  readonly #notes: CrashNotes;
   readonly #settings: RelaySettings<T>;
   /** The number of messages that are still to be watched, by partition. */
   readonly #left = new Map<number, number>();
@@ -18,7 +18,7 @@ export class CrashWatch<T extends object> {
   constructor(settings: RelaySettings<T>, record: SharedText) {
     const { runtime, policy, failures } = settings;
     this.#settings = settings;
-    this.notes = new CrashNotes(record, {
+    this.#notes = new CrashNotes(record, {
       runtime,
       maxAttempts: policy.maxAttempts,
       report(error) {
@@ -31,16 +31,22 @@ export class CrashWatch<T extends object> {
   acquired(partitions: readonly number[], isAfterCrash: boolean): void {
     const { batchSize } = this.#settings;
     if (!isAfterCrash) {
-      this.notes.forget();
+      this.#notes.forget();
       return;
     }
-    this.#isOutdated = true;
+    this.expire();
     for (const partition of partitions) this.#left.set(partition, batchSize);
+  }
+
+  /** Has the next {@link prepare} read the notes. */
+  protected expire(): void {
+    this.#isOutdated = true;
   }
 
   /** Reads the notes, if partitions were taken since the last time. */
   async prepare(): Promise<void> {
-    if (this.#isOutdated) this.#refreshed = this.notes.refresh().finally(() => (this.#refreshed = undefined));
+    if (this.#isOutdated)
+      this.#refreshed = this.#notes.refresh().finally(() => (this.#refreshed = undefined));
     this.#isOutdated = false;
     await this.#refreshed;
   }
@@ -59,18 +65,32 @@ export class CrashWatch<T extends object> {
   }
 
   /** Watches a message whatever its partition. */
-  watch(fetched: Fetched<T>): void {
+  protected watch(fetched: Fetched<T>): void {
     this.#watched.add(fetched);
   }
 
   /** The notes on the messages of one call. Undefined unless one of them is watched. */
   notesOn(call: readonly Fetched<T>[]): CallNotes<T> | undefined {
     const isWatched = call.some((fetched) => this.#watched.has(fetched) || this.isSuspect(fetched));
-    return isWatched ? new CallNotes(this.notes) : undefined;
+    return isWatched ? new CallNotes(this.#notes) : undefined;
   }
 
   isSuspect({ message }: Fetched<T>): boolean {
-    return this.notes.crashesOf(message) > 0;
+    return this.#notes.crashesOf(message) > 0;
+  }
+
+  /** The error for a message that has ended too many processes, if it has. */
+  guiltOf({ message }: Fetched<T>): Error | undefined {
+    return this.#notes.verdictOn(message);
+  }
+
+  /** Deletes the notes on a message that has become a dead letter. */
+  forget({ message }: Fetched<T>): void {
+    void this.#notes.end(message, true);
+  }
+
+  close(): Promise<void> {
+    return this.#notes.close();
   }
 }
 

@@ -6,15 +6,11 @@ import { outboxEvents } from '../../events.js';
 import type { Fetched, Judged, Settlement } from '../../store-contracts/relay-store.js';
 import type { RelaySettings } from '../options/relay-options.js';
 import { callOnFailed } from './last-failure.js';
+import type { MessageSource } from './message-source.js';
 import { isWaiting } from './verdicts.js';
 
 /** The longest wait of an acknowledgement in a backlog. Without it, a subscriber's relay wrote once for every four events. */
 const GATHER_MS = 25;
-
-/** The destination of verdicts. */
-export interface VerdictSink<T extends object> {
-  settle(judged: readonly Judged<T>[]): Promise<Settlement<T>>;
-}
 
 /**
  * Verdicts gather while the previous ones are being written, so that many small calls share one statement. A message stays in flight
@@ -22,9 +18,8 @@ export interface VerdictSink<T extends object> {
  */
 export class VerdictWriter<T extends object> {
   readonly #settings: RelaySettings<T>;
-  readonly #sink: VerdictSink<T>;
+  readonly #source: MessageSource<T>;
   readonly #inFlight: InFlight<Fetched<T>>;
-  readonly #onSettled: () => void;
   readonly #writes: HealthTracker;
   readonly #publishes: HealthTracker;
   /** The calls of `onFailed` whose dead letters are not written yet. */
@@ -36,16 +31,10 @@ export class VerdictWriter<T extends object> {
   /** Aborts when a write that fails is not repeated any more. */
   #giveUp: AbortSignal | undefined;
 
-  constructor(
-    settings: RelaySettings<T>,
-    sink: VerdictSink<T>,
-    inFlight: InFlight<Fetched<T>>,
-    onSettled: () => void,
-  ) {
+  constructor(settings: RelaySettings<T>, source: MessageSource<T>, inFlight: InFlight<Fetched<T>>) {
     this.#settings = settings;
-    this.#sink = sink;
+    this.#source = source;
     this.#inFlight = inFlight;
-    this.#onSettled = onSettled;
     this.#writes = new HealthTracker(settings.runtime);
     // One message that fails in a quiet outbox must not take the service out of its load balancer.
     this.#publishes = new HealthTracker(settings.runtime, { stalledAfterMs: Infinity });
@@ -118,7 +107,7 @@ export class VerdictWriter<T extends object> {
       let refused: Settlement<T>['refused'] = [];
       try {
         const startedAt = runtime.monotonic();
-        const settlement = await this.#sink.settle(judged);
+        const settlement = await this.#source.settle(judged);
         ({ refused } = settlement);
         delays.reset();
         this.#writes.succeeded();
@@ -135,7 +124,7 @@ export class VerdictWriter<T extends object> {
       const held = new Set(refused.map(({ fetched }) => fetched));
       for (const { fetched, error } of refused) this.#holdBack(fetched, error);
       this.#inFlight.settle(judged.map(({ fetched }) => fetched).filter((fetched) => !held.has(fetched)));
-      this.#onSettled();
+      this.#source.onRoom();
     }
     this.#writing = undefined;
   }
@@ -147,7 +136,7 @@ export class VerdictWriter<T extends object> {
     failures.error('settle', error);
     runtime.setTimer(policy.delayMs(fetched.attempts + 1), () => {
       this.#inFlight.settle([fetched]);
-      this.#onSettled();
+      this.#source.onRoom();
     });
   }
 

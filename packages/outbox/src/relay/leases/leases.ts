@@ -25,7 +25,7 @@ import type {
   Settlement,
 } from '../../store-contracts/relay-store.js';
 import type { RelayStores } from '../../store-contracts/relay-stores.js';
-import { type KeyLeaseHooks, KeyLeases } from './key-leases.js';
+import type { KeyLeaseHooks, KeyLeases } from './key-leases.js';
 
 /** The rest of the relay, as the keeper of the leases sees it. */
 export interface LeaseKeeperHooks<T extends object> extends KeyLeaseHooks<T> {
@@ -60,8 +60,8 @@ const isClaim = (hold: Hold): hold is TopicClaim => 'serial' in hold;
  * `HANDOVER_MS` without the keys that still run; see {@link KeyLeases}.
  */
 export class LeaseKeeper<T extends object> {
-  readonly keys: KeyLeases<T>;
   readonly #store: RelayStore<T>;
+  readonly #keys: KeyLeases<T>;
   readonly #claims: Claims;
   readonly #readHistory: () => Promise<string>;
   readonly #topics: () => readonly string[] | null;
@@ -99,6 +99,7 @@ export class LeaseKeeper<T extends object> {
 
   constructor(
     stores: RelayStores<T>,
+    keys: KeyLeases<T>,
     options: {
       readonly topics: () => readonly string[] | null;
       readonly checkPeers?: PeerCheck | undefined;
@@ -119,7 +120,7 @@ export class LeaseKeeper<T extends object> {
     this.#owner = options.owner;
     this.#leaseMs = options.leaseMs;
     this.#hooks = hooks;
-    this.keys = new KeyLeases(stores.keyLeases, options, hooks);
+    this.#keys = keys;
   }
 
   /** The partitions held. */
@@ -146,7 +147,7 @@ export class LeaseKeeper<T extends object> {
   /** Reads the lease's clock, and loses the partitions if it has run out. After a pause of the process, its timer is late. */
   checkLease(): void {
     this.#lease?.isHeld();
-    this.keys.check();
+    this.#keys.check();
   }
 
   /** Throws if the renewals have failed for too long. */
@@ -172,10 +173,10 @@ export class LeaseKeeper<T extends object> {
     const history = this.#history;
     if (history?.signal.aborted !== false) return { fenced: judged.length, refused: [] };
     const current = judged.filter(({ fetched }) => historyOf(fetched.message) === history);
-    const leased = current.filter(({ fetched }) => this.keys.covers(fetched));
-    this.#writing = current.filter(({ fetched }) => !this.keys.covers(fetched));
+    const leased = current.filter(({ fetched }) => this.#keys.covers(fetched));
+    this.#writing = current.filter(({ fetched }) => !this.#keys.covers(fetched));
     const parts = [await this.#settle(this.#writing, history).finally(() => (this.#writing = []))];
-    if (leased.length > 0) parts.push(await this.keys.settle(leased, history));
+    if (leased.length > 0) parts.push(await this.#keys.settle(leased, history));
     return {
       fenced: parts.reduce((sum, { fenced }) => sum + fenced, judged.length - current.length),
       refused: parts.flatMap(({ refused }) => refused),
@@ -246,7 +247,7 @@ export class LeaseKeeper<T extends object> {
 
   /** Gives up the leased keys and the draining partitions on which nothing in flight depends any more. */
   async releaseDrained(): Promise<void> {
-    this.keys.releaseSettled();
+    this.#keys.releaseSettled();
     if (this.#draining.size === 0) return;
     const dependents = [
       ...this.#dependentsOf(this.#draining),
@@ -332,11 +333,11 @@ export class LeaseKeeper<T extends object> {
     const history = new ServerHistory(name, this.#readHistory);
     onAbort(history.signal, () => {
       const partitions = [...this.#held.keys()];
-      if (this.#dependentsOf(partitions).length > 0 || !this.keys.isEmpty)
+      if (this.#dependentsOf(partitions).length > 0 || !this.#keys.isEmpty)
         this.#failures.replaced(history.signal.reason);
       this.#isResuming = true;
       this.#lose(partitions);
-      this.keys.loseAll();
+      this.#keys.loseAll();
       this.#loop?.wake();
     });
     return (this.#history = history);
@@ -398,14 +399,14 @@ export class LeaseKeeper<T extends object> {
       const claim = this.#claimOf.get(fetched);
       return claim === undefined ? fetched.fence === fences.get(fetched.partition) : claims.includes(claim);
     });
-    await this.keys.take(running, fences, signal);
+    await this.#keys.take(running, fences, signal);
     await this.releaseDrained();
   }
 
   /** The messages in flight that depend on the leases of these partitions. */
   #dependentsOf(partitions: Iterable<number>): Fetched<T>[] {
     const wanted = new Set(partitions);
-    return [...this.#hooks.inFlight].filter((one) => wanted.has(one.partition) && !this.keys.covers(one));
+    return [...this.#hooks.inFlight].filter((one) => wanted.has(one.partition) && !this.#keys.covers(one));
   }
 
   /** Everything is lost unless another renewal moves this on. */

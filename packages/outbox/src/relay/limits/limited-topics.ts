@@ -12,11 +12,13 @@ import type { Health } from '@quorate/runtime';
 import { type Loop, SerialQueue, startLoop, worstHealth } from '@quorate/runtime/internal';
 import { type Bucket, bucketsOf, Limiter, Permit } from '@quorate/sql/internal';
 import type { InFlight } from '../../core/delivery.js';
+import type { CallQueue } from '../delivery/call-queue.js';
 import type { Courier } from '../delivery/courier.js';
 import { markReplaced } from '../delivery/dedupe.js';
 import type { Hold } from '../leases/leases.js';
 import type { PageReader } from '../reading/page-reader.js';
 import { MIN_POLL_MS } from '../reading/pages.js';
+import type { Pauses } from '../reading/pauses.js';
 import type { RelaySettings } from '../options/relay-options.js';
 import type { Admission, Fetched } from '../../store-contracts/relay-store.js';
 import type { Parking, RelayStores } from '../../store-contracts/relay-stores.js';
@@ -28,8 +30,9 @@ export interface LimitedTopicsHost<T extends object> {
   readonly stores: RelayStores<T>;
   readonly pages: PageReader<T>;
   readonly inFlight: InFlight<Fetched<T>>;
+  readonly queue: CallQueue<T>;
   readonly courier: Courier<T>;
-  isPaused(topic: string): boolean;
+  readonly pauses: Pauses;
   /** Passes on the messages that are still ours, and returns them. */
   handOver(messages: readonly Fetched<T>[], holds: readonly Hold[]): Promise<readonly Fetched<T>[]>;
 }
@@ -112,10 +115,11 @@ export class LimitedTopics<T extends object> {
   /** The topics whose limits have no slot, and the milliseconds until one of them or a parked key may get one. */
   waits(): { readonly closed: readonly string[]; readonly dueMs: number } {
     const now = this.#settings.runtime.monotonic();
+    const { pauses } = this.#host;
     const closed: string[] = [];
     let dueAt = Infinity;
     for (const lane of this.#lanes.values()) {
-      if (this.#host.isPaused(lane.topic)) continue;
+      if (pauses.stops(lane.topic)) continue;
       if (lane.closed !== undefined) closed.push(lane.topic);
       dueAt = Math.min(dueAt, lane.closed?.until ?? lane.reader.lines.nextAt(-Infinity));
     }
@@ -150,7 +154,7 @@ export class LimitedTopics<T extends object> {
     turn: { readonly isDrain?: true; readonly progress?: () => void },
   ): Promise<boolean> {
     return this.#fetches.run(async () => {
-      const { pages, courier } = this.#host;
+      const { pages, queue } = this.#host;
       const open = this.#openLanes(turn.isDrain === true);
       // A crowded topic is known to have messages.
       const unknown = [...open.values()].flatMap(({ topic, reader }) => (reader.isCrowded ? [] : topic));
@@ -162,11 +166,11 @@ export class LimitedTopics<T extends object> {
         lane.hasMessages = holds.length > 0;
         if (holds.length === 0) lane.reader.lines.clear();
         const mayStart = lane.hasMessages && lane.closed === undefined;
-        const room = mayStart ? courier.queue.askForRoom(topic) : 0;
+        const room = mayStart ? queue.askForRoom(topic) : 0;
         lane.lacksSlot = mayStart && room === 0;
         if (lane.hasMessages && !lane.lacksSlot && settings !== undefined)
           hasMoved = (await this.#serve(lane, settings, { holds, room }, signal)) || hasMoved;
-        if (!lane.lacksSlot) courier.queue.endRead(topic, { hasMore: false });
+        if (!lane.lacksSlot) queue.endRead(topic, { hasMore: false });
         turn.progress?.();
       }
       return hasMoved;
@@ -195,7 +199,7 @@ export class LimitedTopics<T extends object> {
 
   #openLanes(isDrain: boolean): Map<string, Lane<T>> {
     const { runtime, maxInFlight } = this.#settings;
-    const { courier, inFlight, stores, pages } = this.#host;
+    const { courier, inFlight, stores, pages, pauses } = this.#host;
     const { topics } = this;
     const open = new Map<string, Lane<T>>();
     for (const topic of this.#lanes.keys()) if (!topics.includes(topic)) this.#lanes.delete(topic);
@@ -208,8 +212,7 @@ export class LimitedTopics<T extends object> {
       const hasRoom = courier.isOpen && inFlight.messages < maxInFlight;
       const takesTurns =
         this.#settings.handlers?.get(topic)?.limits.some(({ key }) => key !== undefined) === true;
-      if ((lane.closed === undefined || takesTurns) && hasRoom && !this.#host.isPaused(topic))
-        open.set(topic, lane);
+      if ((lane.closed === undefined || takesTurns) && hasRoom && !pauses.stops(topic)) open.set(topic, lane);
     }
     return new Map([...open].sort(([, a], [, b]) => a.turn - b.turn));
   }

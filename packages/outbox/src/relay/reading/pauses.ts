@@ -1,17 +1,35 @@
 /** The paused topics as a relay knows them: from its last heartbeat, and from its own changes since. */
 export class Pauses {
-  /** Whether `pause()` was called on this relay, which stops all its topics. */
-  isRelayPaused = false;
   readonly #onResume: () => void;
   #topics = new Set<string>();
   #changes = 0;
+  #isRelayPaused = false;
 
   constructor(onResume: () => void) {
     this.#onResume = onResume;
   }
 
+  /** Whether `pause()` was called on this relay, which stops all its topics. */
+  get isRelayPaused(): boolean {
+    return this.#isRelayPaused;
+  }
+
   get topics(): ReadonlySet<string> {
     return this.#topics;
+  }
+
+  /** Whether a topic is paused, by itself or with the whole relay. */
+  stops(topic: string): boolean {
+    return this.#isRelayPaused || this.#topics.has(topic);
+  }
+
+  pauseRelay(): void {
+    this.#isRelayPaused = true;
+  }
+
+  resumeRelay(): void {
+    this.#isRelayPaused = false;
+    this.#onResume();
   }
 
   /** This process has written a change. */
