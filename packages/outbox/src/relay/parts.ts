@@ -87,12 +87,12 @@ export function relayParts<T extends object>(
 
   const pages = new PageReader(stores, leases, inFlight);
   const reading = { ...delivery, settings, stores, pauses, leases, keys, pages, courier };
-  const limited: LimitedTopics<T> = new LimitedTopics(settings, {
+  const limited = new LimitedTopics<T>(settings, {
     ...reading,
     handOver: (messages, holds) => pipeline.deliverPermitted(messages, holds),
   });
   const carrying = { ...reading, limited, leftovers: new Leftovers(settings, stores), wake };
-  const pipeline = new Pipeline(carrying);
+  const pipeline = new Pipeline<T>(carrying);
   const polling = { ...carrying, pipeline, wakeUps, idle: wakeUps.idle };
   const poller = new Poller(polling);
   return { ...polling, poller };
