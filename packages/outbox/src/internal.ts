@@ -72,16 +72,15 @@ export {
   type SentOptions,
   sentOptionsOf,
 } from './messages/route.js';
-export { IDS_IN, ROUTE_ROW, type RoutingOptions } from './publish/outbox.js';
+export { routedOutbox } from './publish/outbox.js';
 export { type AnyHandler, checkedHandlers, handlerEntries } from './relay/options/checked-handlers.js';
 export { parsedBatch } from './relay/options/parsed-handler.js';
-export { CALL_WEIGHT } from './relay/options/topic-options.js';
-export { ON_PEERS } from './relay/options/peer-check.js';
+export type { RelayLink } from './relay/options/relay-options.js';
 export { adminStoreOf, storesOf } from './stores/stores-of.js';
 export { type AnyInbox, inboxIn } from './inbox/inbox.js';
 export { orderKey } from './core/delivery.js';
 export { KEY_LEASE_REASON, type KeyLeaseStore } from './store-contracts/key-leases.js';
-export { SCHEDULED_SAGAS, type ScheduledSagas } from './schedules/targets.js';
+export type { ScheduledSagas } from './schedules/targets.js';
 export type { ReadSchedule, ScheduleRow, ScheduleStore } from './store-contracts/schedule-store.js';
 export { relayOn } from './relay/relay.js';
 export { watchTopics } from './relay/topic-queues.js';

@@ -1,5 +1,5 @@
 import { createInbox, createOutbox, createRelay, inboxSchema, listDead } from '@quorate/outbox';
-import { CALL_WEIGHT } from '@quorate/outbox/internal';
+import { relayOn, storesOf } from '@quorate/outbox/internal';
 import { QuorateError, sleep } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -26,6 +26,12 @@ async function stage() {
     taking: (ms) => (message) => (begun.push(message), sleep(runtime, ms)),
     publish: (messages) => db.transaction((tx) => outbox.publish(tx, messages)),
     pending: async () => (await outbox.status(db)).pending,
+    /** Starts a relay whose topic `out` has a sender. */
+    startSender: (out, options) => {
+      const stores = storesOf(world.client({ isCut: false, losesAnswer: false }));
+      const all = { runtime, publish: { out }, onError: ({ cause }) => errors.push(cause), ...options };
+      return relayOn(stores, all, { senders: new Set(['out']) }).start();
+    },
     start: async (publish, options) => {
       const relay = create(publish, options);
       await relay.start();
@@ -192,29 +198,29 @@ describe('a handler that blocks the event loop for longer than the lease', () =>
 
 describe('a sender to a broker', () => {
   const sender = (handle) => ({
-    ...{ handle, maxAttempts: Infinity, [CALL_WEIGHT]: 1 / 16 },
+    ...{ handle, maxAttempts: Infinity, localConcurrency: 256 },
     backoff: { minMs: 1_000, maxMs: 1_000, jitter: 'none' },
   });
 
-  it('has slots of its own beside the total', async () => {
-    const { runtime, start, publish, taking, begun } = await stage();
+  it.each([undefined, 256])('has slots of its own beside the total: %s', async (localConcurrency) => {
+    const { runtime, startSender, publish, taking, begun } = await stage();
     await publish(many(300, 'out'));
-    await start({ out: sender(taking(1_000)) }, { concurrency: 1 });
+    await startSender({ ...sender(taking(1_000)), localConcurrency }, { concurrency: 1 });
     await runtime.advance(500);
-    expect(begun).toHaveLength(256);
+    expect(begun).toHaveLength(localConcurrency ?? 16);
   });
 
   it.each([40, 400])(
     'makes one attempt for each pause while nobody subscribes and %i wait',
     async (count) => {
-      const { runtime, start, publish, pending, begun } = await stage();
+      const { runtime, startSender, publish, pending, begun } = await stage();
       let hasSubscriber = false;
       const send = (message) => {
         begun.push(message);
         if (!hasSubscriber) throw new QuorateError('NO_SUBSCRIBER', 'nobody waits');
       };
       await publish(many(count, 'out'));
-      await start({ out: sender(send) });
+      await startSender(sender(send));
       await runtime.advance(500);
       begun.length = 0;
       await runtime.advance(5_000);

@@ -8,7 +8,7 @@ import {
   type ScheduleTimes,
   type Topics,
 } from '@quorate/outbox';
-import { SCHEDULED_SAGAS, type ScheduledSagas, schedulesOn } from '@quorate/outbox/internal';
+import { schedulesOn } from '@quorate/outbox/internal';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition, Coordinator, InputOf, TaskDeclaration } from '@quorate/tcc-saga';
@@ -45,8 +45,7 @@ export function schedulesWithSagas<Events extends object>(
   coordinator: Coordinator,
   options: SchedulesOptions<Events>,
 ): Schedules<Events> & QuorateSchedules<Events> {
-  const joined = { ...options, [SCHEDULED_SAGAS]: laterBeginsOf(coordinator) satisfies ScheduledSagas };
-  return schedulesOn(joined) as Schedules<Events> & QuorateSchedules<Events>;
+  return schedulesOn(options, laterBeginsOf(coordinator)) as Schedules<Events> & QuorateSchedules<Events>;
 }
 
 const refuse = (): Promise<never> =>

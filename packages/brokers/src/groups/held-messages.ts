@@ -19,8 +19,7 @@ export class HeldMessages {
   #count = 0;
   /** Shared by all who wait for room: a driver may ask once for each topic. */
   #changed: Deferred<void> | undefined;
-  /** Called when a key has left {@link blockedKeys}. */
-  onUnblocked: (() => void) | undefined;
+  #onUnblocked: (() => void) | undefined;
 
   constructor(
     readonly maxInFlight: number,
@@ -60,6 +59,11 @@ export class HeldMessages {
     return [...this.#blocked.keys()];
   }
 
+  /** Sets the one function that is called when a key has left {@link blockedKeys}. */
+  onUnblocked(listener: () => void): void {
+    this.#onUnblocked = listener;
+  }
+
   /** Counts a message, until the returned function is called. */
   add(record: BrokerRecord): () => void {
     const { key } = record;
@@ -75,7 +79,7 @@ export class HeldMessages {
       this.wake();
       if (--lane.count > 0) return;
       this.#lanes.delete(key);
-      if (this.#blocked.delete(key)) this.onUnblocked?.();
+      if (this.#blocked.delete(key)) this.#onUnblocked?.();
     };
   }
 

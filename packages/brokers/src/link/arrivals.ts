@@ -39,7 +39,7 @@ export class Arrivals {
     const rows = events.flatMap((event) =>
       aside.has(event.topic) ? this.#rowOf(event, ANY_SUBSCRIBER, false) : [],
     );
-    if (rows.length > 0) await this.#store.table.store(rows, signal, relay);
+    if (rows.length > 0) await this.#store.store(rows, signal, relay);
     await this.distribute(
       events.filter(({ topic }) => !aside.has(topic)),
       signal,
@@ -49,12 +49,11 @@ export class Arrivals {
 
   /** Stores events for the subscribers of this replica. */
   async distribute(events: readonly Arrival[], signal: AbortSignal, relay?: TakesStored): Promise<void> {
-    const { table, once } = this.#store;
     // A transaction for each subscriber keeps to the size of the batch.
     const bySubscriber = new Map<string, StoredRow[]>();
     const keys = new Set<string>();
     const flush = async (): Promise<void> => {
-      for (const rows of bySubscriber.values()) await table.store(rows, signal, relay);
+      for (const rows of bySubscriber.values()) await this.#store.store(rows, signal, relay);
       bySubscriber.clear();
       keys.clear();
     };
@@ -64,8 +63,8 @@ export class Arrivals {
         if (keys.has(event.key)) await flush();
         // A duplicate must not replace the events that came after its original.
         const mark = markOf(event, event.headers[SOURCE_HEADER], ANY_SUBSCRIBER, event.options.occurrence);
-        await once(mark, signal, async (tx) => {
-          for (const name of names) await table.insert(tx, [this.#rowOf(event, name, true)]);
+        await this.#store.once(mark, signal, async (tx) => {
+          for (const name of names) await this.#store.insert(tx, [this.#rowOf(event, name, true)]);
         });
         relay?.wake();
         continue;
@@ -98,7 +97,7 @@ export class Arrivals {
     );
     const holdsUpNone = all.length === 1 || all.every(({ isPaused }) => isPaused);
     const counted = all.filter(({ isPaused, isLimited }) => holdsUpNone || !(isPaused || isLimited));
-    return this.#store.table.countReady(
+    return this.#store.countReady(
       counted.map(({ queue }) => queue),
       maxBacklog,
       signal,
@@ -109,7 +108,7 @@ export class Arrivals {
   async #goesAside(topic: string, signal: AbortSignal): Promise<boolean> {
     const { service, subscribes, report } = this.#settings;
     const queue = this.#queues.of(topic, ANY_SUBSCRIBER);
-    if (subscribes.has(topic)) return this.bringsOtherTopics && this.#store.table.hasPending(queue, signal);
+    if (subscribes.has(topic)) return this.bringsOtherTopics && this.#store.hasPending(queue, signal);
     if (this.#reported.has(topic) || this.#reported.size >= MAX_REPORTS) return true;
     this.#reported.add(topic);
     const error = new BrokerError(

@@ -8,7 +8,6 @@
  */
 import {
   type BatchTopicOptions,
-  createOutbox,
   type EventDatabase,
   type KeepingValues,
   type Outbox,
@@ -23,10 +22,8 @@ import {
 import {
   checkedHandlers,
   handlerEntries,
-  IDS_IN,
   relayOn,
-  ROUTE_ROW,
-  type RoutingOptions,
+  routedOutbox,
   type StoredRow,
   storesOf,
 } from '@quorate/outbox/internal';
@@ -101,15 +98,10 @@ export function createBrokerLink(
           outboxOptions.slot,
           'left out, because events reach the broker through the tables',
         );
-      const routing: RoutingOptions = { [ROUTE_ROW]: route, [IDS_IN]: (tx) => causes.idsIn(tx) };
-      return createOutbox({
-        runtime,
-        ...reporting,
-        ...(schemas && { schemas }),
-        ...outboxOptions,
-        ...stores.place,
-        ...routing,
-      });
+      return routedOutbox(
+        { runtime, ...reporting, ...(schemas && { schemas }), ...outboxOptions, ...stores.place },
+        { route, idsIn: (tx) => causes.idsIn(tx) },
+      );
     },
     createRelay({ publish = {}, ...relayOptions } = {}) {
       const local = new Map(
@@ -118,16 +110,17 @@ export function createBrokerLink(
           checkedHandlers(publish, schemas, stores),
         ),
       );
-      const handlers = { ...linkedHandlers(settings, { store, queues, arrivals, causes, checks }, local) };
-      const relay = relayOn(stores, { runtime, ...reporting, ...relayOptions, publish: handlers });
+      const { handlers, link } = linkedHandlers(settings, { store, queues, arrivals, causes, checks }, local);
+      const relay = relayOn(stores, { runtime, ...reporting, ...relayOptions, publish: handlers }, link);
       const sentOnly = new Set([...publishes].filter((topic) => !local.has(topic)));
       async function prepare(signal?: AbortSignal): Promise<void> {
         await queues.claim(signal);
         knownSentOnly = sentOnly;
         // The relay looks its handlers up at each use.
         for (const topic of queues.takenByOthers) {
-          if (!Object.hasOwn(handlers, topic)) continue;
-          handlers[queues.local(topic)] = handlers[topic];
+          const handler = Object.hasOwn(handlers, topic) ? handlers[topic] : undefined;
+          if (handler === undefined) continue;
+          handlers[queues.local(topic)] = handler;
           Reflect.deleteProperty(handlers, topic);
         }
       }

@@ -4,17 +4,14 @@ import {
   type BatchTopicOptions,
   NonRetryableError,
   RetryAfterError,
-  type TopicHandlers,
   type TopicOptions,
   withPayloadSchema,
 } from '@quorate/outbox';
 import {
   type AnyInbox,
-  CALL_WEIGHT,
-  type LiveRelay,
-  ON_PEERS,
   outgoingTopic,
   parsedBatch,
+  type RelayLink,
   SEQUENCE_HEADER,
   type StoredRow,
 } from '@quorate/outbox/internal';
@@ -57,7 +54,6 @@ export interface HandlerParts {
 
 /** A sender takes whole pages. An outage of the broker is no fault of an event, so it makes no dead letters. */
 const SENDER = {
-  [CALL_WEIGHT]: 1,
   maxBatch: 500,
   maxAttempts: Infinity,
   backoff: { minMs: 100, maxMs: 10_000 },
@@ -67,12 +63,12 @@ const NO_SUBSCRIBER_MS = 5_000;
 
 type LocalHandler = TopicOptions | BatchTopicOptions;
 
-/** The local handlers together with those of the link. */
+/** The local handlers together with those of the link, and the facts about them that the relay needs. */
 export function linkedHandlers(
   settings: LinkSettings,
   { store, queues, arrivals, causes, checks }: HandlerParts,
   local: ReadonlyMap<string, LocalHandler>,
-): TopicHandlers {
+): { readonly handlers: Record<string, LocalHandler>; readonly link: RelayLink } {
   const { broker, service, format, publishes, subscribes, schemas } = settings;
 
   /** Sorts a row of the default queue of a topic, which alone can hold several routes. Returns who handles it, if anybody. */
@@ -85,7 +81,7 @@ export function linkedHandlers(
     const { topic } = message;
     const insert = (next: StoredRow): Promise<unknown> =>
       store.once(changed(message, { id: markOf(message, message.seq) }), signal, (tx) =>
-        store.table.insert(tx, [next]),
+        store.insert(tx, [next]),
       );
     const isOurs = owner === service || (route === 'copied' && publishes.has(topic));
     if (!isOurs) {
@@ -241,10 +237,13 @@ export function linkedHandlers(
       },
     });
   }
-  const onPeers = (peers: readonly LiveRelay[]): void => {
-    checks.checkPeers(peers, local, handlers);
+  return {
+    handlers: Object.fromEntries(handlers),
+    link: {
+      senders: new Set([...publishes].map(outgoingTopic)),
+      checkPeers: (peers) => checks.checkPeers(peers, local, handlers),
+    },
   };
-  return { ...Object.fromEntries(handlers), [ON_PEERS]: onPeers };
 }
 
 /** The options of a queue, with an `onFailed` that gets the event as it was published instead of its row. */

@@ -7,7 +7,7 @@
  * Waits are in real time, because a broker does not follow the clock of a test.
  */
 import type { TableRelay } from '@quorate/outbox';
-import { neverBegan } from '@quorate/outbox/internal';
+import { neverBegan, type TakesStored } from '@quorate/outbox/internal';
 import {
   errorCode,
   type Health,
@@ -48,7 +48,7 @@ export class Intake {
   readonly #settings: LinkSettings;
   readonly #topics: readonly string[];
   readonly #arrivals: Arrivals;
-  readonly #relay: Pick<TableRelay, 'topics' | 'wake'>;
+  readonly #relay: Pick<TableRelay, 'topics'> & TakesStored;
   readonly #health: HealthTracker;
   readonly #closing = new AbortController();
   #subscription: Promise<Subscription> | undefined;
@@ -56,7 +56,7 @@ export class Intake {
   #room = 0;
   #storeFailure: { readonly error: unknown } | undefined;
 
-  constructor(settings: LinkSettings, arrivals: Arrivals, relay: Pick<TableRelay, 'topics' | 'wake'>) {
+  constructor(settings: LinkSettings, arrivals: Arrivals, relay: Pick<TableRelay, 'topics'> & TakesStored) {
     this.#settings = settings;
     this.#topics = [...settings.subscribes.keys()];
     this.#arrivals = arrivals;

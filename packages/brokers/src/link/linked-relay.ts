@@ -1,6 +1,6 @@
 /** A relay whose start, drain, health and close include the broker. */
 import type { RemovalOptions, TableRelay, TopicAdmin } from '@quorate/outbox';
-import { outgoingTopic } from '@quorate/outbox/internal';
+import { outgoingTopic, type TakesStored } from '@quorate/outbox/internal';
 import type { DrainOptions, DrainResult, Health, QueueStatus } from '@quorate/runtime';
 import {
   type DrainLimit,
@@ -19,7 +19,7 @@ const LAG_TIMEOUT_MS = 2_000;
 
 /** The parts of a linked relay. */
 export interface RelayParts {
-  readonly relay: TableRelay;
+  readonly relay: TableRelay & TakesStored;
   readonly queues: Queues;
   readonly arrivals: Arrivals;
   /** The published topics without a local handler. */

@@ -12,8 +12,7 @@ import type { LinkSettings } from './link-options.js';
 import type { AnyMessage } from './routes.js';
 
 /** The outbox and the inbox. */
-export interface LinkStore {
-  readonly table: MessageTable;
+export interface LinkStore extends MessageTable {
   /** Runs `work` in a transaction, unless the service's inbox has the mark. Settles only when `work` has really ended. */
   readonly once: (
     mark: AnyMessage | string,
@@ -44,7 +43,7 @@ export function linkStore(
   const inboxOf = (consumer: string): AnyInbox => inboxIn(stores.place, { consumer, ...reporting });
   const [own, names] = [inboxOf(service), inboxOf(NAMES)];
   return {
-    table: stores.messages(runtime),
+    ...stores.messages(runtime),
     once(mark, signal, work) {
       const marks = inbox?.() ?? own;
       return untilEnded(signal, (run) =>

@@ -171,9 +171,7 @@ export class GroupSubscription implements Subscription {
       maxBlockedBytes,
       room: () => this.#held.whenRoom(this.#closing.signal),
       blockedKeys: () => this.#held.blockedKeys(),
-      onUnblocked: (wake) => {
-        this.#held.onUnblocked = wake;
-      },
+      onUnblocked: (wake) => this.#held.onUnblocked(wake),
       deliver: (delivery) => {
         const record = this.#settings.storing?.read(delivery);
         this.#accept(record === undefined ? delivery : { ...delivery, record });

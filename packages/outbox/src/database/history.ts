@@ -69,7 +69,7 @@ export class ServerHistory {
   }
 }
 
-/** Registered, because the inbox and a broker may come from different bundles of this package. */
+/** A registered symbol, because the message passes through the user's handler to an inbox that may be of another copy of this package. */
 const HISTORY = Symbol.for('@quorate/outbox-and-event-sync#history');
 
 /** Notes on a message, or on the signal of deliveries, where it was read. Copies and comparisons do not see the note. */

@@ -2,7 +2,7 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import type { InboxMessage } from '../messages/key-gaps.js';
 
-/** Registered, because the inbox and the link may come from different bundles. */
+/** A registered symbol, because the user hands the inbox to a link that may use another copy of this package. */
 const BATCHES = Symbol.for('@quorate/outbox#batches');
 
 /** `BatchInbox.transaction` on any kind of database. */

@@ -11,6 +11,7 @@ import {
 import { type WorkLimits, workTransaction } from '@quorate/sql/internal';
 import { stopClockOf } from '../messages/time-limit.js';
 
+/** A registered symbol, because the error passes through the user's handler to a relay that may be of another copy of this package. */
 const NOT_BEGUN = Symbol.for('@quorate/outbox-and-event-sync#notBegun');
 /** "Too many connections" of the server, and of one user in MySQL. */
 const POSTGRES_FULL = '53300';

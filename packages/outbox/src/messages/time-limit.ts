@@ -1,6 +1,6 @@
 /** Lets a handler tell its relay that it waits for a connection. The handler's signal connects the two. */
 
-/** Registered, because the relay and the inbox may come from different bundles. */
+/** A registered symbol, because the signal passes through the user's handler to an inbox that may be of another copy of this package. */
 const TIME_LIMIT = Symbol.for('@quorate/outbox#timeLimit');
 
 /** The clock of a time limit, and the start of the work that it limits. */

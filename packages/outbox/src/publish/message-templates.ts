@@ -2,7 +2,7 @@
 import type { OutgoingMessage } from '../messages/message.js';
 import type { StoredRow } from '../store-contracts/publish-store.js';
 
-/** Names this side of an outbox. */
+/** A registered symbol, because the user hands an outbox to `createSchedules`, which may be of another copy of this package. */
 export const TEMPLATES = Symbol.for('@quorate/outbox#templates');
 
 /** The two halves of `publish`. */
@@ -15,4 +15,9 @@ export interface MessageTemplates {
   routesOf(row: StoredRow): readonly StoredRow[];
   /** Like delayed messages, the rows take no lock on their keys and get no number. */
   insert(tx: unknown, rows: readonly StoredRow[]): Promise<void>;
+}
+
+/** That side of an outbox. Undefined for one with a slot, and for anything that is no outbox. */
+export function templatesOf(outbox: unknown): MessageTemplates | undefined {
+  return (Object(outbox) as { [TEMPLATES]?: MessageTemplates })[TEMPLATES];
 }

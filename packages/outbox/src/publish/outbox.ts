@@ -139,17 +139,12 @@ export interface Outbox<
   status(connection: Db): Promise<OutboxStatus>;
 }
 
-/** Names the option by which a link to a broker chooses the rows of a message. */
-export const ROUTE_ROW = Symbol.for('@quorate/outbox#routeRow');
-
-/** Names the option by which it chooses the ids of the messages that are published in a transaction. */
-export const IDS_IN = Symbol.for('@quorate/outbox#idsIn');
-
-/** Those options. */
-export interface RoutingOptions {
-  readonly [ROUTE_ROW]?: (row: StoredRow) => StoredRow[];
-  /** Resolves with nothing where ids are random. */
-  readonly [IDS_IN]?: (tx: unknown) => Promise<((topic: string) => string | undefined) | undefined>;
+/** The choices that a link to a broker makes for an outbox. */
+interface Routing {
+  /** The rows of a message, one for each route. */
+  readonly route?: (row: StoredRow) => StoredRow[];
+  /** The ids of the messages that are published in a transaction. Resolves with nothing where ids are random. */
+  readonly idsIn?: (tx: unknown) => Promise<((topic: string) => string | undefined) | undefined>;
 }
 
 /** The most messages of one call: it bounds the statement that goes over the wire. */
@@ -166,6 +161,14 @@ export function createOutbox<T extends object = Topics>(
 export function createOutbox<T extends object = Topics>(options?: OutboxOptions<T>): Outbox<T>;
 export function createOutbox(
   options: OutboxOptions & { readonly db?: unknown } = {},
+): Outbox<Topics, unknown, unknown> {
+  return routedOutbox(options, {});
+}
+
+/** The same with the routes of a link to a broker. */
+export function routedOutbox(
+  options: OutboxOptions & { readonly db?: unknown },
+  { route, idsIn }: Routing,
 ): Outbox<Topics, unknown, unknown> {
   optionNames('options', options, {
     db: true,
@@ -184,7 +187,6 @@ export function createOutbox(
     logger: true,
   });
   const { schemas, headers, onPublish } = options;
-  const { [ROUTE_ROW]: route, [IDS_IN]: idsIn } = options as RoutingOptions;
   if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
   const report = errorReporter(runtime, options);

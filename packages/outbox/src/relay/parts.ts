@@ -89,11 +89,11 @@ export function relayParts<T extends object>(
   const reading = { ...delivery, settings, stores, pauses, leases, keys, pages, courier };
   const limited = new LimitedTopics<T>(settings, {
     ...reading,
-    handOver: (messages, holds) => pipeline.deliverPermitted(messages, holds),
+    handOver: (messages, holds): Promise<Fetched<T>[]> => pipeline.deliverPermitted(messages, holds),
   });
   const carrying = { ...reading, limited, leftovers: new Leftovers(settings, stores), wake };
   const pipeline = new Pipeline<T>(carrying);
   const polling = { ...carrying, pipeline, wakeUps, idle: wakeUps.idle };
-  const poller = new Poller(polling);
+  const poller = new Poller<T>(polling);
   return { ...polling, poller };
 }

@@ -41,11 +41,12 @@ import {
 import { LeaseLostError, RelayStateError } from '../errors.js';
 import type { Topics } from '../messages/message.js';
 import type { EventStores } from '../store-contracts/event-stores.js';
-import { type Stored, TAKE_STORED } from '../store-contracts/message-table.js';
+import type { Stored, TakesStored } from '../store-contracts/message-table.js';
 import { storesOf } from '../stores/stores-of.js';
 import { finishVisit, publishDue } from './drain.js';
 import { HANDOVER_MS } from './leases/leases.js';
 import {
+  type RelayLink,
   type RelayOptions,
   type RelaySettings,
   relaySettings,
@@ -65,14 +66,15 @@ export function createRelay(options: RelayOptions | SessionRelayOptions): TableR
   return relayOn(storesOf(options.db), options);
 }
 
-/** The same for a caller that has the stores of the database already. */
+/** The same for a caller that has the stores of the database already, such as a link to a broker. */
 export function relayOn<T extends object>(
   database: EventStores,
   options: Omit<RelayOptions<T>, 'db'>,
-): TableRelay {
+  link?: RelayLink,
+): TableRelay & TakesStored {
   if (options.listener !== undefined && !database.notifies)
     throw new InvalidOptionError('listener', options.listener, 'left out, because only PostgreSQL notifies');
-  return new OutboxRelay(relaySettings(options), database);
+  return new OutboxRelay(relaySettings(options, link), database);
 }
 
 /** Each state, with the name under which `status()` shows it. */
@@ -88,7 +90,7 @@ const SHOWN_AS = {
 
 type State = keyof typeof SHOWN_AS;
 
-class OutboxRelay<T extends object> implements TableRelay {
+class OutboxRelay<T extends object> implements TableRelay, TakesStored {
   readonly topics: TopicAdmin;
   readonly #parts: RelayParts<T>;
   readonly #queues: QueueWatch;
@@ -191,7 +193,7 @@ class OutboxRelay<T extends object> implements TableRelay {
     poller.expect(this.#state === 'asleep');
   }
 
-  [TAKE_STORED](write: () => Promise<Stored>): Promise<void> {
+  takeStored(write: () => Promise<Stored>): Promise<void> {
     const { pipeline } = this.#parts;
     return pipeline.takeStored(write, () => this.#state === 'running');
   }

@@ -27,14 +27,14 @@ import { hintsOf, REST_MS } from '@quorate/sql/internal';
 import type { EventDatabase, Session } from '../database/event-database.js';
 import { OutboxError } from '../errors.js';
 import type { Topics } from '../messages/message.js';
-import { type MessageTemplates, TEMPLATES } from '../publish/message-templates.js';
+import { templatesOf } from '../publish/message-templates.js';
 import { createOutbox } from '../publish/outbox.js';
 import { storesOf } from '../stores/stores-of.js';
 import { DueTicks } from './due-ticks.js';
 import { problemsAt, scheduleAdmin, type ScheduleContext } from './schedule-admin.js';
 import { scheduleTables } from './schedule-queues.js';
 import type { Schedules, SchedulesOptions } from './schedules-contract.js';
-import { SCHEDULED_SAGAS, type ScheduledSagas, Targets } from './targets.js';
+import { type ScheduledSagas, Targets } from './targets.js';
 
 /** Schedules on MongoDB, whose calls take a session. */
 export function createSchedules<T extends object = Topics>(
@@ -48,8 +48,11 @@ export function createSchedules(options: SchedulesOptions): Schedules<Topics, un
   return schedulesOn(options);
 }
 
-/** The same for a caller that has either kind of database. */
-export function schedulesOn<T extends object>(options: SchedulesOptions<T>): Schedules<Topics, unknown> {
+/** The same for a caller that has either kind of database, or whose ticks can also begin `sagas`. */
+export function schedulesOn<T extends object>(
+  options: SchedulesOptions<T>,
+  sagas?: ScheduledSagas,
+): Schedules<Topics, unknown> {
   optionNames('options', options, {
     db: true,
     outbox: true,
@@ -67,14 +70,10 @@ export function schedulesOn<T extends object>(options: SchedulesOptions<T>): Sch
   const limits = { runtime, timeoutMs, signal: new AbortController().signal };
   const store = stores.schedules(limits);
   const { outbox = createOutbox({ runtime, ...stores.place }) } = options;
-  const messages = (Object(outbox) as { [TEMPLATES]?: MessageTemplates })[TEMPLATES];
+  const messages = templatesOf(outbox);
   if (messages === undefined)
     throw new InvalidOptionError('outbox', outbox, 'the result of createOutbox() without a slot');
-  const targets = new Targets(
-    messages,
-    (options as { [SCHEDULED_SAGAS]?: ScheduledSagas })[SCHEDULED_SAGAS],
-    store,
-  );
+  const targets = new Targets(messages, sagas, store);
   const abandon = new AbortController();
   const poller = new SchedulePoller({
     ...{ runtime, targets, timeoutMs, abandon },

@@ -9,15 +9,12 @@ import type { StoredRow } from '../store-contracts/publish-store.js';
 import type { ScheduleRow, ScheduleStore } from '../store-contracts/schedule-store.js';
 import type { ScheduledEvent, ScheduleStatus } from './schedules-contract.js';
 
-/** Names the option by which `quorate()` lets ticks begin sagas. */
-export const SCHEDULED_SAGAS = Symbol.for('@quorate/outbox#scheduledSagas');
-
 interface SagaTarget {
   readonly input: unknown;
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** That option. */
+/** The sagas that ticks can begin. */
 export interface ScheduledSagas {
   /** The sagas that this process can begin. */
   names(): readonly string[];

@@ -11,12 +11,10 @@ export interface Stored {
   readonly notify: () => void;
 }
 
-/** The member of a relay that runs a write, and begins the stored messages without reading them again. */
-export const TAKE_STORED = Symbol.for('@quorate/outbox#takeStored');
-
-/** A relay, if it has that member. */
+/** A relay, as a table sees it. */
 export interface TakesStored {
-  [TAKE_STORED]?(write: () => Promise<Stored>): Promise<void>;
+  /** Runs a write, and begins the stored messages without reading them again. */
+  takeStored(write: () => Promise<Stored>): Promise<void>;
   wake(): void;
 }
 

@@ -5,7 +5,7 @@ import { boundedDatabase, ours, unprepared, workLimits } from '@quorate/sql/inte
 import { quotedFor, runPlain } from '../database/plain-sql.js';
 import { inboxTransaction } from '../inbox/work-not-begun.js';
 import { sql } from '../sql.gen.js';
-import { type MessageTable, TAKE_STORED } from '../store-contracts/message-table.js';
+import type { MessageTable } from '../store-contracts/message-table.js';
 import { insertMessages, storeMessages } from '../publish/insert-messages.js';
 
 /** More messages at a time are a backlog, for which a page costs less than a look at each key. */
@@ -23,8 +23,8 @@ export function sqlMessageTable(db: SqlDatabase<Dialect>, runtime: Runtime): Mes
     insert,
     async store(rows, signal, relay) {
       const isPlain = rows.every(({ deliverAt, dedupeKey }) => (deliverAt ?? dedupeKey) === undefined);
-      if (db.dialect === 'postgres' && isPlain && rows.length <= MAX_HANDED_OVER && relay?.[TAKE_STORED])
-        return relay[TAKE_STORED](() => storeMessages(boundedDatabase(db, { ...limits, signal }), rows));
+      if (db.dialect === 'postgres' && isPlain && rows.length <= MAX_HANDED_OVER && relay !== undefined)
+        return relay.takeStored(() => storeMessages(boundedDatabase(db, { ...limits, signal }), rows));
       await inboxTransaction(db, { ...limits, signal }, (tx) => insert(tx, rows));
       relay?.wake();
     },

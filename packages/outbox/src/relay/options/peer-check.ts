@@ -7,9 +7,6 @@ import { OutboxError } from '../../errors.js';
 /** Gets the other relays after each heartbeat. Must not throw. */
 export type PeerCheck = (peers: readonly LiveRelay[]) => void;
 
-/** The member of an object of handlers that holds a {@link PeerCheck} of their own. */
-export const ON_PEERS = Symbol.for('@quorate/outbox#onPeers');
-
 /** One function for all topics never gets those that have a handler elsewhere. Reports each once, unless `localTopics` names it. */
 export function peerCheck(
   { publish, localTopics }: { readonly publish: object; readonly localTopics?: unknown },
@@ -21,7 +18,7 @@ export function peerCheck(
       localTopics,
       'an array of topics, beside one function as `publish`',
     );
-  if (typeof publish !== 'function') return (publish as { readonly [ON_PEERS]?: PeerCheck })[ON_PEERS];
+  if (typeof publish !== 'function') return undefined;
   const known = new Set(localTopics?.map((topic, at) => identifierOption(`localTopics[${at}]`, topic)));
   return (peers) => {
     for (const topic of peers.flatMap(({ topics }) => topics ?? [])) {

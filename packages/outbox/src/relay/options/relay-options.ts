@@ -158,6 +158,13 @@ export interface SessionRelayOptions<T extends object = Topics> extends Omit<
   readonly publish: PublishBatch<KeepingValues<T>> | TopicHandlers<KeepingValues<T>>;
 }
 
+/** The additions of a link to a broker. */
+export interface RelayLink {
+  /** The topics whose handlers send to the broker; see `TopicSettings.isSender`. */
+  readonly senders: ReadonlySet<string>;
+  readonly checkPeers?: PeerCheck;
+}
+
 /** Options with every default in place. */
 export interface RelaySettings<T extends object> {
   /** Undefined if the topics have handlers. */
@@ -197,6 +204,7 @@ const MAX_PER_KEY = 16;
 /** Checks all options but `db`, and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
 export function relaySettings<T extends object>(
   options: Omit<RelayOptions<T>, 'db'> & { readonly db?: unknown },
+  link?: RelayLink,
 ): RelaySettings<T> {
   const { publish, runtime = systemRuntime } = options;
   optionNames('options', options, {
@@ -253,7 +261,8 @@ export function relaySettings<T extends object>(
     afterDead: choiceOption('afterDead', options.afterDead ?? 'block-key', ['block-key', 'continue-key']),
     delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
   };
-  const handlers = typeof publish === 'function' ? undefined : new HandlerTable(publish, policy, runtime);
+  const handlers =
+    typeof publish === 'function' ? undefined : new HandlerTable(publish, policy, runtime, link?.senders);
   const { restoreContext } = options;
   if (restoreContext !== undefined) {
     functionOption('restoreContext', restoreContext);
@@ -275,7 +284,7 @@ export function relaySettings<T extends object>(
     restoreContext,
     handlers,
     topics: () => handlers?.topics() ?? null,
-    checkPeers: peerCheck(options, errorReporter(runtime, options)),
+    checkPeers: peerCheck(options, errorReporter(runtime, options)) ?? link?.checkPeers,
     shape: {
       callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
       maxPerCall: batchSize,

@@ -118,16 +118,12 @@ export interface TopicSettings {
   readonly timeoutMs: number | undefined;
   readonly localConcurrency?: number | undefined;
   readonly onFailed?: TopicOptions['onFailed'];
-  /** See {@link CALL_WEIGHT}. */
+  /**
+   * Whether the handler sends to a broker. A sender has 16 slots outside the relay's total, and rests while nobody subscribes to its
+   * topic. Its `handleBatch` resolves with an outcome for each message, as a publisher does.
+   */
   readonly isSender?: boolean;
 }
-
-/**
- * The member of a topic's options that marks a sender to a broker. Its calls share their requests, and the value says which part of
- * a request one call is. A sender has slots for 16 requests, outside the relay's total, and rests while nobody subscribes to its topic.
- * Its `handleBatch` resolves with an outcome for each message, as a publisher does.
- */
-export const CALL_WEIGHT = Symbol.for('@quorate/outbox#callWeight');
 
 /** The slots of a topic by default. */
 export const DEFAULT_SLOTS = 16;
@@ -139,10 +135,11 @@ export class HandlerTable {
   readonly #handlers: Readonly<Record<string, unknown>>;
   readonly #policy: RetryPolicy;
   readonly #runtime: Runtime;
+  readonly #senders: ReadonlySet<string> | undefined;
   readonly #checked = new Map<string, { readonly given: unknown; readonly settings: TopicSettings }>();
 
   /** Throws `InvalidOptionError`, which names the option. */
-  constructor(handlers: unknown, policy: RetryPolicy, runtime: Runtime) {
+  constructor(handlers: unknown, policy: RetryPolicy, runtime: Runtime, senders?: ReadonlySet<string>) {
     if (typeof handlers !== 'object' || handlers === null || Object.keys(handlers).length === 0)
       throw new InvalidOptionError('publish', handlers, 'a function, or an object with a handler per topic');
     if (Symbol.asyncDispose in handlers)
@@ -150,6 +147,7 @@ export class HandlerTable {
     this.#handlers = handlers as Record<string, unknown>;
     this.#policy = policy;
     this.#runtime = runtime;
+    this.#senders = senders;
     for (const [topic, given] of Object.entries(handlers)) this.#check(topic, given);
   }
 
@@ -183,7 +181,8 @@ export class HandlerTable {
   #check(topic: string, given: unknown): TopicSettings {
     const at = `publish[${JSON.stringify(topic)}]`;
     try {
-      const settings = topicSettings(topic, at, given, this.#policy, this.#runtime);
+      const isSender = this.#senders?.has(topic) === true;
+      const settings = topicSettings(topic, at, given, this.#policy, this.#runtime, isSender);
       this.#checked.set(topic, { given, settings });
       return settings;
     } catch (error) {
@@ -226,6 +225,7 @@ function topicSettings(
   given: unknown,
   policy: RetryPolicy,
   runtime: Runtime,
+  isSender: boolean,
 ): TopicSettings {
   if (typeof given === 'function')
     return { handle: given as MessageHandler, limits: [], policy, timeoutMs: undefined };
@@ -245,8 +245,7 @@ function topicSettings(
     onFailed: true,
   });
   const { maxAttempts = policy.maxAttempts, afterDead = policy.afterDead, backoff, timeoutMs } = options;
-  const weight = (given as { readonly [CALL_WEIGHT]?: number })[CALL_WEIGHT];
-  const { localConcurrency = weight && DEFAULT_SLOTS / weight } = options;
+  const { localConcurrency = isSender ? DEFAULT_SLOTS : undefined } = options;
   const scope = ['topic', topic];
   return {
     ...handlerOption(at, options),
@@ -274,6 +273,6 @@ function topicSettings(
       localConcurrency === undefined
         ? localConcurrency
         : localConcurrencyOption(`${at}.localConcurrency`, localConcurrency),
-    isSender: weight !== undefined,
+    isSender,
   };
 }
