@@ -39,4 +39,3 @@ async function countReady(statements: Statements, topic: string): Promise<number
   ]);
   return counted?.n ?? 0;
 }
-
