@@ -37,7 +37,7 @@ interface Place {
   readonly message: number;
   readonly page: number;
   /** Set if an earlier run has passed the request on. */
-  readonly wasPassedOn?: true;
+  readonly wasPassedOn?: boolean;
 }
 
 /** `SagaClient.request`. */
@@ -115,8 +115,13 @@ async function replyIn(
   const unanswered =
     'the run that took the request has ended; take it with s.receive, and call reply or refuse';
   if (earlierKeys.includes(key)) throw noReply(unanswered);
-  if (at < 0 && !isInBacklog && continuedAs === undefined)
+  if (at < 0 && !isInBacklog && continuedAs === undefined) {
+    // A run that has ended since `found` was read may have moved its mail to the next run.
+    const hasJustEnded =
+      found.endedMs === undefined && (await observers.run(found.id))?.endedMs !== undefined;
+    if (hasJustEnded) return { elsewhere: place };
     throw noReply('it no longer has the request, as after a fail-over; send it again');
+  }
 
   const wait = at < 0 ? undefined : waits.find(({ message }) => message === place.message + at);
   if (wait?.noReply === true && wait.reply === undefined)
@@ -129,7 +134,8 @@ async function replyIn(
       `it ended as ${status} ${wait === undefined ? 'before' : 'after'} it took the request; read its state`,
     );
   if (wait !== undefined) throw noReply(unanswered);
-  return { elsewhere: { ...startOf(continuedAs), wasPassedOn: true } };
+  // Without a trace here, it is a repeat whose key has moved on. The next run has that key at once, not only after it takes a message.
+  return { elsewhere: { ...startOf(continuedAs), wasPassedOn: at >= 0 } };
 }
 
 function startOf(run: string): Place {
