@@ -23,6 +23,7 @@ import {
   integerOption,
   numberOption,
   optionNames,
+  sleep,
   systemRuntime,
 } from '@quorate/runtime';
 import { isError, withDeadline } from '@quorate/runtime/internal';
@@ -44,6 +45,9 @@ import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
 
 export type { JetStream, JetStreamAdmin, JetStreamMessage };
+
+/** The time that the server gets to remove the files of a deleted stream. */
+const DELETION_MS = 1_000;
 
 /** Options of {@link natsBroker}. */
 export interface NatsBrokerOptions extends BrokerOptions {
@@ -103,9 +107,15 @@ export function natsBroker<T extends object = Topics>(
   const leases = `${stream}-leases-${leaseMs}`;
   const manager = remembered(() => client.jetstreamManager());
   let hasWarned = false;
+  let hadStream = false;
+  /** The server calls a stream missing before it has removed its files, and would remove those of a new one too. */
+  const outwaitDeletion = async (name: string): Promise<void> => {
+    if (name === stream && hadStream) await sleep(systemRuntime, DELETION_MS);
+  };
   const ensure = async (name: string, config: object): Promise<JetStreamAdmin> => {
     const admin = await manager.get();
-    const warning = await ensureStream(admin, name, config, replicas);
+    const warning = await ensureStream(admin, name, config, replicas, () => outwaitDeletion(name));
+    hadStream ||= name === stream;
     if (warning !== undefined && !hasWarned) report(warning, 'NATS can lose messages');
     hasWarned ||= warning !== undefined;
     return admin;

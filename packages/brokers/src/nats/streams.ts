@@ -29,13 +29,15 @@ export const isMissingStream = (error: unknown): boolean => codeOf(error) === NO
 
 /**
  * Creates a stream unless it exists, and raises its replicas to `replicas`. Without that number a new stream gets three
- * where there are servers for them. Returns a warning if one server of a cluster has the only copy.
+ * where there are servers for them. Returns a warning if one server of a cluster has the only copy. It awaits `beforeCreating`
+ * if the stream is missing.
  */
 export async function ensureStream(
   { streams }: JetStreamAdmin,
   name: string,
   config: object,
   replicas: number | undefined,
+  beforeCreating: () => Promise<void>,
 ): Promise<BrokerError | undefined> {
   const add = (count: number): Promise<unknown> =>
     streams.add({ name, subjects: [`${name}.>`], num_replicas: count, ...config }).catch((error: unknown) => {
@@ -48,7 +50,8 @@ export async function ensureStream(
         { cause: error },
       );
     });
-  const info = (await streams.info(name).catch(() => add(replicas ?? SAFE_REPLICAS))) as StreamInfo;
+  const create = (): Promise<unknown> => beforeCreating().then(() => add(replicas ?? SAFE_REPLICAS));
+  const info = (await streams.info(name).catch(create)) as StreamInfo;
   const found = info.config.num_replicas;
   if (replicas !== undefined && found < replicas) await streams.update?.(name, { num_replicas: replicas });
   if (replicas !== undefined || found > 1 || !info.cluster?.name) return undefined;
