@@ -213,12 +213,12 @@ describe('a relay', () => {
     });
     const heard = deferred();
     commands = [];
-    const opened = changes?.open(heard.resolve, () => undefined);
+    const opened = changes.open(heard.resolve, () => undefined, 0);
     await expect.poll(cursors, PATIENT).toHaveLength(1);
     await publish({ topic: 'u', key: 'k', payload: 0 });
     await heard.promise;
     expect(await opened).toBe(true);
-    await changes?.close();
+    changes.close();
 
     commands = [];
     const arrived: unknown[] = [];
