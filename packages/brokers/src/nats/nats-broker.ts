@@ -110,7 +110,7 @@ export function natsBroker<T extends object = Topics>(
   let hadStream = false;
   /** The server calls a stream missing before it has removed its files, and would remove those of a new one too. */
   const outwaitDeletion = async (name: string): Promise<void> => {
-    if (name === stream && hadStream) await sleep(systemRuntime, DELETION_MS);
+    if (name === stream && hadStream) await sleep(runtime, DELETION_MS);
   };
   const ensure = async (name: string, config: object): Promise<JetStreamAdmin> => {
     const admin = await manager.get();

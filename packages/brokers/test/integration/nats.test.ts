@@ -105,6 +105,32 @@ it('goes on after somebody deleted its stream', async () => {
   await expect.poll(() => seen).toEqual([0]);
 });
 
+it('leaves the server a second for the files of a deleted stream', async () => {
+  const stream = newName();
+  const runtime = createVirtualRuntime({ seed: 1 });
+  let [foundMissingAt, addedAt] = [Number.NaN, Number.NaN];
+  await using broker = natsBroker(client, { ...PATIENT, stream, runtime });
+  await broker.subscribe(['placed'], 'mailer', () => undefined);
+  // The calls still reach the server: the spies only note when they happen.
+  const api = Object.getPrototypeOf(streams) as typeof streams;
+  const [info, add] = [streams.info.bind(streams), streams.add.bind(streams)];
+  vi.spyOn(api, 'info').mockImplementation((name) =>
+    info(name).catch((error: unknown) => {
+      if (name === stream) foundMissingAt = runtime.monotonic();
+      throw error;
+    }),
+  );
+  vi.spyOn(api, 'add').mockImplementation((config) => {
+    if (config.name === stream) addedAt = runtime.monotonic();
+    return add(config);
+  });
+  onTestFinished(() => void vi.restoreAllMocks());
+
+  await streams.delete(stream);
+  await pollWhileTimePasses(runtime, () => addedAt).not.toBeNaN();
+  expect(addedAt - foundMissingAt).toBeGreaterThanOrEqual(1_000);
+});
+
 it('fails what is published while the client reconnects, and holds back the rest of the key', async () => {
   let isDown = false;
   const proxy = await cuttingProxy(await service('nats'), () => isDown);
