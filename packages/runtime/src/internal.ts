@@ -1,7 +1,7 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
 export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './scheduling/bounded-waits.js';
-// eslint-disable-next-line @typescript-eslint/no-deprecated -- packages of 1.0.0 import it
+export { reasonOf } from './scheduling/abort.js';
 export { type HeldSlot, localConcurrencyOption, Slots } from './scheduling/slots.js';
 export { Quarantine } from './scheduling/quarantine.js';
 export { RecentCount } from './scheduling/recent-count.js';

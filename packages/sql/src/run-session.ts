@@ -23,7 +23,6 @@ export async function runSession<T>(
   const { signal } = limit;
   signal?.throwIfAborted();
   const session = await limit.time(source.acquire(signal), CONNECTING);
-  let inFlight = 0;
   let ended = false;
   /** After a fail-over the pool has to connect anew to find the new primary. */
   let readOnly: Error | undefined;
@@ -32,12 +31,7 @@ export async function runSession<T>(
       if (!ended) onLost(error);
     });
   }
-  const answered = <R>(result: R): R => {
-    inFlight--;
-    return result;
-  };
   const failed = (error: unknown): never => {
-    inFlight--;
     if (isReadOnlyServer(error)) readOnly = asError(error);
     throw error;
   };
@@ -45,8 +39,7 @@ export async function runSession<T>(
     dialect: source.dialect,
     query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
       if (ended) return Promise.reject(endedError('session'));
-      inFlight++;
-      return limit.wait(session.query(text, values).then(answered, failed)) as Promise<SqlResult<Row>>;
+      return limit.wait(session.query(text, values).catch(failed)) as Promise<SqlResult<Row>>;
     },
   };
   try {
@@ -58,7 +51,7 @@ export async function runSession<T>(
     return result;
   } catch (error) {
     ended = true;
-    if (inFlight > 0) session.cancel();
+    if (limit.isInFlight) session.cancel();
     session.release(asError(error));
     limit.abandoned();
     throw error;

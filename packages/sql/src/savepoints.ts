@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { functionOption } from '@quorate/runtime';
+import { asError, functionOption } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlResult, SqlRow, SqlTransaction } from './contract.js';
 import { TransactionMisuseError } from './errors.js';
@@ -54,9 +54,13 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     return { hintAfterCommit, takesScripts };
   }
 
-  async query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
-    this.#checkTurn();
-    return this.#body.query<Row>(text, values);
+  query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
+    try {
+      this.#checkTurn();
+      return this.#body.query<Row>(text, values);
+    } catch (error) {
+      return Promise.reject(asError(error));
+    }
   }
 
   /** Shows the server that this process lives. It changes nothing, so it may run beside an open savepoint. */

@@ -1,13 +1,14 @@
 import {
-  abortable,
   DeadlineError,
+  deferred,
   type LinkedSignal,
   linkSignals,
   numberOption,
   onAbort,
   type Runtime,
+  type Timer,
 } from '@quorate/runtime';
-import { type Deadlines, isError } from '@quorate/runtime/internal';
+import { type Deadlines, isError, reasonOf } from '@quorate/runtime/internal';
 
 /** The timers of one database, and its reaction to a server that does not answer. */
 export interface Watchdog {
@@ -32,34 +33,64 @@ export class StatementLimit implements Disposable {
   readonly #watchdog: Watchdog;
   readonly #linked: LinkedSignal | undefined;
   readonly #unwatch: () => void;
+  /** The function that ends the wait, for each answer that is still to come. */
+  readonly #unanswered = new Set<(reason: unknown) => void>();
 
   constructor(watchdog: Watchdog, signal: AbortSignal | undefined, timeoutMs: number | undefined) {
     this.#watchdog = watchdog;
     this.#timeoutMs = timeoutMs;
     this.#linked = timeoutMs === undefined ? undefined : linkSignals(signal);
     this.signal = this.#linked?.signal ?? signal;
-    // The waits then share one listener. Adding and removing one for each took a twentieth of a subscriber's time.
-    this.#unwatch = onAbort(this.signal, () => undefined);
+    this.#unwatch = onAbort(this.signal, () => {
+      for (const reject of this.#unanswered) reject(reasonOf(this.signal));
+    });
+  }
+
+  /** Whether an answer is still to come, also if the wait for it has ended. */
+  get isInFlight(): boolean {
+    return this.#unanswered.size > 0;
   }
 
   /** Settles as `answer` does, or rejects when the signal aborts. */
   wait<T>(answer: Promise<T>, what?: string): Promise<T> {
-    const { signal } = this;
-    if (signal === undefined) return answer;
-    return abortable(this.time(answer, what), signal).catch((error: unknown) => {
-      // The race hides the caller from the stack of the driver's error.
-      if (isError(error) && error !== signal.reason) Error.captureStackTrace(error);
-      throw error;
+    return this.race(answer, what).catch((error: unknown) => {
+      throw this.traced(error);
     });
   }
 
+  /** Like {@link wait}, for a caller that catches the error and has it {@link traced}. */
+  race<T>(answer: Promise<T>, what?: string): Promise<T> {
+    const { promise, resolve, reject } = deferred<T>();
+    const timer = this.#timer(what);
+    const answered = (): void => {
+      timer?.cancel();
+      this.#unanswered.delete(reject);
+    };
+    this.#unanswered.add(reject);
+    if (this.signal?.aborted === true) reject(reasonOf(this.signal));
+    Promise.resolve(answer).then(
+      (value) => {
+        answered();
+        resolve(value);
+      },
+      (error: unknown) => {
+        answered();
+        reject(error);
+      },
+    );
+    return promise;
+  }
+
+  /** Gives an error the stack of the code that waits for it, which the race has hidden from the driver. */
+  traced(error: unknown): unknown {
+    if (isError(error) && error !== this.signal?.reason) Error.captureStackTrace(error);
+    return error;
+  }
+
   /** Aborts the signal unless `answer` settles in time. For waits that end with the signal by themselves. */
-  time<T>(answer: Promise<T>, what = 'a statement'): Promise<T> {
-    const timeoutMs = this.#timeoutMs;
-    if (timeoutMs === undefined) return answer;
-    const timer = this.#watchdog.deadlines.setTimer(timeoutMs, () => {
-      this.#linked?.abort(new DeadlineError(timeoutMs, what));
-    });
+  time<T>(answer: Promise<T>, what: string): Promise<T> {
+    const timer = this.#timer(what);
+    if (timer === undefined) return answer;
     const cancel = (): void => {
       timer.cancel();
     };
@@ -75,6 +106,14 @@ export class StatementLimit implements Disposable {
   [Symbol.dispose](): void {
     this.#unwatch();
     this.#linked?.[Symbol.dispose]();
+  }
+
+  #timer(what = 'a statement'): Timer | undefined {
+    const timeoutMs = this.#timeoutMs;
+    if (timeoutMs === undefined) return undefined;
+    return this.#watchdog.deadlines.setTimer(timeoutMs, () => {
+      this.#linked?.abort(new DeadlineError(timeoutMs, what));
+    });
   }
 }
 

@@ -35,7 +35,7 @@ export async function runTransaction<T>(
 ): Promise<T> {
   const { retries, minMs, maxMs } = checkOptions(work, options);
   const span = (): SpanOptions => transactionSpan(source.dialect);
-  return retry(
+  return await retry(
     watchdog.runtime,
     () => withSpan(span, () => attempt(source, watchdog, work, options, hints)),
     {
@@ -114,7 +114,6 @@ class Transaction implements TransactionBody {
   readonly hintAfterCommit: SendHint | undefined;
   /** The hints that follow the commit, by channel. */
   #unsent: Map<string, string> | undefined;
-  #inFlight = 0;
   #ended = false;
   /** The first error inside that no savepoint undid: PostgreSQL answers nothing but errors from then on. */
   #failure: unknown;
@@ -159,7 +158,8 @@ class Transaction implements TransactionBody {
     this.#opening = beginStatements('postgres', this.options);
   }
 
-  async query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
+  /** Throws at once if the transaction takes no more statements. */
+  query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
     if (this.#opening !== undefined) {
       [text, values] = [[...this.#opening, text].join('; '), asScript(values)];
       this.#opening = undefined;
@@ -167,29 +167,30 @@ class Transaction implements TransactionBody {
     if (this.#ended) throw endedError('transaction');
     if (this.#undone) throw new TransactionAbortedError(this.#failure);
     this.#mayRestart = false;
+    let answer: Promise<SqlResult<unknown>>;
     try {
-      return (await this.own(() => this.session.query(text, values))) as SqlResult<Row>;
+      this.limit.signal?.throwIfAborted();
+      answer = this.limit.race(this.session.query(text, values));
     } catch (error) {
-      this.#failure ??= error;
-      if (this.options.readOnly !== true && isReadOnlyServer(error)) this.#unusable = asError(error);
-      if (this.limit.signal?.aborted === true || (await this.own(async () => this.session.undoneBy(error))))
-        this.#undone = true;
-      throw error;
+      return this.#failed(error);
     }
+    return answer.catch((error: unknown) => this.#failed(this.limit.traced(error))) as Promise<
+      SqlResult<Row>
+    >;
   }
 
-  /** Runs a statement within the limit. It counts as in flight until the server answers, also if the wait ends earlier. */
+  async #failed(error: unknown): Promise<never> {
+    this.#failure ??= error;
+    if (this.options.readOnly !== true && isReadOnlyServer(error)) this.#unusable = asError(error);
+    if (this.limit.signal?.aborted === true || (await this.own(async () => this.session.undoneBy(error))))
+      this.#undone = true;
+    throw error;
+  }
+
+  /** Runs a statement within the limit. */
   own<T>(statement: () => Promise<T>): Promise<T> {
     this.limit.signal?.throwIfAborted();
-    const run = async (): Promise<T> => {
-      this.#inFlight++;
-      try {
-        return await statement();
-      } finally {
-        this.#inFlight--;
-      }
-    };
-    return this.limit.wait(run());
+    return this.limit.wait(statement());
   }
 
   async commit(): Promise<void> {
@@ -199,9 +200,9 @@ class Transaction implements TransactionBody {
     this.#ended = true;
     let command: string | undefined;
     try {
-      command = await this.limit.wait(this.session.commit(), 'COMMIT');
+      command = await this.limit.race(this.session.commit(), 'COMMIT');
     } catch (error) {
-      this.#drop(error);
+      this.#drop(this.limit.traced(error));
       throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
     }
     if (this.hints && this.#unsent && this.#unusable === undefined && command !== 'ROLLBACK')
@@ -215,7 +216,7 @@ class Transaction implements TransactionBody {
   async abandon(reason: unknown, runtime: Runtime): Promise<void> {
     if (this.#ended) return;
     this.#ended = true;
-    if (this.#inFlight > 0) {
+    if (this.limit.isInFlight) {
       this.session.cancel();
       this.#drop(reason);
       return;
@@ -257,7 +258,7 @@ class Transaction implements TransactionBody {
     try {
       const result = await work();
       // Fails where the release of a savepoint would: after an error that `work` has swallowed or not waited for.
-      if (this.#failure !== undefined || this.#inFlight > 0 || this.#ended) await this.query('select 1');
+      if (this.#failure !== undefined || this.limit.isInFlight || this.#ended) await this.query('select 1');
       return result;
     } catch (error) {
       // One statement, so that none of `work` that is still on its way can run between two transactions.

@@ -49,7 +49,7 @@ export function workTransaction<T, D extends Dialect>(
       return await work(theirs(tx));
     } finally {
       first.cancel();
-      await heartbeats?.stop(Infinity);
+      if (heartbeats !== undefined) await heartbeats.stop(Infinity);
     }
   }, options);
 }

@@ -214,7 +214,7 @@ export function createInbox(options: InboxOptions): Inbox {
       databaseOption('db', db, ...DIALECTS);
       const identity = identify(message);
       const limits = { ...workLimits(), ...transactionOptions, beginsWithOurs: true } as WorkLimits;
-      return inboxTransaction(db, limits, (tx, begun) =>
+      return await inboxTransaction(db, limits, (tx, begun) =>
         take(own(tx), identity, historyOf(message), () => work(tx), begun),
       );
     },

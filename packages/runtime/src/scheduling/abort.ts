@@ -177,7 +177,7 @@ export function sleep(
 }
 
 /** The reason of an aborted signal, as an error even where the caller aborted with something else. */
-function reasonOf(signal: AbortSignal | undefined): Error {
+export function reasonOf(signal: AbortSignal | undefined): Error {
   const reason: unknown = signal?.reason;
   const error = asError(reason);
   return error === reason ? error : new DOMException(error.message, 'AbortError');

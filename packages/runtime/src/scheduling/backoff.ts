@@ -151,7 +151,7 @@ export async function retry<T>(
   const { attempts = 5, signal, keepAlive, onRetry } = options;
   if (attempts !== Number.POSITIVE_INFINITY) integerOption('attempts', attempts, { min: 1 });
   const retryable = functionOption('retryable', options.retryable ?? (() => true));
-  const delays = backoff(runtime, growthOf(options));
+  const growth = growthOf(options);
   for (let attempt = 1; ; attempt++) {
     signal?.throwIfAborted();
     let delayMs: number;
@@ -159,7 +159,7 @@ export async function retry<T>(
       return await work(attempt, signal);
     } catch (error) {
       if (attempt >= attempts || !retryable(error, attempt)) throw error;
-      delayMs = delays.nextMs();
+      delayMs = delayOf(runtime, growth, attempt - 1);
       onRetry?.(error, attempt, delayMs);
     }
     await sleep(runtime, delayMs, { signal, keepAlive });

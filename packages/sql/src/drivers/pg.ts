@@ -207,7 +207,7 @@ function session(
     async begin(options) {
       for (const statement of beginStatements('postgres', options)) await run(statement, undefined);
     },
-    commit: async () => (await connection.query('commit')).command,
+    commit: () => connection.query('commit').then(({ command }) => command),
     async rollback() {
       await run('rollback', undefined);
     },
