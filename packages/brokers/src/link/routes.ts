@@ -109,23 +109,17 @@ export function receivedRow(
   { service, subscriber, queue }: Owner,
   replaces: boolean,
 ): StoredRow {
-  const { id, topic, headers, options } = event;
+  const { id, topic, key, payload, options } = event;
+  const headers = { ...event.headers };
   const dedupeKey = replaces ? headers[DEDUPE_HEADER] : undefined;
   const ownKey = dedupeKey && JSON.stringify([headers[SOURCE_HEADER], dedupeKey]);
-  const facts = { service, subscriber, ...(queue !== topic && { id }), dedupeKey };
+  const facts = { service, subscriber, id: queue === topic ? undefined : id, dedupeKey };
   const sent = optionsHeader(id, options);
-  const row = rowOf({
-    ...event,
-    id: queue === topic ? id : rowIdOf(id, queue),
-    topic: queue,
-    headers: {
-      ...headers,
-      ...(ownKey && { [DEDUPE_HEADER]: ownKey }),
-      ...(sent && { [OPTIONS_HEADER]: sent }),
-      [ROUTE_HEADER]: `received ${event.createdAt} ${JSON.stringify(facts)}`,
-    },
-  });
-  return { ...row, priority: options.priority ?? 0, dedupeKey: ownKey };
+  if (ownKey) headers[DEDUPE_HEADER] = ownKey;
+  if (sent) headers[OPTIONS_HEADER] = sent;
+  headers[ROUTE_HEADER] = `received ${event.createdAt} ${JSON.stringify(facts)}`;
+  const row = { id: queue === topic ? id : rowIdOf(id, queue), topic: queue, key, payload, headers };
+  return rowOf(row, options.priority, ownKey);
 }
 
 /** Commands name a dead letter by its id, so the rows of one event have different ones. */
@@ -134,9 +128,21 @@ export function rowIdOf(id: string, queue: string): string {
 }
 
 /** A row with the same content. It needs no lock, because only one relay or intake at a time writes the rows of its key. */
-export function rowOf({ id, topic, key, payload, headers }: BrokerRecord): StoredRow {
-  const rest = { ordered: false, priority: 0, deliverAt: undefined };
-  return { id, topic, key, keyHash: hashKey(key), payload, headers: JSON.stringify(headers), ...rest };
+export function rowOf(record: Omit<BrokerRecord, 'createdAt'>, priority = 0, dedupeKey?: string): StoredRow {
+  const { id, topic, key, payload } = record;
+  const [keyHash, headers] = [hashKey(key), JSON.stringify(record.headers)];
+  return {
+    id,
+    topic,
+    key,
+    keyHash,
+    payload,
+    headers,
+    ordered: false,
+    priority,
+    deliverAt: undefined,
+    dedupeKey,
+  };
 }
 
 /** Reads a row from one of the queues of `topic`. */

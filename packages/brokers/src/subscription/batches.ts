@@ -102,7 +102,7 @@ export function batched<T extends object>(
   }
 
   async function call(members: readonly Member<T>[], followers: readonly Follower[]): Promise<void> {
-    using any = linkSignals(...members.map(({ signal }) => signal));
+    using any = linkSignals(...new Set(members.map(({ signal }) => signal)));
     const result = await handler(
       [...members, ...followers].map(({ message }) => message as ReceivedMessage<T>),
       any.signal,

@@ -387,7 +387,9 @@ export class GroupSubscription implements Subscription {
 
   async #run(delivery: Delivery, attempt: number, notes: CrashNotes | undefined): Promise<Failure> {
     const { record, signal } = delivery;
-    using ending = linkSignals(signal, this.#ending.signal);
+    // The intake of a service ends its own work, and a signal for each of its messages would cost more than reading it.
+    using linked = this.#lines === undefined ? linkSignals(signal, this.#ending.signal) : undefined;
+    const ending = linked?.signal ?? signal;
     let hasBegun = false;
     const debt = this.#handlers.owes(record);
     try {
@@ -404,17 +406,17 @@ export class GroupSubscription implements Subscription {
         this.#lines === undefined
           ? withSpan(
               () => processSpan(record, group),
-              () => handler(message as never, ending.signal),
+              () => handler(message as never, ending),
             )
-          : handler(message as never, ending.signal, this.#lines.behind(delivery) as never),
+          : handler(message as never, ending, this.#lines.behind(delivery) as never),
       );
-      throwUnreadFailure(result, ending.signal);
+      throwUnreadFailure(result, ending);
       return undefined;
     } catch (error) {
       return { error, hasBegun };
     } finally {
       debt.settled();
-      if (notes !== undefined) await notes.end(record, hasBegun && !ending.signal.aborted);
+      if (notes !== undefined) await notes.end(record, hasBegun && !ending.aborted);
     }
   }
 

@@ -7,7 +7,11 @@ export function headersOf(json: string | undefined): Readonly<Record<string, str
   } catch {
     return {};
   }
-  return stringsOf(headers);
+  // Nearly all headers are texts, and need no copy.
+  const isRecord = typeof headers === 'object' && headers !== null && !Array.isArray(headers);
+  return isRecord && Object.values(headers as object).every((value) => typeof value === 'string')
+    ? (headers as Record<string, string>)
+    : stringsOf(headers);
 }
 
 /** The entries of an object that are strings. */
