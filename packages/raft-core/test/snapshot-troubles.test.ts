@@ -70,8 +70,11 @@ describe('a snapshot that fails', () => {
 });
 
 describe('a peer that is far behind', () => {
-  it('catches up also where the log is compacted many times while its snapshot travels', async () => {
-    const c = await start({ snapshotEntries: 50, snapshotChunkBytes: 4_096 }, 25);
+  it.for([
+    ['the log is compacted many times', { snapshotEntries: 50 }],
+    ['the log grows by more than snapshotBytes', { snapshotBytes: 8_000 }],
+  ] as const)('catches up also where %s while its snapshot travels', async ([, options]) => {
+    const c = await start({ ...options, snapshotChunkBytes: 4_096 }, 25);
     const leader = await c.elected();
     const [behind = ''] = c.others(leader);
     await c.down(behind);

@@ -7,8 +7,8 @@ export const ENTRY_OVERHEAD_BYTES = 128;
 
 interface Hold {
   readonly index: Index;
-  /** Bytes of the log when the transfer began. */
-  readonly bytes: number;
+  /** The hold ends when the log has grown past this many bytes. */
+  untilBytes: number;
   /** By the monotonic clock; infinite while the snapshot is on its way. */
   untilMs: number;
 }
@@ -17,8 +17,9 @@ interface Hold {
  * Keeps the entries that a peer will need after the snapshot that it is being sent. Without them, a peer would never
  * catch up if the log is compacted faster than a snapshot travels: each snapshot would be too old when it arrives.
  *
- * It keeps at most `maxBytes` of log after the snapshot. After the transfer the peer has `graceMs` to ask for the
- * entries.
+ * The log may grow by `spareBytes`, and by as many bytes as the peer has got of the snapshot. So a state of any size arrives in time if
+ * it travels faster than the log grows, and a transfer that stalls keeps little. After the transfer the peer has `graceMs` to ask for
+ * the entries.
  */
 export class Retention {
   readonly #holds = new Map<NodeId, Hold>();
@@ -26,7 +27,7 @@ export class Retention {
 
   constructor(
     private readonly runtime: Runtime,
-    private readonly maxBytes: number,
+    private readonly spareBytes: number,
     private readonly graceMs: number,
   ) {}
 
@@ -37,7 +38,17 @@ export class Retention {
 
   /** A snapshot of `index` is on its way to a peer. */
   hold(peer: NodeId, index: Index): void {
-    this.#holds.set(peer, { index, bytes: this.#bytes, untilMs: Number.POSITIVE_INFINITY });
+    this.#holds.set(peer, {
+      index,
+      untilBytes: this.#bytes + this.spareBytes,
+      untilMs: Number.POSITIVE_INFINITY,
+    });
+  }
+
+  /** So many more bytes of its snapshot have left for the peer. */
+  sent(peer: NodeId, bytes: number): void {
+    const hold = this.#holds.get(peer);
+    if (hold !== undefined) hold.untilBytes += bytes;
   }
 
   /** The transfer is over. */
@@ -50,8 +61,8 @@ export class Retention {
   /** The index up to which the log may be compacted, at most `to`. */
   limit(to: Index): Index {
     let limit = to;
-    for (const [peer, { index, bytes, untilMs }] of this.#holds) {
-      if (this.runtime.monotonic() > untilMs || this.#bytes - bytes > this.maxBytes) this.#holds.delete(peer);
+    for (const [peer, { index, untilBytes, untilMs }] of this.#holds) {
+      if (this.runtime.monotonic() > untilMs || this.#bytes > untilBytes) this.#holds.delete(peer);
       else limit = Math.min(limit, index);
     }
     return limit;

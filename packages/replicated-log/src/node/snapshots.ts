@@ -118,7 +118,8 @@ export class Snapshots<M> {
     if (snapshot === undefined || message === undefined) return false;
     retention.hold(to, snapshot.meta.index);
     const header = encodeHeader(snapshot.meta, codec.encode(message));
-    await sendBlob(transport, to, `${channel}.snapshot`, withHeader(header, snapshot.chunks()), {
+    const chunks = withHeader(header, snapshot.chunks(), (bytes) => retention.sent(to, bytes));
+    await sendBlob(transport, to, `${channel}.snapshot`, chunks, {
       chunkBytes,
       window: CHUNKS_UNDER_WAY,
       timeoutMs: chunkTimeoutMs,
@@ -171,7 +172,11 @@ function decodeHeader<M>(bytes: Uint8Array, codec: MessageCodec<M>): { meta: Sna
 async function* withHeader(
   header: Uint8Array,
   chunks: AsyncIterable<Uint8Array>,
+  onChunk: (bytes: number) => void,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   yield header;
-  yield* chunks;
+  for await (const chunk of chunks) {
+    onChunk(chunk.length);
+    yield chunk;
+  }
 }
