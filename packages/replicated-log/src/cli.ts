@@ -1,3 +1,4 @@
+import { resolve } from 'node:path';
 import { recoverLog } from '@quorate/replicated-log';
 import { InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
@@ -55,7 +56,9 @@ const recover: CliCommand = {
     },
   },
   async run(values) {
-    const { into = '', id = '' } = values;
+    const { into = '', id = '', directory, log } = values;
+    if (directory === undefined ? into === log : resolve(into) === resolve(directory))
+      throw new InvalidOptionError('--into', into, 'another place than that of the old log');
     const storages = await open(values);
     try {
       const recovery = await recoverLog(storages.from, storages.into(into), id);

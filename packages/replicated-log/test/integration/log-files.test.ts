@@ -39,6 +39,18 @@ it.each(['closed', 'killed'])('inspect and recover change no file of a node that
   const directory = join(folder, how);
   const before = filesOf(directory);
   expect(JSON.parse(await run('inspect', '--directory', directory))).toEqual({ lastTerm: 4, last: 30 });
+  expect(
+    await run(
+      'recover',
+      '--directory',
+      directory,
+      '--into',
+      `${directory}/`,
+      '--id',
+      'a',
+      '--others-never-return',
+    ),
+  ).toContain('another place than that of the old log');
   await run('recover', '--directory', directory, '--into', into, '--id', 'a', '--others-never-return');
   expect(filesOf(directory)).toEqual(before);
   expect(JSON.parse(await run('inspect', '--directory', into))).toEqual({
