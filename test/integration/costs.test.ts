@@ -1,5 +1,5 @@
 // @tier slow
-// The costs that docs/reference/limits.md and docs/internals/costs.md state, as counts.
+// The costs that docs/internals/costs.md states, as counts.
 import { existsSync } from 'node:fs';
 import { countedRedis, elementsVisited, service } from '@quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
