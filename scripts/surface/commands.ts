@@ -8,12 +8,15 @@ let runs = 0;
 /** The commands of a package's programs. */
 export async function readCommands({ programs }: Package): Promise<Commands> {
   const commands: Commands = {};
-  for (const [program, file] of Object.entries(programs)) {
-    const text = await help(file, []);
-    const listed = text.includes(`${program} COMMAND`) ? (text.match(/(?<=^ {2})[a-z][\w-]*/gm) ?? []) : [];
-    if (listed.length === 0) commands[program] = flagsIn(text);
-    for (const name of listed) commands[`${program} ${name}`] = flagsIn(await help(file, [name]));
+  async function read(file: string, program: string, args: readonly string[]): Promise<void> {
+    const [name, text] = [[program, ...args].join(' '), await help(file, args)];
+    // The groups of `quorate` are the programs of other packages, which are read there.
+    const isGroup = text.includes(`${name} COMMAND`) && (program !== 'quorate' || args.length === 0);
+    const listed = isGroup ? (text.match(/(?<=^ {2})[a-z][\w-]*/gm) ?? []) : [];
+    if (listed.length === 0 || args.length > 0) commands[name] = flagsIn(text);
+    for (const one of listed) await read(file, program, [...args, one]);
   }
+  for (const [program, file] of Object.entries(programs)) await read(file, program, []);
   return commands;
 }
 
