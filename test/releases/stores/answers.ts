@@ -9,7 +9,7 @@ type Calls = (site: Site, answers: Answers) => Promise<void>;
 const routes = () => import('../answers/routes.js');
 const commands = () => import('../answers/commands.js');
 const packageCommands = () => import('../answers/package-commands.js');
-const removalCommands = () => import('../answers/removal-commands.js');
+const workCommands = () => import('../answers/work-commands.js');
 
 function answersOf(name: string, load: () => Promise<Calls>, since = 3): Store<Facts> {
   const ask = async (site: Site): Promise<Facts> => {
@@ -50,6 +50,7 @@ export const answerStores: Store[] = [
   answersOf('event-steering-commands', async () => (await packageCommands()).eventSteering, 5),
   answersOf('broker-and-table-commands', async () => (await packageCommands()).brokersAndTables, 5),
   answersOf('queue-commands', async () => (await commands()).queues, 6),
-  answersOf('removal-commands', async () => (await removalCommands()).removals, 6),
-  answersOf('task-commands', async () => (await removalCommands()).tasks, 6),
+  answersOf('removal-commands', async () => (await workCommands()).removals, 6),
+  answersOf('task-commands', async () => (await workCommands()).tasks, 6),
+  answersOf('job-commands', async () => (await workCommands()).jobs, 6),
 ];

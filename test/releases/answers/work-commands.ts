@@ -1,18 +1,22 @@
-// The commands that remove, erase and steer work. Releases before the sixth do not have them.
+// The commands that remove, erase and steer work. Their answers are kept from the sixth release on.
+import { createScheduler, outboxSchema } from '@quorate/outbox';
 import { main as outbox } from '@quorate/outbox-and-event-sync/cli';
 import { main as events } from '@quorate/outbox/cli';
 import { migrate } from '@quorate/sql';
 import { BranchRefused, createCoordinator, defineTask, taskClient, tccSagaSchema } from '@quorate/tcc-saga';
 import { main as saga } from '@quorate/tcc-saga/cli';
 import type { Site } from '../site.js';
+import { until } from '../store.js';
 import type { Answers } from './answers.js';
 import { openSqlite, withMessages, withSagas } from './databases.js';
 
+const PROGRAMS = [
+  ['quorate-outbox', outbox],
+  ['quorate-events', events],
+] as const;
+
 export async function removals(site: Site, answers: Answers): Promise<void> {
-  for (const [name, main] of [
-    ['quorate-outbox', outbox],
-    ['quorate-events', events],
-  ] as const) {
+  for (const [name, main] of PROGRAMS) {
     const { db, url } = openSqlite(site, name);
     const waiting = answers.placeholder('waiting', (await withMessages(db)).at(-1) ?? '');
     const database = `--database ${answers.placeholder('db', url)}`;
@@ -46,4 +50,22 @@ export async function tasks(site: Site, answers: Answers): Promise<void> {
       saga,
       `quorate-saga task ${command} --name mail --database ${answers.placeholder('db', url)}`,
     );
+}
+
+export async function jobs(site: Site, answers: Answers): Promise<void> {
+  for (const [name, main] of PROGRAMS) {
+    const { db, url } = openSqlite(site, name);
+    await migrate(db, outboxSchema);
+    const run = (): Promise<void> => Promise.reject(new Error('no rate'));
+    const report = { cron: '0 0 29 2 *', run };
+    await using scheduler = createScheduler({ db, onError: () => undefined, jobs: { report } });
+    await scheduler.start();
+    await scheduler.runNow('report');
+    await until('the run', async () => (await scheduler.runs('report')).length > 0);
+    await scheduler.close();
+    const database = `--database ${answers.placeholder('db', url)}`;
+    await answers.run(main, `${name} job list ${database}`);
+    for (const command of ['runs', 'pause', 'resume', 'run', 'remove'])
+      await answers.run(main, `${name} job ${command} --name report ${database}`);
+  }
 }
