@@ -1,5 +1,6 @@
 // A function that a release let take any option warns of an unknown one, and goes on.
 import { setImmediate } from 'node:timers/promises';
+import { listInDoubt } from '@quorate/atomic-commit/in-doubt';
 import { memoryBroker } from '@quorate/brokers';
 import { createLocks } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
@@ -9,9 +10,11 @@ import { createRelay, inboxSchema } from '@quorate/outbox';
 import { raftCodec } from '@quorate/raft-core';
 import { Simulation } from '@quorate/simulator';
 import { migrate } from '@quorate/sql';
+import { pgliteDatabase } from '@quorate/sql/pglite';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { memoryStore } from '@quorate/tcc-saga';
 import { createMemoryNetwork } from '@quorate/transport';
+import { PGlite } from '@electric-sql/pglite';
 import Database from 'better-sqlite3';
 import { expect, it, onTestFinished } from 'vitest';
 
@@ -70,6 +73,15 @@ it('does not warn of valid options where one function calls another', async () =
     balance(ring, { replicas: 2 });
     plan(ring, ring, { replicas: 2, unavailable: ['a'] });
     await database().transaction(() => Promise.resolve(), { retry: { retries: 1, minMs: 1 } });
+  });
+  expect(warnings).toEqual([]);
+});
+
+it('does not take a database for options', async () => {
+  const server = new PGlite();
+  onTestFinished(() => server.close());
+  const warnings = await warningsOf(async () => {
+    expect(await listInDoubt(pgliteDatabase(server))).toEqual([]);
   });
   expect(warnings).toEqual([]);
 });

@@ -5,7 +5,6 @@
  */
 import { type Outcome, sqlDecisions } from '@quorate/atomic-commit';
 import { errorCode, InvalidOptionError } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { isUndefinedTable, type SqlDatabase } from '@quorate/sql';
 import { endByHand, listPrepared } from './recovery/forgotten.js';
 
@@ -33,13 +32,6 @@ export async function listInDoubt(
   db: SqlDatabase,
   decisions: SqlDatabase = db,
 ): Promise<TransactionInDoubt[]> {
-  reportUnknownOptions('listInDoubt', decisions, [
-    'query',
-    'transaction',
-    'session',
-    'dialect',
-    'quorateSchema',
-  ]);
   const found: TransactionInDoubt[] = [];
   for (const { name, here, state, ageS } of await listPrepared(db)) {
     if (!here) continue;
@@ -64,13 +56,6 @@ export async function finishAsDecided(
   id: string,
   decisions: SqlDatabase = db,
 ): Promise<Outcome> {
-  reportUnknownOptions('finishAsDecided', decisions, [
-    'query',
-    'transaction',
-    'session',
-    'dialect',
-    'quorateSchema',
-  ]);
   const outcome = await decisionOf(id, decisions);
   if (outcome === undefined)
     throw new InvalidOptionError(
