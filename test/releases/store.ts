@@ -54,6 +54,11 @@ export async function until(what: string, condition: () => boolean | Promise<boo
   }
 }
 
+/** A real stack trace would put the writer's paths into the golden files. */
+export const FRAME = 'at run (jobs.js:1:1)';
+export const withFixedStack = (error: Error): Error =>
+  Object.assign(error, { stack: `${String(error)}\n    ${FRAME}` });
+
 export const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 export const text = (bytes: Uint8Array | undefined): string | undefined =>
   bytes && Buffer.from(bytes).toString();

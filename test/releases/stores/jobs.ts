@@ -3,17 +3,22 @@ import assert from 'node:assert/strict';
 import type { JobRun, ScheduledJob, Tick } from '@quorate/outbox-and-event-sync';
 import { deferred, onAbort, sleep } from '@quorate/runtime';
 import type { Site } from '../site.js';
-import { type Database, DATABASES, HOUR_MS, ORDER, type Store, until } from '../store.js';
+import {
+  type Database,
+  DATABASES,
+  FRAME,
+  HOUR_MS,
+  ORDER,
+  type Store,
+  until,
+  withFixedStack,
+} from '../store.js';
 import { openEvents } from './outbox.js';
 
 /** A reader waits this long for the lease of the killed process. */
 const LEASE_MS = 3_000;
 /** The first tick of this interval is in 2069, so such a job runs only by hand. */
 const CENTURY_MS = 100 * 365 * 24 * HOUR_MS;
-/** A real stack trace would put the writer's paths into the golden files. */
-const FRAME = 'at run (jobs.js:1:1)';
-const withFixedStack = (error: Error): Error =>
-  Object.assign(error, { stack: `${String(error)}\n    ${FRAME}` });
 
 interface Note {
   readonly inFlight: Tick;

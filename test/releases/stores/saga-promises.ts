@@ -1,7 +1,7 @@
 // What function sagas are bound by: a reply, a signal that `parse` refused, and the time limit and attempts of a child.
 import assert from 'node:assert/strict';
 import type { Site } from '../site.js';
-import { HOUR_MS, type Store } from '../store.js';
+import { HOUR_MS, type Store, withFixedStack } from '../store.js';
 
 /** The later code asks another price, accepts every signal, and has a child that succeeds. */
 async function open(site: Site, isLater: boolean) {
@@ -20,7 +20,7 @@ async function open(site: Site, isLater: boolean) {
   ]);
   const delivery = defineSaga('delivery', (s) =>
     s.step('deliver', {
-      run: () => (isLater ? 'delivered' : Promise.reject(new Error('no courier'))),
+      run: () => (isLater ? 'delivered' : Promise.reject(withFixedStack(new Error('no courier')))),
       retry: { attempts: 1 },
     }),
   );
