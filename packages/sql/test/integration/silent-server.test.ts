@@ -59,6 +59,21 @@ describe.concurrent.each(['pg', 'postgres', 'mysql2'] as const)('a silent server
     }
   });
 
+  it('ends a statement that has outlived its transaction', async (context) => {
+    const { relay, db } = await setUp(context);
+    const outcome = deferred<unknown>();
+    const failed = db.transaction(
+      (tx) => {
+        relay.cut();
+        tx.query('select 1').then(outcome.resolve, outcome.resolve);
+        return Promise.reject(new Error('left early'));
+      },
+      { statementTimeoutMs: 4_000 },
+    );
+    await context.expect(failed).rejects.toThrow('left early');
+    context.expect(await outcome.promise).toBeInstanceOf(Error);
+  });
+
   it('calls a COMMIT without an answer unknown, and does not wait for a ROLLBACK for ever', async (context) => {
     const { relay, db } = await setUp(context);
     const cut = () => Promise.resolve().then(() => relay.cut());
