@@ -68,7 +68,7 @@ function idsOf({ id, schedule }: RemovalChoice): Document {
   return { id: { $regex: `^${schedule.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&')}@.{24}$` } };
 }
 
-/** `AdminStore.erase`. */
+/** `ArchiveStore.erase`. */
 export async function erase(
   statements: Statements,
   key: string,
