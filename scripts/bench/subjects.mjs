@@ -40,7 +40,7 @@ export const DEFAULTS = [
   ['ms from commit to handler', /^Commit to handler, in the same/, 'p50 ms', Math.min],
   ['the same, from another process', /^Commit to handler, from another/, 'p50 ms', Math.min],
   ['orders with an event per second, 8 at a time', /^Orders with/, 'per second', Math.max],
-  ['events per second from a backlog', /^A backlog/, 'per second', Math.max],
+  ['events per second from a backlog', /^A backlog of [\d,]+ events/, 'per second', Math.max],
   ['sagas per second, 32 at a time', /^Sagas with an id, 32 /, 'per second', Math.max],
   ['sagas per second, one at a time', /^Sagas with an id, 1 /, 'per second', Math.max],
   ['locks per second, in sequence', /^Locks, in sequence/, 'per second', Math.max],
