@@ -59,6 +59,8 @@ export class WakeUps {
   #state: 'unconnected' | 'polling' | 'asking' | 'notified' = 'unconnected';
   #askAt = 0;
   #recent = { since: 0, count: 0, local: 0 };
+  /** Until this time the commits of its own pool are too many to poll for each. */
+  #pagesUntil = 0;
   #pauseMs = MIN_POLL_MS;
   /** The time of the last message, hint, retry or request for notifications. */
   #quietSince = 0;
@@ -176,9 +178,10 @@ export class WakeUps {
     const now = this.#settings.runtime.monotonic();
     if (now - this.#recent.since > COUNTED_MS) this.#recent = { since: now, count: 0, local: 0 };
     if (hint === LOCAL_HINT) {
-      if (++this.#recent.local <= MAX_LOCAL_HINTS) this.#onHint(hint);
-      else this.#pauseMs = MIN_POLL_MS;
-      if (this.#recent.local === MAX_LOCAL_HINTS + 1) this.#wake();
+      if (++this.#recent.local > MAX_LOCAL_HINTS) this.#pagesUntil = now + COUNTED_MS;
+      // A relay that reads a page every few milliseconds needs no hint.
+      if (now >= this.#pagesUntil || this.#pauseMs > MIN_POLL_MS) this.#onHint(hint);
+      if (now < this.#pagesUntil) this.#pauseMs = MIN_POLL_MS;
       return;
     }
     const isBusy = ++this.#recent.count === this.#changes.busyHints;
