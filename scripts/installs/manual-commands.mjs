@@ -28,13 +28,14 @@ function commandsOf(markdown) {
 }
 
 const project = newProject({ type: 'module' });
-await install(project, await tarball(), 'pg@8', 'mysql2@3', 'ioredis@6');
+await install(project, await tarball(), 'pg@8', 'mysql2@3', 'ioredis@6', 'amqplib@2');
 // This driver needs its install script, so the workspace's copy is linked.
 await install(project, join(root, 'node_modules/better-sqlite3'));
 
-const [postgres, redis, mysql] = await Promise.all([
+const [postgres, redis, rabbitmq, mysql] = await Promise.all([
   isolated('postgres'),
   isolated('redis'),
+  isolated('rabbitmq'),
   freshDatabase('mysql'),
 ]);
 const config = createServer((_, response) => response.writeHead(503).end()).listen(0, '127.0.0.1');
@@ -44,10 +45,16 @@ const env = {
   DATABASE_URL: postgres.url,
   QUORATE_CONFIG_URL: `http://${standIn}`,
   QUORATE_CONFIG_TOKEN: 'ada.token',
-  OWN_SERVERS: [standIn, ...[postgres, redis, mysql].map(({ url }) => new URL(url).host)].join(','),
+  OWN_SERVERS: [standIn, ...[postgres, redis, rabbitmq, mysql].map(({ url }) => new URL(url).host)].join(','),
   NODE_OPTIONS: `--import ${import.meta.resolve('./programs/own-servers.mjs')}`,
 };
-const PLACES = { postgres: postgres.url, mysql: mysql.url, redis: redis.url, s3: join(project, 'backups') };
+const PLACES = {
+  postgres: postgres.url,
+  mysql: mysql.url,
+  redis: redis.url,
+  amqp: rabbitmq.url,
+  s3: join(project, 'backups'),
+};
 
 function argumentsOf(command) {
   return command
@@ -89,5 +96,5 @@ try {
     await row(command, () => tryCommand(command));
 } finally {
   config.close();
-  await Promise.all([postgres.stop(), redis.stop(), mysql.drop()]);
+  await Promise.all([postgres.stop(), redis.stop(), rabbitmq.stop(), mysql.drop()]);
 }
