@@ -100,6 +100,23 @@ it('fills batches with what is at hand', async () => {
   await expect.poll(() => sizes).toEqual([10, 10, 5]);
 });
 
+it('gives the halves of a failed batch the payloads as they came', async () => {
+  await using broker = memoryBroker({ onError: () => undefined });
+  await broker.declare(['placed'], 'g');
+  await broker.publish(
+    placed(4).map((one, n) => ({ ...one, payload: { n, cents: 1 } })),
+    NEVER,
+  );
+  const handled: number[] = [];
+  await broker.subscribeBatch(['placed'], 'g', (batch) => {
+    const payloads = batch.map(({ payload }) => payload as { n: number; cents: number });
+    for (const payload of payloads) payload.cents *= 100;
+    if (payloads.some(({ n }) => n === 3)) throw new Error('poison');
+    handled.push(...payloads.map(({ cents }) => cents));
+  });
+  await expect.poll(() => handled).toEqual([100, 100, 100]);
+});
+
 it.for([
   ['order.*', 'order.placed', true],
   ['order.*', 'order.placed.late', false],

@@ -79,8 +79,10 @@ export class BatchItemError extends OutboxError {
   /** Identifies the message in its batch. */
   readonly item: { readonly key: string; readonly seq: number };
 
-  constructor({ key, seq }: { readonly key: string; readonly seq: number }, cause: unknown) {
+  constructor(item: { readonly key: string; readonly seq: number }, cause: unknown) {
     super('BATCH_ITEM_FAILED', `a message of the batch has failed: ${describeError(cause)}`, { cause });
+    // A caller without types may pass what `find` has not found. That names no message, and must not hide the cause.
+    const { key = '', seq = Number.NaN } = { ...item } as Partial<typeof item>;
     this.item = { key, seq };
   }
 }

@@ -18,7 +18,13 @@ export { KEPT_RUNS, parseJob } from './core/job-format.js';
 export type { JobStore } from './store-contracts/job-store.js';
 export { SEQUENCE_HEADER } from './messages/key-gaps.js';
 export { headersOf, stringsOf } from './messages/headers.js';
-export { type ParsedPayload, parsePayload, payloadIn, stringifyPayload } from './messages/payload-json.js';
+export {
+  notePayloads,
+  type ParsedPayload,
+  parsePayload,
+  payloadIn,
+  stringifyPayload,
+} from './messages/payload-json.js';
 export { checkPayload, readPayload, schemasOption } from './messages/payload-schema.js';
 export { processSpan } from './messages/spans.js';
 export { deferStartOf } from './messages/time-limit.js';

@@ -69,6 +69,28 @@ describe('handleBatch', () => {
     expect(errors.filter((one) => one.includes('in parts'))).toEqual([]);
   });
 
+  it('gives each part the payloads as they were published', async () => {
+    const committed = [];
+    const work = (batch) => {
+      for (const { payload } of batch) payload.cents *= 100;
+      if (batch.some(({ payload }) => payload.n === 3)) throw new Error('poison');
+      committed.push(...batch.map(({ payload }) => payload.cents));
+    };
+    const { runtime } = await stage(
+      many(4, (n) => ({ key: 'k', payload: { n, cents: 1 } })),
+      work,
+    );
+    await runtime.advance(500);
+    expect(committed).toEqual([100, 100, 100]);
+  });
+
+  it('keeps the cause of a BatchItemError that names no message', async () => {
+    const unnamed = () => new BatchItemError(undefined, new Error('poison'));
+    const { runtime, db } = await stage(many(4), failingOn(2, unnamed), { maxAttempts: 1 });
+    await runtime.advance(500);
+    expect(await listDead(db)).toMatchObject([{ payload: 2, reason: expect.stringContaining('poison') }]);
+  });
+
   it('charges only the message that fails alone', async () => {
     const { runtime, done, dead } = await stage(many(100), failingOn(41), { maxAttempts: 1 });
     await runtime.advance(500);

@@ -1,8 +1,9 @@
 // @tier slow
 // The owner, the route and the identity of events between services.
 import Database from 'better-sqlite3';
-import { NonRetryableError, type Quorate, RetryAfterError } from 'quorate';
+import { NonRetryableError, type Quorate, quorate, RetryAfterError } from 'quorate';
 import { type Broker, memoryBroker } from 'quorate/brokers';
+import { memoryBackend } from 'quorate/distributed-lock/memory';
 import {
   createOutbox,
   discardDead,
@@ -516,6 +517,38 @@ describe('batch subscribers', () => {
     expect(db.prepare('select n from seen order by n').pluck().all()).toEqual([0, 1, 2, 3, 5, 7, 9]);
     expect((await listDead(stock.db)).map(({ payload }) => payload)).toEqual([4]);
   });
+
+  it.for([
+    ['handle', false],
+    ['handle', true],
+    ['handleBatch', false],
+    ['handleBatch', true],
+  ] as const)(
+    'get fresh payloads in %s when a deadlock repeats the transaction (schema: %s)',
+    async ([name, hasSchema]) => {
+      const validate = (value: unknown) => ({ value: { ...(value as object) } });
+      const schemas = { price: { '~standard': { version: 1, vendor: 'test', validate } } } as const;
+      let runs = 0;
+      const work = (_: unknown, given: object): void => {
+        const payloads = ([given].flat() as { payload: { cents: number } }[]).map(({ payload }) => payload);
+        for (const payload of payloads) note('stock', (payload.cents *= 100));
+        if (runs++ === 0) throw Object.assign(new Error('deadlock detected'), { code: '40P01' });
+      };
+      const price = name === 'handle' ? { handle: work } : { handleBatch: work };
+      // In real time, because the transaction pauses before it runs again.
+      await using stock = await quorate({
+        ...{ db: new Database(':memory:'), service: 'stock', broker, subscribes: { price } },
+        ...(hasSchema && { schemas }),
+        lockBackend: memoryBackend(),
+        onError: ({ message }) => errors.push(message),
+      });
+      const orders = await publisher();
+      await publish(orders, { payload: { cents: 1 } });
+      await drain(orders, stock);
+      await expect.poll(() => got['stock']).toHaveLength(2);
+      expect([got['stock'], errors]).toEqual([[100, 100], []]);
+    },
+  );
 
   it('make a dead letter of an event that does not fit its schema', async () => {
     const validate = (value: unknown) =>

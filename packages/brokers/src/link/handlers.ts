@@ -3,12 +3,14 @@ import {
   BatchItemError,
   type BatchTopicOptions,
   NonRetryableError,
+  type PayloadSchema,
   RetryAfterError,
   type TopicOptions,
   withPayloadSchema,
 } from '@quorate/outbox';
 import {
   type AnyInbox,
+  notePayloads,
   outgoingTopic,
   parsedBatch,
   type RelayLink,
@@ -157,11 +159,14 @@ export function linkedHandlers(
     const [schema, flaw] = [schemas?.[message.topic], flawOf(message)];
     if (flaw !== undefined) throw flaw;
     const mark = subscriberMark(message, name, options.occurrence);
-    const run = (parsed: AnyMessage): Promise<unknown> =>
-      store.once(mark, signal, async (tx, inbox) => {
+    const run = (parsed: AnyMessage): Promise<unknown> => {
+      const nextRun = eventsOfRuns([message], [parsed], schema);
+      return store.once(mark, signal, async (tx, inbox) => {
         if (hasOldMark(row, name) && (await wasTakenById(tx, inbox, message))) return;
-        await causes.run(tx, mark.id, () => subscriber.handle(tx, parsed, signal));
+        const [event = parsed] = await nextRun();
+        await causes.run(tx, mark.id, () => subscriber.handle(tx, event, signal));
       });
+    };
     return schema === undefined ? run(message) : withPayloadSchema(schema, run)(message, signal);
   }
 
@@ -175,18 +180,17 @@ export function linkedHandlers(
     const [schema, messages] = [schemas?.[topic], rows.map(({ message }) => message)];
     const unusable = messages.find((message) => flawOf(message) !== undefined);
     if (unusable !== undefined) throw new BatchItemError(unusable, flawOf(unusable));
-    const parsed = schema === undefined ? messages : await parsedBatch(schema, messages);
+    const first = schema === undefined ? messages : await parsedBatch(schema, messages);
+    const nextRun = eventsOfRuns(messages, first, schema);
     const marked = new Map(
-      rows.map((row, at) => [
-        subscriberMark(row.message, name, row.options.occurrence),
-        { row, event: parsed[at] },
-      ]),
+      rows.map((row, at) => [subscriberMark(row.message, name, row.options.occurrence), { row, at }]),
     );
     return store.onceEach([...marked.keys()], signal, async (tx, inbox, fresh) => {
+      const parsed = await nextRun();
       const events: AnyMessage[] = [];
-      for (const { row, event } of fresh.flatMap((mark) => marked.get(mark) ?? [])) {
+      for (const { row, at } of fresh.flatMap((mark) => marked.get(mark) ?? [])) {
         if (hasOldMark(row, name) && (await wasTakenById(tx, inbox, row.message))) continue;
-        events.push(event ?? row.message);
+        events.push(parsed[at] ?? row.message);
       }
       const work = (): unknown => subscriber.handleBatch(tx, events, signal);
       if (events.length > 0) await causes.run(tx, fresh[0]?.id ?? '', work, { isBatch: true });
@@ -254,6 +258,24 @@ function withEvents<Options extends Pick<TopicOptions, 'onFailed'>>(
   const { onFailed } = options;
   if (typeof onFailed !== 'function') return options;
   return { ...options, onFailed: (stored, error) => onFailed(readRow(stored, topic).message, error) };
+}
+
+/**
+ * Returns the function that gives the events to each run of a transaction. After a deadlock or a write conflict it runs again, and
+ * must not see what the run before has done to the payloads.
+ */
+function eventsOfRuns(
+  messages: readonly AnyMessage[],
+  first: readonly AnyMessage[],
+  schema: PayloadSchema | undefined,
+): () => readonly AnyMessage[] | Promise<readonly AnyMessage[]> {
+  const undoChanges = notePayloads(messages);
+  let runs = 0;
+  return () => {
+    if (runs++ === 0) return first;
+    undoChanges();
+    return schema === undefined ? messages : parsedBatch(schema, messages);
+  };
 }
 
 function flawOf({ headers: { [UNUSABLE_HEADER]: flaw } }: AnyMessage): Error | undefined {

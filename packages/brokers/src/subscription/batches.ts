@@ -2,6 +2,7 @@ import type { Topics } from '@quorate/outbox';
 import { throwUnreadFailure } from '@quorate/outbox/internal';
 import { type Deferred, deferred, functionOption, integerOption, linkSignals } from '@quorate/runtime';
 import type { Follower, Followers } from './key-lines.js';
+import { readAgain } from './read-message.js';
 import {
   type ConsumerHandler,
   MAX_IN_FLIGHT,
@@ -87,8 +88,21 @@ export function batched<T extends object>(
     } catch (error) {
       if (followers.length > 0) await run(members);
       else if (members.length === 1) members[0]?.done.reject(error);
-      else for (const half of halves(members)) await run(half);
+      else for (const half of halves(members)) await run(await unchanged(half));
     }
+  }
+
+  /** The members of a failed batch, with their payloads as they came. One that cannot be read again fails by itself. */
+  async function unchanged(members: readonly Member<T>[]): Promise<Member<T>[]> {
+    const kept = await Promise.all(
+      members.map((member) =>
+        readAgain(member.message).then(
+          () => [member],
+          (error: unknown) => (member.done.reject(error), []),
+        ),
+      ),
+    );
+    return kept.flat();
   }
 
   async function fill(batch: readonly Member<T>[]): Promise<Follower[]> {

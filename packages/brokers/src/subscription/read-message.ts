@@ -4,12 +4,16 @@ import type { BrokerRecord, Delivery } from '../contract.js';
 import { UnusableMessageError } from '../errors.js';
 import type { SubscribeSettings } from './subscribe-options.js';
 
+/** For each message that a handler got, the function that reads it anew. */
+const readers = new WeakMap<object, () => Promise<ParsedPayload>>();
+
 /** The message as the handler gets it. Throws {@link UnusableMessageError}. */
 export async function readMessage(
-  { record, decode }: Delivery,
+  delivery: Delivery,
   attempt: number,
   schemas: SubscribeSettings['schemas'],
-): Promise<object> {
+): Promise<ParsedPayload> {
+  const { record, decode } = delivery;
   const { id, topic, key, headers, createdAt } = record;
   const { payload, payloadJson }: ParsedPayload =
     decode === undefined ? parsed(record) : { payload: await decode() };
@@ -30,7 +34,15 @@ export async function readMessage(
     payload: checked === undefined ? payload : checked.value,
     attempts: attempt - 1,
   };
-  return payloadJson === undefined ? message : { ...message, payloadJson };
+  const whole = payloadJson === undefined ? message : { ...message, payloadJson };
+  readers.set(whole, () => readMessage(delivery, attempt, schemas));
+  return whole;
+}
+
+/** Undoes what a handler has done to the payload of a message, before the same attempt gives it to a handler again. */
+export async function readAgain(message: object): Promise<void> {
+  const fresh = await readers.get(message)?.();
+  if (fresh !== undefined) Object.assign(message, { payload: fresh.payload });
 }
 
 function parsed({ payload }: BrokerRecord): ParsedPayload {

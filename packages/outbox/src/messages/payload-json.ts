@@ -29,6 +29,15 @@ export function stringifyPayload({ payload, payloadJson }: ParsedPayload): strin
   return payloadJson !== undefined && JSON.stringify(JSON.parse(payloadJson)) === json ? payloadJson : json;
 }
 
+/** Notes payloads that were parsed from JSON, and returns the function that undoes what a handler has done to them since. */
+export function notePayloads(messages: readonly ParsedPayload[]): () => void {
+  const texts = messages.map(({ payload, payloadJson }) => payloadJson ?? JSON.stringify(payload));
+  return () => {
+    for (const [at, message] of messages.entries())
+      Object.assign(message, { payload: JSON.parse(texts[at] ?? 'null') as unknown });
+  };
+}
+
 /** A member of a JSON object, given its text and what that was parsed to. */
 export function payloadIn(json: string, parsed: unknown, member = 'payload'): ParsedPayload {
   if (isExact(json)) return { payload: parsed ?? null };

@@ -16,6 +16,7 @@ import { type Deadlines, describeValue } from '@quorate/runtime/internal';
 import { CallJudge, type InFlight, type PublishOutcome } from '../../core/delivery.js';
 import { BatchItemError, LeaseLostError, NoHandlerError, RelayClosedError } from '../../errors.js';
 import { neverBegan } from '../../inbox/work-not-begun.js';
+import { notePayloads } from '../../messages/payload-json.js';
 import { attachClock, type StoppableClock } from '../../messages/time-limit.js';
 import type { Fetched } from '../../store-contracts/relay-store.js';
 import { callBatchHandler, callHandler, callPublisher, type PublishBatch } from '../options/publisher.js';
@@ -231,10 +232,13 @@ export class Call<T extends object> implements StoppableClock {
         this.#end('skipped');
         return;
       }
+      const undoChanges =
+        topic.isSender === true ? undefined : notePayloads(batch.map(({ message }) => message));
       let outcomes: readonly PublishOutcome[];
       try {
         outcomes = await this.#callBatch(topic, batch);
       } catch (error) {
+        undoChanges?.();
         const failed = error instanceof BatchItemError ? (error.cause ?? error) : error;
         const concernsAll = topic.isSender === true ? failed === error : neverBegan(failed);
         if (batch.length > 1 && !concernsAll) return divide(batch, error);
