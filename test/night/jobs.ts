@@ -1,7 +1,7 @@
 /**
  * The nightly jobs, in lanes for two cores.
  *
- * - Each soak has a lane of its own, because it mostly waits.
+ * - Each soak has a lane of its own, because it keeps a steady rate for a fixed time.
  * - The lane `servers` has the jobs that run in real time. They would starve each other, so they take turns, the longest first.
  * - The lane `virtual` has the jobs that run in virtual time, which load cannot disturb. Each uses one core.
  */
