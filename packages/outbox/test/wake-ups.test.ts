@@ -5,7 +5,7 @@ import { WakeUps } from '../src/relay/reading/wake-ups.js';
 
 async function listening() {
   const runtime = createVirtualRuntime({ seed: 1 });
-  const seen = { wakes: 0, onHint: (_hint: string): void => undefined };
+  const seen = { wakes: 0, onHint: undefined as ((hint: string) => void) | undefined };
   const subscribe = (_channel: string, { onHint }: Pick<typeof seen, 'onHint'>) => {
     seen.onHint = onHint;
     return () => Promise.resolve();
@@ -13,14 +13,14 @@ async function listening() {
   const wakeUps = new WakeUps(
     { runtime, leaseMs: 10_000, pollMs: 1_000, sleepAfterMs: Infinity, listensItself: true } as never,
     { channel: 'outbox', sharedListener: { restMs: 5_000, subscribe } } as never,
-    () => void seen.wakes++,
+    () => seen.wakes++,
   );
   await wakeUps.listen();
   /** Resolves with the number of commits that have woken the relay. */
   async function commit(count: number, everyMs: number): Promise<number> {
     const before = seen.wakes;
     for (let at = 0; at < count; at++) {
-      seen.onHint(LOCAL_HINT);
+      seen.onHint?.(LOCAL_HINT);
       await runtime.advance(everyMs);
     }
     return seen.wakes - before;
