@@ -38,12 +38,13 @@ async function stage() {
     note: (message: Received) => void calls.push({ ...message, at: runtime.monotonic() }),
     publish: (messages: OutgoingMessage[]) => db.transaction((tx) => outbox.publish(tx, messages)),
     status: () => outbox.status(db),
-    start: async (publish: RelayOptions['publish'], latencyMs = 0) => {
+    start: async (publish: RelayOptions['publish'], latencyMs = 0, concurrency?: number) => {
       const line = { isCut: false, losesAnswer: false };
       const relay = createRelay({
         db: withLatency(world.client(line), runtime, () => latencyMs),
         runtime,
         publish,
+        concurrency,
         onError: ({ message }) => errors.push(message),
       });
       await Promise.all([relay.start(), runtime.advance(20 * latencyMs)]);
@@ -56,6 +57,8 @@ describe('limits of a topic', () => {
   it('hold through crashes, cuts and deployments, and every free message starts in time', async () => {
     const runs = [];
     for (const seed of [1, 2, 3, 6, 13, 33, 94, 41]) runs.push(await topicsTrial(seed));
+    // A slot that was kept for a slow read went to another topic.
+    runs.push(await topicsTrial(61_000_073));
     for (const seed of [2, 6]) runs.push(await topicsTrial(seed, { hasBatches: true }));
     for (const name of [
       'divided',
@@ -237,6 +240,18 @@ describe('limits of a topic', () => {
     expect(calls.map(({ at }) => at - (calls[0]?.at ?? 0))).toEqual([0, 65_000]);
     expect(errors[0]).toMatch(/the handler of "mail".*100 ms/);
   });
+
+  it('keep the last slot of the total for a message whose permit takes seconds to get', async () => {
+    const { runtime, start, publish, calls, note } = await stage();
+    const handle = (message: Received) => {
+      note(message);
+      return sleep(runtime, 10_000);
+    };
+    await start({ mail: { handle, rateLimit: { limit: 1, perMs: 1_000 } }, bulk: handle }, 600, 1);
+    await publish([...many(50, 'bulk'), ...many(3, 'mail')]);
+    await runtime.advance(200_000);
+    expect(calls.filter(({ topic }) => topic === 'mail')).toHaveLength(3);
+  }, 120_000);
 
   it('let topics that share a limit take turns', async () => {
     const { runtime, start, publish, calls, note } = await stage();

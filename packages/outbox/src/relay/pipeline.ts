@@ -205,10 +205,15 @@ export class Pipeline<T extends object> {
     const limit = courier.isOpen && !isPaused ? queue.askForRoom(topic) : 0;
     if (limit === 0) return 0;
     const holds = pages.holdsOf(topic);
-    const page = await this.#read({ limit, topic, withoutTopics: [] }, holds, signal);
-    courier.accept(this.#admit(page, holds));
-    queue.endRead(topic, { hasMore: page.length === limit });
-    return page.length;
+    let hasMore = true;
+    try {
+      const page = await this.#read({ limit, topic, withoutTopics: [] }, holds, signal);
+      courier.accept(this.#admit(page, holds));
+      hasMore = page.length === limit;
+      return page.length;
+    } finally {
+      queue.endRead(topic, { hasMore });
+    }
   }
 
   /** The usable partitions. While messages of closed topics may clog them, only those that have other messages. */

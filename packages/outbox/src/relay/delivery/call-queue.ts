@@ -21,7 +21,7 @@ import type { TopicSlots } from './topic-slots.js';
 
 /** The longest wait for a slot after which a topic is backed up. A handler that takes less is quick. */
 export const BACKED_UP_MS = 250;
-/** The time after which a slot that was kept for a read goes to the next topic. */
+/** The time after which a slot that was kept for a read goes to the next topic, unless that read has begun. */
 const RESERVED_MS = 2_000;
 const BACKLOG = 64;
 
@@ -145,8 +145,8 @@ export class CallQueue<T extends object> {
   }
 
   /**
-   * Returns the number of messages to read for one topic. Call {@link endRead} afterwards. If only the total is in the way, the topic
-   * joins the line for the next slot.
+   * Returns the number of messages to read for one topic. Call {@link endRead} afterwards, also if the read fails. If only the total
+   * is in the way, the topic joins the line for the next slot.
    */
   askForRoom(topic: string): number {
     const { runtime, batchSize, maxInFlight } = this.#settings;
@@ -163,7 +163,10 @@ export class CallQueue<T extends object> {
     const hasOwnSlot = this.#slots.running(topic) < this.#slots.sizeOf(topic);
     if (room === 0 && hasOwnSlot && this.#lanes.calls(topic, 'fresh') === 0)
       this.#lanes.add(topic, 'fresh', [], now);
-    return Math.min(most, room);
+    const limit = Math.min(most, room);
+    // However long the read takes, its messages need the slot: they may have spent permits of a rate limit on it.
+    if (limit > 0) this.#reserved.get(topic)?.timer.cancel();
+    return limit;
   }
 
   /** The read of one topic has ended, and its calls were added. */

@@ -168,9 +168,12 @@ export class LimitedTopics<T extends object> {
         const mayStart = lane.hasMessages && lane.closed === undefined;
         const room = mayStart ? queue.askForRoom(topic) : 0;
         lane.lacksSlot = mayStart && room === 0;
-        if (lane.hasMessages && !lane.lacksSlot && settings !== undefined)
-          hasMoved = (await this.#serve(lane, settings, { holds, room }, signal)) || hasMoved;
-        if (!lane.lacksSlot) queue.endRead(topic, { hasMore: false });
+        try {
+          if (lane.hasMessages && !lane.lacksSlot && settings !== undefined)
+            hasMoved = (await this.#serve(lane, settings, { holds, room }, signal)) || hasMoved;
+        } finally {
+          if (!lane.lacksSlot) queue.endRead(topic, { hasMore: false });
+        }
         turn.progress?.();
       }
       return hasMoved;
