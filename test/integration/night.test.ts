@@ -60,6 +60,24 @@ it.concurrent('runs lanes side by side', async ({ expect }) => {
   expect(await endsOf([meets('left', 'right'), meets('right', 'left')])).toEqual(['passed', 'passed']);
 });
 
+it.concurrent(
+  'begins a lane when those before it have ended, or at once if they have no job',
+  async ({ expect }) => {
+    const first = { name: 'first', lane: 'a', command: `sleep 0.5; touch ${logs}/first-ended; false` };
+    const second = { name: 'second', lane: 'b', command: `[ -e ${logs}/first-ended ]` };
+    const after = { b: ['a', 'not chosen'] };
+    expect(await endsOf([first, second], { after })).toEqual(['failed', 'passed']);
+    expect(await endsOf([second], { after })).toEqual(['passed']);
+  },
+);
+
+it.concurrent('counts the wait of a lane against the budget', async ({ expect }) => {
+  const hangs = { name: 'takes-all', lane: 'a', command: 'sleep 600' };
+  const late = { name: 'late', lane: 'b', command: 'true' };
+  const ends = await endsOf([hangs, late], { after: { b: ['a'] }, budgetMs: 1_000 });
+  expect(ends).toEqual(['out of time', 'not run']);
+});
+
 it.concurrent('gives each round new seeds, and names the round that failed', async ({ expect }) => {
   const round = (seed: number, count: number) => `echo ran ${count} && [ ${seed} -lt 530 ]`;
   const results = await night([

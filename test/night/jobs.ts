@@ -1,14 +1,15 @@
 /**
  * The nightly jobs, in lanes for two cores.
  *
- * - Each soak has a lane of its own, because it keeps a steady rate for a fixed time.
- * - The lane `servers` has the jobs that run in real time. They would starve each other, so they take turns, the longest first.
- * - The lane `virtual` has the jobs that run in virtual time, which load cannot disturb. Each uses one core.
+ * - The lane `servers` has the jobs that run in real time, and needs one core. They would starve each other, so they take turns.
+ * - Each soak has a lane of its own, because it keeps a steady rate for a fixed time. Together they take the other core.
+ * - The lane `virtual` has the jobs that run in virtual time. Each uses one core, so they begin when the soaks have ended.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { FixedJob, Job, SeededJob } from './runner.js';
 
+const SOAKED = ['postgres', 'mysql', 'mongodb'];
 const LONGEST_SOAK_MINUTES = 60;
 /** The scenarios of consensus are the dearest, so CI runs few of their seeds. */
 const WITH_CONSENSUS = ['raft-core', 'paxos-core', 'zab-core', 'distributed-lock', 'replication-adapters'];
@@ -18,7 +19,7 @@ const packages = join(import.meta.dirname, '../../packages');
 
 const ON_SERVERS = {
   'installs/stacks': 'npm run test:installs -- nextjs bundled-function manual-commands migration-tools',
-  examples: 'TEST_TIER=night npm test -- examples/',
+  examples: 'TEST_TIER=night npm test -- --maxWorkers=2 examples/',
   'installs/registry': 'npm run test:installs -- registry',
   'kafka/tests': 'npm run test:kafka',
   'installs/peers': 'npm run test:installs -- peers',
@@ -26,10 +27,12 @@ const ON_SERVERS = {
   silence: 'TEST_TIER=night npm test -- test/integration/silence.test.ts test/simulation/stuck.test.ts',
 };
 
+export const LANES_AFTER = { virtual: SOAKED.map((database) => `soak/${database}`) };
+
 export function nightlyJobs(budgetMinutes: number): Job[] {
   const soakMinutes = Math.min(LONGEST_SOAK_MINUTES, budgetMinutes / 2);
   return [
-    ...['postgres', 'mysql', 'mongodb'].map((database): FixedJob => ({
+    ...SOAKED.map((database): FixedJob => ({
       name: `soak/${database}`,
       lane: `soak/${database}`,
       command: `npm run soak -- --database ${database} --minutes ${soakMinutes}`,

@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { integerOption, numberOption, systemRuntime } from '@quorate/runtime';
-import { nightlyJobs } from './jobs.js';
+import { LANES_AFTER, nightlyJobs } from './jobs.js';
 import { type Job, type JobResult, runNight } from './runner.js';
 import { tableOf } from './table.js';
 
@@ -33,6 +33,7 @@ const results = await runNight(jobs, {
   budgetMs: minutes * 60_000,
   graceMs: GRACE_MS,
   firstSeed,
+  after: LANES_AFTER,
   logs: LOGS,
   signal: interrupt.signal,
   onResult: report,

@@ -1,5 +1,5 @@
 /**
- * Runs jobs within a budget of time. Lanes run side by side, and the jobs of a lane one after another.
+ * Runs jobs within a budget of time. Lanes run side by side, unless `after` makes one wait, and the jobs of a lane one after another.
  *
  * - A job fails when it reaches its limit: half of the time that is left, or all of it for the last job of a lane. So a job that hangs
  *   leaves time for the others.
@@ -40,6 +40,8 @@ export type Job = FixedJob | SeededJob;
 export interface NightOptions extends Pick<CommandOptions, 'graceMs' | 'signal'> {
   readonly budgetMs: number;
   readonly firstSeed: number;
+  /** For a lane, the lanes that must have ended before it begins. Their jobs come earlier in the list. */
+  readonly after?: Readonly<Record<string, readonly string[]>>;
   /** The folder for the output of each job. */
   readonly logs: string;
   readonly onResult: (result: JobResult) => void;
@@ -62,16 +64,23 @@ const now = (): number => systemRuntime.monotonic();
 
 /** Resolves to a result for each job, in the order of the jobs. */
 export async function runNight(jobs: readonly Job[], options: NightOptions): Promise<JobResult[]> {
-  const lanes = [...new Set(jobs.map(({ lane }) => lane))].map((name) =>
-    jobs.filter(({ lane }) => lane === name),
-  );
-  const results = await Promise.all(lanes.map((lane) => runLane(lane, options)));
+  const beganMs = now();
+  const lanes = new Map<string, Promise<JobResult[]>>();
+  for (const name of new Set(jobs.map(({ lane }) => lane))) {
+    const before = Promise.all(options.after?.[name]?.flatMap((other) => lanes.get(other) ?? []) ?? []);
+    const own = jobs.filter(({ lane }) => lane === name);
+    lanes.set(
+      name,
+      before.then(() => runLane(own, beganMs, options)),
+    );
+  }
+  const results = await Promise.all(lanes.values());
   return results.flat().sort((a, b) => jobs.indexOf(a.job) - jobs.indexOf(b.job));
 }
 
-async function runLane(jobs: readonly Job[], options: NightOptions): Promise<JobResult[]> {
+async function runLane(jobs: readonly Job[], beganMs: number, options: NightOptions): Promise<JobResult[]> {
   const { budgetMs, graceMs, signal, firstSeed } = options;
-  const [endMs, plannedEndMs] = [now() + budgetMs, now() + budgetMs * PLANNED_PART];
+  const [endMs, plannedEndMs] = [beganMs + budgetMs, beganMs + budgetMs * PLANNED_PART];
   const queue = [...jobs.filter((job) => 'command' in job), ...jobs.filter((job) => 'round' in job)];
   const results: JobResult[] = [];
   for (const [at, job] of queue.entries()) {
