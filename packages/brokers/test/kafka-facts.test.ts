@@ -124,6 +124,34 @@ describe('the position', () => {
     ]);
   });
 
+  // The deletion of a topic makes KafkaJS join again.
+  async function afterRebalance() {
+    const { state, broker, subscribe } = scene();
+    const { receive, revoke, assigned, moved } = await subscribe();
+    for (const offset of [0, 1, 2]) await receive(recordAt(offset));
+    await expect.poll(() => state.commits).toEqual([3n]);
+    await revoke();
+    assigned([PLACE]);
+    return { state, broker, moved };
+  }
+
+  it('is not committed again after a rebalance, where it would skip the records of a new topic', async () => {
+    const { state, broker, moved } = await afterRebalance();
+    moved({ ...PLACE, offset: 3n });
+    await broker.close();
+    expect([state.commits, state.errors]).toEqual([[3n], []]);
+  });
+
+  it.each([0n, undefined])(
+    'is reported once if a rebalance sets it back, with the oldest %s',
+    async (oldest) => {
+      const { state, moved } = await afterRebalance();
+      moved({ ...PLACE, offset: 0n }, oldest);
+      moved({ ...PLACE, offset: 0n });
+      expect(state.errors).toEqual([expect.stringContaining('forgotten')]);
+    },
+  );
+
   it('does not pass a record that came during the close', async () => {
     const { state, broker, subscribe } = scene();
     const [begun, slow] = [deferred(), deferred()];

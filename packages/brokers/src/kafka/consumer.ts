@@ -1,7 +1,7 @@
 // No client tells when the server has ended its session. A commit that succeeds shows that it had not, and extends it, so
 // commits also renew a lease on this member's own clock. Without a valid lease the member hands nothing to its handlers.
 // Before each commit it reads the group's offsets. They vanish with their topic, and must not be committed to a new one of that name.
-// The topic can still go between the two requests, so an idle member only reads.
+// The topic can still go between the two requests, so an idle member only reads, also after a rebalance.
 import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/brokers';
 import {
   abortable,
@@ -230,11 +230,13 @@ class Session {
     return partitions.filter(({ topic, partition }) => {
       const place = { topic, partition };
       const known = this.#partitions.get(partitionName(place));
-      if (known === undefined) return this.#partitions.set(partitionName(place), new Progress(place));
+      const committed = this.shared.losses.committedIn(place);
+      if (known === undefined)
+        return this.#partitions.set(partitionName(place), new Progress(place, committed));
       if (!known.recalled.signal.aborted) return false;
       if (known.offset !== undefined && known.unfinished.size > 0)
         this.#member.seek?.({ ...place, offset: known.offset });
-      known.restart();
+      known.restart(committed);
       return true;
     });
   }
@@ -267,8 +269,9 @@ class Session {
     this.#tellsPosition = true;
     if (progress === undefined || progress.recalled.signal.aborted) return;
     const { next = -1n, committed = 0n } = progress;
-    if (oldest !== undefined && offset < committed) {
-      this.shared.losses.replaced(position.topic);
+    // A client that finds no offset of the group begins at 0 in a new topic, without having been out of range.
+    if ((oldest !== undefined || offset === 0n) && offset < committed) {
+      this.shared.losses.wentBack(position);
       progress.committed = undefined;
     } else if (offset <= next) return;
     else if (oldest !== undefined)

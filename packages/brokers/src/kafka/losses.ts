@@ -23,6 +23,11 @@ export class Losses {
     for (const one of offsets) if (one.offset > 0n) this.#committed.set(partitionName(one), one);
   }
 
+  /** The last offset that the group is known to have had in a partition. */
+  committedIn(place: KafkaPartition): bigint | undefined {
+    return this.#committed.get(partitionName(place))?.offset;
+  }
+
   /** Whether the answer to a request that was just sent has all offsets that the group had. */
   async keepsOffsets(answer: Promise<readonly KafkaOffset[]>): Promise<boolean> {
     const known = new Map(this.#committed);
@@ -38,10 +43,16 @@ export class Losses {
   confirmMissed(afterJoin: readonly KafkaOffset[]): void {
     const gone = afterJoin.filter((one) => one.offset < (this.missed.get(partitionName(one))?.offset ?? -2n));
     this.missed.clear();
-    for (const topic of new Set(gone.map((one) => one.topic))) this.replaced(topic);
+    for (const topic of new Set(gone.map((one) => one.topic))) this.#replaced(topic);
   }
 
-  replaced(topic: string): void {
+  /** Reports that a client had to go back behind the group's offset. */
+  wentBack(place: KafkaPartition): void {
+    this.#committed.delete(partitionName(place));
+    this.#replaced(place.topic);
+  }
+
+  #replaced(topic: string): void {
     for (const name of this.#reported.keys()) if (name.startsWith(`${topic}:`)) this.#reported.delete(name);
     const message =
       `Kafka has forgotten the offsets of ${this.#group} in ${JSON.stringify(topic)}, and the group starts at the oldest ` +

@@ -18,11 +18,14 @@ export class Progress {
   isGivenUp = false;
   /** The client's position. */
   next: bigint | undefined;
-  committed: bigint | undefined;
   /** The offset of the last record that the subscription got. */
   #delivered = -1n;
 
-  constructor(readonly place: KafkaPartition) {}
+  /** `committed` is the group's offset, if it is known. It is not committed again, because its topic may have been replaced. */
+  constructor(
+    readonly place: KafkaPartition,
+    public committed: bigint | undefined,
+  ) {}
 
   /** The offset at which the group has to go on. */
   get offset(): bigint | undefined {
@@ -60,9 +63,9 @@ export class Progress {
     this.unfinished.set(offset, undefined);
   }
 
-  restart(): void {
+  restart(committed: bigint | undefined): void {
     this.unfinished.clear();
     [this.recalled, this.isGivenUp] = [new AbortController(), false];
-    this.next = this.committed = undefined;
+    [this.next, this.committed] = [undefined, committed];
   }
 }
