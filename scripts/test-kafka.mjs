@@ -6,7 +6,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
+import { condaPrograms } from '@quorate/testing';
 import { inProject, newProject, nodeOf } from './installs/project.mjs';
 import { root } from './packed.mjs';
 
@@ -57,14 +58,32 @@ process.exitCode = [...outcomes.values()].every(Boolean) ? 0 : 1;
 
 /** A client that cannot be installed fails the run, but does not keep the others from their tests. */
 async function installs(spec) {
+  const install = (env) =>
+    inProject(folder, ['npm', 'install', '--ignore-scripts=false', '--loglevel=error', spec], env);
   try {
-    await inProject(folder, ['npm', 'install', '--ignore-scripts=false', '--loglevel=error', spec]);
+    await install().catch(async (error) => {
+      const programs = spec === CLIENTS.confluent ? await condaPrograms('librdkafka') : undefined;
+      if (programs === undefined) throw error;
+      await install(linkingTo(dirname(programs)));
+    });
     return true;
   } catch (error) {
     console.error(error.message);
     outcomes.set(`npm installs ${spec}`, false);
     return false;
   }
+}
+
+/** Where Confluent's client can download neither its module nor that module's libraries, it is built against the librdkafka in `prefix`. */
+function linkingTo(prefix) {
+  return {
+    BUILD_LIBRDKAFKA: '0',
+    CKJS_LINKING: 'dynamic',
+    CPLUS_INCLUDE_PATH: [join(prefix, 'include'), join(prefix, 'include/librdkafka')].join(':'),
+    LIBRARY_PATH: join(prefix, 'lib'),
+    LD_RUN_PATH: join(prefix, 'lib'),
+    CXXFLAGS: '-O0',
+  };
 }
 
 async function test(what, files, env) {
