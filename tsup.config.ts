@@ -149,7 +149,7 @@ function wrapped(path: string, code: string, { mappings }: Mapped): Mapped & { c
   };
 }
 
-/** Makes ESM smaller, line for line: it is indented with tabs, and leaves doc comments to the declarations and file names to the map. */
+/** Makes ESM smaller: it is indented with tabs, and has no empty lines and no lines of comments. */
 const compactEsm: Plugin = {
   name: 'compact-esm',
   setup(build) {
@@ -159,21 +159,23 @@ const compactEsm: Plugin = {
         if (file === undefined) continue;
         const [before, after] = [file.text.split('\n'), compactLines(file.path, file.text)];
         const original = JSON.parse(map.text) as Mapped;
-        const mappings = decode(original.mappings).map((segments, at) => {
+        const mappings = decode(original.mappings).flatMap((segments, at) => {
           const shift = (before[at]?.length ?? 0) - (after[at]?.length ?? 0);
           for (const segment of segments) segment[0] = Math.max(0, segment[0] - shift);
-          return after[at] === '' ? [] : segments;
+          return after[at] === undefined ? [] : [segments];
         });
-        file.contents = Buffer.from(after.join('\n'));
+        file.contents = Buffer.from(`${after.filter((line) => line !== undefined).join('\n')}\n`);
         map.contents = Buffer.from(JSON.stringify({ ...original, mappings: encode(mappings) }));
       }
     });
   },
 };
 
-function compactLines(path: string, code: string): string[] {
+/** A line that is left out becomes `undefined`. */
+function compactLines(path: string, code: string): (string | undefined)[] {
   const { program, comments } = parseSync(path, code);
-  const docs = comments.filter(({ type, value }) => value.startsWith(type === 'Block' ? '*' : ' src/'));
+  // The others are annotations for bundlers, and the address of the map.
+  const prose = comments.filter(({ type, value }) => value.startsWith(type === 'Block' ? '*' : ' '));
   const templates: { start: number; end: number }[] = [];
   new Visitor({ TemplateLiteral: (node) => void templates.push(node) }).visit(program);
   let next = 0;
@@ -181,7 +183,7 @@ function compactLines(path: string, code: string): string[] {
     const [from, to, indent] = [next, next + line.length, line.length - line.trimStart().length];
     next = to + 1;
     if (templates.some(({ start, end }) => start < from && from < end)) return line;
-    if (docs.some(({ start, end }) => start <= from + indent && to <= end)) return '';
+    if (line === '' || prose.some(({ start, end }) => start <= from + indent && to <= end)) return undefined;
     return '\t'.repeat(indent / 2) + line.slice(indent);
   });
 }
