@@ -6,7 +6,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { condaPrograms } from '@quorate/testing';
 import { inProject, newProject, nodeOf } from './installs/project.mjs';
 import { root } from './packed.mjs';
@@ -34,18 +34,26 @@ const given = process.env.KAFKA_CLIENTS;
 const folder = given ?? newProject({ allowScripts: { '@confluentinc/kafka-javascript': true } });
 const outcomes = new Map();
 
+const variantsOf = (client) => [`${client}-classic`, `${client}-consumer`].filter((one) => pattern.test(one));
+const isTooOld =
+  Object.keys(CLIENTS).flatMap(variantsOf).length > 0 && Number.parseInt(process.versions.node) < 22;
+const node = isTooOld ? (await nodeOf(24)).node : process.execPath;
+/** A native module fits only the version of Node that installs it. */
+const onThatNode = isTooOld && {
+  PATH: `${dirname(node)}${delimiter}${process.env.PATH}`,
+  npm_config_nodedir: dirname(dirname(node)),
+};
+
 /** The further clients. KafkaJS runs on the mock cluster in CI already. */
 const clients = [];
 const variants = ['kafkajs'].filter((one) => pattern.test(one));
 for (const [client, spec] of Object.entries(CLIENTS)) {
-  const own = [`${client}-classic`, `${client}-consumer`].filter((one) => pattern.test(one));
+  const own = variantsOf(client);
   if (own.length === 0 || !(given !== undefined || (await installs(spec)))) continue;
   clients.push(client);
   variants.push(...own);
 }
 
-const isTooOld = clients.length > 0 && Number.parseInt(process.versions.node) < 22;
-const node = isTooOld ? (await nodeOf(24)).node : process.execPath;
 if (variants.length > 0)
   await test(`${variants.join(', ')} on Apache Kafka`, onKafka, {
     KAFKA_VARIANT: `^(${variants.join('|')})$`,
@@ -59,7 +67,10 @@ process.exitCode = [...outcomes.values()].every(Boolean) ? 0 : 1;
 /** A client that cannot be installed fails the run, but does not keep the others from their tests. */
 async function installs(spec) {
   const install = (env) =>
-    inProject(folder, ['npm', 'install', '--ignore-scripts=false', '--loglevel=error', spec], env);
+    inProject(folder, ['npm', 'install', '--ignore-scripts=false', '--loglevel=error', spec], {
+      ...onThatNode,
+      ...env,
+    });
   try {
     await install().catch(async (error) => {
       const programs = spec === CLIENTS.confluent ? await condaPrograms('librdkafka') : undefined;
