@@ -59,6 +59,8 @@ describe('limits of a topic', () => {
     for (const seed of [1, 2, 3, 6, 13, 33, 94, 41]) runs.push(await topicsTrial(seed));
     // A slot that was kept for a slow read went to another topic.
     runs.push(await topicsTrial(61_000_073));
+    // A tenant at its limit took all of a turn's requests for permits.
+    runs.push(await topicsTrial(669_123_633));
     for (const seed of [2, 6]) runs.push(await topicsTrial(seed, { hasBatches: true }));
     for (const name of [
       'divided',

@@ -10,7 +10,7 @@
  */
 import type { Health } from '@quorate/runtime';
 import { type Loop, SerialQueue, startLoop, worstHealth } from '@quorate/runtime/internal';
-import { type Bucket, bucketsOf, Limiter, Permit } from '@quorate/sql/internal';
+import { type Bucket, bucketsOf, Limiter, Permit, type Refusal } from '@quorate/sql/internal';
 import type { InFlight } from '../../core/delivery.js';
 import type { CallQueue } from '../delivery/call-queue.js';
 import type { Courier } from '../delivery/courier.js';
@@ -62,8 +62,11 @@ interface Sorted<T extends object> {
   readonly toPark: Omit<Parking<T>, 'forMs'>[];
 }
 
-/** The most permits that one turn asks for. */
+type Answer = Permit | Refusal;
+
+/** The most permits that one request asks for, and the most requests of one turn. */
 const MAX_PERMITS = 64;
+const MAX_ROUNDS = 3;
 /** The pause between polls while only crowds wait, in a relay that is notified of commits. */
 const CROWDED_POLL_MS = 1_000;
 
@@ -300,9 +303,10 @@ export class LimitedTopics<T extends object> {
         admit(candidate, failing(error));
       }
     }
-    const asked = asking.slice(0, permits).map(({ buckets }) => buckets);
-    this.#freed.clear();
-    const answers = asked.length === 0 ? [] : await this.#limiter.take(asked);
+    const answers = await this.#ask(
+      asking.map(({ buckets }) => buckets),
+      permits,
+    );
     let isFull = permits === 0;
     for (const [index, candidate] of asking.entries()) {
       const answer = answers[index];
@@ -320,8 +324,29 @@ export class LimitedTopics<T extends object> {
       }
     }
     const granted = answers.filter((answer) => answer instanceof Permit).length;
-    if (asked.length > 0) lane.expected = isFull ? granted + 2 : Math.min(MAX_PERMITS, 2 * lane.expected);
+    if (answers.length > 0) lane.expected = isFull ? granted + 2 : Math.min(MAX_PERMITS, 2 * lane.expected);
     return sorted;
+  }
+
+  /**
+   * Asks for the first `permits` wishes, and returns the answers at the places of their wishes. If keys that are at their limits
+   * refuse all of them, the wishes of other keys are next, so that those do not wait beside a free slot.
+   */
+  async #ask(wishes: readonly (readonly Bucket[])[], permits: number): Promise<(Answer | undefined)[]> {
+    const answers: (Answer | undefined)[] = [];
+    let open = [...wishes.entries()];
+    this.#freed.clear();
+    for (let round = 0; round < MAX_ROUNDS && permits > 0 && open.length > 0; round++) {
+      const asked = open.splice(0, permits);
+      const given = await this.#limiter.take(asked.map(([, buckets]) => buckets));
+      for (const [index, [place]] of asked.entries()) answers[place] = given[index];
+      const full = given.flatMap((one) =>
+        one instanceof Permit || !one.bucket.isKeyed ? [] : one.bucket.id,
+      );
+      if (full.length < asked.length) break;
+      open = open.filter(([, buckets]) => !buckets.some(({ id }) => full.includes(id)));
+    }
+    return answers;
   }
 
   #askAgainAt({ bucket, waitMs }: { readonly bucket: Bucket; readonly waitMs: number }): number {
