@@ -37,6 +37,8 @@ export interface Plan {
   readonly run: Command;
   /** @defaultValue SIGTERM */
   readonly stopSignal?: NodeJS.Signals;
+  /** Lets the server end once its clients have left. `stop()` tries it for a moment before `stopSignal`. */
+  readonly drainSignal?: NodeJS.Signals;
   /** Runs after the server ended, to clean up what it leaves behind. */
   readonly cleanup?: Command;
 }

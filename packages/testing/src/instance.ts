@@ -1,6 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { QuorateError, sleep, systemRuntime } from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
 import { recordServer } from './bench/figures.js';
 import type { Plan, ServiceDescriptor } from './descriptor.js';
 import { freePorts } from './ports.js';
@@ -11,6 +12,8 @@ import { fromTemplate } from './templates.js';
 /** Only for a server that hangs: one that exits fails at once, and on a busy machine RabbitMQ needs more than a minute. */
 const START_TIMEOUT_MS = 240_000;
 const STOP_GRACE_MS = 10_000;
+/** How long clients that were just ended may take to be gone. */
+const DRAIN_MS = 1_000;
 const PROBE_INTERVAL_MS = 20;
 /** A free port can be taken by somebody else before the server listens on it. */
 const START_ATTEMPTS = 3;
@@ -186,6 +189,7 @@ class PrivateInstance implements Instance {
   async stop(): Promise<void> {
     if (this.#stopped) return;
     this.#stopped = true;
+    await this.#drain();
     await this.#process?.stop(STOP_GRACE_MS);
     await Supervisor.shared().remove(this.folder);
   }
@@ -218,6 +222,17 @@ class PrivateInstance implements Instance {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
+  }
+
+  async #drain(): Promise<void> {
+    const [server, signal] = [this.#process, this.plan.drainSignal];
+    if (server === undefined || signal === undefined) return;
+    try {
+      process.kill(server.pid, signal);
+    } catch {
+      // It ended in the meantime.
+    }
+    await settleWithin(systemRuntime, DRAIN_MS, server.exited);
   }
 
   #running(): SupervisedProcess {

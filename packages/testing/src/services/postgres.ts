@@ -52,6 +52,8 @@ export const postgres: ServiceDescriptor = {
     },
     // Fast shutdown: clients are disconnected rather than waited for.
     stopSignal: 'SIGINT',
+    // `pool.end()` resolves before the sessions end. A fast shutdown would send them an error that nobody listens for.
+    drainSignal: 'SIGTERM',
   }),
   url: (port) => `postgres://postgres@127.0.0.1:${String(port)}/postgres`,
   async probe(url) {

@@ -101,6 +101,22 @@ test('a paused server does not answer and does not lose its connections', async 
   await client.end();
 });
 
+test('a stopped PostgreSQL lets the connections of an ended pool close without an error', async () => {
+  const server = await isolated('postgres');
+  const failed = vi.fn();
+  const pool = new pg.Pool({ connectionString: server.url }).on('error', failed);
+  const { pid } = (await pool.query('select pg_backend_pid() as pid')).rows[0];
+  // As on a busy machine, the session gets no time to read the client's goodbye before the server is stopped.
+  process.kill(pid, 'SIGSTOP');
+  const closed = new Promise((resolve) => pool.once('remove', resolve));
+  await pool.end();
+  const stopped = server.stop();
+  await expect.poll(() => server.log(), { interval: 1 }).toContain('shutdown request');
+  process.kill(pid, 'SIGCONT');
+  await Promise.all([stopped, closed]);
+  expect(failed).not.toHaveBeenCalled();
+});
+
 test('a server that cannot start says what it printed', async () => {
   await expect(isolated('postgres', { settings: { wal_level: 'sideways' } })).rejects.toThrow(
     /SERVICE_START_FAILED[\s\S]*wal_level/,
