@@ -3,6 +3,7 @@ import { kafkaBroker } from '@quorate/brokers/kafka';
 import { deferred, describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { describe, it, type TestContext } from 'vitest';
 import { message, NEVER, newName } from './broker-messages.js';
+import { handOverWhileFull } from './kafka-handover.js';
 import { operatorOf, variantOf, VARIANTS } from './kafka-variants.js';
 
 const range = (length: number): number[] => Array.from({ length }, (_, n) => n);
@@ -68,6 +69,13 @@ export function neighbourChecks(brokers: string[]): void {
       await joined;
       await expect.poll(() => first.group(topic).lag([topic]), { interval: 500 }).toBe(0);
       for (const own of events.values()) expect(own.join()).toMatch(/^(1,done,(2,done,)?)+2,done$/);
+    });
+
+    it('hands partitions over while it is full, and aborts their handlers', async (context) => {
+      const { topic } = await scene(context, 4);
+      const options = { sessionTimeoutMs: 6_000, onError: () => undefined };
+      await using broker = kafkaBroker(variantOf(variant, brokers), options);
+      await handOverWhileFull(broker, topic, context.expect);
     });
 
     it('commits past the marker of a transaction, which retention then takes without a report', async (context) => {

@@ -16,7 +16,8 @@ const runtime: Runtime = {
 };
 
 // The other clients fetch so far ahead that a slow group loses nothing here.
-it.concurrent.for(name === 'kafkajs' ? ['away', 'slow'] : ['away'])(
+// Confluent's admin waits for a controller, which the mock lacks. On Apache Kafka, kafka-topics.test.ts asks this of all clients.
+it.concurrent.skipIf(name === 'confluent').for(name === 'kafkajs' ? ['away', 'slow'] : ['away'])(
   'names the records that retention took from a group that was %s',
   { timeout: 200_000 },
   async (group, { expect }) => {
