@@ -9,6 +9,7 @@ import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
+import { hintsOf } from '@quorate/sql/internal';
 import { service } from '@quorate/testing';
 import { awsAddress, awsSettings } from '@quorate/testing/aws';
 import { connect as connectAmqp } from 'amqplib';
@@ -113,10 +114,15 @@ export function row(
             if (outcome !== 'published') throw new Error('not published', { cause: outcome });
           };
           const again = { attempts: Infinity, maxMs: 500, signal: ended.signal };
-          retry(systemRuntime, publish, { ...again, ...(side === 'publisher' && { onRetry: tell }) }).catch(
-            () => {},
-          );
-          return Promise.resolve(() => seen.has(id));
+          // The next cut must find the publisher's connection idle. If it is busy, the next message takes a new one and meets no silence.
+          let isIdle = false;
+          retry(systemRuntime, publish, { ...again, ...(side === 'publisher' && { onRetry: tell }) })
+            .then(async () => {
+              if (server === 'postgres') await hintsOf(site.db())?.flush();
+              isIdle = true;
+            })
+            .catch(() => {});
+          return Promise.resolve(() => isIdle && seen.has(id));
         },
       };
     },
