@@ -445,7 +445,7 @@ export class GroupSubscription implements Subscription {
     this.#report(
       error,
       `message ${describeValue(record.id)} of ${describeValue(record.topic)} is a dead letter after ${attempts} ` +
-        `${attempts === 1 ? 'attempt' : 'attempts'}, in topic ${describeValue(deadLetter)}`,
+        `attempts, in topic ${describeValue(deadLetter)}`,
     );
   }
 }

@@ -47,7 +47,7 @@ export class Failures {
         this.report(
           error,
           `message ${describeValue(id)} of ${describeValue(topic)} with key ${describeValue(key)} is a dead letter ` +
-            `after ${attempts} ${attempts === 1 ? 'attempt' : 'attempts'} (see ${this.#deadLetters})`,
+            `after ${attempts} attempts (see ${this.#deadLetters})`,
         );
       } else if (!reported.has(error) && !(error instanceof RetryAfterError && error.quiet)) {
         reported.add(error);

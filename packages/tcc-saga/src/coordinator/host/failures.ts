@@ -112,7 +112,7 @@ export class Failures {
       branch === '' ? error : `${branch}: ${error}`,
     );
     const reason = reasons.join('; ') || 'unknown';
-    const what = `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} ${attempts === 1 ? 'attempt' : 'attempts'}`;
+    const what = `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} attempts`;
     const cure = 'Fix the cause, then retry it with `quorate saga retry` or in the inspector';
     this.#health.failed(
       definition,
