@@ -10,11 +10,11 @@ describe.each(['primary', 'quorum', 'causal'] as const)('a node of the mode %s',
   async function storeOf(
     group: string,
     notes = (text: string) => text,
-    entry = (one: Entry) => one,
+    entry = (one: Entry): Entry | Entry[] => one,
   ): Promise<ReplicaStore> {
     const [original, copy] = [memoryStore(), memoryStore()];
     const entries = await (await ReplicaLog.open(original, group)).extend(1, ['x', 'y', 'z'].map(change));
-    await copy.append({ epoch: 1, notes: notes((await original.load()).notes) }, 0, entries.map(entry));
+    await copy.append({ epoch: 1, notes: notes((await original.load()).notes) }, 0, entries.flatMap(entry));
     return copy;
   }
   const own = `${mode}/default`;
@@ -37,6 +37,21 @@ describe.each(['primary', 'quorum', 'causal'] as const)('a node of the mode %s',
       'with a flipped bit',
       () => storeOf(own, undefined, (one) => (one.key === 'y' ? { ...one, value: Uint8Array.of(3) } : one)),
       /STORE_CORRUPT.*entry 2/,
+    ],
+    [
+      'whose first entry was deleted',
+      () => storeOf(own, undefined, (one) => (one.key === 'x' ? [] : one)),
+      /STORE_CORRUPT.*entry 1 is missing/,
+    ],
+    [
+      'with an entry deleted above the compacted ones',
+      () =>
+        storeOf(
+          own,
+          (text) => text.replace('"compacted":0', '"compacted":1'),
+          (one) => (one.key === 'y' ? [] : one),
+        ),
+      /STORE_CORRUPT.*entry 2 is missing/,
     ],
   ])('refuses a store %s, and leaves it as it is', async (_, make, message) => {
     const store = await make();

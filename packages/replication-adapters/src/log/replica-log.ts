@@ -427,12 +427,15 @@ export class ReplicaLog {
     return { notes: head.notes, count: this.#notes.stamp?.count ?? 0, last: this.#last };
   }
 
-  /** Checks the hashes of the last entries, except those whose predecessor was compacted. */
+  /** Checks the last entries: each follows the one before it, unless that may have been compacted. */
   async #checkChain(): Promise<void> {
+    const start = Math.max(0, this.#last.seq - CHECKED_ENTRIES);
     let previous = START;
-    for (let after = Math.max(0, this.#last.seq - CHECKED_ENTRIES); after < this.#last.seq;) {
+    for (let after = start; after < this.#last.seq;) {
       const page = await this.read(after, PAGE_BYTES);
       for (const entry of page) {
+        if (entry.seq - 1 > Math.max(previous.seq, start, this.#notes.compacted))
+          throw corrupt(`entry ${String(entry.seq - 1)} is missing`);
         if (entry.seq === previous.seq + 1 && !follows(previous, entry))
           throw corrupt(`entry ${String(entry.seq)} does not match its hash`);
         previous = entry;
