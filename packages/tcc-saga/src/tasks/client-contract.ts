@@ -140,10 +140,7 @@ export interface TaskClient<
    * ```
    */
   begin(options: TaskBeginOptions<Input, Tx>): Promise<BeginResult>;
-  /**
-   * Begins all of these tasks in one transaction, or none. The answers have their order. If it rejects, roll back the
-   * `tx` that you gave, which may hold some of the tasks.
-   */
+  /** Begins all of these tasks in one transaction, or none. The answers have their order. */
   beginMany(
     tasks: readonly Omit<TaskBeginOptions<Input>, 'tx'>[],
     options?: Pick<MessageOptions<Tx>, 'tx'>,

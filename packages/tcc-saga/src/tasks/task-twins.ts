@@ -24,7 +24,7 @@ import {
   type StoredInstance,
   type Transaction,
 } from '../stores/store.js';
-import { inBatches, type RowLocks } from '../stores/task-table.js';
+import { inBatches, type LockMode, type RowLocks } from '../stores/task-table.js';
 import { checkName, checkTask } from './task-errors.js';
 import { parentOf, refuseChild, rowAfter } from './task-rows.js';
 import { stepOf, type TaskRecord } from './task-state.js';
@@ -72,15 +72,25 @@ export async function beginBesideTwins(
   const named = groups
     .filter((group) => mayBeTaken(group.begins[0].row))
     .sort((a, b) => compareUtf8(a.id, b.id));
-  if (rowLocks !== undefined) await insertFreeIds(rowLocks, tx, named, rowOf);
+  const inserted = rowLocks === undefined ? [] : await insertFreeIds(rowLocks, tx, named, rowOf);
 
+  /** A caller may catch a refusal and commit. A savepoint would forbid its other statements beside this call. */
+  async function lockTwins(some: readonly Group[], mode: LockMode): Promise<void> {
+    const twins = await lockTasks(store, tx, idsOf(some), mode);
+    try {
+      noteTwins(some, twins);
+    } catch (refusal) {
+      if (holds) await deleteInserted(store, tx, inserted);
+      throw refusal;
+    }
+  }
   const taken = named.filter(({ isDone }) => !isDone);
   const unsure = taken.filter((group) => !group.begins.some(({ replace }) => replace));
-  noteTwins(unsure, await lockTasks(store, tx, idsOf(unsure), holds ? 'hold' : 'read'));
+  await lockTwins(unsure, holds ? 'hold' : 'read');
   const changed = taken.filter(
     (group) => winnerOf(group)?.replace === true || (group.twin && winnerOf(group)),
   );
-  noteTwins(changed, await lockTasks(store, tx, idsOf(changed), 'change'));
+  await lockTwins(changed, 'change');
 
   const writes: (TaskWrite & { readonly winner: Begin })[] = [];
   for (const group of groups.filter(({ isDone }) => !isDone)) {
@@ -97,13 +107,16 @@ export async function beginBesideTwins(
   return new Map(groups.filter(({ id, isDone }) => isDone ?? written.has(id)).flatMap(answersOf));
 }
 
-/** An insert is the only way to lock a free id. In MySQL it also locks a twin, and two shared locks can never become exclusive. */
+/**
+ * Returns the ids that it has inserted. An insert is the only way to lock a free id. In MySQL it also locks a twin, and two shared
+ * locks can never become exclusive.
+ */
 async function insertFreeIds(
   locks: RowLocks<Transaction>,
   tx: Transaction,
   groups: readonly Group[],
   rowOf: (begin: Begin) => BeginRow,
-): Promise<void> {
+): Promise<string[]> {
   const begins = groups.flatMap((group) => group.begins);
   let willChange = begins.some(({ replace }) => replace);
   if (locks.peek !== undefined && !willChange && begins.some(({ onceForMs }) => onceForMs !== undefined))
@@ -123,6 +136,12 @@ async function insertFreeIds(
   for (const batch of inBatches(rows, (row) => row))
     for (const id of await locks.insert(tx, batch, willChange)) inserted.add(id);
   for (const group of groups) if (inserted.has(group.id)) group.isDone = true;
+  return [...inserted];
+}
+
+async function deleteInserted(store: AnyStore, tx: Transaction, ids: readonly string[]): Promise<void> {
+  const { table } = queuesOf(store);
+  for (const batch of inBatches(ids)) await table.delete(tx, await table.lock(tx, batch, 'change'));
 }
 
 /** Whether a worker has the task, or still owes it the hook for its outcome. */

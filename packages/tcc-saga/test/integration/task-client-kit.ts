@@ -260,6 +260,30 @@ export function testTaskClient<Tx>({ open, transaction }: TaskSite<Tx>): void {
 
   if (transaction === undefined) return;
 
+  it.each([{}, { onceForMs: 0 }, { replace: true }])(
+    'begins none of a batch whose conflict the caller catches before it commits: %j',
+    async (options) => {
+      const name = `caught-${Object.keys(options).join()}`;
+      const [{ tasks, inputs }, other] = [queue(name), queue(`${name}-other`)];
+      await other.tasks.begin({ id: `${name}-taken`, input: 'theirs' });
+      await tasks.begin({ id: `${name}-twin`, input: 'earlier' });
+      const batch = (...ids: string[]) =>
+        ids.map((id) => ({ id: `${name}-${id}`, input: id, labels: { of: name }, ...options }));
+      const code = await transaction(async (tx) => {
+        await tasks.begin({ input: 'before', tx });
+        const items = [{ input: 'unnamed' }, ...batch('a', 'twin', 'taken', 'z')];
+        return tasks.beginMany(items, { tx }).catch(errorCode);
+      });
+      expect([code, await inputs(), await other.inputs()]).toEqual([
+        'SAGA_CONFLICT',
+        ['earlier', 'before'],
+        ['theirs'],
+      ]);
+      await tasks.beginMany(batch('a', 'z'));
+      expect(await inputs({ labels: { of: name } })).toEqual(['a', 'z']);
+    },
+  );
+
   it.each([{}, { onceForMs: 0 }])(
     'holds a waiting twin until the commit, and blocks no other begin: %j',
     async (options) => {
