@@ -147,7 +147,7 @@ class Raft implements RaftCore {
 
   step(from: NodeId, message: RaftMessage): void {
     const { state } = this;
-    if (from === state.id) {
+    if (from === state.id || !Number.isSafeInteger(message.term)) {
       state.dropped.impossible++;
     } else if (this.acceptTerm(from, message) && this.acceptLeader(from, message)) {
       this.handle(from, message);

@@ -324,6 +324,12 @@ describe('Figure 13, InstallSnapshot, receiver implementation', () => {
     node.step('a', snapshot(1, 5, 2));
     expect(node.status()).toMatchObject({ last: 1, dropped: { impossible: 2 } });
   });
+
+  it.each([1.5, NaN, Infinity])('one that is sent in the term %d is dropped and counted', (term) => {
+    const node = withLog('b', abc, [1], { term: 1 });
+    node.step('a', snapshot(term, 5, 1));
+    expect(node.status()).toMatchObject({ term: 1, last: 1, dropped: { impossible: 1 } });
+  });
 });
 
 describe('section 6: cluster membership changes', () => {
