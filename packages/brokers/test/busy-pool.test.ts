@@ -5,7 +5,7 @@ import { sleep } from '@quorate/runtime';
 import { createDatabase, migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import Database from 'better-sqlite3';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { virtualDatabase } from '../../outbox/test/fuzz/virtual-database.js';
 import { message, NEVER } from './integration/broker-messages.js';
 
@@ -69,6 +69,24 @@ it('a handler that has begun keeps its time to drain while its own inbox waits',
   await Promise.all([relay.close(), runtime.advance(7_000)]);
   expect([ended.toSorted(), await rows()]).toEqual([[1, 2], []]);
 });
+
+it.each([
+  ['a pool that timed out', new Error('timeout exceeded when trying to connect'), []],
+  ['a full PostgreSQL', Object.assign(new Error('too many clients'), { code: '53300' }), [{ attempts: 0 }]],
+  ['a full MySQL', Object.assign(new Error('Too many connections'), { errno: 1040 }), [{ attempts: 0 }]],
+])(
+  "a handler's own query that meets %s uses an attempt only if the server is not full",
+  async (_, failure, left) => {
+    const { runtime, db, rows } = await stage();
+    await db.transaction((tx) => createOutbox({ runtime }).publish(tx, { topic: 't', payload: 1 }));
+    const t = vi.fn(() => Promise.reject(failure));
+    const relay = createRelay({ db, runtime, publish: { t }, maxAttempts: 1, onError: () => undefined });
+    await relay.start();
+    await runtime.advance(5_000);
+    await Promise.all([relay.close(), runtime.advance(7_000)]);
+    expect([t.mock.calls.length > 0, await rows()]).toEqual([true, left]);
+  },
+);
 
 it('a subscriber that gets no connection shows in the health, and loses no attempt', async () => {
   const { runtime, start, publish, taking, ended } = await stage();

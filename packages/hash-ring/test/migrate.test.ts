@@ -1,6 +1,7 @@
 import {
   type CheckpointStore,
   createRing,
+  inRange,
   migrate,
   MigrationError,
   type MigrationProgress,
@@ -45,6 +46,32 @@ describe('migrate', () => {
     const fractions = progress.map(({ fraction }) => fraction);
     expect(fractions).toEqual([...fractions].sort((a, b) => a - b));
     expect(progress.map(({ done }) => done)).toEqual([...Array(movement.moves.length + 1).keys()]);
+  });
+
+  it('keeps writes and deletions that overtake their copies, if the higher version wins', async () => {
+    const [after, keys] = [ring.with({ add: ['e'] }), Array.from({ length: 300 }, (_, at) => `k${at}`)];
+    const stores = new Map(['a', 'b', 'c', 'd', 'e'].map((id) => [id, new Map()]));
+    const put = (node, key, entry) => {
+      if (entry.version > (stores.get(node).get(key)?.version ?? 0)) stores.get(node).set(key, entry);
+    };
+    for (const key of keys)
+      for (const node of ring.pick(key, 2)) put(node, key, { version: 1, value: 'old' });
+    const expected = new Map(keys.map((key) => [key, 'old']));
+    let turn = 0;
+    await migrate(movement, (move) => {
+      const copies = [...stores.get(move.from[0])].filter(([key]) => inRange(move, ring.token(key)));
+      for (const [key] of copies) {
+        const value = ['old', 'new', undefined][turn++ % 3];
+        if (value === 'old') continue;
+        expected.set(key, value);
+        for (const node of [...ring.pick(key, 2), ...after.pick(key, 2)])
+          put(node, key, { version: 2, value });
+      }
+      for (const [key, entry] of copies) put(move.to, key, entry);
+    });
+    expect(new Set(expected.values())).toEqual(new Set(['old', 'new', undefined]));
+    for (const [key, value] of expected)
+      expect(after.pick(key, 2).map((node) => stores.get(node).get(key).value)).toEqual([value, value]);
   });
 
   it('runs as many moves at a time as `concurrency` says', async () => {
