@@ -21,7 +21,13 @@ import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { OutboxError } from 'quorate/outbox-and-event-sync';
 import { setTracer, systemRuntime } from 'quorate/runtime';
 import type { pgPoolOn } from 'quorate/sql/pg';
-import { type AnyDefinition, participant, type ParticipantRoutes, type ServeOptions } from 'quorate/tcc-saga';
+import {
+  type AnyDefinition,
+  participant,
+  type ParticipantRoutes,
+  type ServeOptions,
+  twoPhaseMessage,
+} from 'quorate/tcc-saga';
 import { expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
 
@@ -239,6 +245,7 @@ it('refuses a missing secret or operation at the start', async () => {
   }
   expect(() => q.participant(contract, { secret, run })).toThrow("compensate must be a function, or 'none'");
   expectTypeOf(participant<string>(q.db, { run: (tx, { input }) => tx.query(input) })).toBeFunction();
+  expectTypeOf(twoPhaseMessage<string>('sent', { db: q.db, deliver: { run } })).toHaveProperty('send');
 });
 
 it.each([true, false])('reports a failure with its trace id (exposeErrors: %s)', async (exposeErrors) => {

@@ -70,6 +70,15 @@ export interface TwoPhaseMessage<Input, D extends Dialect = ServerDialect> {
 export function twoPhaseMessage<Input = unknown, D extends Dialect = ServerDialect>(
   name: string,
   options: TwoPhaseMessageOptions<Input, D>,
+): TwoPhaseMessage<Input, D>;
+/** Defines such a message on a database whose dialect is known only at run time, such as `q.db`. */
+export function twoPhaseMessage<Input = unknown>(
+  name: string,
+  options: TwoPhaseMessageOptions<Input, Dialect>,
+): TwoPhaseMessage<Input, Dialect>;
+export function twoPhaseMessage<Input, D extends Dialect>(
+  name: string,
+  options: TwoPhaseMessageOptions<Input, D>,
 ): TwoPhaseMessage<Input, D> {
   optionNames('options', options, {
     db: true,
