@@ -60,6 +60,25 @@ describe('lead', () => {
     expect(events).toHaveLength(4);
   });
 
+  it('reports the failed renewals, then the loss, then one error for the campaigns of each outage', async () => {
+    const { runtime, a } = world();
+    void a.election.lead(a.work(0));
+    for (let outage = 0; outage < 2; outage++) {
+      await runtime.advance(5_000);
+      expect(a.errors).toEqual([]);
+      a.line.isDown = true;
+      await runtime.advance(120_000);
+      const errors = a.errors.splice(0);
+      expect(errors.splice(-2)).toEqual([
+        expect.stringContaining('the lock "e" was lost'),
+        expect.stringContaining('the campaign for "e" failed'),
+      ]);
+      expect(errors).not.toEqual([]);
+      for (const error of errors) expect(error).toContain('the lock "e" could not be renewed');
+      a.line.isDown = false;
+    }
+  });
+
   it.each(['signal', 'close'])('keeps the lock after its %s until the work has returned', async (how) => {
     const { runtime, events, a, b } = world();
     const stop = new AbortController();

@@ -323,6 +323,44 @@ class Crowd {
 }
 
 describe('the queue', () => {
+  it.each([
+    { leaseMs: HOUR_MS, lateMs: 5_000 },
+    { leaseMs: 12_000, lateMs: 4_000 },
+  ])('passes a dead holder within $lateMs ms, if the lease is $leaseMs ms', async ({ leaseMs, lateMs }) => {
+    // Its clock stands still, so it never renews.
+    const dead = await locksOf({ runtime: createVirtualRuntime(), leaseMs: 500 }).acquire('dead');
+    const runtime = createVirtualRuntime();
+    const inner = redisBackend(client());
+    const claims = vi.spyOn(inner, 'claim');
+    const locks = createLocks(inner, { runtime, leaseMs });
+    made.add(locks);
+    let granted: Lease | undefined;
+    const next = locks.acquire('dead').then((lease) => (granted = lease));
+
+    // Any call about the lock would hand it on, so only the server's clock is asked.
+    const serverMs = async (): Promise<number> => {
+      const [seconds, micros] = await admin.time();
+      return Number(seconds) * 1_000 + Number(micros) / 1_000;
+    };
+    const endMs = (await serverMs()) + 501;
+    await expect.poll(serverMs).toBeGreaterThan(endMs);
+
+    // The waiter's clock moves only while it expects no reply.
+    const answered = async (): Promise<void> => {
+      for (const { value } of claims.mock.results) {
+        await value;
+        await runtime.advance(0);
+      }
+    };
+    await answered();
+    while (granted === undefined && runtime.monotonic() < lateMs) {
+      await runtime.advance(100);
+      await answered();
+    }
+    expect(granted).toBeDefined();
+    expect((await next).fence).toBeGreaterThan(dead.fence);
+  });
+
   it('serves 32 waiters of several processes’ worth of clients in their order, each at once', async () => {
     const history = new LockHistory();
     const all = Array.from({ length: 8 }, () => locksOf({}, client(), history));
