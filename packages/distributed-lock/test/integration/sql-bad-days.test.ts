@@ -1,5 +1,5 @@
 // @tier slow
-import { createLocks } from '@quorate/distributed-lock';
+import { createLocks, type LockBackend } from '@quorate/distributed-lock';
 import * as mysql from '@quorate/distributed-lock/mysql';
 import { updateWithVersion } from '@quorate/distributed-lock/optimistic';
 import * as postgres from '@quorate/distributed-lock/postgres';
@@ -143,6 +143,31 @@ it.concurrent('named locks end and are refused while their server is read-only',
   await locks.close();
   await end();
 });
+
+it.concurrent(
+  'a standby that lagged repeats fences of lease rows until they are raised',
+  async ({ expect }) => {
+    await using primary = await isolated('postgres');
+    const before = pgClient(primary.url);
+    await migrateLocks(before.db);
+    await using standby = await startStandby(primary);
+    const after = pgClient(standby.url);
+    await after.db.query('select pg_promote()');
+    /** Takes a lock as a process that has seen no fence yet. */
+    const fenceOf = async (backend: LockBackend): Promise<number | undefined> => {
+      await using locks = createLocks(backend);
+      return await locks.using('k', (_, { fence }) => fence);
+    };
+    // The promoted server misses these.
+    let row = 0;
+    for (let grant = 0; grant < 3; grant++) row = Number(await fenceOf(postgres.leaseRowBackend(before.db)));
+
+    expect(await fenceOf(postgres.leaseRowBackend(after.db))).toBeLessThan(row);
+    await postgres.raiseFences(after.db);
+    expect(await fenceOf(postgres.leaseRowBackend(after.db))).toBeGreaterThan(row);
+    await Promise.all([before.end(), after.end()]);
+  },
+);
 
 it.concurrent('advisory locks are refused on a standby', async ({ expect }) => {
   await using primary = await isolated('postgres');
