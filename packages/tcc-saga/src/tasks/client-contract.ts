@@ -147,7 +147,7 @@ export interface TaskClient<
   ): Promise<BeginResult[]>;
   /**
    * Deletes a task that is waiting or stuck, and frees its id. After `removed`, no attempt begins and no hook runs.
-   * @throws TccSagaError with the code `TASK_HAS_PARENT` if a saga began it with `s.child`
+   * @throws TccSagaError with the code `TASK_HAS_PARENT` if it is waiting or stuck, and a saga began it with `s.child`
    */
   remove(id: string, options?: Pick<MessageOptions<Tx>, 'tx'>): Promise<RemoveResult>;
   /** Removes all tasks that are waiting or stuck, except the children of sagas, and returns how many. */
@@ -156,7 +156,7 @@ export interface TaskClient<
   delete(filter: EndedTaskFilter, options?: Pick<MessageOptions<Tx>, 'tx'>): Promise<number>;
   /**
    * Runs a failed task again under its id, with its input and all of its attempts.
-   * @throws TccSagaError with the code `TASK_HAS_PARENT` if a saga began it with `s.child`
+   * @throws TccSagaError with the code `TASK_HAS_PARENT` if it has failed, and a saga began it with `s.child`
    */
   retry(id: string, options?: MessageOptions<Tx>): Promise<RetryResult>;
   /** Keeps all processes from taking up these tasks until `resume`. Running attempts go on, and tasks can still be begun. */

@@ -160,6 +160,23 @@ it('neither removes the child of a saga, nor a saga whose name is declared as a 
   expect(await web.status('order')).toMatchObject({ status: 'completed', result: 'sent' });
 });
 
+it('refuses to remove or retry a child only where that would change it', async () => {
+  const task = defineTask('mail', fail);
+  const parent = defineSaga('order', (s) => s.child('confirm', task, { input: null }));
+  const { runtime, worker, web } = await site(task, parent);
+  const tasks = taskClient(web, declareTask('mail'));
+  await tasks.pause();
+  await worker.begin(parent, { input: null });
+  await runtime.advance(1_000);
+  const id = (await tasks.list())[0]?.id ?? '';
+  expect(await tasks.retry(id)).toBe('waiting');
+  await tasks.resume();
+  await runtime.advance(3_000);
+  await expect(tasks.retry(id)).rejects.toMatchObject({ code: 'TASK_HAS_PARENT' });
+  expect(await tasks.remove(id)).toBe('ended');
+  expect(await tasks.read(id)).toMatchObject({ status: 'failed' });
+});
+
 it("holds the worker's limit for tasks that were declared without it", async () => {
   const started: string[] = [];
   const run = (key: string) => new Promise(() => started.push(key));
