@@ -68,6 +68,7 @@ test('conflicts outlast the deadline of a statement, and end with advice after a
     code: 'TRANSACTION_CONFLICT',
     cause: { code: 112 },
   });
+  await expect(database.transaction(add, { retries: 2 })).rejects.toMatchObject({ code: 112 });
   let runs = 0;
   const patient = database.transaction(async (session) => {
     if (++runs === 5) throw new Error('still running');
