@@ -50,23 +50,24 @@ function tcc(hooks: Pick<TccDefinition, 'onConfirmed'>, hooksPerCommit: number):
 const tried = { try: 'succeeded', second: 'pending' };
 const state = JSON.stringify({ stock: tried, money: tried });
 const digest = createHash('sha256').update(state).digest('hex');
-const BEGIN = sql.begin.replace('{history}', HISTORY_SQL.postgres);
+const BEGIN = sql.begin.replace('{history}', HISTORY_SQL.postgres).replace('{pruned}', 'null');
 let ids = 0;
 
 /** The coordinator's three statements on its own table, each with a commit of its own. */
 async function byHand(): Promise<void> {
   const id = `by hand ${String(ids++)}`;
-  const run = (text: string, ...values: unknown[]) =>
-    pool.query(
-      text,
-      values.map((value) => [value]),
-    );
+  const columns = (...values: unknown[]): unknown[] => values.map((value) => [value]);
   const write = async (why: string, before: string, status: string, delayMs: number): Promise<void> => {
     const row = [id, 1, why, status, null, state, null, 1, delayMs, 0, null, null, null];
-    const { rowCount } = await run(STORE, ...row, 'me', before, digest, null, null, '', null, null);
+    const values = columns(...row, 'me', before, digest, null, null, '', null, null);
+    // The states are lines of one text, and no array.
+    const { rowCount } = await pool.query(STORE, values.with(5, state));
     assert.equal(rowCount, 1);
   };
-  await run(BEGIN, id, 'x', 1, '', 'trying', 'null', state, null, 60_000, 15_000, 'me', false, null);
+  await pool.query(
+    BEGIN,
+    columns(id, 'x', 1, '', 'trying', 'null', state, null, 60_000, 15_000, 'me', false, null),
+  );
   await write('decision', 'trying', 'confirming', 15_000);
   await write('end', 'confirming', 'confirmed', 0);
 }
