@@ -44,9 +44,9 @@ export interface Lease extends AsyncDisposable {
   /** Milliseconds for which it is still held without a renewal, less the clock drift; zero once it is not held. */
   remainingMs(): number;
   /**
-   * Renews it now, for `leaseMs` from now, which also becomes its lease for later renewals. Resolves with
-   * `remainingMs()`. Rejects with `LockLostError`, or with `LockBackendError` when the backend fails; it may still be
-   * held then.
+   * Renews it now, for `leaseMs` from now, which also becomes its lease for later renewals. It never shortens the time
+   * that is left. Resolves with `remainingMs()`. Rejects with `LockLostError`, or with `LockBackendError` when the
+   * backend fails; it may still be held then.
    */
   extend(leaseMs?: number): Promise<number>;
   /** Throws `LockLostError` if it is not held. */
