@@ -15,10 +15,10 @@ async function open(site: Site, kind: Database, run: (input: unknown, call: Task
   return { coordinator, tasks: taskClient(coordinator, task) };
 }
 
+/** The stored times stay as they are, because the key is a hash of one of them. */
 export const deletedTaskStores: Store[] = DATABASES.map((kind) => ({
   name: `deleted-tasks-${kind}`,
   since: 7,
-  serverTimes: true,
   async write(site) {
     const { BranchRefused, idempotencyKey } = await import('@quorate/tcc-saga');
     const keys = new Map<string, string>();
