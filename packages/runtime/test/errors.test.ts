@@ -1,3 +1,4 @@
+import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { DeadlineError, InvalidOptionError, QuorateError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
@@ -18,6 +19,24 @@ describe('QuorateError', () => {
       value: 3,
       expected: 'one, got from two',
     });
+  });
+
+  it.each([
+    ['a pool', { options: { connectionString: 'postgres://me:hunter2@db/shop' } }],
+    ['a client that is a function', Object.assign(() => undefined, { pass: 'hunter2' })],
+    ['an address', 'postgres://me:hunter2@db/shop'],
+    ['an address without a user', 'redis://:p@ss/hunter2@cache'],
+    ['a list of addresses', 'amqp://a:hunter2@one, amqp://a:hunter2@two'],
+  ])('keeps the password of %s out of logs, and the value for the program', (_, value) => {
+    const error = new InvalidOptionError('tx', value, 'a transaction');
+    expect(inspect(error, { depth: null }) + JSON.stringify(error)).not.toContain('hunter2');
+    expect(error.value).toBe(value);
+  });
+
+  it.each([3, NaN, 'postgres://me@db:5432/shop'])('shows the invalid value %s in logs', (value) => {
+    const error = new InvalidOptionError('tx', value, 'a transaction');
+    expect(Object.entries(error)).toContainEqual(['value', value]);
+    expect(error.message).toContain(String(value));
   });
 
   it('has a cause only if one was given, even if that is undefined', () => {

@@ -56,22 +56,27 @@ function ownBrand(constructor: unknown): string | undefined {
     : undefined;
 }
 
+const PASSWORD_IN_ADDRESS = /(?<=:\/\/[^\s/:]*:)\S{1,1024}(?=@)/g;
+
 /** An option or argument that cannot be honoured. Nothing was done. Code `INVALID_OPTION`. */
 export class InvalidOptionError extends QuorateError {
   static override readonly brand: string = '@quorate/runtime#InvalidOptionError';
 
   /** The option's name, such as `timeoutMs`. */
   readonly option: string;
-  /** The value that was given. */
+  /** The value that was given. Logs leave it out if it is an object, such as a pool, or an address with a password. */
   readonly value: unknown;
   /** The values that are allowed, as in the message: `an integer from 1 to 10`. */
   readonly expected: string;
 
   constructor(option: string, value: unknown, expected: string) {
-    super('INVALID_OPTION', `${option} must be ${expected}, got ${describeValue(value)}`);
+    const shown = typeof value === 'string' ? value.replaceAll(PASSWORD_IN_ADDRESS, '***') : value;
+    super('INVALID_OPTION', `${option} must be ${expected}, got ${describeValue(shown)}`);
     this.option = option;
     this.value = value;
     this.expected = expected;
+    const mayHoldPassword = Object(value) === value || !Object.is(shown, value);
+    if (mayHoldPassword) Object.defineProperty(this, 'value', { enumerable: false });
   }
 }
 
