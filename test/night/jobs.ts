@@ -1,8 +1,9 @@
 /**
  * The nightly jobs, in lanes for two cores.
  *
- * - The lane `servers` has the jobs that run in real time, and needs one core. They would starve each other, so they take turns.
- * - Each soak has a lane of its own, because it keeps a steady rate for a fixed time. Together they take the other core.
+ * - Each soak has a lane of its own, because it keeps a steady rate for a fixed time. Together they can take more than one core.
+ * - The lane `installs` runs beside them, because its jobs only get slower on a busy machine.
+ * - The lane `servers` has the jobs that run in real time and miss deadlines on a busy machine. They come afterwards, and take turns.
  * - The lane `virtual` has the jobs that run in virtual time. Each uses one core, so they begin when the soaks have ended.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -17,23 +18,27 @@ const WITH_CONSENSUS = ['raft-core', 'paxos-core', 'zab-core', 'distributed-lock
 const SEEDS_PER_MULTIPLE = 100_000;
 const packages = join(import.meta.dirname, '../../packages');
 
-const ON_SERVERS = {
+const INSTALLS = {
   'installs/stacks': 'npm run test:installs -- nextjs bundled-function manual-commands migration-tools',
+  'installs/registry': 'npm run test:installs -- registry names',
+  'installs/peers': 'npm run test:installs -- peers',
+};
+
+const ON_SERVERS = {
   examples: 'TEST_TIER=night npm test -- --maxWorkers=2 examples/',
   'statement-texts': 'npm test -- test/integration/statement-texts.test.ts',
   behaviour: 'npm run check:behaviour -- --workers 2 examples brokers test/integration/snippets.test.ts',
-  'installs/registry': 'npm run test:installs -- registry names',
   'kafka/tests': 'npm run test:kafka',
   'installs/examples': 'npm run test:installs -- examples',
-  'installs/peers': 'npm run test:installs -- peers',
   'mongodb/clusters': 'TEST_TIER=night npm test -- --maxWorkers=1 packages/mongodb/test/clusters/',
   silence: 'TEST_TIER=night npm test -- test/integration/silence.test.ts test/simulation/stuck.test.ts',
 };
 
-export const LANES_AFTER = { virtual: SOAKED.map((database) => `soak/${database}`) };
+const SOAKS = SOAKED.map((database) => `soak/${database}`);
+export const LANES_AFTER = { servers: [...SOAKS, 'installs'], virtual: SOAKS };
 
 export function nightlyJobs(budgetMinutes: number): Job[] {
-  const soakMinutes = Math.min(LONGEST_SOAK_MINUTES, budgetMinutes / 2);
+  const soakMinutes = Math.min(LONGEST_SOAK_MINUTES, budgetMinutes / 3);
   return [
     ...SOAKED.map((database): FixedJob => ({
       name: `soak/${database}`,
@@ -41,6 +46,7 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       command: `npm run soak -- --database ${database} --minutes ${soakMinutes}`,
     })),
 
+    ...Object.entries(INSTALLS).map(([name, command]): FixedJob => ({ name, lane: 'installs', command })),
     ...Object.entries(ON_SERVERS).map(([name, command]): FixedJob => ({ name, lane: 'servers', command })),
     {
       name: 'mongodb/sagas',
