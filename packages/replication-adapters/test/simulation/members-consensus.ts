@@ -28,23 +28,28 @@ const IDS = [...FIRST, 'n4', 'n5', 'n6'];
 const CALL = { timeoutMs: 600 };
 const CHANGE_MS = 1_500;
 
-const scenario = (name: string, cutsPower: boolean): Scenario => ({
+/** What else happens at the moment when a change is acknowledged. */
+type Mishap = 'none' | 'power cut' | 'lost frames';
+
+const scenario = (name: string, mishap: Mishap): Scenario => ({
   name,
   options: { network: { sessionTimeoutMs: 300 } },
   async run(simulation) {
-    const world = new World(simulation);
+    const world = new World(simulation, mishap);
     await simulation.runUntil(() => world.isWarm(), 30_000);
     if (simulation.random() < 0.3) world.loseMember();
-    for (let n = 0; n < 2; n++) void world.operate(cutsPower);
+    for (let n = 0; n < 2; n++) void world.operate();
     const faults = ['crash', 'pause', 'partition', 'isolate', 'clog', 'reset'] as const;
     if (simulation.random() < 0.9) nemesis(simulation, { durationMs: FAULTS_MS, nodes: IDS, faults });
     await twoPhases(simulation, { faultsMs: FAULTS_MS, withinMs: 60_000, progress: () => world.converge() });
   },
 });
 
-export const consensusMembersScenario = scenario('members-consensus', false);
+export const consensusMembersScenario = scenario('members-consensus', 'none');
 /** The power also fails at the moment when a change is acknowledged. */
-export const powerCutScenario = scenario('members-consensus-power', true);
+export const powerCutScenario = scenario('members-consensus-power', 'power cut');
+/** The frames that are on their way at that moment are lost, and a leader dies as soon as it has applied its own removal. */
+export const lostFramesScenario = scenario('members-consensus-lost-frames', 'lost frames');
 
 class World {
   readonly #ledger = new Ledger();
@@ -60,7 +65,10 @@ class World {
   #values = 0;
   #isCalm = false;
 
-  constructor(private readonly simulation: Simulation) {
+  constructor(
+    private readonly simulation: Simulation,
+    private readonly mishap: Mishap,
+  ) {
     for (const id of IDS) {
       const medium = createMemoryMedium();
       simulation.node(id, (process) => {
@@ -78,20 +86,26 @@ class World {
     this.#switchOff(this.#pick(FIRST));
   }
 
-  async operate(cutsPower: boolean): Promise<void> {
-    const { simulation } = this;
+  async operate(): Promise<void> {
+    const { simulation, mishap } = this;
     for (;;) {
       await simulation.sleep(simulation.random() * 800);
       if (this.#isCalm) return;
       const change = this.#plan();
       await this.#insist(change);
       this.#members = [...this.#members, ...change.add].filter((id) => !change.remove.includes(id));
+      if (mishap === 'lost frames') this.#resetConnections();
       for (const id of change.remove) this.#switchOff(id);
-      if (cutsPower && simulation.random() < 0.4) this.#cutPower();
+      if (mishap === 'power cut' && simulation.random() < 0.4) this.#cutPower();
       // As if the answer had been lost.
       if (simulation.random() < 0.3) await this.#insist(change);
       this.#removable = [...this.#removable, ...change.add];
     }
+  }
+
+  #resetConnections(): void {
+    for (const [at, id] of IDS.entries())
+      for (const other of IDS.slice(at + 1)) this.simulation.network.reset(id, other);
   }
 
   /** All nodes lose what they have not stored, and what is on its way to them, such as the news that a change is committed. */
@@ -207,11 +221,25 @@ class World {
     await transport.start();
     const node = await replicate<string>({ mode: 'consensus', log, runtime });
     this.#nodes.set(id, { node, log });
+    if (this.mishap === 'lost frames') void this.#dieOnLeaving(id, log);
     while (!this.#isCalm) {
       await this.#act(id, node, runtime.random(), runtime.random()).catch((error: unknown) => {
         if (!(error instanceof ReplicationError)) throw error;
       });
       await sleep(runtime, runtime.random() * 150);
+    }
+  }
+
+  /** Nobody else learns from this node that its removal is committed. */
+  async #dieOnLeaving(id: string, log: ConsensusOptions<string>['log']): Promise<void> {
+    let led = false;
+    for await (const { leader, membership } of log.watch()) {
+      if (led && ![...membership.voters, ...(membership.outgoing ?? [])].includes(id)) {
+        this.#resetConnections();
+        this.#switchOff(id);
+        return;
+      }
+      led = leader === id;
     }
   }
 

@@ -1,4 +1,4 @@
-import { consensusMembersScenario, powerCutScenario } from './members-consensus.js';
+import { consensusMembersScenario, lostFramesScenario, powerCutScenario } from './members-consensus.js';
 import { replacementScenario } from './members-replacement.js';
 import { membersScenario } from './members-world.js';
 
@@ -6,5 +6,6 @@ export const scenarios = [
   ...(['primary', 'quorum', 'multi-primary', 'causal'] as const).map(membersScenario),
   consensusMembersScenario,
   powerCutScenario,
+  lostFramesScenario,
   replacementScenario,
 ];

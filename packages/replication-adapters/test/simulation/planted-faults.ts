@@ -83,7 +83,7 @@ export const faults = [
     find: 'await createKvClient(this.log).delete(FORMER_MEMBER, options);',
     replace: 'await Promise.resolve(options);',
     scenarioFile: 'members.scenario.ts',
-    scenario: 'members-consensus-power',
+    scenario: 'members-consensus-lost-frames',
     found: /VIOLATION: (progress|members|errors)/,
   },
   {
@@ -92,7 +92,7 @@ export const faults = [
     find: 'const next = canLeave ? to : [...to, id];',
     replace: 'const next = to;',
     scenarioFile: 'members.scenario.ts',
-    scenario: 'members-consensus',
+    scenario: 'members-consensus-lost-frames',
     found: /VIOLATION: (progress|members|errors)/,
   },
 ];
