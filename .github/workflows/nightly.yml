@@ -25,7 +25,7 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends chromium default-jdk-headless maven
       # MongoDB comes from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
-      # The time beyond the default of two hours goes to seeds. For a failure, the table at the end has the command that replays it.
+      # The time beyond the default of four hours goes to seeds. For a failure, the table at the end has the command that replays it.
       - run: npm run test:night -- --minutes 300
       - uses: actions/upload-artifact@v4
         if: failure()

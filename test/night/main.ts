@@ -58,7 +58,7 @@ function readFlags(): { jobs: Job[]; minutes: number; firstSeed: number; list: b
     const { values, positionals: names } = parseArgs({
       allowPositionals: true,
       options: {
-        minutes: { type: 'string', default: '120' },
+        minutes: { type: 'string', default: '240' },
         seed: { type: 'string', default: String(1e6 + Math.floor(systemRuntime.random() * 1e9)) },
         list: { type: 'boolean', default: false },
       },
