@@ -49,7 +49,8 @@ async function run(file: string, program: string): Promise<string> {
   const code = await new Promise((resolve, reject) => {
     child.once('error', reject).once('close', resolve);
   });
-  expect({ code, stderr }, `${program}\n${stdout}`).toEqual({ code: 0, stderr: '' });
+  // The summary of CI shows only the beginning of this message.
+  expect({ code, stderr }, `${stderr}\n${program}\n${stdout}`).toEqual({ code: 0, stderr: '' });
   return stdout;
 }
 
