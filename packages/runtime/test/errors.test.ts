@@ -89,6 +89,8 @@ describe('describeValue', () => {
     [{ secret: 1 }, 'an object'],
     [new Uint8Array(3), 'Uint8Array of 3 bytes'],
     [() => 1, 'a function'],
+    [new Date(0), 'the Date 1970-01-01T00:00:00.000Z'],
+    [new Date(NaN), 'an invalid Date'],
   ])('shows a value shortly: %#', (value, shown) => {
     expect(describeValue(value)).toBe(shown);
   });

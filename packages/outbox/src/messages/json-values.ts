@@ -91,6 +91,24 @@ export function findLoss(given: unknown): Loss | undefined {
   return undefined;
 }
 
+/** The path of the `bigint` at which `JSON.stringify` throws. It is empty if that throws for another reason, such as a cycle. */
+export function pathOfBigint(payload: unknown): string {
+  const paths = new Map<unknown, string>();
+  let found = '';
+  try {
+    JSON.stringify(payload, function (this: unknown, name: string, value: unknown): unknown {
+      const above = paths.get(this);
+      const path = above === undefined ? '' : `${above}${Array.isArray(this) ? `[${name}]` : `.${name}`}`;
+      if (typeof value === 'bigint') found = path;
+      else paths.set(value, path);
+      return value;
+    });
+  } catch {
+    // The caller has this error already.
+  }
+  return found;
+}
+
 function lossOfInstance(value: object): Loss | undefined {
   if (types.isSet(value)) return lost('a Set', '{}', 'an array: [...set]');
   if (types.isMap(value)) return lost('a Map', '{}', 'Object.fromEntries(map)');

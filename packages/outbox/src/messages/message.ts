@@ -10,7 +10,7 @@ import {
 } from '@quorate/runtime';
 import { describeValue, isDate } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
-import { type AsJson, findLoss } from './json-values.js';
+import { type AsJson, findLoss, pathOfBigint } from './json-values.js';
 import { KEYED_HEADER } from './keyed.js';
 
 /** Topics and the payloads that they carry; `Record<string, unknown>` where nothing is known about them. */
@@ -237,7 +237,11 @@ function dueTimeOf(
 export function timeOption(option: string, time: unknown): number {
   const ms = isDate(time) ? time.getTime() : time;
   if (typeof ms !== 'number' || !(ms >= 0 && ms <= LAST_TIME))
-    throw new InvalidOptionError(option, time, 'a Date, or milliseconds since the Unix epoch, before 2200');
+    throw new InvalidOptionError(
+      option,
+      time,
+      'a Date, or milliseconds since the Unix epoch, from 1970 to 2199',
+    );
   return Math.ceil(ms);
 }
 
@@ -269,7 +273,7 @@ function toJson(at: string, value: unknown, maxBytes: number): string {
   } catch (cause) {
     throw new InvalidMessageError(
       'PAYLOAD_NOT_JSON',
-      `${at} cannot be written as JSON: ${describeError(cause)}`,
+      `${at}${pathOfBigint(value)} cannot be written as JSON: ${describeError(cause)}`,
       { cause },
     );
   }

@@ -12,6 +12,7 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
+import { reportExtraArgument } from '@quorate/runtime/internal';
 import {
   type Dialect,
   inSchema,
@@ -244,7 +245,11 @@ export function routedOutbox(
   };
   return {
     ...(slot === undefined && { [TEMPLATES]: templates }),
-    async publish(given, messages) {
+    async publish(given, messages, extra?: unknown) {
+      reportExtraArgument(
+        extra,
+        'a message has its options beside the payload, as in publish(tx, { topic, payload, delayMs })',
+      );
       const tx = store.transactionOf(given);
       const many = Array.isArray(messages);
       const list = (many ? messages : [messages]) as readonly OutgoingMessage[];

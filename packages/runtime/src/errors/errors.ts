@@ -1,3 +1,5 @@
+import { isDate } from '../values/built-ins.js';
+
 /** Options of every error of the toolkit. */
 export interface QuorateErrorOptions {
   /** The error that led to this one. */
@@ -120,6 +122,8 @@ function describe(value: unknown): string {
       return `a function`;
     case 'object':
       if (value === null) return 'null';
+      if (isDate(value))
+        return Number.isNaN(value.getTime()) ? 'an invalid Date' : `the Date ${value.toISOString()}`;
       if (ArrayBuffer.isView(value)) return `${value.constructor.name} of ${String(value.byteLength)} bytes`;
       return Array.isArray(value) ? `an array of ${String(value.length)}` : `an object`;
     default:

@@ -1,5 +1,6 @@
 /** Options that have no effect, but that a release has accepted. Refusing them would stop its programs, so they are reported. */
 import { platform } from '#platform';
+import { isPlainObject } from '../values/built-ins.js';
 import { errorReporter, type ErrorReportOptions } from './error-reporter.js';
 import { QuorateError } from './errors.js';
 
@@ -22,6 +23,16 @@ export function reportIgnoredOption(
     warned.add(problem);
     platform.warn(error);
   }
+}
+
+/**
+ * Gives the process one warning for each option in an argument after the last one, as in `begin({ input }, { tx })`. Other values pass,
+ * because `map` adds an index to every call.
+ */
+export function reportExtraArgument(extra: unknown, advice: string): void {
+  if (!isPlainObject(extra)) return;
+  for (const [name, value] of Object.entries(extra as object))
+    if (value !== undefined) reportIgnoredOption({}, `${name} in an extra argument`, advice);
 }
 
 /** Fails to compile, and names the missing ones, unless `Name` covers all options. */

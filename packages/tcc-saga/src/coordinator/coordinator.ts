@@ -19,6 +19,7 @@ import {
   drainOption,
   limitedDrain,
   localConcurrencyOption,
+  reportExtraArgument,
   reportUnknownOptions,
   sleepAfterOption,
 } from '@quorate/runtime/internal';
@@ -257,7 +258,12 @@ class TccCoordinator implements Coordinator<Transaction> {
     this.#worker.resize(name, localConcurrency);
   }
 
-  begin(definition: AnyDefinition, options: BeginOptions<unknown, Transaction>): Promise<BeginResult> {
+  begin(
+    definition: AnyDefinition,
+    options: BeginOptions<unknown, Transaction>,
+    extra?: unknown,
+  ): Promise<BeginResult> {
+    reportExtraArgument(extra, 'a saga takes its options beside the input, as in begin(saga, { input, tx })');
     return begin(this.#begins, definition, options);
   }
 

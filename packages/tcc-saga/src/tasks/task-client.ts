@@ -1,5 +1,6 @@
 /** The client of a task: a job queue on the rows of one definition. */
 import { InvalidOptionError } from '@quorate/runtime';
+import { reportExtraArgument } from '@quorate/runtime/internal';
 import { progressOf, snapshots } from '../clients/snapshots.js';
 import { internalsOf } from '../coordinator/client/internals.js';
 import type { Coordinator } from '../coordinator/contract.js';
@@ -44,7 +45,10 @@ export function taskClient<Input, Result, Progress, Tx>(
   );
 
   const client: TaskClient = {
-    begin: (options) => queues.begin(task, options),
+    begin(options, extra?: unknown) {
+      reportExtraArgument(extra, 'a task takes its options beside the input, as in begin({ input, tx })');
+      return queues.begin(task, options);
+    },
     beginMany: (tasks, options) => queues.beginMany(task, tasks, options),
     remove: (id, options) => queues.remove(name, id, options),
     clear: (options) => queues.clear(name, options),
