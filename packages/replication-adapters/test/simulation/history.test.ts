@@ -2,9 +2,10 @@
 import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { backupCounts } from './history-backups.js';
-import { consensusCounts } from './history-consensus.js';
+import { consensusCounts, consensusScenario } from './history-consensus.js';
 import { counts } from './history-world.js';
 import { scenarios } from './history.scenario.js';
+import { runMoreSeeds } from './more-seeds.js';
 
 /** A few seeds cannot meet every hard case. */
 const isFullRun = testSeeds(24).count >= 24;
@@ -29,16 +30,20 @@ describe('a group whose store is emptied, set back or swapped', () => {
       await checkSeeds(scenario, { from: 501_190, count: 1 });
   });
 
-  it.runIf(isFullRun)('met every fault at both moments, and both refusals', () => {
+  it.runIf(isFullRun)('met every fault at both moments, and both refusals', async () => {
     const faults = ['emptied', 'set-back', 'swapped'].flatMap((kind) => [`${kind} down`, `${kind} running`]);
-    expect(Object.keys(counts).sort()).toEqual(
-      [...faults, 'earlier copy refused', 'stranger refused'].sort(),
+    const cases = [...faults, 'earlier copy refused', 'stranger refused'].sort();
+    await runMoreSeeds(
+      scenarios,
+      testSeeds(24),
+      () => cases.every((name) => name in counts) && backupCounts.refused > 0,
     );
+    expect(Object.keys(counts).sort()).toEqual(cases);
     expect(Math.min(backupCounts.made, backupCounts.refused)).toBeGreaterThan(0);
   });
 
-  it.runIf(isFullRun)('met every fault of the mode consensus, and both refusals', () => {
-    expect(Object.keys(consensusCounts).sort()).toEqual([
+  it.runIf(isFullRun)('met every fault of the mode consensus, and both refusals', async () => {
+    const cases = [
       'all emptied',
       'all restored',
       'all swapped',
@@ -46,6 +51,10 @@ describe('a group whose store is emptied, set back or swapped', () => {
       'follower set back',
       'log refused',
       'token refused',
-    ]);
+    ];
+    await runMoreSeeds([consensusScenario], testSeeds(24), () =>
+      cases.every((name) => name in consensusCounts),
+    );
+    expect(Object.keys(consensusCounts).sort()).toEqual(cases);
   });
 });

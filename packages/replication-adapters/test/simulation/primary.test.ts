@@ -3,6 +3,7 @@ import { checkSeeds, runSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { blindCandidate, hastyReaper, lazyDisk } from './planted.js';
 import { scenarios } from './primary.scenario.js';
+import { runMoreSeeds } from './more-seeds.js';
 import { counts, primaryScenario } from './primary-world.js';
 
 /** A few seeds cannot meet every hard case. */
@@ -13,7 +14,8 @@ describe('a group with a primary, while nodes, disks, clocks and the network fai
     await checkSeeds(scenario, testSeeds(25));
   });
 
-  it.runIf(isFullRun)('met every hard case', () => {
+  it.runIf(isFullRun)('met every hard case', async () => {
+    await runMoreSeeds(scenarios, testSeeds(25), () => Object.values(counts).every((count) => count > 0));
     for (const [name, count] of Object.entries(counts)) expect(count, name).toBeGreaterThan(0);
   });
 
