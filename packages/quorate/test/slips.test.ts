@@ -36,7 +36,8 @@ it('warns of options in an argument after the last one', async () => {
 
 it('does not warn of the arguments that map adds', async () => {
   const { q, warnings } = await open();
-  const begun = await Promise.all([{ input: 1 }, { input: 2 }].map(q.task(mail).begin));
+  const mails = q.task(mail);
+  const begun = await Promise.all([{ input: 1 }, { input: 2 }].map(mails.begin.bind(mails)));
   await new Promise(setImmediate);
   expect([begun.map(({ created }) => created), warnings]).toEqual([[true, true], []]);
 });
