@@ -152,6 +152,15 @@ describe('the position', () => {
     },
   );
 
+  it('is no loss when a rebalance begins at an earlier commit, and one when the client goes back later', async () => {
+    const { state, moved } = await afterRebalance();
+    for (const offset of [1n, 2n, 3n, 4n]) moved({ ...PLACE, offset }, 0n);
+    await expect.poll(() => state.commits).toEqual([3n, 4n]);
+    expect(state.errors).toEqual([]);
+    moved({ ...PLACE, offset: 2n }, 0n);
+    expect(state.errors).toEqual([expect.stringContaining('MESSAGES_LOST')]);
+  });
+
   it('does not pass a record that came during the close', async () => {
     const { state, broker, subscribe } = scene();
     const [begun, slow] = [deferred(), deferred()];

@@ -268,6 +268,9 @@ class Session {
     const progress = this.#partitions.get(partitionName(position));
     this.#tellsPosition = true;
     if (progress === undefined || progress.recalled.signal.aborted) return;
+    // A new coordinator may lack the last commits (KAFKA-20634). To begin at an earlier one repeats records, and loses none.
+    const beginsAtCommit = progress.next === undefined && offset > 0n && offset > (oldest ?? 0n);
+    if (beginsAtCommit && offset < (progress.committed ?? 0n)) progress.committed = offset;
     const { next = -1n, committed = 0n } = progress;
     // A client that finds no offset of the group begins at 0 in a new topic, without having been out of range.
     if ((oldest !== undefined || offset === 0n) && offset < committed) {
