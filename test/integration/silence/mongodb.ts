@@ -53,7 +53,9 @@ export const rows: Row[] = [
         .step('a', { run: () => 1, compensate: 'none' })
         .onCompleted((session) => work(db, session));
       const definitions = [order];
-      const outside = createCoordinator({ db: databaseAt(site.directUrl, site), definitions });
+      // The observer is not under test, and its first statement makes the collections and indexes.
+      const direct = mongoDatabase(databaseAt(site.directUrl, site).db, { timeoutMs: 60_000 });
+      const outside = createCoordinator({ db: direct, definitions });
       await outside.list();
       const coordinator = createCoordinator({
         db,
