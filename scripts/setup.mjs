@@ -1,7 +1,7 @@
 // Sets up a fresh clone with nothing but Node and npm. Takes a few milliseconds if that is already done.
 // .npmrc keeps npm from running the scripts of dependencies, so SQLite is built here; with `--no-sqlite` it is not.
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, symlinkSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { hasSqlite } from './has-sqlite.mjs';
 
@@ -70,8 +70,25 @@ function npm(what, ...args) {
   console.error(`[setup] ready after ${Number((process.hrtime.bigint() - started) / 1_000_000_000n)} s`);
 }
 
-if (!installed()) npm('installing dependencies with npm ci', 'ci', '--no-audit', '--no-fund');
-if (!process.argv.includes('--no-sqlite') && !hasSqlite()) {
+/** A build fits one major version of Node. Each is kept, because .ci/run changes between two versions. */
+function provideSqlite() {
+  const folder = join(root, 'node_modules/better-sqlite3');
+  const inUse = join(folder, 'build/Release/better_sqlite3.node');
+  const kept = join(folder, `builds/${process.platform}-${process.arch}-${process.versions.modules}.node`);
+  if (existsSync(kept)) return copyWhole(kept, inUse);
   useLocalHeaders();
+  // Fully optimised, SQLite would take longer to compile than all tests spend in it.
+  process.env.CFLAGS ??= '-O1';
+  process.env.CXXFLAGS ??= '-O1';
   npm('fetching or compiling SQLite, this once', 'rebuild', 'better-sqlite3', '--ignore-scripts=false');
+  copyWhole(inUse, kept);
 }
+
+/** Leaves no part of a file behind, and does not disturb a process that has loaded the old one. */
+function copyWhole(from, to) {
+  cpSync(from, `${to}.${process.pid}`);
+  renameSync(`${to}.${process.pid}`, to);
+}
+
+if (!installed()) npm('installing dependencies with npm ci', 'ci', '--no-audit', '--no-fund');
+if (!process.argv.includes('--no-sqlite') && !hasSqlite()) provideSqlite();
