@@ -7,9 +7,33 @@ on:
 concurrency: release
 
 jobs:
+  # Only a run that is started by hand publishes, and only after these have passed on its commit.
+  checks:
+    if: github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    permissions:
+      contents: read
+    strategy:
+      matrix:
+        run: [bash .ci/run, npm run test:release]
+    container:
+      image: node:20-bookworm
+      options: --shm-size=4g --init --cap-add=NET_ADMIN
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get update && apt-get install -y --no-install-recommends iptables chromium default-jdk-headless maven
+      - uses: mamba-org/setup-micromamba@v2
+      - run: ${{ matrix.run }}
+
   # Changesets that wait make a pull request with their versions and changelogs. Once it is merged, a run that is started
   # by hand publishes the packages.
   release:
+    needs: checks
+    if: ${{ !cancelled() && (needs.checks.result == 'success' || github.event_name == 'push') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

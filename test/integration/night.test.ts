@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, it } from 'vitest';
-import { nightlyJobs } from '../night/jobs.js';
+import { nightlyJobs, RELEASE_JOBS } from '../night/jobs.js';
 import { type Job, type NightOptions, runNight } from '../night/runner.js';
 import { tableOf } from '../night/table.js';
 
@@ -134,9 +134,16 @@ it.runIf(process.platform === 'linux').concurrent('leaves no process behind', as
   await expect.poll(() => ['child', 'server'].map(pidOf).filter(isRunning)).toEqual([]);
 });
 
+it('a release runs every nightly job but the soaks and those with seeds', ({ expect }) => {
+  for (const job of nightlyJobs(120)) {
+    const isRun = RELEASE_JOBS.some(({ name }) => name === job.name);
+    expect(isRun, job.name).toBe('command' in job && !job.name.startsWith('soak/'));
+  }
+});
+
 it('the nightly jobs name scripts and files that exist', ({ expect }) => {
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  const jobs = nightlyJobs(120);
+  const jobs = [...nightlyJobs(120), ...RELEASE_JOBS];
   expect(jobs.map(({ name }) => name)).toContain('simulations/raft-core');
   for (const command of jobs.map((job) => ('command' in job ? job.command : job.round(1, 1)))) {
     expect(Object.keys(scripts)).toContain(/npm (?:run )?(\S+)/.exec(command)?.[1]);

@@ -34,6 +34,26 @@ const ON_SERVERS = {
   silence: 'TEST_TIER=night npm test -- test/integration/silence.test.ts test/simulation/stuck.test.ts',
 };
 
+/** Checks that neither CI nor the night runs. */
+const ONLY_FOR_A_RELEASE = {
+  'behaviour-1.1.0': 'npm run check:behaviour -- --workers 2 --release f59c0806',
+  'installs/readme': 'npm run test:installs -- readme',
+  'installs/versions': 'npm run test:installs -- versions',
+  'installs/orms': 'npm run test:installs -- orms',
+  'other-runtimes': 'npm run test:other-runtimes',
+  newest: 'npm run test:newest',
+};
+
+/** The jobs that the night and a release share. */
+const CHECKS: readonly FixedJob[] = [
+  ...jobsOf('installs', INSTALLS),
+  ...jobsOf('servers', ON_SERVERS),
+  { name: 'planted-faults', lane: 'virtual', command: 'npm run test:planted-faults' },
+];
+
+/** The jobs of `npm run test:release`: all that CI leaves out, apart from soaks and searches over seeds. */
+export const RELEASE_JOBS: readonly FixedJob[] = [...CHECKS, ...jobsOf('servers', ONLY_FOR_A_RELEASE)];
+
 const SOAKS = SOAKED.map((database) => `soak/${database}`);
 export const LANES_AFTER = { servers: [...SOAKS, 'installs'], virtual: SOAKS };
 
@@ -46,8 +66,7 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       command: `npm run soak -- --database ${database} --minutes ${soakMinutes}`,
     })),
 
-    ...Object.entries(INSTALLS).map(([name, command]): FixedJob => ({ name, lane: 'installs', command })),
-    ...Object.entries(ON_SERVERS).map(([name, command]): FixedJob => ({ name, lane: 'servers', command })),
+    ...CHECKS,
     {
       name: 'mongodb/sagas',
       lane: 'servers',
@@ -62,7 +81,6 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       ran: (output) => output.match(/^seed \d+ on kafka passed$/gm)?.length ?? 0,
     },
 
-    { name: 'planted-faults', lane: 'virtual', command: 'npm run test:planted-faults' },
     {
       // fast-check takes one seed for all cases of a property.
       name: 'properties',
@@ -86,6 +104,10 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
     },
   ];
+}
+
+function jobsOf(lane: string, commands: Readonly<Record<string, string>>): FixedJob[] {
+  return Object.entries(commands).map(([name, command]) => ({ name, lane, command }));
 }
 
 /** Rounds are multiples of the usual seeds, since some tests demand that their seeds have met every kind of fault. */

@@ -1,12 +1,13 @@
-// The command `npm run test:night`. docs/internals/testing.md describes it.
+// The commands `npm run test:night` and `npm run test:release`. docs/internals/testing.md describes them.
 import { mkdirSync, readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { integerOption, numberOption, systemRuntime } from '@quorate/runtime';
-import { LANES_AFTER, nightlyJobs } from './jobs.js';
+import { LANES_AFTER, nightlyJobs, RELEASE_JOBS } from './jobs.js';
 import { type Job, type JobResult, runNight } from './runner.js';
 import { tableOf } from './table.js';
 
-const USAGE = 'usage: npm run test:night -- [--minutes N] [--seed N] [--list] [job or its first part …]';
+const USAGE =
+  'usage: npm run test:night|test:release -- [--minutes N] [--seed N] [--list] [job or its first part …]';
 const LOGS = 'night-logs';
 const SHOWN_LINES = 40;
 /** Supervisors give their servers three seconds, and then remove the servers' folders. */
@@ -58,13 +59,18 @@ function readFlags(): { jobs: Job[]; minutes: number; firstSeed: number; list: b
     const { values, positionals: names } = parseArgs({
       allowPositionals: true,
       options: {
-        minutes: { type: 'string', default: '240' },
+        minutes: { type: 'string' },
+        release: { type: 'boolean', default: false },
         seed: { type: 'string', default: String(1e6 + Math.floor(systemRuntime.random() * 1e9)) },
         list: { type: 'boolean', default: false },
       },
     });
-    const minutes = numberOption('--minutes', Number(values.minutes), { min: 0.2, max: 1_440 });
-    const all = nightlyJobs(minutes);
+    // The night fills its budget with seeds. For a release, the budget only ends a job that hangs.
+    const minutes = numberOption('--minutes', Number(values.minutes ?? (values.release ? 480 : 240)), {
+      min: 0.2,
+      max: 1_440,
+    });
+    const all = values.release ? RELEASE_JOBS : nightlyJobs(minutes);
     const isNamed = (job: Job, name: string): boolean => `${job.name}/`.startsWith(`${name}/`);
     const unknown = names.find((name) => !all.some((job) => isNamed(job, name)));
     if (unknown !== undefined)
