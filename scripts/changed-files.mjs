@@ -16,14 +16,19 @@ const ONLY_ENDING = /^[*/]+\.\w+$/;
 
 /** Vitest's hook: returns the files that git reports as changed, and the tests that they can break. */
 export function findChangedFiles({ root, changedSince }) {
-  const changed = [
+  const changed = changedInGit(root, changedSince);
+  return [...changed, ...testSelector(root)(changed)];
+}
+
+/** The files that are new or changed in the working tree, or in the commits since this branch left `changedSince`. */
+export function changedInGit(root, changedSince) {
+  return [
     ...git(root, 'diff', '--name-only', '--relative', 'HEAD'),
     ...git(root, 'ls-files', '--others', '--exclude-standard'),
     ...(typeof changedSince === 'string'
       ? git(root, 'diff', '--name-only', '--relative', `${changedSince}...HEAD`)
       : []),
   ];
-  return [...changed, ...testSelector(root)(changed)];
 }
 
 export default { findChangedFiles };
