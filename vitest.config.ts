@@ -22,6 +22,9 @@ const limits = { testTimeout: 300_000, hookTimeout: 300_000, expect: { poll: { t
 /** Tests whose server is missing are skipped and listed. In CI they fail. */
 const withoutServers = process.env['CI'] ? {} : { runner: 'packages/testing/src/skipping-runner.ts' };
 
+/** A tier has hundreds of files, so it shows only its progress, its failures and a summary. */
+const isWholeTier = ['quick', 'slow'].includes(process.env['TEST_TIER'] ?? '');
+
 /**
  * - `unit` needs nothing but Node; one process, no isolation, so that it is quick
  * - `simulation` runs in virtual time, over many seeds
@@ -36,7 +39,10 @@ export default defineConfig({
     maxWorkers: 2 * availableParallelism(),
     sequence: { sequencer: InTurns },
     forceRerunTriggers: BREAK_ALL.map((name) => `**/${name}`),
-    reporters: ['default', './scripts/vitest-summary.mjs'],
+    reporters: [
+      isWholeTier ? 'minimal' : 'default',
+      ['./scripts/vitest-summary.mjs', { progress: isWholeTier }],
+    ],
     projects: [
       {
         ...sources,

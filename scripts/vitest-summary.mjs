@@ -1,16 +1,53 @@
-import { appendFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 
 /** Files that take longer than this are listed, the slowest first. */
 const LONG_S = 10;
-const NAMED = 25;
-/** The file that .ci/run prints last. A run of vitest that a test starts must not write to it. */
-const { TEST_SUMMARY } = process.env;
-delete process.env.TEST_SUMMARY;
+const NAMED = 10;
+const PROGRESS_EVERY_S = 15;
+/** The path, without an ending, of the records that .ci/run reads. A run of vitest that a test starts must not write them. */
+const { TEST_RECORDS } = process.env;
+delete process.env.TEST_RECORDS;
 
-// Ends a run with a list of the slowest files, and one plain line that any tool can read.
+// Ends a run with a list of the slowest files, and one plain line that any tool can read. With `progress`, it also says
+// now and then how far the run is.
 export default class SummaryReporter {
+  #hasProgress;
+  #files = { all: 0, ended: 0, failed: 0 };
+  #shownAtS = -Infinity;
+
+  constructor({ progress = false } = {}) {
+    this.#hasProgress = progress;
+  }
+
+  onTestRunStart(files) {
+    this.#files = { all: files.length, ended: 0, failed: 0 };
+  }
+
+  onTestModuleEnd(module) {
+    this.#files.ended++;
+    if (module.state() === 'failed') this.#files.failed++;
+    if (!this.#hasProgress || process.uptime() < this.#shownAtS + PROGRESS_EVERY_S) return;
+    this.#shownAtS = process.uptime();
+    const { all, ended, failed } = this.#files;
+    const failures = failed > 0 ? `, ${failed} failed` : '';
+    process.stdout.write(
+      `[tests] ${ended} of ${all} files after ${this.#shownAtS.toFixed(0)} s${failures}\n`,
+    );
+  }
+
   onTestRunEnd(modules, unhandledErrors) {
-    if (TEST_SUMMARY) appendFileSync(TEST_SUMMARY, failuresOf(modules, unhandledErrors).join(''));
+    const files = modules
+      .map((module) => ({
+        file: module.relativeModuleId,
+        state: module.state(),
+        seconds: secondsOf(module.diagnostic()),
+      }))
+      .sort((a, b) => b.seconds - a.seconds);
+    if (TEST_RECORDS) {
+      const rows = files.map(({ file, state, seconds }) => `${seconds.toFixed(1)}\t${state}\t${file}\n`);
+      writeFileSync(`${TEST_RECORDS}.tsv`, rows.join(''));
+      writeFileSync(`${TEST_RECORDS}.failures`, failuresOf(modules, unhandledErrors).join(''));
+    }
     let passed = 0;
     let failed = 0;
     let skipped = 0;
@@ -24,11 +61,7 @@ export default class SummaryReporter {
       // A module that fails to load has no tests to fail.
       if (module.state() === 'failed' && module.errors().length > 0) failed++;
     }
-    const longest = modules
-      .map((module) => ({ file: module.relativeModuleId, seconds: secondsOf(module.diagnostic()) }))
-      .filter(({ seconds }) => seconds >= LONG_S)
-      .sort((a, b) => b.seconds - a.seconds)
-      .slice(0, NAMED);
+    const longest = files.filter(({ seconds }) => seconds >= LONG_S).slice(0, NAMED);
     if (longest.length > 0) {
       const lines = longest.map(({ file, seconds }) => `${seconds.toFixed(0).padStart(5)} s  ${file}\n`);
       process.stdout.write(`\nLongest files:\n${lines.join('')}`);

@@ -31,6 +31,10 @@ jobs:
           - { node: 24, run: npm run test:slow -- --shard=2/4 }
           - { node: 24, run: npm run test:slow -- --shard=3/4 }
           - { node: 24, run: npm run test:slow -- --shard=4/4 }
+          - node: 24
+            run: >-
+              npm run check:behaviour -- --except examples --except test/integration/snippets.test.ts
+              --except packages/brokers/test/integration/kafka-kit.test.ts
     # Debian and root: the tests install the servers that they need, as on a fresh machine. PostgreSQL wants more shared
     # memory than a container gets. A machine that vanishes is one whose packets are dropped.
     container:
@@ -83,6 +87,11 @@ jobs:
       MYSQL_URL: mysql://root:secret@mysql:3306/mysql
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # Some of these files also run on MongoDB, which comes from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
       - run: >-
           grep -rl "'mysql'" packages/*/test/integration examples/*/test/integration --include='*.test.ts'
           | xargs npm test -- --project integration

@@ -122,7 +122,7 @@ async function run(files: readonly string[]): Promise<Outcome[]> {
     {
       cwd: tree,
       stdio: 'inherit',
-      env: { SEEDS: '2', ...process.env, CI: 'true', TEST_TIER: undefined, TEST_SUMMARY: undefined },
+      env: { SEEDS: '2', ...process.env, CI: 'true', TEST_TIER: undefined, TEST_RECORDS: undefined },
     },
   );
   // After an interruption, vitest stops its servers first, and the tree is removed afterwards.

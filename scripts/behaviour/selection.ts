@@ -19,7 +19,7 @@ const TYPE_IMPORT = /^(?:import|export) type [^;]*;/gm;
 const INTERNAL = /^@quorate\/([^/]+)\/internal(?:\/|$)/;
 /** These check the repository, its scripts and its test servers, not what a program does. */
 const REPOSITORY =
-  /^packages\/testing\/|^test\/(?!deprecated\.)[^/]+$|^test\/integration\/(?:bench|changed-files|lint|night|types)\./;
+  /^packages\/testing\/|^test\/(?!deprecated\.)[^/]+$|^test\/integration\/(?:bench|changed-files|ci-steps|lint|night|types)\./;
 /** Tests on clusters of servers run only at night. */
 const CLUSTERS = /(?:^|\/)test\/clusters\//;
 

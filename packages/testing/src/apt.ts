@@ -18,7 +18,11 @@ if [ ! -e "$policy" ]; then
   chmod 755 "$policy"
   trap 'rm -f "$policy"' EXIT
 fi
-get() { apt-get -q -o DPkg::Lock::Timeout=600 -o Dpkg::Use-Pty=0 "$@"; }
+get() {
+  output=$(apt-get -q -o DPkg::Lock::Timeout=600 -o Dpkg::Use-Pty=0 "$@" 2>&1) && return
+  printf '%s\\n' "$output" | tail -n 30
+  return 1
+}
 # Asks first, and quietly, whether the lists know the packages: a fresh machine has no lists.
 add() {
   plan=$(apt-get -qq -s install --no-install-recommends "$@" 2> /dev/null) || return
@@ -44,7 +48,7 @@ for attempt in 1 2 3 4 5; do
   sleep "$attempt"
 done
 # The second command only prints why the packages cannot be had.
-add "$@" || get -s install --no-install-recommends "$@" > /dev/null
+add "$@" || get -s install --no-install-recommends "$@"
 `;
 
 /** Whether Debian packages can be installed here: by root, on a system that has them. */
@@ -52,7 +56,7 @@ export function canInstall(): boolean {
   return process.getuid?.() === 0 && which('apt-get') !== undefined;
 }
 
-/** Installs Debian packages, with progress on stderr. Resolves when it is over; a failure is no error. */
+/** Installs Debian packages, and resolves when that is over. A failure is printed, and is no error. */
 export function aptInstall(packages: readonly string[], { refresh = true } = {}): Promise<void> {
   console.error(`[services] installing ${packages.join(', ')} with apt-get, this once ...`);
   return new Promise((resolve) => {
