@@ -109,7 +109,10 @@ export function redisInbox(client: InboxRedis | InboxNodeRedis, options: RedisIn
         script,
         [markKey, seriesKey],
         [
-          ...[`=${result === undefined ? '' : resultCodec.stringify('result', result)}`, keepMs],
+          ...[
+            `=${result === undefined ? '' : resultCodec.stringify('result', result, Infinity, options.consumer)}`,
+            keepMs,
+          ],
           ...[sequence?.series ?? '', sequence?.number ?? 0],
           ...words,
         ],

@@ -38,6 +38,7 @@ export {
   type Validator,
 } from './values/standard-schema.js';
 export { type EncodedValue, UnstorableValueError, ValueCodec } from './values/value-codec.js';
+export { ValueChanges } from './values/value-changes.js';
 export { expectBsonClasses, keepBsonValues, learnBsonClasses } from './values/bson-values.js';
 export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
 export { stackTraceOf } from './errors/stack-trace.js';

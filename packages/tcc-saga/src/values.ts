@@ -13,10 +13,15 @@ export interface StoredOutput {
   readonly types?: unknown;
 }
 
-/** Encodes a result. Throws `UnstorableValueError` if it is no data, or too much of it. */
-export function storedOutput(what: string, value: unknown, maxBytes: number = MAX_JSON_BYTES): StoredOutput {
+/** Encodes a result, and warns of changes in the name of `owner`. Throws `UnstorableValueError` if it is no data, or too much of it. */
+export function storedOutput(
+  what: string,
+  value: unknown,
+  owner?: string,
+  maxBytes: number = MAX_JSON_BYTES,
+): StoredOutput {
   if (value === undefined) return {};
-  const { text, types } = codec.encode(what, value, maxBytes);
+  const { text, types } = codec.encode(what, value, maxBytes, owner);
   return { output: JSON.parse(text), ...(types !== undefined && { types }) };
 }
 
@@ -31,11 +36,11 @@ export function inputOf(instance: { readonly input: unknown; readonly record: ob
 }
 
 /** The fields as JSON, and their notes in a further field `types` if they need any. */
-export function encodeFields(what: string, fields: object): Record<string, unknown> {
+export function encodeFields(what: string, fields: object, owner?: string): Record<string, unknown> {
   const present = Object.entries(fields).filter(([, value]) => value !== undefined);
   // One by one, so that a field that is a function is refused and not left out.
   for (const [, value] of present) if (typeof value !== 'object') codec.encode(what, value);
-  const { text, types } = codec.encode(what, Object.fromEntries(present));
+  const { text, types } = codec.encode(what, Object.fromEntries(present), Infinity, owner);
   return { ...(JSON.parse(text) as object), ...(types !== undefined && { types }) };
 }
 

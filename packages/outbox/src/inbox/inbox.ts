@@ -127,7 +127,12 @@ const SQL = {
 export function createSessionInbox<Tx extends Session>(options: SessionInboxOptions<Tx>): SessionInbox<Tx> {
   const names = { consumer: true, onGap: true, onError: true, logger: true, db: true } as const;
   const { db, consumer } = optionNames('options', options, names);
-  return sessionInbox(db, sessionStores(db).inbox(identifierOption('consumer', consumer)), gapCheck(options));
+  return sessionInbox(
+    db,
+    sessionStores(db).inbox(identifierOption('consumer', consumer)),
+    gapCheck(options),
+    consumer,
+  );
 }
 
 /** An {@link Inbox} or a {@link SessionInbox}, for code that only passes databases and transactions on. */
@@ -192,7 +197,7 @@ export function createInbox(options: InboxOptions): Inbox {
     }
     const result = await work();
     if (result !== undefined) {
-      const text = resultCodec.stringify('result', result);
+      const text = resultCodec.stringify('result', result, Infinity, consumer);
       await withRights(tx, mark.rights, () => tx.query(keep, [text, consumer, id]));
     }
     return { outcome: 'executed', result };

@@ -39,6 +39,7 @@ export function sessionInbox<Tx extends Session>(
   own: EventDatabase<Tx>,
   store: InboxStore<Session>,
   checkGap: (sequence: KeySequence, last: number) => Promise<void>,
+  consumer: string,
 ): SessionInbox<Tx> {
   const refuseOther = (db: unknown): void => {
     if (db !== own) throw new InvalidOptionError('db', `another ${typeof db}`, 'the database of this inbox');
@@ -58,7 +59,8 @@ export function sessionInbox<Tx extends Session>(
     if (sequence !== undefined)
       await checkGap(sequence, await store.advance(tx, sequence.series, sequence.number));
     const result = await work();
-    if (result !== undefined) await store.keep(tx, id, resultCodec.stringify('result', result));
+    if (result !== undefined)
+      await store.keep(tx, id, resultCodec.stringify('result', result, Infinity, consumer));
     return { outcome: 'executed', result };
   }
 

@@ -1,5 +1,6 @@
 /** The type of a payload after its trip as JSON, and the check for values that JSON would lose. */
 import { types } from 'node:util';
+import type { ValueChanges } from '@quorate/runtime/internal';
 
 /**
  * The type of a value after it has travelled as JSON. A `Date` is text, and so is whatever else has such a `toJSON`. Methods are
@@ -68,8 +69,11 @@ export interface Loss {
   readonly problem: string;
 }
 
-/** Finds the first value that JSON would write as an empty object or as null. The payload must have no cycle. */
-export function findLoss(given: unknown): Loss | undefined {
+/**
+ * Finds the first value that JSON would write as an empty object or as null, and notes in `changes` the losses that only get a warning.
+ * The payload must have no cycle.
+ */
+export function findLoss(given: unknown, changes?: ValueChanges): Loss | undefined {
   if (typeof given !== 'object' && typeof given !== 'number') return undefined;
   if (types.isDate(given) && Number.isNaN(given.getTime()))
     return lost('an invalid Date', 'null', 'null or a valid one');
@@ -83,8 +87,11 @@ export function findLoss(given: unknown): Loss | undefined {
   const loss =
     isArray || Object.getPrototypeOf(given) === Object.prototype ? undefined : lossOfInstance(given);
   if (loss !== undefined) return loss;
+  changes?.note(given, 'fields');
   for (const [name, member] of isArray ? given.entries() : Object.entries(given)) {
-    const below = findLoss(member);
+    changes?.path.push(name);
+    const below = findLoss(member, changes);
+    changes?.path.pop();
     if (below !== undefined)
       return { ...below, path: `${isArray ? `[${String(name)}]` : `.${String(name)}`}${below.path}` };
   }

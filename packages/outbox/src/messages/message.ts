@@ -8,7 +8,7 @@ import {
   numberOption,
   type Runtime,
 } from '@quorate/runtime';
-import { describeValue, isDate } from '@quorate/runtime/internal';
+import { describeValue, isDate, type ValueChanges } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
 import { type AsJson, findLoss, pathOfBigint } from './json-values.js';
 import { KEYED_HEADER } from './keyed.js';
@@ -148,6 +148,7 @@ export function toRow(
   bounds: MessageBounds,
   commonHeaders: Readonly<Record<string, string>> = {},
   nextId?: (topic: string) => string | undefined,
+  changes?: ValueChanges,
 ): MessageRow {
   if (typeof message !== 'object' || (message as unknown) === null)
     throw new InvalidOptionError(at, message, 'a message: { topic, payload, key?, headers?, id? }');
@@ -156,7 +157,7 @@ export function toRow(
   const id = message.id === undefined ? newId() : identifierOption(`${at}.id`, message.id);
   const key = message.key === undefined ? id : identifierOption(`${at}.key`, message.key);
   const payload = toJson(`${at}.payload`, message.payload, bounds.maxPayloadBytes);
-  const loss = findLoss(message.payload);
+  const loss = findLoss(message.payload, changes);
   if (loss !== undefined)
     throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at}.payload${loss.path} ${loss.problem}`);
   const dedupeKey =

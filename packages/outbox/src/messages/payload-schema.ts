@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
-import { validate } from '@quorate/runtime/internal';
+import { validate, type ValueChanges } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
 
 /** A schema of Zod, Valibot, ArkType or any other library that follows Standard Schema (https://standardschema.dev). */
@@ -66,13 +66,14 @@ export function withOlderShape<Current, Older>(
 
 /**
  * Checks a payload before it is published. It stays as it is: a schema that also converts does so at the consumer, which gets
- * what was published. What JSON changes must still fit there.
+ * what was published. What JSON changes must still fit there. `changes` get their warning unless the schema makes up for them.
  */
 export async function checkPayload(
   schemas: Readonly<Record<string, PayloadSchema>>,
   { topic, payload }: { readonly topic: string; readonly payload: unknown },
   at: string,
   sent: unknown = JSON.parse(JSON.stringify(payload)),
+  changes?: ValueChanges,
 ): Promise<void> {
   const schema = Object.hasOwn(schemas, topic) ? schemas[topic] : undefined;
   if (schema === undefined)
@@ -80,11 +81,11 @@ export async function checkPayload(
       'UNKNOWN_TOPIC',
       `${at}.topic is ${JSON.stringify(topic)}, which has no schema; there are: ${Object.keys(schemas).join(', ')}`,
     );
-  const { problem } = await validate(schema, payload);
-  if (problem !== undefined)
+  const given = await validate(schema, payload);
+  if (given.problem !== undefined)
     throw new InvalidMessageError(
       'SCHEMA_VIOLATION',
-      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${problem}`,
+      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${given.problem}`,
     );
   const received = isDeepStrictEqual(sent, payload) ? undefined : await readPayload(schema, sent);
   if (received?.problem !== undefined)
@@ -93,6 +94,13 @@ export async function checkPayload(
       `${at}.payload would not fit the schema of ${JSON.stringify(topic)} at the consumer, which gets it as JSON: ` +
         `${received.problem}; let the schema convert it`,
     );
+  changes?.warn(topic, `${at}.payload`, (path) =>
+    isDeepStrictEqual(path.reduce(fieldOf, received?.value), path.reduce(fieldOf, given.value)),
+  );
+}
+
+function fieldOf(holder: unknown, key: string | number): unknown {
+  return Object.getOwnPropertyDescriptor(Object(holder), key)?.value;
 }
 
 /** Checks a payload that came as JSON. Where the schema refuses the text of a date, it gets the date. */

@@ -12,7 +12,7 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import { reportExtraArgument } from '@quorate/runtime/internal';
+import { reportExtraArgument, ValueChanges } from '@quorate/runtime/internal';
 import {
   type Dialect,
   inSchema,
@@ -235,8 +235,13 @@ export function routedOutbox(
   };
   const templates: MessageTemplates = {
     async check(message, at) {
-      const row = { ...toRow(message, at, ids, bounds, headers?.()), kept: store.keep(message.payload) };
-      if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));
+      const changes = new ValueChanges();
+      const row = {
+        ...toRow(message, at, ids, bounds, headers?.(), undefined, changes),
+        kept: store.keep(message.payload),
+      };
+      if (schemas === undefined) changes.warn(row.topic, `${at}.payload`);
+      else await checkPayload(schemas, message, at, store.arrived(row), changes);
       return row;
     },
     payloadOf: (row) => store.arrived(row),
@@ -269,14 +274,16 @@ export function routedOutbox(
           let rows: StoredRow[] = [];
           for (const [index, message] of list.entries()) {
             const at = many ? `messages[${String(index)}]` : 'message';
-            let row: StoredRow = toRow(message, at, ids, bounds, common, nextId);
+            const changes = new ValueChanges();
+            let row: StoredRow = toRow(message, at, ids, bounds, common, nextId, changes);
             const kept = store.keep(message.payload);
             if (kept !== undefined) row = { ...row, kept };
             checkFields(message);
             checkDelay(message);
             if (slot !== undefined) checkLoggable(row, at);
             rows.push(row);
-            if (schemas !== undefined) await checkPayload(schemas, message, at, store.arrived(row));
+            if (schemas === undefined) changes.warn(row.topic, `${at}.payload`);
+            else await checkPayload(schemas, message, at, store.arrived(row), changes);
           }
           const givenIds = rows.map(({ id }) => id);
           if (rows.some(({ onceForMs }) => onceForMs !== undefined))

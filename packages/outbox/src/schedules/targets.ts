@@ -80,7 +80,7 @@ export class Targets {
         );
       const { name, headers } = this.#sagas.check(saga);
       // As a member, a function would be left out instead of refused.
-      resultCodec.encode('schedule.input', input);
+      resultCodec.encode('schedule.input', input, Infinity, name);
       return { saga: name, target: encode('schedule.input', { input, headers }) };
     }
     const at = 'schedule.event';

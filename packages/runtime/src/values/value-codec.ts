@@ -12,6 +12,7 @@ import { InvalidOptionError } from '../errors/errors.js';
 import { describeError } from '../errors/thrown-values.js';
 import { bsonRules, bsonTypeOf, bsonVersions, fromStoredNotes, toStoredNotes } from './bson-values.js';
 import { isBytes, isDate, isUrl } from './built-ins.js';
+import { ValueChanges } from './value-changes.js';
 
 /** A value that cannot be stored, now or at a later attempt. Code `INVALID_OPTION`. */
 export class UnstorableValueError extends InvalidOptionError {
@@ -49,21 +50,26 @@ export class ValueCodec {
   }
 
   /**
-   * `what` names the value in errors.
+   * `what` names the value in errors. With the name of an `owner`, the process is warned of instances that will not come back
+   * the same. A caller that learns the name later passes a collector instead.
    * @throws UnstorableValueError for a function, a symbol, a cycle, or more than `maxBytes` of JSON
    */
-  encode(what: string, value: unknown, maxBytes = Infinity): EncodedValue {
+  encode(what: string, value: unknown, maxBytes = Infinity, owner?: string | ValueChanges): EncodedValue {
+    const changes = typeof owner === 'string' ? new ValueChanges() : owner;
     let encoded: EncodedValue;
     try {
-      encoded = this.#encode(value);
+      encoded = this.#encode(value, changes);
     } catch (error) {
       throw new UnstorableValueError(what, value, `data that JSON can hold (${describeError(error)})`);
     }
     // A character takes at most three bytes.
     const bytes = encoded.text.length * 3 > maxBytes ? new TextEncoder().encode(encoded.text).length : 0;
-    if (bytes <= maxBytes) return encoded;
-    const expected = `at most ${maxBytes} bytes of JSON, not ${bytes}: store a reference to it instead`;
-    throw new UnstorableValueError(what, value, expected);
+    if (bytes > maxBytes) {
+      const expected = `at most ${maxBytes} bytes of JSON, not ${bytes}: store a reference to it instead`;
+      throw new UnstorableValueError(what, value, expected);
+    }
+    if (typeof owner === 'string') changes?.warn(owner, what);
+    return encoded;
   }
 
   /** A new copy of the value, from its parsed JSON and its notes. Throws if the notes do not fit. */
@@ -81,8 +87,8 @@ export class ValueCodec {
    * The value as one text, for a column that has no room beside it. JSON has no comments, so the notes follow as white space,
    * two bits a character: the text stays valid JSON of the same meaning for readers that do not know them.
    */
-  stringify(what: string, value: unknown, maxBytes?: number): string {
-    const { text, types } = this.encode(what, value, maxBytes);
+  stringify(what: string, value: unknown, maxBytes?: number, owner?: string): string {
+    const { text, types } = this.encode(what, value, maxBytes, owner);
     if (types === undefined) return text;
     const blanksOf = (byte: number): string => [6, 4, 2, 0].map((bit) => BLANKS[(byte >> bit) & 3]).join('');
     return text + Array.from(new TextEncoder().encode(JSON.stringify(types)), blanksOf).join('');
@@ -100,9 +106,9 @@ export class ValueCodec {
     return this.decode(json, JSON.parse(new TextDecoder().decode(bytes)));
   }
 
-  #encode(value: unknown): EncodedValue {
+  #encode(value: unknown, changes: ValueChanges | undefined): EncodedValue {
     if (isLeftOut(value)) throw new TypeError(`a ${typeof value} is no data`);
-    const copier = new Copier();
+    const copier = new Copier(undefined, changes);
     const data = copier.copy(value);
     if (copier.isPlain) return { text: JSON.stringify(data), types: undefined };
     this.#registerDrivers();
@@ -133,8 +139,10 @@ class Copier {
   isPlain = true;
   readonly #rename: (key: string) => string;
   readonly #ancestors: object[] = [];
+  readonly #changes: ValueChanges | undefined;
 
-  constructor(rename = (key: string) => key) {
+  constructor(rename = (key: string) => key, changes?: ValueChanges) {
+    this.#changes = changes;
     this.#rename = rename;
   }
 
@@ -149,8 +157,11 @@ class Copier {
       this.isPlain = false;
       return leaf;
     }
-    if (callsToJson && 'toJSON' in value && typeof value.toJSON === 'function')
+    if (callsToJson && 'toJSON' in value && typeof value.toJSON === 'function') {
+      this.#changes?.note(value, 'toJSON');
       return this.copy((value as { toJSON(): unknown }).toJSON(), false);
+    }
+    this.#changes?.note(value, 'fields');
     if (this.#ancestors.includes(value)) throw new TypeError('it contains itself');
     this.#ancestors.push(value);
     const copied = this.#copyMembers(value);
@@ -160,7 +171,7 @@ class Copier {
 
   #copyMembers(value: object): unknown {
     const copyAll = (members: object): unknown[] =>
-      Array.from(members as Iterable<unknown>, (member) => this.copy(member));
+      Array.from(members as Iterable<unknown>, (member, at) => this.#copyAt(at, member));
     if (Array.isArray(value)) return copyAll(value);
     const tag = tagOf(value);
     if (tag === 'Number' || tag === 'String' || tag === 'Boolean') return this.copy(value.valueOf());
@@ -169,7 +180,14 @@ class Copier {
       return tag === 'Set' ? new Set(copyAll(value)) : new Map(copyAll(value) as [unknown, unknown][]);
     }
     const fields = Object.entries(value).filter(([, field]) => !isLeftOut(field));
-    return Object.fromEntries(fields.map(([key, field]) => [this.#rename(key), this.copy(field)]));
+    return Object.fromEntries(fields.map(([key, field]) => [this.#rename(key), this.#copyAt(key, field)]));
+  }
+
+  #copyAt(key: string | number, member: unknown): unknown {
+    this.#changes?.path.push(key);
+    const copied = this.copy(member);
+    this.#changes?.path.pop();
+    return copied;
   }
 }
 

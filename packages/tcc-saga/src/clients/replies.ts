@@ -8,7 +8,7 @@ import {
   optionNames,
   randomId,
 } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeValue, ValueChanges } from '@quorate/runtime/internal';
 import { checkSignal } from '../coordinator/messages/message-checks.js';
 import { signalKey } from '../coordinator/messages/messages.js';
 import type { Observers } from '../coordinator/client/observers.js';
@@ -54,8 +54,9 @@ export async function request(
     ...by
   } = optionNames('options', options, { dedupeKey: true, timeoutMs: true, signal: true, by: true });
   const key = dedupeKey === undefined ? randomId(observers.runtime) : signalKey(name, dedupeKey);
+  const changes = new ValueChanges();
   const content = {
-    signal: storedSignal(identifierOption('name', name), payload),
+    signal: storedSignal(identifierOption('name', name), payload, changes),
     ...(dedupeKey === undefined ? { ticket: key } : { key }),
   };
   signal?.throwIfAborted();
@@ -72,6 +73,7 @@ export async function request(
   const posted = observers.post(id, content, by, (found) => {
     check(found);
     checkSignal(found, name, undefined);
+    changes.warn(found.definition, `the payload of request ${name}`);
     place = { run: found.id, message: found.mailCount, page: pageCount(found.record) };
   });
   // A repeat was not stored, and may have its reply anywhere.

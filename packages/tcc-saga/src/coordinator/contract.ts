@@ -282,6 +282,7 @@ export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposab
    * Sends a signal to a saga, for the step of this name that waits for it, now or later. In a declared saga the first signal counts; a
    * function saga takes one for each wait, and accepts any name. With `tx`, it is
    * sent when that transaction commits, and until then this one saga cannot move. A saga may still be compensated after it.
+   * Without a payload, `{ tx }` or `{ tx, dedupeKey }` may take its place.
    * @throws TccSagaError with the code `UNKNOWN_SIGNAL` if no step waits for this name, and `SIGNAL_TOO_LATE` if the saga compensates
    * @throws SagaNotFoundError if there is no such saga, or it has ended
    * @throws TccSagaError with the code `TOO_MANY_SIGNALS` if its present run has 1000 messages; orders still get through

@@ -22,6 +22,7 @@ import {
   reportExtraArgument,
   reportUnknownOptions,
   sleepAfterOption,
+  ValueChanges,
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type {
@@ -46,6 +47,7 @@ import { begin, type BeginHost, insert } from './client/begins.js';
 import { laterBegins } from './client/later-begins.js';
 import { listInstances } from './client/listing.js';
 import { rerunRow } from './client/rerun-row.js';
+import { signalArguments } from './client/signal-arguments.js';
 import { forceEnd, postMessage, signalKey } from './messages/messages.js';
 import { lendSlotTo } from '../tasks/slot-loans.js';
 import { TaskLimits } from '../tasks/task-limits.js';
@@ -310,7 +312,8 @@ class TccCoordinator implements Coordinator<Transaction> {
     };
     return {
       id,
-      signal: (name, ...[payload, options]) => this.#signal(id, name, payload, options, check),
+      signal: (name, ...[payload, options]) =>
+        this.#signal(id, name, ...signalArguments(payload, options), check),
       wait: async (options) => {
         check((await this.#store.find({ ids: [id], limit: 1, mailIf: false }))[0]);
         return this.wait<Definition>(id, options);
@@ -319,7 +322,7 @@ class TccCoordinator implements Coordinator<Transaction> {
   }
 
   signal(id: string, name: string, payload?: unknown, options?: SignalOptions<Transaction>): Promise<void> {
-    return this.#signal(id, name, payload, options);
+    return this.#signal(id, name, ...signalArguments(payload, options));
   }
 
   async #signal(
@@ -332,9 +335,11 @@ class TccCoordinator implements Coordinator<Transaction> {
     identifierOption('name', name);
     const { dedupeKey, ...rest } = optionNames('options', options, { by: true, tx: true, dedupeKey: true });
     const key = dedupeKey !== undefined && { key: signalKey(name, dedupeKey) };
-    await this.#post(id, { signal: storedSignal(name, payload), ...key }, rest, (found) => {
+    const changes = new ValueChanges();
+    await this.#post(id, { signal: storedSignal(name, payload, changes), ...key }, rest, (found) => {
       check?.(found);
       checkSignal(found, name, this.#definitions.of(found));
+      changes.warn(found.definition, `the payload of signal ${name}`);
     });
   }
 

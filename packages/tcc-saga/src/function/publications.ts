@@ -14,7 +14,7 @@ const MAX_REASON_CHARACTERS = 2_000;
 type Reply = NonNullable<StepRecord['reply']>;
 
 /** Makes a call of the function, unless it comes between two turns. An error of the call is a mistake of the code. */
-type Guard = (what: string, call: () => void) => void;
+type Guard = (what: string, call: (saga: string) => void) => void;
 
 /** See the top of this file. */
 export class Publications {
@@ -28,8 +28,8 @@ export class Publications {
   }
 
   setState(value: unknown): void {
-    this.#guard('s.setState()', () => {
-      this.state = storedOutput('the state of a saga', value, MAX_BYTES);
+    this.#guard('s.setState()', (saga) => {
+      this.state = storedOutput('the state of a saga', value, saga, MAX_BYTES);
     });
   }
 
@@ -44,14 +44,14 @@ export class Publications {
   /** The request that this wait has taken. */
   received(wait: string, payload: unknown): ReceivedRequest {
     const what = `the reply to ${wait}`;
-    const answer = (replyOf: () => Reply): void => {
-      this.#guard(what, () => {
-        if (!this.replies.has(wait)) this.replies.set(wait, replyOf());
+    const answer = (replyOf: (saga: string) => Reply): void => {
+      this.#guard(what, (saga) => {
+        if (!this.replies.has(wait)) this.replies.set(wait, replyOf(saga));
       });
     };
     return {
       payload,
-      reply: (value) => answer(() => storedOutput(what, value, MAX_BYTES)),
+      reply: (value) => answer((saga) => storedOutput(what, value, saga, MAX_BYTES)),
       refuse: (reason) => answer(() => ({ refusal: reasonOption(reason) })),
     };
   }

@@ -90,7 +90,7 @@ export class Replay {
   readonly publications: Publications = new Publications((what, call) => {
     this.#refuseOutside(what);
     try {
-      if (this.mistake === undefined) call();
+      if (this.mistake === undefined) call(this.#saga);
     } catch (error) {
       this.mistake = asError(error);
     }
@@ -126,6 +126,7 @@ export class Replay {
   #onOutside: ((error: Error) => void) | undefined;
   /** The verdict of `half-done.ts`. It holds until the next outcome. */
   #halfDone: readonly string[] | undefined;
+  #saga = '';
   #inTurn = false;
   #nowMs: number;
   #draws = 0;
@@ -182,7 +183,8 @@ export class Replay {
   }
 
   /** The first turn. */
-  begin({ body }: FunctionSaga): Promise<void> {
+  begin({ name, body }: FunctionSaga): Promise<void> {
+    this.#saga = name;
     return this.#turn({}, () => {
       Rejections.ownedBy(this.#rejections, () => {
         new Promise((resolve) => {
@@ -335,10 +337,10 @@ export class Replay {
       this.end =
         typeof value === 'object' && value !== null && CONTINUES in value
           ? {
-              next: copyOf('the input of the next run', value[CONTINUES]),
+              next: copyOf('the input of the next run', value[CONTINUES], this.#saga),
               version: versionOf(value),
             }
-          : { result: storedOutput('the result of the function', value) };
+          : { result: storedOutput('the result of the function', value, this.#saga) };
     } catch (error) {
       this.mistake ??= asError(error);
     }

@@ -107,7 +107,7 @@ export function childRequest(
     compensate,
     child: {
       definition,
-      input: copyOf(`${name}.input`, options.input),
+      input: copyOf(`${name}.input`, options.input, definition.name),
       timeoutMs: options.timeoutMs,
       attempts: options.retry?.attempts ?? 1,
     },
@@ -144,8 +144,8 @@ export function receiveRequest(
 }
 
 /** The input of another saga as it is now. Throws if it cannot be stored. */
-export function copyOf(what: string, input: unknown): unknown {
-  const { text, types } = codec.encode(what, input, MAX_JSON_BYTES);
+export function copyOf(what: string, input: unknown, owner?: string): unknown {
+  const { text, types } = codec.encode(what, input, MAX_JSON_BYTES, owner);
   return codec.decode(JSON.parse(text), types);
 }
 

@@ -116,7 +116,7 @@ function join<Input, D extends Dialect>(
 ): ChoreographyMember<Input> {
   /** An event as it travels. Each function of the user gets a copy of its own. */
   type Event = ChoreographyEvent & Readonly<Record<string, unknown>>;
-  const encode = (event: ChoreographyEvent) => encodeFields(`an event of ${name}`, event) as Event;
+  const encode = (event: ChoreographyEvent) => encodeFields(`an event of ${name}`, event, name) as Event;
   const decode = (event: Event) => decodeFields(event) as unknown as ChoreographyEvent<Input>;
   optionNames('options', options, {
     db: true,

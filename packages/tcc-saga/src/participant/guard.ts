@@ -118,11 +118,12 @@ export async function guard<Tx, T>(
   try {
     const hadOtherInput = areDifferent(stamp.input, rowOf(opener).input);
     const result = await work({ result: () => resultIn(opener), hadOtherInput, call: stamp });
+    const owner = stamp.caller?.saga ?? terms.contract ?? 'participant';
     if (result !== undefined)
       await rows.keep(
         tx,
         key,
-        codec.stringify(`the result of the ${op} of branch ${branch}`, result, MAX_JSON_BYTES),
+        codec.stringify(`the result of the ${op} of branch ${branch}`, result, MAX_JSON_BYTES, owner),
       );
     return { outcome: 'executed', result };
   } catch (error) {

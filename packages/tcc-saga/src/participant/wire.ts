@@ -24,9 +24,12 @@ export interface BranchResponse {
  * web frameworks do, and the call is repeated.
  */
 export async function answerBranch(work: () => unknown): Promise<BranchResponse> {
-  functionOption('work', work);
+  return answerOf(functionOption('work', work));
+}
+
+async function answerOf(work: () => unknown, owner = 'participant'): Promise<BranchResponse> {
   try {
-    return { status: 200, body: encodeFields('the result', { result: await work() }) };
+    return { status: 200, body: encodeFields('the result', { result: await work() }, owner) };
   } catch (error) {
     if (error instanceof InputMismatch) {
       const body = { refused: error.reason, mismatch: true };
@@ -66,7 +69,7 @@ export async function answerRequest(
   } catch (error) {
     return { status: 400, body: { error: describeError(error) } };
   }
-  return answerBranch(() => perform(call)).catch(answerFailure);
+  return answerOf(() => perform(call), call.caller?.saga).catch(answerFailure);
 }
 
 /** The body of a request to the path or channel `route` of `host`. A second call has a route of its own, so every barrier refuses it. */

@@ -1,3 +1,4 @@
+import type { ValueChanges } from '@quorate/runtime/internal';
 import type { Survivor } from '../core/lost-leases.js';
 import { type SagaOrder, without } from '../core/saga.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
@@ -75,8 +76,12 @@ export function forcedOf(mail: readonly StoredMessage[]): Forced | undefined {
 }
 
 /** A signal to store. One without a payload has null. */
-export function storedSignal(name: string, payload: unknown): NonNullable<StoredMessage['signal']> {
-  const { text, types } = codec.encode('payload', payload ?? null, MAX_JSON_BYTES);
+export function storedSignal(
+  name: string,
+  payload: unknown,
+  changes?: ValueChanges,
+): NonNullable<StoredMessage['signal']> {
+  const { text, types } = codec.encode('payload', payload ?? null, MAX_JSON_BYTES, changes);
   return { name, payload: JSON.parse(text), ...(types !== undefined && { types }) };
 }
 

@@ -145,7 +145,7 @@ export class TaskRun implements SagaDriver {
         const returned = await lender.during(() => settings.call(context as never));
         const result = {
           outcome: 'succeeded',
-          ...storedOutput(`the result of task "${definition.name}"`, returned),
+          ...storedOutput(`the result of task "${definition.name}"`, returned, definition.name),
         } as const;
         // A function that was asked to stop may have returned early.
         return taken.signal?.aborted === true ? result : { stands: true, ...result };

@@ -153,7 +153,10 @@ export class SagaRun implements SagaDriver {
     if (step.wait !== undefined) return this.#look(step.name, step.wait, scope);
     return withinRateLimits(this.#run, step, known, [attempt, attempt.progress], async () => {
       const answer = await step.run({ ...context, ...scope, op });
-      return { outcome: 'succeeded', ...storedOutput(`the result of step ${step.name}`, answer) };
+      return {
+        outcome: 'succeeded',
+        ...storedOutput(`the result of step ${step.name}`, answer, this.#definition.name),
+      };
     });
   }
 

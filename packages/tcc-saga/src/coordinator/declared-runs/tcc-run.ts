@@ -117,7 +117,7 @@ export class TccRun implements RunDriver {
         this.#call(op, branch, signal),
       );
       if (op !== 'try') return { outcome: 'succeeded' };
-      return { outcome: 'succeeded', ...storedOutput(`the output of branch ${branch}`, answer) };
+      return { outcome: 'succeeded', ...storedOutput(`the output of branch ${branch}`, answer, definition) };
     } catch (thrown) {
       const error = conflictIn(thrown) ?? thrown;
       this.#requestedMs = Math.max(this.#requestedMs, requestedPauseMs(this.#host.runtime, error));

@@ -43,7 +43,12 @@ export async function firstRow(
 ): Promise<BeginRow> {
   const { id, paged = false, parent, firstRun, headers: given = {} } = beginning;
   const headers = firstRun === undefined ? given : withoutTrace(given);
-  const { text: input, types: inputTypes } = codec.encode('input', beginning.input, MAX_JSON_BYTES);
+  const { text: input, types: inputTypes } = codec.encode(
+    'input',
+    beginning.input,
+    MAX_JSON_BYTES,
+    definition.name,
+  );
   let record: InstanceRecord & { readonly inputTypes?: unknown };
   if ('isTask' in definition || isFunctionSaga(definition)) {
     const copy = (): unknown => inputOf({ input: JSON.parse(input), record: { inputTypes } });

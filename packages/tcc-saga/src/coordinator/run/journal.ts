@@ -136,7 +136,11 @@ export class Journal implements RunDriver {
       const payload = messageOf(message).signal?.payload;
       const parsed = parse?.(payload);
       // A `parse` that only asserts returns nothing.
-      return storedOutput(`the result of ${name}.parse`, parsed === undefined ? payload : parsed);
+      return storedOutput(
+        `the result of ${name}.parse`,
+        parsed === undefined ? payload : parsed,
+        this.run.instance.definition,
+      );
     } catch (error) {
       this.run.report('signal', error);
       return undefined;

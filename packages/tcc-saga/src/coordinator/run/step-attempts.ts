@@ -38,7 +38,7 @@ export function callStep(
       const answer = await request[op]?.(context, tx);
       return {
         outcome: 'succeeded',
-        ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
+        ...(op === 'run' && storedOutput(`the result of step ${name}`, answer, run.instance.definition)),
       };
     }),
   );

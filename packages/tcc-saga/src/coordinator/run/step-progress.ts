@@ -29,7 +29,10 @@ export class StepProgress {
   }
 
   set(step: string, value: unknown): void {
-    this.#steps.set(step, storedOutput(`the progress of step ${step}`, value, MAX_BYTES));
+    this.#steps.set(
+      step,
+      storedOutput(`the progress of step ${step}`, value, this.#instance.definition, MAX_BYTES),
+    );
     this.#flush();
   }
 
