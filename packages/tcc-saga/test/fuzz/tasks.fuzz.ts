@@ -1,9 +1,18 @@
-// Random calls and options of tasks against a model of a queue: `npm run fuzz -- tasks --seed 1 --runs 300`.
+// Random uses of tasks: `npm run fuzz -- tasks --seed 1 --runs 300 --database memory|sqlite|postgres|mysql|mongodb`.
 //
-// `--database sqlite|postgres|mysql|mongodb` plays each seed twice, the second time beside workers of 1.1.0, whose code comes from git.
-// Days pass only in memory and on SQLite. No seed begins after `--minutes`.
+// Each seed is played in two ways, unless `--only` names one:
+//
+// - `model`: one call at a time, against a model of a queue. On a database it is played again beside workers of 1.1.0, whose code
+//   comes from git. Days pass only in memory and on SQLite.
+// - `races`: several workers and callers at once, in virtual time. `--release COMMIT` races the code of that commit. MongoDB's clock
+//   cannot be set, so `npm run chaos` has its races.
+//
+// No seed begins after `--minutes`, or after `--failures` seeds have failed.
 import { parseArgs } from 'node:util';
 import { choiceOption, integerOption, numberOption, systemRuntime } from '@quorate/runtime';
+import { kitOf } from './earlier-releases.js';
+import { SERVERS } from './race-servers.js';
+import { playRace } from './race-trial.js';
 import { Pairs } from './task-draws.js';
 import { openSite, STORES } from './task-sites.js';
 import { taskFaultOf } from './task-trial.js';
@@ -13,26 +22,53 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     runs: { type: 'string', default: '300' },
     database: { type: 'string', default: 'memory' },
+    only: { type: 'string' },
+    release: { type: 'string' },
     minutes: { type: 'string', default: '1440' },
+    failures: { type: 'string', default: '3' },
   },
 });
 const first = integerOption('--seed', Number(values.seed));
 const runs = integerOption('--runs', Number(values.runs));
-const site = await openSite(choiceOption('--database', values.database, STORES));
+const mostFailures = integerOption('--failures', Number(values.failures), { min: 1 });
+const store = choiceOption('--database', values.database, STORES);
+const possible = store === 'mongodb' ? ['model'] : ['model', 'races'];
+const ways = values.only === undefined ? possible : [choiceOption('--only', values.only, possible)];
 const untilMs = systemRuntime.monotonic() + 60_000 * numberOption('--minutes', Number(values.minutes));
-const pairs = new Pairs();
+
+const site = ways.includes('model') ? await openSite(store) : undefined;
+const server =
+  ways.includes('races') && store !== 'memory' && store !== 'mongodb' ? await SERVERS[store]() : undefined;
+const kit = values.release === undefined ? undefined : await kitOf(values.release);
+const [pairs, raced] = [new Pairs(), { attempts: 0, statements: 0 }];
+
+async function faultsOf(seed: number): Promise<string[]> {
+  const faults: (string | undefined)[] = [];
+  if (site !== undefined)
+    for (const isMixed of site.earlier ? [false, true] : [false])
+      faults.push(await taskFaultOf(seed, site, { isMixed, pairs }));
+  if (ways.includes('races')) {
+    const { broken, story, attempts, statements } = await playRace(seed, server, kit);
+    raced.attempts += attempts;
+    raced.statements += statements;
+    if (broken.length > 0) faults.push(`${story}\nrace ${String(seed)} breaks: ${broken.join('; ')}`);
+  }
+  return faults.filter((fault) => fault !== undefined);
+}
 
 let [seed, failures] = [first, 0];
-for (; seed < first + runs && failures < 3 && systemRuntime.monotonic() < untilMs; seed++)
-  for (const isMixed of site.earlier ? [false, true] : [false]) {
-    const failure = await taskFaultOf(seed, site, { isMixed, pairs });
-    if (failure !== undefined) console.error(failure);
-    failures += Number(failure !== undefined);
-  }
-await site.close();
+for (; seed < first + runs && failures < mostFailures && systemRuntime.monotonic() < untilMs; seed++) {
+  const faults = await faultsOf(seed);
+  for (const fault of faults) console.error(fault);
+  failures += Number(faults.length > 0);
+}
+await Promise.all([site?.close(), server?.[Symbol.asyncDispose]()]);
 const { names, unmet } = pairs.tally();
-console.log(`${String(names)} calls and options; pairs that have not met: ${unmet.join(', ') || 'none'}`);
-console.log(
-  `${String(seed - first)} seeds from ${String(first)} on ${values.database}: ${String(failures)} failed`,
-);
+if (ways.includes('model'))
+  console.log(`${String(names)} calls and options; pairs that have not met: ${unmet.join(', ') || 'none'}`);
+if (ways.includes('races'))
+  console.log(
+    `the races had ${String(raced.attempts)} attempts and ${String(raced.statements)} SQL statements`,
+  );
+console.log(`${String(seed - first)} seeds from ${String(first)} on ${store}: ${String(failures)} failed`);
 process.exit(failures === 0 ? 0 : 1);
