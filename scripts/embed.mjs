@@ -49,23 +49,21 @@ for (const name of readdirSync(join(root, 'packages'))) {
   keep(file, `${JSON.stringify(ordered, null, 2)}\n`, 'the types of subpaths, and the repository');
 }
 
-for (const place of ['packages', 'examples'].filter((one) => existsSync(join(root, one)))) {
-  for (const name of readdirSync(join(root, place))) {
-    for (const path of ['src/sql', 'src/lua', 'src/postgres/sql', 'demo/sql']) {
-      const kind = basename(path);
-      const folder = join(root, place, name, path);
-      if (!existsSync(folder)) continue;
-      const files = readdirSync(folder)
-        .filter((file) => file.endsWith(`.${kind}`))
-        .sort();
-      const entries = files.map((file) => {
-        const text = readFileSync(join(folder, file), 'utf8').trimEnd();
-        const escaped = text.replaceAll('\\', '\\\\').replaceAll('`', '\\`').replaceAll('${', '\\${');
-        return `  '${file.slice(0, -kind.length - 1)}': \`${escaped}\`,\n`;
-      });
-      const module = `// Written by \`npm run generate\` from ${path}/. Edit those files.\nexport const ${kind} = {\n${entries.join('')}} as const;\n`;
-      keep(`${place}/${name}/${path}.gen.ts`, module, `${files.length} files`);
-    }
+for (const name of readdirSync(join(root, 'packages'))) {
+  for (const path of ['src/sql', 'src/lua', 'src/postgres/sql']) {
+    const kind = basename(path);
+    const folder = join(root, 'packages', name, path);
+    if (!existsSync(folder)) continue;
+    const files = readdirSync(folder)
+      .filter((file) => file.endsWith(`.${kind}`))
+      .sort();
+    const entries = files.map((file) => {
+      const text = readFileSync(join(folder, file), 'utf8').trimEnd();
+      const escaped = text.replaceAll('\\', '\\\\').replaceAll('`', '\\`').replaceAll('${', '\\${');
+      return `  '${file.slice(0, -kind.length - 1)}': \`${escaped}\`,\n`;
+    });
+    const module = `// Written by \`npm run generate\` from ${path}/. Edit those files.\nexport const ${kind} = {\n${entries.join('')}} as const;\n`;
+    keep(`packages/${name}/${path}.gen.ts`, module, `${files.length} files`);
   }
 }
 

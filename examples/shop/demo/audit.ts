@@ -1,7 +1,7 @@
 import { type SqlConnection, toSafeInteger } from '@quorate/sql';
 import { formatCents, type Line } from '../src/catalogue.js';
 import type { ServiceName } from '../src/lib/names.js';
-import { sql } from './sql.gen.js';
+import { sql } from './sql.js';
 import type { Kind } from './plan.js';
 
 /** The contents of the four databases, read by SQL. Amounts are in cents. */
@@ -78,15 +78,15 @@ export interface Check {
 export async function readFacts(databases: Readonly<Record<ServiceName, SqlConnection>>): Promise<Facts> {
   const { order, inventory, payment, notification } = databases;
   return {
-    accounts: await read<Account>(payment, sql['audit-accounts']),
-    stock: await read<Stock>(inventory, sql['audit-stock']),
-    orders: await read<AuditedOrder>(order, sql['audit-orders']),
-    captures: await read<Facts['captures'][number]>(payment, sql['audit-captures']),
-    shipments: await read<Facts['shipments'][number]>(inventory, sql['audit-shipments']),
-    notifications: await read<Facts['notifications'][number]>(notification, sql['audit-notifications']),
-    frozen: await read<Held>(payment, sql['audit-held']),
-    reserved: await read<Held>(inventory, sql['audit-reserved']),
-    outbox: await read<Facts['outbox'][number]>(order, sql['audit-outbox']),
+    accounts: await read<Account>(payment, sql('audit-accounts')),
+    stock: await read<Stock>(inventory, sql('audit-stock')),
+    orders: await read<AuditedOrder>(order, sql('audit-orders')),
+    captures: await read<Facts['captures'][number]>(payment, sql('audit-captures')),
+    shipments: await read<Facts['shipments'][number]>(inventory, sql('audit-shipments')),
+    notifications: await read<Facts['notifications'][number]>(notification, sql('audit-notifications')),
+    frozen: await read<Held>(payment, sql('audit-held')),
+    reserved: await read<Held>(inventory, sql('audit-reserved')),
+    outbox: await read<Facts['outbox'][number]>(order, sql('audit-outbox')),
   };
 }
 
@@ -126,7 +126,7 @@ export function audit(facts: Facts, promised: readonly Promised[] = []): readonl
 /** The status page took no write from a holder whose successor had written already. */
 export async function auditFences(office: SqlConnection): Promise<Check> {
   const { rows } = await office.query<{ accepted: string; refused: string; late: string[] }>(
-    sql['audit-fences'],
+    sql('audit-fences'),
   );
   const { accepted = '0', refused = '0', late = [] } = rows[0] ?? {};
   return {

@@ -14,7 +14,7 @@ import type { SqlDatabase } from '@quorate/sql';
 import { type ServiceName, SERVICES } from '../src/lib/names.js';
 import { backlogOf } from '../src/lib/servers.js';
 import { SETTINGS, STATUS_LOCK } from '../src/lib/status-page.js';
-import { sql } from './sql.gen.js';
+import { sql } from './sql.js';
 import { startDelivery } from './delivery.js';
 import { eachService } from './databases.js';
 import { FAULT_MS, type ShopProcesses } from './processes.js';
@@ -84,7 +84,7 @@ export async function openInspector(shown: Shown): Promise<AsyncDisposable & { r
 
 async function readWrites(db: SqlDatabase) {
   return (
-    await db.query<{ writer: string; fence: string; outcome: 'accepted' | 'refused' }>(sql['office-writes'])
+    await db.query<{ writer: string; fence: string; outcome: 'accepted' | 'refused' }>(sql('office-writes'))
   ).rows;
 }
 

@@ -4,7 +4,7 @@ import { abortable, deadline, DeadlineError, linkSignals, sleep, systemRuntime }
 import { SERVICES } from '../src/lib/names.js';
 import { openDatabase, openDirectory } from '../src/lib/servers.js';
 import { migrateOffice } from '../src/lib/status-page.js';
-import { sql } from './sql.gen.js';
+import { sql } from './sql.js';
 import type { DemoOptions } from './args.js';
 import { audit, auditFences, type Check, readFacts } from './audit.js';
 import { startChaos } from './chaos.js';
@@ -188,8 +188,8 @@ async function allSent({ urls }: Databases, confirmed: number, signal: AbortSign
   await using order = await openDatabase(urls.order, 1);
   await using notification = await openDatabase(urls.notification, 1);
   while (
-    (await order.db.query(sql['audit-outbox'])).rows.some((row) => row['state'] === 'waiting') ||
-    (await notification.db.query(sql['audit-notifications'])).rows.length < confirmed
+    (await order.db.query(sql('audit-outbox'))).rows.some((row) => row['state'] === 'waiting') ||
+    (await notification.db.query(sql('audit-notifications'))).rows.length < confirmed
   ) {
     await sleep(systemRuntime, LOOK_EVERY_MS, { signal });
   }

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { mkdir, rename, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';
 import { QuorateError, randomId, systemRuntime } from '@quorate/runtime';
 
@@ -11,8 +11,8 @@ const made = new Map<string, Promise<string>>();
 /**
  * Compiles a TypeScript program of this repository with everything that it imports from it, once per process, and
  * returns the JavaScript file. Its process starts four times as fast as one that compiles what it loads, which matters
- * for processes that are killed and started again and again. Modules that are taken in see the file's own
- * `import.meta`.
+ * for processes that are killed and started again and again. Each module keeps its `dirname`, and so finds the files
+ * beside its source. The rest of `import.meta` is that of the compiled file.
  */
 export function compiled(program: string): Promise<string> {
   let file = made.get(program);
@@ -47,6 +47,16 @@ async function compile(program: string): Promise<string> {
           bundler.onResolve({ filter: /^[^./#]/ }, ({ path, kind }) =>
             kind === 'entry-point' || TAKEN_IN.test(path) ? undefined : { path, external: true },
           );
+        },
+      },
+      {
+        name: 'keep the folders of modules',
+        setup(bundler) {
+          bundler.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
+            const source = await readFile(path, 'utf8');
+            const folder = JSON.stringify(dirname(path));
+            return { contents: source.replaceAll(/\bimport\.meta\.dirname\b/g, () => folder), loader: 'ts' };
+          });
         },
       },
     ],

@@ -1,47 +1,23 @@
-import { type Static, Type } from 'typebox';
-import { defineCall } from './calls.js';
-import { remoteBranch } from './tcc-participant.js';
-
-/** The calls between the services. Both sides check every message against these shapes. */
-
-const identifier = { minLength: 1, maxLength: 255 };
-
-export const OrderLine = Type.Object(
-  { sku: Type.String(identifier), quantity: Type.Integer({ minimum: 1, maximum: 1_000 }) },
-  { additionalProperties: false },
-);
+// The calls and the event between the services. Both ends take their types from here, and the receiver checks each message.
+import { defineParticipant } from '@quorate/tcc-saga';
+import { z } from 'zod';
 
 /** Try: promise the lines to the order. Confirm: ship them. Cancel: promise them to somebody else. */
-export const inventoryBranch = remoteBranch(
-  'inventory',
-  Type.Object({ lines: Type.Array(OrderLine, { minItems: 1, maxItems: 20 }) }),
-);
-
-/** Try: freeze the amount (in cents). Confirm: take it. Cancel: give it back. */
-export const paymentBranch = remoteBranch(
-  'payment',
-  Type.Object({
-    account: Type.String(identifier),
-    amount: Type.Integer({ minimum: 1 }),
-  }),
-);
-
-const OrderConfirmed = Type.Object({
-  messageId: Type.String(identifier),
-  order: Type.String(identifier),
-  email: Type.String(identifier),
-  total: Type.Integer(),
+export const inventoryContract = defineParticipant('inventory', {
+  input: z.object({ lines: z.array(z.object({ sku: z.string(), quantity: z.int().positive() })).min(1) }),
 });
 
-/** The event that an order was confirmed. Answered once its effects are committed. */
-export const orderConfirmed = defineCall<Static<typeof OrderConfirmed>, object>(
-  'event.order-confirmed',
-  OrderConfirmed,
-  Type.Object({}),
-);
+/** Try: freeze the amount (in cents). Confirm: take it. Cancel: give it back. */
+export const paymentContract = defineParticipant('payment', {
+  input: z.object({ account: z.string(), amount: z.int().positive() }),
+});
+
+/** The event that an order was confirmed. */
+export const OrderConfirmed = z.object({
+  id: z.string(),
+  payload: z.object({ order: z.string(), email: z.string(), total: z.int() }),
+});
+export type OrderConfirmed = z.infer<typeof OrderConfirmed>;
 
 /** The events that the order service publishes, by topic. */
-// eslint-disable-next-line @typescript-eslint/consistent-type-definitions -- an interface is not a record of topics
-export type Topics = {
-  'order.confirmed': { readonly order: string; readonly email: string; readonly total: number };
-};
+export type Topics = Record<'order.confirmed', OrderConfirmed['payload']>;

@@ -4,24 +4,20 @@ import { type Locks, StaleFenceError } from '@quorate/distributed-lock';
 import { fenced, fenceGuard, lockSchema } from '@quorate/distributed-lock/postgres';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase } from '@quorate/sql';
-import { sql } from '../sql.gen.js';
+import { z } from 'zod';
+import { sql } from '../sql.js';
 
 export const STATUS_LOCK = 'status-page';
 const WORK_MS = 500;
 
-const validate = (value: unknown = '') =>
-  typeof value === 'string' ? { value } : { issues: [{ message: 'must be text' }] };
-/** The shop's configuration. A schema of Zod or Valibot would do as well. */
-export const SETTINGS = {
-  namespace: 'shop',
-  schemas: { banner: { '~standard': { version: 1, vendor: 'shop', validate } } },
-} as const;
+/** The shop's configuration. */
+export const SETTINGS = { namespace: 'shop', schemas: { banner: z.string().default('') } };
 
 /** Creates the tables that the services share. */
 export async function migrateOffice(db: SqlDatabase): Promise<void> {
   await migrate(db, lockSchema);
   await migrate(db, configSchema);
-  const postgres = `${sql['office-schema']}\n${fenced('status_page')}`;
+  const postgres = `${sql('office-schema')}\n${fenced('status_page')}`;
   await migrate(db, { name: 'office', migrations: [{ id: 1, name: 'status page', sql: { postgres } }] });
 }
 

@@ -1,11 +1,10 @@
 import { migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
-import { barrierSchema } from '@quorate/tcc-saga';
+import { barrierSchema, BranchRefused, serveParticipant, transportHandler } from '@quorate/tcc-saga';
 import { Type } from 'typebox';
-import { inventoryBranch } from '../lib/contracts.js';
+import { inventoryContract } from '../lib/contracts.js';
 import { Problem } from '../lib/http.js';
 import { runService } from '../lib/service.js';
-import { participate, type Refusal } from '../lib/tcc-participant.js';
-import { sql } from '../sql.gen.js';
+import { sql } from '../sql.js';
 
 interface Line {
   readonly sku: string;
@@ -15,40 +14,35 @@ interface Line {
 /** Books goods that came in. False when that reference was booked before: then nothing changes. */
 function receive(db: SqlDatabase, reference: string, { sku, quantity }: Line): Promise<boolean> {
   return db.transaction(async (tx) => {
-    const { rowCount } = await tx.query(sql['inventory-receive'], [reference, sku, quantity]);
+    const { rowCount } = await tx.query(sql('inventory-receive'), [reference, sku, quantity]);
     if (rowCount === 0) return false;
     await tx.query('update stock set on_hand = on_hand + $2 where sku = $1', [sku, quantity]);
     return true;
   });
 }
 
-/** Promises all lines to the order, or none and says why. */
-async function reserve(
-  tx: SqlTransaction,
-  order: string,
-  lines: readonly Line[],
-): Promise<Refusal | undefined> {
+/** Promises all lines to the order, or refuses. */
+async function reserve(tx: SqlTransaction, order: string, lines: readonly Line[]): Promise<void> {
   const skus = lines.map(({ sku }) => sku);
-  const { rows } = await tx.query<{ sku: string; free: number }>(sql['inventory-lock'], [skus]);
+  const { rows } = await tx.query<{ sku: string; free: number }>(sql('inventory-lock'), [skus]);
   const free = new Map(rows.map((row) => [row.sku, row.free]));
   for (const { sku, quantity } of lines) {
     const left = free.get(sku) ?? 0;
     if (left < quantity) {
-      return { code: 'OUT_OF_STOCK', message: `${String(quantity)} × ${sku} wanted, ${String(left)} left` };
+      throw new BranchRefused(`OUT_OF_STOCK: ${String(quantity)} × ${sku} wanted, ${String(left)} left`);
     }
   }
-  await tx.query(sql['inventory-reserve'], [order, skus, lines.map(({ quantity }) => quantity)]);
-  return undefined;
+  await tx.query(sql('inventory-reserve'), [order, skus, lines.map(({ quantity }) => quantity)]);
 }
 
 async function ship(tx: SqlTransaction, order: string): Promise<void> {
   await lockStockOf(tx, order);
-  await tx.query(sql['inventory-ship'], [order]);
+  await tx.query(sql('inventory-ship'), [order]);
 }
 
 async function release(tx: SqlTransaction, order: string): Promise<void> {
   await lockStockOf(tx, order);
-  await tx.query(sql['inventory-release'], [order]);
+  await tx.query(sql('inventory-release'), [order]);
 }
 
 /** Every order takes its rows of stock in the same sequence, so that no two wait for each other. */
@@ -56,7 +50,7 @@ async function lockStockOf(tx: SqlTransaction, order: string): Promise<void> {
   const { rows } = await tx.query<{ sku: string }>('select sku from reservation where order_id = $1', [
     order,
   ]);
-  await tx.query(sql['inventory-lock'], [rows.map(({ sku }) => sku)]);
+  await tx.query(sql('inventory-lock'), [rows.map(({ sku }) => sku)]);
 }
 
 await runService(
@@ -65,15 +59,19 @@ await runService(
   async ({ db, http, transport }) => {
     await migrate(db, {
       name: 'inventory',
-      migrations: [{ id: 1, name: 'stock', sql: { postgres: sql['inventory-schema'] } }],
+      migrations: [{ id: 1, name: 'stock', sql: { postgres: sql('inventory-schema') } }],
     });
     await migrate(db, barrierSchema);
 
-    participate(transport, db, inventoryBranch, {
-      try: (tx, order, { lines }) => reserve(tx, order, lines),
-      confirm: ship,
-      cancel: release,
+    // Each operation commits with a row of the barrier, so it takes effect once however often it is called. `gid` is the order's id.
+    const inventory = serveParticipant(db, inventoryContract, {
+      // The transport has authenticated the caller.
+      secret: false,
+      try: (tx, { gid, input }) => reserve(tx, gid, input.lines),
+      confirm: (tx, { gid }) => ship(tx, gid),
+      cancel: (tx, { gid }) => release(tx, gid),
     });
+    transport.respond('checkout', transportHandler(inventory.perform));
 
     const Stock = Type.Object({ sku: Type.String(), onHand: Type.Integer(), reserved: Type.Integer() });
     http.get(

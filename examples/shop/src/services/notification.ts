@@ -1,14 +1,14 @@
 import { consumerPanel } from '@quorate/inspector/consumers';
 import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate } from '@quorate/sql';
+import { fromJson, toJson } from '@quorate/transport';
 import { Type } from 'typebox';
 import { formatCents } from '../catalogue.js';
-import { answer } from '../lib/calls.js';
-import { orderConfirmed, type Topics } from '../lib/contracts.js';
+import { OrderConfirmed } from '../lib/contracts.js';
 import { offer } from '../lib/admin.js';
 import { backlogOf, openBroker } from '../lib/servers.js';
 import { runService } from '../lib/service.js';
-import { sql } from '../sql.gen.js';
+import { sql } from '../sql.js';
 
 await runService('notification', 'What customers were told.', async (service) => {
   const { db, http, transport } = service;
@@ -19,7 +19,7 @@ await runService('notification', 'What customers were told.', async (service) =>
       {
         id: 1,
         name: 'notifications',
-        sql: { postgres: sql['notification-schema'], mysql: sql['notification-schema.mysql'] },
+        sql: { postgres: sql('notification-schema'), mysql: sql('notification-schema.mysql') },
       },
     ],
   });
@@ -28,23 +28,25 @@ await runService('notification', 'What customers were told.', async (service) =>
 
   // The relay sends a message again until it has an answer. The inbox remembers the message in the transaction
   // that writes the notification: both are there or neither, and the second time nothing happens.
-  async function notify(
-    messageId: string,
-    { order, email, total }: Topics['order.confirmed'],
-  ): Promise<void> {
+  async function notify({ id, payload: { order, email, total } }: OrderConfirmed): Promise<void> {
     await db.transaction((tx) =>
-      inbox.once(tx, messageId, async () => {
+      inbox.once(tx, id, async () => {
         const text = `Thank you! Your order ${order} over ${formatCents(total)} is on its way.`;
-        await tx.query(sql[`notification-insert${dialect}`], [order, messageId, email, text]);
+        await tx.query(sql(`notification-insert${dialect}`), [order, id, email, text]);
       }),
     );
   }
   const rabbitmq = await openBroker();
   if (rabbitmq === undefined) {
-    answer(transport, orderConfirmed, (event) => notify(event.messageId, event).then(() => ({})));
+    transport.respond('order.confirmed', async ({ body }) => {
+      await notify(OrderConfirmed.parse(fromJson(body)));
+      return toJson('done');
+    });
   } else {
     const consumers = consumerPanel(rabbitmq.broker, { backlog: backlogOf });
-    await consumers.subscribe(['order.confirmed'], rabbitmq.group, ({ id, payload }) => notify(id, payload));
+    await consumers.subscribe(['order.confirmed'], rabbitmq.group, (message) =>
+      notify(OrderConfirmed.parse(message)),
+    );
     offer('consumers', (request) => consumers.find?.(request.text, request));
     offer('retry', async (id): Promise<undefined> => {
       await consumers.actions?.['retry']?.run(id);
@@ -72,7 +74,7 @@ await runService('notification', 'What customers were told.', async (service) =>
     },
     async ({ query: { order = null, limit } }) => {
       const { rows } = await db.query<{ order: string; recipient: string; text: string; sentAt: Date }>(
-        sql[`notification-list${dialect}`],
+        sql(`notification-list${dialect}`),
         [order, limit],
       );
       return rows.map((row) => ({ ...row, sentAt: row.sentAt.toISOString() }));

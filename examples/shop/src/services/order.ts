@@ -1,16 +1,15 @@
 import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { randomId, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
-import { createCoordinator, defineTcc, tccSagaSchema } from '@quorate/tcc-saga';
+import { createCoordinator, defineTcc, tccSagaSchema, transportParticipant } from '@quorate/tcc-saga';
+import { toJson } from '@quorate/transport';
 import { Type } from 'typebox';
-import { ask } from '../lib/calls.js';
-import { inventoryBranch, orderConfirmed, paymentBranch, type Topics } from '../lib/contracts.js';
+import { inventoryContract, paymentContract, type Topics } from '../lib/contracts.js';
 import { HttpProblem, Problem } from '../lib/http.js';
 import { OPERATION_TIMEOUT_MS, ORDER_DEADLINE_MS } from '../lib/limits.js';
 import { openBroker } from '../lib/servers.js';
 import { runService } from '../lib/service.js';
-import { viaTransport } from '../lib/tcc-participant.js';
-import { sql } from '../sql.gen.js';
+import { sql } from '../sql.js';
 import {
   cancelReason,
   endOrder,
@@ -33,11 +32,15 @@ await runService('order', 'Takes orders, and sees each of them through or undone
   const { db, http, transport } = service;
   await migrate(db, {
     name: 'order',
-    migrations: [{ id: 1, name: 'orders', sql: { postgres: sql['order-schema'] } }],
+    migrations: [{ id: 1, name: 'orders', sql: { postgres: sql('order-schema') } }],
   });
   await migrate(db, tccSagaSchema);
   await migrate(db, outboxSchema);
   const outbox = createOutbox<Topics>();
+
+  const channel = 'checkout';
+  const inventory = inventoryContract.via(transportParticipant(transport, { to: 'inventory', channel }));
+  const payment = paymentContract.via(transportParticipant(transport, { to: 'payment', channel }));
 
   // One order is one TCC transaction: reserve the goods and freeze the money, then make both final or undo both.
   const checkout = defineTcc<Checkout>({
@@ -47,11 +50,8 @@ await runService('order', 'Takes orders, and sees each of them through or undone
     timeoutMs: OPERATION_TIMEOUT_MS,
     retry: { minMs: 100, maxMs: 1_000 },
     branches: {
-      inventory: viaTransport(transport, 'inventory', inventoryBranch, ({ lines }: Checkout) => ({ lines })),
-      payment: viaTransport(transport, 'payment', paymentBranch, ({ account, total }: Checkout) => ({
-        account,
-        amount: total,
-      })),
+      inventory: inventory.branch(({ input }) => ({ lines: input.lines })),
+      payment: payment.branch(({ input }) => ({ account: input.account, amount: input.total })),
     },
     // Both hooks run in the transaction that ends the saga. So the order's state, its event and the end of the
     // saga are one commit: there is no moment at which only some of them are true.
@@ -75,7 +75,6 @@ await runService('order', 'Takes orders, and sees each of them through or undone
   // Events go through RabbitMQ if there is one, and otherwise straight to the service that wants them.
   const { broker } = (await openBroker()) ?? {};
   if (broker !== undefined) service.onClose(() => broker.close());
-  const notify = ask(transport, 'notification', orderConfirmed);
   const relay = createRelay<Topics>({
     db,
     leaseMs: 3_000,
@@ -87,7 +86,10 @@ await runService('order', 'Takes orders, and sees each of them through or undone
     keepPublishedMs: 3_600_000,
     publish: broker?.publish ?? {
       'order.confirmed': ({ id, payload }, signal) =>
-        notify({ messageId: id, ...payload }, { timeoutMs: OPERATION_TIMEOUT_MS, signal }),
+        transport.request('notification', 'order.confirmed', toJson({ id, payload }), {
+          timeoutMs: OPERATION_TIMEOUT_MS,
+          signal,
+        }),
     },
   });
   service.onClose(() => relay.close());

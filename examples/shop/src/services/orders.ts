@@ -2,11 +2,18 @@ import { createHash } from 'node:crypto';
 import { type SqlConnection, toSafeInteger } from '@quorate/sql';
 import { type Static, Type } from 'typebox';
 import { CATALOGUE } from '../catalogue.js';
-import { OrderLine } from '../lib/contracts.js';
 import { HttpProblem } from '../lib/http.js';
-import { sql } from '../sql.gen.js';
+import { sql } from '../sql.js';
 
 /** Orders: their shapes, prices and storage. */
+
+const OrderLine = Type.Object(
+  {
+    sku: Type.String({ minLength: 1, maxLength: 255 }),
+    quantity: Type.Integer({ minimum: 1, maximum: 1_000 }),
+  },
+  { additionalProperties: false },
+);
 
 export const NewOrder = Type.Object(
   {
@@ -80,7 +87,7 @@ export async function insertOrder(
 ): Promise<boolean> {
   const { account, email, lines } = order;
   const values = [id, idempotencyKey, fingerprint(order), account, email, JSON.stringify(lines), total];
-  return (await tx.query(sql['order-insert'], values)).rowCount > 0;
+  return (await tx.query(sql('order-insert'), values)).rowCount > 0;
 }
 
 /** Ends a pending order, in the transaction that also ends its saga. */
@@ -90,7 +97,7 @@ export async function endOrder(
   state: 'confirmed' | 'cancelled',
   reason: string | null,
 ): Promise<void> {
-  await tx.query(sql['order-end'], [id, state, reason]);
+  await tx.query(sql('order-end'), [id, state, reason]);
 }
 
 const REFUSED = 'BRANCH_REFUSED: ';
@@ -118,7 +125,7 @@ export async function findOrder(
   by: { readonly id: string } | { readonly idempotencyKey: string },
 ): Promise<{ readonly order: Order; readonly requestHash: string } | undefined> {
   const values = 'id' in by ? [by.id, null] : [null, by.idempotencyKey];
-  const { rows } = await db.query<OrderRow>(sql['order-find'], values);
+  const { rows } = await db.query<OrderRow>(sql('order-find'), values);
   return rows[0] && { order: toOrder(rows[0]), requestHash: rows[0].requestHash };
 }
 
@@ -128,7 +135,7 @@ export async function listOrders(
   state: Order['state'] | undefined,
   limit: number,
 ): Promise<Order[]> {
-  return (await db.query<OrderRow>(sql['order-list'], [state ?? null, limit])).rows.map(toOrder);
+  return (await db.query<OrderRow>(sql('order-list'), [state ?? null, limit])).rows.map(toOrder);
 }
 
 function toOrder({ total, createdAt, ...row }: OrderRow): Order {

@@ -1,18 +1,23 @@
-import { abortable, sleep, systemRuntime } from '@quorate/runtime';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase, type SqlTransaction, toSafeInteger } from '@quorate/sql';
-import { barrierSchema } from '@quorate/tcc-saga';
+import {
+  barrierSchema,
+  BranchRefused,
+  type Participant,
+  serveParticipant,
+  transportHandler,
+} from '@quorate/tcc-saga';
 import { type Static, Type } from 'typebox';
-import { paymentBranch } from '../lib/contracts.js';
+import { paymentContract } from '../lib/contracts.js';
 import { Problem } from '../lib/http.js';
 import { ORDER_DEADLINE_MS } from '../lib/limits.js';
 import { runService } from '../lib/service.js';
-import { participate, type Refusal } from '../lib/tcc-participant.js';
-import { sql } from '../sql.gen.js';
+import { sql } from '../sql.js';
 
 /**
  * How the simulated bank behind an account behaves, as the test cards of a payment provider do:
  * - `blocked` refuses
- * - `silent` sets the money aside, and its answer never arrives
+ * - `silent` sets the money aside, and its answer never arrives in time
  * - `late` takes so long that the order is given up before it even begins
  */
 const Bank = Type.Union([
@@ -36,7 +41,7 @@ function deposit(
   bank: Bank,
 ): Promise<boolean> {
   return db.transaction(async (tx) => {
-    const { rowCount } = await tx.query(sql['payment-deposit'], [reference, account, amount, bank]);
+    const { rowCount } = await tx.query(sql('payment-deposit'), [reference, account, amount, bank]);
     if (rowCount === 0) return false;
     await tx.query('update account set available = available + $2 where id = $1', [account, amount]);
     return true;
@@ -48,48 +53,46 @@ async function bankOf(db: SqlDatabase | SqlTransaction, account: string): Promis
   return rows[0]?.bank;
 }
 
-/** Sets the money aside, or says why not. */
-async function freeze(tx: SqlTransaction, order: string, payment: Payment): Promise<Refusal | undefined> {
-  const { account, amount } = payment;
+/** Sets the money aside, or refuses. */
+async function freeze(tx: SqlTransaction, order: string, { account, amount }: Payment): Promise<void> {
   const bank = await bankOf(tx, account);
-  if (bank === undefined) return { code: 'UNKNOWN_ACCOUNT', message: `there is no account ${account}` };
-  if (bank === 'blocked') return { code: 'CARD_BLOCKED', message: `the bank of ${account} refuses` };
-  const { rowCount } = await tx.query(sql['payment-freeze'], [order, account, amount]);
-  if (rowCount > 0) return undefined;
-  return { code: 'NO_FUNDS', message: `${account} does not have ${String(amount)} cents` };
+  if (bank === undefined) throw new BranchRefused(`UNKNOWN_ACCOUNT: there is no account ${account}`);
+  if (bank === 'blocked') throw new BranchRefused(`CARD_BLOCKED: the bank of ${account} refuses`);
+  const { rowCount } = await tx.query(sql('payment-freeze'), [order, account, amount]);
+  if (rowCount === 0) throw new BranchRefused(`NO_FUNDS: ${account} does not have ${String(amount)} cents`);
 }
 
-/** Takes the money that was set aside. */
-async function capture(tx: SqlTransaction, order: string): Promise<void> {
-  await tx.query(sql['payment-capture'], [order]);
-}
-
-/** Gives back the money that was set aside, if any was. */
-async function release(tx: SqlTransaction, order: string): Promise<void> {
-  await tx.query(sql['payment-release'], [order]);
+/** Delays the tries of the test accounts `late` and `silent` beyond the order's deadline. A real service needs none of this. */
+function withSlowBanks(db: SqlDatabase, perform: Participant<Payment>): Participant<Payment> {
+  const stall = (): Promise<void> => sleep(systemRuntime, ORDER_DEADLINE_MS + 1_000, { keepAlive: false });
+  return async (call) => {
+    const bank = call.op === 'try' ? await bankOf(db, call.input.account) : 'normal';
+    if (bank === 'late') await stall();
+    try {
+      return await perform(call);
+    } finally {
+      if (bank === 'silent') await stall();
+    }
+  };
 }
 
 await runService('payment', 'Accounts, what is frozen on them, and what was taken.', async (service) => {
   const { db, http, transport } = service;
   await migrate(db, {
     name: 'payment',
-    migrations: [{ id: 1, name: 'accounts', sql: { postgres: sql['payment-schema'] } }],
+    migrations: [{ id: 1, name: 'accounts', sql: { postgres: sql('payment-schema') } }],
   });
   await migrate(db, barrierSchema);
 
-  participate(transport, db, paymentBranch, {
-    try: freeze,
-    confirm: capture,
-    cancel: release,
-    async around(perform, { op, input }, { signal }) {
-      const bank = op === 'try' ? await bankOf(db, input.account) : 'normal';
-      // A bank does not care that its customer has lost patience, so this wait does not heed the signal.
-      if (bank === 'late') await sleep(systemRuntime, ORDER_DEADLINE_MS + 1_000, { keepAlive: false });
-      const verdict = await perform();
-      if (bank === 'silent') await abortable(new Promise<never>(() => {}), signal);
-      return verdict;
-    },
+  // Each operation commits with a row of the barrier, so it takes effect once however often it is called. `gid` is the order's id.
+  const payments = serveParticipant(db, paymentContract, {
+    // The transport has authenticated the caller.
+    secret: false,
+    try: (tx, { gid, input }) => freeze(tx, gid, input),
+    confirm: (tx, { gid }) => tx.query(sql('payment-capture'), [gid]),
+    cancel: (tx, { gid }) => tx.query(sql('payment-release'), [gid]),
   });
+  transport.respond('checkout', transportHandler(withSlowBanks(db, payments.perform)));
 
   const Account = Type.Object({
     id: Type.String(),

@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { compiled } from '@quorate/testing';
 import { onTestFinished } from 'vitest';
 
 export interface Run {
@@ -14,11 +15,11 @@ export interface Run {
 // Long enough for orders to be confirmed in time while services start again on a busy machine.
 process.env['SHOP_ORDER_DEADLINE_MS'] = '20000';
 
-/** The demo as a user runs it, with its output going to a pipe. */
+const program = await compiled(join(import.meta.dirname, '../../demo/main.ts'));
+
+/** The demo as a process, with its output going to a pipe. */
 export function demo(...args: readonly string[]): Run {
-  const program = join(import.meta.dirname, '..', '..', 'demo', 'main.ts');
-  const flags = ['--conditions=@quorate/source', '--import', 'tsx'];
-  const child = spawn(process.execPath, [...flags, program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
+  const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
   onTestFinished(() => void child.kill('SIGKILL'));
   const lines: string[] = [];
   const waiting: { pattern: RegExp; resolve: (line: string) => void }[] = [];
