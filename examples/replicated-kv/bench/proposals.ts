@@ -1,5 +1,5 @@
 // The core of one protocol alone: three nodes in this process that pass messages in memory and write to memory.
-import type { ConsensusCore, Effects, Recovered } from '@quorate/replicated-log';
+import { founding, type ConsensusCore, type Effects, type Recovered } from '@quorate/replicated-log';
 import { systemRuntime } from '@quorate/runtime';
 import { type CoreName, coreOf } from '../src/node/cores.js';
 
@@ -38,7 +38,7 @@ class Trio {
 
   constructor(name: CoreName) {
     this.#nodes = new Map(
-      VOTERS.map((id, at) => [id, new Node(coreOf(name, id, VOTERS).core(NOTHING, at + 1))]),
+      VOTERS.map((id, at) => [id, new Node(coreOf(name, id, founding(VOTERS)).core(NOTHING, at + 1))]),
     );
     let leader: ConsensusCore<unknown> | undefined;
     for (let ticks = 0; leader === undefined; ticks++) {

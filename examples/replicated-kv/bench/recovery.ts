@@ -1,5 +1,6 @@
 // Measures how long a cluster of five accepts no writes after its leader dies or links fail, in election timeouts and
 // virtual time.
+import { founding } from '@quorate/replicated-log';
 import { partialGroups, PARTIAL_PARTITIONS } from '@quorate/consensus-simulation';
 import { CoreNet } from '@quorate/replicated-log/conformance';
 import { median, reportTable } from '@quorate/testing/bench';
@@ -29,7 +30,7 @@ function recovery(name: CoreName, fault: (typeof FAULTS)[number], seed: number):
   const net = new CoreNet();
   for (const [at, id] of NODES.entries()) {
     const nothing = { loaded: { state: new Uint8Array(), first: 1, last: 0 }, entries: [] };
-    net.add(coreOf(name, id, NODES).core(nothing, seed * NODES.length + at + 1));
+    net.add(coreOf(name, id, founding(NODES)).core(nothing, seed * NODES.length + at + 1));
   }
   const leaders = (): string[] => NODES.filter((id) => net.node(id).status().leader === id);
   while (leaders().length === 0) net.tick(1);

@@ -3,10 +3,12 @@
  *
  *   KV_SECRET=... node ... src/node.ts --id a --data /var/lib/kv --http 5101 --core raft \
  *     --nodes a=10.0.0.1:5201,b=10.0.0.2:5201,c=10.0.0.3:5201
+ *
+ * The nodes in --nodes found the cluster together. A node that comes later also gets --join, and waits until the leader adds it.
  */
 import { parseArgs } from 'node:util';
 import { createFileLog } from '@quorate/durable-log/file';
-import { startNode } from '@quorate/replicated-log';
+import { founding, joining, startNode } from '@quorate/replicated-log';
 import { KvMachine } from '@quorate/replicated-log/kv';
 import { systemRuntime } from '@quorate/runtime';
 import { createTransport } from '@quorate/transport';
@@ -25,6 +27,7 @@ const {
   link,
   broker,
   host,
+  join: isJoining,
 } = parseArgs({
   options: {
     id: { type: 'string', default: '' },
@@ -32,6 +35,7 @@ const {
     http: { type: 'string', default: '' },
     host: { type: 'string', default: '127.0.0.1' },
     nodes: { type: 'string', default: '' },
+    join: { type: 'boolean', default: false },
     core: { type: 'string', default: 'raft' },
     link: { type: 'string', default: 'tcp' },
     broker: { type: 'string', default: '' },
@@ -52,7 +56,7 @@ if (secret.length < 16)
 const transport = createTransport(await linkOf(link, { self: id, nodes, secret, broker }));
 const machine = new KvMachine();
 const log = await startNode({
-  ...coreOf(core, id, [...nodes.keys()]),
+  ...coreOf(core, id, isJoining ? joining() : founding([...nodes.keys()])),
   transport,
   storage: createFileLog({ directory: data }),
   stateMachine: machine,

@@ -1,6 +1,6 @@
 // One node of a key-value store, in its own process: TCP, a log in files, and the given protocol. Answers `put`.
 import { createFileLog } from '@quorate/durable-log/file';
-import { startNode } from '@quorate/replicated-log';
+import { founding, startNode } from '@quorate/replicated-log';
 import { createKvClient, KvMachine } from '@quorate/replicated-log/kv';
 import { ByteReader } from '@quorate/runtime/bytes';
 import { createTransport } from '@quorate/transport';
@@ -30,7 +30,7 @@ if (process.argv[1] === import.meta.filename) {
   });
   const transport = createTransport(link);
   const log = await startNode({
-    ...coreOf(core, id, Object.keys(ports)),
+    ...coreOf(core, id, founding(Object.keys(ports))),
     transport,
     storage: createFileLog({ directory }),
     stateMachine: new KvMachine(),

@@ -15,6 +15,7 @@ const USAGE = `Speaks to a replicated key-value store.
   kv leader                       who leads, until Ctrl-C
   kv kill ID                      SIGKILL to a node on this machine; "leader" for the one that leads
   kv transfer ID                  hand leadership over
+  kv voters ID...                 make these nodes the members; start a new one with --join first
 
   --nodes URL,URL,...             where the nodes are (default http://127.0.0.1:5101 to 5103, or KV_NODES)
 
@@ -151,12 +152,14 @@ class Client {
         terminal.out(`killed ${id}, process ${String(pid)}`);
         return 0;
       }
-      case 'transfer': {
-        const leader = await leaderOf(await this.named());
-        const url = leader === undefined ? undefined : (await this.named()).get(leader);
-        if (url === undefined) throw new CallError('Nobody leads', 'NOT_LEADER', true);
-        await call(`${url}/transfer`, { method: 'POST', body: { to: key } });
+      case 'transfer':
+        await this.askLeader('/transfer', { to: key });
         terminal.out(`${key} leads`);
+        return 0;
+      case 'voters': {
+        if (key === '') return this.usage(2);
+        const { body } = await this.askLeader<{ voters: string[] }>('/membership', { voters: args });
+        terminal.out(`the voters are ${body.voters.join(' ')}`);
         return 0;
       }
       default:
@@ -178,6 +181,13 @@ class Client {
       }
     }
     throw last;
+  }
+
+  private async askLeader<T>(path: string, body: unknown): Promise<Answer<T>> {
+    const nodes = await this.named();
+    const url = nodes.get((await leaderOf(nodes)) ?? '');
+    if (url === undefined) throw new CallError('Nobody leads', 'NOT_LEADER', true);
+    return call<T>(`${url}${path}`, { method: 'POST', body });
   }
 
   /** Follows the changes that one node applies, and switches to another node when that one is gone. */

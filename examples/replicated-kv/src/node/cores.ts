@@ -1,6 +1,6 @@
 import { createPaxos, paxosCodec } from '@quorate/paxos-core';
 import { createRaft, raftCodec } from '@quorate/raft-core';
-import type { CoreStatus, NodeOptions } from '@quorate/replicated-log';
+import type { CoreStatus, Membership, NodeOptions } from '@quorate/replicated-log';
 import type { KvAnswer, KvQuery, KvResult } from '@quorate/replicated-log/kv';
 import { createZab, zabCodec } from '@quorate/zab-core';
 
@@ -9,18 +9,18 @@ type CoreOptions = Pick<NodeOptions<unknown, CoreStatus, KvResult, KvQuery, KvAn
 
 const group = 'replicated-kv';
 
-/** Creates the core of each protocol for the node `id` in a cluster of `voters`. */
+/** Creates the core of each protocol for the node `id`. A node that has a log takes its members from there instead. */
 const CORES = {
-  raft: (id: string, voters: readonly string[]): CoreOptions => ({
-    core: (recovered, seed) => createRaft({ id, seed, membership: { voters, learners: [] }, recovered }),
+  raft: (id: string, membership: Membership): CoreOptions => ({
+    core: (recovered, seed) => createRaft({ id, seed, membership, recovered }),
     codec: raftCodec({ group }),
   }),
-  paxos: (id: string, voters: readonly string[]): CoreOptions => ({
-    core: (recovered, seed) => createPaxos({ id, seed, membership: { voters, learners: [] }, recovered }),
+  paxos: (id: string, membership: Membership): CoreOptions => ({
+    core: (recovered, seed) => createPaxos({ id, seed, membership, recovered }),
     codec: paxosCodec({ group }),
   }),
-  zab: (id: string, voters: readonly string[]): CoreOptions => ({
-    core: (recovered, seed) => createZab({ id, seed, membership: { voters, learners: [] }, recovered }),
+  zab: (id: string, membership: Membership): CoreOptions => ({
+    core: (recovered, seed) => createZab({ id, seed, membership, recovered }),
     codec: zabCodec({ group }),
   }),
 };
@@ -31,8 +31,8 @@ export type CoreName = keyof typeof CORES;
 export const CORE_NAMES = Object.keys(CORES) as CoreName[];
 
 /** The options of `startNode` that depend on the protocol. */
-export function coreOf(name: CoreName, id: string, voters: readonly string[]): CoreOptions {
-  return CORES[name](id, voters);
+export function coreOf(name: CoreName, id: string, membership: Membership): CoreOptions {
+  return CORES[name](id, membership);
 }
 
 /** Whether there is a protocol of this name. */
