@@ -93,6 +93,7 @@ try {
       videos.map((id) => call<{ status?: string }>('GET', `/assets/${id}/progress`)),
     );
     assert.ok(tasks.some(({ status }) => status === 'running'));
+    assert.ok(tasks.every((task) => !('input' in task)));
   });
   await stop(first, 'SIGKILL');
   console.log('a worker was killed while it transcoded');

@@ -40,8 +40,10 @@ app.post('/users/:user/assets', async (request, response) => {
   response.sendStatus(202);
 });
 
+// A task also has its input and its last error, which are not meant for clients.
 app.get('/assets/:id/progress', async (request, response) => {
-  response.json((await q.task(transcode).read(idOf(transcode, request.params.id))) ?? {});
+  const task = await q.task(transcode).read(idOf(transcode, request.params.id));
+  response.json({ status: task?.status, progress: task?.progress });
 });
 
 // However often somebody clicks, an asset has one such task. The id is free again when the task has ended.
