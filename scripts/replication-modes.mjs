@@ -6,7 +6,7 @@ import { writeTable } from './readme-table.mjs';
 await writeTable(
   join(import.meta.dirname, '../packages/replication-adapters/README.md'),
   'modes',
-  ['mode', 'an acknowledged write survives', 'a reader can see', 'in a partition', 'all have the same'],
+  ['mode', 'an acknowledged write survives', 'read anomalies', 'in a partition', 'replicas converge'],
   Object.entries(modes).map(([mode, { survives, anomalies, partition, converges }]) => [
     mode,
     survives,

@@ -36,7 +36,7 @@ const headlines = measured.map((headline, at) => {
   const cell = rows?.[headline.row]?.[headline.column];
   if (cell === undefined)
     throw new Error(`benchmarks/${headline.subject}.json has no figure for ${headline.what}`);
-  return { ...headline, title, rows, commit, ratio: ratioIn(cell), chart: `benchmarks/chart-${at + 1}.svg` };
+  return { ...headline, title, rows, commit, chart: `benchmarks/chart-${at + 1}.svg` };
 });
 
 function paragraphsOf(subject, { note, title, rows }) {
@@ -99,7 +99,7 @@ for (const { rows, row, column, chart } of headlines) {
   const bars = Object.entries(rows).map(([name, cells]) => [name, ratioIn(cells[column])]);
   await writeGenerated(join(root, chart), barChart(bars, row));
 }
-const figures = [...defaultFigures(), ...serviceFigures(), ...partFigures()];
+const figures = defaultFigures();
 if (figures.length > 0) await writeBlock(join(root, 'README.md'), 'figures', figures.join('\n\n'));
 
 function defaultFigures() {
@@ -109,44 +109,37 @@ function defaultFigures() {
     const { rows } = findings.find(({ title }) => table.test(title)) ?? {};
     if (rows?.[ours]?.[column] === undefined)
       throw new Error(`benchmarks/quorate.json has no figure for ${what}`);
-    const valueOf = (name) => Number(rows[name][column].replace(/k$/, 'e3'));
-    const others = Object.keys(rows).filter((name) => !name.startsWith('Quorate'));
-    const top = best(...[ours, ...others].map(valueOf));
-    const cell = (name) => (valueOf(name) === top ? `**${rows[name][column]}**` : rows[name][column]);
-    return [what, cell(ours), others.map((name) => `${name}: ${cell(name)}`).join(', ')];
+    const cells = Object.entries(rows).map(([name, row]) => [name, row[column]]);
+    return comparison(
+      what,
+      rows[ours][column],
+      cells.filter(([name]) => !name.startsWith('Quorate')),
+      best,
+    );
   });
   return [
-    'This is [`quorate()` with default options](BENCHMARKS.md#quorate) beside other libraries, on one PostgreSQL that syncs each ' +
-      'commit.\nBullMQ runs on a Redis that syncs once a second. The best figure of each row is bold.',
-    markdownTable(['', 'Quorate', 'Others'], lines),
+    'This is [`quorate()` with default options](BENCHMARKS.md#quorate) beside other libraries, on PostgreSQL that syncs each ' +
+      'commit.\nFor the tasks, BullMQ runs on a Redis that syncs once a second. The best figure of each row is bold.',
+    markdownTable(['', 'Quorate', 'Others'], [...lines, ...serviceLines()]),
   ];
 }
 
-function serviceFigures() {
+function serviceLines() {
   const { findings = [] } = readJson('benchmarks/services.json') ?? {};
   const { rows } = findings.find(({ title }) => title === 'Events per second from a backlog') ?? {};
   if (rows === undefined) return [];
-  const columns = Object.keys(Object.values(rows)[0]);
-  return [
-    'These are events per second [from one service to another](BENCHMARKS.md#services), in a good case and two bad ones. In ' +
-      'parentheses is the\nrate over that of BullMQ.',
-    markdownTable(
-      ['', ...columns],
-      Object.entries(rows).map(([name, cells]) => [name, ...columns.map((column) => cells[column])]),
-    ),
+  const rateOf = (name) => rows[name]['1,000 keys'].split(' ')[0];
+  const [what, peer] = [
+    'single events per second between services, 1,000 keys',
+    'BullMQ by hand, in no order',
   ];
+  return [comparison(what, rateOf('Quorate, `handle`'), [[peer, rateOf(peer)]], Math.max)];
 }
 
-function partFigures() {
-  if (headlines.length === 0) return [];
-  const lines = headlines.map(({ subject, what, needs, against, ratio }) => [
-    `[${what}](benchmarks/${subject}.md)`,
-    needs,
-    against,
-    ratio,
-  ]);
-  return [
-    'These figures are of single parts. Each ratio compares two rates of the same run; 1 means equally fast.',
-    markdownTable(['The rate of', 'Needs', 'Against', 'Ratio'], lines),
-  ];
+/** A row of the README's table. `others` are pairs of a name and a figure. */
+function comparison(what, ours, others, best) {
+  const valueOf = (figure) => Number(figure.replace(/k$/, 'e3'));
+  const top = best(valueOf(ours), ...others.map(([, figure]) => valueOf(figure)));
+  const cell = (figure) => (valueOf(figure) === top ? `**${figure}**` : figure);
+  return [what, cell(ours), others.map(([name, figure]) => `${name}: ${cell(figure)}`).join(', ')];
 }

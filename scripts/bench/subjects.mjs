@@ -51,12 +51,11 @@ export const DEFAULTS = [
   ['statements per second when idle', /^An idle/, 'statements per second', Math.min],
 ].map(([what, table, column, best, ours = 'Quorate']) => ({ what, table, column, best, ours }));
 
-/** The README's figures of single parts, each with what it `needs` beyond the defaults. The table of each gets a chart of that column. */
+/** The main figures of single parts. The table of each gets a chart of that column. */
 export const HEADLINES = [
   {
     subject: 'distributed-lock',
     what: 'a lock on Redis, in sequence',
-    needs: '`lockBackend: redisBackend(…)`',
     against: 'the two raw commands',
     table: /^acquire and release, in sequence/,
     row: 'quorate /redis',
@@ -65,7 +64,6 @@ export const HEADLINES = [
   {
     subject: 'postgres-locks',
     what: 'a session lock on PostgreSQL, in sequence',
-    needs: '`lockBackend: sessionLockBackend(…)`',
     against: 'the two raw statements',
     table: /^postgres: locks, in sequence/,
     row: 'session locks',
@@ -74,7 +72,6 @@ export const HEADLINES = [
   {
     subject: 'outbox-and-event-sync',
     what: 'a transaction that publishes an event',
-    needs: 'no option',
     against: 'one that inserts a plain row',
     table: /^Transactions, 1 at/,
     row: 'table',
@@ -83,7 +80,6 @@ export const HEADLINES = [
   {
     subject: 'tcc-saga',
     what: 'a declared saga of three steps, 32 at a time',
-    needs: 'no option',
     against: 'four bare commits',
     table: /^Sagas of three/,
     row: '@quorate/tcc-saga',
@@ -92,7 +88,6 @@ export const HEADLINES = [
   {
     subject: 'durable-puts',
     what: 'a durable put with Raft, 64 clients',
-    needs: '`@quorate/raft-core`',
     against: 'etcd',
     table: /^Three processes/,
     row: '64 clients, @quorate/raft-core',
@@ -101,7 +96,6 @@ export const HEADLINES = [
   {
     subject: 'transport',
     what: 'a request over TCP, 64 in flight',
-    needs: '`@quorate/transport`',
     against: 'a bare loop on `node:net`',
     table: /^bodies of/,
     row: 'quorate',

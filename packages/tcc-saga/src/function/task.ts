@@ -101,7 +101,7 @@ export function declareTask<Input = unknown, Result = unknown, Progress = unknow
  * @throws InvalidOptionError naming the option that cannot be honoured
  * @example
  * ```ts
- * const welcome = defineTask('welcome', (input: { to: string }) => sendMail(input.to), { maxAttempts: 10 });
+ * const welcome = defineTask('welcome', (input: { to: string }) => sendMail(input.to), { maxAttempts: 25 });
  * const q = await quorate({ db: pool, tasks: [welcome] });
  * await q.task(welcome).begin({ input: { to: 'ann@example.com' } });
  * ```
