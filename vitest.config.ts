@@ -22,6 +22,9 @@ const limits = { testTimeout: 300_000, hookTimeout: 300_000, expect: { poll: { t
 /** Tests whose server is missing are skipped and listed. In CI they fail. */
 const withoutServers = process.env['CI'] ? {} : { runner: 'packages/testing/src/skipping-runner.ts' };
 
+/** Optimising PGlite's WebAssembly takes longer than the tests spend in it. Threads get this flag from package.json. */
+const NO_WASM_OPTIMISER = '--liftoff-only';
+
 /** A tier has hundreds of files, so it shows only its progress, its failures and a summary. */
 const isWholeTier = ['quick', 'slow'].includes(process.env['TEST_TIER'] ?? '');
 
@@ -81,6 +84,7 @@ export default defineConfig({
             'test/property-seed.ts',
           ],
           pool: 'forks',
+          execArgv: [NO_WASM_OPTIMISER],
           ...withoutServers,
           ...limits,
         },

@@ -1,4 +1,5 @@
-import { dirname } from 'node:path';
+import { writeFileSync } from 'node:fs';
+import { dirname, extname } from 'node:path';
 import { build, type Plugin } from 'esbuild';
 
 const othersStayOut: Plugin = {
@@ -13,13 +14,25 @@ const othersStayOut: Plugin = {
  * Writes a program of the manual into one file with our sources, since loading those one by one takes longer than most such
  * programs. `check:packages` tries the real modules.
  */
-export async function bundle(program: string, path: string): Promise<void> {
+export function bundle(program: string, path: string): Promise<void> {
+  return bundleAll([{ program, path }]);
+}
+
+/** Does the same for programs with one folder and one ending, and reads our sources only once for all of them. */
+export async function bundleAll(programs: readonly { program: string; path: string }[]): Promise<void> {
+  const first = programs[0]?.path;
+  if (first === undefined) return;
+  for (const { program, path } of programs) writeFileSync(path, program);
   await build({
-    stdin: { contents: program, resolveDir: dirname(path) },
-    outfile: path,
+    entryPoints: programs.map(({ path }) => path),
+    outdir: dirname(first),
+    outExtension: { '.js': extname(first) },
+    allowOverwrite: true,
     bundle: true,
     platform: 'node',
-    format: path.endsWith('.cjs') ? 'cjs' : 'esm',
+    format: first.endsWith('.cjs') ? 'cjs' : 'esm',
+    // Shared chunks are linked once. esbuild has them only for ESM.
+    splitting: programs.length > 1 && !first.endsWith('.cjs'),
     target: 'node20',
     conditions: ['@quorate/source'],
     keepNames: true,

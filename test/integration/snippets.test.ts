@@ -2,9 +2,9 @@
 import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { environmentOf, snippetsOf, toCommonJs, toModule } from '../../scripts/snippets.mjs';
-import { bundle } from '../bundle.js';
+import { bundleAll } from '../bundle.js';
 
 const root = join(import.meta.dirname, '../..');
 // Below the root, so that modules resolve as they do for the workspace.
@@ -32,12 +32,22 @@ const pages = [
   .map((page) => ({ page, snippets: snippetsOf(readFileSync(join(root, page), 'utf8')) }))
   .filter(({ snippets }) => snippets.length > 0);
 
+/** A snippet as a program of one module system. */
+function programOf(page: string, { line, code }: { line: number; code: string }, ending: 'mjs' | 'cjs') {
+  const path = join(folder, `${page.replaceAll('/', '-')}-${line}.${ending}`);
+  return { path, program: ending === 'mjs' ? toModule(code) : toCommonJs(code) };
+}
+
+beforeAll(async () => {
+  await bundleAll(pages.flatMap(({ page, snippets }) => snippets.map((one) => programOf(page, one, 'mjs'))));
+  await bundleAll(pages.flatMap(({ page, snippets }) => snippets.slice(0, 1).map((one) => programOf(page, one, 'cjs'))));
+});
+
 /** Runs a program against the sources and returns what it printed; rejects when it fails. */
-async function run(file: string, program: string): Promise<string> {
-  const path = join(folder, file);
-  await bundle(program, path);
+async function run({ path, program }: { path: string; program: string }): Promise<string> {
   const env = { ...process.env, ...(await environmentOf(program)) };
-  const child = spawn(process.execPath, [path], {
+  // Optimising PGlite's WebAssembly would take longer than a snippet runs.
+  const child = spawn(process.execPath, ['--liftoff-only', path], {
     cwd: folder,
     env,
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -55,12 +65,11 @@ async function run(file: string, program: string): Promise<string> {
 }
 
 describe.each(pages)('the snippets of $page run as printed', ({ page, snippets }) => {
-  it.each(snippets)('line $line', async ({ line, code }) => {
-    const name = `${page.replaceAll('/', '-')}-${line}`;
-    const printed = await run(`${name}.mjs`, toModule(code));
-    if (code === snippets[0]?.code) {
+  it.each(snippets)('line $line', async (snippet) => {
+    const printed = await run(programOf(page, snippet, 'mjs'));
+    if (snippet === snippets[0]) {
       expect(printed, 'the first snippet shows something').not.toBe('');
-      expect(await run(`${name}.cjs`, toCommonJs(code)), 'and from CommonJS').not.toBe('');
+      expect(await run(programOf(page, snippet, 'cjs')), 'and from CommonJS').not.toBe('');
     }
   });
 });
