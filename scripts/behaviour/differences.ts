@@ -6,9 +6,9 @@ import { testSelector } from '../changed-files.mjs';
 import { publishedPackages } from '../surface/packages.ts';
 import { PRODUCT } from './tree.ts';
 
-/** Manifests, the repository's scripts and the code that starts servers hold no expectation, and nearly every test depends on them. */
+/** Manifests, the repository's scripts and the code that starts servers or bundles programs hold no expectation, and nearly every test depends on them. */
 const TOOLING =
-  /(?:^|\/)(?:package|package-lock|tsconfig)\.json$|^scripts\/(?!snippets\.)|^packages\/testing\/(?!src\/health-check\.ts)/;
+  /(?:^|\/)(?:package|package-lock|tsconfig)\.json$|^scripts\/(?!snippets\.)|^test\/bundle\.ts$|^packages\/testing\/(?!src\/health-check\.ts)/;
 const CODE_BLOCK = /^ *```.*\n[^]*?^ *```/gm;
 /** This test runs the snippets of every page that has some. */
 const SNIPPETS = 'test/integration/snippets.test.ts';

@@ -40,7 +40,9 @@ function programOf(page: string, { line, code }: { line: number; code: string },
 
 beforeAll(async () => {
   await bundleAll(pages.flatMap(({ page, snippets }) => snippets.map((one) => programOf(page, one, 'mjs'))));
-  await bundleAll(pages.flatMap(({ page, snippets }) => snippets.slice(0, 1).map((one) => programOf(page, one, 'cjs'))));
+  await bundleAll(
+    pages.flatMap(({ page, snippets }) => snippets.slice(0, 1).map((one) => programOf(page, one, 'cjs'))),
+  );
 });
 
 /** Runs a program against the sources and returns what it printed; rejects when it fails. */

@@ -6,6 +6,10 @@ import { QuorateError, randomId, systemRuntime } from '@quorate/runtime';
 /** Packages with so many small modules that they only load quickly as part of the program. */
 const TAKEN_IN = /^(@quorate\/|quorate($|\/)|typebox($|\/)|@fastify\/type-provider-typebox$)/;
 
+// Each match of these filters costs a message from esbuild, so they leave out the thousands in the packages' sources.
+const NOT_OUR_SCOPE = /^([^./#@]|@[^q])/;
+const UNPUBLISHED = /[\\/](examples|test|testing|bench)[\\/].*\.ts$/;
+
 const made = new Map<string, Promise<string>>();
 
 /**
@@ -44,7 +48,7 @@ async function compile(program: string): Promise<string> {
       {
         name: 'leave packages out',
         setup(bundler) {
-          bundler.onResolve({ filter: /^[^./#]/ }, ({ path, kind }) =>
+          bundler.onResolve({ filter: NOT_OUR_SCOPE }, ({ path, kind }) =>
             kind === 'entry-point' || TAKEN_IN.test(path) ? undefined : { path, external: true },
           );
         },
@@ -52,7 +56,7 @@ async function compile(program: string): Promise<string> {
       {
         name: 'keep the folders of modules',
         setup(bundler) {
-          bundler.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
+          bundler.onLoad({ filter: UNPUBLISHED }, async ({ path }) => {
             const source = await readFile(path, 'utf8');
             const folder = JSON.stringify(dirname(path));
             return { contents: source.replaceAll(/\bimport\.meta\.dirname\b/g, () => folder), loader: 'ts' };
