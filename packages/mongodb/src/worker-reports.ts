@@ -5,8 +5,8 @@ import { literal, NOW_MS, nowPlus } from './expressions.js';
 import type { DriverOptions, Handle, StatementLimits } from './handle.js';
 
 /** No identifier has a control character, so these ids are apart from all others of a collection. */
-const PREFIX = '\u0001worker ';
-const ALL = { _id: { $gt: PREFIX, $lt: '\u0001worker!' } };
+export const REPORT_PREFIX = '\u0001worker ';
+const ALL = { _id: { $gt: REPORT_PREFIX, $lt: '\u0001worker!' } };
 
 /** The reports in a collection of `set`. */
 export function workerReports(
@@ -22,14 +22,14 @@ export function workerReports(
   return {
     async write(owner, report) {
       const update = [{ $set: { report: literal(report), expiresAt: nowPlus(REPORT_MS) } }];
-      await run((o) => reports.updateOne({ _id: PREFIX + owner }, update, { ...o, upsert: true }));
+      await run((o) => reports.updateOne({ _id: REPORT_PREFIX + owner }, update, { ...o, upsert: true }));
       if (!isFirst) return;
       isFirst = false;
       // Processes that were killed have left their documents.
       await run((o) => reports.deleteMany({ ...ALL, $expr: { $lt: ['$expiresAt', NOW_MS] } }, o));
     },
     async remove(owner) {
-      await run((o) => reports.deleteOne({ _id: PREFIX + owner }, o));
+      await run((o) => reports.deleteOne({ _id: REPORT_PREFIX + owner }, o));
     },
     async read() {
       const pipeline = [
@@ -40,7 +40,11 @@ export function workerReports(
       const found = await run((o) =>
         reports.aggregate<{ _id: string; report: string; leftMs: number }>(pipeline, o).toArray(),
       );
-      return found.map(({ _id, report, leftMs }) => ({ owner: _id.slice(PREFIX.length), report, leftMs }));
+      return found.map(({ _id, report, leftMs }) => ({
+        owner: _id.slice(REPORT_PREFIX.length),
+        report,
+        leftMs,
+      }));
     },
   };
 }

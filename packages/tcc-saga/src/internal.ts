@@ -14,8 +14,10 @@ export {
 } from './stores/backlog.js';
 export { type Census, type InstanceGroup, waitMark } from './stores/census.js';
 export * from './stores/mail-lines.js';
+export * from './stores/positions.js';
 export { isTask, PRIORITIES, type Queues } from './stores/queues.js';
 export type { SagaStores } from './stores/saga-stores.js';
+export { type Candidate, Starvation, STARVED_MS } from './stores/starvation.js';
 export * from './stores/store.js';
 export * from './stores/task-table.js';
 export { retentionRules } from './tasks/task-retention.js';

@@ -11,6 +11,7 @@ import { NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
 import { admit } from './admission.js';
 import { several } from './documents.js';
+import { positions } from './positions.js';
 
 const UNHELD = { owner: { $exists: false } };
 const STARTED_DEADLINE = { $ifNull: ['$deadlineMs', { $add: [NOW_MS, '$limitMs'] }] };
@@ -38,6 +39,7 @@ const CHANGES: Readonly<Record<WaitingChange, Document>> = {
 /** `Store.backlog`. */
 export function backlog(access: Access): Backlog {
   return {
+    positions: positions(access),
     admit: (definition, limits) => admit(access, definition, limits),
     async due({ name, version }, kind, limit) {
       const own = { open: true, definition: name, version: pagedVersion(version) };

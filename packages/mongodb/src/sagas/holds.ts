@@ -2,17 +2,19 @@
  * Keeps a task from starting until a caller's transaction has ended. MongoDB has no shared lock, so a task has several slots. A holder
  * writes one of them, and a claim writes all, which conflicts with any holder. Both delete what they have written at once.
  */
-import type { StoredInstance } from '@quorate/tcc-saga/internal';
+import { STARVED_MS, type StoredInstance } from '@quorate/tcc-saga/internal';
 import type { ClientSession } from 'mongodb';
+import { NOW_MS } from '../expressions.js';
 import type { Access } from './access.js';
 import { type SagaDocument, several } from './documents.js';
+import { SUBJECT, type Subject, withoutNote } from './notes.js';
 
 /** Two holders that choose the same slot conflict, and the later one runs again with another. */
 const SLOTS = Array.from({ length: 32 }, (_, slot) => slot);
 
 let lastSlot: number | undefined;
 
-/** Holds those of these tasks that have not ended. */
+/** Holds those of these tasks that have not ended, and are not starved. */
 export async function hold(
   access: Access,
   session: ClientSession,
@@ -20,19 +22,23 @@ export async function hold(
 ): Promise<void> {
   const open = tasks.filter(({ endedMs }) => endedMs === undefined).map(({ id }) => id);
   // The mark spares the claims of all other tasks the slots. It commits alone, so that they see it.
-  const marked = new Set(
-    await access.skippingLocked(open, async (own, ids) => {
-      const filter = { ...several(ids), open: true };
-      await access.updateAll(own, { ...filter, held: { $exists: false } }, { held: true });
-      const found = await access.read<{ _id: string }>(own, '_id_', [
-        { $match: filter },
-        { $project: { _id: 1 } },
-      ]);
-      return found.map(({ _id }) => _id);
-    }),
-  );
+  const found = await access.skippingLocked(open, async (own, ids) => {
+    const filter = { ...several(ids), open: true };
+    await access.updateAll(own, { ...filter, held: { $exists: false } }, { held: true });
+    return access.read<Subject & { dueForMs: number }>(own, '_id_', [
+      { $match: filter },
+      { $project: { ...SUBJECT, dueForMs: { $toDouble: { $subtract: [NOW_MS, '$nextRunMs'] } } } },
+    ]);
+  });
+  const marked = new Set(found.map(({ _id }) => _id));
+  const held = await withoutNote(access, 'starved', found, ({ dueForMs }) => dueForMs >= STARVED_MS);
   lastSlot = ((lastSlot ?? Math.floor(access.options.runtime.random() * SLOTS.length)) + 1) % SLOTS.length;
-  await writeSlots(access, session, [...marked], [lastSlot]);
+  await writeSlots(
+    access,
+    session,
+    held.map(({ _id }) => _id),
+    [lastSlot],
+  );
   // Either this transaction has written the others itself, or they have changed since its snapshot and it must run again.
   const others = open.filter((id) => !marked.has(id));
   if (others.length > 0)

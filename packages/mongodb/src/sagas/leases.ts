@@ -1,6 +1,7 @@
 // Claims, renewals and releases. None of them waits for a saga that an open transaction has written.
 import {
   afterBlanks,
+  type Candidate,
   type ClaimedInstance,
   type HeldInstance,
   HOOK_PRIORITY,
@@ -12,6 +13,7 @@ import {
   NO_LIMIT,
   type Renewal,
   renewalTimeoutMs,
+  type Starvation,
   type Versioned,
 } from '@quorate/tcc-saga/internal';
 import type { ClientSession, Document } from 'mongodb';
@@ -20,6 +22,7 @@ import type { Access } from './access.js';
 import { instanceOf, one, type SagaDocument, several, type Timed, withPriority } from './documents.js';
 import { passHolds } from './holds.js';
 import { messages, SHORT_MAIL } from './mail.js';
+import { noteKey, SUBJECT, type Subject, withoutNote } from './notes.js';
 import { withMarks } from './pruned.js';
 import { paused } from './queues.js';
 
@@ -27,6 +30,8 @@ import { paused } from './queues.js';
 const SPARE_CANDIDATES = 32;
 
 const IS_DUE = { $expr: { $lte: ['$nextRunMs', NOW_MS] } };
+
+type Due = Subject & Pick<SagaDocument, 'definition' | 'queued'>;
 
 /** The arguments of `Store.claim`. */
 export interface Claim {
@@ -39,55 +44,74 @@ export interface Claim {
 }
 
 /** `Store.claim`. With nothing due it costs one statement, and with tasks five. */
-export async function claim(access: Access, wanted: Claim): Promise<ClaimedInstance[]> {
+export async function claim(
+  access: Access,
+  wanted: Claim,
+  starvation?: Starvation,
+): Promise<ClaimedInstance[]> {
   if (wanted.definitions.length === 0) return [];
   await access.catchUp();
   const hasTasks = wanted.definitions.some(isTask);
   const left = hasTasks ? await paused(access) : [];
   const unpaused = wanted.definitions.filter(({ name }) => !left.includes(name));
   const claimed: ClaimedInstance[] = [];
+  const met: Due[] = [];
   try {
     for (const priority of hasTasks ? LANES : [undefined]) {
       const definitions = priority === HOOK_PRIORITY ? wanted.definitions : unpaused;
-      if (definitions.length > 0) await claimInto(claimed, access, { ...wanted, definitions }, priority);
+      if (definitions.length > 0)
+        met.push(...(await claimInto(claimed, access, { ...wanted, definitions }, priority)));
     }
   } catch (error) {
     // The claims that have committed must reach their runs. The next poll meets the failure again, and reports it.
     if (claimed.length === 0) throw error;
   }
+  const sampled = wanted.ids === undefined ? (starvation?.toSample(wanted.definitions) ?? []) : [];
+  if (sampled.length > 0)
+    await starvation?.sample(
+      sampled,
+      met.filter(({ queued }) => queued !== 1).map(candidateOf),
+      claimed,
+      wanted.limit,
+    );
   return claimed;
 }
 
-/** Adds to `claimed` until it has reached the limit. */
+function candidateOf(due: Due): Candidate {
+  return { id: due._id, definition: due.definition, note: noteKey('starved', due) };
+}
+
+/** Adds to `claimed` until it has reached the limit. Returns the due sagas that it has met. */
 async function claimInto(
   claimed: ClaimedInstance[],
   access: Access,
   wanted: Claim,
   priority: number | undefined,
-): Promise<void> {
+): Promise<Due[]> {
   const { definitions, limit, retries } = wanted;
   const index = priority === undefined ? (retries ? 'due' : 'untried') : 'ready';
   const chosen = { ...(!retries && { attempts: 0 }), ...(priority !== undefined && withPriority(priority)) };
-  const seen: string[] = [];
+  const seen: Due[] = [];
   // A process that died in a transaction may have left all the first candidates locked.
   for (let hasMore = true; hasMore && claimed.length < limit;) {
-    const unseen = seen.length === 0 ? {} : { _id: { $nin: seen } };
+    const unseen = seen.length === 0 ? {} : { _id: { $nin: seen.map(({ _id }) => _id) } };
     // The limit comes before the test of the time, so that the scan does not go on through the sagas that sleep.
-    const candidates = await access.read<{ _id: string }>(undefined, wanted.ids ? '_id_' : index, [
+    const candidates = await access.read<Due>(undefined, wanted.ids ? '_id_' : index, [
       ...(wanted.ids ? [{ $match: several(wanted.ids) }] : []),
       ...firstDue(definitions, limit + SPARE_CANDIDATES, { ...chosen, ...unseen }),
       { $match: IS_DUE },
-      { $project: { _id: 1 } },
+      { $project: { ...SUBJECT, definition: 1, queued: 1 } },
     ]);
     const ids = candidates.map(({ _id }) => _id);
     hasMore = ids.length === limit + SPARE_CANDIDATES;
-    seen.push(...ids);
+    seen.push(...candidates);
     while (ids.length > 0 && claimed.length < limit) {
       const next = ids.splice(0, limit - claimed.length);
       const won = await access.skippingLocked(next, (session, some) => take(access, session, some, wanted));
       claimed.push(...won);
     }
   }
+  return seen;
 }
 
 async function take(
@@ -96,11 +120,12 @@ async function take(
   ids: readonly string[],
   wanted: Claim,
 ): Promise<ClaimedInstance[]> {
-  const due = await access.read<Timed>(session, '_id_', [
+  const ready = await access.read<Timed>(session, '_id_', [
     { $match: { ...several(ids), open: true, ...IS_DUE, ...(!wanted.retries && { attempts: 0 }) } },
     { $set: { nowMs: NOW_MS, ...(access.options.readsLongMail === true && { mail: SHORT_MAIL }) } },
     { $sort: { nextRunMs: 1 } },
   ]);
+  const due = await withoutNote(access, 'lease', ready, ({ owner }) => owner !== undefined);
   const [first] = due;
   if (first === undefined) return [];
   const { nowMs } = first;

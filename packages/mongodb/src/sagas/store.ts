@@ -1,7 +1,7 @@
 // The saga store on MongoDB.
 import { describeValue } from '@quorate/runtime/internal';
 import { TccSagaError } from '@quorate/tcc-saga';
-import { type BeginRow, MAX_MESSAGES, stateOf, type Store } from '@quorate/tcc-saga/internal';
+import { type BeginRow, MAX_MESSAGES, Starvation, stateOf, type Store } from '@quorate/tcc-saga/internal';
 import type { ClientSession } from 'mongodb';
 import { literal, literals, NOW_MS } from '../expressions.js';
 import type { Access } from './access.js';
@@ -11,6 +11,7 @@ import { begin, findBegun } from './begins.js';
 import { one, type PageDocument, pagesOf, type SagaDocument, several } from './documents.js';
 import { claim, nextDueMs, release, renew, reopen } from './leases.js';
 import { cutMail, messages } from './mail.js';
+import { extendLocked, writeNotes } from './notes.js';
 import { progressStore } from './progress.js';
 import { markPruned, prunedMs } from './pruned.js';
 import { find, oldest, prune } from './queries.js';
@@ -27,6 +28,7 @@ const WAKE = {
 
 /** The store of one coordinator. Its transactions are sessions. */
 export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
+  const starvation = new Starvation(access.options.runtime, (...notes) => writeNotes(access, ...notes));
   let lastPrunedMs: number | undefined;
   const insert = async (session: ClientSession | undefined, row: BeginRow): Promise<number | undefined> => {
     const nowMs = await begin(access, session, row);
@@ -51,7 +53,8 @@ export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
     storeWith: (row, hook) => storeWith(access, row, hook),
     storeAfter: (held, work) => storeAfter(access, held, work),
     claim: (owner, definitions, limit, leaseMs, retries, ids) =>
-      claim(access, { owner, definitions, limit, leaseMs, retries, ids }),
+      claim(access, { owner, definitions, limit, leaseMs, retries, ids }, starvation),
+    extendLocked: (...call) => extendLocked(access, ...call),
     renew: (held, leaseMs) => renew(access, held, leaseMs),
     release: (held) => release(access, held),
     reopen: (held, owner, graceMs) => reopen(access, held, owner, graceMs),

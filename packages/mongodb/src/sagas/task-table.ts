@@ -128,7 +128,7 @@ async function rangesOf(
 }
 
 /** The server's time, or 0 if it has no saga. Only a constant can end the scan of an index. */
-async function serverTime(access: Access, session: ClientSession | undefined): Promise<number> {
+export async function serverTime(access: Access, session: ClientSession | undefined): Promise<number> {
   const [first] = await access.read<Timed>(session, '_id_', [{ $limit: 1 }, { $project: { nowMs: NOW_MS } }]);
   return first?.nowMs ?? 0;
 }

@@ -9,6 +9,8 @@ import { ask, withQueues } from './housekeeping.js';
 import { withSeq } from './portable-rows.js';
 import { PRIORITIES } from './queues.js';
 import { type Limits, UNSTORABLE } from './store.js';
+import { candidateColumns, candidateOf, type CandidateRow } from './sql-notes.js';
+import type { Candidate } from './starvation.js';
 
 /** A saga in the queue. */
 interface Waiting {
@@ -92,8 +94,15 @@ type Text = string | Uint8Array;
 
 const marks = (values: readonly unknown[]): string => values.map(() => '?').join(', ');
 
-/** `Backlog.admit` in a database. With an empty queue it costs one query. */
-export async function admit(db: SqlDatabase<Dialect>, definition: string, limits: Limits): Promise<boolean> {
+/**
+ * `Backlog.admit` in a database. Returns the sagas whose turn it was, but whose rows were locked. With an empty or paused queue it costs
+ * one query, and returns undefined.
+ */
+export async function admit(
+  db: SqlDatabase<Dialect>,
+  definition: string,
+  limits: Limits,
+): Promise<Candidate[] | undefined> {
   const { ended, created, due, lock, touch } = DIALECTS[db.dialect];
   const among = (queued: 0 | 1): string =>
     `from saga_instance where queued = ${String(queued)} and ${ended} is null and definition = ?`;
@@ -110,7 +119,8 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
     );
     return { isMigrated, priorities: rows.map(({ found }) => Number(found)).sort((a, b) => b - a) };
   });
-  if (priorities.length === 0) return false;
+  if (priorities.length === 0) return undefined;
+  let skipped: Waiting[] = [];
   const work = async (tx: SqlConnection<Dialect>): Promise<void> => {
     await ask(
       tx,
@@ -154,6 +164,7 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
       ...chosen.map(({ id }) => id),
     );
     const admitted = chosen.filter(({ id }) => free.some((row) => textOf(row.id) === id));
+    skipped = chosen.filter((one) => !admitted.includes(one));
     const last = admitted.at(-1);
     if (last === undefined) return;
     const ids = admitted.map(({ id }) => id);
@@ -168,7 +179,9 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
   };
   // The counts must be read after the lock of the gate, not from an older snapshot.
   await db.transaction(work, db.dialect === 'sqlite' ? {} : { isolation: 'read committed' });
-  return true;
+  if (skipped.length === 0 || db.dialect === 'sqlite') return [];
+  const text = `select ${candidateColumns(db.dialect)} from saga_instance where id in (${marks(skipped)}) and lease_owner is null`;
+  return (await rowsOf<CandidateRow>(unprepared(db), text, ...skipped.map(({ id }) => id))).map(candidateOf);
 }
 
 async function rowsOf<Row>(...call: Parameters<typeof ask>): Promise<readonly Row[]> {

@@ -1,4 +1,5 @@
 /** The part of a store that lets a worker leave work unclaimed while it may not start. */
+import type { Positions } from './positions.js';
 
 /** The priority of a row that only owes the hook of a cancelled task. No pause holds it up, and workers before 1.2 never claim it. */
 export const HOOK_PRIORITY = 2;
@@ -38,6 +39,8 @@ export interface Limits {
 
 /** See the top of this file. */
 export interface Backlog {
+  /** A store of 1.2.0 lacks it. */
+  readonly positions?: Positions;
   /** Like `Store.admit`. Returns false if the definition is paused, or nothing was waiting. */
   admit(definition: string, limits: Limits): Promise<boolean>;
   /** The ids of up to `limit` instances of a task or function saga. */

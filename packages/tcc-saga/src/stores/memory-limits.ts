@@ -7,6 +7,7 @@ import { pausedIn } from './memory-queues.js';
 import type { Row } from './memory-rows.js';
 import { PRIORITIES } from './queues.js';
 import { type Limits, shownStatus } from './store.js';
+import { memoryPositions } from './memory-positions.js';
 
 type Rows = Map<string, Row>;
 
@@ -26,6 +27,7 @@ const KINDS: Readonly<Record<DueKind, (row: Row, nowMs: number) => boolean>> = {
 /** `Store.backlog` over these rows. */
 export function memoryBacklog(rows: Rows, runtime: Runtime): Backlog {
   return {
+    positions: memoryPositions(rows, runtime),
     admit(definition, limits) {
       // Admissions take turns, as behind the lock of a gate.
       const admitted = (gates.get(rows) ?? Promise.resolve()).then(() =>

@@ -24,15 +24,18 @@ export function dueRows(
     isMigrated,
     hasSeq,
     ids,
+    condition,
   }: {
     readonly limit: number;
     readonly retries: boolean;
     readonly isMigrated: boolean;
     readonly hasSeq: boolean;
+    /** Further conditions, each after an `and`. */
+    readonly condition: string;
     readonly ids?: readonly string[] | undefined;
   },
 ): { readonly text: string; readonly values: unknown[] } {
-  const due = `ended_ms is null and next_run_ms <= ${NOW_MS[dialect]} ${retries ? '' : 'and attempts = 0'}`;
+  const due = `ended_ms is null and next_run_ms <= ${NOW_MS[dialect]} ${retries ? '' : 'and attempts = 0'} ${condition}`;
   const most = `limit ${String(dialect === 'mysql' ? limit + SPARE_CANDIDATES : limit)}`;
   const seq = seqColumn(dialect, hasSeq) ?? 'id';
   if (ids !== undefined) return dueAmong(dialect, ids, definitions, { due, seq }, isMigrated);

@@ -19,14 +19,12 @@ import {
   nextDueMs,
   oldest,
   withPrunedMs,
-  withQueues,
 } from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
 import { copyMail, cutMail, mailCounts, messages, unreadMail } from './mail-column.js';
 import { progressTable } from './progress-table.js';
 import {
   type ClaimedRow,
-  COLUMNS,
   columnsWithMailIf,
   IN_PAGES,
   inOrder,
@@ -38,14 +36,14 @@ import {
   withSeq,
 } from './portable-rows.js';
 import { DIALECTS, tableById } from './portable-dialects.js';
-import { dueRows } from './portable-due.js';
+import { portableClaims } from './portable-claims.js';
+import { extendLocked } from './sql-notes.js';
 import { queueTables, taskConditions } from './queue-tables.js';
 import { aroundStalls, awaitKey, findBegun, seesKey } from './portable-repeats.js';
 import { writeAlone, writeRow } from './portable-update.js';
 import {
   type BeginRow,
   type CheckedRow,
-  type ClaimedInstance,
   type ForcedEnd,
   type HeldInstance,
   type InstanceFilter,
@@ -86,6 +84,8 @@ type Big = number | string;
  */
 export class PortableStore implements Store {
   readonly begin: Store['begin'];
+  readonly claim: Store['claim'];
+  readonly extendLocked: Store['extendLocked'];
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
@@ -103,7 +103,9 @@ export class PortableStore implements Store {
   constructor(db: SqlDatabase<Dialect>, options: StoreOptions) {
     this.#options = options;
     this.#db = db;
-    this.backlog = sqlBacklog(db);
+    this.backlog = sqlBacklog(db, options.runtime);
+    this.claim = portableClaims(db, options.runtime, (work) => this.#transaction(work, URGENT));
+    this.extendLocked = db.dialect === 'mysql' ? (...call) => extendLocked(db, ...call) : undefined;
     this.progress = progressTable(db);
     this.queues = queueTables(db);
     this.#sql = DIALECTS[db.dialect === 'mysql' ? 'mysql' : 'sqlite'];
@@ -140,58 +142,6 @@ export class PortableStore implements Store {
   }
 
   readonly findBegun: Store['findBegun'] = (tx, row) => findBegun(ours(tx ?? this.#db, this.#db), row);
-
-  claim(
-    owner: string,
-    definitions: readonly { readonly name: string; readonly version: number }[],
-    limit: number,
-    leaseMs: number,
-    retries: boolean,
-    ids?: readonly string[],
-  ): Promise<ClaimedInstance[]> {
-    if (definitions.length === 0) return Promise.resolve([]);
-    const { now, lock } = this.#sql;
-    return this.#transaction(async (tx) => {
-      const { rows } = await withQueues((isMigrated) =>
-        withSeq(tx, (hasSeq) => {
-          const due = dueRows(tx.dialect, definitions, { limit, retries, isMigrated, hasSeq, ids });
-          return withPrunedMs(
-            (pruned) =>
-              withSchema('tccSagaSchema', () =>
-                unprepared(tx).query<ClaimedRow>(
-                  `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server,
-               created_ms, ${pruned} as pruned_ms from ${due.text} limit ${String(limit)} ${lock}`,
-                  due.values,
-                ),
-              ),
-            'saga_instance.definition',
-          );
-        }),
-      );
-      if (rows.length === 0) return [];
-      await unprepared(tx).query(
-        `update saga_instance set lease_owner = ?, fence = fence + 1, attempts = attempts + 1, nudged = 0,
-         next_run_ms = ${now} + ?, deadline_ms = coalesce(deadline_ms, ${now} + limit_ms)
-         where id in (${marks(rows)})`,
-        [owner, leaseMs, ...rows.map((row) => row.id)],
-      );
-      return rows.map((row) => {
-        const nowMs = Number(row.now_ms);
-        const remainingMs = row.deadline_ms === null ? Number(row.limit_ms) : Number(row.deadline_ms) - nowMs;
-        const claim = {
-          state: row.state,
-          server: String(row.server),
-          fence: Number(row.fence) + 1,
-          attempts: Number(row.attempts) + 1,
-          nowMs,
-          remainingMs,
-          createdMs: Number(row.created_ms),
-          prunedMs: Number(row.pruned_ms),
-        };
-        return { ...instanceOf(row), ...claim };
-      });
-    }, URGENT);
-  }
 
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
     return this.#transaction(

@@ -1,11 +1,20 @@
 /** The claims of one coordinator in PostgreSQL. */
 import type { Runtime } from '@quorate/runtime';
-import type { SqlDatabase, SqlResult } from '@quorate/sql';
+import type { SqlDatabase } from '@quorate/sql';
 import { optionalRoutine, withSchema } from '@quorate/sql/internal';
-import { CLAIM, CLAIM_AMONG, CLAIM_CALL, CLAIM_UNMIGRATED } from './claim-statement.js';
+import {
+  CLAIM,
+  CLAIM_AMONG,
+  CLAIM_CALL,
+  CLAIM_CALL_WITH_CANDIDATES,
+  CLAIM_UNMIGRATED,
+  sparingExtended,
+} from './claim-statement.js';
 import { withPrunedMs, withQueues } from './housekeeping.js';
 import { ScanStarts } from './scan-starts.js';
 import { type ClaimedInstance, inBothFormats, recordOf, versionAndTurn } from './store.js';
+import { sqlStarvation, withNotes } from './sql-notes.js';
+import type { Candidate, Starvation } from './starvation.js';
 
 /** A number, as text if the user's pool does not parse it. */
 export type Numeric = number | string;
@@ -35,15 +44,32 @@ interface ClaimedRow extends InstanceRow {
   readonly server: string;
 }
 
+/** A row of `CLAIM_CALL`. */
+type CallRow = (ClaimedRow | { readonly id: null }) & {
+  readonly notes: Numeric;
+  readonly backdated_ms: Numeric | null;
+  readonly candidates: string | null;
+};
+
 /** See the top of this file. */
 export class PostgresClaims {
   readonly starts: ScanStarts;
   readonly #ifMigrated = optionalRoutine();
   readonly #db: SqlDatabase;
+  readonly #starvation: Starvation;
+  /** The last expiry of the note `BACKDATED` that a claim has seen. */
+  #backdatedMs = 0;
 
   constructor(db: SqlDatabase, runtime: Runtime) {
     this.starts = new ScanStarts(db, runtime);
     this.#db = db;
+    this.#starvation = sqlStarvation(db, runtime);
+  }
+
+  /** A backdated row may lie before the start of its lane. */
+  #noteBackdating(backdatedMs: number): void {
+    if (backdatedMs !== this.#backdatedMs) this.starts.forget();
+    this.#backdatedMs = backdatedMs;
   }
 
   /** `Store.claim`. */
@@ -55,21 +81,39 @@ export class PostgresClaims {
     retries: boolean,
     ids?: readonly string[],
   ): Promise<ClaimedInstance[]> {
-    const send = (
+    const send = async <Row>(
       text: string,
       [names, versions, ...more]: readonly unknown[],
-    ): Promise<SqlResult<ClaimedRow>> =>
-      this.#db.query(text, [owner, names, versions, limit, leaseMs, retries, ...more], { urgent: true });
-    const run = (text: string, lists: readonly unknown[]): Promise<SqlResult<ClaimedRow>> =>
+    ): Promise<readonly Row[]> =>
+      (
+        await this.#db.query<Row>(text, [owner, names, versions, limit, leaseMs, retries, ...more], {
+          urgent: true,
+        })
+      ).rows;
+    const runAsIs = (text: string, lists: readonly unknown[]): Promise<readonly ClaimedRow[]> =>
       withPrunedMs(
-        (pruned) => withSchema('tccSagaSchema', () => send(text.replace('{pruned}', pruned), lists)),
+        (pruned) =>
+          withSchema('tccSagaSchema', () => send<ClaimedRow>(text.replace('{pruned}', pruned), lists)),
         's.definition',
       );
-    const { rows } = await withQueues(async (isMigrated) => {
-      if (isMigrated && ids === undefined) {
-        const lanes = await this.starts.lanesOf(definitions);
-        return (await this.#ifMigrated(() => send(CLAIM_CALL, lanes))) ?? run(CLAIM, lanes);
-      }
+    const run: typeof runAsIs = async (text, lists) =>
+      (await withNotes(() => runAsIs(sparingExtended(text), lists))) ?? runAsIs(text, lists);
+    const scan = async (): Promise<readonly ClaimedRow[]> => {
+      const sampled = this.#starvation.toSample(definitions);
+      const call = sampled.length === 0 ? CLAIM_CALL : CLAIM_CALL_WITH_CANDIDATES;
+      const lists = [...(await this.starts.lanesOf(definitions)), this.#backdatedMs];
+      const answer = (await withNotes(() => this.#ifMigrated(() => send<CallRow>(call, lists)))) ?? [];
+      this.#noteBackdating(Number(answer[0]?.backdated_ms ?? this.#backdatedMs));
+      const claimed =
+        Number(answer[0]?.notes) === 0
+          ? answer.filter((row) => row.id !== null)
+          : await run(CLAIM, await this.starts.lanesOf(definitions));
+      const candidates = answer.find((row) => row.candidates !== null)?.candidates ?? '[]';
+      await this.#starvation.sample(sampled, JSON.parse(candidates) as Candidate[], claimed, limit);
+      return claimed;
+    };
+    const rows = await withQueues(async (isMigrated) => {
+      if (isMigrated && ids === undefined) return scan();
       const wanted = inBothFormats(definitions);
       return run(isMigrated ? CLAIM_AMONG : CLAIM_UNMIGRATED, [
         wanted.map((one) => one.name),

@@ -14,6 +14,7 @@ import {
   withSchema,
 } from '@quorate/sql/internal';
 import { sqlBacklog } from './sql-backlog.js';
+import { extendLocked } from './sql-notes.js';
 import { storeWithHooks } from './end-hooks.js';
 import { instanceOf, type InstanceRow, type Numeric, PostgresClaims } from './postgres-claims.js';
 import { PostgresNews } from './postgres-news.js';
@@ -91,7 +92,7 @@ export class PostgresStore implements Store {
     this.#options = options;
     this.#db = db;
     this.#claims = new PostgresClaims(db, options.runtime);
-    this.backlog = sqlBacklog(db);
+    this.backlog = sqlBacklog(db, options.runtime);
     this.progress = progressTable(db);
     // Notifications arrive in real time.
     const listener = options.runtime === systemRuntime ? hintsOf(db)?.listener : undefined;
@@ -171,6 +172,8 @@ export class PostgresStore implements Store {
   }
 
   readonly claim: Store['claim'] = (...claim) => this.#claims.claim(...claim);
+
+  readonly extendLocked: Store['extendLocked'] = (...call) => extendLocked(this.#db, ...call);
 
   rescan(): void {
     this.#claims.starts.forget();

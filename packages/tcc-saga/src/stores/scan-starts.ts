@@ -25,7 +25,7 @@ type StartRow = Readonly<Record<'now_ms' | 'own_xid' | 'oldest_xid' | 'first_ms'
 /** The starts move after so many claimed rows, and no more often than this. The first few rows are not worth a statement. */
 const ADVANCE = { firstRows: 256, rows: 1, everyMs: 50 };
 /** The interval between scans from the beginning, as a multiple of their duration and within bounds. */
-const RESCAN = { spacing: 100, leastMs: 1_000, mostMs: 10_000 };
+export const RESCAN = { spacing: 100, leastMs: 1_000, mostMs: 10_000 };
 /** An insert reads the clock a moment before its transaction counts as one that writes. */
 const MARGIN_MS = 20;
 

@@ -1,4 +1,5 @@
 /** `Store.backlog` in SQL. */
+import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { NOW_MS, textOf, unprepared } from '@quorate/sql/internal';
 import { admit } from './admission.js';
@@ -6,6 +7,8 @@ import { type Backlog, type DueKind, LANES, QUEUED_MS, type WaitingChange } from
 import { ask, withQueues } from './housekeeping.js';
 import { marks } from './portable-rows.js';
 import { pagedVersion } from './store.js';
+import { sqlStarvation } from './sql-notes.js';
+import { sqlPositions } from './sql-positions.js';
 
 const PORTABLE = {
   ended: 'ended_ms',
@@ -37,7 +40,8 @@ interface IdRow {
 }
 
 /** The backlog of a database with deadlines. */
-export function sqlBacklog(db: SqlDatabase<Dialect>): Backlog {
+export function sqlBacklog(db: SqlDatabase<Dialect>, runtime: Runtime): Backlog {
+  const starvation = sqlStarvation(db, runtime);
   const { ended, isReady, due, deadline, limitMs, unit, now, least, lock } = DIALECTS[db.dialect];
   const startedDeadline = `coalesce(${deadline}, ${now} + ${limitMs} * ${unit})`;
   // Each coalesce around a condition keeps the planner from the index that fits it.
@@ -58,7 +62,12 @@ export function sqlBacklog(db: SqlDatabase<Dialect>): Backlog {
     wake: `${due} = ${least}(${due}, ${now})`,
   };
   return {
-    admit: (definition, limits) => admit(db, definition, limits),
+    positions: sqlPositions(db),
+    async admit(definition, limits) {
+      const locked = await admit(db, definition, limits);
+      await starvation.sample([definition], locked ?? [], [], Infinity);
+      return locked !== undefined;
+    },
     due: ({ name, version }, kind, limit) =>
       withQueues(async (isMigrated) => {
         if (!isMigrated) return [];

@@ -21,12 +21,21 @@ import {
   type TaskRow,
 } from './sql-task-lists.js';
 import { labelTexts, stateOf, type StoredInstance } from './store.js';
-import type { LockMode, RowLocks, TaskTable } from './task-table.js';
+import { idsOf, type LockMode, type RowLocks, type TaskTable } from './task-table.js';
+import { hasNote, withNotes } from './sql-notes.js';
+import { STARVED_MS } from './starvation.js';
 
 type Connection = SqlConnection<Dialect>;
 
 /** A caller's transaction waits this long for a second connection, and then does without. */
 const PEEK = { urgent: true, timeoutMs: 2_000 };
+
+/** PostgreSQL is asked first, because a statement that fails ends the caller's transaction. */
+const MAY_READ_NOTES = `select 1 as granted where has_table_privilege(to_regclass('saga_instance_worker'), 'select')`;
+
+/** The condition that a worker has been locked out of a task in MySQL, where a begin also locks a running twin. */
+const IS_LOCKED_OUT = `and ended_ms is null and (${hasNote('mysql', 'starved')} or lease_owner is not null and ${hasNote('mysql', 'lease')})`;
+const MAX_CONTENDED = 1_000;
 
 /** `isOwn` tells the store's own transactions, which are `read committed`, from those of callers. */
 export function sqlTaskTable(
@@ -37,6 +46,31 @@ export function sqlTaskTable(
   const { dialect } = db;
   const { ended, now } = TASK_SQL[dialect];
   const outside: Connection = { dialect, query: (text, values) => db.query(text, values, PEEK) };
+  let readsNotes = false;
+  /** The latest ids that begins have locked in MySQL while a worker may have wanted them. Only these are worth a further read. */
+  const contended = new Set<string>();
+
+  function noteHeld(twins: StoredInstance[]): StoredInstance[] {
+    for (const twin of twins) {
+      contended.delete(twin.id);
+      if (isContended(twin)) contended.add(twin.id);
+    }
+    for (const id of contended)
+      if (contended.size > MAX_CONTENDED) contended.delete(id);
+      else break;
+    return twins;
+  }
+
+  /** Both connections must agree: the caller's snapshot may be old, and only the caller sees its own changes. */
+  const unheld: RowLocks<Connection>['unheld'] = async (tx, ids, peeked) => {
+    if (isOwn(tx)) return [];
+    const inside = async (some: readonly string[]): Promise<StoredInstance[]> =>
+      (await withNotes(() => read(ours(tx, db), some, IS_LOCKED_OUT))) ?? [];
+    const beside: typeof inside = (some) => read(outside, some, IS_LOCKED_OUT).catch(() => []);
+    return peeked === undefined
+      ? beside(idsOf(await inside(ids.filter((id) => contended.has(id)))))
+      : inside(idsOf(await beside(idsOf(peeked.filter(isContended)))));
+  };
 
   /** The snapshot of a caller's transaction may be old, so this asks over another connection. */
   const peek = (tx: Connection, ids: readonly string[]): Promise<StoredInstance[] | undefined> =>
@@ -66,24 +100,25 @@ export function sqlTaskTable(
     mode: LockMode,
   ): Promise<StoredInstance[]> {
     if (mode === 'change') return read(tx, ids, 'order by id collate "C" for no key update');
+    readsNotes ||= (await run(tx, MAY_READ_NOTES)).length > 0;
+    const isStarved = readsNotes ? hasNote(dialect, 'starved') : 'false';
     // See store.sql for the coalesce.
-    const held = await read(
-      tx,
-      ids,
-      `and coalesce(ended_at is null, false) and not ${isRunning(dialect)} for key share`,
-    );
+    const needsHold = `and coalesce(ended_at is null, false) and not ${isRunning(dialect)} and not ${isStarved}`;
+    const held = await read(tx, ids, `${needsHold} for key share`);
     const known = new Set(held.map(({ id }) => id));
     const others = await read(
       tx,
       ids.filter((id) => !known.has(id)),
     );
     // One of them may have been replaced or put back between the two statements.
-    const isMissed = others.some((task) => task.endedMs === undefined && taskStatusOf(task) === 'waiting');
+    const waiting = others.filter((task) => task.endedMs === undefined && taskStatusOf(task) === 'waiting');
+    const isMissed = (await read(tx, idsOf(waiting), `and not ${isStarved}`)).length > 0;
     return isMissed ? lockInPostgres(tx, ids, mode) : [...held, ...others];
   }
 
   const rowLocks: RowLocks<Connection> = {
     peek: dialect === 'mysql' ? peek : undefined,
+    unheld: dialect === 'mysql' ? unheld : undefined,
     async nowMs(tx) {
       const micros =
         dialect === 'mysql' ? NOW_MICROS : '(extract(epoch from clock_timestamp()) * 1000000)::float8';
@@ -123,7 +158,8 @@ export function sqlTaskTable(
     rowLocks: dialect === 'sqlite' ? undefined : rowLocks,
     lock(tx, ids, mode) {
       if (mode === 'read' || dialect === 'sqlite') return read(ours(tx, db), ids);
-      return dialect === 'mysql' ? lockInMysql(tx, ids, mode) : lockInPostgres(ours(tx, db), ids, mode);
+      if (dialect === 'postgres') return lockInPostgres(ours(tx, db), ids, mode);
+      return mode === 'hold' ? lockInMysql(tx, ids, mode).then(noteHeld) : lockInMysql(tx, ids, mode);
     },
     async pages(tx, id, count) {
       const text = `select steps from ${byKey(dialect, 'saga_instance_page')} where id = ? and page in (${upTo(count).join()})
@@ -191,6 +227,13 @@ function byKey(dialect: Dialect, table: string): string {
 
 function deleteFrom(dialect: Dialect, table: string): string {
   return `delete ${dialect === 'mysql' ? table : ''} from ${byKey(dialect, table)}`;
+}
+
+/** Whether a task may have a note. */
+function isContended({ endedMs, owner, queued, nextRunMs, nowMs = 0 }: StoredInstance): boolean {
+  return (
+    endedMs === undefined && (owner !== undefined || queued !== undefined || nowMs - nextRunMs >= STARVED_MS)
+  );
 }
 
 function upTo(count: number): number[] {

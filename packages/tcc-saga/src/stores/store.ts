@@ -309,6 +309,12 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   ): Promise<ClaimedInstance[]>;
   /** Makes the next claim forget where earlier ones found nothing: see `scan-starts.ts`. */
   rescan?(): void;
+  /**
+   * Extends the leases of those rows that another transaction has locked, without writing the rows, and returns their ids. The lock
+   * may be that of a claim, so the answer counts only for a lease that has not expired by then.
+   */
+  readonly extendLocked?:
+    ((held: readonly HeldInstance[], owner: string, leaseMs: number) => Promise<string[]>) | undefined;
   /** Prolongs the leases whose fence still holds, and tells of new messages. */
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]>;
   /** Undoes claims of which nothing has run, so that others may claim at once. */

@@ -8,7 +8,7 @@ export type TaskStatus = 'waiting' | 'running' | 'stuck' | 'completed' | 'failed
 
 /**
  * - `read` locks nothing.
- * - `hold` keeps workers from claiming the tasks that wait. Several transactions can hold one task.
+ * - `hold` keeps workers from claiming the tasks that wait, unless they are starved: see `starvation.ts`. Several transactions can hold one task.
  * - `change` keeps everybody else from changing the rows.
  */
 export type LockMode = 'read' | 'hold' | 'change';
@@ -69,6 +69,10 @@ export interface RowLocks<Tx> {
   insert(tx: Tx, rows: readonly BeginRow[], willChange: boolean): Promise<readonly string[]>;
   /** Set where an insert locks the row that it meets. Reads the latest commits without a lock; undefined if that fails. */
   readonly peek?: ((tx: Tx, ids: readonly string[]) => Promise<StoredInstance[] | undefined>) | undefined;
+  /** Set beside `peek`. The open twins that a begin must not lock, because that has kept a worker out. `peeked` is their last reading. */
+  readonly unheld?:
+    | ((tx: Tx, ids: readonly string[], peeked?: readonly StoredInstance[]) => Promise<StoredInstance[]>)
+    | undefined;
   /** Replaces locked tasks in their rows, so that other transactions keep their places in the queues of the locks. */
   overwrite(tx: Tx, replacements: readonly Replacement[]): Promise<void>;
 }
@@ -98,6 +102,10 @@ export function* inBatches<Item>(
     [batch, characters] = [[], 0];
   }
   if (batch.length > 0) yield batch;
+}
+
+export function idsOf(items: readonly { readonly id: string }[]): string[] {
+  return items.map(({ id }) => id);
 }
 
 /** Compares two positions. */

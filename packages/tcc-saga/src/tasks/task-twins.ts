@@ -8,7 +8,8 @@
  * has ended    kept                replaced if old enough    replaced
  * ```
  *
- * A held twin cannot start before the caller's transaction ends. A followed twin gets the new row in its mail: see `task-end.ts`.
+ * A held twin cannot start before the caller's transaction ends, but a starved one is only kept: see `starvation.ts`.
+ * A followed twin gets the new row in its mail: see `task-end.ts`.
  *
  * Two calls cannot deadlock, because both insert and lock in the order of the ids, and ask for the lock that they need at once.
  */
@@ -24,7 +25,7 @@ import {
   type StoredInstance,
   type Transaction,
 } from '../stores/store.js';
-import { inBatches, type LockMode, type RowLocks } from '../stores/task-table.js';
+import { idsOf, inBatches, type LockMode, type RowLocks } from '../stores/task-table.js';
 import { checkName, checkTask } from './task-errors.js';
 import { parentOf, refuseChild, rowAfter } from './task-rows.js';
 import { stepOf, type TaskRecord } from './task-state.js';
@@ -119,14 +120,17 @@ async function insertFreeIds(
 ): Promise<string[]> {
   const begins = groups.flatMap((group) => group.begins);
   let willChange = begins.some(({ replace }) => replace);
-  if (locks.peek !== undefined && !willChange && begins.some(({ onceForMs }) => onceForMs !== undefined))
+  const peek = begins.some(({ onceForMs }) => onceForMs !== undefined) ? locks.peek : undefined;
+  if (locks.unheld !== undefined && !willChange)
     for (const batch of inBatches(groups)) {
-      const twins = await locks.peek(tx, idsOf(batch));
+      const twins = await peek?.(tx, idsOf(batch));
       noteTwins(batch, twins ?? []);
-      willChange ||= twins === undefined || batch.some((group) => group.twin && winnerOf(group));
-      for (const group of batch)
-        if (group.twin !== undefined && taskStatusOf(group.twin) === 'running') group.isDone = true;
-        else group.twin = undefined;
+      if (peek !== undefined)
+        willChange ||= twins === undefined || batch.some((group) => group.twin && winnerOf(group));
+      const running = (twins ?? []).filter((twin) => taskStatusOf(twin) === 'running');
+      const others = twins?.filter((twin) => taskStatusOf(twin) !== 'running');
+      noteTwins(batch, [...running, ...(await locks.unheld(tx, idsOf(batch), others))]);
+      for (const group of batch) if (group.twin !== undefined) group.isDone = true;
     }
   const rows = groups
     .filter(({ isDone }) => !isDone)
@@ -217,8 +221,4 @@ function winnerOf({ begins, twin }: Group): Begin | undefined {
 function answersOf({ begins, twin }: Group): [Begin, boolean][] {
   const first = begins.find((begin) => takesId(begin, twin));
   return begins.map((begin) => [begin, begin.replace || begin === first]);
-}
-
-function idsOf(groups: readonly Group[]): string[] {
-  return groups.map(({ id }) => id);
 }

@@ -7,7 +7,7 @@ import { labelsOption } from '../../stores/labels.js';
 import { mayBeTaken } from '../../stores/queues.js';
 import { type BeginRow, type ClaimedInstance, MAX_MS, type Transaction } from '../../stores/store.js';
 import { taskConflict, warnOfDedupeKey } from '../../tasks/task-errors.js';
-import { lockTasks } from '../../tasks/task-store.js';
+import { lockTasks, queuesOf } from '../../tasks/task-store.js';
 import type { BeginOptions, BeginResult } from '../contract.js';
 import type { RunHost } from '../host/run-host.js';
 import { type Beginning, firstRow, publishBegun } from '../rows/first-row.js';
@@ -80,6 +80,12 @@ export async function beginOnce(
   row: Omit<BeginRow, 'lease'>,
   tx: Transaction | undefined,
 ): Promise<BeginResult> {
+  // A task that waits must see the caller's transaction.
+  const holds = row.record.task === true && tx !== undefined && host.store.queues !== undefined;
+  const unheld =
+    holds && mayBeTaken(row) ? queuesOf(host.store).table.rowLocks?.unheld?.(tx, [row.id]) : undefined;
+  if (unheld !== undefined && (await unheld)[0]?.definition === row.definition)
+    return { id: row.id, created: false };
   for (;;) {
     const created = tx === undefined ? await insert(host, row) : await enlist(host, row, tx);
     if (created) return { id: row.id, created };
@@ -91,8 +97,6 @@ export async function beginOnce(
       throw row.record.task
         ? taskConflict(row.definition, row.id, existing.definition)
         : new SagaConflictError(row.id, row.definition, existing.definition);
-    // A task that waits must see the caller's transaction.
-    const holds = row.record.task === true && tx !== undefined && host.store.queues !== undefined;
     if (!holds || (await lockTasks(host.store, tx, [existing.id], 'hold')).length > 0)
       return { id: existing.id, created };
   }

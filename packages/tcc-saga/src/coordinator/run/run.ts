@@ -55,6 +55,7 @@ export class Run {
   /** Whether it counts among the runs that a suspect of a crash waits for. */
   #isAmongOthers = true;
   readonly #claimedAt: number;
+  #renewedAt: number;
   #hasEnded = false;
   #lease: Lease;
   /** Set while the lease is out after a pause of the process, and a renewal may still win it back. */
@@ -81,6 +82,7 @@ export class Run {
     this.id = instance.id;
     this.fence = instance.fence;
     this.#claimedAt = claimedAt;
+    this.#renewedAt = claimedAt;
     this.#writer = new FencedWriter(this, slot);
     this.#lease = this.#hold(claimedAt);
     this.#progress = host.health.owesProgress(instance.definition, instance.id, () => this.task);
@@ -179,7 +181,18 @@ export class Run {
     else if (lost) void this.#writer.refused();
   }
 
+  /** The monotonic time at which the lease in its row began. */
+  get renewedAt(): number {
+    return this.#renewedAt;
+  }
+
+  /** Takes the answer to `Store.extendLocked`, which cannot win an expired lease back. */
+  extendLease(sentAt: number): void {
+    if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
+  }
+
   #renewed(sentAt: number): void {
+    this.#renewedAt = Math.max(this.#renewedAt, sentAt);
     this.#lease.renewed(sentAt);
     // The fence held, so nobody has taken the instance while the lease was out.
     if (!this.#lease.isHeld() && !this.isStopped()) this.#lease = this.#hold(sentAt);
@@ -202,6 +215,11 @@ export class Run {
     if (this.#doubt !== undefined && this.#attempts.size > 0)
       this.report('renew', lostInPause(this.instance.definition, this.host.leaseMs, this.task));
     this.#stop(new LeaseLostError(this.id, this.task && this.subject));
+  }
+
+  /** Whether its lease still holds by this process's clock. If not, the run may stop. */
+  hasLease(): boolean {
+    return this.#lease.isHeld();
   }
 
   /** Whether this run was stopped. A call, because that can change during every await. */

@@ -14,6 +14,7 @@ import { isHookRow } from '../../tasks/task-rows.js';
 import type { RunHost } from '../host/run-host.js';
 import { Backlogs } from './backlogs.js';
 import type { FairClaims } from './claims.js';
+import { LeaseSweeps } from './interruptions.js';
 import { nextDueMs } from './next-due.js';
 
 /** An instance that was claimed, and the terms on which it runs. */
@@ -61,6 +62,7 @@ const RETURNS = { withinMs: 10_000, stepMs: 20 };
 export class Dispatcher {
   readonly #host: DispatchHost;
   readonly #backlogs: Backlogs;
+  readonly #sweeps: LeaseSweeps;
   /** The queues whose last claim used all its permits, the one that was served last at the end. */
   readonly #busy = new Set<string>();
 
@@ -70,6 +72,7 @@ export class Dispatcher {
   constructor(host: DispatchHost) {
     this.#host = host;
     this.#backlogs = new Backlogs(host);
+    this.#sweeps = new LeaseSweeps(host);
   }
 
   /** Claims up to `most` instances that may start, and returns how many. With `ids`, only these. */
@@ -170,16 +173,23 @@ export class Dispatcher {
     let permits = typeof granted === 'string' ? [] : granted;
     // Slots may have been taken while the limits were asked.
     const limit = Math.max(0, Math.min(request.limit, ...names.map((name) => this.#room(name, lender))));
-    const sentAt = runtime.monotonic();
     let assignments: Assignment[] = [];
     claims.reserve(names, limit);
     try {
       if (limit === 0) return 0;
+      // A queue with limits gets permits only while it has due tasks.
+      if (permits.length > 0) this.#sweeps.noteBacklog(names, true);
+      if (ids === undefined && this.#sweeps.isDue(names)) {
+        await abortable(this.#sweeps.sweep(this.#definitionsOf(request)), turn?.signal);
+        turn?.progress();
+      }
+      const sentAt = runtime.monotonic();
       const claimed = await abortable(
         store.claim(owner, this.#definitionsOf(request), limit, leaseMs, true, ids),
         turn?.signal,
       );
       turn?.progress();
+      if (ids === undefined) this.#sweeps.noteBacklog(names, claimed.length >= limit);
       const resumed = granted === 'paused' ? claimed.find((one) => !isHookRow(one)) : undefined;
       if (resumed !== undefined) permits = await limits.takeForQueue(resumed.definition, 1);
       const clearances =

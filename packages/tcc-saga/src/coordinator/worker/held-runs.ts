@@ -7,12 +7,15 @@ import { detached, type Loop, renewalSchedule, startLoop } from '@quorate/runtim
 import { CoordinatorClosedError } from '../../errors.js';
 import type { RunHost } from '../host/run-host.js';
 import type { Run } from '../run/run.js';
+import { keepPositions } from './interruptions.js';
+import { LockedLeases } from './locked-leases.js';
 
 /** See the top of this file. */
 export class HeldRuns {
   readonly #host: RunHost;
   readonly #pollMs: number;
   readonly #runs = new Map<string, Run>();
+  readonly #locked: LockedLeases;
   #renewals: Loop | undefined;
   /** Set from the start of a pause until the end of the poll for mail that follows it. */
   #mailPoll: Timer | undefined;
@@ -20,6 +23,11 @@ export class HeldRuns {
   constructor(host: RunHost, pollMs: number) {
     this.#host = host;
     this.#pollMs = pollMs;
+    this.#locked = new LockedLeases(
+      host,
+      () => this.#all(),
+      (runs) => this.#renew(runs),
+    );
   }
 
   get size(): number {
@@ -53,12 +61,12 @@ export class HeldRuns {
     if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
   }
 
-  handOverAll(except?: ReadonlySet<string>): Promise<unknown> {
-    return Promise.all(
-      this.#all()
-        .filter(({ id }) => except?.has(id) !== true)
-        .map((run) => run.handOver(new CoordinatorClosedError(`${run.subject} was given back`))),
+  async handOverAll(except?: ReadonlySet<string>): Promise<void> {
+    const runs = this.#all().filter(({ id }) => except?.has(id) !== true);
+    await Promise.all(
+      runs.map((run) => run.handOver(new CoordinatorClosedError(`${run.subject} was given back`))),
     );
+    await keepPositions(this.#host, runs);
   }
 
   /** Renews the leases after each third of a lease, from now on. */
@@ -75,10 +83,12 @@ export class HeldRuns {
         failures.error('renew', error);
       },
       turn: async () => {
-        const dueAt = runtime.monotonic() + leaseMs / 3;
+        const sentAt = runtime.monotonic();
+        const dueAt = sentAt + leaseMs / 3;
         pauses.expectRenewal(Infinity);
         await this.#renew(this.#all().filter((run) => run.needsRenewal));
         pauses.expectRenewal(Math.max(dueAt, runtime.monotonic()));
+        this.#locked.afterRenewal(sentAt);
         return dueAt - runtime.monotonic();
       },
     });

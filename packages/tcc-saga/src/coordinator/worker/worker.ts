@@ -36,6 +36,7 @@ import { type Assignment, Dispatcher } from './dispatcher.js';
 import { runOf } from './drivers.js';
 import { Pauses } from '../host/pauses.js';
 import { HeldRuns } from './held-runs.js';
+import { keepPositions } from './interruptions.js';
 import type { RunHost } from '../host/run-host.js';
 import { RunSlot } from '../run/run-slot.js';
 import { watchSagas } from './saga-queues.js';
@@ -431,6 +432,11 @@ export class Worker {
         // The leases run out by themselves.
         failures.error('release', error);
       });
+    if (unwanted.length > 0)
+      await keepPositions(
+        this.#options,
+        unwanted.map(({ instance }) => instance),
+      );
     this.#claims.reserve(names, -reserved);
     this.#changed();
   }
