@@ -98,6 +98,13 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       ran: (output) => Number(/^(\d+) runs from seed/m.exec(output)?.[1]),
     },
     {
+      name: 'tasks',
+      lane: 'virtual',
+      round: (seed, runs) =>
+        `npm run fuzz -- tasks --only races --database postgres --seed ${seed} --runs ${runs}`,
+      ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
+    },
+    {
       name: 'calls',
       lane: 'virtual',
       round: (seed, runs) => `npm run fuzz -- calls --seed ${seed} --runs ${runs}`,

@@ -165,7 +165,7 @@ export class Network {
           await connection.query(text);
       },
       commit: async () => (await connection.query('commit')).command,
-      rollback: async () => void (await connection.query('rollback')),
+      rollback: () => connection.query('rollback').then(() => undefined),
       undoneBy: (error) => dialect === 'mysql' && isRetryable(error),
       cancel: () => undefined,
       release: close,

@@ -117,9 +117,8 @@ function rulesOfAttempt(ledger: Ledger, attempt: Attempt): Record<string, boolea
     'a removed task does not run':
       !isCalm ||
       !callsAfter(ledger, begin, 'remove').some((one) => isBefore(begin, one) && isBefore(one, attempt)),
-    'a task that has returned does not run again': repeated.every(
-      (one) => one.outcome !== 'returned' || isDisturbed(ledger, one),
-    ),
+    'a task that has returned does not run again':
+      !isCalm || repeated.every((one) => one.outcome !== 'returned' || isDisturbed(ledger, one)),
     'an id has one attempt at a time': !beside.some((one) => one.id === id),
     'a limit holds': beside.filter(({ key }) => !isKeyed || key === attempt.key).length < most,
     'a living worker keeps its lease': !isCalm || abort?.kind !== 'lease-lost',

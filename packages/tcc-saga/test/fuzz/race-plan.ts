@@ -54,7 +54,7 @@ export interface Plan {
 const THEMES = [
   'edits',
   'edits',
-  'edits',
+  'failing edits',
   'steady edits',
   'steady twins',
   'deaths',
@@ -123,6 +123,14 @@ export function drawPlan(seed: number, hasRowLocks: boolean): Plan {
 
   function storiesOfTheme(): Call[][] {
     switch (theme) {
+      case 'failing edits':
+        return times(10, () => [
+          {
+            ...plain('begin'),
+            afterMs: upTo(1),
+            work: { does: 'throws', lastsMs: upTo(0.1), postponesMs: delay(), endsWithOthers: true },
+          },
+        ]);
       case 'steady edits':
         return [
           [
@@ -167,7 +175,15 @@ export function drawPlan(seed: number, hasRowLocks: boolean): Plan {
     stories: [
       ...storiesOfTheme(),
       ...times(
-        { edits: 12, deployments: 10, blocks: 6, deaths: 3, 'steady edits': 2, 'steady twins': 0 }[theme],
+        {
+          edits: 12,
+          deployments: 10,
+          blocks: 6,
+          deaths: 3,
+          'failing edits': 2,
+          'steady edits': 2,
+          'steady twins': 0,
+        }[theme],
         ordinary,
       ),
     ],
