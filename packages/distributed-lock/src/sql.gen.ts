@@ -56,8 +56,28 @@ from
 where
   id = 1
   and fence = $2
+  and {onTimeline}
 for share
 on conflict do nothing`,
+  'lease-lift.postgres': `-- Replaces the recorded timeline $1 by $2, and puts the floor $3 above all fences. Of several clients, only the first does so.
+with noted as (
+  update quorate_lock
+  set
+    fence = $2,
+    changed_at = clock_timestamp()
+  where
+    key = ''
+    and fence = $1
+    and {onTimeline}
+  returning 1
+)
+update quorate_lock_floor
+set
+  fence = greatest(fence, (select max(fence) from quorate_lock where key <> '')) + $3::bigint
+where
+  id = 1
+  and $3::bigint > 0
+  and exists (select from noted)`,
   'lease-prune-find.mysql': `select
   hex(\`key\`) as hex,
   fence
@@ -119,6 +139,7 @@ where
     key = $1
     and fence = $2
     and (state = '') = $5::boolean
+    and {onTimeline}
   returning 1
 )
 select
@@ -142,7 +163,8 @@ set
 where
   key = $1
   and fence = $2
-  and (state = '') = $5::boolean`,
+  and (state = '') = $5::boolean
+  and {onTimeline}`,
   'lock-1.mysql': `create table if not exists quorate_lock (
   \`key\` varbinary(255) not null primary key,
   fence bigint not null,

@@ -16,6 +16,8 @@ export interface LeaseRead {
   readonly floor: number;
   /** By the clock of the server. */
   readonly nowMs: number;
+  /** The timeline of PostgreSQL to which these fences belong. A write takes effect only on it. */
+  readonly timeline?: number | undefined;
 }
 
 /** The outcome of operations on a row. */

@@ -11,8 +11,8 @@ const NOW_US = {
 
 /**
  * Lifts all later fences of lease rows and session locks to the server's time in microseconds, which is above every fence that
- * was given out before. Run it once after you have restored the database, before services take locks. Fences then need 64 bits
- * where you store them.
+ * was given out before. Run it once after you have restored the database or promoted a replica of MySQL or MariaDB, before services
+ * take locks. Fences then need 64 bits where you store them.
  *
  * A running service does the same by itself when it meets a fence below one that it has seen.
  */

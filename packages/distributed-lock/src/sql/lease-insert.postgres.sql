@@ -8,5 +8,6 @@ from
 where
   id = 1
   and fence = $2
+  and {onTimeline}
 for share
 on conflict do nothing

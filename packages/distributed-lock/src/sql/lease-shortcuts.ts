@@ -4,7 +4,8 @@ import { coalesce } from '@quorate/runtime/internal';
 import { isDataError, type SqlConnection } from '@quorate/sql';
 import { optionalRoutine } from '@quorate/sql/internal';
 import { type LeaseRead, type LeaseRow, soleHolderParts } from '../core/lease-row.js';
-import { type Found, readOf, readRow } from './lease-statements.js';
+import { type Found, readOf, readRow, readRowOnTimeline } from './lease-statements.js';
+import type { TimelineReader } from './lease-timeline.js';
 import { keyBytes } from './lock-sql.js';
 
 /** A claim, with the highest fence that this client has seen for its key. */
@@ -44,17 +45,17 @@ export const isGivenUp = (call: BackendCall): boolean => call.aborted ?? call.si
  * In PostgreSQL, claims that arrive together share a statement and a commit, and so do releases. These statements skip rows
  * that are locked, whose callers go on alone: one key holds up no other. MySQL cannot tell which rows an update has changed.
  */
-export function shortcutsOn(db: SqlConnection): Shortcuts {
+export function shortcutsOn(db: SqlConnection, timeline: TimelineReader | undefined): Shortcuts {
   const onlyRead: Shortcuts['take'] = async ({ request }) => ({
-    read: await readRow(db, request.key),
+    read: await (timeline ? readRowOnTimeline(timeline, 'claim', request.key) : readRow(db, request.key)),
     taken: undefined,
   });
-  if (db.dialect === 'postgres') {
+  if (timeline !== undefined) {
     const ifMigrated = optionalRoutine();
     return {
       take: coalesce(
         async (claims: readonly Take[]) =>
-          (await ifMigrated(() => takeAll(db, claims))) ?? Promise.all(claims.map(onlyRead)),
+          (await ifMigrated(() => takeAll(timeline, claims))) ?? Promise.all(claims.map(onlyRead)),
         BATCHES,
       ),
       free: coalesce(
@@ -73,10 +74,13 @@ export function shortcutsOn(db: SqlConnection): Shortcuts {
   };
 }
 
-async function takeAll(db: SqlConnection, claims: readonly Take[]): Promise<Taken[]> {
+async function takeAll(timeline: TimelineReader, claims: readonly Take[]): Promise<Taken[]> {
   const parts = claims.map(({ request }) => soleHolderParts(request));
-  const { rows } = await db.query<Found & { taken: string | null }>(
-    'select fence, state, floor, now_ms, taken from quorate_lock_take($1, $2, $3, $4, $5) order by n',
+  const rows = await timeline.read<Found & { taken: string | null }>(
+    'claim',
+    // Without the least fences, the function grants nothing.
+    `select fence, state, floor, now_ms, taken, present, recorded
+      from timeline, quorate_lock_take($1, case when present <> recorded then null else $2::text end, $3, $4, $5) order by n`,
     [
       claims.map(({ request }) => hexOf(request.key)),
       // No fence is high enough for a caller that has given up.

@@ -3,7 +3,8 @@ import { isRetryable, type SqlConnection, type SqlDatabase } from '@quorate/sql'
 import type { LeaseRead, LeaseRound } from '../core/lease-row.js';
 import { raiseFloor } from './fence-history.js';
 import { type Shortcuts, shortcutsOn } from './lease-shortcuts.js';
-import { readRow, writeRow } from './lease-statements.js';
+import { readRow, readRowOnTimeline, writeRow } from './lease-statements.js';
+import { TimelineReader } from './lease-timeline.js';
 import { asSqlLockError } from './lock-sql.js';
 
 /** The rows of all keys, and the floor of their fences. */
@@ -29,9 +30,10 @@ export function sqlLeaseTable(pool: SqlDatabase): OpenLeaseTable {
       dialect: pool.dialect,
       query: (text, values) => pool.query(text, values, { signal, timeoutMs: timeoutMs(), urgent: true }),
     };
+    const timeline = db.dialect === 'postgres' ? new TimelineReader(db) : undefined;
     return {
-      ...shortcutsOn(db),
-      read: (key) => readRow(db, key),
+      ...shortcutsOn(db, timeline),
+      read: (key) => (timeline ? readRowOnTimeline(timeline, 'read', key) : readRow(db, key)),
       write: (key, read, round) => writeRow(db, key, read, round),
       raiseFloor: (seen) => raiseFloor(db, seen),
       isRetryable,

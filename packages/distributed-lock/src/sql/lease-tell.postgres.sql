@@ -8,6 +8,7 @@ with written as (
     key = $1
     and fence = $2
     and (state = '') = $5::boolean
+    and {onTimeline}
   returning 1
 )
 select

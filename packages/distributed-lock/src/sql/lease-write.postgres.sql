@@ -7,3 +7,4 @@ where
   key = $1
   and fence = $2
   and (state = '') = $5::boolean
+  and {onTimeline}
