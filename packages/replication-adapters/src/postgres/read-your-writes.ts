@@ -14,6 +14,7 @@ import { type SqlDatabase, sqlStateOf, UnsupportedEngineError } from '@quorate/s
 import { boundedDatabase } from '@quorate/sql/internal';
 import { pgDatabase, type PgPool } from '@quorate/sql/pg';
 import { sharedCall } from '../support/shared-call.js';
+import { PoolServers } from './pool-servers.js';
 
 /** Options of {@link readYourWrites}. */
 export interface ReadYourWritesOptions<P, C> {
@@ -74,18 +75,19 @@ const PRIMARY_POSITION = `select position::text as position,
 
 /**
  * A promoted replica has a log of its own, whose positions mean something else. A role without pg_read_all_stats sees the
- * timeline only in the control file, which follows at the next restart point.
+ * timeline only in the control file, which follows at the next restart point. The time of its start tells one replica from another.
  */
 const REPLICA_POSITION = `select case when pg_is_in_recovery() then pg_last_wal_replay_lsn()::text end as position,
   (select system_identifier from pg_control_system())::text || '.' || greatest(
     (select received_tli from pg_stat_wal_receiver),
     (select timeline_id from pg_control_checkpoint()),
     (select min_recovery_end_timeline from pg_control_recovery())
-  ) as history`;
+  ) as history, extract(epoch from pg_postmaster_start_time())::text as server`;
 
 interface Replica<C> {
   readonly db: SqlDatabase;
   readonly client: C;
+  readonly servers: PoolServers;
   /** The position that it had replayed; -1 if it did not answer or is no replica. */
   position: bigint;
   /** The cluster and the timeline of that position. */
@@ -97,6 +99,8 @@ interface Replica<C> {
  * Lets users of PostgreSQL read replicas see their own writes: a read goes to a replica that has replayed the log up to
  * the user's last write, else to the primary. Works with `pg` and everything that takes its pools, such as Drizzle,
  * Kysely and Prisma.
+ *
+ * Each replica needs a pool of its own. Through a pool that reaches several servers, reads can miss their writes.
  */
 export function readYourWrites<P extends PgPool, C = P>(
   primaryPool: P,
@@ -127,9 +131,10 @@ export function readYourWrites<P extends PgPool, C = P>(
   const bounded = (pool: P): SqlDatabase =>
     boundedDatabase(pgDatabase(pool), { statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs });
   const primaryDb = bounded(primaryPool);
-  const replicas = replicaPools.map((pool): Replica<C> => ({
+  const replicas = replicaPools.map((pool, at): Replica<C> => ({
     db: bounded(pool),
     client: clientOf(pool),
+    servers: new PoolServers(`replicaPools[${String(at)}]`),
     position: -1n,
     history: undefined,
     askedMs: -Infinity,
@@ -164,7 +169,9 @@ export function readYourWrites<P extends PgPool, C = P>(
       replica.position === -1n || (history !== undefined && replica.history !== history);
     const isRecent = runtime.monotonic() - replica.askedMs < REMEMBER_MS;
     if (!isRecent || (!isOff() && replica.position < wanted)) {
+      const noteServer = replica.servers.expectAnswer();
       const row = await askQuickly(replica.db, REPLICA_POSITION);
+      noteServer(row?.['server']);
       replica.position = parsePosition(row?.['position']) ?? -1n;
       replica.history = row?.['history'];
       replica.askedMs = runtime.monotonic();

@@ -1,0 +1,39 @@
+/** Notices a pool whose connections reach several servers, as behind a reader endpoint or a load balancer. */
+import { emitWarning } from 'node:process';
+import { QuorateError } from '@quorate/runtime';
+
+const MAX_SERVERS = 32;
+
+/** Warns once when a server answers again after another one. A server that was restarted or replaced never does. */
+export class PoolServers {
+  readonly #pool: string;
+  /** The servers that have answered, the latest first. Each change makes a new array. */
+  #servers: readonly unknown[] = [];
+  #hasWarned = false;
+
+  constructor(pool: string) {
+    this.#pool = pool;
+  }
+
+  /** Call it before a query, and give the returned function the identity of the server that answered, if one did. */
+  expectAnswer(): (server: unknown) => void {
+    const before = this.#servers;
+    return (server) => {
+      // The answer to a query from before the latest change may be the last one of a server that has been replaced.
+      if (this.#hasWarned || this.#servers !== before || server === undefined || server === before[0]) return;
+      if (before.includes(server)) this.#warn();
+      else this.#servers = [server, ...before].slice(0, MAX_SERVERS);
+    };
+  }
+
+  #warn(): void {
+    this.#hasWarned = true;
+    emitWarning(
+      new QuorateError(
+        'REPLICAS_SHARE_POOL',
+        `${this.#pool} of readYourWrites reaches more than one server, so a read with a token can miss its write; ` +
+          "give each replica a pool of its own, with the replica's address instead of a reader endpoint or a load balancer",
+      ),
+    );
+  }
+}
