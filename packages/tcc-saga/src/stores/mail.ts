@@ -1,7 +1,7 @@
 import type { ValueChanges } from '@quorate/runtime/internal';
 import type { Survivor } from '../core/lost-leases.js';
 import { type SagaOrder, without } from '../core/saga.js';
-import { codec, MAX_JSON_BYTES } from '../values.js';
+import { codec, hasTransaction, MAX_JSON_BYTES } from '../values.js';
 import type { BeginRow } from './begin-row.js';
 import { linesOf } from './mail-lines.js';
 
@@ -81,7 +81,9 @@ export function storedSignal(
   payload: unknown,
   changes?: ValueChanges,
 ): NonNullable<StoredMessage['signal']> {
-  const { text, types } = codec.encode('payload', payload ?? null, MAX_JSON_BYTES, changes);
+  // A transaction in a payload has a warning of its own.
+  const collector = hasTransaction(payload) ? undefined : changes;
+  const { text, types } = codec.encode('payload', payload ?? null, MAX_JSON_BYTES, collector);
   return { name, payload: JSON.parse(text), ...(types !== undefined && { types }) };
 }
 

@@ -1,0 +1,216 @@
+// A value that comes back as something else gets one warning of the process, wherever it is stored.
+import { runInNewContext } from 'node:vm';
+import Database from 'better-sqlite3';
+import { defineSaga, defineTask } from 'quorate';
+import { answerBranch, defineTcc, participant, saga } from 'quorate/tcc-saga';
+import { testQuorate } from 'quorate/testing';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { z } from 'zod';
+
+class CardError extends Error {}
+class Dto {
+  cents = 5;
+  double() {
+    return 2 * this.cents;
+  }
+}
+class Customer extends Dto {
+  get isBlocked(): boolean {
+    throw new Error('a getter was called');
+  }
+}
+class Money {
+  toJSON() {
+    return '19.90';
+  }
+}
+
+async function open(options = {}) {
+  const [messages, errors]: [string[], unknown[]] = [[], []];
+  const q = await testQuorate({
+    db: new Database(':memory:'),
+    onError: (error) => errors.push(error),
+    ...options,
+  });
+  const note = ({ message }: Error) =>
+    /^(VALUE_CHANGED|OPTION_IGNORED)/.test(message) && messages.push(message);
+  process.on('warning', note);
+  onTestFinished(async () => {
+    process.off('warning', note);
+    await q.close();
+  });
+  const warnings = async () => {
+    await new Promise(setImmediate);
+    expect(errors).toEqual([]);
+    return messages.splice(0);
+  };
+  const places = async () => (await warnings()).map((text) => /in (.*) is an instance/.exec(text)?.[1]);
+  const publish = (topic: string, payload: unknown) =>
+    q.db.transaction((tx) => q.outbox.publish(tx, { topic, payload }));
+  return { q, warnings, places, publish };
+}
+
+it('names the class, the path and a spelling once, and stores the value as before', async () => {
+  const echo = defineTask('echo of classes', (input) => input);
+  const { q, warnings } = await open({ tasks: [echo] });
+  for (const [given, stored, text] of [
+    [new Response('paid'), {}, 'Response, .* ok: response.ok'],
+    [new CardError('no funds'), {}, 'CardError, .* error.message'],
+    [runInNewContext('new TypeError("x")'), {}, 'TypeError, .* error.message'],
+    [Promise.resolve(1), {}, 'Promise, .* await it'],
+    [new Headers({ a: 'b' }), {}, 'Headers, .*headers]'],
+    [new URLSearchParams('a=b'), {}, 'URLSearchParams, .*toString'],
+    [new Blob(['a']), {}, 'Blob, .*arrayBuffer'],
+    [new Set([1]).values(), {}, 'Set Iterator, .* array'],
+    [new (class Regular extends Customer {})(), { cents: 5 }, 'Regular, .* isBlocked: value.isBlocked'],
+    [new Money(), '19.90', 'Money, .* value.toJSON'],
+  ] as [unknown, unknown, string][]) {
+    await q.task(echo).begin({ input: { first: {}, lines: [0, given, given] } });
+    const { id } = await q.task(echo).begin({ input: [given] });
+    await q.drain();
+    expect(await q.task(echo).result(id)).toEqual([stored]);
+    expect(await warnings()).toEqual([expect.stringMatching(`input\\.lines\\[1] is an instance of ${text}`)]);
+  }
+});
+
+it('does not warn of data that is kept, and reads it once', async () => {
+  const keep = defineTask('keeps its input', () => undefined);
+  const { q, warnings } = await open({ tasks: [keep] });
+  let reads = 0;
+  const input: unknown[] = [
+    ...[new Dto(), new (class Response extends Dto {})(), new Date(), new URL('a:b'), /a/, Buffer.of(1)],
+    ...[new Map([[1, new Set()]]), Object.create(null) as object],
+    runInNewContext('({ list: [new Map(), {}] })'),
+    Object.defineProperty(new Customer(), 'isBlocked', { enumerable: true, get: () => ++reads }),
+  ];
+  await q.task(keep).begin({ input });
+  expect([await warnings(), reads]).toEqual([[], 1]);
+});
+
+it('warns for each definition, of every value that it stores', async () => {
+  const run = () => new Money();
+  const nothing = () => undefined;
+  const child = defineSaga('child', () => Promise.resolve());
+  const sagas = [
+    defineSaga('step', (s) => s.step('a', { run })),
+    defineSaga('function', () => Promise.resolve({ total: run() })),
+    defineSaga('state', (s) => Promise.resolve(s.setState(run()))),
+    defineSaga('parent', (s) => s.child('a', child, { input: run() })),
+    defineSaga('signal', (s) => s.waitFor('a')),
+    defineSaga('parse', (s) => s.waitFor('a', { parse: run })),
+    saga('declared').step('a', { run, compensate: nothing }),
+    defineTcc({
+      name: 'tcc',
+      deadlineMs: 60_000,
+      branches: { a: { try: run, confirm: nothing, cancel: nothing } },
+    }),
+    defineTask('task', run),
+    defineTask('progress', (_, context) => context.setProgress(run())),
+  ];
+  const { q, places } = await open({ sagas: [...sagas, child] });
+  for (const one of sagas) await q.coordinator.begin(one, { id: one.name, input: null });
+  await q.coordinator.signal('signal', 'a', run());
+  await q.coordinator.signal('parse', 'a');
+  await q.drain();
+  expect((await places()).sort()).toEqual([
+    '"child", a.input',
+    '"declared", the result of step a',
+    '"function", .total in the result of the function',
+    '"parse", the result of a.parse',
+    '"progress", the progress of step run',
+    '"signal", the payload of signal a',
+    '"state", the state of a saga',
+    '"step", the result of step a',
+    '"task", the result of task "task"',
+    '"tcc", the output of branch a',
+  ]);
+});
+
+it('warns of schedules, inboxes and participants', async () => {
+  const task = defineTask('scheduled task', () => undefined);
+  const { q, places, warnings } = await open({ tasks: [task], schedules: true });
+  await q.schedules.set('a', { everyMs: 60_000, task, input: new Money() });
+  await q.schedules.set('b', {
+    everyMs: 60_000,
+    event: { topic: 'scheduled event', payload: new Customer() },
+  });
+  await participant(q.db, { run: () => new Money() })({
+    gid: 'g',
+    branch: 'a',
+    op: 'run',
+    input: 1,
+    outputs: {},
+  });
+  await answerBranch(() => new Customer());
+  expect(await places()).toEqual([
+    '"scheduled task", schedule.input',
+    '"scheduled event", schedule.event.payload',
+    '"participant", .result in the result of the run of branch a',
+    '"participant", .result in the result',
+  ]);
+  await q.inbox('pays').transaction(q.db, 'a', () => new Response());
+  expect(await warnings()).toEqual([expect.stringMatching(/"pays", result is .* or return nothing/)]);
+});
+
+describe('an event', () => {
+  it('gets a warning for each topic, but none for toJSON, which its type shows', async () => {
+    const { publish, places } = await open();
+    await publish('typed', [new Money(), new Date(), new Dto(), Buffer.of(1)]);
+    for (const topic of ['blocked', 'blocked', 'freed'])
+      await publish(topic, { id: 1, 'to whom': new Customer() });
+    expect(await places()).toEqual([
+      '"blocked", message.payload["to whom"]',
+      '"freed", message.payload["to whom"]',
+    ]);
+  });
+
+  it('gets none for a value that its schema restores or leaves out', async () => {
+    const fields = z.object({ cents: z.number() });
+    const schemas = {
+      restored: z.object({
+        who: fields.transform((one) => Object.assign(new Customer(), one)),
+        note: z.string().optional(),
+      }),
+      narrowed: z.object({ who: fields }),
+      unchecked: z.object({ who: z.any() }),
+    };
+    const { publish, places } = await open({ schemas });
+    for (const topic of Object.keys(schemas)) await publish(topic, { who: new Customer(), note: undefined });
+    expect(await places()).toEqual(['"unchecked", message.payload.who']);
+  });
+});
+
+describe('a signal with a transaction in the place of its payload', () => {
+  const twice = defineSaga('waits twice', async (s) => [await s.waitFor('a'), await s.waitFor('a')]);
+
+  it('is rolled back and committed with it, and counts once for its dedupeKey', async () => {
+    const { q, warnings } = await open({ sagas: [twice] });
+    const { id } = await q.coordinator.begin(twice, { input: null });
+    const undone = q.db.transaction(async (tx) => {
+      await q.coordinator.signal(id, 'a', { tx });
+      await q.coordinator.handle(twice, id).signal('a', { tx });
+      throw new Error('over the budget');
+    });
+    await expect(undone).rejects.toThrow('over the budget');
+    const send = () => q.db.transaction((tx) => q.coordinator.signal(id, 'a', { tx, dedupeKey: 'k' }));
+    await send().then(send);
+    const data = { tx: { query: 'a', savepoint: 'b' }, dedupeKey: 'k' };
+    await q.coordinator.signal(id, 'a', data);
+    await q.drain();
+    expect(await q.coordinator.wait(id)).toMatchObject({ result: [null, data] });
+    expect(await warnings()).toEqual([]);
+  });
+
+  it('keeps it as the payload beside other fields or before options, with a warning', async () => {
+    const { q, warnings } = await open({ sagas: [twice] });
+    const { id } = await q.coordinator.begin(twice, { input: null });
+    const tx = await q.db.transaction((one) => Promise.resolve(one));
+    await q.coordinator.signal(id, 'a', { tx, cents: 5 });
+    expect(await warnings()).toEqual([expect.stringMatching(/tx in the payload of a signal has no effect/)]);
+    await q.coordinator.signal(id, 'a', { tx }, {});
+    await q.drain();
+    expect(await q.coordinator.wait(id)).toMatchObject({
+      result: [{ cents: 5 }, { tx: {} }],
+    });
+  });
+});
