@@ -309,9 +309,9 @@ where id in (
   'release': `with held as materialized (
   select s.id
   from saga_instance s
-  join unnest($1::text[], $2::bigint[]) as u (id, fence) on s.id = u.id and s.fence = u.fence
+  join unnest($1::text[], $2::bigint[], $3::text[]) as u (id, fence, mark) on s.id = u.id and s.fence = u.fence
   -- See store.sql for the coalesce.
-  where coalesce(s.ended_at is null, false) and s.lease_owner is not null
+  where coalesce(s.ended_at is null, false) and s.lease_owner is not null and strpos(s.state::text, u.mark) > 0
   for update of s skip locked
 )
 update saga_instance s
@@ -323,8 +323,8 @@ where s.id = held.id`,
 with held as materialized (
   select s.id
   from saga_instance s
-  join unnest($1::text[], $2::bigint[]) as u (id, fence) on s.id = u.id and s.fence = u.fence
-  where s.lease_owner is not null
+  join unnest($1::text[], $2::bigint[], $5::text[]) as u (id, fence, mark) on s.id = u.id and s.fence = u.fence
+  where s.lease_owner is not null and strpos(s.state::text, u.mark) > 0
   for update of s skip locked
 ), renewed as (
   update saga_instance s
@@ -337,8 +337,8 @@ select u.id, (renewed.id is not null)::int as renewed,
   (s.fence is distinct from u.fence or s.ended_at is not null)::int as lost,
   case when s.fence = u.fence and s.mail_count > u.mail_count
     then array_to_string((string_to_array(s.mail, chr(10)))[u.mail_count + 1:], chr(10)) end as mail
-from unnest($1::text[], $2::bigint[], $4::integer[]) as u (id, fence, mail_count)
-left join saga_instance s on s.id = u.id
+from unnest($1::text[], $2::bigint[], $4::integer[], $5::text[]) as u (id, fence, mail_count, mark)
+left join saga_instance s on s.id = u.id and strpos(s.state::text, u.mark) > 0
 left join renewed on renewed.id = u.id`,
   'reopen': `-- See \`Store.reopen\`. A claim that the database has lost is counted now, so that its steps are known to be in doubt.
 update saga_instance
@@ -351,7 +351,7 @@ set attempts = attempts + (fence < $2::bigint)::int,
   deadline_at = case when deadline_at is not null
     then greatest(deadline_at, clock_timestamp() + $4::float8 * interval '1 millisecond') end
 -- See store.sql for the coalesce.
-where id = $1 and coalesce(ended_at is null, false)
+where id = $1 and coalesce(ended_at is null, false) and strpos(state::text, $5) > 0
   and (lease_owner = $3 and fence <= $2::bigint or lease_owner is null and fence < $2::bigint)
 returning id`,
   'saga-1-earlier.postgres': `-- One row per TCC with its whole durable state, so that every move is one fenced write of one row.

@@ -10,7 +10,7 @@ import type { Document } from 'mongodb';
 import { NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
 import { admit } from './admission.js';
-import { several } from './documents.js';
+import { marked, several } from './documents.js';
 import { positions } from './positions.js';
 
 const UNHELD = { owner: { $exists: false } };
@@ -28,6 +28,12 @@ const KINDS: Readonly<Record<DueKind, Document>> = {
     ],
   },
   untimed: { deadlineMs: null },
+};
+
+const CONDITIONS: Readonly<Record<WaitingChange, Document>> = {
+  park: KINDS.queued,
+  'start-deadline': { ...UNHELD, $expr: { $lte: ['$nextRunMs', NOW_MS] } },
+  wake: UNHELD,
 };
 
 const CHANGES: Readonly<Record<WaitingChange, Document>> = {
@@ -58,12 +64,22 @@ export function backlog(access: Access): Backlog {
       return found.map(({ _id }) => _id);
     },
     async change(ids, change) {
-      const condition = { open: true, ...(change === 'park' ? KINDS.queued : UNHELD) };
+      const condition = { open: true, ...CONDITIONS[change] };
       const free = await access.skippingLocked(ids, async (session, some) => {
         await access.updateAll(session, { ...several(some), ...condition }, CHANGES[change]);
         return some;
       });
       return free.length;
     },
+    wake: (tasks) =>
+      access.skippingLocked(tasks, async (session, some) => {
+        const waiting = await access.read<{ _id: string }>(session, '_id_', [
+          { $match: { ...marked(some), open: true, ...UNHELD } },
+          { $project: { _id: 1 } },
+        ]);
+        const ids = waiting.map(({ _id }) => _id);
+        if (ids.length > 0) await access.updateAll(session, several(ids), CHANGES.wake);
+        return ids;
+      }),
   };
 }

@@ -4,6 +4,7 @@
  */
 import {
   type ClaimedInstance,
+  type HeldInstance,
   recordOf,
   type StoredInstance,
   UNSTORABLE,
@@ -11,6 +12,7 @@ import {
 } from '@quorate/tcc-saga/internal';
 import type { Document } from 'mongodb';
 import type { CollectionSet } from '../collections.js';
+import { literal } from '../expressions.js';
 
 export const SAGAS = 'quorate_saga';
 export const KEYS = 'quorate_saga_key';
@@ -165,6 +167,13 @@ export function one(id: string): { _id: string; saga: string } {
 /** Selects several sagas, on their shards alone. */
 export function several(ids: readonly string[]): Document {
   return { _id: { $in: ids }, saga: { $in: ids } };
+}
+
+/** Selects several sagas, but no other that has taken one of their ids: see `HeldInstance.mark`. */
+export function marked(sagas: readonly Pick<HeldInstance, 'id' | 'mark'>[]): Document {
+  const [ids, marks] = [sagas.map(({ id }) => id), sagas.map(({ mark = '' }) => mark)];
+  const mark = { $arrayElemAt: [literal(marks), { $indexOfArray: [literal(ids), '$_id'] }] };
+  return { ...several(ids), $expr: { $gte: [{ $indexOfBytes: ['$state', mark] }, 0] } };
 }
 
 /** The `_id` of a saga's progress, which lies before its pages. */

@@ -17,9 +17,17 @@ import {
   type Versioned,
 } from '@quorate/tcc-saga/internal';
 import type { ClientSession, Document } from 'mongodb';
-import { literal, NOW_MS, nowPlus } from '../expressions.js';
+import { contains, literal, NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
-import { instanceOf, one, type SagaDocument, several, type Timed, withPriority } from './documents.js';
+import {
+  instanceOf,
+  marked,
+  one,
+  type SagaDocument,
+  several,
+  type Timed,
+  withPriority,
+} from './documents.js';
 import { passHolds } from './holds.js';
 import { messages, SHORT_MAIL } from './mail.js';
 import { noteKey, SUBJECT, type Subject, withoutNote } from './notes.js';
@@ -122,6 +130,12 @@ async function take(
 ): Promise<ClaimedInstance[]> {
   const ready = await access.read<Timed>(session, '_id_', [
     { $match: { ...several(ids), open: true, ...IS_DUE, ...(!wanted.retries && { attempts: 0 }) } },
+    // Work of another definition may have taken the id of a candidate.
+    {
+      $match: {
+        $or: inBothFormats(wanted.definitions).map(({ name, version }) => ({ definition: name, version })),
+      },
+    },
     { $set: { nowMs: NOW_MS, ...(access.options.readsLongMail === true && { mail: SHORT_MAIL }) } },
     { $sort: { nextRunMs: 1 } },
   ]);
@@ -158,10 +172,7 @@ export async function renew(all: Access, held: readonly HeldInstance[], leaseMs:
     const found = await access.read<Pick<SagaDocument, '_id' | 'fence' | 'open' | 'owner' | 'mailCount'>>(
       session,
       '_id_',
-      [
-        { $match: several(some.map(({ id }) => id)) },
-        { $project: { fence: 1, open: 1, owner: 1, mailCount: 1 } },
-      ],
+      [{ $match: marked(some) }, { $project: { fence: 1, open: 1, owner: 1, mailCount: 1 } }],
     );
     const byId = new Map(found.map((saga) => [saga._id, saga]));
     const renewals: Renewal[] = [];
@@ -197,7 +208,7 @@ async function unreadMail(
 /** `Store.release`. */
 export async function release(
   access: Access,
-  held: readonly Pick<HeldInstance, 'id' | 'fence'>[],
+  held: readonly Pick<HeldInstance, 'id' | 'fence' | 'mark'>[],
 ): Promise<void> {
   await access.skippingLocked(held, async (session, some) => {
     const ours = {
@@ -207,7 +218,7 @@ export async function release(
     };
     await access.updateAll(
       session,
-      { ...several(some.map(({ id }) => id)), ...ours },
+      { ...marked(some), ...ours },
       { nextRunMs: NOW_MS, owner: '$$REMOVE', attempts: { $subtract: ['$attempts', 1] } },
     );
     return some;
@@ -217,7 +228,7 @@ export async function release(
 /** `Store.reopen`. A claim that the database has lost is counted now, so that its steps are known to be in doubt. */
 export function reopen(
   access: Access,
-  { id, fence }: Pick<HeldInstance, 'id' | 'fence'>,
+  { id, fence, mark = '' }: Pick<HeldInstance, 'id' | 'fence' | 'mark'>,
   owner: string,
   graceMs: number,
 ): Promise<boolean> {
@@ -228,7 +239,7 @@ export function reopen(
   const spared = { $concat: ['{"spared":true,', { $substrBytes: ['$state', 1, -1] }] };
   return access.update(
     undefined,
-    { ...one(id), open: true, $or: unclaimed },
+    { ...one(id), open: true, $or: unclaimed, $expr: contains('$state', mark) },
     {
       attempts: { $add: ['$attempts', { $toInt: { $lt: ['$fence', fence] } }] },
       fence: literal(fence),

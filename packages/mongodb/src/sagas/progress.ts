@@ -2,12 +2,14 @@
 import type { ProgressStore } from '@quorate/tcc-saga/internal';
 import { literals } from '../expressions.js';
 import type { Access } from './access.js';
-import { progressId, withProgress } from './documents.js';
+import { marked, progressId, withProgress } from './documents.js';
 
 /** `Store.progress`. */
 export function progressStore(access: Access): ProgressStore {
   return {
-    async write({ id, fence }, progress) {
+    async write({ id, fence, mark = '' }, progress) {
+      const own = [{ $match: marked([{ id, mark }]) }, { $project: { _id: 1 } }];
+      if ((await access.read(undefined, '_id_', own)).length === 0) return;
       const place = { _id: progressId(id), saga: id };
       const unlessNewer = {
         $cond: [{ $gt: ['$fence', fence] }, '$$ROOT', literals({ ...place, fence, progress })],

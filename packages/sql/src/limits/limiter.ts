@@ -45,7 +45,9 @@ const PRUNE_EVERY_MS = 60_000;
 export class Limiter {
   readonly #options: LimiterOptions;
   readonly #owner: string;
-  readonly #permits = new Map<Permit, { readonly lease: Lease; renewedAt: number }>();
+  readonly #permits = new Map<Permit, { lease: Lease; renewedAt: number }>();
+  /** The expired permits whose slots the next exchange asks for again. */
+  readonly #expired: Permit[] = [];
   #changes = new Map<string, Change>();
   readonly #exchanges = new SerialQueue();
   #loop: Loop | undefined;
@@ -101,27 +103,37 @@ export class Limiter {
     const { store, runtime, leaseMs } = this.#options;
     const sentAt = runtime.monotonic();
     const due = [...this.#permits].filter(([, { renewedAt }]) => renewedAt <= sentAt - leaseMs / 4);
+    const expired = this.#expired.splice(0);
     const changes = this.#changes;
     this.#changes = new Map();
-    for (const bucket of [...requests.flat(), ...due.flatMap(([permit]) => permit.buckets)])
+    const kept = [...due.map(([permit]) => permit), ...expired];
+    for (const bucket of [...requests.flat(), ...kept.flatMap((permit) => permit.buckets)])
       changeOf(changes, bucket);
     if (changes.size === 0) return [];
     // Counted together with the changes: a slot of a rate limit is either held or among the starts.
     const held = this.#countHeld();
     let refusals: (Refusal | undefined)[];
+    let regained: Permit[] = [];
     try {
       const clock = (): number => runtime.monotonic();
-      refusals = await store.change([...changes.keys()], clock, (locked) =>
-        this.#decide(locked, changes, held, requests),
-      );
+      refusals = await store.change([...changes.keys()], clock, (locked) => {
+        const answers = this.#decide(locked, changes, held, requests);
+        regained = withinLimits(expired, locked);
+        return answers;
+      });
     } catch (error) {
       // It may have been committed. The next exchange takes back what it granted; starts that count twice do no harm.
       for (const { bucket, starts } of changes.values()) this.#note(bucket).starts.push(...starts);
       throw error;
     }
     for (const [, entry] of due) {
-      entry.lease.renewed(sentAt);
+      // After a pause, this may come before the timer of an expired lease, whose slots another process may have.
+      if (entry.lease.isHeld()) entry.lease.renewed(sentAt);
       entry.renewedAt = sentAt;
+    }
+    for (const permit of regained) {
+      const entry = this.#permits.get(permit);
+      if (entry !== undefined) Object.assign(entry, { lease: this.#leaseFrom(sentAt), renewedAt: sentAt });
     }
     if (!this.#isClosed && sentAt >= this.#pruneAt) this.#pruning = this.#prune();
     return requests.map((buckets, index) => refusals[index] ?? this.#grant(buckets, sentAt));
@@ -160,9 +172,16 @@ export class Limiter {
   }
 
   #grant(buckets: readonly Bucket[], sentAtMs: number): Permit {
-    const { runtime, leaseMs, onFree } = this.#options;
-    const lease = new Lease({ runtime, what: 'the slot of a limit', leaseMs, sentAtMs });
-    const permit: Permit = new Permit(buckets, lease, {
+    const { runtime, leaseMs, onFree, report } = this.#options;
+    const entry = { lease: this.#leaseFrom(sentAtMs), renewedAt: sentAtMs };
+    const permit: Permit = new Permit(buckets, {
+      lease: () => entry.lease,
+      regain: () => {
+        this.#expired.push(permit);
+        return this.flush().catch((error: unknown) => {
+          report(error, 'asking again for the slots of limits failed');
+        });
+      },
       started: (some) => {
         for (const bucket of some) this.#note(bucket).starts.push(runtime.monotonic());
         if (permit.buckets.length === 0) this.#permits.delete(permit);
@@ -173,9 +192,14 @@ export class Limiter {
         for (const bucket of some) onFree?.(bucket);
       },
     });
-    this.#permits.set(permit, { lease, renewedAt: sentAtMs });
+    this.#permits.set(permit, entry);
     this.#loop?.wake(leaseMs / 6);
     return permit;
+  }
+
+  #leaseFrom(sentAtMs: number): Lease {
+    const { runtime, leaseMs } = this.#options;
+    return new Lease({ runtime, what: 'the slot of a limit', leaseMs, sentAtMs });
   }
 
   #note(bucket: Bucket): Change {
@@ -192,6 +216,18 @@ export class Limiter {
     });
     this.#pruneAt = hasMore ? 0 : runtime.monotonic() + PRUNE_EVERY_MS;
   }
+}
+
+/** The expired permits that may stay. The states count all of them, so as many give way as a bucket is over its limit. */
+function withinLimits(expired: readonly Permit[], { states }: LockedBuckets): Permit[] {
+  const givenUp = new Map<string, number>();
+  const used = (id: string): number =>
+    (states.get(id)?.holders ?? []).reduce((sum, { count }) => sum + count, 0) - (givenUp.get(id) ?? 0);
+  return expired.filter(({ buckets }) => {
+    const fits = buckets.every(({ id, limit }) => used(id) <= limit);
+    if (!fits) for (const { id } of buckets) givenUp.set(id, (givenUp.get(id) ?? 0) + 1);
+    return fits;
+  });
 }
 
 function changeOf(changes: Map<string, Change>, bucket: Bucket): Change {

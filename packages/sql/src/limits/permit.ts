@@ -7,18 +7,20 @@ export interface PermitSource {
   started(buckets: readonly Bucket[]): void;
   /** These slots are free again. */
   freed(buckets: readonly Bucket[]): void;
+  /** The permit's present lease. */
+  lease(): Lease;
+  /** See {@link Permit.regain}. */
+  regain(): Promise<void>;
 }
 
 /** The right to run one piece of work. Either `run` it or `cancel` it. */
 export class Permit {
-  readonly #lease: Lease;
   readonly #source: PermitSource;
   #buckets: readonly Bucket[];
   #isUsed = false;
 
-  constructor(buckets: readonly Bucket[], lease: Lease, source: PermitSource) {
+  constructor(buckets: readonly Bucket[], source: PermitSource) {
     this.#buckets = buckets;
-    this.#lease = lease;
     this.#source = source;
   }
 
@@ -29,12 +31,12 @@ export class Permit {
 
   /** Aborts with `LEASE_LOST` when others may get its slots, because the database was not reached in time. */
   get signal(): AbortSignal {
-    return this.#lease.signal;
+    return this.#source.lease().signal;
   }
 
   /** Whether `run` may be called. Call both in the same turn of the event loop. */
   isValid(): boolean {
-    return !this.#isUsed && this.#lease.isHeld();
+    return !this.#isUsed && this.#source.lease().isHeld();
   }
 
   /** Runs the work. Slots of concurrency limits are held until it has really ended, whatever its caller waits for. */
@@ -54,6 +56,11 @@ export class Permit {
     }
   }
 
+  /** Asks once for the slots of a permit that has expired. If they are free, it has a new `signal` afterwards. Never rejects. */
+  regain(): Promise<void> {
+    return this.#source.regain();
+  }
+
   /** Gives the slots back, unless the work has begun. */
   cancel(): void {
     if (this.#isUsed) return;
@@ -64,7 +71,7 @@ export class Permit {
   #giveUp(matches: (bucket: Bucket) => boolean): Bucket[] {
     const given = this.#buckets.filter(matches);
     this.#buckets = this.#buckets.filter((bucket) => !matches(bucket));
-    if (this.#buckets.length === 0) this.#lease.release();
+    if (this.#buckets.length === 0) this.#source.lease().release();
     return given;
   }
 }

@@ -74,6 +74,7 @@ import { RateLimits } from './host/rate-limits.js';
 import { INTERNALS, type Internals } from './client/internals.js';
 import { TaskQueues } from '../tasks/task-queues.js';
 import { pruneInstances } from '../tasks/task-retention.js';
+import { StartPacer } from './host/start-pacer.js';
 import { Waiters } from './client/waiters.js';
 import { Worker } from './worker/worker.js';
 
@@ -188,8 +189,10 @@ class TccCoordinator implements Coordinator<Transaction> {
       stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
       restoreContext: options.restoreContext && functionOption('restoreContext', options.restoreContext),
       changed: (instance) => this.#observers.changed(instance),
-      onEnded: (id, outcome) => {
-        this.#waiters.notify(id, outcome);
+      pacer: new StartPacer(runtime),
+      waitCount: () => this.#waiters.count,
+      onEnded: (id, outcome, waitCount) => {
+        this.#waiters.notify(id, outcome, waitCount);
         this.#notifications.changed(id);
       },
     }));
@@ -202,10 +205,13 @@ class TccCoordinator implements Coordinator<Transaction> {
       checkTransaction: backend.checkTransaction,
       refuseWhenClosed: (what) => this.#refuseWhenClosed(what),
     };
-    this.#taskQueues = new TaskQueues(this.#begins, (task) => {
-      this.#waiters.notify(task.id, () => endOf(task));
-      this.#observers.changed(task);
-      this.#notifications.changed(task.id);
+    this.#taskQueues = new TaskQueues(this.#begins, () => {
+      const waitCount = this.#waiters.count;
+      return (task) => {
+        this.#waiters.notify(task.id, () => endOf(task), waitCount);
+        this.#observers.changed(task);
+        this.#notifications.changed(task.id);
+      };
     });
     this[INTERNALS] = {
       ...{ coordinator: this, runtime, worker },

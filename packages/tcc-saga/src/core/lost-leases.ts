@@ -70,6 +70,12 @@ export function afterLostLeases(
   return { record: withSteps(record, changed), watched, runsAlone };
 }
 
+/** The record after a `retry`, as far as lost leases go: a step whose result could not be stored is called again. */
+export function withoutStuckCalls(record: SagaRecord): SagaRecord {
+  const stuck = Object.entries(record.steps).filter(([, step]) => step.unstorable === true);
+  return withSteps(record, new Map(stuck.map(([name, step]) => [name, without(step, 'unstorable')])));
+}
+
 /** The record with a note of this run in these steps. */
 export function withNoteOf(fence: number, record: SagaRecord, names: readonly string[]): SagaRecord {
   return changeNotes(record, (notes, name) => (names.includes(name) ? [...notes, fence] : notes));

@@ -158,12 +158,17 @@ export async function admit(
     });
     if (chosen.length === 0) return;
     // One that a coordinator holds would overwrite its admission with its pause. Its place is kept until the next poll.
-    const free = await rowsOf<{ id: Text }>(
+    // Another task may have taken an id since it was chosen. The coalesce leaves only the primary key to find the rows by.
+    const free = await rowsOf<{ id: Text; limit_key: Text }>(
       unprepared(tx),
-      `select id from saga_instance where id in (${marks(chosen)}) and lease_owner is null ${lock}`,
+      `select id, limit_key from saga_instance where id in (${marks(chosen)}) and lease_owner is null
+       and coalesce(queued = 1 and definition = ?, false) ${lock}`,
       ...chosen.map(({ id }) => id),
+      definition,
     );
-    const admitted = chosen.filter(({ id }) => free.some((row) => textOf(row.id) === id));
+    const admitted = chosen.filter(({ id, key }) =>
+      free.some((row) => textOf(row.id) === id && textOf(row.limit_key) === key),
+    );
     skipped = chosen.filter((one) => !admitted.includes(one));
     const last = admitted.at(-1);
     if (last === undefined) return;

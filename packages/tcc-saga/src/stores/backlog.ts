@@ -1,5 +1,6 @@
 /** The part of a store that lets a worker leave work unclaimed while it may not start. */
 import type { Positions } from './positions.js';
+import type { Identity } from './identity.js';
 
 /** The priority of a row that only owes the hook of a cancelled task. No pause holds it up, and workers before 1.2 never claim it. */
 export const HOOK_PRIORITY = 2;
@@ -24,8 +25,8 @@ export type DueKind = 'queued' | 'admitted' | 'ending' | 'untimed';
  * A change to an instance that has no lease:
  *
  * - `park`: if it is still `queued`, its deadline starts, and it is not due before that or `QUEUED_MS`;
- * - `start-deadline`: its deadline starts, as it would with its first claim;
- * - `wake`: it is due.
+ * - `start-deadline`: if it is still due, its deadline starts, as it would with its first claim;
+ * - `wake`: it is due. Only a coordinator or a store of 1.2.0 needs this in place of `Backlog.wake`.
  */
 export type WaitingChange = 'park' | 'start-deadline' | 'wake';
 
@@ -51,4 +52,6 @@ export interface Backlog {
   ): Promise<string[]>;
   /** Skips the instances that another transaction has locked, and returns the number of the others. */
   change(ids: readonly string[], change: WaitingChange): Promise<number>;
+  /** Makes those of these tasks due that still wait and are not locked, and returns their ids. */
+  wake?(tasks: readonly Identity[]): Promise<readonly string[]>;
 }

@@ -4,7 +4,7 @@ import { type BucketState, endOf, type LimitStore } from '@quorate/sql/internal'
 import { chooseAdmitted } from './admission.js';
 import { type Backlog, type DueKind, QUEUED_MS } from './backlog.js';
 import { pausedIn } from './memory-queues.js';
-import type { Row } from './memory-rows.js';
+import { type Row, rowOf } from './memory-rows.js';
 import { PRIORITIES } from './queues.js';
 import { type Limits, shownStatus } from './store.js';
 import { memoryPositions } from './memory-positions.js';
@@ -50,7 +50,8 @@ export function memoryBacklog(rows: Rows, runtime: Runtime): Backlog {
         .filter(
           (row) =>
             row.endedMs === undefined &&
-            (change === 'park' ? KINDS.queued(row, nowMs) : row.owner === undefined),
+            (change === 'park' ? KINDS.queued(row, nowMs) : row.owner === undefined) &&
+            (change !== 'start-deadline' || row.nextRunMs <= nowMs),
         );
       for (const row of free) {
         if (change === 'wake') row.nextRunMs = Math.min(row.nextRunMs, nowMs);
@@ -58,6 +59,13 @@ export function memoryBacklog(rows: Rows, runtime: Runtime): Backlog {
         if (change === 'park') row.nextRunMs = Math.min(row.deadlineMs ?? Infinity, nowMs + QUEUED_MS);
       }
       return Promise.resolve(free.length);
+    },
+    wake(tasks) {
+      const waiting = tasks
+        .flatMap(({ id, mark }) => rowOf(rows, id, mark) ?? [])
+        .filter(({ endedMs, owner }) => (endedMs ?? owner) === undefined);
+      for (const row of waiting) row.nextRunMs = Math.min(row.nextRunMs, runtime.now());
+      return Promise.resolve(waiting.map(({ id }) => id));
     },
   };
 }
@@ -100,7 +108,7 @@ async function admit(rows: Rows, runtime: Runtime, definition: string, limits: L
   });
   for (const { id } of chosen) {
     const row = rows.get(id);
-    if (row === undefined || row.owner !== undefined) continue;
+    if (row === undefined || row.owner !== undefined || !open.includes(row)) continue;
     row.queued = false;
     row.admission = ++admission;
     row.fence++;

@@ -79,6 +79,12 @@ export function newRow(row: BeginRow, nowMs: number): Row {
   };
 }
 
+/** The row with this id, unless it lacks the mark: see `identity.ts`. */
+export function rowOf(rows: ReadonlyMap<string, Row>, id: string, mark = ''): Row | undefined {
+  const row = rows.get(id);
+  return row?.state.includes(mark) === true ? row : undefined;
+}
+
 export function setMail(row: Row, lines: readonly string[]): void {
   [row.mail, row.mailCount] = [mailOf(lines), lines.length];
 }

@@ -7,7 +7,7 @@ import type { Census } from './census.js';
 import { memoryCensus } from './memory-census.js';
 import { deletedIn, memoryQueues, pausedIn } from './memory-queues.js';
 import { memoryBacklog, memoryBuckets } from './memory-limits.js';
-import { holds, newRow, read, type Row, setMail } from './memory-rows.js';
+import { holds, newRow, read, type Row, rowOf, setMail } from './memory-rows.js';
 import { inTurn, memoryTaskTable } from './memory-task-table.js';
 import { linesOf, type MailRange, SHORT_MAIL_BYTES } from './mail-lines.js';
 import {
@@ -105,9 +105,9 @@ export class MemoryStore implements Store {
 
   /** The progress of the steps in flight. */
   readonly progress?: ProgressStore = {
-    write: ({ id, fence }, steps) =>
+    write: ({ id, fence, mark }, steps) =>
       this.#access('progress', () => {
-        const row = this.#rows.get(id);
+        const row = rowOf(this.#rows, id, mark);
         if (row?.fence === fence) row.progress = { fence, steps };
         return Promise.resolve();
       }),
@@ -234,8 +234,8 @@ export class MemoryStore implements Store {
   }
 
   #renew(held: readonly HeldInstance[], leaseMs: number): Renewal[] {
-    return held.map(({ id, fence, mailCount }) => {
-      const row = this.#rows.get(id);
+    return held.map(({ id, fence, mark, mailCount }) => {
+      const row = rowOf(this.#rows, id, mark);
       const isOurs = row?.fence === fence && row.endedMs === undefined;
       // Without an owner it was paused meanwhile, and keeps its time.
       const renewed = isOurs && row.owner !== undefined;
@@ -245,9 +245,9 @@ export class MemoryStore implements Store {
     });
   }
 
-  release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
-    for (const { id, fence } of held) {
-      const row = this.#rows.get(id);
+  release(held: readonly Pick<HeldInstance, 'id' | 'fence' | 'mark'>[]): Promise<void> {
+    for (const { id, fence, mark } of held) {
+      const row = rowOf(this.#rows, id, mark);
       if (row?.fence !== fence || row.endedMs !== undefined || row.owner === undefined) continue;
       row.attempts--;
       row.nextRunMs = this.#runtime.now();

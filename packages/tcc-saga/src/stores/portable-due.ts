@@ -51,7 +51,8 @@ export function dueRows(
         const chosen = isMigrated
           ? `definition = ? and version = ? and priority = ${String(priority)} ${unpaused}`
           : '+definition = ? and version = ?';
-        return `select id as due_id, ${String(priority)} as due_rank, next_run_ms as due_ms, ${seq} as due_seq from saga_instance
+        return `select id as due_id, ${String(priority)} as due_rank, next_run_ms as due_ms, ${seq} as due_seq,
+          definition as due_definition, version as due_version from saga_instance
           where ${due} and ${chosen} order by next_run_ms, ${seq} ${most}`;
       }),
     ),
@@ -59,7 +60,9 @@ export function dueRows(
   const candidates = `(${unionOf(scans)} order by due_rank desc, due_ms, due_seq ${most}) as candidate`;
   const join =
     dialect === 'mysql' ? 'straight_join saga_instance force index (primary)' : 'cross join saga_instance';
-  return { text: `${candidates} ${join} on id = due_id where ${due}`, values };
+  // Work of another definition may have taken the id of a candidate.
+  const same = 'id = due_id and +definition = due_definition and version = due_version';
+  return { text: `${candidates} ${join} on ${same} where ${due}`, values };
 }
 
 /** The same among a few rows, which are found by their primary key. */

@@ -20,6 +20,7 @@ import {
   oldest,
   withPrunedMs,
 } from './housekeeping.js';
+import { hasMark } from './identity.js';
 import { hasLabel, insertWithLabels } from './labels.js';
 import { copyMail, cutMail, mailCounts, messages, unreadMail } from './mail-column.js';
 import { progressTable } from './progress-table.js';
@@ -144,6 +145,7 @@ export class PortableStore implements Store {
   readonly findBegun: Store['findBegun'] = (tx, row) => findBegun(ours(tx ?? this.#db, this.#db), row);
 
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
+    const same = hasMark(this.#db.dialect, held);
     return this.#transaction(
       async (tx) => {
         const { rows } = await unprepared(tx).query<{
@@ -152,16 +154,17 @@ export class PortableStore implements Store {
           lease_owner: string | null;
           ended_ms: Big | null;
           mail_count: number;
+          is_same: Big;
         }>(
-          `select id, fence, lease_owner, ended_ms, mail_count from saga_instance
+          `select id, fence, lease_owner, ended_ms, mail_count, ${same.text} as is_same from saga_instance
          where id in (${marks(held)}) ${this.#sql.lock}`,
-          held.map(({ id }) => id),
+          [...same.values, ...held.map(({ id }) => id)],
         );
         const found = new Map(rows.map((row) => [textOf(row.id), row]));
         const renewals: Renewal[] = [];
         for (const { id, fence, mailCount } of held) {
           const row = found.get(id);
-          const isOurs = row !== undefined && Number(row.fence) === fence && row.ended_ms === null;
+          const isOurs = row?.ended_ms === null && Number(row.fence) === fence && Number(row.is_same) === 1;
           // Without an owner it was paused meanwhile, and keeps its time.
           const renewed = isOurs && row.lease_owner !== null;
           const mail =
@@ -180,28 +183,33 @@ export class PortableStore implements Store {
     );
   }
 
-  async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
+  async release(held: readonly Pick<HeldInstance, 'id' | 'fence' | 'mark'>[]): Promise<void> {
     await this.#transaction(async (tx) => {
       const locked = await this.#lockedByOthers(tx, held);
-      for (const { id, fence } of held.filter((one) => !locked.has(one.id)))
+      for (const { id, fence, mark = '' } of held.filter((one) => !locked.has(one.id)))
         await tx.query(
           `update ${tableById(this.#db)} set next_run_ms = ${this.#sql.now}, lease_owner = null, attempts = attempts - 1
-           where id = ? and fence = ? and ended_ms is null and lease_owner is not null`,
-          [id, fence],
+           where id = ? and fence = ? and ended_ms is null and lease_owner is not null and instr(state, ?) > 0`,
+          [id, fence, mark],
         );
     });
   }
 
-  async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
+  async reopen(
+    held: Pick<HeldInstance, 'id' | 'fence' | 'mark'>,
+    owner: string,
+    graceMs: number,
+  ): Promise<boolean> {
     const { now, spared } = this.#sql;
-    const { id, fence } = held;
+    const { id, fence, mark = '' } = held;
     // See reopen.sql.
     const { rowCount } = await this.#db.query(
       `update ${tableById(this.#db)} set attempts = attempts + (fence < ?), fence = ?, lease_owner = null, next_run_ms = ${now},
        state = case when shape = '' then state else ${spared} end,
        deadline_ms = case when deadline_ms < ${now} + ? then ${now} + ? else deadline_ms end
-       where id = ? and ended_ms is null and (lease_owner = ? and fence <= ? or lease_owner is null and fence < ?)`,
-      [fence, fence, graceMs, graceMs, id, owner, fence, fence],
+       where id = ? and ended_ms is null and (lease_owner = ? and fence <= ? or lease_owner is null and fence < ?)
+       and instr(state, ?) > 0`,
+      [fence, fence, graceMs, graceMs, id, owner, fence, fence, mark],
     );
     return rowCount > 0;
   }

@@ -133,15 +133,15 @@ export class PostgresStore implements Store {
     );
     this.store = async (row) => {
       const write = row.unlessCancelled === true ? storeUnlessCancelled : store;
-      // A cancellation that commits after the statement's snapshot refuses the write, and only the next statement can show it.
-      const stored = (await write(row)) ?? (yieldsToCancel(row) ? await write(row) : undefined);
+      const stored = await showingCancel(row, write);
       // Coordinators that rest find a longer pause before it ends. The run must end before anybody claims it again.
       if (row.why === 'retry' && row.delayMs < REST_MS) void this.news?.announce();
       return stored;
     };
     // A missing function would end the transaction of these two.
-    this.storeWith = storeWithHooks(db, options, storeRows);
+    const storeWith = storeWithHooks(db, options, storeRows);
     this.storeAfter = storeAfterWork(db, options, storeRows);
+    this.storeWith = (row, hook) => showingCancel(row, () => storeWith(row, hook));
   }
 
   beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
@@ -189,7 +189,13 @@ export class PostgresStore implements Store {
       mail: string | null;
     }>(
       sql.renew,
-      [held.map((one) => one.id), held.map((one) => one.fence), leaseMs, held.map((one) => one.mailCount)],
+      [
+        held.map((one) => one.id),
+        held.map((one) => one.fence),
+        leaseMs,
+        held.map((one) => one.mailCount),
+        held.map((one) => one.mark ?? ''),
+      ],
       { timeoutMs: renewalTimeoutMs(this.#options, leaseMs), urgent: true },
     );
     return rows.map(({ id, renewed, lost, mail }) => ({
@@ -200,14 +206,25 @@ export class PostgresStore implements Store {
     }));
   }
 
-  async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
+  async release(held: readonly Pick<HeldInstance, 'id' | 'fence' | 'mark'>[]): Promise<void> {
     await this.#announced(
-      this.#db.query(sql.release, [held.map((one) => one.id), held.map((one) => one.fence)]),
+      this.#db.query(sql.release, [
+        held.map((one) => one.id),
+        held.map((one) => one.fence),
+        held.map((one) => one.mark ?? ''),
+      ]),
     );
   }
 
-  async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
-    return (await this.#db.query(sql.reopen, [held.id, held.fence, owner, graceMs])).rows.length > 0;
+  async reopen(
+    held: Pick<HeldInstance, 'id' | 'fence' | 'mark'>,
+    owner: string,
+    graceMs: number,
+  ): Promise<boolean> {
+    return (
+      (await this.#db.query(sql.reopen, [held.id, held.fence, owner, graceMs, held.mark ?? ''])).rows.length >
+      0
+    );
   }
 
   async post(
@@ -344,6 +361,11 @@ export class PostgresStore implements Store {
     if (tx === undefined) await announced;
     return result;
   }
+}
+
+/** A cancellation that commits after the statement's snapshot refuses the write, and only the next statement can show it. */
+async function showingCancel(row: CheckedRow, write: Store['store']): Promise<Stored | undefined> {
+  return (await write(row)) ?? (yieldsToCancel(row) ? await write(row) : undefined);
 }
 
 /** A row that needs it has a lease, so its insert is in no transaction of a caller's, and can be repeated. */

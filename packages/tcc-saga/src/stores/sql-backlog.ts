@@ -5,6 +5,7 @@ import { NOW_MS, textOf, unprepared } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { type Backlog, type DueKind, LANES, QUEUED_MS, type WaitingChange } from './backlog.js';
 import { ask, withQueues } from './housekeeping.js';
+import { hasMark } from './identity.js';
 import { marks } from './portable-rows.js';
 import { pagedVersion } from './store.js';
 import { sqlStarvation } from './sql-notes.js';
@@ -61,6 +62,38 @@ export function sqlBacklog(db: SqlDatabase<Dialect>, runtime: Runtime): Backlog 
     'start-deadline': `${deadline} = ${startedDeadline}`,
     wake: `${due} = ${least}(${due}, ${now})`,
   };
+  const conditions: Record<WaitingChange, string> = {
+    park: isQueued,
+    'start-deadline': `lease_owner is null and coalesce(${due} <= ${now}, false)`,
+    wake: 'lease_owner is null',
+  };
+
+  /** Returns the ids of the instances that it has changed. */
+  async function apply(
+    change: WaitingChange,
+    ids: readonly string[],
+    only: ReturnType<typeof hasMark> = { text: 'true', values: [] },
+  ): Promise<string[]> {
+    if (ids.length === 0) return [];
+    const table = `saga_instance ${db.dialect === 'mysql' ? 'force index (primary)' : ''}`;
+    const select = `select id from ${table} where id in (${marks(ids)}) and coalesce(${ended} is null, false)
+      and ${conditions[change]} and ${only.text} ${lock}`;
+    return db.transaction(
+      async (tx) => {
+        const { rows } = await ask<IdRow>(unprepared(tx), select, ...ids, ...only.values);
+        const free = rows.map(({ id }) => textOf(id));
+        if (free.length > 0)
+          await ask(
+            unprepared(tx),
+            `update ${table} set ${changes[change]} where id in (${marks(free)})`,
+            ...free,
+          );
+        return free;
+      },
+      db.dialect === 'sqlite' ? {} : { isolation: 'read committed' },
+    );
+  }
+
   return {
     positions: sqlPositions(db),
     async admit(definition, limits) {
@@ -75,24 +108,12 @@ export function sqlBacklog(db: SqlDatabase<Dialect>, runtime: Runtime): Backlog 
         const { rows } = await ask<IdRow>(unprepared(db), text, name, pagedVersion(version));
         return rows.map(({ id }) => textOf(id));
       }),
-    async change(ids, change) {
-      if (ids.length === 0) return 0;
-      const table = `saga_instance ${db.dialect === 'mysql' ? 'force index (primary)' : ''}`;
-      const select = `select id from ${table} where id in (${marks(ids)}) and coalesce(${ended} is null, false)
-        and ${change === 'park' ? isQueued : 'lease_owner is null'} ${lock}`;
-      return db.transaction(
-        async (tx) => {
-          const free = (await ask<IdRow>(unprepared(tx), select, ...ids)).rows.map(({ id }) => textOf(id));
-          if (free.length > 0)
-            await ask(
-              unprepared(tx),
-              `update ${table} set ${changes[change]} where id in (${marks(free)})`,
-              ...free,
-            );
-          return free.length;
-        },
-        db.dialect === 'sqlite' ? {} : { isolation: 'read committed' },
-      );
-    },
+    change: async (ids, change) => (await apply(change, ids)).length,
+    wake: (tasks) =>
+      apply(
+        'wake',
+        tasks.map(({ id }) => id),
+        hasMark(db.dialect, tasks),
+      ),
   };
 }

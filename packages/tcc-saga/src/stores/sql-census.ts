@@ -186,8 +186,10 @@ export function sqlCensus(db: SqlDatabase<Dialect>): Census {
       await ask(
         unprepared(db),
         `update saga_instance set ${due} = case when queued = 1 then ${created} else ${due} end, queued = null, fence = fence + 1
-         where id in (${found.map(() => '?').join()}) and ${open} and ${isIdle}`,
+         where id in (${found.map(() => '?').join()}) and ${open} and ${isIdle}
+         and coalesce(definition = ? and version in (${versions.join()}), false)`,
         ...found.map(({ id }) => textOf(id)),
+        name,
       );
     },
   };

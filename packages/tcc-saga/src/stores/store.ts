@@ -181,6 +181,8 @@ export interface ForcedEnd {
 export interface HeldInstance {
   readonly id: string;
   readonly fence: number;
+  /** A text in its state that no other instance with this id has: see `identity.ts`. */
+  readonly mark?: string;
   readonly mailCount: number;
 }
 
@@ -218,7 +220,7 @@ export interface InstanceFilter {
 /** The progress of the steps in flight, as one text for each instance. It is deleted with its instance. */
 export interface ProgressStore {
   /** Replaces the text, unless that is of a higher fence. */
-  write(held: Pick<HeldInstance, 'id' | 'fence'>, steps: string): Promise<void>;
+  write(held: Pick<HeldInstance, 'id' | 'fence' | 'mark'>, steps: string): Promise<void>;
   /** The texts that were written under the present fences of these instances. */
   read(ids: readonly string[]): Promise<ReadonlyMap<string, string>>;
 }
@@ -318,12 +320,12 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   /** Prolongs the leases whose fence still holds, and tells of new messages. */
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]>;
   /** Undoes claims of which nothing has run, so that others may claim at once. */
-  release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void>;
+  release(held: readonly Pick<HeldInstance, 'id' | 'fence' | 'mark'>[]): Promise<void>;
   /**
    * For a run that was refused: if nobody else has claimed the instance, the database may have gone back. Then this makes the
    * instance due, leaves it at least `graceMs` until its deadline, marks a saga as `spared`, and returns true.
    */
-  reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean>;
+  reopen(held: Pick<HeldInstance, 'id' | 'fence' | 'mark'>, owner: string, graceMs: number): Promise<boolean>;
   /**
    * Adds a message to an instance that has not ended, and makes it due if nobody works on it; false if there is none, or it has
    * `limit` messages already, by default `MAX_MESSAGES`.

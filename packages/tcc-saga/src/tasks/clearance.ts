@@ -1,7 +1,9 @@
 /** The answer of `concurrency` and `rateLimit` to one claimed task, and the use of its permits. */
 import { deferred, type Timer } from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
 import type { Permit } from '@quorate/sql/internal';
 import type { Run } from '../coordinator/run/run.js';
+import { LeaseLostError } from '../errors.js';
 
 /** The terms on which a claimed task may make its attempt. */
 export interface Clearance {
@@ -53,8 +55,7 @@ async function hold<T>(
   const working = work();
   for (const permit of permits) {
     void permit.run(() => released.promise);
-    // Another process may get the slot now.
-    if (permit.buckets.length > 0) permit.signal.addEventListener('abort', () => run.lose());
+    if (permit.buckets.length > 0) watch(permit, run);
   }
   try {
     return await working;
@@ -62,4 +63,19 @@ async function hold<T>(
     grace?.cancel();
     released.resolve();
   }
+}
+
+/** Stops the run when its permit expires, because another process may get the slot. After a pause, it first asks for the slot again. */
+function watch(permit: Permit, run: Run): void {
+  const { runtime, pauses } = run.host;
+  const onExpired = async (): Promise<void> => {
+    const askMs = pauses.askMs();
+    if (askMs > 0) await settleWithin(runtime, askMs, permit.regain());
+    // The function has returned meanwhile.
+    if (permit.buckets.length === 0) return;
+    if (permit.signal.aborted)
+      run.lose(new LeaseLostError(run.id, `the concurrency permit of ${run.subject}`));
+    else watch(permit, run);
+  };
+  permit.signal.addEventListener('abort', () => void onExpired());
 }

@@ -4,10 +4,12 @@
  * lines only save time: a task that is forgotten comes back by itself.
  */
 import type { Runtime } from '@quorate/runtime';
+import type { Backlog } from '../stores/backlog.js';
+import type { Identity } from '../stores/identity.js';
+import { inBatches } from '../stores/task-table.js';
 
 /** A task in a line. */
-interface Waiter {
-  readonly id: string;
+interface Waiter extends Identity {
   readonly priority: number;
   readonly createdMs: number;
 }
@@ -19,7 +21,14 @@ interface Line {
   askAt: number;
 }
 
+/** A task that has left its line to be woken. */
+interface Turn extends Identity {
+  readonly line: Line;
+}
+
 const MAX_WAITERS = 10_000;
+/** The most tasks of a line that one poll tries for one slot. */
+const MAX_ROUNDS = 16;
 const ASK_MS = 1_000;
 const AWAY_MS = { first: 5_000, most: 60_000 };
 
@@ -71,18 +80,34 @@ export class KeyLines {
     return line !== undefined;
   }
 
-  /** Removes and returns the tasks to wake now. One that `isHeld` is still on its way back to the table. */
-  takeDue(isHeld: (id: string) => boolean): string[] {
-    const now = this.#runtime.monotonic();
-    const due: string[] = [];
-    for (const [bucket, line] of this.#lines) {
-      const next = line.waiters.slice(0, Math.max(line.freed, Number(line.askAt <= now))).map(({ id }) => id);
-      if (line.waiters.length === 0) this.#lines.delete(bucket);
-      if (next.length === 0 || next.some(isHeld)) continue;
-      [line.freed, line.askAt] = [0, now + ASK_MS];
-      due.push(...next);
+  /** Wakes the tasks whose turn has come. One that no longer waits, as after a `replace`, passes its turn on. */
+  async wake(backlog: Backlog, isHeld: (id: string) => boolean, onAnswer?: () => void): Promise<void> {
+    for (let round = 0; round < MAX_ROUNDS; round++) {
+      const turns = this.#takeDue(isHeld);
+      let missed = 0;
+      for (const batch of inBatches(turns)) {
+        const ids = batch.map(({ id }) => id);
+        const woken = await (backlog.wake?.(batch) ?? backlog.change(ids, 'wake').then(() => ids));
+        for (const { id, line } of batch) if (!woken.includes(id)) line.freed++;
+        missed += batch.length - woken.length;
+        onAnswer?.();
+      }
+      if (missed === 0) return;
     }
-    for (const id of due) this.leave(id);
+  }
+
+  /** Removes and returns the tasks to wake now. One that `isHeld` is still on its way back to the table. */
+  #takeDue(isHeld: (id: string) => boolean): Turn[] {
+    const now = this.#runtime.monotonic();
+    const due: Turn[] = [];
+    for (const [bucket, line] of this.#lines) {
+      const next = line.waiters.slice(0, Math.max(line.freed, Number(line.askAt <= now)));
+      if (line.waiters.length === 0) this.#lines.delete(bucket);
+      if (next.length === 0 || next.some(({ id }) => isHeld(id))) continue;
+      [line.freed, line.askAt] = [0, now + ASK_MS];
+      due.push(...next.map(({ id, mark }) => ({ id, mark, line })));
+    }
+    for (const { id } of due) this.leave(id);
     return due;
   }
 }

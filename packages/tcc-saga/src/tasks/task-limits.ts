@@ -17,6 +17,7 @@ import {
 } from '@quorate/sql/internal';
 import type { HeldDefinitions } from '../coordinator/host/held-definitions.js';
 import { RateLine } from '../coordinator/host/rate-line.js';
+import { identityOf } from '../stores/identity.js';
 import { joinPages } from '../stores/pages.js';
 import type { ClaimedInstance } from '../stores/store.js';
 import { inputOf } from '../values.js';
@@ -190,7 +191,11 @@ export class TaskLimits {
     const marginMs = refusal.waitMs === refusal.bucket.perMs ? 20 + refusal.waitMs / 200 : 0;
     return refusal.bucket.perMs > 0
       ? this.#rateLine.join({ ...refusal, waitMs: refusal.waitMs + marginMs }, throttled, priority)
-      : this.keyLines.join(refusal.bucket.id, { id, priority, createdMs }, throttled);
+      : this.keyLines.join(
+          refusal.bucket.id,
+          { ...identityOf({ id, record }), priority, createdMs },
+          throttled,
+        );
   }
 
   readonly #failed = (error: unknown): undefined => {

@@ -34,11 +34,11 @@ type Options = TaskBeginOptions<unknown, Transaction>;
 /** See the top of this file. */
 export class TaskQueues {
   readonly #host: BeginHost;
-  readonly #onEnded: (task: StoredInstance) => void;
+  readonly #expectEnd: () => (task: StoredInstance) => void;
 
-  /** `onEnded` notifies the callers that wait for a task which a call here has ended. */
-  constructor(host: BeginHost, onEnded: (task: StoredInstance) => void) {
-    this.#onEnded = onEnded;
+  /** `expectEnd` is called before a call here may end a task. Its result notifies the callers that wait for that task. */
+  constructor(host: BeginHost, expectEnd: () => (task: StoredInstance) => void) {
+    this.#expectEnd = expectEnd;
     this.#host = host;
   }
 
@@ -147,6 +147,7 @@ export class TaskQueues {
       );
       if (found === undefined || !this.#isTask(found)) return false;
     }
+    const onEnded = this.#expectEnd();
     const done = await this.#change(id, callers, async (tx, found) => {
       if (name !== undefined) {
         if (found === undefined) throw taskNotFound(name, id);
@@ -166,7 +167,7 @@ export class TaskQueues {
     const receiver = done.ended === undefined ? id : parentOf(done.ended);
     if (receiver !== undefined && callers === undefined) worker.onMail((held) => held === receiver);
     if (receiver !== undefined) notifications.mail(receiver, callers);
-    if (done.ended !== undefined && callers === undefined) this.#onEnded(done.ended);
+    if (done.ended !== undefined && callers === undefined) onEnded(done.ended);
     announceDue(this.#host, callers);
     return true;
   }

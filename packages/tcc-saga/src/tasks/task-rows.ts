@@ -3,13 +3,15 @@ import { describeValue } from '@quorate/runtime/internal';
 import { sameIncarnation } from '../coordinator/rows/incarnation.js';
 import { type SagaRecord, without } from '../core/saga.js';
 import { TccSagaError } from '../errors.js';
+import type { FunctionSaga } from '../function/contract.js';
 import { FUNCTION_SHAPE } from '../function/define.js';
+import { sparesStuck } from '../stores/admission.js';
 import type { StoredMessage } from '../stores/mail.js';
 import { joinPages, pagedRecord } from '../stores/pages.js';
 import type { WaitingTask } from '../stores/queues.js';
 import { type BeginRow, type InstanceRecord, MAX_MS, type StoredInstance } from '../stores/store.js';
 import { HOOK_PRIORITY } from '../stores/backlog.js';
-import { beforeEnd, TASK_STEP, type TaskRecord } from './task-state.js';
+import { beforeEnd, stepOf, TASK_STEP, type TaskRecord } from './task-state.js';
 
 /** The row of a failed task with all of its attempts ahead. A barrier takes it for the same task. */
 export function rowOfRetry(failed: StoredInstance, seed: string): BeginRow {
@@ -37,6 +39,16 @@ export function rowAfter(twin: StoredInstance, row: BeginRow): BeginRow {
 /** The task that is to follow the one with this mail, unless a cancellation came later. */
 export function successorIn(mail: readonly StoredMessage[]): BeginRow | undefined {
   return mail.findLast(({ again, order }) => again !== undefined || order?.type === 'cancel')?.again;
+}
+
+/** Whether a claimed task has a `limit`, and no place under it. */
+export function needsPlace(
+  { limit }: FunctionSaga,
+  { queued }: Pick<StoredInstance, 'queued'>,
+  stored: TaskRecord,
+): boolean {
+  const wasStuck = stepOf(stored).unstorable === true;
+  return limit !== undefined && (queued !== false || (wasStuck && sparesStuck(limit)));
 }
 
 /** Keeps a declaration with the name of a saga from deleting that saga. Version 1.0.0 did not mark its tasks. */

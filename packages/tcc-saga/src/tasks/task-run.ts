@@ -7,13 +7,12 @@ import type { SagaClaim, SagaOrder, StepResult } from '../core/saga.js';
 import type { StepLimits } from '../definition/step.js';
 import type { FunctionSaga } from '../function/contract.js';
 import { stepContext } from '../function/step-context.js';
-import { sparesStuck } from '../stores/admission.js';
 import type { StoreRow } from '../stores/store.js';
 import { storedOutput } from '../values.js';
 import { type Clearance, withPermits } from './clearance.js';
 import type { Lender } from './slot-loans.js';
 import { endWork } from './task-end.js';
-import { successorIn } from './task-rows.js';
+import { needsPlace, successorIn } from './task-rows.js';
 import type { TaskSettings } from './task-settings.js';
 import * as state from './task-state.js';
 
@@ -37,21 +36,18 @@ export class TaskRun implements SagaDriver {
   #answer: Deferred<StepResult | undefined> | undefined;
 
   constructor(claim: TaskClaim, journal: Journal, stored: state.TaskRecord, { late, orders }: SagaClaim) {
-    const { limit } = claim.definition;
     this.#claim = claim;
     this.#journal = journal;
     this.#run = journal.run;
     this.#limits = claim.settings.attemptLimits(stored.maxAttempts);
-    const wasStuck = state.stepOf(stored).unstorable === true;
-    this.#needsPlace =
-      limit !== undefined && (this.#run.instance.queued !== false || (wasStuck && sparesStuck(limit)));
+    this.#needsPlace = needsPlace(claim.definition, this.#run.instance, stored);
     this.#task = orders.reduce(state.afterOrder, late ? state.afterDeadline(stored) : stored);
   }
 
   start(): void {
     this.#work().catch((error: unknown) => {
       this.#run.report('load', error);
-      this.#run.lose();
+      this.#run.stopAsLost();
     });
   }
 
@@ -76,10 +72,17 @@ export class TaskRun implements SagaDriver {
     const [run, { clearance, definition }] = [this.#run, this.#claim];
     // The worker first takes up the rest of its claim.
     await Promise.resolve();
-    if (!run.isStopped() && this.#nextMove().type === 'attempt' && !this.#hasSuccessor()) {
+    while (this.#wantsAttempt()) {
       if (clearance.retryMs !== undefined)
         return this.#putBack(state.afterRefusal(this.#task), run.nowMs() + clearance.retryMs);
-      await this.#attempt();
+      const pause = run.pauseBeforeStart();
+      if (pause === undefined) {
+        await this.#attempt();
+        break;
+      }
+      await pause;
+      // Its timer may not have run yet.
+      if (run.untilDeadlineMs() <= 0) this.onLate();
     }
     while (!run.isStopped()) {
       const own = this.#nextMove();
@@ -90,6 +93,10 @@ export class TaskRun implements SagaDriver {
       if (move.type !== 'end') return this.#putBack(this.#task, move.type === 'wait' ? move.untilMs : 0);
       if ((await this.#end(move.record, move !== own)) !== 'new mail') return;
     }
+  }
+
+  #wantsAttempt(): boolean {
+    return !this.#run.isStopped() && this.#nextMove().type === 'attempt' && !this.#hasSuccessor();
   }
 
   #hasSuccessor(): boolean {

@@ -81,6 +81,16 @@ export function beforeAttempt(task: TaskRecord, nowMs: number): TaskRecord {
   );
 }
 
+/**
+ * A task as a run that stored nothing has attempted it, so that a lost lease finds an open step. The unread `orders` are applied
+ * and marked as `read`, because a `retry` that each claim applied anew would wipe out the deaths since.
+ */
+export function asAttempted(task: TaskRecord, orders: readonly SagaOrder[], read: number): TaskRecord {
+  const ends = task.reason !== undefined || orders.some(({ type }) => type !== 'retry');
+  if (ends || Object.keys(task.steps).some((name) => name !== TASK_STEP)) return task;
+  return { ...orders.reduce(afterOrder, withStep(task, stepOf(task))), read };
+}
+
 /** A task that goes back without an attempt, because a limit has refused it. */
 export function afterRefusal(task: TaskRecord): TaskRecord {
   const step = stepOf(task);

@@ -2,6 +2,8 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import type { SagaRecord } from '../core/saga.js';
 import { TASK_FILTERS } from '../operations/task-status.js';
+import { type Identity, identityOf } from '../stores/identity.js';
+import type { StoredMessage } from '../stores/mail.js';
 import type { Queues } from '../stores/queues.js';
 import type { AnyStore, BeginRow, StoredInstance, Transaction } from '../stores/store.js';
 import {
@@ -49,6 +51,17 @@ export async function lockTasks(
   const found: StoredInstance[] = [];
   for (const batch of inBatches(ids)) found.push(...(await queuesOf(store).table.lock(tx, batch, mode)));
   return found;
+}
+
+/** Posts a worker's own message to an instance, unless another one has taken its id. */
+export async function postTo(store: AnyStore, { id, mark }: Identity, message: StoredMessage): Promise<void> {
+  const text = JSON.stringify(message);
+  if (mark === '' || store.queues === undefined) await store.post(undefined, id, text);
+  else
+    await store.queues.transaction(async (tx) => {
+      const [found] = await lockTasks(store, tx, [id], 'change');
+      if (found !== undefined && identityOf(found).mark === mark) await store.post(tx, id, text);
+    });
 }
 
 /** Writes rows of one definition in their order, and returns their ids. It leaves out a row without a twin whose id is not free. */

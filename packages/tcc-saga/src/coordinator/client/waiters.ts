@@ -38,7 +38,8 @@ export const FIRST_POLL_MS = 16;
 
 /** The calls that wait for one instance. */
 interface Entry {
-  readonly calls: Set<Deferred<Outcome>>;
+  /** Each with the number of the waits before it. */
+  readonly calls: Map<Deferred<Outcome>, number>;
   readonly unwatch: () => void;
   /** The next of the short pauses. */
   soon?: Timer;
@@ -61,9 +62,17 @@ export class Waiters {
   #firstPoll: Timer | undefined;
   /** Runs while somebody waits. Like the timer, it keeps the process alive. */
   #polls: Loop | undefined;
+  #count = 0;
+  /** The polls for calls that came too late for an answer. */
+  readonly #rechecks = new Set<Promise<unknown>>();
 
   constructor(options: WaitersOptions) {
     this.#options = options;
+  }
+
+  /** The number of waits so far. A statement that is sent now answers only these: a later one may mean a new task with the same id. */
+  get count(): number {
+    return this.#count;
   }
 
   /** Resolves when the instance has ended, as far as this process learns it or the poll finds it. */
@@ -75,11 +84,11 @@ export class Waiters {
     // A caller that has given up does not handle the rejection on closing.
     call.promise.catch(() => undefined);
     const entry = this.#waiting.get(id) ?? {
-      calls: new Set(),
+      calls: new Map<Deferred<Outcome>, number>(),
       unwatch: this.#options.notifications.watch(id, () => void this.#pollNow(id)),
       warned: false,
     };
-    entry.calls.add(call);
+    entry.calls.set(call, this.#count++);
     this.#waiting.set(id, entry);
     const { runtime, pollMs, worker } = this.#options;
     this.#firstPoll ??= runtime.setTimer(pollMs, () => (this.#polls = this.#startPolls()), {
@@ -122,8 +131,8 @@ export class Waiters {
   }
 
   /** Resolves the waits for an instance that has ended, each with a copy of its own. */
-  notify(id: string, outcome: () => Outcome): void {
-    for (const call of this.#waiting.get(id)?.calls ?? []) call.resolve(outcome());
+  notify(id: string, outcome: () => Outcome, count: number = this.#count): void {
+    this.#settle(id, count, (call) => call.resolve(outcome()));
   }
 
   /** Resolves when no poll is in flight. */
@@ -131,7 +140,7 @@ export class Waiters {
     const polls = this.#polls;
     this.#firstPoll?.cancel();
     this.#firstPoll = this.#polls = undefined;
-    await polls?.stop(Infinity);
+    await Promise.all([polls?.stop(Infinity), ...this.#rechecks]);
   }
 
   close(): void {
@@ -139,8 +148,19 @@ export class Waiters {
       this.#reject(id, new CoordinatorClosedError('the wait was given up'));
   }
 
-  #reject(id: string, error: unknown): void {
-    for (const call of this.#waiting.get(id)?.calls ?? []) call.reject(error);
+  #reject(id: string, error: unknown, count = this.#count): void {
+    this.#settle(id, count, (call) => call.reject(error));
+  }
+
+  /** Answers the calls among the first `count` waits, and polls for the others. */
+  #settle(id: string, count: number, answer: (call: Deferred<Outcome>) => void): void {
+    let hasLater = false;
+    for (const [call, before] of this.#waiting.get(id)?.calls ?? [])
+      if (before < count) answer(call);
+      else hasLater = true;
+    if (!hasLater) return;
+    const poll = this.#pollNow(id).finally(() => this.#rechecks.delete(poll));
+    this.#rechecks.add(poll);
   }
 
   /** Pauses until a multiple of `pauseMs`, so that many callers share a statement. */
@@ -171,23 +191,24 @@ export class Waiters {
   }
 
   async #poll(ids: readonly string[]): Promise<void> {
+    const count = this.#count;
     const found = await this.#options.store.find({ ids, limit: ids.length, mailIf: '"forced"' });
     const missing = new Set(ids);
     for (const instance of found) {
       missing.delete(instance.id);
       if (instance.endedMs === undefined) this.#warnIfUnclaimed(instance);
-      else await this.#ended(instance);
+      else await this.#ended(instance, count);
     }
-    for (const id of missing) this.#reject(id, new SagaNotFoundError(id));
+    for (const id of missing) this.#reject(id, new SagaNotFoundError(id), count);
   }
 
-  async #ended(instance: StoredInstance): Promise<void> {
+  async #ended(instance: StoredInstance, count: number): Promise<void> {
     try {
       const whole = await withSteps(this.#options.store, instance);
-      this.notify(instance.id, () => endOf(whole));
+      this.notify(instance.id, () => endOf(whole), count);
     } catch (error) {
       if (errorCode(error) !== 'STEPS_MISSING') throw error;
-      this.#reject(instance.id, error);
+      this.#reject(instance.id, error, count);
     }
   }
 

@@ -53,7 +53,7 @@ export class FunctionRun implements SagaDriver {
     this.#saga.haltOnOutsideCall(() => this.#wakeups.wake());
     this.#work().catch((error: unknown) => {
       this.#run.report('load', error);
-      this.#run.lose();
+      this.#run.stopAsLost();
     });
   }
 

@@ -104,6 +104,12 @@ export class Failures {
     this.#report(error, 'the progress of a step was not stored, and the step goes on');
   }
 
+  /** A run has stopped, because another process may have its instance. The text names no id, so that an outage is one warning. */
+  leaseLost({ definition }: { readonly definition: string }, error: Error): void {
+    const what = this.#definitions.describeTask(definition) ?? `a saga of ${describeValue(definition)}`;
+    this.#report(error, `${what} has lost its lease, so its work may be repeated`);
+  }
+
   /** The database has lost what a run remembers. */
   historyLost(id: string, error: unknown): void {
     this.#publish('store', error, id);

@@ -22,7 +22,7 @@ export class Pauses {
     this.#leaseMs = leaseMs;
   }
 
-  /** The monotonic time at which the timer of the next renewal is due; `Infinity` while none is set. */
+  /** The monotonic time at which the next renewal is due, or the one in flight is given up; `Infinity` while none is set. */
   expectRenewal(atMs: number): void {
     this.askMs();
     this.#renewalAt = atMs;

@@ -9,6 +9,7 @@ import type { Pauses } from './pauses.js';
 import type { Notifications } from '../messages/notifications.js';
 import type { RateLimits } from './rate-limits.js';
 import type { PoolQueue } from './pool-queue.js';
+import type { StartPacer } from './start-pacer.js';
 import type { Survivors } from './survivors.js';
 import type { ClaimedInstance, AnyStore, StoreRow } from '../../stores/store.js';
 
@@ -22,6 +23,7 @@ export interface RunHost {
   readonly rateLimits: RateLimits;
   readonly poolQueue: PoolQueue;
   readonly pauses: Pauses;
+  readonly pacer: StartPacer;
   readonly quarantine: Quarantine;
   readonly survivors: Survivors;
   readonly owner: string;
@@ -31,13 +33,16 @@ export interface RunHost {
   readonly definitions: HeldDefinitions;
   /** A claim or a write of an instance is durable. */
   readonly changed: (instance: ClaimedInstance) => void;
+  /** See `Waiters.count`. */
+  readonly waitCount: () => number;
   /** Another instance may be due. */
   readonly wake: () => void;
 }
 
 /** The way in which a run ended. */
 export type RunEnd =
-  | { readonly how: 'ended'; readonly outcome: () => Outcome }
+  /** `waitCount` is from before the end of a task was sent. */
+  | { readonly how: 'ended'; readonly outcome: () => Outcome; readonly waitCount?: number }
   /** Given up until its next attempt. */
   | { readonly how: 'paused'; readonly delayMs: number }
   /** The lease is gone, or was given back on closing. */

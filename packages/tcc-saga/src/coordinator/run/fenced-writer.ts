@@ -4,7 +4,8 @@
  * - `idle` between two writes, while renewals keep the lease;
  * - `writing` while a write is in flight, which renews the lease itself;
  * - `in hook` while a write with a hook is in flight. It waits for a connection like any other work, so it needs renewals.
- *   So does a pause or an end that waits for a call that keeps the saga's place; see `run-slot.ts`.
+ *   So does a pause or an end that waits for a call that keeps the saga's place; see `run-slot.ts`;
+ * - `done` once a pause or the end is stored. The row may then belong to anybody.
  */
 import { QuorateError, retry, sleep } from '@quorate/runtime';
 import { backoffDelayMs, detached, withAbortKind } from '@quorate/runtime/internal';
@@ -37,13 +38,16 @@ const WHILE_LOCKED = { minMs: 5, maxMs: 250 };
 export interface WritingRun {
   readonly host: RunHost;
   readonly instance: ClaimedInstance;
+  readonly task: string | undefined;
   readonly stopSignal: AbortSignal;
   handOverRow(): StoreRow | undefined;
   lastMessage(): string;
   fail(during: 'hook', error: unknown): void;
   written(sentAt: number): void;
   halt(reason: Error): void;
-  lose(): void;
+  hasLease(): boolean;
+  stopAsLost(): void;
+  reportLoss(): void;
   end(end: RunEnd): void;
   report(during: CoordinatorErrorEvent['during'], error: unknown, piece?: string): void;
   point(point: StepPoint): void;
@@ -57,6 +61,7 @@ export class FencedWriter {
   readonly #slot: RunSlot;
   readonly #history: History;
   #state: FencedWriter['state'] = 'idle';
+  #isLeaving = false;
 
   constructor(run: WritingRun, slot: RunSlot) {
     this.#run = run;
@@ -65,17 +70,25 @@ export class FencedWriter {
     this.#history = new History(run.instance, run.host.owner);
   }
 
-  get state(): 'idle' | 'writing' | 'in hook' {
+  get state(): 'idle' | 'writing' | 'in hook' | 'done' {
     return this.#state;
+  }
+
+  /** Whether a pause or the end was sent, and not refused. Then the run may have given its lease up in good order. */
+  get isLeaving(): boolean {
+    return this.#isLeaving;
   }
 
   /** Writes the state, in one transaction with `hook` if there is one. A run whose fence has moved on is lost. */
   async save(row: StoreRow, hook: EndHook<Transaction> | undefined): Promise<Saved> {
     if (row.why !== 'decision' && this.#slot.keepsPlace && !(await this.#callsHaveEnded())) return 'stopped';
     this.#state = hook === undefined ? 'writing' : 'in hook';
+    this.#isLeaving = row.why !== 'decision';
     const result =
       hook === undefined ? await this.#saveAlone(row) : await detached(() => this.#saveWith(row, hook));
-    this.#state = 'idle';
+    this.#isLeaving &&= typeof result === 'object' && result.locked !== true;
+    this.#state = this.#isLeaving ? 'done' : 'idle';
+    if (!this.#isLeaving) this.#run.reportLoss();
     // An end that a cancellation has overtaken is undone like one whose hook failed. The next claim follows the order.
     if (typeof result === 'object' && result.locked === true) return 'hook-failed';
     if (result !== undefined) return result;
@@ -117,7 +130,7 @@ export class FencedWriter {
       if (error instanceof RolledBack) throw error.cause;
       if (progress.sent === undefined) throw error;
       this.#run.report('store', error);
-      this.#run.lose();
+      this.#run.stopAsLost();
     }
     this.#state = 'idle';
     if (stored === undefined) await this.refused();
@@ -148,14 +161,16 @@ export class FencedWriter {
   /** Stops the run because the store has refused a write or a renewal. If the database has gone back, the instance resumes from it. */
   async refused(): Promise<void> {
     if (this.#run.stopSignal.aborted) return;
-    this.#run.lose();
-    const { store, leaseMs, runtime } = this.#host;
+    const refusal = { isTask: this.#run.task !== undefined, hadLease: this.#run.hasLease() };
+    this.#run.stopAsLost();
     try {
-      const loss = await this.#history.resume(store, leaseMs, runtime.now());
-      if (loss === undefined) return;
+      const loss = await this.#history.resume(this.#host, refusal);
+      if (loss === undefined) this.#run.reportLoss();
+      if (typeof loss !== 'object') return;
       this.#host.failures.historyLost(this.#run.instance.id, loss);
       this.#host.wake();
     } catch (error) {
+      this.#run.reportLoss();
       // The lease runs out by itself.
       this.#run.report('release', error);
     }

@@ -9,15 +9,18 @@ import { describeValue } from '@quorate/runtime/internal';
 import type { SagaRecord, StepRecord } from '../../core/saga.js';
 import { isWait } from '../../core/step-table.js';
 import { TccSagaError } from '../../errors.js';
-import type { StoredMessage } from '../../stores/mail.js';
+import { identityOf } from '../../stores/identity.js';
+import { forcedOf, readMail } from '../../stores/mail.js';
 import {
   type CheckedRow,
   type ClaimedInstance,
   type Columns,
   stateOf,
-  type AnyStore,
+  type StoredInstance,
   type StoreRow,
 } from '../../stores/store.js';
+import { postTo } from '../../tasks/task-store.js';
+import type { RunHost } from '../host/run-host.js';
 
 const mayHaveLostCommits = (): TccSagaError =>
   new TccSagaError(
@@ -25,14 +28,21 @@ const mayHaveLostCommits = (): TccSagaError =>
     'the database has restarted or failed over, and may have lost its last commits; sagas go on from what it has, and repeat the steps that were in flight',
   );
 
+/** A run at the moment when the store refused it. */
+interface Refusal {
+  readonly isTask: boolean;
+  /** Whether its lease had not run out. */
+  readonly hadLease: boolean;
+}
+
 /** The writes of one run, as far as it knows their outcome. */
 export class History {
   readonly #instance: ClaimedInstance;
   readonly #owner: string;
   #confirmed: Columns;
   #unanswered: Columns | undefined;
-  /** Whether the run may have compensated or cancelled something. */
-  #hasTurned: boolean;
+  /** Set if the run may have compensated or cancelled something. */
+  #reason: string | undefined;
   #ended: readonly string[] = [];
 
   constructor(instance: ClaimedInstance, owner: string) {
@@ -40,7 +50,7 @@ export class History {
     this.#instance = instance;
     this.#owner = owner;
     this.#confirmed = { status: record.status, state };
-    this.#hasTurned = record.reason !== undefined;
+    this.#reason = record.reason;
   }
 
   /** The next write depends on the end of this instance. */
@@ -63,7 +73,7 @@ export class History {
 
   confirmed({ record, state, basis }: CheckedRow): void {
     this.#confirmed = { status: record.status, state };
-    this.#hasTurned = record.reason !== undefined;
+    this.#reason = record.reason;
     this.#ended = this.#ended.slice(basis.ended.length);
   }
 
@@ -74,27 +84,41 @@ export class History {
 
   /**
    * Finds out why the run was refused. If the database has gone back, the instance is made due, and this returns the error to
-   * report.
+   * report. It returns `forced` if somebody has ended the instance by force.
    *
    * Other services have not gone back, so the instance keeps its direction. One that was going back is cancelled. One that was
-   * going forward gets `graceMs` to repeat its steps before its deadline can turn it.
+   * going forward gets a lease's time to repeat its steps before its deadline can turn it.
    */
-  async resume(store: AnyStore, graceMs: number, nowMs: number): Promise<Error | undefined> {
-    const { id } = this.#instance;
+  async resume(
+    { store, leaseMs, runtime }: RunHost,
+    { isTask, hadLease }: Refusal,
+  ): Promise<Error | 'forced' | undefined> {
+    const { id, fence } = this.#instance;
     const [found] = await store.find({ ids: [id], limit: 1 });
-    if (found === undefined)
+    const isSame = found !== undefined && isSameInstance(this.#instance, found);
+    // Tasks are replaced and deleted all the time.
+    if (isTask && !isSame) return undefined;
+    // Nobody prunes a saga under a lease, so one that has taken its id meanwhile is the same work, begun again after the loss.
+    if (found === undefined || !(isSame || hadLease))
       return new TccSagaError(
         'SAGA_HISTORY_LOST',
         `the database no longer has saga ${describeValue(id)}, as after a fail-over to a standby that lagged; undo by hand what its steps did in other services, unless it has ended and was pruned`,
       );
-    if (found.endedMs !== undefined) return undefined;
-    if (this.#hasTurned && found.record.reason === undefined) {
-      const cancel: StoredMessage = { atMs: nowMs, by: this.#owner, order: { type: 'cancel' } };
-      await store.post(undefined, id, JSON.stringify(cancel));
-    }
-    if (!(await store.reopen(this.#instance, this.#owner, graceMs))) return undefined;
+    if (found.endedMs !== undefined) return forcedOf(readMail(found.mail)) && 'forced';
+    const identity = identityOf(found);
+    // A task that had failed has undone nothing, and may run again.
+    const hasTurned = isTask ? this.#reason === 'cancelled' : this.#reason !== undefined;
+    if (hasTurned && found.record.reason === undefined)
+      await postTo(store, identity, { atMs: runtime.now(), by: this.#owner, order: { type: 'cancel' } });
+    if (!(await store.reopen({ ...identity, fence }, this.#owner, leaseMs))) return undefined;
     return mayHaveLostCommits();
   }
+}
+
+function isSameInstance(claimed: ClaimedInstance, found: StoredInstance): boolean {
+  const { mark } = identityOf(claimed);
+  if (mark !== '') return identityOf(found).mark === mark;
+  return Math.floor(claimed.createdMs ?? found.createdMs) === Math.floor(found.createdMs);
 }
 
 /**

@@ -5,6 +5,7 @@ import {
   type Verdict,
   withNoteOf,
   withoutNoteOf,
+  withoutStuckCalls,
 } from '../../core/lost-leases.js';
 import {
   isSagaOver,
@@ -22,6 +23,7 @@ import { DefinitionMismatchError } from '../../errors.js';
 import type { FunctionSaga } from '../../function/contract.js';
 import { isFunctionSaga } from '../../function/define.js';
 import { QUEUED_MS } from '../../stores/backlog.js';
+import { identityOf } from '../../stores/identity.js';
 import { markOfLast, messageOf, readMail, readMessage, type StoredMessage } from '../../stores/mail.js';
 import { joinPages, pageCount, pagedRecord, Pager, withSteps } from '../../stores/pages.js';
 import { readMessages, remembered } from '../../stores/remembered.js';
@@ -36,7 +38,8 @@ import {
   UNSTORABLE,
   type Transaction,
 } from '../../stores/store.js';
-import { successorIn } from '../../tasks/task-rows.js';
+import { needsPlace, successorIn } from '../../tasks/task-rows.js';
+import { asAttempted } from '../../tasks/task-state.js';
 import { inputOf, type StoredOutput, storedOutput } from '../../values.js';
 import type { StuckEvent } from '../../events.js';
 import { afterReopening } from './history.js';
@@ -166,6 +169,7 @@ export class Journal implements RunDriver {
     const { why } = row;
     if (why === 'end') this.run.endDeadline();
     this.run.point(why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending');
+    const waitCount = isTask(this.#definition) ? this.#host.waitCount() : Infinity;
     const result = await this.#writer.save(row, hook);
     if (this.run.isStopped()) return 'stopped';
     if (typeof result === 'string') return result;
@@ -181,7 +185,7 @@ export class Journal implements RunDriver {
       this.run.point('ended');
       // Callers go on waiting for the task that has taken its id.
       if (successorIn(this.mail) !== undefined) this.run.end({ how: 'paused', delayMs: 0 });
-      else this.run.end({ how: 'ended', outcome: () => sagaOutcomeOf(this.run.instance, record) });
+      else this.run.end({ how: 'ended', outcome: () => sagaOutcomeOf(this.run.instance, record), waitCount });
     }
     return result;
   }
@@ -332,8 +336,9 @@ export class Journal implements RunDriver {
       void this.write(this.row('retry', unchanged, this.retryAtMs()), unchanged);
       return;
     }
-    const verdict = afterLostLeases(record, {
-      count: Math.max(0, attempts - 1 - claims - sparedDeaths),
+    const count = Math.max(0, attempts - 1 - claims - sparedDeaths);
+    const verdict = afterLostLeases(count > 0 ? this.#asAttempted(record) : record, {
+      count,
       survivors: this.mail.flatMap(({ survivor }) => survivor ?? []),
       reachMs: this.#reachMs(record),
     });
@@ -349,8 +354,18 @@ export class Journal implements RunDriver {
     const watch = (): Promise<void> => this.#watch({ ...verdict, record: waiting });
     (verdict.runsAlone ? this.#host.quarantine.alone(watch) : watch()).catch((error: unknown) => {
       this.run.report('load', error);
-      this.run.lose();
+      this.run.stopAsLost();
     });
+  }
+
+  /** The record as the runs that lost their leases had it. Only a function saga stores every change before its attempt. */
+  #asAttempted(record: SagaRecord): SagaRecord {
+    const definition = this.#definition;
+    const orders = this.mail.slice(record.read ?? 0).flatMap(({ order }) => order ?? []);
+    if (!isFunctionSaga(definition))
+      return orders.some(({ type }) => type === 'retry') ? withoutStuckCalls(record) : record;
+    if (!isTask(definition) || needsPlace(definition, this.run.instance, record)) return record;
+    return asAttempted(record, orders, this.mail.length);
   }
 
   /** A `retry` makes every step due at once. The margin is for a run whose estimate of the database's clock was ahead. */
@@ -374,7 +389,10 @@ export class Journal implements RunDriver {
       this.run.finished.then(() => true),
     ]);
     if (isLost)
-      this.#host.survivors.add(this.run.id, { fence: this.run.fence, hadBegun: this.run.hasInvoked });
+      this.#host.survivors.add(identityOf(this.run.instance), {
+        fence: this.run.fence,
+        hadBegun: this.run.hasInvoked,
+      });
   }
 
   #resume(record: SagaRecord): void {

@@ -19,6 +19,7 @@ import { LeaseLostError } from '../../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../../events.js';
 import { AttemptLimit, type AttemptTerms, lateAttempt, lateTask } from './attempt-limit.js';
 import { spanOf } from '../rows/headers.js';
+import { identityOf } from '../../stores/identity.js';
 import type { ClaimedInstance, Renewal, StoreRow } from '../../stores/store.js';
 import { FencedWriter } from './fenced-writer.js';
 import { lostInPause } from '../host/pauses.js';
@@ -60,6 +61,7 @@ export class Run {
   #lease: Lease;
   /** Set while the lease is out after a pause of the process, and a renewal may still win it back. */
   #doubt: Timer | undefined;
+  #unreportedLoss: Error | undefined;
   #deadlineTimer: Timer | undefined;
   #isLate = false;
   /** Open while no attempt is in flight. */
@@ -90,6 +92,11 @@ export class Run {
     host.quarantine.enter();
     host.changed(instance);
     this.#driver = driverOf(this, this.#writer);
+  }
+
+  /** See `HeldInstance.mark`. */
+  get mark(): string {
+    return identityOf(this.instance).mark;
   }
 
   /** See `HeldDefinitions.describeTask`. */
@@ -174,8 +181,9 @@ export class Run {
 
   /** Takes the answer to a renewal that was sent at `sentAt`. */
   onRenewal({ renewed, lost, mail }: Renewal, sentAt: number): void {
-    if (renewed) this.#renewed(sentAt);
     // A run that ended meanwhile did not lose its lease.
+    if (this.#hasEnded) return;
+    if (renewed) this.#renewed(sentAt);
     if (!this.renewable) return;
     if (mail !== undefined) this.#driver.receive(mail);
     else if (lost) void this.#writer.refused();
@@ -207,14 +215,36 @@ export class Run {
     await this.#writer.handOver();
   }
 
-  /** Stops because somebody else holds the lease, or may. */
-  lose(): void {
-    if (this.#state === 'stopped') return;
+  /** Stops because somebody else holds the lease, or may, and reports that. */
+  lose(cause?: Error): void {
+    if (this.#hasEnded) return;
+    this.stopAsLost(cause);
+    // Otherwise the answer to its last write decides.
+    if (!this.#writer.isLeaving) this.reportLoss();
+  }
+
+  /** Like `lose`, but leaves the report to the caller. */
+  stopAsLost(cause?: Error): void {
+    if (this.#hasEnded) return;
+    const lost = new LeaseLostError(this.id, this.task && this.subject);
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
     if (this.#doubt !== undefined && this.#attempts.size > 0)
       this.report('renew', lostInPause(this.instance.definition, this.host.leaseMs, this.task));
-    this.#stop(new LeaseLostError(this.id, this.task && this.subject));
+    else this.#unreportedLoss = cause ?? lost;
+    this.#stop(lost);
+  }
+
+  /** Reports the loss of its lease once, if there was one. */
+  reportLoss(): void {
+    const loss = this.#unreportedLoss;
+    this.#unreportedLoss = undefined;
+    if (loss !== undefined) this.host.failures.leaseLost(this.instance, loss);
+  }
+
+  /** Undefined if its function may start now. Otherwise the caller awaits the result, and asks again: see `start-pacer.ts`. */
+  pauseBeforeStart(): Promise<void> | undefined {
+    return this.host.pacer.pause()?.then(() => this.#progress.progressed());
   }
 
   /** Whether its lease still holds by this process's clock. If not, the run may stop. */

@@ -4,6 +4,7 @@
  */
 import type { Timer } from '@quorate/runtime';
 import { detached } from '@quorate/runtime/internal';
+import { claimOf } from '../../stores/identity.js';
 import type { ClaimedInstance } from '../../stores/store.js';
 import { type StoredOutput, storedOutput } from '../../values.js';
 import type { RunHost } from '../host/run-host.js';
@@ -57,7 +58,7 @@ export class StepProgress {
   async #write(text: string): Promise<void> {
     const { store, failures, changed } = this.#host;
     try {
-      await store.progress?.write(this.#instance, text);
+      await store.progress?.write(claimOf(this.#instance), text);
       this.#written = text;
       changed(this.#instance);
     } catch (error) {

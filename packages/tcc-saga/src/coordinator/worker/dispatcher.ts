@@ -80,8 +80,7 @@ export class Dispatcher {
     const { definitions, claims, limits, store, holds, isWorking } = this.#host;
     const now = this.#host.runtime.monotonic();
     for (const at of this.#returns) if (at <= now) this.#returns.delete(at);
-    const woken = limits.keyLines.takeDue(holds);
-    while (woken.length > 0) await store.backlog?.change(woken.splice(0, IDS_AT_ONCE), 'wake');
+    if (store.backlog !== undefined) await limits.keyLines.wake(store.backlog, holds, turn?.progress);
     const admitted = await this.#backlogs.admit(isWorking, turn);
     const count = await claims.claimDue(definitions.names(), most, async (names, limit) => {
       let found = 0;

@@ -74,8 +74,9 @@ export class HeldRuns {
     if (this.#renewals !== undefined) return;
     const { runtime, leaseMs, failures, pauses } = this.#host;
     pauses.expectRenewal(runtime.monotonic() + leaseMs / 3);
+    const schedule = renewalSchedule(leaseMs);
     this.#renewals = startLoop({
-      ...renewalSchedule(leaseMs),
+      ...schedule,
       runtime,
       what: 'renewing the leases of sagas',
       // Each run watches its own lease, and stops when it runs out.
@@ -85,7 +86,8 @@ export class HeldRuns {
       turn: async () => {
         const sentAt = runtime.monotonic();
         const dueAt = sentAt + leaseMs / 3;
-        pauses.expectRenewal(Infinity);
+        // The process may also stand still while a renewal is in flight.
+        pauses.expectRenewal(sentAt + schedule.turnTimeoutMs);
         await this.#renew(this.#all().filter((run) => run.needsRenewal));
         pauses.expectRenewal(Math.max(dueAt, runtime.monotonic()));
         this.#locked.afterRenewal(sentAt);

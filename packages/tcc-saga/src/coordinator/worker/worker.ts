@@ -42,6 +42,7 @@ import { RunSlot } from '../run/run-slot.js';
 import { watchSagas } from './saga-queues.js';
 import { Shutdown } from './shutdown.js';
 import type { Census } from '../../stores/census.js';
+import { claimOf } from '../../stores/identity.js';
 import type { ClaimedInstance, News } from '../../stores/store.js';
 import { Survivors } from '../host/survivors.js';
 
@@ -58,7 +59,7 @@ export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | '
   readonly oldSnapshots: OldSnapshots | undefined;
   readonly census: Census | undefined;
   readonly limits: TaskLimits;
-  readonly onEnded: (id: string, outcome: () => Outcome) => void;
+  readonly onEnded: (id: string, outcome: () => Outcome, waitCount?: number) => void;
 }
 
 /** The first delay before the worker polls for the commit of an enlisted begin; it doubles up to the poll interval. */
@@ -428,7 +429,7 @@ export class Worker {
       else unwanted.push(one);
     for (const { clearance } of unwanted) cancelPermits(clearance);
     if (unwanted.length > 0)
-      await store.release(unwanted.map(({ instance }) => instance)).catch((error: unknown) => {
+      await store.release(unwanted.map(({ instance }) => claimOf(instance))).catch((error: unknown) => {
         // The leases run out by themselves.
         failures.error('release', error);
       });
@@ -461,7 +462,7 @@ export class Worker {
       this.#runs.delete(run);
       this.stayAwake();
       void this.#options.oldSnapshots?.worked();
-      if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
+      if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome, end.waitCount);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
       if (end.how === 'paused' && run.task !== undefined) this.#dispatcher.expectBack(end.delayMs);
       // It has joined the queue, or made room.
