@@ -5,6 +5,7 @@
  * A worker moves what it gives back itself. No index has the expired leases, so workers with a backlog sweep for them: each sweep reads
  * the part of the queue that has become due since the last one.
  */
+import { errorCode } from '@quorate/runtime';
 import { isOutage } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import { withSteps } from '../../stores/pages.js';
@@ -23,7 +24,7 @@ const SWEEP = { everyMs: 1_000, leastMs: 50, overlapMs: 1_000, failureSpacing: 5
 export async function keepPositions(host: RunHost, given: readonly { readonly id: string }[]): Promise<void> {
   await moveToFront(host, given).catch((error: unknown) => {
     // The hand-over itself reports an outage.
-    if (!isOutage(error)) host.failures.error('release', error);
+    if (!isOutage(error) || errorCode(error) === 'DEADLINE_EXCEEDED') host.failures.error('release', error);
   });
 }
 

@@ -2,6 +2,7 @@
  * Keeps the leases that a renewal has missed. A transaction that signals, cancels or replaces an instance locks its row, and neither
  * a renewal nor a write waits for it. So the worker tries again at short intervals, and meanwhile extends the lease beside the row.
  */
+import { errorCode } from '@quorate/runtime';
 import { detached, isOutage } from '@quorate/runtime/internal';
 import { afterBlanks, mailOf } from '../../stores/mail-lines.js';
 import { readMessages } from '../../stores/remembered.js';
@@ -68,8 +69,9 @@ export class LockedLeases {
       run.onRenewal({ id, renewed: false, lost: false, mail: afterBlanks(from, mailOf(lines)) }, sentAt);
   }
 
-  /** The regular renewals report an outage. */
+  /** The regular renewals report an outage, but a silent connection may have swallowed only this statement. */
   readonly #report = (error: unknown): void => {
-    if (!isOutage(error)) this.#host.failures.error('renew', error);
+    if (!isOutage(error) || errorCode(error) === 'DEADLINE_EXCEEDED')
+      this.#host.failures.error('renew', error);
   };
 }
