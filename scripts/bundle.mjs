@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, posix } from 'node:path';
+import { writePages } from './docs/packed-manual.mjs';
 import { isOurs, manifestOf, published, root, run, withDependencies } from './packed.mjs';
 
 /** The packages to pack for an install of `names`. The tarball of `quorate` has its dependencies inside. */
@@ -24,23 +25,30 @@ export function build(names = published()) {
 
 /** Packs built packages into a folder, `quorate` with all the others inside. Returns the paths of the tarballs. */
 export async function pack(names, destination) {
+  const tarballs = await packFolders(names, destination, (name, folder) =>
+    name === 'quorate' ? bundleInto(folder) : singleInto(name, folder),
+  );
+  return tarballs.map(({ filename }) => join(destination, filename));
+}
+
+/** Packs built packages as a release publishes them, and returns npm's descriptions of the tarballs. */
+export function packAsPublished(names, destination) {
+  return packFolders(names, destination, copy);
+}
+
+async function packFolders(names, destination, write) {
   mkdirSync(destination, { recursive: true });
   const work = mkdtempSync(join(tmpdir(), 'quorate-pack-'));
   try {
-    for (const name of names) {
-      if (name === 'quorate') bundleInto(join(work, name));
-      else singleInto(name, join(work, name));
-    }
+    for (const name of names) write(name, join(work, name));
     const folders = names.map((name) => `./${name}`);
     const { stdout } = await run(
       'npm',
-      ['pack', '--loglevel=error', '--pack-destination', destination, ...folders],
-      { cwd: work },
+      ['pack', '--json', '--loglevel=error', '--pack-destination', destination, ...folders],
+      { cwd: work, maxBuffer: 2 ** 26 },
     );
-    return stdout
-      .trim()
-      .split('\n')
-      .map((file) => join(destination, file));
+    const tarballs = JSON.parse(stdout);
+    return names.map((name) => tarballs.find((one) => one.name === manifestOf(name).name));
   } finally {
     rmSync(work, { recursive: true });
   }
@@ -53,7 +61,7 @@ export async function pack(names, destination) {
 export function bundleInto(folder) {
   const inside = published().filter((name) => name !== 'quorate');
   copy('quorate', folder);
-  for (const name of inside) copy(name, join(folder, 'dist/node_modules/@quorate', name));
+  for (const name of inside) copy(name, join(folder, 'dist/node_modules/@quorate', name), '../../../..');
 
   // Of a git URL npm reads `bin` and `dependencies` before anything is built, so the root manifest has those of the bundle.
   const { bin, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -105,11 +113,13 @@ function writeManifest(folder, manifest) {
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(forUsers, undefined, 2)}\n`);
 }
 
-function copy(name, to) {
+/** Copies what is published of a package. `quorate` is the path from `to` to that package, if this one lies inside it. */
+function copy(name, to, quorate) {
   for (const file of ['package.json', 'LICENSE', ...manifestOf(name).files]) {
     const path = join(root, 'packages', name, file);
     if (existsSync(path)) cpSync(path, join(to, file), { recursive: true });
   }
+  writePages(name, to, quorate);
 }
 
 /** What the published packages name in a field of their manifests, other than each other, as pairs of name and range. */

@@ -1,4 +1,4 @@
-// Packed packages and versions of their peers, for scripts that install them as a service would.
+// Our packages and versions of their peers, for scripts that install them as a service would.
 import { execFile } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -49,17 +49,6 @@ export function withDependencies(names) {
 export function shellWord(path) {
   if (/^[\w@./-]+$/.test(path)) return path;
   return process.platform === 'win32' ? `"${path}"` : `'${path.replaceAll("'", String.raw`'\''`)}'`;
-}
-
-/** Packs packages of this workspace, which must be built, and returns npm's descriptions of the tarballs in that order. */
-export async function packed(names, folder) {
-  const workspaces = names.map((name) => `--workspace=packages/${name}`);
-  const { stdout } = await run('npm', ['pack', '--json', '--pack-destination', folder, ...workspaces], {
-    cwd: root,
-    maxBuffer: 2 ** 26,
-  });
-  const tarballs = JSON.parse(stdout);
-  return names.map((name) => tarballs.find((one) => one.name === manifestOf(name).name));
 }
 
 /** The oldest or newest version of a package in all ranges that runs on a version of Node, as `name@version`. */

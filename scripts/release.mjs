@@ -1,6 +1,7 @@
 // Publishes the packages whose version is not on npm yet: `npm run release`. It first checks that their names are ours.
 // With `--dry-run` it runs `check:packages` instead, which packs all of them, lists what a user would get, and tries the tarballs.
 import { spawnSync } from 'node:child_process';
+import { writePagesUntilExit } from './docs/packed-manual.mjs';
 import { foreignNames } from './npm-names.mjs';
 import { manifestOf, published, root, run as outputOf } from './packed.mjs';
 
@@ -31,4 +32,8 @@ if (!isDryRun) {
 run('npm', 'test', '--', 'test/versions.test.ts', 'test/internal.test.ts');
 npx('turbo', 'run', 'build', '--output-logs=errors-only');
 if (isDryRun) run('npm', 'run', '--silent', 'check:packages');
-else npx('changeset', 'publish');
+else {
+  // Changesets publishes the folders of the workspace.
+  writePagesUntilExit();
+  npx('changeset', 'publish');
+}

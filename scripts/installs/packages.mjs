@@ -8,9 +8,10 @@ import { join } from 'node:path';
 import { checkPackage, createPackageFromTarballData } from '@arethetypeswrong/core';
 import { publint } from 'publint';
 import { formatMessage } from 'publint/utils';
-import { build, pack } from '../bundle.mjs';
-import { packed, published, root, run } from '../packed.mjs';
+import { build, bundleInto, pack, packAsPublished } from '../bundle.mjs';
+import { published, root, run } from '../packed.mjs';
 import { snippetsOf } from '../snippets.mjs';
+import { checkLinks } from './dead-links.mjs';
 import { check } from './matrix.mjs';
 import { compileEntries, freshFolder, newProject, runSnippet } from './project.mjs';
 import { checkSizes } from './sizes.mjs';
@@ -28,7 +29,7 @@ const packages = published().map((folder) => {
 
 build();
 console.log(`Packing ${packages.length} packages`);
-const tarballs = await packed(published(), work);
+const tarballs = await packAsPublished(published(), work);
 await check('no install is too large', () => checkSizes(published(), tarballs));
 for (const [at, one] of packages.entries()) {
   const { filename, files } = tarballs[at];
@@ -37,6 +38,7 @@ for (const [at, one] of packages.entries()) {
   await check(`${one.name}: the tarball holds what is published`, () => {
     const paths = new Set(files.map(({ path }) => path));
     const wanted = ['LICENSE', 'README.md', 'package.json', ...targets(one.manifest.exports)];
+    if (one.name === 'quorate') wanted.push('docs/README.md', 'docs/start.md', 'docs/extending/broker.md');
     const missing = wanted.filter((path) => !path.includes('*') && !paths.has(path));
     if (missing.length > 0) throw new Error(`missing: ${missing.join(', ')}`);
   });
@@ -70,7 +72,12 @@ await check('single tarballs install without our optional peers, which no regist
 await check('all tarballs install into an empty project', () =>
   install(...packages.map(({ tarball }) => tarball)),
 );
+await check('the pages in the one tarball with all packages have no dead link', () => {
+  bundleInto(join(work, 'bundle'));
+  checkLinks(join(work, 'bundle'));
+});
 for (const { name } of packages) {
+  await check(`${name}: its pages have no dead link`, () => checkLinks(join(project, 'node_modules', name)));
   await check(`${name}: its root entry loads with nothing else installed`, async () => {
     await node(['--input-type=module', '--eval', `await import('${name}')`]);
     await node(['--input-type=commonjs', '--eval', `require('${name}')`]);

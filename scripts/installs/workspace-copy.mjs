@@ -1,10 +1,11 @@
 // A temporary copy of the built workspace, in which versions can change.
 import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { writePages } from '../docs/packed-manual.mjs';
 import { published, root } from '../packed.mjs';
 import { freshFolder, inProject } from './project.mjs';
 
-/** Copies the files that git knows and the builds. */
+/** Copies the files that git knows and the builds, with the pages that a release publishes. */
 export async function copyWorkspace() {
   const parent = freshFolder();
   // Above the copy, Node finds the tools and npm leaves them alone.
@@ -13,6 +14,7 @@ export async function copyWorkspace() {
   const tracked = (await inProject(root, ['git', 'ls-files'])).trim().split('\n');
   for (const path of [...tracked, ...published().map((name) => `packages/${name}/dist`)])
     if (existsSync(join(root, path))) cpSync(join(root, path), join(copy, path), { recursive: true });
+  for (const name of published()) writePages(name, join(copy, 'packages', name));
   await inProject(copy, ['git', 'init']);
 
   const read = (path) => JSON.parse(readFileSync(join(copy, path), 'utf8'));
