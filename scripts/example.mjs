@@ -2,10 +2,12 @@
 //
 //   npm run example -- trip ~/trip
 //
-// The copy has the example's `src`, the tarballs of our packages in `vendor`, and no setting of this workspace.
+// The copy has the example's `src`, the tarballs of our packages in `vendor`, and no generated code or setting of this workspace.
 import { cpSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import { basename, join, resolve } from 'node:path';
+import { basename, join, posix, resolve } from 'node:path';
 import { build, neededTarballs, pack } from './bundle.mjs';
+import { manualLink } from './docs/packed-manual.mjs';
+import { relinked } from './docs/relink.mjs';
 import { examples, folderOf, isOurs, manifestOf, root, shellWord } from './packed.mjs';
 
 const TOOLS = ['@types/node', 'tsx', 'typescript'];
@@ -19,13 +21,20 @@ if (existsSync(to) && (!statSync(to).isDirectory() || readdirSync(to).length > 0
   refuse(`${to} is in use. Name a new or an empty folder.`);
 
 const example = readJson(from, 'package.json');
+const prismaSchema = readdirSync(join(from, 'src'), { recursive: true })
+  .find((file) => file.endsWith('.prisma'))
+  ?.replaceAll('\\', '/');
 const tarballs = await packDependencies();
 for (const part of readdirSync(from).filter((one) => one === 'src' || one.endsWith('.mjs')))
-  cpSync(join(from, part), join(to, part), { recursive: true });
+  cpSync(join(from, part), join(to, part), {
+    recursive: true,
+    filter: (path) => basename(path) !== 'generated',
+  });
+if (prismaSchema) cpSync(join(root, 'scripts/generate-prisma.mjs'), join(to, 'generate-prisma.mjs'));
 writeJson('package.json', manifest());
 writeJson('tsconfig.json', tsconfig());
 writeFileSync(join(to, 'README.md'), readme());
-writeFileSync(join(to, '.gitignore'), 'node_modules\n/data\n');
+writeFileSync(join(to, '.gitignore'), 'node_modules\ngenerated\n/data\n');
 console.log(`cd ${shellWord(to)} && npm install && npm start`);
 
 /** Packs our packages into `vendor`, and returns their entries for `dependencies`. */
@@ -53,12 +62,24 @@ function manifest() {
     private: true,
     type: 'module',
     engines: workspace.engines,
-    scripts: { ...Object.fromEntries(scripts), check: 'tsc' },
+    scripts: withPrisma({ ...Object.fromEntries(scripts), check: 'tsc' }),
     dependencies: { ...tarballs, ...pick(example.dependencies, (one) => !isOurs(one)) },
     devDependencies: {
       ...pick(example.devDependencies ?? {}, (one) => one.startsWith('@types/')),
       ...pick(workspace.devDependencies, (one) => TOOLS.includes(one)),
+      prisma: example.dependencies['@prisma/client'],
     },
+  };
+}
+
+/** Generates Prisma's client before each script, so that a change of the schema takes effect. */
+function withPrisma(scripts) {
+  if (!prismaSchema) return scripts;
+  const hooks = Object.keys(scripts).map((script) => [`pre${script}`, 'npm run --silent generate']);
+  return {
+    ...scripts,
+    generate: `node generate-prisma.mjs src/${prismaSchema}`,
+    ...Object.fromEntries(hooks),
   };
 }
 
@@ -70,11 +91,24 @@ function tsconfig() {
   };
 }
 
-/** The title of the example's README, and the text of its section about the copy. */
+/** The title of the example's README, and all that follows its command for making a copy. The part in between is about the demo. */
 function readme() {
-  const page = readFileSync(join(from, 'README.md'), 'utf8').replaceAll('\r\n', '\n');
-  const [, text] = /## Take it with you\n\n```[^`]*```\n\n(.*?)(?=\n## |$)/s.exec(page);
-  return `${page.split('\n')[0]}\n\nRun \`npm install\` first, and begin to read in [src/main.ts](src/main.ts).\n\n${text}`;
+  const page = relinked(`examples/${name}/README.md`, (target) => {
+    const path = posix.relative(`examples/${name}`, target);
+    if (path.startsWith('src/')) return path;
+    return 'quorate' in tarballs ? manualLink('node_modules/quorate', target) : undefined;
+  });
+  const [, text] = /## Take it with you\n\n```[^`]*```\n\n(.*)/s.exec(page);
+  return [
+    page.split('\n')[0],
+    'Run `npm install` first, and begin to read in [src/main.ts](src/main.ts). `npm run check` checks the types.',
+    ...(prismaSchema
+      ? [
+          `Each script first runs \`npm run generate\`, which writes Prisma's client from [its schema](src/${prismaSchema}).`,
+        ]
+      : []),
+    text,
+  ].join('\n\n');
 }
 
 function pick(record, isWanted) {

@@ -2,14 +2,17 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { claimPorts, isolated } from '@quorate/testing';
 import { examples, root } from '../packed.mjs';
+import { checkLinks } from './dead-links.mjs';
 import { row } from './matrix.mjs';
 import { eventually, freshFolder, inProject, install, userEnv } from './project.mjs';
 
 /**
  * `npm start` must print `prints`. An example `needs` the servers of some variables, or `takes` them instead of an embedded default.
- * One that keeps running gets the requests of `use`.
+ * One that keeps running gets the requests of `use`. `edit` replaces a text in a file of the copy first, as a reader would.
  */
 const EXPECTED = {
   'bank-transfer': {
@@ -43,12 +46,15 @@ const EXPECTED = {
   shop: {
     takes: ['DATABASE_URL'],
     prints: /The shop is ready/,
+    edit: ['src/sql/notification-list.sql', 'recipient,', 'upper(recipient) as recipient,'],
     async use(call, id) {
       const line = { sku: 'kettle', quantity: 1 };
       await call(1, 'POST /stock', { reference: id, ...line });
       await call(2, 'POST /accounts/deposit', { reference: id, account: id, amount: 50_000 });
       await call(0, 'POST /orders', { account: id, email: `${id}@example.org`, lines: [line] });
-      await eventually(async () => assert.match(await call(3, 'GET /notifications'), new RegExp(id)));
+      await eventually(async () =>
+        assert.match(await call(3, 'GET /notifications'), new RegExp(`${id.toUpperCase()}@`)),
+      );
     },
   },
   'task-queue': { prints: /task 12: done by w\d, fence \d+/ },
@@ -79,7 +85,14 @@ for (const name of examples()) {
     const { needs, takes = needs } = expected;
     const project = freshFolder();
     await inProject(root, ['npm', 'run', 'example', '--', name, project]);
+    const sources = readdirSync(join(project, 'src'), { recursive: true });
+    assert.deepEqual(
+      sources.filter((file) => /\.gen\.|generated/.test(file)),
+      [],
+    );
+    if (expected.edit) edit(project, ...expected.edit);
     await install(project, '--prefer-offline');
+    checkReadme(project);
     await inProject(project, ['npm', 'run', 'check']);
 
     if (needs === undefined) await start(project, expected, {}, 'embedded');
@@ -98,6 +111,22 @@ for (const name of examples()) {
       await Promise.all(servers.map((server) => server.stop()));
     }
   });
+}
+
+function edit(project, file, before, after) {
+  writeFileSync(join(project, file), readFileSync(join(project, file), 'utf8').replace(before, after));
+}
+
+/** The README has a diagram and commands, and names only files and scripts that the copy has. */
+function checkReadme(project) {
+  const [readme, manifest] = ['README.md', 'package.json'].map((file) =>
+    readFileSync(join(project, file), 'utf8'),
+  );
+  assert.match(readme, /```mermaid[^]*## Try it[^]*```sh/);
+  assert.doesNotMatch(readme, /\bdemo\/|npm test| -w /);
+  for (const [, script] of readme.matchAll(/npm run ([\w:-]+)/g))
+    assert.ok(script in JSON.parse(manifest).scripts, `the copy has no script ${script}`);
+  checkLinks(project, ['README.md']);
 }
 
 /** Runs `npm start` to its end, or until its requests are through. `id` names what these create. */
