@@ -60,7 +60,8 @@ local kept = {}
 for at = 2, #ARGV do
   if redis.call('HEXISTS', entries, ARGV[at]) == 1 then
     table.insert(kept, ARGV[at])
-    if redis.call('ZSCORE', times, ARGV[at]) then redis.call('ZADD', times, now + ARGV[1], ARGV[at]) end
+    -- A full server (maxmemory) allows the ZADD only after a write that needs no memory.
+    if redis.call('ZREM', times, ARGV[at]) == 1 then redis.call('ZADD', times, now + ARGV[1], ARGV[at]) end
   end
 end
 return kept`,

@@ -42,6 +42,7 @@ export { ValueChanges } from './values/value-changes.js';
 export { expectBsonClasses, keepBsonValues, learnBsonClasses } from './values/bson-values.js';
 export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
 export { stackTraceOf } from './errors/stack-trace.js';
+export { addAdvice, hasAdvice } from './errors/advice.js';
 export { isOutage } from './errors/outage.js';
 export { messageWithoutCode } from './errors/errors.js';
 export { isError } from './errors/thrown-values.js';

@@ -3,8 +3,8 @@
  *
  *     const redis = openRedis(client, { runtime });             // the user's client, never closed by us
  *     await redis.run(redisScript(lua), [key], [value]);        // EVALSHA, then EVAL; rejects at the deadline
- *     const reader = redis.connection();                        // ours: dropped and replaced when it is silent
- *     const subscription = redis.subscribe([name], events);     // ours: pinged, and replaced likewise
+ *     const reader = redis.connection();                        // ours: replaced when it is silent, or on a replica
+ *     const subscription = redis.subscribe([name], events);     // ours: pinged, and replaced when it is silent
  *
  * It never sends `CLIENT`, which managed servers disable.
  *
@@ -21,5 +21,6 @@ export type { RedisArgument, RedisCommand, RedisResult } from './redis/driver.js
 export { RedisError } from './redis/error.js';
 export type { RedisConnection } from './redis/own-connection.js';
 export type { Reachability } from './redis/reachability.js';
+export { isOutOfMemory } from './redis/refusals.js';
 export type { RedisSubscription, SubscriptionEvents, SubscriptionOptions } from './redis/subscription.js';
 export { glideView } from './redis/valkey-glide.js';

@@ -14,6 +14,7 @@ import { ioredisDriver } from './ioredis.js';
 import { isNodeRedis, nodeRedisDriver } from './node-redis.js';
 import { RedisConnection } from './own-connection.js';
 import { Reachability } from './reachability.js';
+import { explainRefusal, observeErrors } from './refusals.js';
 import { RedisSubscription, type SubscriptionEvents, type SubscriptionOptions } from './subscription.js';
 
 /** Options of {@link openRedis}. */
@@ -103,7 +104,7 @@ export class Redis extends RedisCommands {
     this.#driver = driver;
     this.#runtime = runtime;
     this.#call = {
-      sender: driver,
+      sender: observeErrors(driver, (error) => explainRefusal(error, driver.failoverAdvice)),
       silent: (ms) =>
         new RedisError(
           'REDIS_SILENT',

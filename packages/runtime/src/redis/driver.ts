@@ -55,6 +55,8 @@ export interface Driver extends Sender {
   readonly isCluster: boolean;
   /** Names the setting with which the client replaces a silent connection. */
   readonly advice: string;
+  /** Says how the client leaves a primary that has become a replica. */
+  readonly failoverAdvice: string;
   /** In the words of ioredis: `ready`, `reconnecting`, `end` and others. */
   status(): string;
   watch(events: ConnectionEvents): void;

@@ -1,7 +1,7 @@
 import { QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
 
 /**
- * A command that Redis did not answer. Refusals of the server pass through as the client's own errors.
+ * A command that Redis did not answer. Refusals of the server pass through as the client's own errors, with advice.
  *
  * - `REDIS_SILENT`: the deadline passed. The command may have run, or may still run.
  * - `REDIS_UNREACHABLE`: there is no connection. A command that was in flight may have run.

@@ -1,5 +1,5 @@
 /** The driver of ioredis 5 and 6 and of iovalkey: one server, Sentinels, or a cluster. */
-import { asError, InvalidOptionError } from '@quorate/runtime';
+import { asError, describeError, InvalidOptionError } from '@quorate/runtime';
 import type {
   Driver,
   Line,
@@ -11,6 +11,7 @@ import type {
   SubscriberLine,
 } from './driver.js';
 import { RedisError } from './error.js';
+import { isReplicaRefusal } from './refusals.js';
 import { type RedisStream, shareWrites } from './shared-writes.js';
 import { isBytes } from '../values/built-ins.js';
 
@@ -31,10 +32,16 @@ export interface Ioredis {
     readonly sentinels?: unknown;
     readonly keyPrefix?: string;
     readonly redisOptions?: object;
+    readonly reconnectOnError?: ((error: Error) => unknown) | null;
   };
-  readonly stream?: RedisStream & { readonly errored?: Error | null; destroy?(): void };
+  readonly stream?: RedisStream & {
+    readonly errored?: Error | null;
+    destroy?(): void;
+    once?(event: 'data', listen: (data: unknown) => void): unknown;
+  };
   /** Replaces the advice, for a view of another client. */
   readonly silenceAdvice?: string;
+  readonly failoverAdvice?: string;
   nodes?(role: 'all'): Ioredis[];
   on?(event: string, listen: (...args: never[]) => void): unknown;
   duplicate?(...overrides: object[]): Ioredis;
@@ -48,6 +55,8 @@ export interface Ioredis {
 const ADVICE =
   'if its connection has gone silent, only the client can replace it: give it a socketTimeout, such as ' +
   'new Redis(url, { socketTimeout: 5_000 }) (ioredis from 5.5, or iovalkey; for a Cluster, in redisOptions)';
+const FAILOVER_ADVICE =
+  "use the primary's address, and give the client reconnectOnError: (error) => error.message.includes('READONLY')";
 
 /**
  * Our connections fail instead of reconnecting: ioredis would repeat unanswered commands, and version 6.0 could leave them open
@@ -73,6 +82,7 @@ export function ioredisDriver(client: Ioredis): Driver {
     keyPrefix: client.options?.keyPrefix ?? '',
     isCluster: client.nodes !== undefined,
     advice: client.silenceAdvice ?? ADVICE,
+    failoverAdvice: client.failoverAdvice ?? FAILOVER_ADVICE,
     status: () => client.status ?? 'ready',
     watch(events) {
       const watchCloses = (one: Ioredis): void => {
@@ -153,9 +163,12 @@ function lacks(client: object, method: string): InvalidOptionError {
 
 function duplicate(model: Ioredis, lazyConnect: boolean, ended: (cause: unknown) => void): Ioredis {
   const { blockingTimeout, socketTimeout, commandTimeout } = OWN;
+  // We leave a replica ourselves. The client would do so without backoff, and could lose the server's reply.
+  const reconnectOnError = (error: Error): unknown =>
+    !isReplicaRefusal(error) && model.options?.reconnectOnError?.(error);
   const client =
     model.nodes === undefined
-      ? model.duplicate?.({ ...OWN, lazyConnect })
+      ? model.duplicate?.({ ...OWN, lazyConnect, reconnectOnError })
       : model.duplicate?.([], {
           clusterRetryStrategy: () => null,
           enableOfflineQueue: true,
@@ -165,8 +178,13 @@ function duplicate(model: Ioredis, lazyConnect: boolean, ended: (cause: unknown)
   let cause: unknown;
   // Without a listener ioredis prints the error.
   client.on?.('error', (error: unknown) => (cause = error));
+  // A server without room for the connection says so and hangs up. ioredis drops that reply during its handshake.
+  let refusal: string | undefined;
+  client.on?.('connect', () => {
+    client.stream?.once?.('data', (data) => (refusal = /^-(ERR max .*)/.exec(String(data))?.[1]));
+  });
   client.on?.('end', () => {
-    ended(cause);
+    ended(refusal === undefined || describeError(cause).includes(refusal) ? cause : new Error(refusal));
   });
   return client;
 }

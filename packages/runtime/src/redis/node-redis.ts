@@ -31,6 +31,8 @@ export interface NodeRedis {
 const ADVICE =
   'if its connection has gone silent, only the client can replace it: node-redis 5 or newer does with ' +
   '{ socket: { socketTimeout, reconnectStrategy } }, provided that nothing is sent for that long';
+const FAILOVER_ADVICE =
+  "node-redis has no option like reconnectOnError of ioredis, so close the client and connect it to the primary's address again";
 
 /** Asks for buffers: version 4 by a flag, later ones by the type byte of bulk strings. */
 const AS_BYTES = { returnBuffers: true, typeMapping: { ['$'.charCodeAt(0)]: Buffer } };
@@ -68,6 +70,7 @@ export function nodeRedisDriver(client: NodeRedis, usesKeyPrefix: boolean): Driv
     keyPrefix,
     isCluster,
     advice: ADVICE,
+    failoverAdvice: FAILOVER_ADVICE,
     status() {
       if (client.isOpen === false) return 'end';
       return client.isReady === false ? 'reconnecting' : 'ready';
@@ -132,7 +135,10 @@ function senderOf(client: NodeRedis, keyPrefix: string): Sender {
       );
       if (!atomic) return results;
       const [error, replies] = results.at(-1) ?? [];
-      if (error) throw error;
+      if (error)
+        throw Object.assign(error, {
+          previousErrors: results.flatMap(([one]) => (one === null || one === error ? [] : [one])),
+        });
       return (replies as unknown[]).map((reply) => (isError(reply) ? [reply] : [null, reply]));
     },
   };

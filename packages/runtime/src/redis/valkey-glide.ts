@@ -55,6 +55,7 @@ export function glideView(client: GlideCommands, subscriber: GlideMessages): obj
     options: { host: 'Valkey GLIDE' },
     silenceAdvice:
       'if its connection has gone silent, only the client can replace it: create a new GlideClient',
+    failoverAdvice: "create a new GlideClient with the primary's address",
     on: () => undefined,
     duplicate: subscriberViews(subscriber),
   };

@@ -4,14 +4,9 @@
  * @packageDocumentation
  */
 import { booleanOption, deferred, optionNames, systemRuntime } from '@quorate/runtime';
-import {
-  openRedis,
-  type Redis,
-  type RedisConnection,
-  RedisError,
-  type RedisSubscription,
-} from '@quorate/runtime/internal/redis';
+import { openRedis, type Redis, RedisError, type RedisSubscription } from '@quorate/runtime/internal/redis';
 import type { Bus, BusEvents } from '@quorate/transport';
+import { RedisPublisher } from './redis-publisher.js';
 import { RedisScope } from './redis-scope.js';
 
 /** The methods of an `ioredis` client (5 or 6) that the bus calls. */
@@ -61,7 +56,7 @@ class RedisBus implements Bus {
   #isAdmitted = false;
   #subscription: RedisSubscription | undefined;
   /** Exists while the subscription is up. Otherwise messages are lost, and not kept until Redis is back. */
-  #publisher: RedisConnection | undefined;
+  #publisher: RedisPublisher | undefined;
   #lastPublish: Promise<unknown> | undefined;
 
   constructor(redis: Redis, scopeOf: ((clusterSubject: string) => RedisScope) | undefined) {
@@ -72,7 +67,7 @@ class RedisBus implements Bus {
   async start(subjects: readonly string[], events: BusEvents): Promise<void> {
     const scope = this.#scopeOf?.(subjects.at(-1) ?? '');
     await this.#subscribe(scope === undefined ? subjects : [...subjects, scope.channel], events);
-    if (this.#publisher !== undefined) await scope?.check(this.#publisher);
+    if (this.#publisher !== undefined) await scope?.check(this.#publisher.connection);
     this.#isAdmitted = true;
   }
 
@@ -84,7 +79,7 @@ class RedisBus implements Bus {
         if (this.#isAdmitted) events.message(message);
       },
       up: () => {
-        this.#publisher = this.#redis.connection();
+        this.#publisher = new RedisPublisher(this.#redis);
         if (wasUp) events.up();
         wasUp = true;
         started.resolve();
@@ -104,7 +99,7 @@ class RedisBus implements Bus {
 
   publish(subject: string, message: Uint8Array): void {
     if (!this.#isAdmitted) return;
-    this.#lastPublish = this.#publisher?.command(['publish', subject, message]).catch(() => undefined);
+    this.#lastPublish = this.#publisher?.publish(subject, message);
   }
 
   async close(): Promise<void> {
