@@ -12,12 +12,14 @@ import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import { type AmqpBrokerChannel, type AmqpMessage, failureOf, type Line } from './line.js';
 import { toRecord } from './records.js';
 import { ReturnsSorter } from './returns.js';
+import type { Witnesses } from './witnesses.js';
 
 /** The queue of a group. */
 interface GroupQueue {
   /** Opens a line, and declares the queue with its bindings. */
   readonly open: () => Promise<Line>;
   readonly bind: (channel: AmqpBrokerChannel) => Promise<void>;
+  readonly witnesses: Witnesses | undefined;
 }
 
 /** Receives from the queue of a group, on one line after the other. */
@@ -61,8 +63,11 @@ export class RabbitmqConsumer implements DriverConsumer {
   /** Receives on one line, until it is lost or falls silent. A stop leaves it open for the last acknowledgements. */
   async #receive({ stopping, progress }: Turn): Promise<number> {
     await this.#line?.close();
+    const { witnesses } = this.queue;
+    await witnesses?.place();
     const line = (this.#line = await this.queue.open());
     const { channel, lost, answer } = line;
+    if (this.#hasStarted && (await witnesses?.check(line)) === false) return 0;
     const { maxInFlight, group, deliver } = this.request;
     const pass = (message: AmqpMessage): void => {
       const acknowledge = (): void => {
@@ -91,6 +96,7 @@ export class RabbitmqConsumer implements DriverConsumer {
       await sleep(this.runtime, this.timeoutMs / 3, { signal: open.signal });
       // RabbitMQ does not tell when a binding is deleted. This is also a ping: the client's own heartbeats take two minutes by default.
       await abortable(answer(this.queue.bind(channel)), open.signal);
+      if (witnesses !== undefined && !(await abortable(witnesses.check(line), stopping))) return 0;
     }
   }
 

@@ -1,6 +1,7 @@
 import { BrokerError } from '@quorate/brokers';
 import { abortable, DeadlineError, describeError, onAbort } from '@quorate/runtime';
-import type { Deadlines } from '@quorate/runtime/internal';
+import { type Deadlines, hasAdvice } from '@quorate/runtime/internal';
+import { explainLimit } from './limits.js';
 import { unavailable } from '../driver/unavailable.js';
 
 /** A message of `amqplib`. */
@@ -21,6 +22,7 @@ export interface AmqpBrokerChannel {
   bindQueue(queue: string, exchange: string, key: string, args?: object): Promise<unknown>;
   bindExchange(destination: string, source: string, key: string): Promise<unknown>;
   unbindQueue?(queue: string, exchange: string, key: string, args?: object): Promise<unknown>;
+  checkExchange?(name: string): Promise<unknown>;
   checkQueue?(name: string): Promise<{ readonly messageCount: number; readonly consumerCount: number }>;
   prefetch(count: number): Promise<unknown>;
   consume(
@@ -66,6 +68,8 @@ export interface Line {
 
 /** A reply code of AMQP. */
 const ACCESS_REFUSED = 403;
+/** The reply code for a queue or an exchange that does not exist. */
+export const NOT_FOUND = 404;
 
 /** Opens a connection with a channel. */
 export async function openLine(
@@ -126,8 +130,10 @@ export async function openLine(
     };
     return { channel, lost: ended.signal, answer, close };
   } catch (error) {
+    // If the server has closed the connection, only that event has its reason.
+    const reason = explainLimit((ended.signal.reason as Error | undefined)?.cause);
     end(error);
-    throw unavailable('RabbitMQ cannot be used', error);
+    throw unavailable('RabbitMQ cannot be used', hasAdvice(reason) ? reason : explainLimit(error));
   }
 }
 
@@ -150,7 +156,7 @@ export const replyCodeOf = (error: unknown): unknown => (error as { code?: unkno
 
 /** Tells a permission that is missing from a request whose outcome is unknown. */
 export function failureOf(cause: unknown, what = 'RabbitMQ cannot be used'): BrokerError {
-  if (replyCodeOf(cause) !== ACCESS_REFUSED) return unavailable(what, cause);
+  if (replyCodeOf(cause) !== ACCESS_REFUSED) return unavailable(what, explainLimit(cause));
   return new BrokerError(
     'BROKER_REFUSED',
     'RabbitMQ denies access; the user needs the permissions configure, write and read on the exchange and on the queues of ' +

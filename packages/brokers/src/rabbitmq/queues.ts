@@ -2,7 +2,7 @@
 // by receiving from it and giving everything back, which keeps its order.
 import { BrokerError, type WaitingRecord } from '@quorate/brokers';
 import { deferred, onAbort, type Runtime, sleep } from '@quorate/runtime';
-import { type AmqpMessage, failureOf, type Line, replyCodeOf } from './line.js';
+import { type AmqpMessage, failureOf, type Line, NOT_FOUND, replyCodeOf } from './line.js';
 import { toRecord } from './records.js';
 
 interface Counts {
@@ -10,8 +10,6 @@ interface Counts {
   readonly consumerCount: number;
 }
 
-/** A reply code of AMQP. */
-const NOT_FOUND = 404;
 /** A quorum queue changes the order if a consumer takes only some of what others gave back, so a browser takes all it can. */
 const WINDOW = 65_535;
 /** Another browser, or a member that has just closed, is awaited for so many polls. */

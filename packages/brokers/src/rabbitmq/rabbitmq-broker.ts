@@ -22,6 +22,8 @@ import {
   choiceOption,
   deferred,
   describeError,
+  errorReporter,
+  type ErrorReporter,
   identifierOption,
   numberOption,
   optionNames,
@@ -32,6 +34,7 @@ import {
 import { Deadlines } from '@quorate/runtime/internal';
 import { matchesBinding } from './binding.js';
 import { RabbitmqConsumer } from './consumer.js';
+import { explainLimit, isLimited, overflowWarning } from './limits.js';
 import {
   type AmqpBrokerChannel,
   type AmqpBrokerConnection,
@@ -46,6 +49,7 @@ import { RabbitmqNotes, watchingFirst } from './notes.js';
 import { Queues } from './queues.js';
 import { propertiesOf } from './records.js';
 import { Roster } from './roster.js';
+import { Witnesses } from './witnesses.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { widening } from '../driver/window.js';
 
@@ -124,7 +128,8 @@ export function rabbitmqBroker<T extends object = Topics>(
     onError: true,
     logger: true,
   });
-  const driver = new RabbitmqDriver(connect, common.runtime ?? systemRuntime, {
+  const runtime = common.runtime ?? systemRuntime;
+  const driver = new RabbitmqDriver(connect, runtime, errorReporter(runtime, common), {
     exchange: identifierOption('exchange', exchange ?? 'quorate.events'),
     exchangeType: choiceOption('exchangeType', exchangeType ?? 'topic', [
       'topic',
@@ -157,10 +162,12 @@ class RabbitmqDriver implements BrokerDriver {
   readonly #queues: Queues;
   readonly #roster: Roster;
   #publisher: Promise<Line> | undefined;
+  #hasWarned = false;
 
   constructor(
     readonly connect: () => Promise<AmqpBrokerConnection>,
     readonly runtime: Runtime,
+    readonly report: ErrorReporter,
     readonly layout: Layout,
   ) {
     this.#deadlines = new Deadlines(runtime);
@@ -210,9 +217,13 @@ class RabbitmqDriver implements BrokerDriver {
       confirmed.reject(
         // All other errors of the client tell of a channel that has ended.
         describeError(cause).includes('nacked')
-          ? new BrokerError('BROKER_REFUSED', 'RabbitMQ did not take the message; is a queue full?', {
-              cause,
-            })
+          ? new BrokerError(
+              'BROKER_REFUSED',
+              'RabbitMQ did not take the message; is a queue full? Let its group catch up, or raise its max-length or max-length-bytes',
+              {
+                cause,
+              },
+            )
           : failureOf(reason, 'the connection was lost before RabbitMQ confirmed the message'),
       );
     };
@@ -258,7 +269,9 @@ class RabbitmqDriver implements BrokerDriver {
     ordered: boolean,
   ): Promise<void> {
     const { queueType, queueArguments } = this.layout;
-    const isLimited = 'x-max-length' in queueArguments || 'x-max-length-bytes' in queueArguments;
+    const warning = this.#hasWarned ? undefined : overflowWarning(queueType, queueArguments);
+    if (warning !== undefined) this.report(warning, 'RabbitMQ can lose messages');
+    this.#hasWarned ||= warning !== undefined;
     try {
       await channel.assertQueue(group, {
         durable: true,
@@ -267,16 +280,20 @@ class RabbitmqDriver implements BrokerDriver {
           'x-single-active-consumer': ordered,
           ...(queueType === 'quorum' ? { 'x-delivery-limit': NO_DELIVERY_LIMIT } : {}),
           // By default a full queue drops its oldest messages, which were confirmed.
-          ...(isLimited ? { 'x-overflow': 'reject-publish' } : {}),
+          ...(isLimited(queueArguments) ? { 'x-overflow': 'reject-publish' } : {}),
           ...queueArguments,
         },
       });
     } catch (cause) {
       if (replyCodeOf(cause) !== PRECONDITION_FAILED) throw failureOf(cause);
       if (!describeError(cause).includes('inequivalent'))
-        throw new BrokerError('BROKER_REFUSED', `RabbitMQ refuses the queue: ${describeError(cause)}`, {
-          cause,
-        });
+        throw new BrokerError(
+          'BROKER_REFUSED',
+          `RabbitMQ refuses the queue: ${describeError(explainLimit(cause))}`,
+          {
+            cause,
+          },
+        );
       throw new BrokerError(
         'BROKER_REFUSED',
         `RabbitMQ has a queue ${JSON.stringify(group)} that was made with another orderBy, queueType or ` +
@@ -326,9 +343,14 @@ class RabbitmqDriver implements BrokerDriver {
       return line;
     };
     const bind = (channel: AmqpBrokerChannel): Promise<void> => this.#bind(channel, topics, group);
-    const { queueType, timeoutMs } = this.layout;
+    const { exchange, queueType, queueArguments, timeoutMs } = this.layout;
+    // Each queue that expires would leave a witness behind.
+    const witnesses =
+      'x-expires' in queueArguments
+        ? undefined
+        : new Witnesses(() => this.#open(), [exchange, this.#source()], request);
     const join = async (one: ConsumeRequest, widen?: () => boolean): Promise<RabbitmqConsumer> => {
-      const consumer = new RabbitmqConsumer({ open, bind }, one, this.runtime, timeoutMs, widen);
+      const consumer = new RabbitmqConsumer({ open, bind, witnesses }, one, this.runtime, timeoutMs, widen);
       await consumer.start();
       return consumer;
     };
