@@ -22,8 +22,8 @@ import { describeValue } from '@quorate/runtime/internal';
  * - `HANDLER_INTERRUPTED`: the broker took a message back three times while its handler ran, which fails the attempt. Move long
  *   computations to a worker thread, or give the broker a longer `leaseMs`.
  * - `BROKER_CLOSED`: `close()` was called.
- * - `MESSAGES_LOST`: the server has dropped messages that a group had not finished. Publish them again, and let the server
- *   keep messages longer.
+ * - `MESSAGES_LOST`: the server has dropped messages that a group had not finished, or may have. Publish them again, and
+ *   remove the cause that the message names.
  * - `PARTITIONS_ADDED`: keys of a Kafka topic have moved, which may break their order once. Work goes on. Before you add
  *   partitions, pause the senders until no group lags.
  * - `BROKER_UNSAFE`: the server is set up so that it can lose confirmed messages. Work goes on; change the setting that the

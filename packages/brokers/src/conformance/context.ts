@@ -28,7 +28,7 @@ export interface ConformancePlace {
 /** One thing that every broker must do. */
 export interface Check {
   readonly name: string;
-  readonly fault?: 'cut' | 'kill' | 'cluster';
+  readonly fault?: 'cut' | 'kill' | 'cluster' | 'full';
   readonly run: (context: Context) => Promise<void>;
 }
 

@@ -8,6 +8,7 @@ import { abortable, deferred } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { strict as assert } from 'node:assert';
 import { type Check, type ConformancePlace, Context, Inbox, QUICK } from './context.js';
+import { fullServerCheck } from './full-server.js';
 import { groupChecks } from './groups.js';
 import { memberChecks } from './members.js';
 
@@ -31,6 +32,8 @@ export interface ConformanceOptions {
     readonly alone: boolean;
     readonly faults: boolean;
     readonly cluster?: boolean;
+    /** Asks for a server, stream or queue that is full at 16 MiB or less. */
+    readonly limited?: boolean;
   }) => Promise<ConformancePlace> | ConformancePlace;
   readonly runner: ConformanceRunner;
   /**
@@ -43,6 +46,11 @@ export interface ConformanceOptions {
    * @defaultValue false
    */
   readonly cluster?: boolean;
+  /**
+   * Whether `setup` can limit the size of the server, for the check of a full one.
+   * @defaultValue false
+   */
+  readonly limited?: boolean;
   /**
    * How long a check waits for something that must happen, in milliseconds.
    * @defaultValue 60_000
@@ -371,11 +379,12 @@ export function conformance(options: ConformanceOptions): void {
     'runner',
     'restarts',
     'cluster',
+    'limited',
     'timeoutMs',
   ]);
-  const { name, runner, restarts = true, cluster = false, timeoutMs = 60_000 } = options;
+  const { name, runner, restarts = true, cluster = false, limited = false, timeoutMs = 60_000 } = options;
   runner.describe(name, () => {
-    for (const check of [...checks, ...groupChecks, ...memberChecks]) {
+    for (const check of [...checks, ...groupChecks, ...memberChecks, ...(limited ? [fullServerCheck] : [])]) {
       const alone = check.fault === 'kill';
       const needsCluster = check.fault === 'cluster';
       if ((alone && !restarts) || (needsCluster && !cluster)) continue;
@@ -384,6 +393,7 @@ export function conformance(options: ConformanceOptions): void {
           alone,
           faults: check.fault !== undefined,
           cluster: needsCluster,
+          ...(check.fault === 'full' && { limited: true }),
         });
         const context = new Context(place, timeoutMs);
         try {

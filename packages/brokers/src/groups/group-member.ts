@@ -8,6 +8,7 @@ import {
   type Runtime,
 } from '@quorate/runtime';
 import {
+  hasAdvice,
   HealthTracker,
   type HeldLease,
   holdLease,
@@ -200,7 +201,7 @@ export class GroupMember implements DriverConsumer {
   }
 
   readonly #report = (cause: unknown, what: string): void => {
-    const advice = this.port.advice === undefined ? '' : `; ${this.port.advice}`;
+    const advice = this.port.advice === undefined || hasAdvice(cause) ? '' : `; ${this.port.advice}`;
     this.request.failed(
       new BrokerError('BROKER_UNAVAILABLE', `${what}: ${describeError(cause)}${advice}`, { cause }),
     );

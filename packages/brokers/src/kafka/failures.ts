@@ -5,6 +5,7 @@ import type { KafkaClient, KafkaJoin } from './client.js';
 
 const MAX_DEPTH = 10;
 const NO_ANSWER = /transport failure|timed out|waiting for coordinator|DEADLINE_EXCEEDED|LEASE_LOST/i;
+const LIMIT = /policy violation|satisfy the configured policy|throttling quota/i;
 
 /** A client's error in words. `@platformatic/kafka` hides the server's reason in nested lists of attempts. */
 function reasonOf(error: unknown): string {
@@ -22,7 +23,10 @@ export function clientFailure(client: KafkaClient, what: string, cause: unknown)
   const reason = reasonOf(cause);
   const isUnclear = client.hidesRefusedLogins === true && NO_ANSWER.test(reason);
   const hint = isUnclear ? " (the server does not answer, or has refused this client's authentication)" : '';
-  return new BrokerError('BROKER_UNAVAILABLE', `${what} failed: ${reason}${hint}`, { cause });
+  const advice = LIMIT.test(reason)
+    ? ' (this is a limit of the cluster or your plan: remove unused topics, or have it raised)'
+    : '';
+  return new BrokerError('BROKER_UNAVAILABLE', `${what} failed: ${reason}${hint}${advice}`, { cause });
 }
 
 /** Whether the server has refused the account, or found no ACL for it. The clients share no code for that. */

@@ -1,6 +1,6 @@
 import { BrokerError } from '@quorate/brokers';
 import { abortable, DeadlineError, deferred, describeError } from '@quorate/runtime';
-import { coalesce, type Deadlines } from '@quorate/runtime/internal';
+import { addAdvice, coalesce, type Deadlines } from '@quorate/runtime/internal';
 
 /** A message that a client of `mqtt` has received. */
 export interface MqttMessage {
@@ -29,6 +29,25 @@ const PUBLISH_HEADER_BYTES = 10;
 const OVERTAKE_MS = 250;
 /** One for all messages, because a stack trace is expensive. */
 const ACKNOWLEDGED_LATER = /* @__PURE__ */ new Error('acknowledged later');
+
+/** The reason codes for the limits of a server or an account (MQTT 5, section 2.4), with what to do. */
+const LIMITS: Readonly<Record<number, string>> = {
+  149: 'a packet is too large: send smaller messages, or raise the limit of the server',
+  150: 'the message rate is too high: publish less, or raise the limit of the server or your plan',
+  151: 'a quota is used up: let the groups catch up, or raise the limit of the server or your plan',
+  159: 'the connection rate is too high: start fewer members at once, or raise the limit of the server or your plan',
+};
+
+/** Adds advice to an error of the client whose reason code is that of a limit. */
+function explainLimit(error: unknown): unknown {
+  // Mosquitto puts reason code 149 into a PUBACK, where the client does not accept it.
+  if (describeError(error).includes('Invalid puback reason code'))
+    return addAdvice(
+      error,
+      'Mosquitto answers so beyond its message_size_limit: send smaller messages, or raise it',
+    );
+  return addAdvice(error, LIMITS[(error as { code?: number } | undefined)?.code ?? 0]);
+}
 
 /** The part of a CONNACK that the broker reads. */
 interface Connack {
@@ -102,8 +121,11 @@ export class Line {
       if (packet.cmd === 'puback' && packet.reasonCode === NO_MATCHING_SUBSCRIBERS)
         this.#unmatched.add(packet.messageId ?? 0);
     });
-    client.on('disconnect', ({ reasonCode }: { reasonCode?: number }) => {
-      this.drop(`the server closed it with reason code ${reasonCode ?? 0}`);
+    client.on('disconnect', ({ reasonCode = 0 }: { reasonCode?: number }) => {
+      const limit = LIMITS[reasonCode];
+      this.drop(
+        `the server closed it with reason code ${reasonCode}${limit === undefined ? '' : ` (${limit})`}`,
+      );
     });
     client.on('error', this.drop);
     client.on('close', () => {
@@ -114,7 +136,7 @@ export class Line {
 
   /** Ends the connection without a goodbye. */
   readonly drop = (cause?: unknown): void => {
-    const why = cause === undefined ? '' : `: ${describeError(cause)}`;
+    const why = cause === undefined ? '' : `: ${describeError(explainLimit(cause))}`;
     this.#lost.abort(
       new BrokerError('BROKER_UNAVAILABLE', `the connection to the MQTT server ended${why}`, { cause }),
     );
@@ -130,6 +152,8 @@ export class Line {
     });
     try {
       await abortable(answer, this.lost);
+    } catch (error) {
+      throw explainLimit(error);
     } finally {
       timer.cancel();
     }

@@ -8,6 +8,7 @@ import type { LeaseRecord } from '@quorate/brokers';
 import type { Runtime } from '@quorate/runtime';
 import { type Loop, renewalSchedule, startLoop } from '@quorate/runtime/internal';
 import type { JetStream, JetStreamAdmin } from './client.js';
+import { throwWithAdvice } from './limits.js';
 import { storedMessage } from './streams.js';
 
 /** The surroundings of a group's lease in JetStream. */
@@ -63,7 +64,7 @@ export function natsLease({ client, admin, stream, subjectIn, runtime, failed }:
       return { ...last, text, seq };
     } catch (error) {
       if (String(error).includes('wrong last sequence')) return undefined;
-      throw error;
+      return throwWithAdvice(error);
     }
   }
 

@@ -3,6 +3,7 @@
 import type { Mailbox } from '@quorate/brokers';
 import { onAbort, randomId, type Runtime } from '@quorate/runtime';
 import { type JetStream, type JetStreamAdmin, NANOSECONDS, stopFetch } from './client.js';
+import { throwWithAdvice } from './limits.js';
 import { ensureConsumer, removeConsumer } from './streams.js';
 
 interface Place {
@@ -67,7 +68,7 @@ export async function openMailbox(
   return {
     async send(to, text) {
       ended.signal.throwIfAborted();
-      await client.publish(subjectOf(to), text, { timeout });
+      await client.publish(subjectOf(to), text, { timeout }).catch(throwWithAdvice);
     },
     async close() {
       ended.abort();

@@ -30,6 +30,7 @@ import { isError, withDeadline } from '@quorate/runtime/internal';
 import { fromEnvelope, toEnvelope } from '../driver/envelope.js';
 import { ADVICE, type JetStream, type JetStreamAdmin, type JetStreamMessage, NANOSECONDS } from './client.js';
 import { natsLease } from './lease.js';
+import { droppingLimits, throwWithAdvice } from './limits.js';
 import { MAILBOX_STREAM, openMailbox } from './mailbox.js';
 import { natsMember } from './member.js';
 import { natsNotes } from './notes.js';
@@ -106,7 +107,11 @@ export function natsBroker<T extends object = Topics>(
   /** The lease of a group is the last message of its subject, and expires with it. */
   const leases = `${stream}-leases-${leaseMs}`;
   const manager = remembered(() => client.jetstreamManager());
-  let hasWarned = false;
+  const warned = new Set<string>();
+  const warnOnce = (about: string, warning: BrokerError): void => {
+    if (!warned.has(about)) report(warning, 'NATS can lose messages');
+    warned.add(about);
+  };
   let hadStream = false;
   /** The server calls a stream missing before it has removed its files, and would remove those of a new one too. */
   const outwaitDeletion = async (name: string): Promise<void> => {
@@ -114,13 +119,17 @@ export function natsBroker<T extends object = Topics>(
   };
   const ensure = async (name: string, config: object): Promise<JetStreamAdmin> => {
     const admin = await manager.get();
-    const warning = await ensureStream(admin, name, config, replicas, () => outwaitDeletion(name));
+    const { limits, warning } = await ensureStream(admin, name, config, replicas, () =>
+      outwaitDeletion(name),
+    );
     hadStream ||= name === stream;
-    if (warning !== undefined && !hasWarned) report(warning, 'NATS can lose messages');
-    hasWarned ||= warning !== undefined;
+    if (warning !== undefined) warnOnce('replicas', warning);
+    // The other streams are meant to drop old messages.
+    if (name === stream)
+      for (const text of droppingLimits(name, limits)) warnOnce(text, new BrokerError('BROKER_UNSAFE', text));
     return admin;
   };
-  const withStream = remembered(() => ensure(stream, { retention: 'interest' }));
+  const withStream = remembered(() => ensure(stream, { retention: 'interest', discard: 'new' }));
   const withLeases = remembered(() =>
     ensure(leases, { max_msgs_per_subject: 1, max_age: leaseMs * NANOSECONDS }),
   );
@@ -153,6 +162,7 @@ export function natsBroker<T extends object = Topics>(
     // Without an id for JetStream to drop copies by: it would also drop what is published anew on purpose.
     await client
       .publish(subjectOf(stream, record.topic), toEnvelope(record), { timeout })
+      .catch(throwWithAdvice)
       .catch(throwBrokerError);
   };
 

@@ -1,6 +1,7 @@
 // A group's notes on crashes are the last message of its subject, in a stream that is made when the first note is written.
 import type { CrashRecord } from '@quorate/brokers';
 import type { JetStream, JetStreamAdmin } from './client.js';
+import { throwWithAdvice } from './limits.js';
 import { isMissingStream, storedMessage } from './streams.js';
 
 /** The place of a group's notes in JetStream. */
@@ -34,7 +35,7 @@ export function natsNotes({ client, admin, createStream, stream, subject }: Plac
         return true;
       } catch (error) {
         if (String(error).includes('wrong last sequence')) return false;
-        throw error;
+        return throwWithAdvice(error);
       }
     },
   };

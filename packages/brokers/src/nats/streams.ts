@@ -1,9 +1,10 @@
 // The streams and consumers of the broker on the server, and the subjects that their filters match.
 import { BrokerError } from '@quorate/brokers';
 import type { JetStreamAdmin } from './client.js';
+import { type StreamLimits, throwWithAdvice } from './limits.js';
 
 interface StreamInfo {
-  readonly config: { readonly num_replicas: number };
+  readonly config: StreamLimits & { readonly num_replicas: number };
   readonly cluster?: { readonly name?: string };
 }
 
@@ -29,8 +30,8 @@ export const isMissingStream = (error: unknown): boolean => codeOf(error) === NO
 
 /**
  * Creates a stream unless it exists, and raises its replicas to `replicas`. Without that number a new stream gets three
- * where there are servers for them. Returns a warning if one server of a cluster has the only copy. It awaits `beforeCreating`
- * if the stream is missing.
+ * where there are servers for them. Returns its limits, and a warning if one server of a cluster has the only copy. It awaits
+ * `beforeCreating` if the stream is missing.
  */
 export async function ensureStream(
   { streams }: JetStreamAdmin,
@@ -38,11 +39,11 @@ export async function ensureStream(
   config: object,
   replicas: number | undefined,
   beforeCreating: () => Promise<void>,
-): Promise<BrokerError | undefined> {
+): Promise<{ readonly limits: StreamLimits; readonly warning?: BrokerError }> {
   const add = (count: number): Promise<unknown> =>
     streams.add({ name, subjects: [`${name}.>`], num_replicas: count, ...config }).catch((error: unknown) => {
       if (codeOf(error) === STREAM_EXISTS) return streams.info(name);
-      if (!TOO_FEW_SERVERS.includes(codeOf(error)) || count === 1) throw error;
+      if (!TOO_FEW_SERVERS.includes(codeOf(error)) || count === 1) throwWithAdvice(error);
       if (replicas === undefined) return add(1);
       throw new BrokerError(
         'BROKER_REFUSED',
@@ -54,12 +55,13 @@ export async function ensureStream(
   const info = (await streams.info(name).catch(create)) as StreamInfo;
   const found = info.config.num_replicas;
   if (replicas !== undefined && found < replicas) await streams.update?.(name, { num_replicas: replicas });
-  if (replicas !== undefined || found > 1 || !info.cluster?.name) return undefined;
-  return new BrokerError(
+  if (replicas !== undefined || found > 1 || !info.cluster?.name) return { limits: info.config };
+  const warning = new BrokerError(
     'BROKER_UNSAFE',
     `stream ${JSON.stringify(name)} is on one server of the cluster, and stops or is lost with it; set replicas: 3, ` +
       'or replicas: 1 to accept that',
   );
+  return { limits: info.config, warning };
 }
 
 /** Creates a durable consumer, or changes the one that exists. From NATS 2.10 on these are different requests. */
@@ -72,7 +74,7 @@ export async function ensureConsumer(
   try {
     await consumers.add(stream, { durable_name: name, ...config });
   } catch (error) {
-    if (codeOf(error) !== CONSUMER_EXISTS || consumers.update === undefined) throw error;
+    if (codeOf(error) !== CONSUMER_EXISTS || consumers.update === undefined) throwWithAdvice(error);
     await consumers.update(stream, name, config);
   }
 }

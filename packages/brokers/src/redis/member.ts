@@ -9,7 +9,7 @@ import { onAbort, randomId, type Runtime, sleep } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import type { Redis, RedisConnection } from '@quorate/runtime/internal/redis';
 import { PartitionReader } from './partitions.js';
-import { type Entry, forgetConsumers, lowerOf, pairs, toRecord, trim } from './streams.js';
+import { entriesOf, type Entry, forgetConsumers, lowerOf, toRecord, trim } from './streams.js';
 
 /** The surroundings of a member of a group in Redis. */
 export interface RedisGroup extends ConsumeRequest {
@@ -193,9 +193,12 @@ export class RedisMember implements MemberPort {
     const answer = (await reader.command(
       ['xreadgroup', 'GROUP', group, this.#name, 'COUNT', count, 'BLOCK', BLOCK_MS, 'STREAMS', ...wanted],
       { timeoutMs: BLOCK_MS + reader.timeoutMs },
-    )) as unknown[] | null;
+    )) as object | null;
     return new Map(
-      byStream(answer ?? []).map(([name, entries]) => [name.slice(redis.keyPrefix.length), entries]),
+      entriesOf(answer ?? []).map(([name, entries]) => [
+        name.slice(redis.keyPrefix.length),
+        entries as Entry[],
+      ]),
     );
   }
 
@@ -300,10 +303,4 @@ export class RedisMember implements MemberPort {
         signal,
       });
   }
-}
-
-/** The answer of XREADGROUP: pairs, or one flat list from ioredis 6.0, which speaks RESP3. */
-function byStream(answer: readonly unknown[]): [stream: string, entries: Entry[]][] {
-  const isFlat = typeof answer[0] === 'string';
-  return (isFlat ? pairs<unknown>(answer) : answer) as [stream: string, entries: Entry[]][];
 }

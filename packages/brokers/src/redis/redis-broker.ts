@@ -14,10 +14,26 @@ import {
   type WaitingRecord,
 } from '@quorate/brokers';
 import type { PublishOutcome, Topics } from '@quorate/outbox';
-import { describeError, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import {
+  errorCode,
+  errorReporter,
+  numberOption,
+  optionNames,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
 import { openRedis, type Redis, type RedisConnection } from '@quorate/runtime/internal/redis';
+import { EvictionCheck } from './eviction.js';
 import { RedisMember } from './member.js';
-import { destroyGroup, groupsOf, lagOf, leaseRecord, toRecord, unacknowledged } from './streams.js';
+import {
+  createGroup,
+  destroyGroup,
+  groupsOf,
+  lagOf,
+  leaseRecord,
+  toRecord,
+  unacknowledged,
+} from './streams.js';
 import { timeoutOption } from '../driver/timeout.js';
 import { unavailable } from '../driver/unavailable.js';
 
@@ -28,6 +44,13 @@ export interface StreamsRedis {
   multi(commands: unknown[][]): { exec(): Promise<[error: Error | null, result?: unknown][] | null> };
   disconnect(): void;
   on(event: string, listener: (...args: never[]) => void): unknown;
+}
+
+/** The members by which the broker knows an open client from `createClient` of `redis` (node-redis 4 to 6). */
+export interface StreamsNodeRedis {
+  readonly isOpen: boolean;
+  duplicate(): unknown;
+  sendCommand(args: string[]): Promise<unknown>;
 }
 
 /** Options of {@link redisBroker}. */
@@ -48,15 +71,16 @@ export interface RedisBrokerOptions extends BrokerOptions {
 const MAX_BYTES = 2 ** 28;
 
 /**
- * Redis as a broker, with a stream for each topic. Opens connections like `redis`, and replaces them when they end or fall
- * silent: one to publish, one for leases and acknowledgements, and one for each subscription that waits for messages.
+ * Redis as a broker, with a stream for each topic. Opens connections like `redis`, and replaces them when they end, fall
+ * silent or lead to a replica: one to publish, one for leases and acknowledgements, and one for each subscription that waits
+ * for messages.
  *
  * A message counts as published once Redis has answered; whether it survives a crash of Redis depends on its `appendfsync`. The
  * streams are trimmed to what some group has not acknowledged; a topic without groups grows. With Redis Cluster, choose a
  * `prefix` in braces, so that all streams are in one place.
  */
 export function redisBroker<T extends object = Topics>(
-  redis: StreamsRedis,
+  redis: StreamsRedis | StreamsNodeRedis,
   options: RedisBrokerOptions = {},
 ): Broker<T> {
   const { prefix = 'quorate', leaseMs = 10_000, ...common } = options;
@@ -72,7 +96,8 @@ export function redisBroker<T extends object = Topics>(
   numberOption('leaseMs', leaseMs, { min: 100, max: 3_600_000 });
   const { runtime = systemRuntime } = common;
   const opened = openRedis(redis, { option: 'redis', runtime, timeoutMs: timeoutOption(common) });
-  return createBroker<T>(new RedisDriver(opened, prefix, leaseMs, runtime), common);
+  const eviction = new EvictionCheck(runtime, errorReporter(runtime, common));
+  return createBroker<T>(new RedisDriver(opened, prefix, leaseMs, runtime, eviction), common);
 }
 
 class RedisDriver implements BrokerDriver {
@@ -93,6 +118,7 @@ class RedisDriver implements BrokerDriver {
     readonly prefix: string,
     readonly leaseMs: number,
     readonly runtime: Runtime,
+    readonly eviction: EvictionCheck,
   ) {
     this.#publisher = redis.connection();
     this.#control = redis.connection();
@@ -112,12 +138,14 @@ class RedisDriver implements BrokerDriver {
         createdAt: record.createdAt,
       }).flat(),
     ]);
+    void this.eviction.run(this.#publisher);
     let results;
     try {
       // As a transaction, Redis refuses all or none for want of memory.
       results = await this.#publisher.multi(commands);
     } catch (error) {
-      throw unavailable('Redis did not answer', error);
+      const isSilent = errorCode(error) === 'REDIS_SILENT';
+      throw unavailable(isSilent ? 'Redis did not answer' : 'publishing to Redis failed', error);
     }
     return records.map((_, index): PublishOutcome => {
       const [error] = results[index] ?? [new Error('no answer')];
@@ -131,11 +159,12 @@ class RedisDriver implements BrokerDriver {
   };
 
   readonly declare: BrokerDriver['declare'] = async (topics, group) => {
+    void this.eviction.run(this.#control);
     for (const topic of topics) {
       try {
-        await this.#control.command(['xgroup', 'CREATE', this.#stream(topic), group, '0', 'MKSTREAM']);
+        await createGroup(this.#control, this.#stream(topic), group);
       } catch (error) {
-        if (!describeError(error).includes('BUSYGROUP')) throw unavailable('Redis cannot be used', error);
+        throw unavailable('Redis cannot be used', error);
       }
     }
   };

@@ -1,13 +1,22 @@
 // Operations on a stream and its groups that need no membership.
+//
+// A full server (maxmemory) refuses a script whose first write may need memory, and allows all writes after one that needs
+// none. Only subscribers can free the memory, so their small writes begin with such a one. Messages never do.
 import type { BrokerRecord, LeaseRecord } from '@quorate/brokers';
 import { headersOf } from '@quorate/outbox/internal';
 import { describeError } from '@quorate/runtime';
-import { type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
+import { isOutOfMemory, type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
 
 /** An entry of a stream. One that was trimmed has no fields. */
 export type Entry = readonly [id: string, fields: readonly string[] | null];
 
 const PAGE_ENTRIES = 500;
+
+/** A write that changes nothing, for a script whose key is a stream and whose first argument is a group. */
+const EVEN_IF_FULL = `redis.call('xack', KEYS[1], ARGV[1], '0-0')`;
+
+const CREATE_GROUP = redisScript(`${EVEN_IF_FULL}
+return redis.pcall('xgroup', 'CREATE', KEYS[1], ARGV[1], '0', 'MKSTREAM')`);
 
 /** In one step, because deleting a consumer also drops the entries that it has got meanwhile. */
 const FORGET_CONSUMERS = redisScript(`
@@ -15,6 +24,7 @@ for _, fields in ipairs(redis.call('xinfo', 'CONSUMERS', KEYS[1], ARGV[1])) do
   local one = {}
   for at = 1, #fields, 2 do one[fields[at]] = fields[at + 1] end
   if one.pending == 0 and (one.name == ARGV[3] or one.idle > tonumber(ARGV[2])) then
+    ${EVEN_IF_FULL}
     redis.call('xgroup', 'DELCONSUMER', KEYS[1], ARGV[1], one.name)
   end
 end
@@ -37,15 +47,16 @@ if oldest then redis.call('xtrim', KEYS[1], 'MINID', oldest) end
 return 0`);
 
 /** Destroys a group, and the stream with its last one. */
-const DESTROY_GROUP = redisScript(`
+const DESTROY_GROUP = redisScript(`${EVEN_IF_FULL}
 if redis.call('exists', KEYS[1]) == 0 or redis.call('xgroup', 'DESTROY', KEYS[1], ARGV[1]) == 0 then return 0 end
 if #redis.call('xinfo', 'GROUPS', KEYS[1]) == 0 then redis.call('del', KEYS[1]) end
 return 0`);
 
-/** Replaces a group's lease if it is still the expected one. The empty text stands for none. */
+/** Replaces a group's lease if it is still the expected one. The empty text stands for none. The DEL is for a full server. */
 const SWAP = redisScript(`
 if (redis.call('get', KEYS[1]) or '') ~= ARGV[1] then return 0 end
-if ARGV[2] == '' then redis.call('del', KEYS[1]) else redis.call('set', KEYS[1], ARGV[2], 'px', ARGV[3]) end
+redis.call('del', KEYS[1])
+if ARGV[2] ~= '' then redis.call('set', KEYS[1], ARGV[2], 'px', ARGV[3]) end
 return 1`);
 
 /** A lease under a key. */
@@ -55,6 +66,18 @@ export function leaseRecord(redis: RedisConnection, key: string): LeaseRecord {
     swap: async (expected, next, forMs, signal) =>
       Number(await redis.run(SWAP, [key], [expected, next, forMs], { signal })) === 1,
   };
+}
+
+/** Creates a group unless it exists. Only a full server needs the script, which a mere publisher may have no right to run. */
+export async function createGroup(redis: RedisConnection, stream: string, group: string): Promise<void> {
+  try {
+    await redis.command(['xgroup', 'CREATE', stream, group, '0', 'MKSTREAM']).catch((error: unknown) => {
+      if (!isOutOfMemory(error)) throw error;
+      return redis.run(CREATE_GROUP, [stream], [group]);
+    });
+  } catch (error) {
+    if (!describeError(error).includes('BUSYGROUP')) throw error;
+  }
 }
 
 /** Removes the consumers of a group that hold nothing, and have been idle for `idleMs` or are the one that is `leaving`. */
@@ -128,8 +151,8 @@ interface GroupInfo {
 
 async function groupInfos(redis: RedisConnection, stream: string): Promise<GroupInfo[]> {
   try {
-    const groups = (await redis.command(['xinfo', 'GROUPS', stream])) as string[][];
-    return groups.map((fields) => Object.fromEntries(pairs(fields)) as unknown as GroupInfo);
+    const groups = (await redis.command(['xinfo', 'GROUPS', stream])) as object[];
+    return groups.map((fields) => Object.fromEntries(entriesOf(fields)) as unknown as GroupInfo);
   } catch (error) {
     if (describeError(error).includes('no such key')) return [];
     throw error;
@@ -158,12 +181,12 @@ export function toRecord(topic: string, fields: readonly string[]): BrokerRecord
   };
 }
 
-/** Redis answers a table as a list of names and values. */
-export function pairs<T>(list: readonly T[]): [T, T][] {
-  return Array.from(
-    { length: list.length >> 1 },
-    (_, index) => [list[2 * index], list[2 * index + 1]] as [T, T],
-  );
+/** The names and values of a map in a reply. By client and protocol, it is an object, a list of pairs or one flat list. */
+export function entriesOf(map: object): [name: string, value: unknown][] {
+  if (!Array.isArray(map)) return Object.entries(map);
+  const list: unknown[] = map;
+  if (Array.isArray(list[0])) return list as [string, unknown][];
+  return Array.from({ length: list.length >> 1 }, (_, at) => [String(list[2 * at]), list[2 * at + 1]]);
 }
 
 /** The lower of two ids such as `1526919030474-55`, whose parts have 64 bits. */

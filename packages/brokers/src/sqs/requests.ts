@@ -1,7 +1,7 @@
 // Requests to SQS and SNS: each with a deadline, which the SDK does not have by default, and in batches.
 import { BrokerError } from '@quorate/brokers';
 import { type Deferred, deferred, describeError, linkSignals, retry, type Runtime } from '@quorate/runtime';
-import { boundedBatches, isError, withDeadline } from '@quorate/runtime/internal';
+import { addAdvice, boundedBatches, isError, withDeadline } from '@quorate/runtime/internal';
 import { unavailable } from '../driver/unavailable.js';
 
 /** The most entries of a batch, and the most messages of one receive. */
@@ -9,6 +9,8 @@ export const BATCH_ENTRIES = 10;
 
 /** Answers with a status below 500 that pass by themselves. */
 const PASSING = /Throttl|RequestLimit|OverLimit|RequestTimeout|QueueDeletedRecently/;
+const QUOTA = /Throttl|LimitExceeded|OverLimit/;
+const QUOTA_ADVICE = 'this is a quota of AWS: use less, or ask for more in Service Quotas';
 const NOT_FOUND = /^(?:QueueDoesNotExist|AWS\.SimpleQueueService\.NonExistentQueue|NotFound(?:Exception)?)$/;
 
 /** The requests of one broker. */
@@ -33,6 +35,7 @@ export class Requests {
     } catch (cause) {
       const { name = '', $metadata } = cause as { name?: string; $metadata?: { httpStatusCode?: number } };
       const status = $metadata?.httpStatusCode ?? 0;
+      if (QUOTA.test(name)) addAdvice(cause, QUOTA_ADVICE);
       if (status < 400 || status >= 500 || PASSING.test(name)) throw unavailable(`${what} failed`, cause);
       throw new BrokerError('BROKER_REFUSED', `${what} was refused: ${describeError(cause)}`, { cause });
     }
@@ -92,9 +95,10 @@ export function entryFailure(what: string, answer: BatchAnswer, index: number): 
   const id = String(index);
   if (answer.Successful?.some(({ Id }) => Id === id) === true) return undefined;
   const { Code = 'no answer', Message = '', SenderFault } = answer.Failed?.find(({ Id }) => Id === id) ?? {};
+  const reason = `${Code} ${Message}${QUOTA.test(Code) ? ` (${QUOTA_ADVICE})` : ''}`;
   return SenderFault === true && !PASSING.test(Code)
-    ? new BrokerError('BROKER_REFUSED', `${what} was refused: ${Code} ${Message}`)
-    : new BrokerError('BROKER_UNAVAILABLE', `${what} failed: ${Code} ${Message}`);
+    ? new BrokerError('BROKER_REFUSED', `${what} was refused: ${reason}`)
+    : new BrokerError('BROKER_UNAVAILABLE', `${what} failed: ${reason}`);
 }
 
 /** Cuts a list into batches of at most ten entries and `maxBytes`. */
