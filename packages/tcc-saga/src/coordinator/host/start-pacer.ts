@@ -4,6 +4,7 @@
  *
  * The timers are Node's own, because the event loop is real even where a test has faked the global ones.
  */
+// eslint-disable-next-line no-restricted-imports -- used only beside systemRuntime, whose timers may be faked
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 

@@ -8,9 +8,10 @@
 import { errorCode } from '@quorate/runtime';
 import { isOutage } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
+import { claimOf } from '../../stores/identity.js';
 import { withSteps } from '../../stores/pages.js';
 import type { Interrupted } from '../../stores/positions.js';
-import { MAX_MS, type Versioned } from '../../stores/store.js';
+import { type ClaimedInstance, MAX_MS, type Versioned } from '../../stores/store.js';
 import { inBatches } from '../../stores/task-table.js';
 import { nextAttempt, type TaskRecord } from '../../tasks/task-state.js';
 import type { RunHost } from '../host/run-host.js';
@@ -19,6 +20,19 @@ import type { RunHost } from '../host/run-host.js';
 const MAX_INTERRUPTIONS = 2;
 /** Sweeps overlap, because a statement may be delayed. */
 const SWEEP = { everyMs: 1_000, leastMs: 50, overlapMs: 1_000, failureSpacing: 5 };
+
+/** Undoes claims of which nothing has run. Never rejects. */
+export async function giveBack(
+  host: RunHost,
+  unwanted: readonly { readonly instance: ClaimedInstance }[],
+): Promise<void> {
+  const claims = unwanted.map(({ instance }) => claimOf(instance));
+  await host.store.release(claims).catch((error: unknown) => {
+    // The leases run out by themselves.
+    host.failures.error('release', error);
+  });
+  await keepPositions(host, claims);
+}
 
 /** Moves instances that this worker has just given back. Never rejects. */
 export async function keepPositions(host: RunHost, given: readonly { readonly id: string }[]): Promise<void> {

@@ -36,13 +36,12 @@ import { type Assignment, Dispatcher } from './dispatcher.js';
 import { runOf } from './drivers.js';
 import { Pauses } from '../host/pauses.js';
 import { HeldRuns } from './held-runs.js';
-import { keepPositions } from './interruptions.js';
+import { giveBack } from './interruptions.js';
 import type { RunHost } from '../host/run-host.js';
 import { RunSlot } from '../run/run-slot.js';
 import { watchSagas } from './saga-queues.js';
 import { Shutdown } from './shutdown.js';
 import type { Census } from '../../stores/census.js';
-import { claimOf } from '../../stores/identity.js';
 import type { ClaimedInstance, News } from '../../stores/store.js';
 import { Survivors } from '../host/survivors.js';
 
@@ -422,22 +421,12 @@ export class Worker {
 
   /** Runs claimed instances in the slots that were `reserved` for them. A worker that closes gives the unwanted ones back untouched. */
   async #takeUp(claimed: readonly Assignment[], names: readonly string[], reserved: number): Promise<void> {
-    const { store, failures } = this.#options;
     const unwanted: Assignment[] = [];
     for (const one of claimed)
       if (this.shutdown.accept(one.instance.id)) detached(() => this.#adopt(one));
       else unwanted.push(one);
     for (const { clearance } of unwanted) cancelPermits(clearance);
-    if (unwanted.length > 0)
-      await store.release(unwanted.map(({ instance }) => claimOf(instance))).catch((error: unknown) => {
-        // The leases run out by themselves.
-        failures.error('release', error);
-      });
-    if (unwanted.length > 0)
-      await keepPositions(
-        this.#options,
-        unwanted.map(({ instance }) => instance),
-      );
+    if (unwanted.length > 0) await giveBack(this.#options, unwanted);
     this.#claims.reserve(names, -reserved);
     this.#changed();
   }
