@@ -1,6 +1,9 @@
 // Tasks that compute, on the real event loop. One claim takes all of them.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { systemRuntime } from '@quorate/runtime';
 import { createCoordinator, defineTask, memoryStore, taskClient } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { StartPacer } from '../src/coordinator/host/start-pacer.js';
 
 /** Three tasks that block for 30 ms each. `events` has their starts. */
 async function stage(
@@ -54,6 +57,16 @@ it('gives the others back untouched when it closes', async () => {
   await worker.drain().catch(() => undefined);
   await worker.close();
   expect([events, await states()]).toEqual([['a'], ['completed 1', 'waiting 0', 'waiting 0']]);
+});
+
+it('lets a renewal in flight finish before the next start', async () => {
+  const pacer = new StartPacer(systemRuntime);
+  const events: string[] = [];
+  expect(pacer.pause()).toBeUndefined();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
+  void pacer.yieldTo(sleep(150).then(() => void events.push('renewed')));
+  await pacer.pause();
+  expect(events).toEqual(['renewed']);
 });
 
 it('drains under fake timers', async () => {

@@ -7,14 +7,17 @@
 // eslint-disable-next-line no-restricted-imports -- used only beside systemRuntime, whose timers may be faked
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
 
 /** Fake timers replace the members of the module too. */
 const REAL = { nextTurn: setImmediate, sleep: setTimeout };
 
 /** Starts follow each other without a pause for this long. */
 const SLICE_MS = 20;
-/** A renewal or a write takes several round trips, so a longer block earns more than one turn. */
+/** A write takes several round trips, so a longer block earns more than one turn. */
 const PAUSE = { share: 1 / 20, maxMs: 100 };
+/** The longest wait for a renewal in flight. */
+const RENEWAL_MS = 2_000;
 
 /** See the top of this file. */
 export class StartPacer {
@@ -22,6 +25,7 @@ export class StartPacer {
   /** The monotonic time of the first start in this turn of the event loop. */
   #firstAt: number | undefined;
   #pause: Promise<void> | undefined;
+  #renewal: Promise<unknown> | undefined;
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -38,10 +42,17 @@ export class StartPacer {
     return this.#pause;
   }
 
+  /** Makes pauses last until this renewal is answered, and returns it. With a computation between its round trips it would be late. */
+  yieldTo(renewal: Promise<void>): Promise<void> {
+    this.#renewal = renewal.catch(() => undefined);
+    return renewal;
+  }
+
   async #wait(ms: number): Promise<void> {
     await REAL.sleep(ms);
     // Timers can follow each other without any I/O between them.
     await REAL.nextTurn();
+    if (this.#renewal !== undefined) await settleWithin(this.#runtime, RENEWAL_MS, this.#renewal);
     this.#pause = undefined;
   }
 }

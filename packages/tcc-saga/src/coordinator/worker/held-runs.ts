@@ -72,7 +72,7 @@ export class HeldRuns {
   /** Renews the leases after each third of a lease, from now on. */
   startRenewals(): void {
     if (this.#renewals !== undefined) return;
-    const { runtime, leaseMs, failures, pauses } = this.#host;
+    const { runtime, leaseMs, failures, pauses, pacer } = this.#host;
     pauses.expectRenewal(runtime.monotonic() + leaseMs / 3);
     const schedule = renewalSchedule(leaseMs);
     this.#renewals = startLoop({
@@ -88,7 +88,7 @@ export class HeldRuns {
         const dueAt = sentAt + leaseMs / 3;
         // The process may also stand still while a renewal is in flight.
         pauses.expectRenewal(sentAt + schedule.turnTimeoutMs);
-        await this.#renew(this.#all().filter((run) => run.needsRenewal));
+        await pacer.yieldTo(this.#renew(this.#all().filter((run) => run.needsRenewal)));
         pauses.expectRenewal(Math.max(dueAt, runtime.monotonic()));
         this.#locked.afterRenewal(sentAt);
         return dueAt - runtime.monotonic();
