@@ -342,6 +342,8 @@ class Zab implements ZabCore {
         break;
       case 'pong':
         onAck(state, led, peer, message);
+        // Transactions that were lost with a session must not wait for the next proposal.
+        if (peer.streaming && peer.next <= state.log.last && !peer.inflight.full) led.sendDue = true;
         if (message.round > peer.round && message.round <= state.reads.latest) {
           peer.round = message.round;
           confirmReads(state, led);
