@@ -19,7 +19,15 @@ import {
   encodeRequest,
   encodeState,
 } from './core/decision-format.js';
-import { accept, type AcceptorState, chosenAmong, FRESH, promise, proposalOf } from './core/single-decree.js';
+import {
+  accept,
+  type AcceptorState,
+  chosenAmong,
+  FRESH,
+  mayShowChosen,
+  promise,
+  proposalOf,
+} from './core/single-decree.js';
 
 /** Options of {@link openDecisions}. */
 export interface DecisionsOptions {
@@ -75,6 +83,8 @@ export async function openDecisions(options: DecisionsOptions): Promise<Decision
 }
 
 const ATTEMPT_MS = 1_000;
+/** A transport refuses requests that may take much longer. */
+const MAX_REQUEST_MS = 2 ** 31 - 1;
 
 /** A node that takes part in single decisions. */
 export class Decisions implements AsyncDisposable {
@@ -137,15 +147,18 @@ export class Decisions implements AsyncDisposable {
     }
   }
 
-  /** The value chosen for `instance`, if a majority shows one. Proposes nothing. */
+  /**
+   * The value chosen for `instance`, if a majority shows one. Proposes nothing. Waits, for at most `timeoutMs`, for the voters
+   * whose answers can still complete such a majority. `undefined` does not prove that nothing is chosen: voters that have
+   * the value may be unreachable.
+   */
   async chosen(instance: string, options: DecideOptions = {}): Promise<Uint8Array | undefined> {
     reportUnknownOptions('Decisions.chosen', options, ['timeoutMs', 'signal']);
     identifierOption('instance', instance);
     const { timeoutMs = 5_000, signal } = options;
     const limit = deadline(this.#transport.runtime, timeoutMs, { signal, what: 'the answer' });
     try {
-      const { states } = await this.#ask({ type: 'ask', instance, ballot: 0 }, () => true, limit.signal);
-      return chosenAmong(states, this.#voters.length);
+      return await this.#learn(instance, Math.min(timeoutMs, MAX_REQUEST_MS), limit.signal);
     } finally {
       limit[Symbol.dispose]();
     }
@@ -205,6 +218,28 @@ export class Decisions implements AsyncDisposable {
         value.length,
         `at most ${String(most)}, to fit the maxPayload of the transport`,
       );
+  }
+
+  /** Asks all voters what they have accepted, until the missing answers cannot change the result. */
+  #learn(instance: string, timeoutMs: number, signal: AbortSignal): Promise<Uint8Array | undefined> {
+    signal.throwIfAborted();
+    const body = encodeRequest({ type: 'ask', instance, ballot: 0 });
+    const voters = this.#voters.length;
+    const states: AcceptorState[] = [];
+    let missing = voters;
+    return new Promise((resolve) => {
+      const ended = (): void => {
+        missing--;
+        const chosen = chosenAmong(states, voters);
+        if (chosen !== undefined || !mayShowChosen(states, missing, voters)) resolve(chosen);
+      };
+      for (const voter of this.#voters) {
+        this.#transport
+          .request(voter, this.#channel, body, { timeoutMs, signal })
+          .then((answer) => states.push(decodeState(answer).state))
+          .then(ended, ended);
+      }
+    });
   }
 
   /** Asks all voters; resolves once a majority agrees, or all have answered or failed to. Phase 1 needs this node among them. */

@@ -54,3 +54,10 @@ export function chosenAmong(states: readonly AcceptorState[], voters: number): U
   }
   return undefined;
 }
+
+/** Whether these states, together with `missing` further ones, could show a chosen value. */
+export function mayShowChosen(states: readonly AcceptorState[], missing: number, voters: number): boolean {
+  const ballots = states.flatMap(({ accepted }) => accepted?.ballot ?? []);
+  const most = Math.max(0, ...ballots.map((ballot) => ballots.filter((other) => other === ballot).length));
+  return most + missing > voters / 2;
+}
