@@ -230,10 +230,12 @@ export interface StateMachine<R, Q, A> {
   /**
    * Freezes the current state and yields it in chunks; commands applied meanwhile do not show in it. The first chunk is
    * requested synchronously. So a generator is correct if it copies the state before its first `yield` or `await`.
+   * The copy must include every object that a later command changes in place.
    */
   snapshot(): AsyncIterable<Uint8Array>;
   /**
-   * Replaces the state with the chunks that {@link StateMachine.snapshot} yielded on some node. Queries may arrive
+   * Replaces the state with the bytes that {@link StateMachine.snapshot} yielded on some node. Storages and transports
+   * cut and join the chunks, so one may end anywhere, even within a character. Do not change their bytes. Queries may arrive
    * meanwhile: answer them from the old state until this resolves. A rejection stops the node.
    */
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void>;
