@@ -8,7 +8,7 @@ import {
 import type { NodeId } from '@quorate/transport';
 import type { Membership, Recovered } from '../contract.js';
 import { checkLimits, type CoreLimits } from './limits.js';
-import { decodeConfiguration, members } from './membership.js';
+import { decodeConfiguration, members, toMembership } from './membership.js';
 
 /** The options that all cores share. */
 export interface CoreOptions extends CoreLimits {
@@ -92,14 +92,17 @@ export function checkCoreOptions(
 }
 
 /**
- * A log that never had another member, as after `recoverLog`, has no leader to wait for. Its node continues it also when
- * it is started with `joining()`, although the entries that name it are not known to be committed.
+ * A node that is started with `joining()` takes its members from a log whose members never changed, although it may not have
+ * stored that those entries are committed. Otherwise all nodes would wait for a leader. Such a log has only the founders'
+ * entry, which says what `founding()` said, or never had another member, as after `recoverLog`.
  */
 function firstMembership({ id, membership, recovered }: CoreOptions): Membership {
   if (membership.voters.length > 0 || recovered?.entries[0]?.kind !== 'config') return membership;
-  const isAlone = recovered.entries.every(
-    ({ kind, data }) =>
-      kind !== 'config' || [...members(decodeConfiguration(data))].every((one) => one === id),
+  const [first] = recovered.entries;
+  const configs = recovered.entries.filter(({ kind }) => kind === 'config');
+  if (first.index === 1 && configs.length === 1) return toMembership(decodeConfiguration(first.data));
+  const isAlone = configs.every(({ data }) =>
+    [...members(decodeConfiguration(data))].every((one) => one === id),
   );
   return isAlone ? { voters: [id], learners: [] } : membership;
 }
