@@ -13,10 +13,11 @@ const FAULTS_MS = 1_500;
 /**
  * One member's log is emptied, set back, or swapped for that of another cluster with the same member names and a higher
  * term. In half of the runs the cluster was upgraded from a release without identities. In half of them the fault comes at
- * the worst moment: only the leader and that member have the last writes, and the leader is down.
+ * the worst moment: only the leader and that member have the last writes, and the leader is down. A quarter of
+ * the runs begin with a rolling replacement of disks, during which no fault ends a leader's term.
  *
  * No acknowledged write is lost, no healthy member is refused, and a stranger neither leads nor follows. In the end an emptied or older log
- * is refilled, and a stranger refuses calls.
+ * is refilled without an operator, and a stranger refuses calls.
  */
 export function historyScenario<M, S extends CoreStatus>(
   protocol: Protocol<M, S>,
@@ -63,6 +64,7 @@ class Run<M, S extends CoreStatus> {
       await this.#restart([id]);
     }
     await this.#group.named(this.#ids);
+    if (!kind.startsWith('swapped') && this.#group.draw(true, false)) await this.#replaceDisksInTurn();
     const backups = new Map([...this.#disks].map(([id, journal]) => [id, [...journal]]));
     // Long enough for the members to tell each other that they are past the backups.
     await this.#writes();
@@ -108,6 +110,33 @@ class Run<M, S extends CoreStatus> {
       this.simulation.nodes.get(id)?.start();
     }
     await this.#writes();
+  }
+
+  /** Two followers get new disks, the second as soon as the first is ready again. */
+  async #replaceDisksInTurn(): Promise<void> {
+    const { simulation } = this;
+    await this.#writes();
+    await simulation.runFor(500);
+    for (let turn = 0; turn < 2; turn++) {
+      await this.#group.until(() => this.#leader() !== undefined);
+      const id = this.#group.draw(...this.#ids.filter((one) => one !== this.#leader()?.id));
+      simulation.nodes.get(id)?.crash();
+      this.#disks.set(id, []);
+      this.#group.logs.delete(id);
+      this.#victim = id;
+      await simulation.runFor(this.#group.draw(0, 400));
+      simulation.nodes.get(id)?.start();
+      const log = (): Log | undefined => this.#group.logs.get(id);
+      await this.#group.until(() => log()?.health().status === 'stalled');
+      await this.#group.until(() => log()?.health().status !== 'stalled');
+      if (
+        log()
+          ?.status()
+          .troubles.some(({ kind }) => kind === 'lost-log') === true
+      )
+        simulation.fail('readiness', `${id} is ready without its log`);
+    }
+    this.#victim = undefined;
   }
 
   /** A bare majority has the last writes. One of it loses them, and the rest is down while the others come back. */
@@ -170,10 +199,6 @@ class Run<M, S extends CoreStatus> {
       await this.simulation.sleep(500);
       wrong = await this.#compare();
       if (wrong === undefined) return;
-      // The advice of LOST_LOG.
-      const leader = this.#leader();
-      const next = this.#ids.find((id) => id !== leader?.id && id !== this.#victim) ?? '';
-      leader?.transferLeadership(next).catch(() => undefined);
     }
     this.simulation.fail('convergence', wrong ?? '');
   }

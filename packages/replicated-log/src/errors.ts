@@ -21,8 +21,10 @@ export type ReplicatedLogErrorCode =
   | 'MESSAGE_TOO_LARGE'
   | 'INVALID_SNAPSHOT'
   | 'NO_STATE'
-  /** The storage was emptied or set back, or was to found a cluster that exists. Let a new leader refill it, or replace the node. */
+  /** The storage was emptied or set back, or was to found a cluster that exists. Wait until a leader has refilled it, or replace the node. */
   | 'LOST_LOG'
+  /** Another member has lost its log. This node, the leader, is intact. Replace no further disk until that member is refilled. */
+  | 'LOST_PEER'
   /** The storage belongs to another cluster than those of its peers. Compare all logs before you empty one. */
   | 'FOREIGN_LOG'
   | 'SESSION_EXPIRED';
@@ -68,9 +70,25 @@ const MESSAGES: Readonly<Record<RefusalReason, string>> = {
 export function lostLog(id: NodeId): ReplicatedLogError {
   const message =
     `${JSON.stringify(id)} has less than it had acknowledged: its storage is new, or an old copy. It does not vote until a ` +
-    'new leader has refilled it. If this lasts, call transferLeadership() at the leader, or replace the node by one with a ' +
+    'leader has refilled it. If this lasts, look at the health of the leader, call transferLeadership() there, or replace the node by one with a ' +
     'new id. If most members say this, see recoverLog()';
   return new ReplicatedLogError('LOST_LOG', message, { definite: true });
+}
+
+/** The trouble of a leader with a member that has lost its log. */
+export function lostPeer(peer: NodeId): ReplicatedLogError {
+  const message =
+    `${JSON.stringify(peer)} has lost its log, and does not vote until it has copied it again. Replace no other disk ` +
+    'meanwhile. If this lasts, check that it reaches all voters';
+  return new ReplicatedLogError('LOST_PEER', message, { definite: true });
+}
+
+/** The same trouble, once the leader has found nobody to hand over to. */
+export function lostPeerWithoutSuccessor(peer: NodeId): ReplicatedLogError {
+  const message =
+    `${JSON.stringify(peer)} has lost its log, and only a new leader can refill it, but no voter that has caught up can ` +
+    'be elected. Bring the other voters back, or replace the node by one with a new id';
+  return new ReplicatedLogError('LOST_PEER', message, { definite: true });
 }
 
 /** The trouble of an empty node that was started as a founder, and has met a cluster that exists. */

@@ -88,7 +88,7 @@ export interface ReplicatedLog<R, Q, A, S extends CoreStatus = CoreStatus> exten
   openSession(options?: SessionOptions): Promise<Session<R>>;
   /**
    * Changes the members; call it at the leader. Resolves when the change, including the joint configuration on the way
-   * to it, is complete and a majority of the new voters knows that. Removed nodes can be switched off then.
+   * to it, is complete and a majority of the new voters has that on disk. Removed nodes can be switched off then.
    * Over TCP, members learn each other's addresses; it rejects with `UNREACHABLE` if a new voter cannot connect to the others.
    *
    * A new voter that runs first copies the log as a learner. Without a `timeoutMs` in `options`, the call waits for as long
@@ -125,7 +125,8 @@ export interface ReplicatedLog<R, Q, A, S extends CoreStatus = CoreStatus> exten
   close(options?: { readonly drainMs?: number }): Promise<void>;
   /**
    * `degraded` while it knows no leader, has troubles, or its storage does not answer. `stalled` after 30 seconds without
-   * leader or storage, while it refuses calls with `FOREIGN_LOG`, and once it has stopped.
+   * leader or storage, while it refuses calls with `FOREIGN_LOG`, and once it has stopped. A voter that has lost its
+   * log is `stalled` while it hears a leader, until it has caught up; that fails readiness, and never liveness.
    */
   health(): Health;
 }

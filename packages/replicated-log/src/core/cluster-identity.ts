@@ -23,7 +23,7 @@
  * as lost once a member of the first cluster claims it, and a lost sole voter neither serves nor campaigns.
  */
 import type { NodeId } from '@quorate/transport';
-import type { ConsensusCore, CoreStatus } from '../contract.js';
+import type { ConsensusCore, CoreStatus, Membership } from '../contract.js';
 import { type ClusterRecord, type Greeting, type Identity, type Mark, RECOVERED } from './cluster-format.js';
 import { majority } from './quorum.js';
 
@@ -147,8 +147,12 @@ export class ClusterIdentity {
   isOutnumbered({ id, leader, membership }: CoreStatus): boolean {
     if (leader !== undefined || this.strangers.length === 0) return false;
     const isKin = (voter: NodeId): boolean => voter === id || this.#isKin(this.peers.get(voter));
-    const { voters, outgoing = [] } = membership;
-    return !this.#canElect(voters, isKin) || (outgoing.length > 0 && !this.#canElect(outgoing, isKin));
+    return !this.canElect(membership, isKin);
+  }
+
+  /** Whether the members that vote are enough to elect a leader, in both halves of a joint configuration. */
+  canElect({ voters, outgoing = [] }: Membership, votes: (voter: NodeId) => boolean): boolean {
+    return this.#canElect(voters, votes) && (outgoing.length === 0 || this.#canElect(outgoing, votes));
   }
 
   /** Whether this member has lost its log, and what it has names it as the only voter. */

@@ -1,6 +1,6 @@
 import { errorCode, randomId } from '@quorate/runtime';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
-import type { CoreStatus } from '../contract.js';
+import type { CoreStatus, Membership } from '../contract.js';
 import {
   type ClusterRecord,
   decodeGreeting,
@@ -142,6 +142,33 @@ export class ClusterGuard {
     return typeof known === 'object' && known.isLost;
   }
 
+  /** The connected members that have told that they may not vote yet, with their latest greetings. */
+  lostMembers(status: CoreStatus): Map<NodeId, Greeting> {
+    const isMember = (peer: NodeId): boolean => this.#identity.membersOf(status).includes(peer);
+    return new Map(this.#greetings().filter(([peer, { isLost }]) => isLost && isMember(peer)));
+  }
+
+  /** Whether this node has lost its log, and is connected to a leader that counts it as a voter. */
+  isLostUnderLeader({ id }: CoreStatus): boolean {
+    return this.#identity.record.isLost && this.#greetings().some(([, { leads }]) => leads.includes(id));
+  }
+
+  /** Whether the members that vote are enough to elect a leader. */
+  canElect(membership: Membership, votes: (voter: NodeId) => boolean): boolean {
+    return this.#identity.canElect(membership, votes);
+  }
+
+  /** The present greeting of an admitted peer. Undefined if it does not answer. */
+  async ask(peer: NodeId): Promise<Greeting | undefined> {
+    try {
+      return this.admits(peer)
+        ? decodeGreeting(await this.#send(peer, await this.#greeting(peer)))
+        : undefined;
+    } catch {
+      return undefined;
+    }
+  }
+
   tick(status: CoreStatus): void {
     const { peers } = this.#identity;
     const isRound = ++this.#ticks % ROUND_TICKS === 0;
@@ -177,9 +204,15 @@ export class ClusterGuard {
     );
   }
 
+  /** The latest greetings of the peers that are connected. */
+  #greetings(): [NodeId, Greeting][] {
+    const greetings: [NodeId, Greeting][] = [];
+    for (const [peer, known] of this.#identity.peers)
+      if (typeof known === 'object' && this.isConnected(peer)) greetings.push([peer, known]);
+    return greetings;
+  }
+
   async #greet(peer: NodeId): Promise<void> {
-    const { transport, stopped } = this.#host;
-    const { channel, tickMs } = this.#host.options;
     const { peers } = this.#identity;
     const contact = this.#contacts.get(peer);
     if (contact === undefined || contact.isGreeting) return;
@@ -187,9 +220,7 @@ export class ClusterGuard {
     const before = peers.get(peer);
     try {
       const greeting = await this.#greeting(peer);
-      const timeoutMs = Math.max(MIN_ANSWER_MS, 2 * ROUND_TICKS * tickMs);
-      const options = { timeoutMs, signal: stopped };
-      const answer = await transport.request(peer, `${channel}.cluster`, encodeGreeting(greeting), options);
+      const answer = await this.#send(peer, greeting);
       contact.told = greeting;
       this.#meet(peer, decodeGreeting(answer));
     } catch (error) {
@@ -202,6 +233,15 @@ export class ClusterGuard {
     } finally {
       contact.isGreeting = false;
     }
+  }
+
+  #send(peer: NodeId, greeting: Greeting): Promise<Uint8Array> {
+    const { transport, options, stopped: signal } = this.#host;
+    const timeoutMs = Math.max(MIN_ANSWER_MS, 2 * ROUND_TICKS * options.tickMs);
+    return transport.request(peer, `${options.channel}.cluster`, encodeGreeting(greeting), {
+      timeoutMs,
+      signal,
+    });
   }
 
   async #greeting(to: NodeId): Promise<Greeting> {

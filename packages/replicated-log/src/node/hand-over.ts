@@ -17,6 +17,14 @@ export interface HandOverHost<M, S extends CoreStatus> {
 export class HandOver<M, S extends CoreStatus> {
   constructor(private readonly host: HandOverHost<M, S>) {}
 
+  /** Begins a hand-over, which the core gives up after an election timeout. Returns false if the core refuses it. */
+  begin(to: NodeId): boolean {
+    const { core } = this.host;
+    core.transferLeadership(to);
+    this.host.wake();
+    return !reportsHandOvers(core) || core.status().transferee === to;
+  }
+
   /** Resolves when `to` leads. */
   async to(to: NodeId, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     const { core, runtime } = this.host;
@@ -29,9 +37,7 @@ export class HandOver<M, S extends CoreStatus> {
     const limit = deadline(runtime, timeoutMs, { signal, what: 'the hand-over' });
     try {
       limit.signal.throwIfAborted();
-      core.transferLeadership(to);
-      this.host.wake();
-      if (reportsHandOvers(core) && core.status().transferee !== to) {
+      if (!this.begin(to)) {
         throw refusal('unreachable', core.id, `${JSON.stringify(to)} was not heard of lately`);
       }
       const leader = await this.#end(limit.signal);

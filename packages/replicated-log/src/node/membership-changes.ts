@@ -9,6 +9,7 @@ import { majority } from '../core/quorum.js';
 import { refusal, ReplicatedLogError } from '../errors.js';
 import type { CallOptions } from '../replicated-log.js';
 import type { ClusterGuard } from './cluster-guard.js';
+import type { Messenger } from './messenger.js';
 import { PendingCalls } from './pending-calls.js';
 
 /** The node as a change of membership sees it. */
@@ -17,10 +18,13 @@ export interface ChangeHost {
   readonly tickMs: number;
   readonly timeoutMs: number;
   readonly guard: ClusterGuard;
+  readonly messenger: Pick<Messenger<unknown>, 'needsIntroduction' | 'introduce'>;
   readonly stopped: AbortSignal;
   status(): CoreStatus;
   /** Asks the core for a membership, and resolves once this node has applied it. */
   commit(membership: Membership, timeoutMs?: number): Promise<Membership>;
+  /** Resolves when this node's writes so far are durable. */
+  written(): Promise<void>;
   /** Whether a snapshot is on its way to the peer. */
   isCopying(peer: NodeId): boolean;
 }
@@ -38,7 +42,10 @@ export async function changeMembership(
   next: Membership,
   options: CallOptions,
 ): Promise<Membership> {
-  const { id, leader, membership: before } = host.status();
+  const { id } = host.status();
+  if (host.status().leader === id && host.messenger.needsIntroduction(next))
+    await host.messenger.introduce(next, options);
+  const { leader, membership: before } = host.status();
   const staged = leader === id ? catchUpMembership(before, next) : undefined;
   if (staged !== undefined) await host.commit(staged);
   let result: Membership;
@@ -158,7 +165,7 @@ function withLearners(cause: ReplicatedLogError, learners: readonly NodeId[]): R
 }
 
 /**
- * Waits until a majority of the new voters knows that a change is committed. At first only the leader knows. If it were
+ * Waits until a majority of the new voters has stored that a change is committed. At first only the leader knows. If it were
  * switched off then, the others would still need a majority of the old voters, which may be switched off too.
  */
 async function untilMajorityKnows(
@@ -169,12 +176,15 @@ async function untilMajorityKnows(
   const { runtime, tickMs, guard, stopped } = host;
   const { timeoutMs = host.timeoutMs, signal } = options;
   const { id, applied } = host.status();
-  const knows = (voter: NodeId): boolean => voter === id || guard.checkCommit(voter, applied);
+  let writing: Promise<void> | undefined = host.written().then(() => (writing = undefined));
+  const knows = (voter: NodeId): boolean =>
+    voter === id ? writing === undefined : guard.checkCommit(voter, applied);
   using limit = deadline(runtime, timeoutMs, { signal, what: 'the change of membership' });
   try {
     while (voters.filter(knows).length < majority(voters.length)) {
       stopped.throwIfAborted();
-      await sleep(runtime, tickMs, { signal: limit.signal });
+      const tick = sleep(runtime, tickMs, { signal: limit.signal });
+      await Promise.race([tick, writing ?? tick]);
     }
   } catch (cause) {
     const message =

@@ -8,6 +8,8 @@ import type { Troubles } from './troubles.js';
 
 /** Elections, and the way of an entry to the state machine, end within this many milliseconds. */
 const ORDINARY_MS = 10_000;
+/** A lost voter stays unready for so many ticks without a leader, so that no probe passes during a hand-over. */
+const ELECTION_TICKS = 40;
 
 /** The health of a node: whether it runs, knows a leader, applies its entries, has troubles, and reaches its storage. */
 export class NodeHealth {
@@ -15,6 +17,9 @@ export class NodeHealth {
   readonly #appliedAt: (index: Index | undefined) => void;
   readonly #troubles: HealthTracker;
   readonly #cluster: HealthTracker;
+  readonly #refill: HealthTracker;
+  /** The ticks since this node, as a lost voter, last heard a leader. */
+  #leaderlessTicks = Number.POSITIVE_INFINITY;
   readonly #storage: LogStorage;
   readonly #transport: Pick<Transport, 'peers'>;
   /** Both as of the last tick. */
@@ -38,19 +43,26 @@ export class NodeHealth {
     // A node goes on serving with any of its troubles.
     this.#troubles = new HealthTracker(runtime, { stalledAfterMs: Number.POSITIVE_INFINITY });
     this.#cluster = new HealthTracker(runtime);
+    this.#refill = new HealthTracker(runtime, { stalledAfterMs: 0 });
     this.#storage = storage;
   }
 
   /** Called at each tick. */
-  observe(status: CoreStatus, applied: Index, troubles: Troubles): void {
+  observe(status: CoreStatus, applied: Index, troubles: Troubles, isLostUnderLeader: boolean): void {
     const { leader, last } = (this.#status = status);
     if (leader !== undefined) this.#service.regains('leader');
     else this.#service.lacks('leader', this.#whyNoLeader(status), { reportAfterMs: ORDINARY_MS });
     this.#appliedAt(leader !== undefined && applied < last ? applied : undefined);
     this.#applied = applied;
-    const [trouble] = troubles.all;
+    const { all } = troubles;
+    const trouble = all.find(({ kind }) => kind === 'lost-peer') ?? all[0];
     if (trouble === undefined) this.#troubles.succeeded();
     else this.#troubles.failed(trouble.error);
+    // Failing readiness stops a rolling replacement. Without a leader, it would keep the missing voters from being started.
+    this.#leaderlessTicks = isLostUnderLeader ? 0 : this.#leaderlessTicks + 1;
+    const loss = all.find(({ kind }) => kind === 'lost-log');
+    if (loss !== undefined && this.#leaderlessTicks < ELECTION_TICKS) this.#refill.failed(loss.error);
+    else this.#refill.succeeded();
   }
 
   stopped(reason: Error): void {
@@ -61,8 +73,11 @@ export class NodeHealth {
   health(foreign: Error | undefined): Health {
     if (foreign === undefined) this.#cluster.succeeded();
     else this.#cluster.stopped(foreign);
+    const [service, refill] = [this.#service.health(), this.#refill.health()];
+    // A voter that waits for its log follows no leader and applies nothing. The loss is the cause to show.
+    const isRefilling = refill.status === 'stalled' && service.retrying !== false;
     return worstHealth(
-      this.#service.health(),
+      isRefilling ? refill : service,
       this.#cluster.health(),
       this.#troubles.health(),
       this.#storage.health?.(),

@@ -3,7 +3,7 @@ import { type Health, InvalidOptionError, numberOption, randomId } from '@quorat
 import { describeValue, drainOption, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { ConsensusCore, CoreStatus, Effects, Membership, ReadLevel, Result } from '../contract.js';
-import { CLOCK_TOLERANCE_MS, ClusterClock } from './cluster-clock.js';
+import { ClusterClock } from './cluster-clock.js';
 import { ClusterGuard } from './cluster-guard.js';
 import { encodeCommand, MAX_HEADER_BYTES } from '../core/commands.js';
 import { refusal, ReplicatedLogError, type ReplicatedLogErrorCode } from '../errors.js';
@@ -17,6 +17,7 @@ import { NodeHealth } from './node-health.js';
 import { PendingCalls } from './pending-calls.js';
 import { Pump } from './pump.js';
 import type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from '../replicated-log.js';
+import { Refills } from './refills.js';
 import { Replica } from './replica.js';
 import { Retention } from './retention.js';
 import { LogSession, type Untimed } from '../session.js';
@@ -24,6 +25,7 @@ import type { Outcome, SessionMachine } from '../session-machine.js';
 import { Snapshots } from './snapshots.js';
 import { StatusStream } from './status-stream.js';
 import { Ticker } from './ticker.js';
+import { Timekeeper } from './timekeeper.js';
 import { Troubles } from './troubles.js';
 import { Writer } from './writer.js';
 
@@ -49,7 +51,9 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   readonly #troubles: Troubles;
   readonly #health: NodeHealth;
   readonly #handOver: HandOver<M, S>;
+  readonly #refills: Refills;
   readonly #clock: ClusterClock;
+  readonly #timekeeper: Timekeeper;
   readonly #stop = new AbortController();
   readonly #leave: Unsubscribe;
   /** Makes the ids of this run unique across restarts. */
@@ -63,8 +67,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   #staged: StagedSnapshot | undefined;
   /** The leader when refused calls were last retried. */
   #askedOf: NodeId | undefined;
-  /** Whether a command that only carries time is under way. */
-  #ticking = false;
+  /** The number of calls of `changeMembership` in progress. */
+  #changing = 0;
   /** Set once the node accepts no more calls. */
   #closes = false;
   #closing: Promise<void> | undefined;
@@ -148,6 +152,18 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       membership: () => core.status().membership,
       leader: () => core.status().leader,
       known: () => this.#askAgain(),
+    });
+    this.#timekeeper = new Timekeeper({
+      clock: this.#clock,
+      machine,
+      propose: (kind) => this.#proposeCommand({ kind }, {}),
+    });
+    this.#refills = new Refills({
+      guard,
+      troubles,
+      status: () => core.status(),
+      isBusy: () => this.#closes || this.stopped.aborted || this.#changing > 0 || this.#snapshots.isSending,
+      handOver: (to) => this.#handOver.begin(to),
     });
     const retention = new Retention(runtime, options.snapshotBytes, options.snapshotChunkTimeoutMs);
     this.#replica = new Replica(
@@ -255,18 +271,19 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
 
   async changeMembership(next: Membership, options: CallOptions = {}): Promise<Membership> {
     reportUnknownOptions('ReplicatedLog.changeMembership', options, ['timeoutMs', 'signal']);
-    if (this.#core.status().leader === this.id && this.#messenger.needsIntroduction(next))
-      await this.#messenger.introduce(next, options);
     const host: ChangeHost = {
       ...this.#options,
       guard: this.#guard,
+      messenger: this.#messenger,
       stopped: this.stopped,
       status: () => this.#core.status(),
       commit: (membership, timeoutMs) =>
         this.#change(membership, timeoutMs === undefined ? options : { ...options, timeoutMs }),
+      written: () => this.#writer.written(),
       isCopying: (peer) => this.#snapshots.isUnderWay(peer),
     };
-    return changeMembership(host, next, options);
+    this.#changing++;
+    return changeMembership(host, next, options).finally(() => this.#changing--);
   }
 
   #change(next: Membership, options: CallOptions): Promise<Membership> {
@@ -363,40 +380,26 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#troubles.inspect(status);
     this.#guard.tick(status);
     this.#snapshots.tick();
+    this.#refills.tick(status);
     this.#markDue = true;
     const foreign = this.#guard.refusal;
     if (foreign !== undefined)
       for (const calls of this.#pending) calls.fail(foreign.code, foreign.message, foreign);
-    this.#health.observe(status, this.#replica.applied, this.#troubles);
+    this.#health.observe(
+      status,
+      this.#replica.applied,
+      this.#troubles,
+      this.#guard.isLostUnderLeader(status),
+    );
     this.#askAgain();
-    void this.#advanceTime();
+    if (status.leader === this.id) void this.#timekeeper.advance();
     this.#pump.wake();
-  }
-
-  /** The leader advances replicated time to the next deadline, and notices if it ran ahead of the clocks. */
-  async #advanceTime(): Promise<void> {
-    if (this.#ticking || this.#core.status().leader !== this.id) return;
-    const { clockMs } = this.#machine;
-    const nowMs = this.#clock.read(clockMs);
-    if (nowMs === undefined) return;
-    const isAhead = clockMs - nowMs > CLOCK_TOLERANCE_MS;
-    if (!isAhead && !this.#machine.isDue(nowMs)) return;
-    this.#ticking = true;
-    try {
-      // This node's clock may be the wrong one.
-      if (!isAhead || (await this.#clock.mayCorrect())) {
-        await this.#proposeCommand({ kind: isAhead ? 'clock' : 'tick' }, {});
-      }
-    } catch {
-      // The next tick tries again.
-    } finally {
-      this.#ticking = false;
-    }
   }
 
   #afterEffects(): void {
     this.#statuses.update();
-    const { leader, term, commit } = this.#core.status();
+    // A core stores that a change of members is committed only when it hands that entry out to be applied.
+    const { leader, term, applied: commit } = this.#core.status();
     if (this.#markDue) this.#writer.afterWrites(() => this.#guard.reached({ term, commit }));
     this.#markDue = false;
     // Retries at once when the leader changes. For other reasons, the next tick is soon enough.

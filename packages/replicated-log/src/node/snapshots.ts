@@ -95,6 +95,11 @@ export class Snapshots<M> {
     return this.#sending.has(to) && !hasFailed;
   }
 
+  /** Whether a snapshot is on its way to any peer. */
+  get isSending(): boolean {
+    return [...this.#sending.keys()].some((peer) => this.isUnderWay(peer));
+  }
+
   /** Ends the troubles of transfers that nobody asks for any more. */
   tick(): void {
     for (const [peer, ticks] of this.#idleTicks) {

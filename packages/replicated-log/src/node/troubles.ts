@@ -12,11 +12,13 @@ export interface Trouble {
    * - `send-snapshot`: `peer` is far behind, and the snapshot did not reach it
    * - `lost-log`: this node's storage was emptied or set back, or it was to found a cluster that exists; it does not vote
    *   until it is refilled, and the error says how to go on
+   * - `lost-peer`: this node leads, and `peer` has lost its log and is not refilled yet
    * - `foreign-log`: `peer` and this node have the logs of different clusters, and ignore each other
    * - `clock`: this node's wall clock disagrees with those of a majority, whose time it uses instead
    * - `quorums`: `peer` was started with other quorum sizes or weights; restart the wrong one with those of the others
    */
-  readonly kind: 'take-snapshot' | 'send-snapshot' | 'lost-log' | 'foreign-log' | 'clock' | 'quorums';
+  readonly kind:
+    'take-snapshot' | 'send-snapshot' | 'lost-log' | 'lost-peer' | 'foreign-log' | 'clock' | 'quorums';
   readonly peer?: NodeId;
   readonly error: Error;
   /** The number of failures in a row. */
@@ -27,6 +29,7 @@ const FAILED: Readonly<Record<Trouble['kind'], string>> = {
   'take-snapshot': 'could not write a snapshot; its log grows until it can',
   'send-snapshot': 'could not send its snapshot to a peer that is far behind, and tries again',
   'lost-log': 'lacks entries of its cluster, and does not vote',
+  'lost-peer': 'leads a member that has lost its log',
   'foreign-log': 'has met a peer whose log is of another cluster than its own',
   clock: 'has a wall clock that disagrees with most others, and uses their time',
   quorums: 'was started with other quorum sizes or weights than a peer',

@@ -18,6 +18,7 @@ interface Job<M> {
   readonly effects: Effects<M>;
   done: boolean;
   after?: () => void;
+  written?: Deferred<void>;
 }
 
 /**
@@ -57,6 +58,13 @@ export class Writer<M> {
     const last = this.#underWay.at(-1);
     if (last === undefined) after();
     else last.after = after;
+  }
+
+  /** Resolves when the writes that have begun are durable. Never settles if one of them fails. */
+  written(): Promise<void> {
+    if (this.#failed) return new Promise(() => undefined);
+    const last = this.#underWay.at(-1);
+    return last === undefined ? Promise.resolve() : (last.written ??= deferred()).promise;
   }
 
   /** Resolves when no write is under way. */
@@ -111,6 +119,7 @@ export class Writer<M> {
     for (let job = this.#underWay[0]; job?.done === true && !this.#failed; job = this.#underWay[0]) {
       this.#underWay.shift();
       job.after?.();
+      job.written?.resolve();
       this.#host.durable(job.effects);
     }
     if (this.#underWay.length === 0) this.#idle?.resolve();

@@ -1,6 +1,6 @@
 import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
-import { type Health, identifierOption, type Runtime } from '@quorate/runtime';
+import { errorCode, type Health, identifierOption, type Runtime } from '@quorate/runtime';
 import { HealthTracker, messageWithoutCode, worstHealth } from '@quorate/runtime/internal';
 import type { Transport, Unsubscribe } from '@quorate/transport';
 import { GROUP_SOURCE, type GroupSource } from '../backup/group-source.js';
@@ -44,6 +44,8 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   readonly #data: ConsensusData<T>;
   readonly #kv: KvClient;
   readonly #health: HealthTracker;
+  /** Stalled while the log waits to be refilled, which needs no restart. */
+  readonly #refill: HealthTracker;
   readonly #member: LogMember;
   readonly #stopServing: Unsubscribe | undefined;
   #closed = false;
@@ -68,6 +70,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
       put: (...call) => this.#put(...call),
     });
     this.#health = new HealthTracker(settings.runtime);
+    this.#refill = new HealthTracker(settings.runtime, { stalledAfterMs: 0 });
     this.#member = new LogMember(log, settings.runtime);
     this.#stopServing = settings.channels && serveMembers(settings.channels, this);
   }
@@ -112,11 +115,17 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   health(): Health {
     const { stopped, id } = this.log;
     const lost = this.#lostLog();
+    const ofLog = this.log.health();
+    if (errorCode(lost?.cause) === 'LOST_LOG' && !this.#closed && ofLog.retrying !== false) {
+      this.#refill.failed(lost);
+      return this.#refill.health();
+    }
+    this.#refill.succeeded();
     if (this.#closed || stopped.aborted) this.#health.stopped(stopped.reason);
     else if (lost !== undefined) this.#health.stopped(lost);
     else if (this.log.status().leader !== undefined) this.#health.succeeded();
     else this.#health.failed(new ReplicationError('NO_PRIMARY', `${id} knows no leader`));
-    return worstHealth(this.#health.health(), this.log.health());
+    return worstHealth(this.#health.health(), ofLog);
   }
 
   /** Ends the calls through this object. The log stays open: close it yourself. */

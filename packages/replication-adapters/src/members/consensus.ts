@@ -52,12 +52,12 @@ export class LogMember {
   ) {}
 
   status(): MemberStatus {
-    const { id, membership, applied, commit, last, leader, lostUpTo, troubles } = this.log.status();
+    const { id, membership, applied, commit, last, leader, lostUpTo = 0, troubles } = this.log.status();
     const { voters, learners, outgoing } = membership;
     const isMember =
       [...voters, ...learners].includes(id) &&
-      lostUpTo === undefined &&
-      !troubles.some(({ kind }) => kind === 'foreign-log');
+      lostUpTo <= last &&
+      !troubles.some(({ kind }) => kind === 'foreign-log' || kind === 'lost-log');
     // Under load a node is always a little behind.
     this.#isFilled ||=
       isMember && leader !== undefined && applied > 0 && (voters.includes(id) || applied >= commit);

@@ -186,6 +186,11 @@ class World {
     const node = await replicate<string>({ mode: 'consensus', log, originInTokens: true, runtime });
     this.#nodes.set(id, { node, log, runtime });
     for (;;) {
+      if (log.status().troubles.some(({ kind }) => kind === 'lost-log')) {
+        const answer = await node.read('any key', CALL).then(() => 'a value', errorCode);
+        if (answer !== 'STORE_DIVERGED')
+          this.simulation.fail('lost log', `${id} answers with ${String(answer)}`);
+      }
       try {
         if (!this.#isCalm) await this.#act(id, node, runtime.random(), runtime.random());
       } catch (error) {

@@ -66,7 +66,7 @@ export const faults = [
     find: "kind === 'lost-log'",
     replace: 'false',
     scenario: 'history-consensus',
-    found: /convergence/,
+    found: /lost log/,
   },
   {
     what: 'members: a leaver goes before the others have read its writes',

@@ -1,7 +1,7 @@
 import { InvalidOptionError } from '../errors/errors.js';
 import type { Health, HealthSource } from './health.js';
 import { numberOption, optionNames } from '../values/options.js';
-import { restartMayHelp } from './restart.js';
+import { isRefilling, restartMayHelp } from './restart.js';
 import type { Runtime } from '../runtime.js';
 import { systemRuntime } from '../system.js';
 import { errorCode } from '../errors/thrown-values.js';
@@ -9,7 +9,8 @@ import { errorCode } from '../errors/thrown-values.js';
 /** Options of {@link healthHandler}. */
 export interface HealthHandlerOptions {
   /**
-   * Liveness fails once a part has been stalled for this many milliseconds, whatever the cause.
+   * Liveness fails once a part has been stalled for this many milliseconds, whatever the cause. Only a member of a
+   * replicated log that waits for a copy of its lost log is exempt.
    * @defaultValue 300_000, and only where a restart may help: it does not bring back a database, a quorum or room on a disk
    */
   readonly restartAfterMs?: number;
@@ -52,6 +53,7 @@ export function healthHandler(
   checkParts(parts);
   const needsRestart = (health: Health): boolean =>
     runtime.now() - health.sinceMs >= restartAfterMs &&
+    !isRefilling(health) &&
     (options.restartAfterMs !== undefined || restartMayHelp(health));
   const answer = (url: string): { readonly status: number; readonly text: string } => {
     const all = Object.entries(parts).map(([name, part]) => [name, part.health()] as const);

@@ -23,6 +23,11 @@ export function restartMayHelp({ retrying, lastError }: Health): boolean {
   return false;
 }
 
+/** Whether the part is a member of a replicated log that waits for a copy of its log. A restart would begin that copy again. */
+export function isRefilling({ retrying, lastError }: Health): boolean {
+  return retrying === true && [lastError, lastError?.cause].some((error) => errorCode(error) === 'LOST_LOG');
+}
+
 /** `fetch` wraps the failures of its network in a `TypeError` with a cause. */
 function isBug(error: Error): boolean {
   return error.cause === undefined && ['TypeError', 'RangeError', 'ReferenceError'].includes(error.name);
