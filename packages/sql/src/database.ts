@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
 import { Deadlines, processWide, reportUnknownOptions } from '@quorate/runtime/internal';
+import type { Call } from './calls/open-calls.js';
 import type {
   Dialect,
   ServerDialect,
@@ -17,7 +18,7 @@ import { driverCallOf } from './drivers/driver-call.js';
 import { type HandleInternals, INTERNALS } from './handle-internals.js';
 import { Hints, REST_MS, type SharedListener } from './hints.js';
 import type { StatementResult } from './statement-result.js';
-import { MissingRowCountError, TransactionMisuseError } from './errors.js';
+import { MissingRowCountError, rolledBackError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
 import { PoolShare, runsUserCode } from './pool-share.js';
 import { runSession, runStatement } from './run-session.js';
@@ -98,6 +99,20 @@ export function adoptTransaction<Client extends object>(
   client: Client,
   adapter: AdoptedClient<Client>,
 ): SqlTransaction {
+  return adoptWatched(client, adapter);
+}
+
+/** The adapter of a client whose commit and rollback we can see: see `calls/client-watch.ts`. */
+interface WatchedClient<Client extends object> extends AdoptedClient<Client> {
+  /** Adds a call to the open calls of the client. */
+  enterCall?(call: Call): void;
+}
+
+/** {@link adoptTransaction} for our own adapters. */
+export function adoptWatched<Client extends object>(
+  client: Client,
+  adapter: WatchedClient<Client>,
+): SqlTransaction {
   let body = adopted.get(client);
   if (body === undefined) {
     body = new AdoptedTransaction(client, adapter);
@@ -107,11 +122,12 @@ export function adoptTransaction<Client extends object>(
 }
 
 class AdoptedTransaction<Client extends object> implements TransactionBody {
+  readonly runtime = systemRuntime;
   #client: Client;
-  readonly #adapter: AdoptedClient<Client>;
+  readonly #adapter: WatchedClient<Client>;
   readonly #connection: SqlConnection<Dialect>;
 
-  constructor(client: Client, adapter: AdoptedClient<Client>) {
+  constructor(client: Client, adapter: WatchedClient<Client>) {
     this.#client = client;
     this.#adapter = adapter;
     this.#connection = sqlConnection(adapter.dialect, (text, values) =>
@@ -123,6 +139,11 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
     return this.#adapter.dialect;
   }
 
+  enter(call: Call): boolean {
+    this.#adapter.enterCall?.(call);
+    return true;
+  }
+
   async query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
     const result = await this.#connection.query<Row>(text, values);
     // Any client may be set up to rename columns, also under an ORM. An ORM's own statement keeps the rows that it asked for.
@@ -130,27 +151,40 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
     return result;
   }
 
-  async savepoint<T>(name: string, work: () => Promise<T>): Promise<T> {
+  async savepoint<T>(name: string, work: () => Promise<T>, call: Call): Promise<T> {
     if (this.#adapter.nest !== undefined) {
       const outer = this.#client;
+      const abandoned = deferred<never>();
+      // After a rollback the client must not learn that `work` has ended: it would end its savepoint in somebody else's transaction.
+      const unlessAbandoned = (): Promise<never> | undefined => {
+        if (!call.isAbandoned) return undefined;
+        abandoned.reject(rolledBackError());
+        return new Promise(() => undefined);
+      };
       try {
-        return await this.#adapter.nest(outer, (inner) => {
+        const nested = this.#adapter.nest(outer, async (inner) => {
           this.#client = inner;
-          return work();
+          try {
+            return await work();
+          } finally {
+            await unlessAbandoned();
+          }
         });
+        return await Promise.race([nested, abandoned.promise]);
       } finally {
         this.#client = outer;
       }
     }
-    await this.query(`savepoint ${name}`);
+    const send = (text: string): Promise<unknown> => call.send(() => this.query(text));
+    await send(`savepoint ${name}`);
     try {
       const result = await work();
-      await this.query(`release savepoint ${name}`);
+      await send(`release savepoint ${name}`);
       return result;
     } catch (error) {
       try {
-        await this.query(`rollback to savepoint ${name}`);
-        await this.query(`release savepoint ${name}`);
+        await send(`rollback to savepoint ${name}`);
+        await send(`release savepoint ${name}`);
       } catch {
         // The server has ended the whole transaction, and the error that led here says why.
       }

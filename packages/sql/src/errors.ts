@@ -78,3 +78,10 @@ export function endedError(what: 'session' | 'transaction'): TransactionMisuseEr
     `a statement came after the end of its ${what} and was not run; is an await missing?`,
   );
 }
+
+export function rolledBackError(): TransactionMisuseError {
+  return new TransactionMisuseError(
+    'TRANSACTION_ENDED',
+    'the transaction or savepoint in which this call began was rolled back, so the call took no effect; repeat it in a new one if needed',
+  );
+}

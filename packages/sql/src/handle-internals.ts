@@ -1,4 +1,5 @@
 /** The abilities of our own databases and transactions that their public contract does not name. */
+import type { Call } from './calls/open-calls.js';
 import type { Dialect, SqlConnection } from './contract.js';
 import type { Hints, SendHint } from './hints.js';
 
@@ -10,6 +11,8 @@ export interface HandleInternals {
   readonly hintAfterCommit?: SendHint | undefined;
   /** Tells a connection that may be outside of a transaction that one is expected. */
   readonly expectTransaction?: (() => void) | undefined;
+  /** Registers a call that begins. Returns false if the handle refuses late statements by itself, so that no view is needed. */
+  readonly enter?: ((call: Call) => boolean) | undefined;
   /** The handle under a view of `ours`. */
   readonly theirs?: SqlConnection<Dialect> | undefined;
 }

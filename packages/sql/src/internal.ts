@@ -7,7 +7,7 @@ export { sharedSpare, SPARE_CONNECTIONS } from './spare-connections.js';
 export { type ClientFlaw, clientFlaws, flawError } from './client-flaws.js';
 export { binaryOf, ownNames, rowsWith, withOwnNames } from './core/column-names.js';
 export { isDefiniteCommitFailure } from './core/classify.js';
-export { databaseOn } from './database.js';
+export { adoptWatched, databaseOn } from './database.js';
 export { parentsFirst } from './core/parents-first.js';
 export { prepareSet } from './migrations/migration-set.js';
 export { type TransactionControl, transactionControl } from './core/transaction-control.js';
@@ -43,3 +43,7 @@ export { askingForLimitStore, limitStoreOf, withLimitStore } from './limits/hand
 export { Permit } from './limits/permit.js';
 export { optionalRoutine } from './migrations/optional-routine.js';
 export { sqlWorkerReports } from './worker-reports.js';
+export { callIn, callWith, workIn } from './calls/call-in.js';
+export { intercept, watchOf } from './calls/client-watch.js';
+export { watchMysql, watchPostgres, watchQuery } from './calls/driver-watches.js';
+export { type Call, OpenCalls, sendingCall } from './calls/open-calls.js';

@@ -1,16 +1,20 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { asError, functionOption } from '@quorate/runtime';
+import { asError, functionOption, type Runtime } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
+import { Call, OpenCalls } from './calls/open-calls.js';
 import type { Dialect, SqlConnection, SqlResult, SqlRow, SqlTransaction } from './contract.js';
-import { TransactionMisuseError } from './errors.js';
+import { rolledBackError, TransactionMisuseError } from './errors.js';
 import { type HandleInternals, INTERNALS } from './handle-internals.js';
 
 /** The statements of an open transaction, ours or the caller's own. */
 export interface TransactionBody extends SqlConnection<Dialect>, Pick<HandleInternals, 'hintAfterCommit'> {
+  readonly runtime: Runtime;
+  /** See {@link HandleInternals.enter}. */
+  enter(call: Call): boolean;
   /** Runs `work` between a savepoint and its release. When it throws, its effects are undone and the error thrown on. */
-  savepoint<T>(name: string, work: () => Promise<T>): Promise<T>;
+  savepoint<T>(name: string, work: () => Promise<T>, call: Call): Promise<T>;
   /** Like `savepoint`, but may undo `work` by beginning the transaction anew, if nothing else has run in it. */
-  undoable?<T>(name: string, work: () => Promise<T>): Promise<T>;
+  undoable?<T>(name: string, work: () => Promise<T>, call: Call): Promise<T>;
 }
 
 interface Savepoint {
@@ -18,6 +22,14 @@ interface Savepoint {
   readonly depth: number;
   /** The savepoint that the code which opened this one belongs to, perhaps of another transaction. */
   readonly caller: Savepoint | undefined;
+  /** The savepoint around this one. */
+  readonly parent: Savepoint | undefined;
+  /** The savepoint itself, as a call in its transaction. */
+  readonly call: Call;
+  /** The calls that began inside. */
+  readonly calls: OpenCalls;
+  /** Set when its work has thrown. A later statement would arrive after the rollback, and stay. */
+  hasFailed: boolean;
 }
 
 /** The savepoint that the running code belongs to. */
@@ -49,13 +61,14 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
   }
 
   get [INTERNALS](): HandleInternals {
-    return { hintAfterCommit: this.#body.hintAfterCommit };
+    return { hintAfterCommit: this.#body.hintAfterCommit, enter: (call) => this.#enter(call) };
   }
 
   query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
     try {
       this.#checkTurn();
-      return this.#body.query<Row>(text, values);
+      const send = (): Promise<SqlResult<Row>> => this.#body.query<Row>(text, values);
+      return innermost.get(this.#body)?.call.send(send) ?? send();
     } catch (error) {
       return Promise.reject(asError(error));
     }
@@ -67,40 +80,73 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
   }
 
   savepoint<T>(work: (tx: SqlTransaction<Dialect>) => Promise<T>): Promise<T> {
-    return this.#nest(work, (name, run) => this.#body.savepoint(name, run));
+    return this.#nest(work, (name, run, call) => this.#body.savepoint(name, run, call));
   }
 
   /** See {@link undoable}. */
   undoable<T>(work: (tx: SqlTransaction<Dialect>) => Promise<T>): Promise<T> {
     return this.#nest(
       work,
-      (name, run) => this.#body.undoable?.(name, run) ?? this.#body.savepoint(name, run),
+      (name, run, call) => this.#body.undoable?.(name, run, call) ?? this.#body.savepoint(name, run, call),
     );
   }
 
   async #nest<T>(
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
-    enclose: (name: string, run: () => Promise<T>) => Promise<T>,
+    enclose: (name: string, run: () => Promise<T>, call: Call) => Promise<T>,
   ): Promise<T> {
     functionOption('work', work);
     this.#checkTurn();
     const body = this.#body;
     const parent = innermost.get(body);
-    const savepoint: Savepoint = { body, depth: (parent?.depth ?? 0) + 1, caller: current.getStore() };
+    const [call, calls, depth] = [new Call(false), new OpenCalls(), (parent?.depth ?? 0) + 1];
+    const savepoint: Savepoint = {
+      body,
+      depth,
+      caller: current.getStore(),
+      parent,
+      call,
+      calls,
+      hasFailed: false,
+    };
+    const run = async (): Promise<T> => {
+      try {
+        const result = await current.run(savepoint, () => work(new SavepointTransaction(body, savepoint)));
+        if (calls.delaysCommit) await calls.finish(body.runtime);
+        return result;
+      } catch (error) {
+        savepoint.hasFailed = true;
+        calls.rollBack();
+        throw error;
+      }
+    };
+    this.#enter(call);
     innermost.set(body, savepoint);
     try {
-      return await enclose(`quorate_${String(savepoint.depth)}`, () =>
-        current.run(savepoint, () => work(new SavepointTransaction(body, savepoint))),
-      );
+      return await enclose(`quorate_${String(depth)}`, run, call);
     } finally {
+      call.end();
       if (parent === undefined) innermost.delete(body);
-      else innermost.set(body, parent);
+      else if (!parent.call.hasEnded) innermost.set(body, parent);
     }
+  }
+
+  #enter(call: Call): boolean {
+    const inside = this.#enclosing() ?? this.#own;
+    for (let savepoint = inside; savepoint !== undefined; savepoint = savepoint.parent)
+      savepoint.calls.add(call);
+    return this.#body.enter(call) || inside !== undefined;
   }
 
   #checkTurn(): void {
     const open = innermost.get(this.#body);
-    if (open === this.#own || open === this.#enclosing()) return;
+    const enclosing = this.#enclosing();
+    // The work of a savepoint runs on after a rollback around it.
+    if (enclosing?.call.hasEnded === false) enclosing.call.check();
+    if (open === this.#own || open === enclosing) {
+      if (open !== undefined && (open.hasFailed || open.call.isAbandoned)) throw rolledBackError();
+      return;
+    }
     throw new TransactionMisuseError(
       'SAVEPOINT_BUSY',
       open === undefined

@@ -11,6 +11,7 @@ import {
   withSpan,
 } from '@quorate/runtime';
 import { backoffOptions, reportUnknownOptions, withDeadline } from '@quorate/runtime/internal';
+import { type Call, OpenCalls } from './calls/open-calls.js';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
@@ -22,6 +23,8 @@ import { CONNECTING, limitOption, StatementLimit, type Watchdog } from './statem
 
 const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const;
 const DEFAULT_RETRY = { retries: 5, minMs: 10, maxMs: 1000 };
+/** A rollback waits this long for the statement of a call, because to cancel it costs the connection. */
+const CALL_GRACE_MS = 250;
 
 /** Runs `work` in a transaction, again and again while the server itself rolls it back and retries are left. */
 export async function runTransaction<T>(
@@ -86,15 +89,16 @@ async function attempt<T>(
   const { signal } = limit;
   signal?.throwIfAborted();
   const session = await limit.time(source.acquire(signal), CONNECTING);
-  const transaction = new Transaction(source.dialect, session, limit, options, hints);
+  const transaction = new Transaction(source.dialect, watchdog.runtime, session, limit, options, hints);
   try {
     await transaction.own(() => session.begin(signal === undefined ? options : { ...options, signal }));
     const result = await abortable(work(new SavepointTransaction(transaction)), signal);
+    if (transaction.calls.delaysCommit) await abortable(transaction.calls.finish(watchdog.runtime), signal);
     signal?.throwIfAborted();
     await transaction.commit();
     return result;
   } catch (error) {
-    await transaction.abandon(error, watchdog.runtime);
+    await transaction.abandon(error);
     throw error;
   }
 }
@@ -108,6 +112,7 @@ async function attempt<T>(
  */
 class Transaction implements TransactionBody {
   readonly hintAfterCommit: SendHint | undefined;
+  readonly calls = new OpenCalls();
   /** The hints that follow the commit, by channel. */
   #unsent: Map<string, string> | undefined;
   #ended = false;
@@ -124,6 +129,7 @@ class Transaction implements TransactionBody {
 
   constructor(
     readonly dialect: Dialect,
+    readonly runtime: Runtime,
     readonly session: Session,
     private readonly limit: StatementLimit,
     private readonly options: TransactionOptions,
@@ -142,6 +148,11 @@ class Transaction implements TransactionBody {
     session.onLost?.((error) => {
       this.#lost = error;
     });
+  }
+
+  enter(call: Call): boolean {
+    this.calls.add(call);
+    return false;
   }
 
   /** Throws at once if the transaction takes no more statements. */
@@ -195,9 +206,14 @@ class Transaction implements TransactionBody {
   }
 
   /** Rolls back what has not ended yet. Never throws: the error that led here is what counts. */
-  async abandon(reason: unknown, runtime: Runtime): Promise<void> {
+  async abandon(reason: unknown): Promise<void> {
     if (this.#ended) return;
     this.#ended = true;
+    const mayEndSoon =
+      this.calls.delaysCommit && this.limit.isInFlight && this.limit.signal?.aborted !== true;
+    const ending = mayEndSoon ? this.calls.finish(this.runtime, CALL_GRACE_MS) : undefined;
+    this.calls.rollBack();
+    if (ending !== undefined) await ending;
     if (this.limit.isInFlight) {
       this.session.cancel();
       this.#drop(reason);
@@ -207,7 +223,7 @@ class Transaction implements TransactionBody {
       const rollback = this.session.rollback();
       await this.limit.wait(rollback).catch(() =>
         // The rollback of an aborted transaction gets a moment of its own, which saves a healthy connection.
-        withDeadline(runtime, { timeoutMs: PING_TIMEOUT_MS, what: 'ROLLBACK' }, () => rollback),
+        withDeadline(this.runtime, { timeoutMs: PING_TIMEOUT_MS, what: 'ROLLBACK' }, () => rollback),
       );
     } catch (error) {
       this.#drop(error);
@@ -221,22 +237,23 @@ class Transaction implements TransactionBody {
     this.limit.abandoned();
   }
 
-  async savepoint<T>(name: string, work: () => Promise<T>): Promise<T> {
+  async savepoint<T>(name: string, work: () => Promise<T>, call: Call): Promise<T> {
     const failureBefore = this.#failure;
     await this.query(`savepoint ${name}`);
     try {
       const result = await work();
+      call.check();
       await this.query(`release savepoint ${name}`);
       return result;
     } catch (error) {
-      if (await this.#undo(`rollback to savepoint ${name}`, `release savepoint ${name}`))
+      if (await this.#undo(call, `rollback to savepoint ${name}`, `release savepoint ${name}`))
         this.#failure = failureBefore;
       throw error;
     }
   }
 
-  async undoable<T>(name: string, work: () => Promise<T>): Promise<T> {
-    if (!this.#mayRestart) return this.savepoint(name, work);
+  async undoable<T>(name: string, work: () => Promise<T>, call: Call): Promise<T> {
+    if (!this.#mayRestart) return this.savepoint(name, work, call);
     try {
       const result = await work();
       // Fails where the release of a savepoint would: after an error that `work` has swallowed or not waited for.
@@ -244,16 +261,20 @@ class Transaction implements TransactionBody {
       return result;
     } catch (error) {
       // One statement, so that none of `work` that is still on its way can run between two transactions.
-      if (await this.#undo('rollback and chain')) this.#failure = undefined;
+      if (await this.#undo(call, 'rollback and chain')) this.#failure = undefined;
       throw error;
     }
   }
 
   /** Runs statements that undo a part, where there still is a transaction to undo it in. Never throws, as `abandon`. */
-  async #undo(...statements: string[]): Promise<boolean> {
+  async #undo(call: Call, ...statements: string[]): Promise<boolean> {
     if (this.#ended || this.#undone) return false;
     try {
-      for (const text of statements) await this.own(() => this.session.query(text));
+      for (const text of statements) {
+        // A rollback around the savepoint has taken it along.
+        if (call.isAbandoned) return false;
+        await this.own(() => this.session.query(text));
+      }
       return true;
     } catch {
       this.#undone = true;

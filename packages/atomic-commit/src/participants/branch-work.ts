@@ -1,5 +1,5 @@
+import { systemRuntime } from '@quorate/runtime';
 import {
-  adoptTransaction,
   inSchema,
   type SqlConnection,
   type SqlResult,
@@ -7,7 +7,7 @@ import {
   TransactionAbortedError,
   TransactionMisuseError,
 } from '@quorate/sql';
-import { type TransactionControl, transactionControl } from '@quorate/sql/internal';
+import { adoptWatched, OpenCalls, transactionControl, type TransactionControl } from '@quorate/sql/internal';
 
 /** The beginning of the names of the savepoints of `tx.savepoint`, which an ORM's transaction on a branch is too. */
 const SCOPED_SAVEPOINT = 'quorate_';
@@ -27,12 +27,14 @@ export class BranchWork {
   #closed = false;
   /** Whether the work ended by itself, so that the branch may have committed. */
   #sealed = false;
+  readonly #calls = new OpenCalls();
   readonly #inFlight = new Set<Promise<unknown>>();
   /** The open savepoints, each with the failure at its time. */
   readonly #savepoints: { readonly name: string; readonly failure: unknown }[] = [];
 
   constructor(private readonly connection: SqlConnection) {
-    const tx = adoptTransaction(this, {
+    const tx = adoptWatched(this, {
+      enterCall: (call) => this.#calls.add(call),
       dialect: connection.dialect,
       run: (_, text, values) => {
         const running = this.#run(text, values).finally(() => this.#inFlight.delete(running));
@@ -54,13 +56,15 @@ export class BranchWork {
     this.#closed = true;
   }
 
-  /** Waits for the statements that the work did not await: their errors count too. */
+  /** Waits for the calls and statements that the work did not await: their errors count too. */
   async drain(): Promise<void> {
+    if (this.#calls.delaysCommit && !this.#closed) await this.#calls.finish(systemRuntime);
     await Promise.allSettled(this.#inFlight);
   }
 
   /** Ends the work before a vote or a commit, and throws if only a part of it would be committed. */
   async seal(): Promise<void> {
+    if (this.#calls.delaysCommit) await this.drain();
     this.#sealed = true;
     this.close();
     await this.drain();

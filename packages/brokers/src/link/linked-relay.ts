@@ -83,7 +83,7 @@ export function linkedRelay(
   };
 
   return {
-    topics: withTopicNames(relay.topics, (topic, use) => names.queuesOf(topic, use)),
+    topics: withTopicNames(relay.topics, (topic, use) => names.queuesOf(topic, use), names.pin),
     async start(options) {
       // The relay itself refuses a second start.
       if (relay.status().state !== 'new') return relay.start(options);

@@ -17,6 +17,8 @@ const MAX_MARK_BYTES = 255;
 
 /** The names of one relay. */
 export class TopicNames {
+  /** See `RemovalStore.pin`. */
+  readonly pin: TopicStores['removals']['pin'];
   readonly #settings: LinkSettings;
   readonly #queues: Queues;
   readonly #store: TopicStores;
@@ -25,6 +27,7 @@ export class TopicNames {
   #isRecorded = false;
 
   constructor(settings: LinkSettings, queues: Queues, store: TopicStores, sentOnly: ReadonlySet<string>) {
+    this.pin = store.removals.pin;
     this.#settings = settings;
     this.#queues = queues;
     this.#store = store;

@@ -1,7 +1,7 @@
 import { StaleFenceError } from '@quorate/distributed-lock';
 import { integerOption } from '@quorate/runtime';
 import { type SqlTransaction, toSafeInteger } from '@quorate/sql';
-import { ours, rowsWith, transactionOption } from '@quorate/sql/internal';
+import { callIn, ours, rowsWith, transactionOption } from '@quorate/sql/internal';
 import { asTransactionLockError, keyBytes, sqlKeyOption } from './lock-sql.js';
 import { sql } from '../sql.gen.js';
 
@@ -17,7 +17,11 @@ import { sql } from '../sql.gen.js';
  *
  * The idea is M. Kleppmann's, "How to do distributed locking" (2016).
  */
-export async function fenceGuard(tx: SqlTransaction, key: string, fence: number): Promise<void> {
+export function fenceGuard(tx: SqlTransaction, key: string, fence: number): Promise<void> {
+  return callIn(tx, (own) => raiseGuard(own, key, fence));
+}
+
+async function raiseGuard(tx: SqlTransaction, key: string, fence: number): Promise<void> {
   const { dialect } = transactionOption('tx', tx);
   const bytes = keyBytes(sqlKeyOption(key));
   integerOption('fence', fence, { min: 0 });
@@ -47,7 +51,11 @@ export async function fenceGuard(tx: SqlTransaction, key: string, fence: number)
  *
  * Guards are not pruned by age, because a former holder can be paused for any time.
  */
-export async function dropFenceGuard(tx: SqlTransaction, key: string): Promise<boolean> {
+export function dropFenceGuard(tx: SqlTransaction, key: string): Promise<boolean> {
+  return callIn(tx, (own) => dropGuard(own, key));
+}
+
+async function dropGuard(tx: SqlTransaction, key: string): Promise<boolean> {
   const { dialect } = transactionOption('tx', tx);
   const bytes = keyBytes(sqlKeyOption(key));
   const text = `delete from quorate_lock_guard where ${dialect === 'postgres' ? 'key = $1' : '`key` = ?'}`;

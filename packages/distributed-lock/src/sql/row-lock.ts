@@ -9,7 +9,7 @@ import {
   type SqlRow,
   type SqlTransaction,
 } from '@quorate/sql';
-import { checkEngine, engineOf, transactionOption } from '@quorate/sql/internal';
+import { checkEngine, engineOf, transactionOption, workIn } from '@quorate/sql/internal';
 import { asTransactionLockError } from './lock-sql.js';
 
 /** A table: its name, or a path such as `['schema', 'table']`. Quoted, and taken literally. */
@@ -57,7 +57,7 @@ export async function withRowLock<T, Row extends object = SqlRow>(
 ): Promise<T> {
   reportUnknownOptions('withRowLock', options, ['wait', 'mode', 'orderBy', 'limit']);
   functionOption('work', work);
-  return work(await lockRows<Row>(tx, table, where, options));
+  return work(await workIn(tx, (own) => lockRows<Row>(own, table, where, options)));
 }
 
 /** Locks rows, and resolves with them. */

@@ -35,6 +35,7 @@ export function removalStore(statements: Statements, session?: Transaction): Rem
   const due = (choice: RemovalChoice): Document => ({ ...queuedIn(choice.topic), ...idsOf(choice) });
   return {
     marks: leases,
+    pin: (tx) => OpenTransaction.of(handle.sessionOf(tx, 'the option tx')),
     in: (tx) => removalStore(statements, OpenTransaction.of(handle.sessionOf(tx, 'remove'))),
     relays: async () => (await leases.read()).liveRelays.map(({ owner }) => owner),
     async start(fetched) {

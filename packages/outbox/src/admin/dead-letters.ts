@@ -1,6 +1,7 @@
 import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import { reportUnknownOptions, wakeSleepers } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection } from '@quorate/sql';
+import { callIn } from '@quorate/sql/internal';
 import type { EventDatabase } from '../database/event-database.js';
 import type { DeadMessage } from '../store-contracts/admin-types.js';
 import { adminStoreOf } from '../stores/stores-of.js';
@@ -37,19 +38,21 @@ export async function listDead(
  * on: under `afterDead: 'block-key'` the order of a key is kept. Returns how many there were; unknown ids and erased
  * messages are ignored, so that doing it twice does no harm.
  */
-export async function redrive(
+export function redrive(
   connection: SqlConnection<Dialect> | EventDatabase,
   ids: readonly string[],
 ): Promise<number> {
-  return adminStoreOf(connection).redrive(idsOption(ids)).finally(wakeSleepers);
+  return callIn(connection, async (own) => adminStoreOf(own).redrive(idsOption(ids)).finally(wakeSleepers));
 }
 
 /** Deletes dead messages for good and lets their keys go on without them. Returns how many there were. */
-export async function discardDead(
+export function discardDead(
   connection: SqlConnection<Dialect> | EventDatabase,
   ids: readonly string[],
 ): Promise<number> {
-  return adminStoreOf(connection).discardDead(idsOption(ids)).finally(wakeSleepers);
+  return callIn(connection, async (own) =>
+    adminStoreOf(own).discardDead(idsOption(ids)).finally(wakeSleepers),
+  );
 }
 
 function idsOption(ids: readonly string[]): readonly string[] {

@@ -9,8 +9,9 @@ import {
   schemaOption,
   transactionOption,
   undoable,
-  withSchema,
   unprepared,
+  withSchema,
+  workIn,
 } from '@quorate/sql/internal';
 import { HISTORY_SQL, historyOf, readHistory } from '../database/history.js';
 import type { InboxOptions } from './inbox-options.js';
@@ -111,10 +112,11 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
   }
 
   return {
-    async once(tx, messages, work) {
-      transactionOption('tx', tx, ...DIALECTS);
-      return undoable(tx, () => run(tx, messages, work));
-    },
+    once: (given, messages, work) =>
+      workIn(given, async (tx) => {
+        transactionOption('tx', tx, ...DIALECTS);
+        return undoable(tx, () => run(tx, messages, work));
+      }),
     async transaction(db, messages, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
       return inboxTransaction(db, transactionOptions, (tx) => run(tx, messages, (fresh) => work(tx, fresh)));

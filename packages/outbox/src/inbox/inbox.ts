@@ -20,6 +20,7 @@ import {
   undoable,
   withRights,
   withSchema,
+  workIn,
 } from '@quorate/sql/internal';
 import type { EventDatabase, Session } from '../database/event-database.js';
 import { type Place, sessionStores } from '../store-contracts/event-stores.js';
@@ -203,14 +204,16 @@ export function createInbox(options: InboxOptions): Inbox {
     return { outcome: 'executed', result };
   }
   const inbox: Inbox = {
-    async once<R>(
-      tx: SqlTransaction<Dialect>,
+    once<R>(
+      given: SqlTransaction<Dialect>,
       message: string | InboxMessage,
       work: () => R | PromiseLike<R>,
     ): Promise<OnceResult<R>> {
-      transactionOption('tx', tx, ...DIALECTS);
-      const identity = identify(message);
-      return undoable(tx, () => take(own(tx), identity, historyOf(message), work));
+      return workIn(given, async (tx) => {
+        transactionOption('tx', tx, ...DIALECTS);
+        const identity = identify(message);
+        return undoable(tx, () => take(own(tx), identity, historyOf(message), work));
+      });
     },
     async transaction(db, message, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);

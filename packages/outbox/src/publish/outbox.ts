@@ -21,6 +21,7 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import {
+  callIn,
   connectionOption,
   databaseOption,
   type Hints,
@@ -248,51 +249,55 @@ export function routedOutbox(
     routesOf: (row) => route?.(row) ?? [row],
     insert: (tx, rows) => insert(store.transactionOf(tx), rows, false),
   };
+  /** `view` is this call's view of the transaction `given`. */
+  async function publish(view: unknown, messages: unknown, given: unknown): Promise<string[]> {
+    const tx = store.transactionOf(view);
+    const many = Array.isArray(messages);
+    const list = (many ? messages : [messages]) as readonly OutgoingMessage[];
+    if (list.length > MAX_MESSAGES)
+      throw new InvalidOptionError(
+        'messages',
+        messages,
+        `at most ${String(MAX_MESSAGES)} messages in a call`,
+      );
+    if (list.length === 0) return [];
+    const topics = list.map((message) => (message as OutgoingMessage | null)?.topic);
+    return withSpan(
+      () => sendSpan(topics),
+      async () => {
+        const common = { ...traceHeaders(), ...headers?.() };
+        const nextId = idsIn && (await idsIn(given));
+        let rows: StoredRow[] = [];
+        for (const [index, message] of list.entries()) {
+          const at = many ? `messages[${String(index)}]` : 'message';
+          const changes = new ValueChanges();
+          let row: StoredRow = toRow(message, at, ids, bounds, common, nextId, changes);
+          const kept = store.keep(message.payload);
+          if (kept !== undefined) row = { ...row, kept };
+          checkFields(message);
+          checkDelay(message);
+          if (slot !== undefined) checkLoggable(row, at);
+          rows.push(row);
+          if (schemas === undefined) changes.warn(row.topic, `${at}.payload`);
+          else await checkPayload(schemas, message, at, store.arrived(row), changes);
+        }
+        const givenIds = rows.map(({ id }) => id);
+        if (rows.some(({ onceForMs }) => onceForMs !== undefined))
+          rows = await withoutRepeats(store, tx, rows, runtime);
+        if (numbered) rows = await numberMessages((...args) => store.count(tx, ...args), rows, runtime);
+        await insert(tx, rows, order === 'commit');
+        return givenIds;
+      },
+    );
+  }
   return {
     ...(slot === undefined && { [TEMPLATES]: templates }),
-    async publish(given, messages, extra?: unknown) {
+    publish(given, messages, extra?: unknown) {
       reportExtraArgument(
         extra,
         'a message has its options beside the payload, as in publish(tx, { topic, payload, delayMs })',
       );
-      const tx = store.transactionOf(given);
-      const many = Array.isArray(messages);
-      const list = (many ? messages : [messages]) as readonly OutgoingMessage[];
-      if (list.length > MAX_MESSAGES)
-        throw new InvalidOptionError(
-          'messages',
-          messages,
-          `at most ${String(MAX_MESSAGES)} messages in a call`,
-        );
-      if (list.length === 0) return [];
-      const topics = list.map((message) => (message as OutgoingMessage | null)?.topic);
-      return withSpan(
-        () => sendSpan(topics),
-        async () => {
-          const common = { ...traceHeaders(), ...headers?.() };
-          const nextId = idsIn && (await idsIn(given));
-          let rows: StoredRow[] = [];
-          for (const [index, message] of list.entries()) {
-            const at = many ? `messages[${String(index)}]` : 'message';
-            const changes = new ValueChanges();
-            let row: StoredRow = toRow(message, at, ids, bounds, common, nextId, changes);
-            const kept = store.keep(message.payload);
-            if (kept !== undefined) row = { ...row, kept };
-            checkFields(message);
-            checkDelay(message);
-            if (slot !== undefined) checkLoggable(row, at);
-            rows.push(row);
-            if (schemas === undefined) changes.warn(row.topic, `${at}.payload`);
-            else await checkPayload(schemas, message, at, store.arrived(row), changes);
-          }
-          const givenIds = rows.map(({ id }) => id);
-          if (rows.some(({ onceForMs }) => onceForMs !== undefined))
-            rows = await withoutRepeats(store, tx, rows, runtime);
-          if (numbered) rows = await numberMessages((...args) => store.count(tx, ...args), rows, runtime);
-          await insert(tx, rows, order === 'commit');
-          return givenIds;
-        },
-      );
+      return callIn(given, (view) => publish(view, messages, given));
     },
     async status(connection) {
       if (stores !== undefined) return sessionStores(connection).admin.status();

@@ -8,6 +8,7 @@ import {
   optionNames,
   type Runtime,
 } from '@quorate/runtime';
+import { callWith } from '@quorate/sql/internal';
 import { calendarFromText, calendarOf, looksLikeAwsCron, optionsFromText } from '../core/calendar.js';
 import { calendarTextOf, type ScheduleState, setPaused, setSchedule } from '../core/schedule-state.js';
 import { OutboxError } from '../errors.js';
@@ -87,7 +88,7 @@ export function scheduleAdmin(
       setPaused(state, paused, row.now);
       await store.advance(tx, [progressOf(id, bounded(id, state))]);
     });
-  return {
+  const admin: ScheduleAdmin<Topics, unknown> = {
     async set(id, schedule: ScheduleTimes & TargetOptions, options) {
       const { cron, everyMs } = optionNames('schedule', schedule, MEMBERS);
       if (cron !== undefined && looksLikeAwsCron(identifierOption('schedule.cron', cron)))
@@ -153,6 +154,14 @@ export function scheduleAdmin(
       const first = await store.first();
       return first === undefined || first.dueAt > first.now ? [] : problemsAt(context, first.now, 100);
     },
+  };
+  const { pin } = remover.store;
+  return {
+    ...admin,
+    set: (id, schedule, options) => callWith(options, pin, (own) => admin.set(id, schedule, own)),
+    pause: (id, options) => callWith(options, pin, (own) => admin.pause(id, own)),
+    resume: (id, options) => callWith(options, pin, (own) => admin.resume(id, own)),
+    remove: (id, options) => callWith(options, pin, (own) => admin.remove(id, own)),
   };
 }
 

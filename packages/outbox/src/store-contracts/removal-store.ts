@@ -16,6 +16,8 @@ export interface RemovalStore {
   readonly marks: PausedTopicStore;
   /** The same store in a caller's transaction. Throws if `tx` is none. */
   in(tx: unknown): RemovalStore;
+  /** The transaction that a caller's session has now, if a session can have another one later. */
+  readonly pin?: (tx: unknown) => unknown;
   /** Whether nothing can be written beside a caller's transaction, as on SQLite. */
   readonly hasOneWriter?: boolean;
   /** The relays that may be running handlers. A relay that is not listed reads the marks before it starts one. */

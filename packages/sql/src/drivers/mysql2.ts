@@ -1,8 +1,8 @@
+import type { Socket } from 'node:net';
 import { asError, deferred, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { isBytes, reportUnknownOptions, withDeadline } from '@quorate/runtime/internal';
 import {
   type Dialect,
-  adoptTransaction,
   createDatabase,
   type DatabaseOptions,
   isDeadlock,
@@ -20,6 +20,7 @@ import {
   type TransactionOptions,
 } from '@quorate/sql';
 import {
+  adoptWatched,
   beginStatements,
   borrowConnection,
   checkedConnection,
@@ -31,6 +32,7 @@ import {
   sharedSpare,
   sqlConnection,
   tracedToCaller,
+  watchMysql,
 } from '@quorate/sql/internal';
 import { sharedPoolOf, sparePoolOf } from './mysql2-spare.js';
 import {
@@ -121,7 +123,11 @@ export function mysqlTransaction(
     );
   }
   const run = runOn(given);
-  return adoptTransaction(connection, { dialect: 'mysql', run: (_, text, values) => run(text, values) });
+  return adoptWatched(connection, {
+    dialect: 'mysql',
+    run: (_, text, values) => run(text, values),
+    enterCall: (call) => watchMysql(given).add(call),
+  });
 }
 
 /**
@@ -139,7 +145,8 @@ export function mysqlPoolOn<Pool extends object = MysqlPool>(tx: SqlTransaction<
 export function mysqlConnection(
   client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
 ): SqlTransaction {
-  return checkedConnection('mysql', runOn(withPromises(client)));
+  const given = withPromises(client);
+  return checkedConnection('mysql', runOn(given), (call) => watchMysql(given).add(call));
 }
 
 function withPromises<Client extends MysqlQueryable>(client: Client | MysqlCallbackClient<Client>): Client {
@@ -158,7 +165,7 @@ function isPool(client: MysqlPool | MysqlConnection): client is MysqlPool {
  * Runs statements through the callback interface inside the promises. The wrapper captures a stack trace for each
  * statement, which takes longer than everything else the client does for a small one.
  */
-function runOn(client: MysqlQueryable): RunStatement {
+function runOn(client: MysqlQueryable, unanswered?: Set<(error: unknown) => void>): RunStatement {
   const inside = callbacksOf(client);
   return (text, values) => {
     const call = driverCallOf(values);
@@ -173,11 +180,13 @@ function runOn(client: MysqlQueryable): RunStatement {
     }
     const { promise, resolve, reject } = deferred<unknown>();
     const settle: Done = (error, result) => {
+      unanswered?.delete(reject);
       if (error) reject(error);
       else resolve(result);
     };
     if (bound === undefined) inside.query(statement, settle);
     else executePrepared(inside, statement, bound, settle);
+    unanswered?.add(reject);
     return tracedToCaller(promise.then(resultOf));
   };
 }
@@ -306,7 +315,8 @@ function session(client: MysqlConnection, lender?: Lender): Session {
     if ((error as { readonly fatal?: unknown } | undefined)?.fatal === true) hear(asError(error));
     throw error;
   };
-  const send = runOn(client);
+  const unanswered = new Set<(error: unknown) => void>();
+  const send = runOn(client, unanswered);
   const connection = sqlConnection('mysql', (text, values) =>
     // The driver would only say that the connection is closed.
     lost === undefined ? send(text, values).catch(failed) : Promise.reject(lost),
@@ -360,6 +370,16 @@ function session(client: MysqlConnection, lender?: Lender): Session {
         // It may still have to say why it ended, so it is listened to on.
         client.destroy();
         destroySocketSoon(client);
+        // After `destroy()`, the driver tells no statement that its answer will never come.
+        (client as { readonly connection?: { readonly stream?: Socket } }).connection?.stream?.once(
+          'close',
+          () => {
+            for (const reject of unanswered)
+              reject(
+                new Error('the connection was closed before the answer came', { cause: broken ?? lost }),
+              );
+          },
+        );
       }
     },
   };

@@ -1,16 +1,16 @@
 import { InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
-import {
-  type Dialect,
-  adoptTransaction,
-  type DatabaseOptions,
-  type RunStatement,
-  type Session,
-  type SparePool,
-  type SqlDatabase,
-  type SqlTransaction,
+import type {
+  Dialect,
+  DatabaseOptions,
+  RunStatement,
+  Session,
+  SparePool,
+  SqlDatabase,
+  SqlTransaction,
 } from '@quorate/sql';
 import {
+  adoptWatched,
   beginStatements,
   borrowConnection,
   checkedConnection,
@@ -22,6 +22,7 @@ import {
   sharedSpare,
   SPARE_CONNECTIONS,
   sqlConnection,
+  watchQuery,
 } from '@quorate/sql/internal';
 import { cancelStatementOf } from './pg-cancel.js';
 import {
@@ -98,9 +99,10 @@ export function pgTransaction(client: PgClient | PgPoolClient): SqlTransaction {
   if (isPool(client)) throw notBegun(client);
   const { getTransactionStatus } = client as { getTransactionStatus?: () => string | null };
   if (getTransactionStatus?.call(client) === 'I') throw notBegun(client);
-  return adoptTransaction(client, {
+  return adoptWatched(client, {
     dialect: 'postgres',
     run: (_, text, values) => runOn(client)(text, values),
+    enterCall: (call) => watchQuery(client, 'postgres').add(call),
   });
 }
 
@@ -118,7 +120,7 @@ export function pgPoolOn<Pool extends object = PgPool>(tx: SqlTransaction<Dialec
 /** @deprecated Use `pgTransaction` for a client on which you have begun a transaction, and else `pgDatabase`. */
 export function pgConnection(client: PgQueryable): SqlTransaction {
   checkClient(client);
-  return checkedConnection('postgres', runOn(client));
+  return checkedConnection('postgres', runOn(client), (call) => watchQuery(client, 'postgres').add(call));
 }
 
 function notBegun(client: unknown): InvalidOptionError {

@@ -1,7 +1,6 @@
 import { InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
 import {
-  adoptTransaction,
   createDatabase,
   type DatabaseOptions,
   type RunStatement,
@@ -10,12 +9,14 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import {
+  adoptWatched,
   arraysAsText,
   beginStatements,
   borrowConnection,
   ownNames,
   PING_TIMEOUT_MS,
   sqlConnection,
+  watchPostgres,
   withOwnNames,
 } from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
@@ -82,9 +83,10 @@ export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions =
 export function postgresTransaction(sql: PostgresTransaction): SqlTransaction {
   if (typeof (sql as Partial<PostgresTransaction> | undefined)?.savepoint !== 'function')
     throw new InvalidOptionError('sql', sql, 'a transaction of postgres, as in sql.begin((sql) => ...)');
-  return adoptTransaction(sql, {
+  return adoptWatched(sql, {
     dialect: 'postgres',
     run: (client, text, values) => runOn(client)(text, values),
+    enterCall: (call) => watchPostgres(sql)?.add(call),
     nest: async <T>(client: PostgresTransaction, work: (inner: PostgresTransaction) => Promise<T>) =>
       (await client.savepoint(work as never)) as T,
   });

@@ -1,12 +1,15 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import type { Dialect, ServerDialect, SqlTransaction, StatementResult } from '@quorate/sql';
 import {
-  adoptTransaction,
-  type Dialect,
-  type ServerDialect,
-  type SqlTransaction,
-  type StatementResult,
-} from '@quorate/sql';
-import { arraysAsText, dialectOfSyntax, ormDialect } from '@quorate/sql/internal';
+  adoptWatched,
+  arraysAsText,
+  dialectOfSyntax,
+  type OpenCalls,
+  ormDialect,
+  watchMysql,
+  watchPostgres,
+  watchQuery,
+} from '@quorate/sql/internal';
 import { type SQL, sql } from 'drizzle-orm';
 
 /** A transaction of Drizzle on any of its drivers for PostgreSQL, MySQL or MariaDB. */
@@ -26,15 +29,25 @@ export function drizzleTransaction(tx: DrizzleTransaction, dialect?: ServerDiale
   if (typeof (tx as Partial<DrizzleTransaction> | undefined)?.rollback !== 'function')
     throw new InvalidOptionError('tx', tx, 'a transaction of Drizzle, as in db.transaction((tx) => ...)');
   const spoken = ormDialect(dialect, dialectOf(tx));
-  return adoptTransaction(tx, {
+  return adoptWatched(tx, {
     dialect: spoken,
     async run(client, text, values) {
       const parameters = spoken === 'postgres' ? arraysAsText(values) : (values ?? []);
-      return resultOf(await client.execute(withParameters(text, spoken, parameters)));
+      // `then` sends the statement at once. With `await` alone, a rollback could get ahead of it.
+      return await client.execute(withParameters(text, spoken, parameters)).then(resultOf);
     },
+    enterCall: (call) => watchDriver(tx, spoken)?.add(call),
     nest: async <T>(client: DrizzleTransaction, work: (inner: DrizzleTransaction) => Promise<T>) =>
       (await client.transaction(work as never)) as T,
   });
+}
+
+/** Drizzle ends a transaction through the connection of its driver. */
+function watchDriver(tx: DrizzleTransaction, dialect: ServerDialect): OpenCalls | undefined {
+  const client = (tx as { readonly session?: { readonly client?: object } }).session?.client;
+  if (client === undefined) return undefined;
+  if ('unsafe' in client) return watchPostgres(client as never);
+  return dialect === 'mysql' ? watchMysql(client) : watchQuery(client, dialect);
 }
 
 /** Told by how Drizzle writes a name and a parameter, which no bundler changes. */

@@ -1,12 +1,14 @@
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
+import type { Dialect, RunStatement, ServerDialect, SqlTransaction, StatementResult } from '@quorate/sql';
 import {
-  type Dialect,
-  adoptTransaction,
-  type RunStatement,
-  type SqlTransaction,
-  type StatementResult,
-} from '@quorate/sql';
-import { arraysAsText, LentMysqlClient, LentPgClient } from '@quorate/sql/internal';
+  adoptWatched,
+  arraysAsText,
+  intercept,
+  LentMysqlClient,
+  LentPgClient,
+  type OpenCalls,
+  watchOf,
+} from '@quorate/sql/internal';
 
 /** A transaction of Knex. */
 export interface KnexTransaction {
@@ -27,12 +29,24 @@ export function knexTransaction(trx: KnexTransaction): SqlTransaction {
       trx,
       'an open transaction of Knex, as in knex.transaction((trx) => ...)',
     );
-  const mysql = trx.client.dialect.startsWith('mysql');
-  const run = mysql ? runOnMysql(trx) : runOnPostgres(trx);
-  return adoptTransaction(trx, {
-    dialect: mysql ? 'mysql' : 'postgres',
+  const dialect = trx.client.dialect.startsWith('mysql') ? 'mysql' : 'postgres';
+  const run = dialect === 'mysql' ? runOnMysql(trx) : runOnPostgres(trx);
+  return adoptWatched(trx, {
+    dialect,
     run: (_, text, values) => run(text, values),
+    enterCall: (call) => watchKnex(trx, dialect).add(call),
   });
+}
+
+/** Knex refuses a late statement by itself, but its commit would cut a call in half. */
+function watchKnex(trx: KnexTransaction, dialect: ServerDialect): OpenCalls {
+  const watch = watchOf(trx, dialect);
+  const ends = trx as KnexTransaction & { rollback(error: Error): unknown };
+  intercept(trx, 'rollback', (proceed) => watch.pass('rollback', proceed));
+  intercept(trx, 'commit', (proceed) =>
+    watch.pass('commit', (error) => (error ? ends.rollback(error) : proceed())),
+  );
+  return watch.calls;
 }
 
 /** An instance of Knex, whose transactions are of the type `Trx`. */

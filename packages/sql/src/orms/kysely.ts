@@ -1,7 +1,10 @@
 import { InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, type Dialect, type ServerDialect, type SqlTransaction } from '@quorate/sql';
-import { arraysAsText, dialectOfSyntax, ormDialect } from '@quorate/sql/internal';
-import type { CompiledQuery, Transaction } from 'kysely';
+import type { Dialect, ServerDialect, SqlTransaction } from '@quorate/sql';
+import { adoptWatched, arraysAsText, dialectOfSyntax, ormDialect } from '@quorate/sql/internal';
+import type { Transaction } from 'kysely';
+import { KyselyConnection } from './kysely-connection.js';
+
+const connections = new WeakMap<object, Pick<KyselyConnection<unknown>, 'add' | 'run'>>();
 
 /**
  * A Kysely transaction, for every function of this toolkit that takes a transaction.
@@ -20,11 +23,14 @@ export function kyselyTransaction<Tables>(trx: Transaction<Tables>, dialect?: Se
   // Plugins rename columns and parse values.
   const plain = trx.withoutPlugins();
   const spoken = ormDialect(dialect, dialectOf(plain));
-  return adoptTransaction(trx, {
+  const connection = connections.get(trx) ?? new KyselyConnection(plain, spoken);
+  connections.set(trx, connection);
+  return adoptWatched(trx, {
     dialect: spoken,
+    enterCall: (call) => connection.add(call),
     async run(_, text, values) {
       const parameters = spoken === 'postgres' ? arraysAsText(values) : [...(values ?? [])];
-      const { rows, numAffectedRows } = await plain.executeQuery(rawQuery(text, parameters));
+      const { rows, numAffectedRows } = await connection.run(text, parameters);
       // Kysely leaves the number out for statements that change nothing.
       return { rows, rowCount: numAffectedRows === undefined ? rows.length : Number(numAffectedRows) };
     },
@@ -38,14 +44,4 @@ function dialectOf<Tables>(trx: Transaction<Tables>): Dialect | undefined {
     .where('b', '=', 0)
     .compile();
   return dialectOfSyntax(/from (\S+)/.exec(sql)?.[1], sql.split(' ').at(-1));
-}
-
-/** The same as `CompiledQuery.raw` of Kysely, which may not be installed where another library brings its own. */
-function rawQuery(sql: string, parameters: readonly unknown[]): CompiledQuery {
-  return {
-    sql,
-    parameters,
-    query: { kind: 'RawNode', sqlFragments: [sql], parameters: [] },
-    queryId: { queryId: 'quorate' },
-  };
 }

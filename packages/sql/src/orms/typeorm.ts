@@ -1,6 +1,14 @@
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, type Dialect, type SqlTransaction } from '@quorate/sql';
-import { arraysAsText, LentMysqlClient, LentPgClient } from '@quorate/sql/internal';
+import type { Dialect, SqlTransaction } from '@quorate/sql';
+import {
+  adoptWatched,
+  arraysAsText,
+  intercept,
+  LentMysqlClient,
+  LentPgClient,
+  watchOf,
+  watchQuery,
+} from '@quorate/sql/internal';
 
 /** The `EntityManager` of a TypeORM transaction. */
 export interface TypeormManager {
@@ -34,13 +42,24 @@ export function typeormTransaction(manager: TypeormManager): SqlTransaction {
     );
   }
   const mysql = /mysql|mariadb/.test(manager.connection.options.type);
-  return adoptTransaction(runner, {
-    dialect: mysql ? 'mysql' : 'postgres',
+  const dialect = mysql ? 'mysql' : 'postgres';
+  return adoptWatched(runner, {
+    dialect,
+    enterCall(call) {
+      watchQuery(runner, dialect).add(call);
+      intercept(runner, 'release', (proceed) => {
+        watchOf(runner, dialect).keepOrder();
+        return proceed();
+      });
+    },
     async run(_, text, values) {
       const parameters = mysql ? [...(values ?? [])] : arraysAsText(values);
       // `manager.query` would return the rows without their number.
-      const { records, affected } = await runner.query(text, parameters, true);
-      return { rows: Array.isArray(records) ? (records as unknown[]) : [], rowCount: affected };
+      const result: TypeormResult & { readonly raw?: unknown } = await runner.query(text, parameters, true);
+      const { records, affected, raw } = result;
+      // On MySQL, a select has no such number.
+      const rowCount = affected === undefined && mysql && Array.isArray(raw) ? raw.length : affected;
+      return { rows: Array.isArray(records) ? (records as unknown[]) : [], rowCount };
     },
   });
 }

@@ -17,7 +17,7 @@ import {
   type SqlRow,
   type SqlTransaction,
 } from '@quorate/sql';
-import { databaseOption, transactionOption } from '@quorate/sql/internal';
+import { callIn, databaseOption, transactionOption } from '@quorate/sql/internal';
 import { clearTables } from '../tables/clear-tables.js';
 import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from '../contract.js';
 import { copyWriter } from './copy-writer.js';
@@ -285,11 +285,13 @@ export function sqlTable(options: TableOptions): SqlTable {
     apply(changes, outer) {
       if (outer === undefined) return write(changes, merge);
       transactionOption('tx', outer, db.dialect);
-      return outer
-        .savepoint((tx) =>
-          borrowingSettings(tx, () => toWrite(tx, (target) => mergeInto(tx, target, changes, merge))),
-        )
-        .catch(explainConstraint);
+      return callIn(outer, (own) =>
+        own
+          .savepoint((tx) =>
+            borrowingSettings(tx, () => toWrite(tx, (target) => mergeInto(tx, target, changes, merge))),
+          )
+          .catch(explainConstraint),
+      );
     },
     repair: (changes) => write(changes, 'version'),
     digests: () =>

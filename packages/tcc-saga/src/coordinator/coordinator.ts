@@ -25,6 +25,7 @@ import {
   ValueChanges,
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
+import { callWith } from '@quorate/sql/internal';
 import type {
   BeginOptions,
   BeginResult,
@@ -216,6 +217,7 @@ class TccCoordinator implements Coordinator<Transaction> {
     this[INTERNALS] = {
       ...{ coordinator: this, runtime, worker },
       observers: this.#observers,
+      pin: backend.pin,
       taskQueues: this.#taskQueues,
       laterBegins: laterBegins(this.#begins, this.#taskQueues),
       survey: () => backend.survey?.(limits),
@@ -272,7 +274,7 @@ class TccCoordinator implements Coordinator<Transaction> {
     extra?: unknown,
   ): Promise<BeginResult> {
     reportExtraArgument(extra, 'a saga takes its options beside the input, as in begin(saga, { input, tx })');
-    return begin(this.#begins, definition, options);
+    return callWith(options, this.#backend.pin, (own) => begin(this.#begins, definition, own));
   }
 
   async status(id: string): Promise<Instance | undefined> {
@@ -331,47 +333,56 @@ class TccCoordinator implements Coordinator<Transaction> {
     return this.#signal(id, name, ...signalArguments(payload, options));
   }
 
-  async #signal(
+  #signal(
     id: string,
     name: string,
     payload: unknown,
-    options: SignalOptions<Transaction> = {},
+    given: SignalOptions<Transaction> = {},
     check?: (found: StoredInstance) => void,
   ): Promise<void> {
-    identifierOption('name', name);
-    const { dedupeKey, ...rest } = optionNames('options', options, { by: true, tx: true, dedupeKey: true });
-    const key = dedupeKey !== undefined && { key: signalKey(name, dedupeKey) };
-    const changes = new ValueChanges();
-    await this.#post(id, { signal: storedSignal(name, payload, changes), ...key }, rest, (found) => {
-      check?.(found);
-      checkSignal(found, name, this.#definitions.of(found));
-      changes.warn(found.definition, `the payload of signal ${name}`);
+    return callWith(given, this.#backend.pin, async (options) => {
+      identifierOption('name', name);
+      const { dedupeKey, ...rest } = optionNames('options', options, { by: true, tx: true, dedupeKey: true });
+      const key = dedupeKey !== undefined && { key: signalKey(name, dedupeKey) };
+      const changes = new ValueChanges();
+      await this.#post(id, { signal: storedSignal(name, payload, changes), ...key }, rest, (found) => {
+        check?.(found);
+        checkSignal(found, name, this.#definitions.of(found));
+        changes.warn(found.definition, `the payload of signal ${name}`);
+      });
     });
   }
 
-  async cancel(id: string, options?: MessageOptions<Transaction>): Promise<void> {
-    if (!(await this.#taskQueues.cancel(undefined, id, options)))
-      await this.#order(id, { type: 'cancel' }, options);
+  cancel(id: string, given?: MessageOptions<Transaction>): Promise<void> {
+    return callWith(given, this.#backend.pin, async (options) => {
+      if (!(await this.#taskQueues.cancel(undefined, id, options)))
+        await this.#order(id, { type: 'cancel' }, options);
+    });
   }
 
-  async retry(id: string, options?: MessageOptions<Transaction>): Promise<void> {
-    try {
-      await this.#order(id, { type: 'retry' }, options);
-    } catch (error) {
-      const mayHaveFailed = error instanceof SagaNotFoundError && this.#store.queues !== undefined;
-      if (!mayHaveFailed || (await this.#taskQueues.retry(undefined, id, options)) !== 'retried') throw error;
-    }
+  retry(id: string, given?: MessageOptions<Transaction>): Promise<void> {
+    return callWith(given, this.#backend.pin, async (options) => {
+      try {
+        await this.#order(id, { type: 'retry' }, options);
+      } catch (error) {
+        const mayHaveFailed = error instanceof SagaNotFoundError && this.#store.queues !== undefined;
+        if (!mayHaveFailed || (await this.#taskQueues.retry(undefined, id, options)) !== 'retried')
+          throw error;
+      }
+    });
   }
 
-  async skip(id: string, step: string, options?: MessageOptions<Transaction>): Promise<void> {
-    await this.#post(
-      id,
-      { order: { type: 'skip', step: identifierOption('step', step) } },
-      options,
-      async (found) => {
-        checkSkip(await withSteps(this.#store, found), step);
-      },
-    );
+  skip(id: string, step: string, given?: MessageOptions<Transaction>): Promise<void> {
+    return callWith(given, this.#backend.pin, async (options) => {
+      await this.#post(
+        id,
+        { order: { type: 'skip', step: identifierOption('step', step) } },
+        options,
+        async (found) => {
+          checkSkip(await withSteps(this.#store, found), step);
+        },
+      );
+    });
   }
 
   async forceEnd(id: string, options: ForceEndOptions): Promise<void> {

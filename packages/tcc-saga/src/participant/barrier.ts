@@ -10,6 +10,7 @@ import {
   transactionOption,
   withRights,
   withSchema,
+  workIn,
 } from '@quorate/sql/internal';
 import type { BarrierCall, IdentifiedCall } from './barrier-call.js';
 import {
@@ -59,13 +60,14 @@ export function barrier<T>(
   call: BarrierCall | IdentifiedCall,
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>>;
-export async function barrier<T>(
+export function barrier<T>(
   tx: SqlTransaction<Dialect>,
   call: BarrierCall | IdentifiedCall,
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>> {
-  transactionOption('tx', tx, ...DIALECTS);
-  return guard(SQL_BARRIER, tx, call, () => work());
+  return workIn(tx, async (own) =>
+    guard(SQL_BARRIER, transactionOption('tx', own, ...DIALECTS), call, () => work()),
+  );
 }
 
 /**

@@ -20,6 +20,8 @@ export interface Backend<Tx = Transaction> {
   store(options: StoreOptions, signal?: AbortSignal): Store<Tx, Tx>;
   /** Throws unless a caller's `tx` is a transaction that the store takes. */
   readonly checkTransaction: (tx: unknown) => unknown;
+  /** The transaction that a caller's session has now, if a session can have another one later. */
+  readonly pin?: (tx: unknown) => unknown;
   /** The buckets of rate limits. Without them, nothing is limited. */
   buckets?(options: StoreOptions, signal: AbortSignal): LimitStore;
   /** The buckets of a store that limits only tasks. */

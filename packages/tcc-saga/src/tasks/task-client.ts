@@ -1,6 +1,7 @@
 /** The client of a task: a job queue on the rows of one definition. */
 import { InvalidOptionError } from '@quorate/runtime';
 import { reportExtraArgument } from '@quorate/runtime/internal';
+import { callWith } from '@quorate/sql/internal';
 import { progressOf, snapshots } from '../clients/snapshots.js';
 import { internalsOf } from '../coordinator/client/internals.js';
 import type { Coordinator } from '../coordinator/contract.js';
@@ -24,7 +25,7 @@ export function taskClient<Input, Result, Progress, Tx>(
   coordinator: Coordinator<Tx>,
   task: Task<Input, Result, Progress> | TaskDeclaration<Input, Result, Progress>,
 ): TaskClient<Input, Result, Progress, Tx> {
-  const { observers, taskQueues: queues } = internalsOf(coordinator);
+  const { observers, taskQueues: queues, pin } = internalsOf(coordinator);
   if ((task as Partial<Task> | undefined)?.isTask !== true)
     throw new InvalidOptionError('task', task, 'made by defineTask() or declareTask()');
   const { name } = task;
@@ -47,15 +48,15 @@ export function taskClient<Input, Result, Progress, Tx>(
   const client: TaskClient = {
     begin(options, extra?: unknown) {
       reportExtraArgument(extra, 'a task takes its options beside the input, as in begin({ input, tx })');
-      return queues.begin(task, options);
+      return callWith(options, pin, (own) => queues.begin(task, own));
     },
-    beginMany: (tasks, options) => queues.beginMany(task, tasks, options),
-    remove: (id, options) => queues.remove(name, id, options),
-    clear: (options) => queues.clear(name, options),
-    delete: (filter, options) => queues.delete(name, filter, options),
-    retry: (id, options) => queues.retry(name, id, options),
-    pause: (options) => queues.setPaused(name, true, options),
-    resume: (options) => queues.setPaused(name, false, options),
+    beginMany: (tasks, options) => callWith(options, pin, (own) => queues.beginMany(task, tasks, own)),
+    remove: (id, options) => callWith(options, pin, (own) => queues.remove(name, id, own)),
+    clear: (options) => callWith(options, pin, (own) => queues.clear(name, own)),
+    delete: (filter, options) => callWith(options, pin, (own) => queues.delete(name, filter, own)),
+    retry: (id, options) => callWith(options, pin, (own) => queues.retry(name, id, own)),
+    pause: (options) => callWith(options, pin, (own) => queues.setPaused(name, true, own)),
+    resume: (options) => callWith(options, pin, (own) => queues.setPaused(name, false, own)),
     isPaused: () => queues.isPaused(name),
     count: (filter) => queues.count(name, filter),
     watch,
@@ -93,10 +94,11 @@ export function taskClient<Input, Result, Progress, Tx>(
       const why = whyFailed(reason, errors[TASK_STEP] ?? errors['']);
       throw new TccSagaError('TASK_FAILED', `${nameOfTask(name, id)} failed: ${String(why)}`);
     },
-    async cancel(id, options = {}) {
-      if (await queues.cancel(name, id, options)) return;
-      await observers.post(id, { order: { type: 'cancel' } }, options, (found) => checkName(name, found));
-    },
+    cancel: (id, given = {}) =>
+      callWith(given, pin, async (options) => {
+        if (await queues.cancel(name, id, options)) return;
+        await observers.post(id, { order: { type: 'cancel' } }, options, (found) => checkName(name, found));
+      }),
   };
   return client as TaskClient<Input, Result, Progress, Tx>;
 }

@@ -2,11 +2,13 @@
 import { identifierOption, optionNames, type QueueAddress } from '@quorate/runtime';
 import { isObject } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
+import { callWith } from '@quorate/sql/internal';
 import type { Session } from '../../database/event-database.js';
 import { markedQueues } from '../../messages/queue-marks.js';
 import { isMark } from '../../messages/removal-marks.js';
 import { rowIdOf } from '../../messages/route.js';
 import type { PausedTopicStore } from '../../store-contracts/paused-topic-store.js';
+import type { RemovalStore } from '../../store-contracts/removal-store.js';
 import { allowRemoval, type Remover, removeWaiting } from './removal.js';
 
 /** Options of the calls that remove messages. */
@@ -94,17 +96,22 @@ export function topicAdminOf(
       (await removeWaiting(remover, { topic: queue }, options?.tx)).removed,
     allowRemoval: ({ queue }) => allowRemoval(remover, queue),
   };
-  return withTopicNames(admin, async (topic, { tx }) => {
-    if (handles?.(topic) === true) return [topic];
-    const entries = await (tx === undefined ? store : remover.store.in(tx).marks).list();
-    return [topic, ...markedQueues(entries, topic, service).values()];
-  });
+  return withTopicNames(
+    admin,
+    async (topic, { tx }) => {
+      if (handles?.(topic) === true) return [topic];
+      const entries = await (tx === undefined ? store : remover.store.in(tx).marks).list();
+      return [topic, ...markedQueues(entries, topic, service).values()];
+    },
+    remover.store.pin,
+  );
 }
 
 /** Checks the arguments of each operation, and applies it to all queues that its name or address covers. */
 export function withTopicNames(
   admin: QueueAdmin,
   queuesOf: (topic: string, use: NameUse) => Promise<readonly string[]>,
+  pin?: RemovalStore['pin'],
 ): TopicAdmin {
   async function covered(topic: string | QueueAddress, use: NameUse = {}): Promise<QueueAddress[]> {
     if (isObject(topic) && 'queue' in topic) return [{ queue: identifierOption('topic.queue', topic.queue) }];
@@ -118,20 +125,22 @@ export function withTopicNames(
       for (const address of await covered(topic, { resumes: true })) await admin.resume(address);
     },
     paused: () => admin.paused(),
-    async remove(topic, id, options = {}) {
-      const { tx } = optionNames('options', options, { tx: true });
-      identifierOption('id', id);
-      const answers = new Set<string>();
-      for (const address of await covered(topic, { tx }))
-        answers.add(await admin.remove(address, id, { tx }));
-      return answers.has('running') ? 'running' : answers.has('removed') ? 'removed' : 'missing';
-    },
-    async clear(topic, options = {}) {
-      const { tx } = optionNames('options', options, { tx: true });
-      let removed = 0;
-      for (const address of await covered(topic, { tx })) removed += await admin.clear(address, { tx });
-      return removed;
-    },
+    remove: (topic, id, given = {}) =>
+      callWith(given, pin, async (options) => {
+        const { tx } = optionNames('options', options, { tx: true });
+        identifierOption('id', id);
+        const answers = new Set<string>();
+        for (const address of await covered(topic, { tx }))
+          answers.add(await admin.remove(address, id, { tx }));
+        return answers.has('running') ? 'running' : answers.has('removed') ? 'removed' : 'missing';
+      }),
+    clear: (topic, given = {}) =>
+      callWith(given, pin, async (options) => {
+        const { tx } = optionNames('options', options, { tx: true });
+        let removed = 0;
+        for (const address of await covered(topic, { tx })) removed += await admin.clear(address, { tx });
+        return removed;
+      }),
     async allowRemoval(topic) {
       for (const address of await covered(topic)) await admin.allowRemoval(address);
     },

@@ -1,6 +1,7 @@
 /** The way from a coordinator, which is all that a client or `quorate` gets, to its parts. */
 import { InvalidOptionError, type Runtime } from '@quorate/runtime';
 import type { SagaSurvey } from '../../operations/survey.js';
+import type { Backend } from '../../stores/saga-stores.js';
 import type { Worker } from '../worker/worker.js';
 import type { LaterBegins } from './later-begins.js';
 import type { Observers } from './observers.js';
@@ -16,6 +17,7 @@ export interface Internals {
   readonly runtime: Runtime;
   readonly observers: Observers;
   readonly taskQueues: TaskQueues;
+  readonly pin: Backend['pin'];
   readonly laterBegins: LaterBegins;
   readonly worker: Pick<Worker, 'stopClaiming' | 'shutdown'>;
   /** Undefined if the store has no survey. */

@@ -1,0 +1,109 @@
+/**
+ * Sees the end of a transaction that the user's client controls. No client announces it in time: by its answer, our next statement
+ * is already in the queue behind it. So the method through which the end passes is wrapped, on the connection that the user gave us.
+ */
+import { AsyncResource } from 'node:async_hooks';
+import { deferred, systemRuntime } from '@quorate/runtime';
+import { processWide } from '@quorate/runtime/internal';
+import type { ServerDialect } from '../contract.js';
+import { transactionControl } from '../core/transaction-control.js';
+import { TransactionAbortedError } from '../errors.js';
+import { OpenCalls, sendingCall } from './open-calls.js';
+
+type Method = (...parameters: unknown[]) => unknown;
+
+/** Runs in place of a method. `proceed` calls the method with `parameters`. */
+type Interceptor = (proceed: () => unknown, parameters: unknown[], receiver: unknown) => unknown;
+
+const wrappers = /* @__PURE__ */ processWide('sql#wrappedMethods', () => new WeakSet<Method>());
+const watches = /* @__PURE__ */ processWide('sql#clientWatches', () => new WeakMap<object, ClientWatch>());
+
+/** Wraps a method of one object, unless it is wrapped already. */
+export function intercept(target: object, name: string, interceptor: Interceptor): void {
+  // Not `target[name]`: the user's proxy may answer with a function that calls our wrapper.
+  const own = Object.getOwnPropertyDescriptor(target, name);
+  const find = (): Method =>
+    (own ? own.value : Reflect.get(Object(Object.getPrototypeOf(target)) as object, name, target)) as Method;
+  if (typeof find() !== 'function' || wrappers.has(find())) return;
+  const value = new Proxy(find(), {
+    apply: (_, receiver: unknown, parameters: unknown[]) =>
+      interceptor(() => find().apply(receiver, parameters), parameters, receiver),
+  });
+  wrappers.add(value);
+  Reflect.defineProperty(target, name, { configurable: true, writable: true, ...own, value });
+}
+
+/** The one watch of a connection. */
+export function watchOf(connection: object, dialect: ServerDialect): ClientWatch {
+  let watch = watches.get(connection);
+  if (watch === undefined) watches.set(connection, (watch = new ClientWatch(dialect)));
+  return watch;
+}
+
+/** The watch of a connection, if it has one. */
+export function findWatch(connection: object): ClientWatch | undefined {
+  return watches.get(connection);
+}
+
+/** Spares other statements the parser. */
+const MAY_CONTROL = /\b(commit|rollback|abort|savepoint|transaction|xa)\b|(^|;)\s*end\b/i;
+
+/** The open calls on a connection, and the commit that waits for them. */
+export class ClientWatch {
+  readonly calls: OpenCalls = new OpenCalls();
+  readonly #dialect: ServerDialect;
+  #heldCommit: ((error?: Error) => void) | undefined;
+
+  constructor(dialect: ServerDialect) {
+    this.#dialect = dialect;
+  }
+
+  /** Notes a statement that the client is about to send. Returns true for a commit that should wait: see {@link hold}. */
+  note(text: unknown): boolean {
+    const isIdle = this.calls.isEmpty && this.#heldCommit === undefined;
+    if (isIdle || typeof text !== 'string' || !MAY_CONTROL.test(text)) return false;
+    for (const { kind, name = '' } of transactionControl(this.#dialect, text)) {
+      if (kind === 'savepoint') this.calls.noteSavepoint(name);
+      else if (kind === 'rollback-to') this.calls.rollBack(name);
+      else if (kind === 'rollback' || kind === 'commit' || kind === 'two-phase') {
+        this.#sendCommit();
+        if (kind === 'rollback') this.calls.rollBack();
+        else if (this.calls.delaysCommit) return true;
+        else this.calls.clear();
+      }
+    }
+    return false;
+  }
+
+  /** Sends a commit when the calls have ended. `send` gets an error for the user if a call has spoiled the transaction. */
+  hold(send: (error?: Error) => void): void {
+    const held = (this.#heldCommit = AsyncResource.bind(send));
+    void this.calls.finish(systemRuntime).then((failure) => {
+      if (this.#heldCommit !== held) return;
+      this.#sendCommit(failure === undefined ? undefined : new TransactionAbortedError(failure));
+    });
+  }
+
+  /** {@link note} and {@link hold} for a method that returns a promise. */
+  pass(text: unknown, send: (error?: Error) => unknown): unknown {
+    if (!this.note(text)) return send();
+    const { promise, resolve, reject } = deferred<unknown>();
+    this.hold((error) => {
+      new Promise((sent) => sent(send(error))).then(error ? () => reject(error) : resolve, reject);
+    });
+    return promise;
+  }
+
+  /** Ends the wait of a commit when the user goes on without awaiting it. Nothing of the user's may overtake the commit. */
+  keepOrder(): void {
+    if (sendingCall() === undefined) this.#sendCommit();
+  }
+
+  #sendCommit(error?: Error): void {
+    const send = this.#heldCommit;
+    if (send === undefined) return;
+    this.#heldCommit = undefined;
+    this.calls.clear();
+    send(error);
+  }
+}

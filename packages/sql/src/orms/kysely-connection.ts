@@ -1,0 +1,112 @@
+/**
+ * The connection under a transaction of Kysely. Statements take turns on it, but the `rollback` does not wait for its turn. So a
+ * call learns only in its turn whether it may still send.
+ */
+import { processWide } from '@quorate/runtime/internal';
+import type { ServerDialect } from '@quorate/sql';
+import { type Call, intercept, sendingCall, watchOf } from '@quorate/sql/internal';
+import type { CompiledQuery, DatabaseConnection, QueryResult, Transaction } from 'kysely';
+
+/** For each watched connection, whether its latest transaction was rolled back. */
+const rolledBack = /* @__PURE__ */ processWide('sql#kyselyRollbacks', () => new WeakMap<object, boolean>());
+
+type Result = Promise<QueryResult<unknown>>;
+
+/** See the top of this file. */
+export class KyselyConnection<Tables> {
+  readonly #trx: Transaction<Tables>;
+  readonly #dialect: ServerDialect;
+  /** Unknown until our first turn, which comes at once unless a statement is running. */
+  #connection: DatabaseConnection | undefined;
+  /** The calls that began before that turn. */
+  readonly #earlyCalls: Call[] = [];
+  #mayHaveMissedRollback = false;
+
+  constructor(trx: Transaction<Tables>, dialect: ServerDialect) {
+    this.#trx = trx;
+    this.#dialect = dialect;
+    // Not at once, because this turn would delay a statement that follows at once. An ended transaction refuses the turn.
+    queueMicrotask(() => {
+      if (this.#connection === undefined) this.#inTurn(() => Promise.resolve()).catch(() => undefined);
+    });
+  }
+
+  add(call: Call): void {
+    if (this.#connection === undefined) this.#earlyCalls.push(call);
+    else watchOf(this.#connection, this.#dialect).calls.add(call);
+  }
+
+  run(text: string, parameters: readonly unknown[]): Result {
+    const [query, call] = [rawQuery(text, parameters), sendingCall()];
+    if (call === undefined) return this.#inTurn((connection) => connection.executeQuery(query));
+    let sent: Result | undefined;
+    const send = (connection: DatabaseConnection): Result => (sent ??= this.#send(connection, call, query));
+    const turn = this.#inTurn(send);
+    if (!call.delaysCommit) return turn;
+    // A commit may have the turn while it waits for the call, as that of `startTransaction()` does.
+    const outOfTurn = call.whenAwaited().then(() => {
+      const connection = this.#connection;
+      return connection && watchOf(connection, this.#dialect).calls.has(call) ? send(connection) : turn;
+    });
+    return Promise.race([turn.catch(() => sent ?? turn), outOfTurn]);
+  }
+
+  async #send(connection: DatabaseConnection, call: Call, query: CompiledQuery): Result {
+    if (this.#mayHaveMissedRollback) {
+      // Once for each connection: when this is answered, so is a rollback before it, and Kysely knows.
+      await connection.executeQuery(rawQuery('select 1', []));
+      this.#mayHaveMissedRollback = false;
+      if (this.#saysRolledBack()) for (const early of this.#earlyCalls) early.abandon();
+    }
+    return call.send(() => connection.executeQuery(query));
+  }
+
+  #watch(connection: DatabaseConnection, hasWaited: boolean): void {
+    const watch = watchOf(connection, this.#dialect);
+    intercept(connection, 'executeQuery', (proceed, [query]) => {
+      const { sql } = query as CompiledQuery;
+      if (/^(rollback$|begin|start transaction)/i.test(sql)) rolledBack.set(connection, /^r/i.test(sql));
+      return watch.pass(sql, proceed);
+    });
+    const isRolledBack = rolledBack.get(connection);
+    rolledBack.set(connection, isRolledBack ?? false);
+    this.#connection = connection;
+    this.#mayHaveMissedRollback = hasWaited && isRolledBack === undefined && this.#earlyCalls.length > 0;
+    for (const call of this.#earlyCalls)
+      if (isRolledBack === true) call.abandon();
+      else this.add(call);
+  }
+
+  async #inTurn<T>(use: (connection: DatabaseConnection) => Promise<T>): Promise<T> {
+    let hasWaited = false;
+    const turn = this.#trx.getExecutor().provideConnection((connection) => {
+      if (this.#connection === undefined) this.#watch(connection, hasWaited);
+      return use(connection);
+    });
+    hasWaited = true;
+    return await turn;
+  }
+
+  /** Kysely tells this only by its error. */
+  #saysRolledBack(): boolean {
+    try {
+      this.#trx
+        .getExecutor()
+        .provideConnection(() => Promise.resolve())
+        .catch(() => undefined);
+      return false;
+    } catch (error) {
+      return String(error).includes('rolled back');
+    }
+  }
+}
+
+/** The same as `CompiledQuery.raw` of Kysely, which may not be installed where another library brings its own. */
+function rawQuery(sql: string, parameters: readonly unknown[]): CompiledQuery {
+  return {
+    sql,
+    parameters,
+    query: { kind: 'RawNode', sqlFragments: [sql], parameters: [] },
+    queryId: { queryId: 'quorate' },
+  };
+}
