@@ -5,6 +5,7 @@
 import { ACCOUNTS, type Fact, TICK_MS, type Witnessed } from './bank/protocol.js';
 import { BROKEN_LIMITS } from './limits.js';
 import type { Site } from './site.js';
+import { OWED_TASKS, WRONG_TASKS } from './tasks.js';
 
 /** A database with the bank's tables. */
 type Books = Pick<Site, 'engine' | 'sql'>;
@@ -23,6 +24,8 @@ export async function createTables(site: Books): Promise<void> {
     sent: `id ${ID} primary key, topic ${ID}, account int, seq int`,
     received: `${n}, id ${ID}`,
     fee: `${n}, tick_ms bigint`,
+    wish: `${n}, id ${ID}, task_id ${ID}, is_due int`,
+    printed: `${n}, id ${ID}, status ${ID}`,
     heartbeat: 'beat int primary key',
   };
   const witnessed: Record<keyof Witnessed, string> = {
@@ -31,6 +34,8 @@ export async function createTables(site: Books): Promise<void> {
     hold: `name ${ID}, fence bigint, asked_us bigint, from_us bigint, to_us bigint`,
     tick_run: `job ${ID}, tick_ms bigint, attempt int, from_us bigint`,
     partner_call: 'branch int, from_us bigint, to_us bigint',
+    print_run: `task_id ${ID}, printer int, due_us bigint, from_us bigint, to_us bigint`,
+    import_end: `name ${ID}, status ${ID}`,
     clock: 'true_us bigint, wall_ms bigint',
     taken_back: `kind ${ID}, id ${ID}`,
     loss: 'from_us bigint, to_us bigint',
@@ -75,6 +80,7 @@ const takenBack = (kind: string): string => `(select id from taken_back where ki
 const OWED = {
   'events without an effect': 'select id, topic from sent where id not in (select id from received)',
   'sagas without an end': 'select id, kind from orders where id not in (select order_id from outcome)',
+  ...OWED_TASKS,
 };
 
 /** What must never be. */
@@ -140,7 +146,7 @@ const WRONG = {
     where tick_ms > ${onWall('from_us')} + ${TICK_MS / 2} or mod(tick_ms, ${TICK_MS}) <> 0`,
 };
 
-/** The number of events and sagas that are not finished. */
+/** The number of events, sagas and tasks that are not finished. */
 export async function countOwed(site: Books): Promise<number> {
   const counts = Object.values(OWED).map((select) => `(select count(*) from (${select}) owed)`);
   const [row] = await site.sql(`select ${counts.join(' + ')} as total`);
@@ -151,7 +157,7 @@ export async function countOwed(site: Books): Promise<number> {
 export async function audit(site: Books, facts: readonly Fact[]): Promise<string[]> {
   await site.sql('begin', ...facts.map(insertOf), 'commit');
   const findings: string[] = [];
-  for (const [what, select] of Object.entries({ ...OWED, ...WRONG, ...BROKEN_LIMITS })) {
+  for (const [what, select] of Object.entries({ ...OWED, ...WRONG, ...WRONG_TASKS, ...BROKEN_LIMITS })) {
     const rows = await site.sql(select);
     if (rows.length > 0)
       findings.push(`${what}: ${rows.length}, such as ${JSON.stringify(rows.slice(0, EXAMPLES))}`);

@@ -72,7 +72,7 @@ export class Fleet implements AsyncDisposable {
       if (!wasAsked) this.deaths.push(`${name} died while ${replica.state} (${code ?? signal}):\n${output}`);
       replica.state = 'gone';
     });
-    await this.until(`${name} is ready`, () => replica.state === 'running');
+    await this.until(`${name} is ready`, () => replica.state !== 'starting');
   }
 
   send(replica: Replica, command: Command): void {
@@ -115,6 +115,9 @@ export class Fleet implements AsyncDisposable {
     switch (note.kind) {
       case 'ready':
         if (replica.state === 'starting') replica.state = 'running';
+        break;
+      case 'dying':
+        replica.state = 'killed';
         break;
       case 'resting':
         replica.isResting = true;

@@ -9,7 +9,7 @@ import type { Fault } from './plan.js';
 import { postgres, query } from './postgres.js';
 import type { Venue } from './venue.js';
 
-const AUDITED = ['account', 'orders', 'ledger', 'outcome', 'sent', 'received', 'fee'];
+const AUDITED = ['account', 'orders', 'ledger', 'outcome', 'sent', 'received', 'fee', 'wish', 'printed'];
 const NO_DRAFT = { isDraft: { $exists: false } };
 const WRITES = ['update', 'findAndModify', 'delete', 'commitTransaction'];
 
@@ -33,11 +33,26 @@ export async function mongoVenue(): Promise<Venue> {
             .collection(owed)
             .countDocuments({ ...NO_DRAFT, id: { $nin: await bank.collection(done).distinct(field) } });
         // A saga may send an event just before its end.
-        return (await missing('orders', 'outcome', 'order_id')) + (await missing('sent', 'received', 'id'));
+        return (
+          (await missing('orders', 'outcome', 'order_id')) +
+          (await missing('sent', 'received', 'id')) +
+          (await countOwedTasks(bank))
+        );
       }),
     audit: (facts) => inBank((bank) => auditCopy(bank, facts)),
     [Symbol.asyncDispose]: () => set[Symbol.asyncDispose](),
   };
+}
+
+async function countOwedTasks(bank: Db): Promise<number> {
+  const wishes = await bank
+    .collection<{ id: string; task_id: string; is_due: number }>('wish')
+    .find()
+    .sort({ n: 1 })
+    .toArray();
+  const printed = new Set<unknown>(await bank.collection('printed').distinct('id'));
+  const newest = new Map(wishes.map((wish) => [wish.task_id, wish]));
+  return [...newest.values()].filter((wish) => wish.is_due === 1 && !printed.has(wish.id)).length;
 }
 
 async function begin(set: MongoReplicaSet, { name }: Fault): Promise<Repair> {

@@ -14,18 +14,18 @@ const DATABASE_FAULTS = [
   'slow-commits',
 ] as const;
 const MONGODB_FAULTS = ['step-down', 'primary-crash', 'primary-freeze', 'rollback', 'lost-answers'] as const;
-const REPLICA_FAULTS = ['freeze', 'wrong-clock', 'kill'] as const;
+const REPLICA_FAULTS = ['freeze', 'wrong-clock', 'kill', 'deployment'] as const;
 
-export const FAULTS = [...DATABASE_FAULTS, ...REPLICA_FAULTS, 'upgrade'] as const;
+export const FAULTS = [...DATABASE_FAULTS, ...REPLICA_FAULTS, 'deadly-task', 'upgrade'] as const;
 export type FaultName = (typeof FAULTS | typeof MONGODB_FAULTS)[number];
 
 /** The faults that a database can have. MongoDB has no upgrade, because the last release loses saves of Mongoose. */
 export function faultsOn(database: Database): readonly FaultName[] {
-  return database === 'mongodb' ? [...MONGODB_FAULTS, ...REPLICA_FAULTS] : FAULTS;
+  return database === 'mongodb' ? [...MONGODB_FAULTS, ...REPLICA_FAULTS, 'deadly-task'] : FAULTS;
 }
 
 export interface Fault {
-  readonly name: Exclude<FaultName, 'upgrade'>;
+  readonly name: Exclude<FaultName, 'upgrade' | 'deadly-task'>;
   /** The calm before it. */
   readonly afterMs: number;
   readonly lastsMs: number;
@@ -41,6 +41,7 @@ export interface Plan {
   readonly poolMode: PoolMode;
   /** The order in which replicas of the last release are replaced. Empty if the run begins on the working tree. */
   readonly upgrade: readonly Role[];
+  readonly hasDeadlyTask: boolean;
   /** The faults of the database follow each other, and so do those of the replicas. The two lanes run side by side. */
   readonly lanes: readonly (readonly Fault[])[];
 }
@@ -96,6 +97,7 @@ export function drawPlan(seed: number, minutes: number, allowed: readonly FaultN
   return {
     pooled: shuffled(ROLES).slice(between(0, 2)),
     upgrade: upgrades ? shuffled(ROLES) : [],
+    hasDeadlyTask: allowed.includes('deadly-task'),
     lanes: [lane([...DATABASE_FAULTS, ...MONGODB_FAULTS]), lane(REPLICA_FAULTS)],
     // The listener of the last release would take a session that its own pool needs.
     poolMode: !upgrades && random() < 1 / 2 ? 'session' : 'transaction',

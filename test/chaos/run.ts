@@ -2,7 +2,7 @@
 import { describeError, systemRuntime } from '@quorate/runtime';
 import { type Database, LOCKS, ORDERS_PER_SECOND, trueTimeUs } from './bank/protocol.js';
 import { LAST_RELEASE, type Programs } from './bundle.js';
-import { inflict, type World } from './faults.js';
+import { inflict, superviseImporter, type World } from './faults.js';
 import { Fleet, ROLES } from './fleet.js';
 import { mongoVenue } from './mongodb.js';
 import { mysql } from './mysql.js';
@@ -64,9 +64,14 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       database === 'mongodb' ? '' : `; behind the pooler in ${plan.poolMode} mode: ${plan.pooled.join(', ')}`;
     say(`start on ${isOld ? LAST_RELEASE : 'the working tree'}${pooled}`);
     await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { retriesStart: false })));
-    await untilAllWorks(fleet);
+    await untilAllWorks(fleet, { hasTasks: !isOld });
     await upgrade(plan, world, say);
-    const lanes = await Promise.allSettled(plan.lanes.map((lane) => inflictAll(lane, world, say)));
+    const lanes = await Promise.allSettled([
+      ...plan.lanes.map((lane) => inflictAll(lane, world, say)),
+      ...(plan.hasDeadlyTask
+        ? [superviseImporter(world).then((deaths) => say(`the deadly task has ended after ${deaths} deaths`))]
+        : []),
+    ]);
     for (const lane of lanes) if (lane.status === 'rejected') throw lane.reason;
     say('recover');
     await untilAllWorks(fleet);
@@ -108,15 +113,15 @@ async function inflictAll(lane: readonly Fault[], world: World, say: Say): Promi
     await pause(fault.afterMs);
     if (world.fleet.deaths.length > 0) return;
     const { name, role, size, lastsMs } = fault;
-    const victim = ['freeze', 'wrong-clock', 'kill'].includes(name) ? ` of ${role}` : '';
+    const victim = ['freeze', 'wrong-clock', 'kill', 'deployment'].includes(name) ? ` of ${role}` : '';
     say(`${name}${victim}${size === 0 ? '' : ` (${size})`} for ${lastsMs} ms`);
     await inflict(fault, world);
     say(`  end of ${name}`);
   }
 }
 
-/** Waits until each server has taken a new order, each lock was held anew, and the job `interest` and the partner's topic have run again. */
-async function untilAllWorks(fleet: Fleet): Promise<void> {
+/** Waits until each server has taken a new order, each lock was held anew, and the job `interest`, the partner's topic and a task have run again. */
+async function untilAllWorks(fleet: Fleet, { hasTasks = true } = {}): Promise<void> {
   const known = fleet.facts.length;
   const untilFact = (what: string, matches: (fact: Fleet['facts'][number]) => boolean): Promise<void> =>
     fleet.until(what, () => fleet.facts.slice(known).some(matches));
@@ -126,6 +131,7 @@ async function untilAllWorks(fleet: Fleet): Promise<void> {
     await untilFact(`${lock} is granted`, (fact) => fact.table === 'hold' && fact.row.name === lock);
   await untilFact('the job runs', (fact) => fact.table === 'tick_run' && fact.row.job === 'interest');
   await untilFact('the partner is called', ({ table }) => table === 'partner_call');
+  if (hasTasks) await untilFact('a task runs', ({ table }) => table === 'print_run');
 }
 
 /** The latest tick that the job `fee` has begun. */
@@ -155,7 +161,7 @@ async function settle({ venue, fleet }: World): Promise<void> {
   }
   if (least > 0 && fleet.deaths.length === 0 && !replicas.some(({ health }) => NAMES_A_QUEUE.test(health)))
     throw new Error(
-      `${least} events and sagas are overdue, and no replica names a queue: ${replicas.map(({ health }) => health).join('; ')}`,
+      `${least} events, sagas and tasks are overdue, and no replica names a queue: ${replicas.map(({ health }) => health).join('; ')}`,
     );
   for (const replica of replicas)
     await fleet

@@ -11,7 +11,7 @@ export interface Venue extends AsyncDisposable {
   urlOf(role: Role): string;
   /** Begins a fault of the database. It may add facts that excuse something. */
   begin(fault: Fault, facts: Fact[]): Promise<Repair>;
-  /** The number of events and sagas that are not finished. */
+  /** The number of events, sagas and tasks that are not finished. */
   countOwed(): Promise<number>;
   /** Returns a sentence for each rule that is broken. */
   audit(facts: readonly Fact[]): Promise<string[]>;

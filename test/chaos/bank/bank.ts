@@ -15,6 +15,7 @@ import type { Books, Transaction } from './books.js';
 import { partnerTopic } from './partner.js';
 import { sleep, witness } from './process.js';
 import { ACCOUNTS, LOCKS, type Settings, TICK_MS, trueTimeUs } from './protocol.js';
+import { openStatements } from './statements.js';
 
 interface Order {
   readonly id: string;
@@ -31,6 +32,7 @@ export interface Bank {
   readonly q: Quorate;
   placeOrder(): Promise<void>;
   visitVault(): Promise<void>;
+  askForStatement(): Promise<void>;
 }
 
 export async function openBank(books: Books, settings: Settings, random: () => number): Promise<Bank> {
@@ -148,6 +150,7 @@ export async function openBank(books: Books, settings: Settings, random: () => n
 
   return {
     q,
+    askForStatement: openStatements(q, books, { works: settings.role !== 'web', random, nextId }),
     async placeOrder() {
       const input: Order = {
         id: nextId(),

@@ -12,6 +12,13 @@ export function witness<Table extends keyof Witnessed>(table: Table, row: Witnes
   tell({ kind: 'fact', table, row } as Note);
 }
 
+/** Kills this process, as running out of memory would. The runner is told first. */
+export function die(): Promise<never> {
+  return new Promise(() =>
+    process.send?.({ kind: 'dying' } satisfies Note, () => process.kill(process.pid, 'SIGKILL')),
+  );
+}
+
 export function warn(error: unknown, prefix = ''): void {
   tell({ kind: 'warning', message: prefix + (error instanceof Error ? error.message : String(error)) });
 }

@@ -2,12 +2,13 @@
 
 export type Database = 'postgres' | 'mysql' | 'mongodb';
 
-/** `web` only serves requests, `worker` only handles events, sagas and jobs, and `both` does both. */
-export type Role = 'web' | 'worker' | 'both';
+/** `web` only serves requests, `worker` only handles events, sagas, tasks and jobs, and `both` does both. See `importer.ts` for the last. */
+export type Role = 'web' | 'worker' | 'both' | 'importer';
 
 export const ACCOUNTS = 20;
 export const LOCKS = ['vault/north', 'vault/south'] as const;
 export const ORDERS_PER_SECOND = 4;
+export const PRINTERS = 2;
 export const TICK_MS = 1_000;
 export const PARTNER = { perSecond: 4, atOnce: 2, atOnceForBranch: 1 } as const;
 
@@ -36,6 +37,10 @@ export interface Witnessed {
   tick_run: { job: string; tick_ms: number; attempt: number; from_us: number };
   /** A call of the partner, whose limits hold for all replicas together. */
   partner_call: { branch: number; from_us: number; to_us: number };
+  /** An attempt of a task. */
+  print_run: { task_id: string; printer: number; due_us: number; from_us: number; to_us: number };
+  /** The end of one of the importer's tasks. */
+  import_end: { name: string; status: string };
   /** One moment on the monotonic clock and on the true wall clock. */
   clock: { true_us: number; wall_ms: number };
   /** A row that the old primary had and the promoted standby lacked. */
@@ -49,6 +54,7 @@ export type Fact = { [Table in keyof Witnessed]: { table: Table; row: Witnessed[
 export type Note =
   | { readonly kind: 'ready' }
   | { readonly kind: 'resting' }
+  | { readonly kind: 'dying' }
   | { readonly kind: 'health'; readonly text: string }
   | { readonly kind: 'warning'; readonly message: string }
   | ({ readonly kind: 'fact' } & Fact);

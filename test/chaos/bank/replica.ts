@@ -2,10 +2,12 @@
 import { seededRandom } from 'quorate/runtime';
 import { type Bank, openBank } from './bank.js';
 import type { Books } from './books.js';
+import { runImporter } from './importer.js';
 import { adjustableClock, sleep, tell, warn } from './process.js';
 import type { Command, Settings } from './protocol.js';
 
 const VAULT_EVERY_MS = 1_000;
+const STATEMENT_EVERY_MS = 1_200;
 const HEALTH_EVERY_MS = 500;
 /** A server with this many open requests of one kind turns further ones away. */
 const MAX_REQUESTS = 8;
@@ -31,6 +33,7 @@ if (!process.connected) orphaned();
 /** Runs the bank until the process is asked to end. */
 export async function runReplica(open: (settings: Settings) => Books): Promise<void> {
   const books = open(settings);
+  if (settings.role === 'importer') return runImporter(books);
   const bank = await start(books);
   tell({ kind: 'ready' });
   await Promise.all([serve(bank), reportHealth(bank)]);
@@ -57,6 +60,7 @@ async function serve(bank: Bank): Promise<void> {
     await Promise.all([
       requests(2_000 / settings.orders, () => bank.placeOrder()),
       requests(VAULT_EVERY_MS, () => bank.visitVault()),
+      requests(STATEMENT_EVERY_MS, () => bank.askForStatement()),
     ]);
   tell({ kind: 'resting' });
 }
