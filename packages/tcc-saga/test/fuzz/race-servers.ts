@@ -81,7 +81,7 @@ async function postgresServer(): Promise<Server> {
         path.includes(id) || (blockers.get(id) ?? []).some((next) => isDeadlocked(next, [...path, id]));
       return rows.every((row) => row.blockers.length > 0 && !isDeadlocked(row.id, []));
     },
-    deleteTasks: () => own.query('truncate saga_instance cascade'),
+    deleteTasks: () => own.query('truncate saga_instance, saga_instance_worker cascade'),
     async [Symbol.asyncDispose]() {
       await Promise.all(clients.map((client) => client.end()));
       await fresh.drop();
@@ -119,7 +119,8 @@ async function mysqlServer(): Promise<Server> {
         open.some((text) => text.includes('LOCK WAIT') && text.includes(`thread id ${String(id)},`)),
       );
     },
-    deleteTasks: () => own.query('delete from saga_instance'),
+    deleteTasks: () =>
+      own.query('delete from saga_instance').then(() => own.query('delete from saga_instance_worker')),
     async [Symbol.asyncDispose]() {
       for (const client of clients) client.destroy();
       await fresh.drop();
@@ -173,7 +174,8 @@ async function sqliteServer(): Promise<Server> {
       return Promise.resolve({ id, run: (...statement) => run(id, ...statement) });
     },
     areBlocked: (ids) => Promise.resolve(ids.every((id) => line.has(id))),
-    deleteTasks: () => db.query('delete from saga_instance'),
+    deleteTasks: () =>
+      db.query('delete from saga_instance').then(() => db.query('delete from saga_instance_worker')),
     [Symbol.asyncDispose]: () => Promise.resolve(void client.close()),
   };
 }
