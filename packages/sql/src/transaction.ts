@@ -14,6 +14,7 @@ import { backoffOptions, reportUnknownOptions, withDeadline } from '@quorate/run
 import { type Call, OpenCalls } from './calls/open-calls.js';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
+import { transactionControl } from './core/transaction-control.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
 import { type Hints, LOCAL_HINT, type SendHint } from './hints.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
@@ -25,6 +26,7 @@ const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] a
 const DEFAULT_RETRY = { retries: 5, minMs: 10, maxMs: 1000 };
 /** A rollback waits this long for the statement of a call, because to cancel it costs the connection. */
 const CALL_GRACE_MS = 250;
+const MAY_NEST = /savepoint|rollback/i;
 
 /** Runs `work` in a transaction, again and again while the server itself rolls it back and retries are left. */
 export async function runTransaction<T>(
@@ -115,7 +117,11 @@ class Transaction implements TransactionBody {
   readonly calls = new OpenCalls();
   /** The hints that follow the commit, by channel. */
   #unsent: Map<string, string> | undefined;
+  /** The savepoints that were made with SQL, and not with `savepoint()`. */
+  #sqlSavepoints: Set<string> | undefined;
   #ended = false;
+  /** Set when a rollback gives up the statements that are under way. */
+  #isCancelled = false;
   /** The first error inside that no savepoint undid: PostgreSQL answers nothing but errors from then on. */
   #failure: unknown;
   /** Set once there is nothing left to commit: further statements could run outside of the transaction. */
@@ -152,11 +158,27 @@ class Transaction implements TransactionBody {
 
   enter(call: Call): boolean {
     this.calls.add(call);
-    return false;
+    return this.#sqlSavepoints !== undefined;
   }
 
   /** Throws at once if the transaction takes no more statements. */
   query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
+    if (MAY_NEST.test(text)) this.#noteSavepoints(text);
+    return this.#send(text, values);
+  }
+
+  #noteSavepoints(text: string): void {
+    // Like MySQL, SQLite ignores the case of a quoted name.
+    const dialect = this.dialect === 'postgres' ? 'postgres' : 'mysql';
+    for (const { kind, name = '' } of transactionControl(dialect, text)) {
+      if (kind === 'savepoint') {
+        (this.#sqlSavepoints ??= new Set()).add(name);
+        this.calls.noteSavepoint(name);
+      } else if (kind === 'rollback-to' && this.#sqlSavepoints?.has(name) === true) this.calls.rollBack(name);
+    }
+  }
+
+  #send<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
     if (this.#ended) throw endedError('transaction');
     if (this.#undone) throw new TransactionAbortedError(this.#failure);
     this.#mayRestart = false;
@@ -167,9 +189,12 @@ class Transaction implements TransactionBody {
     } catch (error) {
       return this.#failed(error);
     }
-    return answer.catch((error: unknown) => this.#failed(this.limit.traced(error))) as Promise<
-      SqlResult<Row>
-    >;
+    const result: Promise<SqlResult<unknown>> = answer.catch((error: unknown) => {
+      // The work has left with the error that caused the rollback. A second one must not end the process as unhandled.
+      if (this.#isCancelled) result.catch(() => undefined);
+      return this.#failed(this.limit.traced(error));
+    });
+    return result as Promise<SqlResult<Row>>;
   }
 
   async #failed(error: unknown): Promise<never> {
@@ -215,6 +240,7 @@ class Transaction implements TransactionBody {
     this.calls.rollBack();
     if (ending !== undefined) await ending;
     if (this.limit.isInFlight) {
+      this.#isCancelled = true;
       this.session.cancel();
       this.#drop(reason);
       return;
@@ -239,11 +265,11 @@ class Transaction implements TransactionBody {
 
   async savepoint<T>(name: string, work: () => Promise<T>, call: Call): Promise<T> {
     const failureBefore = this.#failure;
-    await this.query(`savepoint ${name}`);
+    await this.#send(`savepoint ${name}`);
     try {
       const result = await work();
       call.check();
-      await this.query(`release savepoint ${name}`);
+      await this.#send(`release savepoint ${name}`);
       return result;
     } catch (error) {
       if (await this.#undo(call, `rollback to savepoint ${name}`, `release savepoint ${name}`))

@@ -87,6 +87,10 @@ export class BranchWork {
       ['begin', 'commit', 'rollback', 'two-phase'].includes(kind),
     );
     if (forbidden !== undefined) throw (this.#misuse ??= controlRefused(forbidden));
+    for (const { kind, name = '' } of controls) {
+      if (kind === 'savepoint') this.#calls.noteSavepoint(name);
+      else if (kind === 'rollback-to') this.#calls.rollBack(name);
+    }
     try {
       const result = await this.connection.query(text, values);
       for (const control of controls) this.#follow(control);

@@ -61,6 +61,8 @@ interface PostgresQuery {
  */
 export function watchPostgres(sql: { unsafe(text: string): unknown }): OpenCalls | undefined {
   if ('rollback' in sql) return undefined;
+  // An object without the driver's `types` is a wrapper or a test double, which would take the sample for a statement.
+  if (!('types' in sql)) return undefined;
   // A statement that nobody awaits is not sent.
   const sample = sql.unsafe('') as Partial<PostgresQuery>;
   if (typeof sample.handler !== 'function') return undefined;

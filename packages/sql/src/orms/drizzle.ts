@@ -38,8 +38,15 @@ export function drizzleTransaction(tx: DrizzleTransaction, dialect?: ServerDiale
     },
     enterCall: (call) => watchDriver(tx, spoken)?.add(call),
     nest: async <T>(client: DrizzleTransaction, work: (inner: DrizzleTransaction) => Promise<T>) =>
-      (await client.transaction(work as never)) as T,
+      (await withOwnSavepointNames(client).transaction(work as never)) as T,
   });
+}
+
+/** Drizzle names a savepoint by the depth of its handle. The user's work still has that handle, and would use our name again. */
+function withOwnSavepointNames(tx: DrizzleTransaction): DrizzleTransaction {
+  const { nestedIndex } = tx as { readonly nestedIndex?: unknown };
+  if (typeof nestedIndex !== 'number') return tx;
+  return Object.create(tx, { nestedIndex: { value: nestedIndex + 1000 } }) as DrizzleTransaction;
 }
 
 /** Drizzle ends a transaction through the connection of its driver. */

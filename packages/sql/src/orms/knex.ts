@@ -7,6 +7,7 @@ import {
   LentMysqlClient,
   LentPgClient,
   type OpenCalls,
+  sendingCall,
   watchOf,
 } from '@quorate/sql/internal';
 
@@ -46,6 +47,11 @@ function watchKnex(trx: KnexTransaction, dialect: ServerDialect): OpenCalls {
   intercept(trx, 'commit', (proceed) =>
     watch.pass('commit', (error) => (error ? ends.rollback(error) : proceed())),
   );
+  // Savepoints pass here, also those of nested transactions.
+  intercept(trx.client, 'emit', (proceed, [event, query]) => {
+    if (event === 'query') watch.note((query as { readonly sql?: unknown } | undefined)?.sql);
+    return proceed();
+  });
   return watch.calls;
 }
 
@@ -87,6 +93,9 @@ function plainRaw(trx: KnexTransaction, text: string, bindings: readonly unknown
   const query: RawQuery = trx.raw(text, bindings as never);
   const unchanged = (response: unknown): unknown => response;
   query.client = Object.create(query.client ?? null, { postProcessResponse: { value: unchanged } }) as object;
+  const call = sendingCall();
+  // Knex sends the statement some microtasks later, and a rollback to a savepoint can come first.
+  if (call) intercept(query.client, 'query', (proceed) => call.send(proceed as () => Promise<unknown>));
   query.options?.({ rowsAsArray: false, nestTables: false });
   return query;
 }

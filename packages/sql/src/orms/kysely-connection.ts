@@ -10,6 +10,12 @@ import type { CompiledQuery, DatabaseConnection, QueryResult, Transaction } from
 /** For each watched connection, whether its latest transaction was rolled back. */
 const rolledBack = /* @__PURE__ */ processWide('sql#kyselyRollbacks', () => new WeakMap<object, boolean>());
 
+/** Numbers the savepoints of all watched connections, and has the latest of each. */
+const savepoints = /* @__PURE__ */ processWide('sql#kyselySavepoints', () => ({
+  count: 0,
+  latest: new WeakMap<object, { readonly sql: string; readonly number: number }>(),
+}));
+
 type Result = Promise<QueryResult<unknown>>;
 
 /** See the top of this file. */
@@ -20,6 +26,7 @@ export class KyselyConnection<Tables> {
   #connection: DatabaseConnection | undefined;
   /** The calls that began before that turn. */
   readonly #earlyCalls: Call[] = [];
+  #savepointsBeforeCalls = Infinity;
   #mayHaveMissedRollback = false;
 
   constructor(trx: Transaction<Tables>, dialect: ServerDialect) {
@@ -32,6 +39,7 @@ export class KyselyConnection<Tables> {
   }
 
   add(call: Call): void {
+    if (this.#earlyCalls.length === 0) this.#savepointsBeforeCalls = savepoints.count;
     if (this.#connection === undefined) this.#earlyCalls.push(call);
     else watchOf(this.#connection, this.#dialect).calls.add(call);
   }
@@ -66,6 +74,7 @@ export class KyselyConnection<Tables> {
     intercept(connection, 'executeQuery', (proceed, [query]) => {
       const { sql } = query as CompiledQuery;
       if (/^(rollback$|begin|start transaction)/i.test(sql)) rolledBack.set(connection, /^r/i.test(sql));
+      if (/^savepoint /i.test(sql)) savepoints.latest.set(connection, { sql, number: ++savepoints.count });
       return watch.pass(sql, proceed);
     });
     const isRolledBack = rolledBack.get(connection);
@@ -75,6 +84,9 @@ export class KyselyConnection<Tables> {
     for (const call of this.#earlyCalls)
       if (isRolledBack === true) call.abandon();
       else this.add(call);
+    // The early calls did not begin inside a savepoint that was made while they waited.
+    const latest = savepoints.latest.get(connection);
+    if (latest !== undefined && latest.number > this.#savepointsBeforeCalls) watch.note(latest.sql);
   }
 
   async #inTurn<T>(use: (connection: DatabaseConnection) => Promise<T>): Promise<T> {
