@@ -78,7 +78,7 @@ it('does not warn of data that is kept, and reads it once', async () => {
   const { q, warnings } = await open({ tasks: [keep] });
   let reads = 0;
   const input: unknown[] = [
-    ...[new Dto(), new (class Response extends Dto {})(), new Date(), new URL('a:b'), /a/, Buffer.of(1)],
+    ...[new Dto(), new (class Response extends Dto {})(), new Date(0), new URL('a:b'), /a/, Buffer.of(1)],
     ...[new Map([[1, new Set()]]), Object.create(null) as object],
     runInNewContext('({ list: [new Map(), {}] })'),
     Object.defineProperty(new Customer(), 'isBlocked', { enumerable: true, get: () => ++reads }),
@@ -94,7 +94,10 @@ it('warns for each definition, of every value that it stores', async () => {
   const sagas = [
     defineSaga('step', (s) => s.step('a', { run })),
     defineSaga('function', () => Promise.resolve({ total: run() })),
-    defineSaga('state', (s) => Promise.resolve(s.setState(run()))),
+    defineSaga('state', (s) => {
+      s.setState(run());
+      return Promise.resolve();
+    }),
     defineSaga('parent', (s) => s.child('a', child, { input: run() })),
     defineSaga('signal', (s) => s.waitFor('a')),
     defineSaga('parse', (s) => s.waitFor('a', { parse: run })),
@@ -155,7 +158,7 @@ it('warns of schedules, inboxes and participants', async () => {
 describe('an event', () => {
   it('gets a warning for each topic, but none for toJSON, which its type shows', async () => {
     const { publish, places } = await open();
-    await publish('typed', [new Money(), new Date(), new Dto(), Buffer.of(1)]);
+    await publish('typed', [new Money(), new Date(0), new Dto(), Buffer.of(1)]);
     for (const topic of ['blocked', 'blocked', 'freed'])
       await publish(topic, { id: 1, 'to whom': new Customer() });
     expect(await places()).toEqual([

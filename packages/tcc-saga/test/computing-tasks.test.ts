@@ -1,6 +1,5 @@
 // Tasks that compute, on the real event loop. One claim takes all of them.
-import { setTimeout as sleep } from 'node:timers/promises';
-import { systemRuntime } from '@quorate/runtime';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { createCoordinator, defineTask, memoryStore, taskClient } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { StartPacer } from '../src/coordinator/host/start-pacer.js';
@@ -64,7 +63,7 @@ it('lets a renewal in flight finish before the next start', async () => {
   const events: string[] = [];
   expect(pacer.pause()).toBeUndefined();
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
-  void pacer.yieldTo(sleep(150).then(() => void events.push('renewed')));
+  void pacer.yieldTo(sleep(systemRuntime, 150).then(() => void events.push('renewed')));
   await pacer.pause();
   expect(events).toEqual(['renewed']);
 });

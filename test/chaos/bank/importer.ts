@@ -10,17 +10,21 @@ export async function runImporter({ db }: Books): Promise<void> {
   });
   tell({ kind: 'ready' });
   let q: toolkit.Quorate | undefined;
-  for (; ; await sleep(2_000))
+  for (;;) {
     try {
       const imports = (q ??= await toolkit.quorate({ db, tasks: [importFile] })).task(importFile);
       // A fail-over may have taken them back.
       if ((await imports.count()) === 0)
         await imports.beginMany(['huge', 'small'].map((input) => ({ id: `import/${input}`, input })));
       const ended = await imports.list({ status: ['completed', 'failed', 'cancelled'] });
-      if (ended.length < 2) continue;
-      for (const { input, status } of ended) witness('import_end', { name: input, status });
-      return tell({ kind: 'resting' });
+      if (ended.length >= 2) {
+        for (const { input, status } of ended) witness('import_end', { name: input, status });
+        tell({ kind: 'resting' });
+        return;
+      }
     } catch (error) {
       warn(error, 'the importer failed: ');
     }
+    await sleep(2_000);
+  }
 }

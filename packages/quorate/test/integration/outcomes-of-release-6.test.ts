@@ -41,7 +41,7 @@ async function openBank() {
     run: (_tx, { input }) => void booked.push(input),
     compensate: (_tx, { input }) => void booked.push(-input),
   });
-  const server = createServer(handler).listen(0, '127.0.0.1');
+  const server = createServer((request, response) => void handler(request, response)).listen(0, '127.0.0.1');
   onTestFinished(() => server.close().closeAllConnections());
   await once(server, 'listening');
   return {

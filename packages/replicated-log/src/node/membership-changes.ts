@@ -176,15 +176,15 @@ async function untilMajorityKnows(
   const { runtime, tickMs, guard, stopped } = host;
   const { timeoutMs = host.timeoutMs, signal } = options;
   const { id, applied } = host.status();
-  let writing: Promise<void> | undefined = host.written().then(() => (writing = undefined));
-  const knows = (voter: NodeId): boolean =>
-    voter === id ? writing === undefined : guard.checkCommit(voter, applied);
+  let isWritten = false;
+  const writing = host.written().then(() => (isWritten = true));
+  const knows = (voter: NodeId): boolean => (voter === id ? isWritten : guard.checkCommit(voter, applied));
   using limit = deadline(runtime, timeoutMs, { signal, what: 'the change of membership' });
   try {
     while (voters.filter(knows).length < majority(voters.length)) {
       stopped.throwIfAborted();
       const tick = sleep(runtime, tickMs, { signal: limit.signal });
-      await Promise.race([tick, writing ?? tick]);
+      await Promise.race(knows(id) ? [tick] : [tick, writing]);
     }
   } catch (cause) {
     const message =

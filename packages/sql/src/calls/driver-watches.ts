@@ -72,8 +72,11 @@ export function watchPostgres(sql: { unsafe(text: string): unknown }): OpenCalls
     if (watch === undefined || query.executed) return proceed();
     const text = query.strings.join('value');
     // An awaited statement gets here after a microtask. The rollback waits as long, so that it overtakes none.
-    if (!watch.note(text))
-      return text.startsWith('rollback') && query.tagged ? queueMicrotask(proceed) : proceed();
+    if (!watch.note(text)) {
+      if (!text.startsWith('rollback') || !query.tagged) return proceed();
+      queueMicrotask(proceed);
+      return undefined;
+    }
     return watch.hold((error) => {
       if (error) query.resolve = () => query.reject(error);
       proceed();

@@ -120,3 +120,9 @@ export async function callsOn(db: SqlDatabase) {
   }
   return { q, calls, sqlCalls };
 }
+
+export function named<T>(all: Readonly<Record<string, T>>, name: string): T {
+  const one = all[name];
+  if (one === undefined) throw new Error(`${name} is none of ${Object.keys(all).join(', ')}`);
+  return one;
+}

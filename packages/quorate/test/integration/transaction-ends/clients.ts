@@ -112,11 +112,7 @@ export async function postgresClients(url: string): Promise<Clients> {
 export async function mysqlClients(url: string): Promise<Clients> {
   const pool = createPool(url);
   const [db, connection, drizzle] = [mysqlDatabase(pool), await pool.getConnection(), drizzleOnMysql(pool)];
-  const common = await onBoth(
-    db,
-    url,
-    new Kysely({ dialect: new MysqlDialect({ pool: pool.pool as never }) }),
-  );
+  const common = await onBoth(db, url, new Kysely({ dialect: new MysqlDialect({ pool: pool.pool }) }));
   return {
     db,
     waiting: {

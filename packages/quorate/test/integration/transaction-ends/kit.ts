@@ -2,7 +2,7 @@
 import { deferred } from '@quorate/runtime';
 import type { SqlDatabase, SqlTransaction } from 'quorate/sql';
 import { afterAll, expect, test } from 'vitest';
-import { type Call, callsOn } from './calls.js';
+import { type Call, callsOn, named } from './calls.js';
 import { type Client, type Clients, settled } from './clients.js';
 
 const SOLD_OUT = new Error('sold out');
@@ -105,7 +105,7 @@ export async function testTransactionEnds({ db, waiting, others, close }: Client
   test.each(clients)(
     'a rollback of %s leaves nothing, in whichever microtask it comes',
     async (_, client) => {
-      const call = common['task begin']!;
+      const call = named(common, 'task begin');
       const { id, before } = await prepare(call);
       for (let microtasks = 0; microtasks < 20; microtasks++)
         await overtake(client, call, id, { statements: 0, microtasks });
@@ -123,11 +123,11 @@ export async function testTransactionEnds({ db, waiting, others, close }: Client
     'a commit of %s waits for a call that is not awaited',
     async (_, client) => {
       for (const statements of [0, 1, 2])
-        await expectWhole(client, common['publish with options']!, statements);
+        await expectWhole(client, named(common, 'publish with options'), statements);
     },
   );
 
   test.each(calls.filter(([, call]) => !call.runsWork))('a commit waits for %s', async (_, call) => {
-    await expectWhole(waiting['TypeORM']!, call, 1);
+    await expectWhole(named(waiting, 'TypeORM'), call, 1);
   });
 }

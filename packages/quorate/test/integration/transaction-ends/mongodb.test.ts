@@ -5,7 +5,7 @@ import { MongoClient } from 'mongodb';
 import { dropMongoFenceGuard, mongoBarrier, mongoDatabase, mongoFenceGuard } from 'quorate/mongodb';
 import { createSessionInbox } from 'quorate/outbox';
 import { afterAll, expect, test } from 'vitest';
-import { type Call, callsOn } from './calls.js';
+import { type Call, callsOn, named } from './calls.js';
 
 const database = await freshDatabase('mongodb');
 const client = await new MongoClient(database.url, { monitorCommands: true }).connect();
@@ -71,7 +71,7 @@ test.each(['saga begin', 'task begin once', 'task beginMany'])(
     const before = await documents();
     await using session = client.startSession();
     session.startTransaction();
-    const begun = calls[name]!.run(session as never, 'overtaken');
+    const begun = named(calls, name).run(session as never, 'overtaken');
     await session.abortTransaction();
     session.startTransaction();
     await expect(begun).rejects.toThrow('NOT_IN_TRANSACTION');

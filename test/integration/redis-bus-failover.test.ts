@@ -1,8 +1,8 @@
 // @tier slow
 import { redisBus } from '@quorate/transport/redis';
-import { Redis } from 'ioredis-newest';
+import { Redis } from 'ioredis';
 import { expect, it, onTestFinished } from 'vitest';
-import { redisPair } from '../../../brokers/test/integration/redis-failover.js';
+import { redisPair } from '../../packages/brokers/test/integration/redis-failover.js';
 
 async function startBus(url: string, subject: string) {
   const client = new Redis(url, { lazyConnect: true });
