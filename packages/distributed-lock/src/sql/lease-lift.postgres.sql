@@ -1,4 +1,4 @@
--- Replaces the recorded timeline $1 by $2, and puts the floor $3 above all fences. Of several clients, only the first does so.
+-- Replaces the recorded timeline by the present one, and lifts the floor above all fences. Of several clients, only the first does so.
 with noted as (
   update quorate_lock
   set
