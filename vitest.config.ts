@@ -27,6 +27,7 @@ const NO_WASM_OPTIMISER = '--liftoff-only';
 
 /** A tier has hundreds of files, so it shows only its progress, its failures and a summary. */
 const isWholeTier = ['quick', 'slow'].includes(process.env['TEST_TIER'] ?? '');
+const quiet = process.env['TEST_TIER'] === 'quick' ? ['test/quiet-warnings.ts'] : [];
 
 /**
  * - `unit` needs nothing but Node; one process, no isolation, so that it is quick
@@ -51,7 +52,12 @@ export default defineConfig({
         ...sources,
         test: {
           name: 'unit',
-          setupFiles: ['test/before-each-file.ts', 'test/between-files.ts', 'test/property-seed.ts'],
+          setupFiles: [
+            'test/before-each-file.ts',
+            'test/between-files.ts',
+            'test/property-seed.ts',
+            ...quiet,
+          ],
           include: filesOf('unit'),
           pool: 'threads',
           isolate: false,
@@ -63,7 +69,7 @@ export default defineConfig({
         test: {
           name: 'simulation',
           include: filesOf('simulation'),
-          setupFiles: ['test/before-each-file.ts', 'test/between-files.ts'],
+          setupFiles: ['test/before-each-file.ts', 'test/between-files.ts', ...quiet],
           env: SIMULATION_ENV,
           pool: 'threads',
           isolate: false,
@@ -82,6 +88,7 @@ export default defineConfig({
             'test/before-each-file.ts',
             'packages/testing/src/end-with-run.ts',
             'test/property-seed.ts',
+            ...quiet,
           ],
           pool: 'forks',
           execArgv: [NO_WASM_OPTIMISER],

@@ -1,3 +1,4 @@
+// @tier slow
 // The machine that docs/replicated-log/state-machines.md prints for snapshots in chunks, under writes and on real files.
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

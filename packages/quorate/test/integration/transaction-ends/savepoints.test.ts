@@ -1,3 +1,4 @@
+// @tier slow
 // Calls in and around the savepoints that a service makes by itself.
 import { deferred } from '@quorate/runtime';
 import { callIn } from '@quorate/sql/internal';
