@@ -308,9 +308,9 @@ describe('the life of a saga', () => {
     const { deadlineMs, branches } = definition;
     const bare = defineTcc({ name: uniqueId('bare'), deadlineMs, branches });
     const coordinator = coordinate([definition, bare], { db: counting, pollMs: 60_000 });
-    const polled = counting.next();
     coordinator.start();
-    await polled;
+    // The first poll ends with its claim.
+    while (!counting.statements.includes('with due as')) await counting.next();
 
     for (const [used, expected] of [
       [bare, ['insert into saga_instance', 'with given as', 'select at, mail,']],
