@@ -190,6 +190,7 @@ class World {
         const answer = await node.read('any key', CALL).then(() => 'a value', errorCode);
         if (answer !== 'STORE_DIVERGED')
           this.simulation.fail('lost log', `${id} answers with ${String(answer)}`);
+        count('log refused');
       }
       try {
         if (!this.#isCalm) await this.#act(id, node, runtime.random(), runtime.random());
@@ -255,7 +256,6 @@ class World {
       wrong = await this.#compare();
     }
     if (wrong !== undefined) this.simulation.fail('convergence', wrong);
-    else if (IDS.some((id) => this.#nodes.get(id)?.node.health().status === 'stalled')) count('log refused');
   }
 
   /** Every node has every promised change. Only the damaged member may refuse instead. */
