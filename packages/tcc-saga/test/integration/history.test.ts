@@ -66,6 +66,8 @@ describe.each(Object.entries(stores).filter(([name]) => name !== 'memory'))('in 
   const coordinate = (definition: AnyDefinition) => coordinateOn(db, definition);
 
   function coordinateOn(database: SqlDatabase, ...definitions: AnyDefinition[]): Coordinator {
+    // A run that was refused reports why after a further read, which may be answered during the next test.
+    const ofThisTest = reported;
     const coordinator = createCoordinator({
       db: database,
       definitions,
@@ -73,7 +75,7 @@ describe.each(Object.entries(stores).filter(([name]) => name !== 'memory'))('in 
       leaseMs: 900_000,
       timeoutMs: 120_000,
       pollMs: 20,
-      onError: ({ cause }) => reported.push(errorCode(cause) ?? cause),
+      onError: ({ cause }) => ofThisTest.push(errorCode(cause) ?? cause),
     });
     open.push(coordinator);
     void coordinator.start();
