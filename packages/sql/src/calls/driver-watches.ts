@@ -77,10 +77,11 @@ export function watchPostgres(sql: { unsafe(text: string): unknown }): OpenCalls
       queueMicrotask(proceed);
       return undefined;
     }
-    return watch.hold((error) => {
+    watch.hold((error) => {
       if (error) query.resolve = () => query.reject(error);
       proceed();
     });
+    return undefined;
   });
   return watchOf(sample.handler, 'postgres').calls;
 }

@@ -35,7 +35,7 @@ function onPostgres(url: string) {
 
 function onMysql(url: string) {
   const pool = createPool(url);
-  const dialect = new MysqlDialect({ pool: pool.pool as never });
+  const dialect = new MysqlDialect({ pool: pool.pool });
   return { pool, db: mysqlDatabase(pool), drizzle: drizzleOnMysql(pool), dialect, client: 'mysql2' };
 }
 
