@@ -76,6 +76,7 @@ function provideSqlite() {
   const inUse = join(folder, 'build/Release/better_sqlite3.node');
   const kept = join(folder, `builds/${process.platform}-${process.arch}-${process.versions.modules}.node`);
   if (existsSync(kept)) return copyWhole(kept, inUse);
+  if (process.argv.includes('--no-sqlite')) return;
   useLocalHeaders();
   // Fully optimised, SQLite would take longer to compile than all tests spend in it.
   process.env.CFLAGS ??= '-O1';
@@ -91,4 +92,4 @@ function copyWhole(from, to) {
 }
 
 if (!installed()) npm('installing dependencies with npm ci', 'ci', '--no-audit', '--no-fund');
-if (!process.argv.includes('--no-sqlite') && !hasSqlite()) provideSqlite();
+if (!hasSqlite()) provideSqlite();
