@@ -52,6 +52,7 @@ export {
   defineTask,
   defineTcc,
   idempotencyKey,
+  type ListedTask,
   RequestRefusedError,
   saga,
   sagaClient,
@@ -63,4 +64,7 @@ export {
   type TaskClient,
   taskClient,
   type TaskContext,
+  type TaskDetails,
+  type TaskSnapshot,
+  type TaskStatus,
 } from '@quorate/tcc-saga';

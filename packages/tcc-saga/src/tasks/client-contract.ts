@@ -101,6 +101,10 @@ export interface TaskDetails<Input = unknown> {
   readonly labels: Readonly<Record<string, string>>;
   /** The number of its attempts, with the one that is running. `retry` counts from 0 again. */
   readonly attempts: number;
+  /** The `maxAttempts` that was given to `begin`. Undefined if the option of `defineTask` applies. */
+  readonly maxAttempts: number | undefined;
+  /** Whether it was asked to cancel, and has not ended yet. */
+  readonly cancelRequested: boolean;
   /** The time at which it was begun, or last retried. */
   readonly createdAt: Date;
   /** The start of its first attempt. A task with a `deadlineMs` shows it only after that attempt. */

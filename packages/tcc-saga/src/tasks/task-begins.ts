@@ -7,7 +7,8 @@ import type { BeginResult, MessageOptions } from '../coordinator/contract.js';
 import type { Task, TaskDeclaration } from '../function/task.js';
 import { type BeginRow, MAX_MS, type Transaction } from '../stores/store.js';
 import type { TaskBeginOptions } from './client-contract.js';
-import { queuesOf, within } from './task-store.js';
+import { ENDLESS_ATTEMPTS } from './task-state.js';
+import { assertQueues, within } from './task-store.js';
 import { type Begin, beginBesideTwins, takesId } from './task-twins.js';
 
 /** The last argument of a call that changes tasks. */
@@ -124,14 +125,12 @@ async function checked(host: BeginHost, task: TaskDeclaration, options: Options)
   const { priority = 'normal', maxAttempts } = optionNames('options', options, TASK_OPTIONS);
   const isNormal = choiceOption('priority', priority, ['high', 'normal', 'low']) === 'normal';
   const [rule, time] = [ruleForTwins(options), timeOf(host, options)];
-  if (!isNormal || rule.onceForMs !== undefined) queuesOf(host.store);
+  if (!isNormal || rule.onceForMs !== undefined) assertQueues(host.store);
   const own = {
     ...(!isNormal && { priority: priority === 'high' ? (1 as const) : (-1 as const) }),
     ...(maxAttempts !== undefined && {
       maxAttempts:
-        maxAttempts === Infinity
-          ? Number.MAX_SAFE_INTEGER
-          : integerOption('maxAttempts', maxAttempts, { min: 1 }),
+        maxAttempts === Infinity ? ENDLESS_ATTEMPTS : integerOption('maxAttempts', maxAttempts, { min: 1 }),
     }),
   };
   const row = await rowOf(host, task, options);

@@ -13,7 +13,7 @@ import { inputOf, outputOf } from '../values.js';
 import type { ListedTask, TaskClient, TaskDetails } from './client-contract.js';
 import { checkName, errorOfWait, nameOfTask, taskNotFound } from './task-errors.js';
 import { writePosition } from './task-lists.js';
-import { attemptsOf, lastErrorOf, TASK_STEP, type TaskRecord } from './task-state.js';
+import { attemptsOf, ENDLESS_ATTEMPTS, lastErrorOf, TASK_STEP, type TaskRecord } from './task-state.js';
 
 type Outcome = Pick<ListedTask, 'status' | 'progress' | 'result' | 'error'>;
 
@@ -62,10 +62,16 @@ export function taskClient<Input, Result, Progress, Tx>(
     watch,
     async read(id) {
       const found = await find(id);
-      return found && { ...(await snapshotOf(id, found)), ...detailsOf(found, await recordOf(found)) };
+      if (found === undefined) return undefined;
+      const cancelRequested = await observers.isCancelRequested(found);
+      return {
+        ...(await snapshotOf(id, found)),
+        ...detailsOf(found, await recordOf(found), cancelRequested),
+      };
     },
     async list(filter) {
       const page = await queues.page(name, filter);
+      const cancels = await Promise.all(page.map((found) => observers.isCancelRequested(found)));
       const progress = await Promise.all(page.map((found) => progressOf(observers, found)));
       const listed: ListedTask[] = [];
       for (const [at, found] of page.entries()) {
@@ -74,7 +80,7 @@ export function taskClient<Input, Result, Progress, Tx>(
         listed.push({
           id: found.id,
           ...outcome,
-          ...detailsOf(found, record),
+          ...detailsOf(found, record, cancels[at] === true),
           position: writePosition(found.position),
         });
       }
@@ -114,7 +120,7 @@ function outcomeOf(found: StoredInstance, record: TaskRecord, progress: unknown)
   };
 }
 
-function detailsOf(found: StoredInstance, record: TaskRecord): TaskDetails {
+function detailsOf(found: StoredInstance, record: TaskRecord, cancelRequested: boolean): TaskDetails {
   const { createdMs, deadlineMs, limitMs, nextRunMs, endedMs, queued } = found;
   const status = taskStatusOf(found);
   // The record gets its start with the first outcome. Until then, the deadline that the first claim has set tells it.
@@ -125,6 +131,8 @@ function detailsOf(found: StoredInstance, record: TaskRecord): TaskDetails {
     input: inputOf(found),
     labels: { ...record.labels },
     attempts: attemptsOf(record) + Number(status === 'running' && record.status === 'running'),
+    maxAttempts: record.maxAttempts === ENDLESS_ATTEMPTS ? Infinity : record.maxAttempts,
+    cancelRequested,
     createdAt: new Date(createdMs),
     startedAt: dateOf(record.startedMs ?? claimedMs),
     nextAttemptAt: dateOf(status === 'waiting' && queued !== true ? nextRunMs : undefined),

@@ -31,6 +31,9 @@ import {
 /** The name of a task's step. */
 export const TASK_STEP = 'run';
 
+/** The stored `maxAttempts` for `Infinity`, which JSON lacks. */
+export const ENDLESS_ATTEMPTS: number = Number.MAX_SAFE_INTEGER;
+
 /** The durable state of a task. */
 export interface TaskRecord extends SagaRecord {
   /** The number of attempts that `begin` has allowed it, in place of its definition's. */

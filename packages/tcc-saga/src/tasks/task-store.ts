@@ -22,10 +22,17 @@ export interface TaskWrite {
   readonly twin: StoredInstance | undefined;
 }
 
+/** Throws if the store is too old to have queues. */
+export function assertQueues(
+  store: AnyStore,
+): asserts store is AnyStore & Required<Pick<AnyStore, 'queues'>> {
+  if (store.queues === undefined) throw outdated();
+}
+
 /** The queues of a store. */
 export function queuesOf(store: AnyStore): QueuesWithTable<Transaction> {
+  assertQueues(store);
   const { queues } = store;
-  if (queues === undefined) throw outdated();
   return 'table' in queues
     ? (queues as QueuesWithTable<Transaction>)
     : { ...queues, table: earlierTable(store, queues) };

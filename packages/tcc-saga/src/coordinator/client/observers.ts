@@ -6,10 +6,11 @@ import { abortable, type Deferred, deferred, type Runtime } from '@quorate/runti
 import { coalesce, detached } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import { CoordinatorClosedError, TccSagaError } from '../../errors.js';
-import type { StoredMessage } from '../../stores/mail.js';
+import { identityOf } from '../../stores/identity.js';
+import { readMail, type StoredMessage } from '../../stores/mail.js';
 import { withSteps } from '../../stores/pages.js';
 import { remembered } from '../../stores/remembered.js';
-import type { ClaimedInstance, AnyStore, StoredInstance } from '../../stores/store.js';
+import type { ClaimedInstance, AnyStore, InstanceFilter, StoredInstance } from '../../stores/store.js';
 import { latestRuns } from '../messages/children.js';
 import { lendSlotTo } from '../../tasks/slot-loans.js';
 import type { Failures } from '../host/failures.js';
@@ -42,6 +43,8 @@ export class Observers {
   readonly run: Reader<StoredInstance>;
   readonly latestRun: Reader<StoredInstance>;
   readonly progress: Reader<string>;
+  /** Reads a run with its mail, if that may hold a cancellation. */
+  readonly #runWithCancel: Reader<StoredInstance>;
   readonly #options: ObserversOptions;
   readonly #sleepers = new Map<string, Set<Deferred<void>>>();
   readonly #posts = new Set<Promise<unknown>>();
@@ -51,10 +54,8 @@ export class Observers {
   constructor(options: ObserversOptions) {
     const { store, runtime } = (this.#options = options);
     this.runtime = runtime;
-    this.run = batched(
-      async (ids) =>
-        new Map((await store.find({ ids, limit: ids.length, mailIf: false })).map((one) => [one.id, one])),
-    );
+    this.run = byId(store, { mailIf: false });
+    this.#runWithCancel = byId(store, { mailIf: '"type":"cancel"' });
     this.latestRun = batched((ids) => latestRuns(store, ids, { mailIf: false }));
     this.progress = batched(async (ids) => store.progress?.read(ids));
   }
@@ -75,6 +76,14 @@ export class Observers {
   /** The lines of the messages of a run that was read, from `from` up to but not including `to`. */
   messagesOf(found: StoredInstance, from: number, to: number): Promise<readonly string[]> {
     return remembered(this.#options.store).mail.read(found, to, from);
+  }
+
+  /** Whether a run that was read as unfinished has been asked to cancel. It needs a query only if the run has mail. */
+  async isCancelRequested(found: StoredInstance): Promise<boolean> {
+    if (found.endedMs !== undefined || found.mailCount === 0) return false;
+    const now = await this.#runWithCancel(found.id);
+    if (now === undefined || identityOf(now).mark !== identityOf(found).mark) return false;
+    return readMail(now.mail).some(({ order }) => order?.type === 'cancel');
   }
 
   /** Stores a message. */
@@ -151,6 +160,13 @@ export class Observers {
     const timer = this.runtime.setTimer(dueMs - nowMs, woken.resolve, { keepAlive: true });
     await abortable(woken.promise, signal).finally(() => timer.cancel());
   }
+}
+
+function byId(store: AnyStore, parts: Pick<InstanceFilter, 'mailIf'>): Reader<StoredInstance> {
+  return batched(
+    async (ids) =>
+      new Map((await store.find({ ids, limit: ids.length, ...parts })).map((one) => [one.id, one])),
+  );
 }
 
 function batched<T>(read: (ids: string[]) => Promise<ReadonlyMap<string, T> | undefined>): Reader<T> {
