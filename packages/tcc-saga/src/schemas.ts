@@ -1,8 +1,6 @@
 import type { MigrationSet } from '@quorate/sql';
 import { LIMIT_TABLE } from '@quorate/sql/internal';
 import { sql } from './sql.gen.js';
-import { CLAIM_FUNCTION } from './stores/claim-statement.js';
-import { STORE_FUNCTION } from './stores/store-statement.js';
 
 /** The coordinator's table `saga_instance`, and those that belong to it: `migrate(db, tccSagaSchema)`. */
 export const tccSagaSchema: MigrationSet = {
@@ -36,7 +34,7 @@ export const tccSagaSchema: MigrationSet = {
     {
       id: 4,
       name: 'writes with a kept plan',
-      sql: { postgres: STORE_FUNCTION, mysql: 'do 0', sqlite: 'select 1' },
+      sql: { postgres: sql['saga-4.postgres'], mysql: 'do 0', sqlite: 'select 1' },
     },
     {
       id: 5,
@@ -92,7 +90,7 @@ export const tccSagaSchema: MigrationSet = {
     {
       id: 12,
       name: 'claims with a kept plan',
-      sql: { postgres: CLAIM_FUNCTION, mysql: 'do 0', sqlite: 'select 1' },
+      sql: { postgres: sql['saga-12.postgres'], mysql: 'do 0', sqlite: 'select 1' },
     },
   ],
 };

@@ -15,15 +15,6 @@ export const CLAIM_AMONG: string = claimOf(sql['due-among']);
 /** Like {@link CLAIM_AMONG}, before priorities are migrated. Its list may be null. */
 export const CLAIM_UNMIGRATED: string = claimOf(sql['due-unmigrated']);
 
-/** See `withPrunedMs`. */
-const PRUNED = `greatest((select max(until_ms) from saga_instance_pruned),
-    (select until_ms from saga_instance_deleted deleted where deleted.definition = s.definition))`;
-
-/** Creates the function. */
-export const CLAIM_FUNCTION: string = sql['saga-12.postgres'].replace('{claim}', () =>
-  claimOf(sql.due, '$9').replace('{pruned}', PRUNED),
-);
-
 /** The same claim without the rows whose leases a note extends. */
 export function sparingExtended(claim: string): string {
   return claim.replace('or s.attempts = 0)', (condition) => `${condition} ${unlessExtended('postgres')}`);

@@ -18,11 +18,6 @@ export const STORE_UNLESS_CANCELLED: string = STORE.replace(/^ *--.*\n/gm, '').r
   'true',
 );
 
-/** Creates the function. */
-export const STORE_FUNCTION: string = sql['saga-4.postgres'].replace('{store}', () =>
-  sql.store.replace('{history}', () => '$22'),
-);
-
 const PARAMETERS = Array.from({ length: 21 }, (_, at) => (at === 5 ? STATES : `$${String(at + 1)}`));
 
 /** Has the parameters, the effect and the result of {@link STORE}. */
