@@ -6,7 +6,6 @@
 import { strict as assert } from 'node:assert';
 import { createHash } from 'node:crypto';
 import { migrate } from '@quorate/sql';
-import { HISTORY_SQL } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';
 import {
   type Coordinator,
@@ -17,7 +16,7 @@ import {
 } from '@quorate/tcc-saga';
 import { isolated } from '@quorate/testing';
 import { Pool } from 'pg';
-import { sql } from '../src/sql.gen.js';
+import { beginStatement } from '../src/stores/begin-statement.js';
 import { STORE } from '../src/stores/store-statement.js';
 import { bareCommits, callers, type Contender, contest } from './contest.js';
 
@@ -50,7 +49,7 @@ function tcc(hooks: Pick<TccDefinition, 'onConfirmed'>, hooksPerCommit: number):
 const tried = { try: 'succeeded', second: 'pending' };
 const state = JSON.stringify({ stock: tried, money: tried });
 const digest = createHash('sha256').update(state).digest('hex');
-const BEGIN = sql.begin.replace('{history}', HISTORY_SQL.postgres).replace('{pruned}', 'null');
+const BEGIN = beginStatement({});
 let ids = 0;
 
 /** The coordinator's three statements on its own table, each with a commit of its own. */

@@ -171,7 +171,7 @@ from unnest(
 ) as b (id, input, state, dedupe_key, delay_ms, limit_key, priority, begun_ms, due_ms)`,
   'begin': `insert into saga_instance
   (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, deadline_at, next_run_at, lease_owner,
-   fence, attempts, queued, limit_key)
+   fence, attempts, queued, limit_key{priority})
 select b.id, b.definition, b.version, b.shape, b.status, b.input::json, b.state::json, b.dedupe_key, b.deadline_ms,
   case when not b.deferred then clock_timestamp() + b.deadline_ms * interval '1 millisecond' end,
   clock_timestamp() + b.lease_ms * interval '1 millisecond',
@@ -180,11 +180,12 @@ select b.id, b.definition, b.version, b.shape, b.status, b.input::json, b.state:
   case when b.owner is null then 0 else 1 end,
   case when b.owner is null then 0 else 1 end,
   case when b.limit_key is not null then 1 end,
-  b.limit_key
+  b.limit_key{priority}
 from unnest(
   $1::text[], $2::text[], $3::integer[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::float8[],
-  $10::float8[], $11::text[], $12::boolean[], $13::text[]
-) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred, limit_key)
+  $10::float8[], $11::text[], $12::boolean[], $13::text[]{priorities}
+) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred, limit_key{priority})
+{lockTimeout}
 on conflict do nothing
 returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {history} as server,
   {pruned}::float8 as pruned_ms`,
@@ -216,7 +217,7 @@ select s.id
 from saga_instance s
 where s.id = any ($7::text[])
   and coalesce(
-    s.ended_at is null and s.next_run_at <= statement_timestamp() and ($6::boolean or s.attempts = 0)
+    s.ended_at is null and s.next_run_at <= statement_timestamp() and ($6::boolean or s.attempts = 0) {unlessExtended}
     and (s.definition, s.version) in (select * from unnest($2::text[], $3::integer[]))
     and (s.priority = 2 or s.definition not in (select definition from saga_instance_paused)),
     false
@@ -228,7 +229,7 @@ for update skip locked`,
 from saga_instance s
 where s.ended_at is null
   and s.next_run_at <= statement_timestamp()
-  and ($6::boolean or s.attempts = 0)
+  and ($6::boolean or s.attempts = 0) {unlessExtended}
   and ($7::text[] is null or s.id = any ($7))
   and (s.definition, s.version) in (select * from unnest($2::text[], $3::integer[]))
 order by s.next_run_at
@@ -246,16 +247,16 @@ from unnest('{2,1,0,-1}'::smallint[]) as p (priority),
         where coalesce(s.ended_at is null, true)
           and s.definition = w.definition and s.version = w.version and s.priority = w.priority
           and s.next_run_at between to_timestamp(w.from_ms / 1000) and statement_timestamp()
-          and ($6::boolean or s.attempts = 0)
+          and ($6::boolean or s.attempts = 0) {unlessExtended}
         order by s.next_run_at
-        limit $4
-        for update skip locked
+        limit {limit}
+        {lock}
       ) lane
     where w.priority = p.priority and (p.priority = 2 or w.definition not in (select definition from saga_instance_paused))
     order by lane.next_run_at
-    limit $4
+    limit {limit}
   ) first
-limit $4`,
+limit {limit}`,
   'find-begun': `select id, definition
 from saga_instance
 where id = $1 or (definition = $2 and dedupe_key = $3)
@@ -280,6 +281,7 @@ where ($1::text[] is null or id = any ($1::text[]))
   and (not $6::boolean or ended_at is null)
   and ($7::text is null or position($7 in input::text) > 0 or position($7 in state::text) > 0
     or exists (select from saga_instance_page p where p.id = s.id and position($7 in p.steps) > 0))
+{conditions}
 order by created_at, id
 limit $8`,
   'nudge': `-- If a coordinator works on it, the mark ends its next pause before it begins.
@@ -873,7 +875,7 @@ order by lane.at`,
 with given as (
   select *
   from unnest(
-    $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
+    $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], {states}, $7::text[], $8::integer[], $9::float8[],
     $10::integer[], $11::text[], $12::integer[], $13::text[], $14::text[], $15::text[], $16::text[], $17::text[], $18::text[],
     $19::text[], $20::text[], $21::text[]
   ) with ordinality as u (
@@ -904,7 +906,7 @@ with given as (
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
     and coalesce(s.ended_at is null, false)
     -- A cancellation that the writer does not know yet keeps a saga from completing.
-    and not (u.status = 'completed' and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
+    and not ({yieldsToCancel} and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
     -- The database still has all that the writer remembers: see \`Basis\`. The coalesce keeps these out of the join's keys.
     and coalesce(
       s.lease_owner = u.owner and (u.server is null or u.server = {history})
@@ -918,7 +920,7 @@ with given as (
       false
     )
   -- The position and not the id: a batch may also hold the write of a former run of the same instance.
-  returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail, u.id, u.page, u.steps
+  returning u.at, case when s.mail_count > u.mail_count then {newMail} end as mail, u.id, u.page, u.steps
 ), paged as (
   -- A write that got no answer may have left a page of this number.
   insert into saga_instance_page (id, page, steps)
@@ -935,9 +937,9 @@ union all
 select u.at::integer, news.mail, 1
 from given u,
   lateral (
-    select s.mail from saga_instance s
+    select {newMail} as mail from saga_instance s
     where s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false) and s.mail_count > u.mail_count
     limit 1
   ) news
-where u.status = 'completed' and u.id in (select id from held) and u.at not in (select at from stored)`,
+where {yieldsToCancel} and u.id in (select id from held) and u.at not in (select at from stored)`,
 } as const;

@@ -3,7 +3,7 @@ select s.id
 from saga_instance s
 where s.id = any ($7::text[])
   and coalesce(
-    s.ended_at is null and s.next_run_at <= statement_timestamp() and ($6::boolean or s.attempts = 0)
+    s.ended_at is null and s.next_run_at <= statement_timestamp() and ($6::boolean or s.attempts = 0) {unlessExtended}
     and (s.definition, s.version) in (select * from unnest($2::text[], $3::integer[]))
     and (s.priority = 2 or s.definition not in (select definition from saga_instance_paused)),
     false

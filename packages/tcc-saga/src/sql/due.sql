@@ -10,13 +10,13 @@ from unnest('{2,1,0,-1}'::smallint[]) as p (priority),
         where coalesce(s.ended_at is null, true)
           and s.definition = w.definition and s.version = w.version and s.priority = w.priority
           and s.next_run_at between to_timestamp(w.from_ms / 1000) and statement_timestamp()
-          and ($6::boolean or s.attempts = 0)
+          and ($6::boolean or s.attempts = 0) {unlessExtended}
         order by s.next_run_at
-        limit $4
-        for update skip locked
+        limit {limit}
+        {lock}
       ) lane
     where w.priority = p.priority and (p.priority = 2 or w.definition not in (select definition from saga_instance_paused))
     order by lane.next_run_at
-    limit $4
+    limit {limit}
   ) first
-limit $4
+limit {limit}

@@ -17,5 +17,6 @@ where ($1::text[] is null or id = any ($1::text[]))
   and (not $6::boolean or ended_at is null)
   and ($7::text is null or position($7 in input::text) > 0 or position($7 in state::text) > 0
     or exists (select from saga_instance_page p where p.id = s.id and position($7 in p.steps) > 0))
+{conditions}
 order by created_at, id
 limit $8

@@ -3,7 +3,7 @@
 with given as (
   select *
   from unnest(
-    $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
+    $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], {states}, $7::text[], $8::integer[], $9::float8[],
     $10::integer[], $11::text[], $12::integer[], $13::text[], $14::text[], $15::text[], $16::text[], $17::text[], $18::text[],
     $19::text[], $20::text[], $21::text[]
   ) with ordinality as u (
@@ -34,7 +34,7 @@ with given as (
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
     and coalesce(s.ended_at is null, false)
     -- A cancellation that the writer does not know yet keeps a saga from completing.
-    and not (u.status = 'completed' and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
+    and not ({yieldsToCancel} and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
     -- The database still has all that the writer remembers: see `Basis`. The coalesce keeps these out of the join's keys.
     and coalesce(
       s.lease_owner = u.owner and (u.server is null or u.server = {history})
@@ -48,7 +48,7 @@ with given as (
       false
     )
   -- The position and not the id: a batch may also hold the write of a former run of the same instance.
-  returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail, u.id, u.page, u.steps
+  returning u.at, case when s.mail_count > u.mail_count then {newMail} end as mail, u.id, u.page, u.steps
 ), paged as (
   -- A write that got no answer may have left a page of this number.
   insert into saga_instance_page (id, page, steps)
@@ -65,8 +65,8 @@ union all
 select u.at::integer, news.mail, 1
 from given u,
   lateral (
-    select s.mail from saga_instance s
+    select {newMail} as mail from saga_instance s
     where s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false) and s.mail_count > u.mail_count
     limit 1
   ) news
-where u.status = 'completed' and u.id in (select id from held) and u.at not in (select at from stored)
+where {yieldsToCancel} and u.id in (select id from held) and u.at not in (select at from stored)

@@ -72,17 +72,18 @@ const DIALECTS = {
     ended: 'ended_at',
     created: 'created_at',
     // They start in the order of their admission.
-    due: "next_run_at = statement_timestamp() + array_position(array[{ids}]::text[], id) * interval '1 microsecond'",
+    due: (ids: string) =>
+      `next_run_at = statement_timestamp() + array_position(array[${ids}]::text[], id) * interval '1 microsecond'`,
     lock: SKIP_LOCKED,
     touch: TOUCH,
   },
   mysql: {
     ...PORTABLE,
-    due: `next_run_ms = ${NOW_MS.mysql}`,
+    due: () => `next_run_ms = ${NOW_MS.mysql}`,
     lock: SKIP_LOCKED,
     touch: 'on duplicate key update last_key = last_key',
   },
-  sqlite: { ...PORTABLE, due: `next_run_ms = ${NOW_MS.sqlite}`, lock: '', touch: TOUCH },
+  sqlite: { ...PORTABLE, due: () => `next_run_ms = ${NOW_MS.sqlite}`, lock: '', touch: TOUCH },
 };
 
 const UNPAUSED = 'and ? not in (select definition from saga_instance_paused)';
@@ -176,7 +177,7 @@ export async function admit(
     // The new fence refuses a late copy of the write that queued it.
     await ask(
       unprepared(tx),
-      `update saga_instance set queued = 0, fence = fence + 1, ${due.replace('{ids}', marks(ids))} where id in (${marks(ids)})`,
+      `update saga_instance set queued = 0, fence = fence + 1, ${due(marks(ids))} where id in (${marks(ids)})`,
       ...(db.dialect === 'postgres' ? ids : []),
       ...ids,
     );

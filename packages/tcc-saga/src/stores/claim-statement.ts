@@ -2,22 +2,22 @@
 import { HISTORY_SQL, NOW_MS } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import { ANY_LEASE, BACKDATED, candidateColumns, unlessExtended } from './sql-notes.js';
+import { fillSlots } from './sql-slots.js';
 
-const claimOf = (due: string, history = HISTORY_SQL.postgres): string =>
-  sql.claim.replace('{history}', () => history).replace('{due}', () => due);
+/** The rows that a claim takes: those in its `lanes`, those `among` a list of ids, or either before priorities are migrated. */
+export type DueRows = 'lanes' | 'among' | 'unmigrated';
 
-/** Migration 12 contains `claim.sql` and `due.sql`, so a change to these files needs a new migration. */
-export const CLAIM: string = claimOf(sql.due);
-
-/** Like {@link CLAIM}, among a list of ids. */
-export const CLAIM_AMONG: string = claimOf(sql['due-among']);
-
-/** Like {@link CLAIM_AMONG}, before priorities are migrated. Its list may be null. */
-export const CLAIM_UNMIGRATED: string = claimOf(sql['due-unmigrated']);
-
-/** The same claim without the rows whose leases a note extends. */
-export function sparingExtended(claim: string): string {
-  return claim.replace('or s.attempts = 0)', (condition) => `${condition} ${unlessExtended('postgres')}`);
+/**
+ * The claim as a plain statement. See `withPrunedMs` for `pruned`. With `readsNotes`, it leaves the rows whose leases a note extends.
+ * The function of migration 12 must take the same rows from `lanes`, so a change to that choice needs a new function.
+ */
+export function claimStatement(rows: DueRows, pruned: string, readsNotes: boolean): string {
+  const notes = { unlessExtended: readsNotes ? unlessExtended('postgres') : '' };
+  const due =
+    rows === 'lanes'
+      ? fillSlots(sql.due, { ...notes, limit: '$4', lock: 'for update skip locked' })
+      : fillSlots(sql[`due-${rows}`], notes);
+  return fillSlots(sql.claim, { due, pruned, history: HISTORY_SQL.postgres });
 }
 
 /** The function knows no notes, so it claims nothing while a lease is extended, or a row was backdated since the time in `$9`. */
@@ -31,13 +31,11 @@ const callWith = (candidates: string): string => `with due as (
   left join saga_instance_claim($1, $2, $3, case when notes = 0 then $4::integer else 0 end, $5, $6, $7, $8, ${HISTORY_SQL.postgres}) claimed on true
 ) select *, ${candidates} as candidates from due`;
 
-/** Like {@link CLAIM}, but it always returns a row, which tells of the notes. */
+/** The claim through its function. It always returns a row, which tells of the notes. */
 export const CLAIM_CALL: string = callWith('null');
 
 /** The rows that a claim would take without locks. An idle worker asks for a single row, so this looks further. */
-const CANDIDATES = sql.due
-  .replace('for update skip locked', '')
-  .replaceAll('limit $4', () => 'limit $4::integer + 64');
+const CANDIDATES = fillSlots(sql.due, { unlessExtended: '', limit: '$4::integer + 64', lock: '' });
 
 /** Like {@link CLAIM_CALL}. Its first row also has the candidates for `Starvation`, as JSON. */
 export const CLAIM_CALL_WITH_CANDIDATES: string = callWith(`case when coalesce(rank, 1) = 1 then (

@@ -2,14 +2,7 @@
 import type { Runtime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import { optionalRoutine, withSchema } from '@quorate/sql/internal';
-import {
-  CLAIM,
-  CLAIM_AMONG,
-  CLAIM_CALL,
-  CLAIM_CALL_WITH_CANDIDATES,
-  CLAIM_UNMIGRATED,
-  sparingExtended,
-} from './claim-statement.js';
+import { CLAIM_CALL, CLAIM_CALL_WITH_CANDIDATES, claimStatement, type DueRows } from './claim-statement.js';
 import { withPrunedMs, withQueues } from './housekeeping.js';
 import { ScanStarts } from './scan-starts.js';
 import { type ClaimedInstance, inBothFormats, recordOf, versionAndTurn } from './store.js';
@@ -90,14 +83,18 @@ export class PostgresClaims {
           urgent: true,
         })
       ).rows;
-    const runAsIs = (text: string, lists: readonly unknown[]): Promise<readonly ClaimedRow[]> =>
+    const runAsIs = (
+      due: DueRows,
+      lists: readonly unknown[],
+      readsNotes = false,
+    ): Promise<readonly ClaimedRow[]> =>
       withPrunedMs(
         (pruned) =>
-          withSchema('tccSagaSchema', () => send<ClaimedRow>(text.replace('{pruned}', pruned), lists)),
+          withSchema('tccSagaSchema', () => send<ClaimedRow>(claimStatement(due, pruned, readsNotes), lists)),
         's.definition',
       );
-    const run: typeof runAsIs = async (text, lists) =>
-      (await withNotes(() => runAsIs(sparingExtended(text), lists))) ?? runAsIs(text, lists);
+    const run: typeof runAsIs = async (due, lists) =>
+      (await withNotes(() => runAsIs(due, lists, true))) ?? runAsIs(due, lists);
     const scan = async (): Promise<readonly ClaimedRow[]> => {
       const sampled = this.#starvation.toSample(definitions);
       const call = sampled.length === 0 ? CLAIM_CALL : CLAIM_CALL_WITH_CANDIDATES;
@@ -107,7 +104,7 @@ export class PostgresClaims {
       const claimed =
         Number(answer[0]?.notes) === 0
           ? answer.filter((row) => row.id !== null)
-          : await run(CLAIM, await this.starts.lanesOf(definitions));
+          : await run('lanes', await this.starts.lanesOf(definitions));
       const candidates = answer.find((row) => row.candidates !== null)?.candidates ?? '[]';
       await this.#starvation.sample(sampled, JSON.parse(candidates) as Candidate[], claimed, limit);
       return claimed;
@@ -115,7 +112,7 @@ export class PostgresClaims {
     const rows = await withQueues(async (isMigrated) => {
       if (isMigrated && ids === undefined) return scan();
       const wanted = inBothFormats(definitions);
-      return run(isMigrated ? CLAIM_AMONG : CLAIM_UNMIGRATED, [
+      return run(isMigrated ? 'among' : 'unmigrated', [
         wanted.map((one) => one.name),
         wanted.map((one) => one.version),
         ids ?? null,

@@ -5,7 +5,6 @@ import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlD
 import {
   awaitStandbys,
   hintsOf,
-  HISTORY_SQL,
   optionalRoutine,
   ours,
   REST_MS,
@@ -34,6 +33,8 @@ import { copyMail, cutMail, mailCounts, messages } from './mail-column.js';
 import { progressTable } from './progress-table.js';
 import { queueTables, taskConditions } from './queue-tables.js';
 import { sql } from '../sql.gen.js';
+import { beginStatement, type BeginTerms } from './begin-statement.js';
+import { fillSlots } from './sql-slots.js';
 import { afterBlanks } from './mail-lines.js';
 import {
   type BeginRow,
@@ -64,12 +65,6 @@ import {
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
 
-const BEGIN = sql.begin.replace('{history}', HISTORY_SQL.postgres);
-/** Gives up instead of waiting for somebody else's open transaction that has inserted the same id or dedupe key. */
-const BEGIN_AT_ONCE = BEGIN.replace(
-  'on conflict',
-  `where set_config('lock_timeout', '20ms', true) is not null\non conflict`,
-);
 /** The table `saga_instance` in PostgreSQL. Calls of one moment share a statement, and with it a commit. */
 export class PostgresStore implements Store {
   readonly postsMany?: boolean = true;
@@ -101,7 +96,7 @@ export class PostgresStore implements Store {
     this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(undefined, rows), BATCHES);
     const atOnce = coalesce(
       (rows: readonly BeginRow[]) =>
-        readingPruned(rows, (pruned) => this.#insert(undefined, rows, BEGIN_AT_ONCE, pruned)),
+        readingPruned(rows, (pruned) => this.#insert(undefined, rows, { pruned, atOnce: true })),
       BATCHES,
     );
     // The answer to a batch names only ids, so it cannot say which of two rows with one id went in.
@@ -147,7 +142,7 @@ export class PostgresStore implements Store {
   beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
     return readingPruned([row], (pruned) =>
       insertWithLabels(this.#db, connection, row, async (tx) => {
-        return (await this.#insert(tx, [row], BEGIN, pruned))[0];
+        return (await this.#insert(tx, [row], { pruned }))[0];
       }),
     );
   }
@@ -301,21 +296,18 @@ export class PostgresStore implements Store {
           readonly ended_ms: Numeric | null;
           readonly now_ms: Numeric;
         }
-      >(
-        sql.find.replace('order by', (order) => conditions + order),
-        [
-          filter.ids ?? null,
-          filter.definition ?? null,
-          filter.statuses ?? null,
-          filter.dedupeKey ?? null,
-          filter.olderThanMs ?? null,
-          filter.unfinished === true,
-          filter.text ?? null,
-          filter.limit,
-          filter.mailIf === false ? null : (filter.mailIf ?? ''),
-          ...labels,
-        ],
-      ),
+      >(fillSlots(sql.find, { conditions }), [
+        filter.ids ?? null,
+        filter.definition ?? null,
+        filter.statuses ?? null,
+        filter.dedupeKey ?? null,
+        filter.olderThanMs ?? null,
+        filter.unfinished === true,
+        filter.text ?? null,
+        filter.limit,
+        filter.mailIf === false ? null : (filter.mailIf ?? ''),
+        ...labels,
+      ]),
     );
     return rows.map((row) => ({
       ...instanceOf(row),
@@ -342,12 +334,10 @@ export class PostgresStore implements Store {
   #insert(
     tx: SqlConnection<Dialect> | undefined,
     rows: readonly BeginRow[],
-    statement = BEGIN,
-    pruned = 'null',
+    terms: BeginTerms = {},
   ): Promise<(number | undefined)[]> {
     const connection = ours(tx ?? this.#db, this.#db);
-    const text = statement.replace('{pruned}', pruned);
-    const inserted = insertRows(connection, text, rows, ({ server, pruned_ms: prunedMs }) => {
+    const inserted = insertRows(connection, terms, rows, ({ server, pruned_ms: prunedMs }) => {
       this.server = server;
       if (rows.some(needsPrunedMs)) this.prunedMs = Number(prunedMs);
     });
@@ -380,16 +370,9 @@ interface InsertedRow {
   readonly pruned_ms: Numeric | null;
 }
 
-function withPriority(insert: string): string {
-  return insert
-    .replaceAll('limit_key)', 'limit_key, priority)')
-    .replace('b.limit_key\n', 'b.limit_key, b.priority\n')
-    .replace('$13::text[]', (last) => `${last}, $14::smallint[]`);
-}
-
 async function insertRows(
   connection: SqlConnection<Dialect>,
-  statement: string,
+  terms: BeginTerms,
   rows: readonly BeginRow[],
   onInserted: (row: InsertedRow) => void,
 ): Promise<(number | undefined)[]> {
@@ -408,10 +391,9 @@ async function insertRows(
     rows.map((row) => row.deferred),
     rows.map((row) => queueKeyOf(row) ?? null),
   ];
-  // Other rows go in before the column is migrated, too.
   const hasPriority = rows.some(({ record }) => record.priority !== undefined);
   if (hasPriority) values.push(rows.map(({ record }) => record.priority ?? 0));
-  const text = hasPriority ? withPriority(statement) : statement;
+  const text = beginStatement({ ...terms, hasPriority });
   const result = await withSchema('tccSagaSchema', () => connection.query<InsertedRow>(text, values));
   const [first] = rowsWith(result, 'id', 'now_ms', 'server');
   if (first !== undefined) onInserted(first);

@@ -1,22 +1,24 @@
 /** The statement that writes the states of sagas in PostgreSQL, and the function that keeps its plan. */
 import { HISTORY_SQL } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
+import { fillSlots } from './sql-slots.js';
 
 /** The states come a line each, which spares the driver escaping their quotes. */
 const STATES = 'string_to_array($6::text, chr(10))';
 
-/** Migration 4 contains `store.sql`, so a change to that file needs a new migration with a new function. */
-export const STORE: string = sql.store
-  .replace('{history}', HISTORY_SQL.postgres)
-  .replace('$6::text[]', () => STATES)
-  .replace('then s.mail end', `then ${newMail('s.mail', 'u.mail_count')} end`)
-  .replace('select s.mail from', `select ${newMail('s.mail', 'u.mail_count')} as mail from`);
+const storeOf = (yieldsToCancel: string): string =>
+  fillSlots(sql.store, {
+    history: HISTORY_SQL.postgres,
+    states: STATES,
+    newMail: newMail('s.mail', 'u.mail_count'),
+    yieldsToCancel,
+  });
+
+/** The function of migration 4 must have the same effect, so a change of that effect needs a new function. */
+export const STORE: string = storeOf("u.status = 'completed'");
 
 /** Like {@link STORE}, for rows that all yield to a cancellation. */
-export const STORE_UNLESS_CANCELLED: string = STORE.replace(/^ *--.*\n/gm, '').replaceAll(
-  "u.status = 'completed'",
-  'true',
-);
+export const STORE_UNLESS_CANCELLED: string = storeOf('true');
 
 const PARAMETERS = Array.from({ length: 21 }, (_, at) => (at === 5 ? STATES : `$${String(at + 1)}`));
 
