@@ -178,13 +178,13 @@ export class TaskRun implements SagaDriver {
     const record = { ...ended, read: journal.mailCount };
     const row = journal.row('end', record, 0);
     const guarded: StoreRow = record.status === 'completed' ? row : { ...row, unlessCancelled: true };
-    if ((await journal.write(guarded, record, endWork(journal, record, isReplaced))) !== 'hook-failed') {
-      journal.announceEnd(record);
-      return undefined;
+    const saved = await journal.write(guarded, record, endWork(journal, record, isReplaced));
+    if (saved === 'cancelled' || saved === 'new-mail') {
+      await journal.refreshMail();
+      return 'new mail';
     }
-    if (run.instanceError === undefined) await journal.refreshMail();
-    if (run.instanceError === undefined && journal.mailCount > record.read) return 'new mail';
-    if (!run.isStopped()) await this.#putBack(isReplaced ? this.#task : record, journal.retryAtMs());
+    if (saved !== 'hook-failed') journal.announceEnd(record);
+    else if (!run.isStopped()) await this.#putBack(isReplaced ? this.#task : record, journal.retryAtMs());
     return undefined;
   }
 

@@ -23,6 +23,7 @@ import { stepValues } from '../../definition/outcome.js';
 import type { StepContext } from '../../definition/step.js';
 import { type AnySaga, isNeeded, type SagaStep, type Scope, scopeOutputs } from '../../definition/saga.js';
 import type { Journal, SagaDriver } from '../run/journal.js';
+import { wasUndone } from '../run/fenced-writer.js';
 import type { Run } from '../run/run.js';
 import { resultOfError, withinRateLimits } from '../run/step-attempts.js';
 import { MAX_MS, type StoreRow } from '../../stores/store.js';
@@ -193,7 +194,7 @@ export class SagaRun implements SagaDriver {
   async #write({ why, record, untilMs = 0 }: Extract<SagaCommand, { type: 'store' }>): Promise<void> {
     const hook = why === 'end' ? this.#journal.hookOf(record) : undefined;
     const result = await this.#journal.write(this.#journal.row(why, record, untilMs), record, hook);
-    if (result === 'hook-failed') this.#tell({ type: 'end-failed', untilMs: this.#journal.retryAtMs() });
+    if (wasUndone(result)) this.#tell({ type: 'end-failed', untilMs: this.#journal.retryAtMs() });
     else if (result !== 'stopped' && why === 'decision') this.#tell({ type: 'stored' });
   }
 }

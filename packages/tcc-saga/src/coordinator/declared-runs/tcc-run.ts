@@ -23,7 +23,7 @@ import { callerOfBranch } from '../../participant/caller.js';
 import { conflictIn, isConflictText, isRefusal } from '../../participant/error-kinds.js';
 import { paired } from '../../participant/members.js';
 import { requestedPauseMs } from '../run/retry-policy.js';
-import type { FencedWriter } from '../run/fenced-writer.js';
+import { type FencedWriter, wasUndone } from '../run/fenced-writer.js';
 import type { Run } from '../run/run.js';
 import type { RunDriver, RunHost } from '../host/run-host.js';
 import type { EndHook, StoreRow, Transaction } from '../../stores/store.js';
@@ -178,7 +178,7 @@ export class TccRun implements RunDriver {
     this.#run.point(before);
     const result = await this.#writer.save(row, why === 'end' ? this.#hook(record) : undefined);
     if (this.#run.isStopped() || result === 'stopped') return;
-    if (result === 'hook-failed') {
+    if (wasUndone(result)) {
       this.#tell({ type: why === 'end' ? 'end-failed' : 'overtaken' });
       return;
     }

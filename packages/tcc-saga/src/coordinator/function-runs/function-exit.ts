@@ -8,6 +8,7 @@ import { noteRecentRun } from '../messages/children.js';
 import { beginNextRun } from './next-run.js';
 import type { FunctionMachine } from './function-machine.js';
 import type { Journal } from '../run/journal.js';
+import { wasUndone } from '../run/fenced-writer.js';
 import type { Run } from '../run/run.js';
 import type { FunctionWriter } from './function-writer.js';
 import { announce, rowsOfSuccessors } from './successors.js';
@@ -95,7 +96,7 @@ export class FunctionExit {
     const record = this.#saga.recordAtEnd(end);
     const row = this.#journal.row('end', record, 0);
     const written = this.#journal.write(row, record, beginNext ?? this.#lastHook(record, row.mailCount));
-    const hasFailed = (await written) === 'hook-failed';
+    const hasFailed = wasUndone(await written);
     if (hasFailed && this.#journal.mail.length > row.mailCount) return 'new mail';
     if (hasFailed) await this.#writer.write('retry', this.#journal.retryAtMs());
     else this.#journal.announceEnd(record);

@@ -36,7 +36,7 @@ export class FunctionWriter {
         this.#saga.stored();
         return result;
       });
-      if ((await this.#run.writing(written)) !== 'hook-failed') return;
+      if ((await this.#run.writing(written)) !== 'cancelled') return;
       await this.#journal.refreshMail();
     }
   }

@@ -28,7 +28,14 @@ import type { RunEnd, RunHost } from '../host/run-host.js';
 import type { RunSlot } from './run-slot.js';
 
 /** The result of a write: its effect, or why it has none. After `stopped` the run does nothing more. */
-export type Saved = Stored | 'stopped' | 'hook-failed';
+export type Saved = Stored | 'stopped' | Undone;
+
+/** The reason why a write was undone while its run continues: a cancellation came first, another message did, or the hook threw. */
+type Undone = 'cancelled' | 'new-mail' | 'hook-failed';
+
+export function wasUndone(saved: Saved): saved is Undone {
+  return typeof saved === 'string' && saved !== 'stopped';
+}
 
 /** The pauses before a write is repeated: after a failure, and while another transaction has locked the row. */
 const AFTER_FAILURE = { minMs: 50, maxMs: 2_000 };
@@ -89,8 +96,7 @@ export class FencedWriter {
     this.#isLeaving &&= typeof result === 'object' && result.locked !== true;
     this.#state = this.#isLeaving ? 'done' : 'idle';
     if (!this.#isLeaving) this.#run.reportLoss();
-    // An end that a cancellation has overtaken is undone like one whose hook failed. The next claim follows the order.
-    if (typeof result === 'object' && result.locked === true) return 'hook-failed';
+    if (typeof result === 'object' && result.locked === true) return 'cancelled';
     if (result !== undefined) return result;
     await this.refused();
     return 'stopped';
@@ -241,7 +247,7 @@ export class FencedWriter {
       );
     } catch (error) {
       if (this.#run.stopSignal.aborted) return 'stopped';
-      if (error === NEW_MAIL) return 'hook-failed';
+      if (error === NEW_MAIL) return 'new-mail';
       this.#run.fail('hook', error);
       return 'hook-failed';
     }
