@@ -69,6 +69,7 @@ async function hold<T>(
 function watch(permit: Permit, run: Run): void {
   const { runtime, pauses } = run.host;
   const onExpired = async (): Promise<void> => {
+    pauses.notice();
     const askMs = pauses.askMs();
     if (askMs > 0) await settleWithin(runtime, askMs, permit.regain());
     // The function has returned meanwhile.

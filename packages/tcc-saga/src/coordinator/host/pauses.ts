@@ -24,15 +24,22 @@ export class Pauses {
 
   /** The monotonic time at which the next renewal is due, or the one in flight is given up; `Infinity` while none is set. */
   expectRenewal(atMs: number): void {
-    this.askMs();
+    if (this.#isOverdue()) this.#noticedAt = this.#runtime.monotonic();
     this.#renewalAt = atMs;
   }
 
-  /** The time that is left to ask the database after a pause; 0 if there was none. */
+  /** Notes a pause if the renewal is overdue. The time to ask the database begins then. */
+  notice(): void {
+    if (this.#isOverdue()) this.expectRenewal(Infinity);
+  }
+
+  /** The time that is left to ask the database after the last pause that was noticed, or 0. */
   askMs(): number {
-    const now = this.#runtime.monotonic();
-    if (now - this.#renewalAt > this.#leaseMs / 4) [this.#noticedAt, this.#renewalAt] = [now, Infinity];
-    return Math.max(0, this.#noticedAt + ASK_MS - now);
+    return Math.max(0, this.#noticedAt + ASK_MS - this.#runtime.monotonic());
+  }
+
+  #isOverdue(): boolean {
+    return this.#runtime.monotonic() - this.#renewalAt > this.#leaseMs / 4;
   }
 }
 

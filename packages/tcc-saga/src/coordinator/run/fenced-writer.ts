@@ -45,7 +45,7 @@ const WHILE_LOCKED = { minMs: 5, maxMs: 250 };
 export interface WritingRun {
   readonly host: RunHost;
   readonly instance: ClaimedInstance;
-  readonly task: string | undefined;
+  readonly isTask: boolean;
   readonly stopSignal: AbortSignal;
   handOverRow(): StoreRow | undefined;
   lastMessage(): string;
@@ -167,7 +167,7 @@ export class FencedWriter {
   /** Stops the run because the store has refused a write or a renewal. If the database has gone back, the instance resumes from it. */
   async refused(): Promise<void> {
     if (this.#run.stopSignal.aborted) return;
-    const refusal = { isTask: this.#run.task !== undefined, hadLease: this.#run.hasLease() };
+    const refusal = { isTask: this.#run.isTask, hadLease: this.#run.hasLease() };
     this.#run.stopAsLost();
     try {
       const loss = await this.#history.resume(this.#host, refusal);

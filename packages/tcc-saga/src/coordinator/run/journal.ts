@@ -451,8 +451,8 @@ function unstorableIn(record: SagaRecord, run: Run): string | undefined {
   const [name, { error = '', dueMs = NEVER_MS } = {}] =
     Object.entries(record.steps).find(([, step]) => step.unstorable === true) ?? [];
   if (name === undefined) return undefined;
-  if (run.task !== undefined)
-    return `${UNSTORABLE}: ${run.task} may have had its effect, and is not repeated until it is retried: ${error}`;
+  if (run.taskPhrase !== undefined)
+    return `${UNSTORABLE}: ${run.taskPhrase} may have had its effect, and is not repeated until it is retried: ${error}`;
   if (dueMs < NEVER_MS)
     return `${UNSTORABLE}: ${error}; the step ${name} is repeated until it succeeds or is skipped`;
   if (isConflictText(error) || error.startsWith('NON_RETRYABLE'))

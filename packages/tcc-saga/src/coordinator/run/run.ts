@@ -20,6 +20,7 @@ import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../..
 import { AttemptLimit, type AttemptTerms, lateAttempt, lateTask } from './attempt-limit.js';
 import { spanOf } from '../rows/headers.js';
 import { identityOf } from '../../stores/identity.js';
+import { isTask } from '../../stores/queues.js';
 import type { ClaimedInstance, Renewal, StoreRow } from '../../stores/store.js';
 import { FencedWriter } from './fenced-writer.js';
 import { lostInPause } from '../host/pauses.js';
@@ -87,7 +88,7 @@ export class Run {
     this.#renewedAt = claimedAt;
     this.#writer = new FencedWriter(this, slot);
     this.#lease = this.#hold(claimedAt);
-    this.#progress = host.health.owesProgress(instance.definition, instance.id, () => this.task);
+    this.#progress = host.health.owesProgress(instance.definition, instance.id, () => this.taskPhrase);
     this.finished = this.#outcome.promise;
     host.quarantine.enter();
     host.changed(instance);
@@ -99,14 +100,18 @@ export class Run {
     return identityOf(this.instance).mark;
   }
 
+  get isTask(): boolean {
+    return isTask(this.host.definitions.newest(this.instance.definition));
+  }
+
   /** See `HeldDefinitions.describeTask`. */
-  get task(): string | undefined {
+  get taskPhrase(): string | undefined {
     return this.host.definitions.describeTask(this.instance.definition);
   }
 
   /** The words for this instance in errors. */
   get subject(): string {
-    return this.task === undefined ? `saga ${this.id}` : `${this.task} with the id ${this.id}`;
+    return this.taskPhrase === undefined ? `saga ${this.id}` : `${this.taskPhrase} with the id ${this.id}`;
   }
 
   /** Whether a renewal makes sense: a write under way renews the lease itself. */
@@ -226,11 +231,11 @@ export class Run {
   /** Like `lose`, but leaves the report to the caller. */
   stopAsLost(cause?: Error): void {
     if (this.#hasEnded) return;
-    const lost = new LeaseLostError(this.id, this.task && this.subject);
+    const lost = new LeaseLostError(this.id, this.taskPhrase && this.subject);
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
     if (this.#doubt !== undefined && this.#attempts.size > 0)
-      this.report('renew', lostInPause(this.instance.definition, this.host.leaseMs, this.task));
+      this.report('renew', lostInPause(this.instance.definition, this.host.leaseMs, this.taskPhrase));
     else this.#unreportedLoss = cause ?? lost;
     this.#stop(lost);
   }
@@ -302,7 +307,7 @@ export class Run {
 
   /** `piece` names the success that ends this failure in the coordinator's health. */
   report(during: CoordinatorErrorEvent['during'], error: unknown, piece: string = during): void {
-    this.host.failures.error(during, error, this.id, this.task);
+    this.host.failures.error(during, error, this.id, this.taskPhrase);
     if (during !== 'signal' && during !== 'release')
       this.host.health.failed(this.instance.definition, piece, this.id, error);
   }
@@ -332,11 +337,7 @@ export class Run {
       this.#slot.abandon(open);
     };
     const timer = new AttemptLimit(hasConnection ? this.host.runtime : this.host.poolQueue, timeoutMs, () => {
-      abandon(
-        this.task === undefined
-          ? lateAttempt(this.id, op, branch, timeoutMs)
-          : lateTask(this.subject, timeoutMs),
-      );
+      abandon(this.isTask ? lateTask(this.subject, timeoutMs) : lateAttempt(this.id, op, branch, timeoutMs));
     });
     // An attempt that was asked to stop gets no more time.
     const progress = (): void => {
@@ -364,7 +365,11 @@ export class Run {
       this.#attempts.delete(controller);
       this.#stepProgress?.remove(branch);
       if (this.#attempts.size === 0 && !this.#hasEnded)
-        this.#progress = this.host.health.owesProgress(this.instance.definition, this.id, () => this.task);
+        this.#progress = this.host.health.owesProgress(
+          this.instance.definition,
+          this.id,
+          () => this.taskPhrase,
+        );
       this.point('returned', branch, op);
     }
   }
@@ -392,7 +397,7 @@ export class Run {
 
   #abort(controller: AbortController, reason: Error): void {
     const { attempts } = this.host.health;
-    attempts.aborted(controller, this.task ?? `a step of ${JSON.stringify(this.instance.definition)}`);
+    attempts.aborted(controller, this.taskPhrase ?? `a step of ${JSON.stringify(this.instance.definition)}`);
     controller.abort(reason);
   }
 
@@ -450,6 +455,7 @@ export class Run {
       // Whether a write in flight still counts is decided by its fence.
       if (this.#writer.state === 'idle') this.lose();
     };
+    this.host.pauses.notice();
     const askMs = this.host.pauses.askMs();
     if (askMs === 0) giveUp();
     else this.#doubt = this.host.runtime.setTimer(askMs, giveUp);

@@ -410,6 +410,7 @@ export class Worker {
   /** Claims up to `most` due instances as long as there are slots, and returns how many. With `ids`, only these. */
   async #claimDue(most: number, turn?: Turn, ids?: readonly string[]): Promise<number> {
     const { pauses, survivors } = this.#options;
+    pauses.notice();
     // After a pause of the process, it would claim what it still runs.
     if (pauses.askMs() > 0) await this.#runs.renewAll();
     void survivors.post();
@@ -453,7 +454,7 @@ export class Worker {
       void this.#options.oldSnapshots?.worked();
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome, end.waitCount);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
-      if (end.how === 'paused' && run.task !== undefined) this.#dispatcher.expectBack(end.delayMs);
+      if (end.how === 'paused' && run.isTask) this.#dispatcher.expectBack(end.delayMs);
       // It has joined the queue, or made room.
       if (isLimited(definition) && (end.how === 'ended' || instance.queued !== false)) this.wake();
       if (this.#options.limits.keyLines.has(run.id)) this.wake();
