@@ -3,7 +3,6 @@ import {
   type Deferred,
   deferred,
   errorCode,
-  type ErrorReporter,
   type Health,
   type QueueStatus,
 } from '@quorate/runtime';
@@ -25,57 +24,36 @@ import {
   wakeSleepers,
   worstHealth,
 } from '@quorate/runtime/internal';
-import type { OldSnapshots } from '@quorate/sql/internal';
+import { BURST_PAUSE_MS, BurstRamp } from './bursts.js';
 import { FairClaims } from './claims.js';
-import type { AnyDefinition, Outcome } from '../../definition/definition.js';
+import type { AnyDefinition } from '../../definition/definition.js';
 import { isFunctionSaga, isLimited } from '../../function/define.js';
-import { cancelPermits, UNLIMITED } from '../../tasks/clearance.js';
+import { cancelPermits, type Clearance, UNLIMITED } from '../../tasks/clearance.js';
 import { Lender } from '../../tasks/slot-loans.js';
-import type { TaskLimits } from '../../tasks/task-limits.js';
 import { type Assignment, Dispatcher } from './dispatcher.js';
 import { runOf } from './drivers.js';
 import { Pauses } from '../host/pauses.js';
 import { HeldRuns } from './held-runs.js';
 import { giveBack } from './interruptions.js';
-import type { RunHost } from '../host/run-host.js';
+import type { RunEnd, RunHost } from '../host/run-host.js';
+import type { Run } from '../run/run.js';
 import { RunSlot } from '../run/run-slot.js';
 import { watchSagas } from './saga-queues.js';
 import { Shutdown } from './shutdown.js';
-import type { Census } from '../../stores/census.js';
 import type { ClaimedInstance, News } from '../../stores/store.js';
 import { Survivors } from '../host/survivors.js';
-
-/** The parts and settings of a worker, all checked. */
-export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | 'survivors' | 'wake'> {
-  readonly pollMs: number;
-  readonly sleepAfterMs: number;
-  /** Whether it may poll less often while it is idle and the store notifies it. */
-  readonly restsWhenIdle: boolean;
-  readonly timeoutMs: number;
-  /** The most instances of all definitions together, if the user gave a number. */
-  readonly concurrency: number | undefined;
-  readonly report: ErrorReporter;
-  readonly oldSnapshots: OldSnapshots | undefined;
-  readonly census: Census | undefined;
-  readonly limits: TaskLimits;
-  readonly onEnded: (id: string, outcome: () => Outcome, waitCount?: number) => void;
-}
+import type { WorkerOptions } from './worker-options.js';
 
 /** The first delay before the worker polls for the commit of an enlisted begin; it doubles up to the poll interval. */
 const EXPECT_MS = 10;
 /** The slots of a definition, unless an option sets them. */
 const DEFAULT_SLOTS = 64;
-/** The time that a worker leaves to others between two parts of a burst, unless a run ends earlier. */
-const BURST_PAUSE_MS = 50;
 
 /**
  * Claims instances that are due, holds their leases and runs them.
  *
  * One loop claims as many as each definition has free slots. Then it sleeps until the next poll, or until it is woken: an instance
  * may be due.
- *
- * Where a notification wakes all workers together, the quickest would take a whole burst. So a poll there claims at most twice as many
- * as the one before.
  */
 export class Worker {
   readonly shutdown: Shutdown;
@@ -95,9 +73,7 @@ export class Worker {
   readonly #drains = new SerialQueue();
   #polls: Loop | undefined;
   #removeSleeper: (() => void) | undefined;
-  /** The most instances that the next poll claims, where workers are notified. */
-  #burstPart = 1;
-  #pausesInBurst = false;
+  readonly #burst: BurstRamp;
   #expectMs = Infinity;
   /** Resolves when a run or a call ends next, or a slot is freed. */
   #freed: Deferred<void> | undefined;
@@ -139,6 +115,7 @@ export class Worker {
       nextChange: () => this.#nextChange(),
       claim: (ids) => this.#claimDue(Infinity, undefined, ids),
     });
+    this.#burst = new BurstRamp(options.store.news !== undefined);
     this.#idleClock = new IdleClock(runtime, options.sleepAfterMs);
     this.#notStarted = new HealthTracker(runtime);
     this.#notStarted.stopped();
@@ -154,7 +131,7 @@ export class Worker {
 
   /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
   start(): Promise<void> {
-    const { runtime, store, pollMs, leaseMs, timeoutMs, failures } = this.#options;
+    const { runtime, pollMs, leaseMs, timeoutMs, failures } = this.#options;
     if (this.#lackedTables) this.#firstPoll = optionalWait();
     this.#lackedTables = false;
     // A poll answers only the starts that came before it.
@@ -175,30 +152,32 @@ export class Worker {
         else asked.resolve();
         if (lacksTables && asked === this.#firstPoll) this.#lackedTables = true;
       },
-      turn: async (turn) => {
-        asked = this.#firstPoll;
-        if (this.shutdown.phase !== 'open') return this.shutdown.poll().then(() => pollMs);
-        if (store.news !== undefined && (await this.#mayRest(store.news))) {
-          asked.resolve();
-          return store.news.restMs;
-        }
-        const most = store.news === undefined ? Infinity : this.#burstPart;
-        const claimed = await this.#claimDue(most, turn);
-        asked.resolve();
-        // A worker that is merely out of slots is still within its burst.
-        if (claimed === most || this.#claims.full.size === 0) this.#burstPart = Math.max(1, 2 * claimed);
-        this.#pausesInBurst = claimed === most;
-        if (this.#pausesInBurst) return Math.min(BURST_PAUSE_MS, pollMs);
-        // More may have become due meanwhile.
-        if (claimed > 0) return 0;
-        const delayMs = Math.min(this.#expectMs, pollMs, this.#dispatcher.retryMs());
-        this.#expectMs *= 2;
-        if (!this.#idleClock.isSleepy || !this.#isIdle()) return delayMs;
-        const sleepMs = await this.#idleClock.sleepMs(() => this.nextDueMs());
-        return Math.max(delayMs, sleepMs);
-      },
+      turn: (turn) => this.#poll(turn, (asked = this.#firstPoll)),
     });
     return this.#firstPoll.promise;
+  }
+
+  /** Claims what is due, resolves `asked`, and returns the time until the next poll. */
+  async #poll(turn: Turn, asked: Deferred<void>): Promise<number> {
+    const { store, pollMs } = this.#options;
+    if (this.shutdown.phase !== 'open') return this.shutdown.poll().then(() => pollMs);
+    if (store.news !== undefined && (await this.#mayRest(store.news))) {
+      asked.resolve();
+      return store.news.restMs;
+    }
+    const claimed = await this.#claimDue(this.#burst.part, turn);
+    asked.resolve();
+    this.#burst.polled(claimed, this.#claims.full.size > 0);
+    if (this.#burst.isPausing) return Math.min(BURST_PAUSE_MS, pollMs);
+    // More may have become due meanwhile.
+    return claimed > 0 ? 0 : this.#delayAfterEmptyPoll();
+  }
+
+  async #delayAfterEmptyPoll(): Promise<number> {
+    const delayMs = Math.min(this.#expectMs, this.#options.pollMs, this.#dispatcher.retryMs());
+    this.#expectMs *= 2;
+    if (!this.#idleClock.isSleepy || !this.#isIdle()) return delayMs;
+    return Math.max(delayMs, await this.#idleClock.sleepMs(() => this.nextDueMs()));
   }
 
   /** Works until nothing is due and nothing runs. Calls take turns, because each would wait for the claims of the other. */
@@ -402,7 +381,7 @@ export class Worker {
   }
 
   #roomMade(): void {
-    if (this.#pausesInBurst || this.#claims.mayGoOn || this.shutdown.phase === 'finishing') this.wake();
+    if (this.#burst.isPausing || this.#claims.mayGoOn || this.shutdown.phase === 'finishing') this.wake();
     this.#changed();
     this.#stopUnusedRenewals();
   }
@@ -448,21 +427,29 @@ export class Worker {
     );
     this.#runs.add(run, sentAt);
     this.#claims.served(definition.name);
-    void run.finished.then((end) => {
-      this.#runs.delete(run);
-      this.stayAwake();
-      void this.#options.oldSnapshots?.worked();
-      if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome, end.waitCount);
-      else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
-      if (end.how === 'paused' && run.isTask) this.#dispatcher.expectBack(end.delayMs);
-      // It has joined the queue, or made room.
-      if (isLimited(definition) && (end.how === 'ended' || instance.queued !== false)) this.wake();
-      if (this.#options.limits.keyLines.has(run.id)) this.wake();
-      cancelPermits(clearance);
-      slot.runEnded();
-      this.#roomMade();
-    });
+    void run.finished.then((end) => this.#afterRun(run, end, clearance, slot));
     run.start();
+  }
+
+  #afterRun(run: Run, end: RunEnd, clearance: Clearance, slot: RunSlot): void {
+    this.#runs.delete(run);
+    this.stayAwake();
+    void this.#options.oldSnapshots?.worked();
+    if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome, end.waitCount);
+    this.#schedulePollAfter(run, end);
+    cancelPermits(clearance);
+    slot.runEnded();
+    this.#roomMade();
+  }
+
+  #schedulePollAfter(run: Run, end: RunEnd): void {
+    const definition = this.#options.definitions.of(run.instance);
+    if (end.how === 'paused') this.#polls?.wake(end.delayMs);
+    if (end.how === 'paused' && run.isTask) this.#dispatcher.expectBack(end.delayMs);
+    // It has joined the queue, or made room.
+    if (definition && isLimited(definition) && (end.how === 'ended' || run.instance.queued !== false))
+      this.wake();
+    if (this.#options.limits.keyLines.has(run.id)) this.wake();
   }
 
   #slotFor(definition: AnyDefinition, lender: Lender | undefined): RunSlot {
