@@ -18,7 +18,9 @@ import { manifestOf, published, root } from './packed.mjs';
 const emitted = mkdtempSync(join(tmpdir(), 'quorate-declarations-'));
 try {
   const compiler = join(root, 'node_modules/typescript7/bin/tsc');
-  execFileSync(process.execPath, [compiler, '-p', 'tsconfig.declarations.json', '--outDir', emitted], {
+  // Each further checker would work out the same types again.
+  const flags = ['--checkers', '1', '-p', 'tsconfig.declarations.json', '--outDir', emitted];
+  execFileSync(process.execPath, [compiler, ...flags], {
     cwd: root,
     stdio: 'inherit',
   });

@@ -1,5 +1,5 @@
 // Sets up a fresh clone with nothing but Node and npm. Takes a few milliseconds if that is already done.
-// .npmrc keeps npm from running the scripts of dependencies, so SQLite is built here; with `--no-sqlite` it is not.
+// .npmrc keeps npm from running the scripts of dependencies, so SQLite is built here; `--no-sqlite` only restores a kept build.
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, symlinkSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';

@@ -9,6 +9,7 @@ import { hasSqlite } from './has-sqlite.mjs';
 
 const root = join(import.meta.dirname, '..');
 const SETUP = [process.execPath, [join(root, 'scripts/setup.mjs')], { stdio: 'inherit' }];
+const OWN_SERVER = /^((DATABASE|PGBOUNCER|MYSQL|MONGODB|REDIS|ETCD|AMQP|MQTT|NATS|SQS)_URL|KAFKA_BROKERS)$/;
 
 const [tier, ...rest] = process.argv.splice(2);
 if (tier === 'slow') process.env.TEST_TIER = tier;
@@ -22,6 +23,9 @@ if (!hasSqlite()) {
 }
 // With more room for short-lived objects, simulations need a quarter less CPU. package.json gives it to this process and its threads.
 process.env.NODE_OPTIONS = `--max-semi-space-size=64 ${process.env.NODE_OPTIONS ?? ''}`.trim();
+// Node 20 parses these certificates whenever a process starts, which triples the cost of a start. Only your own servers may need them.
+if (process.env.TEST_TIER === 'quick' && !Object.keys(process.env).some((name) => OWN_SERVER.test(name)))
+  delete process.env.NODE_EXTRA_CA_CERTS;
 process.argv.push('run', ...withoutChanged(rest));
 await import(pathToFileURL(join(root, 'node_modules/vitest/vitest.mjs')).href);
 

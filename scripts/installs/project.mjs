@@ -113,7 +113,7 @@ export async function compileEntries(project, entries) {
   const program = entries.map((entry, at) => `export * as entry${at} from '${entry}';\n`).join('');
   for (const file of files) writeFileSync(join(project, file), program);
   await inProject(project, [
-    ...[process.execPath, join(root, 'node_modules/typescript7/bin/tsc')],
+    ...[process.execPath, join(root, 'node_modules/typescript7/bin/tsc'), '--checkers', '1'],
     ...['--strict', '--noEmit', '--module', 'nodenext', '--types', 'node'],
     ...['--typeRoots', join(root, 'node_modules/@types'), ...files],
   ]);
