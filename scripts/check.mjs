@@ -8,7 +8,7 @@ import { parseArgs } from 'node:util';
 /** The quickest come first. */
 const GATES = [
   'check:types',
-  'check:sql-modules',
+  'check:generated',
   'check:guarantees',
   'check:api',
   'check:unused-code',

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
-import { writeTable } from './readme-table.mjs';
+import { writeTable } from './generate/readme-table.mjs';
 
 const root = join(import.meta.dirname, '..');
 const CODE = /^[A-Z][A-Z_]{3,}$/;

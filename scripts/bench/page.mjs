@@ -2,7 +2,7 @@
 // BENCHMARKS.md instead. It also writes the charts and the figures of the main README. With --check it only compares them.
 import { readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { markdownTable, writeBlock, writeGenerated } from '../readme-table.mjs';
+import { markdownTable, writeBlock, writeGenerated } from '../generate/readme-table.mjs';
 import { barChart } from './chart.mjs';
 import { SECTIONS } from './sections.mjs';
 import { DEFAULTS, DETAILS, HEADLINES, readJson, root, subjects } from './subjects.mjs';

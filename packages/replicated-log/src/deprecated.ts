@@ -1,5 +1,5 @@
 // `@quorate/replicated-log/lock`. The locks live in a package that depends on this one, so this entry is built from generated
-// copies of their source; see scripts/lock-copies.mjs.
+// copies of their source; see scripts/generate/lock-copies.mjs.
 import type * as contract from './lock-copies/contract.gen.js';
 import * as keeper from './lock-copies/lease-keeper.gen.js';
 import * as format from './lock-copies/lock-format.gen.js';

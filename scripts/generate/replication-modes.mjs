@@ -4,7 +4,7 @@ import { modes } from '@quorate/replication-adapters';
 import { writeTable } from './readme-table.mjs';
 
 await writeTable(
-  join(import.meta.dirname, '../packages/replication-adapters/README.md'),
+  join(import.meta.dirname, '../../packages/replication-adapters/README.md'),
   'modes',
   ['mode', 'an acknowledged write survives', 'read anomalies', 'in a partition', 'replicas converge'],
   Object.entries(modes).map(([mode, { survives, anomalies, partition, converges }]) => [

@@ -1,11 +1,11 @@
 // The table of lock backends in the README of @quorate/distributed-lock, generated from the capabilities that they
-// export: `npm run generate` writes it, `npm run check:sql-modules` fails when it is stale. A backend is a subpath of that
+// export: `npm run generate` writes it, `npm run check:generated` fails when it is stale. A backend is a subpath of that
 // package that exports `<name>Capabilities`, or several; a doc comment has no part in it.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeTable } from './readme-table.mjs';
 
-const root = join(import.meta.dirname, '..');
+const root = join(import.meta.dirname, '../..');
 const folder = join(root, 'packages/distributed-lock');
 
 const { exports } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));

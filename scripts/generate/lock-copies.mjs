@@ -16,7 +16,7 @@ const MODULES = [
 /** The types of the contract that those modules use. */
 const TYPES = /^(Claim(Grant|Id|Request|Result)|Lock(Mode|Status)|(Convert|Release|Renew)Result)$/;
 
-const read = (module) => readFileSync(join(import.meta.dirname, '..', SOURCE, `${module}.ts`), 'utf8');
+const read = (module) => readFileSync(join(import.meta.dirname, '../..', SOURCE, `${module}.ts`), 'utf8');
 
 const copy = (module, text) => [
   `${TARGET}/${basename(module)}.gen.ts`,

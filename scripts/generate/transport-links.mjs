@@ -25,7 +25,7 @@ const identities = {
 };
 
 await writeTable(
-  join(import.meta.dirname, '../packages/transport/README.md'),
+  join(import.meta.dirname, '../../packages/transport/README.md'),
   'links',
   ['link', 'largest message by default', 'order', 'a peer is lost', 'a name is proved by'],
   Object.entries(links).map(([name, { maxPayload, ordering, peerEvents, identity }]) => [

@@ -4,15 +4,15 @@
 // It also updates the `typesVersions` of each published package, through which TypeScript finds the types of subpaths
 // if it does not read `exports` (`"module": "commonjs"`), and what READMEs show of the code.
 // It copies the repository's address from the root manifest to the packages, so that a registry can resolve the links of a README.
-// `npm run generate` writes; `npm run check:sql-modules` fails when something is stale.
+// `npm run generate` writes; `npm run check:generated` fails when something is stale.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { REPOSITORY } from '../docs/.vitepress/pages.mjs';
+import { REPOSITORY } from '../../docs/.vitepress/pages.mjs';
 import { inspectorPage } from './inspector-page.mjs';
 import { lockCopies } from './lock-copies.mjs';
 
-const root = join(import.meta.dirname, '..');
+const root = join(import.meta.dirname, '../..');
 const check = process.argv.includes('--check');
 let stale = 0;
 
@@ -97,9 +97,9 @@ for (const name of readdirSync(join(root, 'examples'))) {
 for (const table of [
   'lock-backends.mjs',
   'replication-modes.mjs',
-  'links.mjs',
+  'transport-links.mjs',
   'config-backends.mjs',
-  'bench/page.mjs',
+  '../bench/page.mjs',
 ]) {
   const script = join(import.meta.dirname, table);
   const { status } = spawnSync(

@@ -18,7 +18,7 @@ const NOTES = {
 };
 
 await writeTable(
-  join(import.meta.dirname, '../packages/config-and-naming/README.md'),
+  join(import.meta.dirname, '../../packages/config-and-naming/README.md'),
   'backends',
   [
     'Backend',
