@@ -95,6 +95,34 @@ export class BucketVisit {
     return Math.min(used < limit || holders.length > 1 ? pollMs : Infinity, perMs > 0 ? oldestMs : Infinity);
   }
 
+  /** The limit by which it decides. */
+  get limit(): number {
+    return this.#bucket.limit;
+  }
+
+  /** The slots that the visitor holds. */
+  get held(): number {
+    return this.#own.count;
+  }
+
+  /** The time for which the visitor may reuse its slots without asking: until a waiter can be starved. 0 if it has to give some up. */
+  passMs(): number {
+    const { holders, waiters } = this.state;
+    const { owner, now } = this.#visitor;
+    const { limit, perMs } = this.#bucket;
+    const used = holders.reduce((sum, { count }) => sum + count, 0);
+    if (perMs > 0 || this.held === 0 || used + this.#reserved > limit) return 0;
+    const next = waiters.find((waiter) => waiter.owner !== owner && waiter.since > now - STARVED_MS);
+    return (next?.since ?? now) + STARVED_MS - now;
+  }
+
+  /** The visitor has reused a slot since its last visit. If it has its share, it is not being starved. */
+  passed(): void {
+    const { holders, waiters } = this.state;
+    const processes = new Set([...holders, ...waiters].map(({ owner }) => owner)).size;
+    if (this.held >= Math.max(1, Math.floor(this.#bucket.limit / processes))) this.stopWaiting();
+  }
+
   /** Takes a free slot. */
   take(): void {
     this.#own.count++;

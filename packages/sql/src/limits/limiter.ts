@@ -4,12 +4,15 @@
  * All that a process has to tell the database travels in exchanges, one at a time: requests for slots, starts, slots that are
  * free again, and renewals. An exchange is one transaction. It writes how many slots the process holds, not by how many that
  * has changed, so it may be repeated after any failure.
+ *
+ * A busy process needs few exchanges, because it passes the slots of concurrency limits on: see `spare-slots.ts`.
  */
 import { type ErrorReporter, type Health, randomId, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, SerialQueue, startLoop } from '@quorate/runtime/internal';
 import { type Bucket, BucketVisit, takeAll } from './bucket.js';
 import type { LimitStore, LockedBuckets } from './limit-store.js';
 import { Permit } from './permit.js';
+import { SpareSlots, type Terms } from './spare-slots.js';
 
 /** Options of a {@link Limiter}. */
 export interface LimiterOptions {
@@ -39,6 +42,10 @@ interface Change {
 
 /** Changes wait this long for an exchange that happens anyway. */
 const GATHER_MS = 20;
+/** A process that passes slots on visits their row this often. */
+const REVISIT_MS = 250;
+/** On a slow line, spares and their terms last longer by the time of two exchanges, up to this. */
+const MAX_SLACK_MS = 1_000;
 const PRUNE_EVERY_MS = 60_000;
 
 /** Grants permits. It costs nothing until the first request. */
@@ -48,6 +55,11 @@ export class Limiter {
   readonly #permits = new Map<Permit, { lease: Lease; renewedAt: number }>();
   /** The expired permits whose slots the next exchange asks for again. */
   readonly #expired: Permit[] = [];
+  readonly #spares = new SpareSlots();
+  /** The buckets of which a slot was passed on since their last visit. */
+  readonly #passed = new Set<string>();
+  /** The buckets of the exchange in flight. */
+  #visiting: ReadonlyMap<string, Change> | undefined;
   #changes = new Map<string, Change>();
   readonly #exchanges = new SerialQueue();
   #loop: Loop | undefined;
@@ -64,12 +76,20 @@ export class Limiter {
   /** Asks for a permit for each list of buckets, in order. Does not wait for slots. */
   take(requests: readonly (readonly Bucket[])[]): Promise<(Permit | Refusal)[]> {
     if (!this.#isClosed) this.#loop ??= this.#startLoop();
-    return this.#exchanges.run(() => this.#exchange(requests));
+    const answers = this.#answerFromSpares(requests);
+    return answers ? Promise.resolve(answers) : this.#exchanges.run(() => this.#exchange(requests));
   }
 
-  /** Tells the database what has changed, and renews the permits that are due. */
+  /** Makes a permit of slots whose work has just returned, if each bucket has one that may be passed on. It sends no statement. */
+  passOn(buckets: readonly Bucket[]): Permit | undefined {
+    const [answer] = this.#answerFromSpares([buckets]) ?? [];
+    return answer instanceof Permit ? answer : undefined;
+  }
+
+  /** Gives the spares back, tells the database what has changed, and renews the permits that are due. */
   async flush(): Promise<void> {
-    if (this.#loop !== undefined) await this.take([]);
+    for (const bucket of this.#spares.remove(Infinity)) changeOf(this.#changes, bucket);
+    await this.#exchanges.run(() => this.#exchange([]));
   }
 
   /** Undefined before the first request. */
@@ -93,10 +113,75 @@ export class Limiter {
       what: 'renewing the slots of limits',
       keepAlive: false,
       turn: async () => {
-        await this.flush();
-        return this.#permits.size > 0 ? leaseMs / 6 : Infinity;
+        await this.#exchanges.run(() => this.#exchange([]));
+        const spareMs = Math.max(GATHER_MS, this.#spares.nextAt() - runtime.monotonic());
+        return Math.min(spareMs, this.#permits.size > 0 ? leaseMs / 6 : Infinity);
       },
     });
+  }
+
+  /** Answers all requests without the database, or none: each must find spares, or a bucket that is known to be full. */
+  #answerFromSpares(requests: readonly (readonly Bucket[])[]): (Permit | Refusal)[] | undefined {
+    const { runtime, leaseMs } = this.#options;
+    const now = runtime.monotonic();
+    const promised = new Map<string, number>();
+    const refusals: (Refusal | undefined)[] = [];
+    let held: ReadonlyMap<string, number> | undefined;
+    for (const buckets of requests) {
+      let longest: Refusal | undefined;
+      for (const bucket of buckets) {
+        const terms = this.#spares.termsOf(bucket, now);
+        if (terms === undefined) return undefined;
+        if (this.#spares.count(bucket.id) > (promised.get(bucket.id) ?? 0)) continue;
+        held ??= this.#countHeld();
+        const waitMs = Math.min(leaseMs, Math.ceil(terms.fullUntil - now));
+        if (waitMs <= 0 || held.get(bucket.id) !== terms.held) return undefined;
+        if (waitMs > (longest?.waitMs ?? 0)) longest = { bucket, waitMs };
+      }
+      refusals.push(longest);
+      if (longest === undefined) for (const { id } of buckets) promised.set(id, (promised.get(id) ?? 0) + 1);
+    }
+    return requests.map((buckets, index) => refusals[index] ?? this.#grantSpares(buckets, now));
+  }
+
+  #grantSpares(buckets: readonly Bucket[], now: number): Permit {
+    let leasedAt = now;
+    for (const bucket of buckets) {
+      const { sentAt = -Infinity, revisitAt = now } = this.#spares.termsOf(bucket, now) ?? {};
+      leasedAt = Math.min(leasedAt, sentAt);
+      this.#spares.take(bucket.id);
+      this.#passed.add(bucket.id);
+      if (now >= revisitAt && this.#visiting?.has(bucket.id) !== true) this.#note(bucket);
+    }
+    return this.#grant(buckets, leasedAt);
+  }
+
+  /** Keeps a slot whose work has returned as a spare, if it may be passed on. Otherwise it is free. */
+  #keep(bucket: Bucket): void {
+    const now = this.#options.runtime.monotonic();
+    const terms = this.#isClosed ? undefined : this.#spares.termsOf(bucket, now);
+    if (terms === undefined) this.#note(bucket);
+    else {
+      this.#spares.add(bucket, now + terms.keepMs);
+      this.#loop?.wake(terms.keepMs);
+    }
+  }
+
+  #termsAfter(visit: BucketVisit, sentAt: number): Terms | undefined {
+    const { runtime, leaseMs } = this.#options;
+    const [now, passMs] = [runtime.monotonic(), visit.passMs()];
+    if (passMs === 0) return undefined;
+    const slackMs = Math.min(MAX_SLACK_MS, 2 * (now - sentAt));
+    return {
+      limit: visit.limit,
+      held: visit.held,
+      sentAt,
+      // No work begins under a lease whose renewal is due.
+      passUntil: Math.min(now + passMs + slackMs, sentAt + leaseMs / 4),
+      revisitAt: now + REVISIT_MS,
+      fullUntil: now + visit.waitMs(),
+      keepMs: Math.max(GATHER_MS, slackMs),
+    };
   }
 
   async #exchange(requests: readonly (readonly Bucket[])[]): Promise<(Permit | Refusal)[]> {
@@ -107,24 +192,36 @@ export class Limiter {
     const changes = this.#changes;
     this.#changes = new Map();
     const kept = [...due.map(([permit]) => permit), ...expired];
-    for (const bucket of [...requests.flat(), ...kept.flatMap((permit) => permit.buckets)])
+    // The requests compete for the spares of their buckets by the rules of the row.
+    const unused = this.#spares.remove(sentAt, new Set(requests.flat().map(({ id }) => id)));
+    for (const bucket of [...requests.flat(), ...kept.flatMap((permit) => permit.buckets), ...unused])
       changeOf(changes, bucket);
     if (changes.size === 0) return [];
     // Counted together with the changes: a slot of a rate limit is either held or among the starts.
     const held = this.#countHeld();
     let refusals: (Refusal | undefined)[];
     let regained: Permit[] = [];
+    let visits = new Map<string, BucketVisit>();
+    this.#visiting = changes;
     try {
       const clock = (): number => runtime.monotonic();
       refusals = await store.change([...changes.keys()], clock, (locked) => {
-        const answers = this.#decide(locked, changes, held, requests);
+        visits = this.#visit(locked, changes, held);
+        const answers = this.#decide(locked, visits, requests);
         regained = withinLimits(expired, locked);
         return answers;
       });
     } catch (error) {
       // It may have been committed. The next exchange takes back what it granted; starts that count twice do no harm.
       for (const { bucket, starts } of changes.values()) this.#note(bucket).starts.push(...starts);
+      for (const id of changes.keys()) this.#spares.setTerms(id, undefined);
       throw error;
+    } finally {
+      this.#visiting = undefined;
+    }
+    for (const [id, visit] of visits) {
+      this.#spares.setTerms(id, this.#termsAfter(visit, sentAt));
+      this.#passed.delete(id);
     }
     for (const [, entry] of due) {
       // After a pause, this may come before the timer of an expired lease, whose slots another process may have.
@@ -139,12 +236,11 @@ export class Limiter {
     return requests.map((buckets, index) => refusals[index] ?? this.#grant(buckets, sentAt));
   }
 
-  #decide(
+  #visit(
     { states, now, askedAt }: LockedBuckets,
     changes: ReadonlyMap<string, Change>,
     held: ReadonlyMap<string, number>,
-    requests: readonly (readonly Bucket[])[],
-  ): (Refusal | undefined)[] {
+  ): Map<string, BucketVisit> {
     const { leaseMs } = this.#options;
     const visitor = { owner: this.#owner, now, leaseMs: Math.ceil(leaseMs) };
     const visits = new Map<string, BucketVisit>();
@@ -152,8 +248,18 @@ export class Limiter {
       const stored = states.get(id) ?? { holders: [], starts: [], waiters: [] };
       const visit = new BucketVisit(bucket, stored, visitor, held.get(id) ?? 0);
       for (const startedAt of starts) visit.started(askedAt - startedAt);
+      if (this.#passed.has(id)) visit.passed();
       visits.set(id, visit);
     }
+    return visits;
+  }
+
+  #decide(
+    { states }: LockedBuckets,
+    visits: ReadonlyMap<string, BucketVisit>,
+    requests: readonly (readonly Bucket[])[],
+  ): (Refusal | undefined)[] {
+    const { leaseMs } = this.#options;
     const refusals = requests.map((buckets) => {
       const { at, waitMs } = takeAll(buckets.flatMap(({ id }) => visits.get(id) ?? []));
       const bucket = buckets[at];
@@ -165,7 +271,7 @@ export class Limiter {
   }
 
   #countHeld(): Map<string, number> {
-    const held = new Map<string, number>();
+    const held = this.#spares.counts();
     for (const permit of this.#permits.keys())
       for (const { id } of permit.buckets) held.set(id, (held.get(id) ?? 0) + 1);
     return held;
@@ -185,6 +291,11 @@ export class Limiter {
       started: (some) => {
         for (const bucket of some) this.#note(bucket).starts.push(runtime.monotonic());
         if (permit.buckets.length === 0) this.#permits.delete(permit);
+      },
+      returned: (some) => {
+        this.#permits.delete(permit);
+        for (const bucket of some) this.#keep(bucket);
+        for (const bucket of some) onFree?.(bucket);
       },
       freed: (some) => {
         this.#permits.delete(permit);

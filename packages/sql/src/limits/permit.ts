@@ -7,6 +7,8 @@ export interface PermitSource {
   started(buckets: readonly Bucket[]): void;
   /** These slots are free again. */
   freed(buckets: readonly Bucket[]): void;
+  /** The work has ended, so these slots may go straight to other work. */
+  returned(buckets: readonly Bucket[]): void;
   /** The permit's present lease. */
   lease(): Lease;
   /** See {@link Permit.regain}. */
@@ -16,12 +18,15 @@ export interface PermitSource {
 /** The right to run one piece of work. Either `run` it or `cancel` it. */
 export class Permit {
   readonly #source: PermitSource;
+  /** Work with a rate limit has to ask the database each time. */
+  readonly #mayPassOn: boolean;
   #buckets: readonly Bucket[];
   #isUsed = false;
 
   constructor(buckets: readonly Bucket[], source: PermitSource) {
     this.#buckets = buckets;
     this.#source = source;
+    this.#mayPassOn = buckets.every(({ perMs }) => perMs === 0);
   }
 
   /** The buckets of which it still holds a slot. */
@@ -52,7 +57,8 @@ export class Permit {
       }
       return await result;
     } finally {
-      this.#source.freed(this.#giveUp(() => true));
+      if (this.#mayPassOn && !this.signal.aborted) this.#source.returned(this.#giveUp(() => true));
+      else this.release();
     }
   }
 
@@ -63,7 +69,11 @@ export class Permit {
 
   /** Gives the slots back, unless the work has begun. */
   cancel(): void {
-    if (this.#isUsed) return;
+    if (!this.#isUsed) this.release();
+  }
+
+  /** Gives the slots back to the database, even if the work still runs. */
+  release(): void {
     this.#isUsed = true;
     this.#source.freed(this.#giveUp(() => true));
   }

@@ -47,10 +47,13 @@ async function hold<T>(
   work: () => Promise<T>,
 ): Promise<T> {
   const released = deferred();
+  const giveUp = (): void => {
+    for (const permit of permits) permit.release();
+  };
   let grace: Timer | undefined;
   if (abortGraceMs !== undefined)
     control.signal.addEventListener('abort', () => {
-      grace = run.host.runtime.setTimer(abortGraceMs, () => released.resolve(), { keepAlive: false });
+      grace = run.host.runtime.setTimer(abortGraceMs, giveUp, { keepAlive: false });
     });
   const working = work();
   for (const permit of permits) {

@@ -90,6 +90,23 @@ export class TaskLimits {
     return answers.filter((answer) => answer instanceof Permit);
   }
 
+  /**
+   * Takes the permit of a queue whose function has just returned, if it may go to the next task. It sends no statement. Queues that
+   * share a limit get none here, because the dispatcher decides whose turn it is.
+   */
+  passOn(name: string): Permit | undefined {
+    const { definitions } = this.#options;
+    const namesOfLimits = (queue: string): unknown[] =>
+      this.#limitsOf(definitions.newest(queue), false).flatMap(({ scope }) =>
+        scope.length > 1 ? [] : scope,
+      );
+    const own = namesOfLimits(name);
+    const shares = (other: string): boolean =>
+      other !== name && namesOfLimits(other).some((one) => own.includes(one));
+    if (own.length > 0 && definitions.names().some(shares)) return undefined;
+    return this.#limiter?.passOn(this.#bucketsOfQueue(name));
+  }
+
   /** Gives back the permits for which a claim found no task. That wakes nobody, because the next claim would find none either. */
   returnUnused(permits: readonly Permit[]): void {
     this.#isReturning = true;
