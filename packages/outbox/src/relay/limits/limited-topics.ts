@@ -54,6 +54,16 @@ interface Lane<T extends object> {
   /** Rises each time that the topic gets permits. Of topics that share a limit, the one with the lowest asks first. */
   turn: number;
   lastPartition: number;
+  /** The partitions that had messages when the last page was full. The next page reads them while the search is still in flight. */
+  backlog: readonly Hold[];
+}
+
+/** The scope of one turn of a topic. */
+interface Reach {
+  readonly holds: readonly Hold[];
+  readonly room: number;
+  /** The partitions with messages, by topic. */
+  readonly search: Promise<ReadonlyMap<string, readonly Hold[]>>;
 }
 
 /** The candidates of a turn by what becomes of them. Those that are in no list stay as they are. */
@@ -162,10 +172,12 @@ export class LimitedTopics<T extends object> {
       const open = this.#openLanes(turn.isDrain === true);
       // A crowded topic is known to have messages.
       const unknown = [...open.values()].flatMap(({ topic, reader }) => (reader.isCrowded ? [] : topic));
-      const found = await pages.find(unknown, unknown.length === 0 ? [] : pages.turnAfter(-1));
+      const search = pages.find(unknown, unknown.length === 0 ? [] : pages.turnAfter(-1));
+      // It is awaited below, unless a read fails first.
+      search.catch(() => undefined);
       let hasMoved = false;
       for (const [topic, lane] of open) {
-        const holds = lane.reader.isCrowded ? pages.holdsOf(topic) : (found.get(topic) ?? []);
+        const holds = this.#takeKnownHolds(lane) ?? (await search).get(topic) ?? [];
         const settings = this.#settings.handlers?.get(topic);
         lane.hasMessages = holds.length > 0;
         if (holds.length === 0) lane.reader.lines.clear();
@@ -175,12 +187,13 @@ export class LimitedTopics<T extends object> {
         try {
           const mayServe = !lane.lacksSlot || (this.#takesTurns(topic) && queue.lacksSlot(topic));
           if (lane.hasMessages && mayServe && settings !== undefined)
-            hasMoved = (await this.#serve(lane, settings, { holds, room }, signal)) || hasMoved;
+            hasMoved = (await this.#serve(lane, settings, { holds, room, search }, signal)) || hasMoved;
         } finally {
           if (!lane.lacksSlot) queue.endRead(topic, { hasMore: false });
         }
         turn.progress?.();
       }
+      await search;
       return hasMoved;
     });
   }
@@ -224,6 +237,17 @@ export class LimitedTopics<T extends object> {
     return new Map([...open].sort(([, a], [, b]) => a.turn - b.turn));
   }
 
+  /** The partitions that a turn can read without waiting for its search, if any. */
+  #takeKnownHolds(lane: Lane<T>): readonly Hold[] | undefined {
+    const { topic, reader, backlog } = lane;
+    const { pages, queue } = this.#host;
+    if (reader.isCrowded) return pages.holdsOf(topic);
+    if (backlog.length === 0 || !reader.lines.isEmpty || queue.lacksSlot(topic)) return undefined;
+    lane.backlog = [];
+    const ours = pages.holdsOf(topic);
+    return backlog.every((hold) => ours.includes(hold)) ? backlog : undefined;
+  }
+
   /** Whether a topic has a limit for each key, such as a tenant. */
   #takesTurns(topic: string): boolean {
     return this.#settings.handlers?.get(topic)?.limits.some(({ key }) => key !== undefined) === true;
@@ -232,13 +256,13 @@ export class LimitedTopics<T extends object> {
   async #serve(
     lane: Lane<T>,
     topic: TopicSettings,
-    { holds: found, room }: { readonly holds: readonly Hold[]; readonly room: number },
+    { holds: known, room, search }: Reach,
     signal: AbortSignal,
   ): Promise<boolean> {
     const { runtime, maxInFlight, batchSize } = this.#settings;
     const { inFlight, pages, stores } = this.#host;
     const { reader } = lane;
-    const holds = pages.turnAfter(lane.lastPartition, found);
+    const holds = pages.turnAfter(lane.lastPartition, known);
     const lowest = (isKeyed: boolean): number =>
       Math.min(...topic.limits.flatMap(({ key, limit }) => ((key !== undefined) === isKeyed ? limit : [])));
     const most = Math.max(1, Math.min(MAX_PERMITS, maxInFlight - inFlight.messages, lowest(false)));
@@ -250,7 +274,15 @@ export class LimitedTopics<T extends object> {
       parked: Math.min(permits, lane.expected),
       keyedLimit: lowest(true),
     });
+    const found = (await search).get(lane.topic) ?? [];
     signal.throwIfAborted();
+    // A partition that the page has left out may have a more urgent message.
+    if (found.some((hold) => !known.includes(hold))) {
+      reader.hurry({ fromStart: false });
+      return true;
+    }
+    const passesOn = topic.limits.every(({ key, perMs }) => key === undefined && perMs === 0);
+    lane.backlog = passesOn && candidates.length >= most ? found : [];
     const sorted = await this.#sort(lane, topic, candidates, permits);
     let passed: readonly Fetched<T>[] = [];
     try {
@@ -392,6 +424,7 @@ function newLane<T extends object>(topic: string, reader: TopicReader<T>): Lane<
     expected: MAX_PERMITS,
     turn: 0,
     lastPartition: -1,
+    backlog: [],
   };
 }
 
