@@ -1,7 +1,7 @@
-/** One library's turn at backlogs of jobs that do nothing. It answers each number with the rates of a backlog of that size. */
+/** One library's turn at backlogs of jobs. It answers each number with the rates of a backlog of that size. */
 import { strict as assert } from 'node:assert';
 import { createRequire } from 'node:module';
-import { deferred } from '@quorate/runtime';
+import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { Pool } from 'pg';
 import { defineTask, quorate } from 'quorate';
 import { now } from './workloads.js';
@@ -11,6 +11,7 @@ const CONCURRENCY = 64;
 const PAGE = 500;
 
 type Call = (...args: unknown[]) => Promise<unknown>;
+type Work = (n: number) => Promise<void> | undefined;
 
 /** A queue whose worker has not started. */
 interface Queue {
@@ -20,7 +21,10 @@ interface Queue {
 }
 
 interface BullModule {
-  readonly Queue: new (name: string, options: object) => Record<'addBulk' | 'close', Call>;
+  readonly Queue: new (
+    name: string,
+    options: object,
+  ) => Record<'addBulk' | 'setGlobalConcurrency' | 'close', Call>;
   readonly Worker: new (
     name: string,
     run: (job: { data: number }) => unknown,
@@ -38,8 +42,8 @@ const ADD_JOBS = `select count(*) from graphile_worker.add_jobs(array(
   select ('job', to_json(n), null, null, null, null, null, null)::graphile_worker.job_spec from unnest($1::integer[]) as n))`;
 
 const QUEUES = {
-  async 'Quorate’s tasks'(ran: (n: number) => void): Promise<Queue> {
-    const job = defineTask('job', ran);
+  async 'Quorate’s tasks'(ran: Work): Promise<Queue> {
+    const job = defineTask('job', ran, limit && { concurrency: limit.concurrency });
     const q = await quorate({ db: pool, tasks: [job], start: false, onError: fail });
     const jobs = q.task(job);
     return {
@@ -48,7 +52,7 @@ const QUEUES = {
       close: () => q.close(),
     };
   },
-  async 'Quorate’s events'(ran: (n: number) => void): Promise<Queue> {
+  async 'Quorate’s events'(ran: Work): Promise<Queue> {
     const q = await quorate<{ job: number }>({
       db: pool,
       events: { job: ({ payload }) => ran(payload) },
@@ -67,24 +71,25 @@ const QUEUES = {
       close: () => q.close(),
     };
   },
-  BullMQ(ran: (n: number) => void): Promise<Queue> {
+  async BullMQ(ran: Work): Promise<Queue> {
     const bull = load('bullmq') as BullModule;
     const { hostname: host, port } = new URL(redisUrl);
     const connection = { host, port: Number(port) };
     const queue = new bull.Queue('backlog', { connection });
     const worker = new bull.Worker('backlog', ({ data }) => ran(data), {
       connection,
-      concurrency: CONCURRENCY,
+      concurrency: slots,
       autorun: false,
     });
-    return Promise.resolve({
+    if (limit !== undefined) await queue.setGlobalConcurrency(limit.concurrency);
+    return {
       enqueue: (page) => queue.addBulk(page.map((data) => ({ name: 'job', data }))),
       start: () => Promise.resolve(void worker.run().catch(fail)),
       close: () => worker.close().then(() => queue.close()),
-    });
+    };
   },
-  'graphile-worker': (ran: (n: number) => void): Promise<Queue> => graphileWorker(ran, {}),
-  'graphile-worker with batches': (ran: (n: number) => void): Promise<Queue> =>
+  'graphile-worker': (ran: Work): Promise<Queue> => graphileWorker(ran, {}),
+  'graphile-worker with batches': (ran: Work): Promise<Queue> =>
     graphileWorker(ran, { localQueue: { size: PAGE }, completeJobBatchDelay: 0, failJobBatchDelay: 0 }),
 };
 
@@ -95,12 +100,15 @@ export interface BacklogSetup {
   readonly redisUrl: string;
   /** The manifest beside the installed peers. */
   readonly peers: string;
+  /** The most jobs at a time, and the time that each takes. Without it, the jobs do nothing. */
+  readonly limit: { readonly concurrency: number; readonly workMs: number } | undefined;
 }
 
 /** Jobs a second. */
 export type BacklogRates = Readonly<Record<'enqueued' | 'run', number>>;
 
-const { library, url, redisUrl, peers } = JSON.parse(process.argv[2] ?? '') as BacklogSetup;
+const { library, url, redisUrl, peers, limit } = JSON.parse(process.argv[2] ?? '') as BacklogSetup;
+const slots = limit?.concurrency ?? CONCURRENCY;
 const pool = new Pool({ connectionString: url })
   .on('error', fail)
   .on('connect', (client) => client.on('error', fail));
@@ -111,10 +119,10 @@ function fail(error: unknown): never {
   process.exit(1);
 }
 
-async function graphileWorker(ran: (n: number) => void, tuning: object): Promise<Queue> {
+async function graphileWorker(ran: Work, tuning: object): Promise<Queue> {
   const { Logger, run, runMigrations } = load('graphile-worker') as GraphileModule;
   const common = { pgPool: pool, logger: new Logger(() => () => undefined), noHandleSignals: true };
-  const preset = { worker: { concurrentJobs: CONCURRENCY, ...tuning } };
+  const preset = { worker: { concurrentJobs: slots, ...tuning } };
   await runMigrations(common);
   let runner: { stop: Call } | undefined;
   return {
@@ -126,10 +134,13 @@ async function graphileWorker(ran: (n: number) => void, tuning: object): Promise
 
 async function measure(count: number): Promise<BacklogRates> {
   const [seen, allSeen] = [new Set<number>(), deferred<number>()];
-  let calls = 0;
+  let [calls, running, mostRunning] = [0, 0, 0];
   const queue = await QUEUES[library]((n) => {
     calls++;
     if (seen.add(n).size === count) allSeen.resolve(now());
+    if (limit === undefined) return undefined;
+    mostRunning = Math.max(mostRunning, ++running);
+    return sleep(systemRuntime, limit.workMs).finally(() => running--);
   });
   const beganAt = now();
   for (let first = 0; first < count; first += PAGE)
@@ -139,6 +150,7 @@ async function measure(count: number): Promise<BacklogRates> {
   const ranAt = await allSeen.promise;
   await queue.close();
   assert.equal(calls, count);
+  assert.ok(mostRunning <= slots);
   return { enqueued: (1_000 * count) / (enqueuedAt - beganAt), run: (1_000 * count) / (ranAt - enqueuedAt) };
 }
 

@@ -1,4 +1,4 @@
-/** The rates at which a backlog of empty tasks is enqueued and run, beside events and other job queues. */
+/** The rates at which a backlog of tasks is enqueued and run, beside events and other job queues. */
 import { isolated } from '@quorate/testing';
 import { ask, endScripts, median, ratio, readable, reportTable, runScript } from '@quorate/testing/bench';
 import type { BacklogRates, BacklogSetup } from './backlog-service.js';
@@ -12,19 +12,38 @@ const LIBRARIES = [
   'graphile-worker with batches',
 ] as const;
 
-/** The libraries take turns, a backlog each. An extra round at the start warms them up. It ends all processes of the benchmark. */
-export async function measureBacklogs(
-  { peers, node, profile, database }: Omit<TaskStage, 'samples' | 'event'>,
-  { rounds, count }: { readonly rounds: number; readonly count: number },
-): Promise<void> {
+const WITH_LIMIT = ['Quorate’s tasks', 'BullMQ', 'graphile-worker'] as const;
+const LIMIT = { concurrency: 10, workMs: 20 };
+
+type Stage = Omit<TaskStage, 'samples' | 'event'>;
+type Size = Readonly<Record<'rounds' | 'count', number>>;
+/** The rates of one library in each round. */
+type Rounds = Readonly<{ library: string } & Record<keyof BacklogRates, number[]>>;
+
+/** Measures empty jobs with default options, and then short ones under a small limit. It ends all processes of the benchmark. */
+export async function measureBacklogs(stage: Stage, { rounds, count }: Size): Promise<void> {
+  const empty = await takeTurns(stage, { rounds, count });
+  report('Enqueueing empty jobs, 500 in a call', empty, 'enqueued');
+  report(`A backlog of ${count.toLocaleString('en')} empty jobs`, empty, 'run');
+  const limited = await takeTurns(stage, { rounds, count: Math.min(count, 1_000) }, LIMIT);
+  report(`Jobs of ${LIMIT.workMs} ms, ${LIMIT.concurrency} at a time`, limited, 'run');
+}
+
+/** The libraries take turns, a backlog each. An extra round at the start warms them up. */
+async function takeTurns(
+  { peers, node, profile, database }: Stage,
+  { rounds, count }: Size,
+  limit?: BacklogSetup['limit'],
+): Promise<Rounds[]> {
   await using redis = await isolated('redis', { settings: { appendonly: 'yes' } });
   const all = [];
-  for (const library of LIBRARIES) {
+  for (const library of limit === undefined ? LIBRARIES : WITH_LIMIT) {
     const setup: BacklogSetup = {
       library,
-      url: await database(`backlog of ${library}`),
+      url: await database(`${limit === undefined ? 'backlog' : 'limit'} of ${library}`),
       redisUrl: redis.url,
       peers,
+      limit,
     };
     const child = runScript(new URL('backlog-service.ts', import.meta.url), setup, profile, node);
     await ask(child, undefined);
@@ -36,19 +55,17 @@ export async function measureBacklogs(
       if (round > 0) for (const what of ['enqueued', 'run'] as const) one[what].push(rates[what]);
     }
   await endScripts();
+  return all;
+}
 
+function report(title: string, all: readonly Rounds[], what: keyof BacklogRates): void {
   const [tasks] = all;
-  for (const [title, what] of [
-    ['Enqueueing empty jobs, 500 in a call', 'enqueued'],
-    [`A backlog of ${count.toLocaleString('en')} empty jobs`, 'run'],
-  ] as const) {
-    const rows = all.map((one) => {
-      const cells = {
-        'per second': readable(median(one[what])),
-        'the tasks’ rate over this': ratio(tasks?.[what] ?? [], one[what]).toFixed(2),
-      };
-      return [one.library, cells] as const;
-    });
-    reportTable(title, Object.fromEntries(rows));
-  }
+  const rows = all.map((one) => {
+    const cells = {
+      'per second': readable(median(one[what])),
+      'the tasks’ rate over this': ratio(tasks?.[what] ?? [], one[what]).toFixed(2),
+    };
+    return [one.library, cells] as const;
+  });
+  reportTable(title, Object.fromEntries(rows));
 }
