@@ -98,13 +98,13 @@ export class PostgresClaims {
     const scan = async (): Promise<readonly ClaimedRow[]> => {
       const sampled = this.#starvation.toSample(definitions);
       const call = sampled.length === 0 ? CLAIM_CALL : CLAIM_CALL_WITH_CANDIDATES;
-      const lists = [...(await this.starts.lanesOf(definitions)), this.#backdatedMs];
+      const lists = [...this.starts.beginScan(definitions), this.#backdatedMs];
       const answer = (await withNotes(() => this.#ifMigrated(() => send<CallRow>(call, lists)))) ?? [];
       this.#noteBackdating(Number(answer[0]?.backdated_ms ?? this.#backdatedMs));
       const claimed =
         Number(answer[0]?.notes) === 0
           ? answer.filter((row) => row.id !== null)
-          : await run('lanes', await this.starts.lanesOf(definitions));
+          : await run('lanes', this.starts.beginScan(definitions));
       const candidates = answer.find((row) => row.candidates !== null)?.candidates ?? '[]';
       await this.#starvation.sample(sampled, JSON.parse(candidates) as Candidate[], claimed, limit);
       return claimed;

@@ -34,6 +34,10 @@ export class ScanStarts {
   readonly #db: SqlDatabase;
   readonly #runtime: Runtime;
   readonly #lanes = new Map<string, Lane[]>();
+  /** The lanes that claims have read since the starts last moved. */
+  readonly #scanned = new Set<Lane>();
+  /** The statement in flight. */
+  #move: 'advance' | 'rescan' | undefined;
   #horizonMs = 0;
   /** The next horizon, once all transactions before `xid` have ended. */
   #pending: { readonly atMs: number; readonly xid: number } | undefined;
@@ -46,14 +50,15 @@ export class ScanStarts {
     this.#runtime = runtime;
   }
 
-  /** The lanes for a claim of these definitions. */
-  async lanesOf(definitions: readonly Versioned[]): Promise<LaneColumns> {
+  /** Returns the lanes for a claim of these definitions. The starts move in the background, because an earlier start is always safe. */
+  beginScan(definitions: readonly Versioned[]): LaneColumns {
     const lanes = definitions.flatMap((definition) => this.#lanesOf(definition));
+    for (const lane of lanes) this.#scanned.add(lane);
     const now = this.#runtime.monotonic();
     const isRescan = now >= this.#rescanAt;
-    if (this.#rowsUntilAdvance <= 0 && (isRescan || now >= this.#advanceAt)) await this.#advance(isRescan);
-    else if (isRescan) return columnsOf(lanes, true);
-    return columnsOf(lanes, false);
+    if (this.#move === undefined && this.#rowsUntilAdvance <= 0 && (isRescan || now >= this.#advanceAt))
+      void this.#advance(isRescan);
+    return columnsOf(lanes, this.#rescanAt === -Infinity || (isRescan && this.#move !== 'rescan'));
   }
 
   claimed(rows: number): void {
@@ -63,6 +68,8 @@ export class ScanStarts {
   /** The next scan starts from the beginning. */
   forget(): void {
     this.#rescanAt = -Infinity;
+    // A scan in flight may have come too early.
+    this.#move &&= 'advance';
   }
 
   #lanesOf(definition: Versioned): Lane[] {
@@ -76,17 +83,29 @@ export class ScanStarts {
     return lanes;
   }
 
+  /** Never rejects. */
   async #advance(isRescan: boolean): Promise<void> {
-    const [lanes, begunAt] = [[...this.#lanes.values()].flat(), this.#runtime.monotonic()];
+    const lanes = isRescan ? [...this.#lanes.values()].flat() : [...this.#scanned];
+    const begunAt = this.#runtime.monotonic();
     [this.#rowsUntilAdvance, this.#advanceAt] = [ADVANCE.rows, begunAt + ADVANCE.everyMs];
-    const { rows } = await this.#db.query<StartRow>(sql['scan-starts'], columnsOf(lanes, isRescan), {
-      urgent: true,
-    });
-    if (rows[0] !== undefined) this.#moveHorizon(rows[0]);
-    for (const [at, lane] of lanes.entries())
-      lane.fromMs = Math.floor(Math.min(this.#horizonMs, Number(rows[at]?.first_ms ?? Infinity))) - 1;
-    const spacingMs = RESCAN.spacing * (this.#runtime.monotonic() - begunAt);
-    if (isRescan) this.#rescanAt = begunAt + Math.min(RESCAN.mostMs, Math.max(RESCAN.leastMs, spacingMs));
+    this.#scanned.clear();
+    this.#move = isRescan ? 'rescan' : 'advance';
+    try {
+      const { rows } = await this.#db.query<StartRow>(sql['scan-starts'], columnsOf(lanes, isRescan), {
+        urgent: true,
+      });
+      if (rows[0] !== undefined) this.#moveHorizon(rows[0]);
+      for (const [at, lane] of lanes.entries())
+        lane.fromMs = Math.floor(Math.min(this.#horizonMs, Number(rows[at]?.first_ms ?? Infinity))) - 1;
+      const spacingMs = RESCAN.spacing * (this.#runtime.monotonic() - begunAt);
+      if (this.#move === 'rescan')
+        this.#rescanAt = begunAt + Math.min(RESCAN.mostMs, Math.max(RESCAN.leastMs, spacingMs));
+    } catch {
+      // Claims work without the starts, and report an outage themselves.
+      this.forget();
+    } finally {
+      this.#move = undefined;
+    }
   }
 
   #moveHorizon(row: StartRow): void {
