@@ -92,6 +92,11 @@ export class Dispatcher {
     return this.#host.lenders.size === 0 ? count : count + (await this.#claimForLenders(turn, ids));
   }
 
+  /** Whether a queue has used all the permits that it got, so that more of its tasks may be due. */
+  get lacksPermits(): boolean {
+    return this.#busy.size > 0;
+  }
+
   /** A task that this worker has put back is due after `delayMs`. */
   expectBack(delayMs: number): void {
     const at = this.#host.runtime.monotonic() + delayMs;

@@ -167,7 +167,7 @@ export class Worker {
     }
     const claimed = await this.#claimDue(this.#burst.part, turn);
     asked.resolve();
-    this.#burst.polled(claimed, this.#claims.full.size > 0);
+    this.#burst.polled(claimed, this.#claims.full.size > 0 || this.#dispatcher.lacksPermits);
     if (this.#burst.isPausing) return Math.min(BURST_PAUSE_MS, pollMs);
     // More may have become due meanwhile.
     return claimed > 0 ? 0 : this.#delayAfterEmptyPoll();
