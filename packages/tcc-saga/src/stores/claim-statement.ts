@@ -3,6 +3,7 @@ import { HISTORY_SQL, NOW_MS } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import { ANY_LEASE, BACKDATED, candidateColumns, unlessExtended } from './sql-notes.js';
 import { fillSlots } from './sql-slots.js';
+import { storeFunction } from './store-statement.js';
 
 /** The rows that a claim takes: those in its `lanes`, those `among` a list of ids, or either before priorities are migrated. */
 export type DueRows = 'lanes' | 'among' | 'unmigrated';
@@ -20,26 +21,40 @@ export function claimStatement(rows: DueRows, pruned: string, readsNotes: boolea
   return fillSlots(sql.claim, { due, pruned, history: HISTORY_SQL.postgres });
 }
 
+/** The rows that a claim would take without locks, as JSON. An idle worker asks for a single row, so this looks further. */
+const CANDIDATES = `case when coalesce(rank, 1) = 1 then (
+  select json_agg(candidate order by at)::text
+  from unnest(array(\n${fillSlots(sql.due, { unlessExtended: '', limit: '$4::integer + 64', lock: '' })})) with ordinality as next (next_id, at),
+    lateral (select ${candidateColumns('postgres')} from saga_instance where id = next_id and queued is distinct from 1 limit 1) candidate
+) end`;
+
+/** A call of the claim's function, which always returns a row. The first row of `sampling` has the candidates for `Starvation`. */
+export type ClaimCall = Readonly<Record<'plain' | 'sampling', string>>;
+
 /** The function knows no notes, so it claims nothing while a lease is extended, or a row was backdated since the time in `$9`. */
-const callWith = (candidates: string): string => `with due as (
-  select claimed.*, notes.*
-  from (
+function callOf(limit: string, before = ''): ClaimCall {
+  const textWith = (candidates: string): string => `with due as (
+  select *
+  from ${before} (
     select count(*) filter (where owner = '${ANY_LEASE}' or expires_at <> $9::bigint)::int as notes,
       (max(expires_at) filter (where owner = '${BACKDATED}'))::float8 as backdated_ms
     from saga_instance_worker where owner in ('${ANY_LEASE}', '${BACKDATED}') and expires_at > ${NOW_MS.postgres}
   ) notes
-  left join saga_instance_claim($1, $2, $3, case when notes = 0 then $4::integer else 0 end, $5, $6, $7, $8, ${HISTORY_SQL.postgres}) claimed on true
+  left join saga_instance_claim($1, $2, $3, case when notes = 0 then ${limit} else 0 end, $5, $6, $7, $8, ${HISTORY_SQL.postgres}) claimed on true
 ) select *, ${candidates} as candidates from due`;
+  return { plain: textWith('null'), sampling: textWith(CANDIDATES) };
+}
 
-/** The claim through its function. It always returns a row, which tells of the notes. */
-export const CLAIM_CALL: string = callWith('null');
+export const CLAIM_CALL: ClaimCall = callOf('$4::integer');
 
-/** The rows that a claim would take without locks. An idle worker asks for a single row, so this looks further. */
-const CANDIDATES = fillSlots(sql.due, { unlessExtended: '', limit: '$4::integer + 64', lock: '' });
-
-/** Like {@link CLAIM_CALL}. Its first row also has the candidates for `Starvation`, as JSON. */
-export const CLAIM_CALL_WITH_CANDIDATES: string = callWith(`case when coalesce(rank, 1) = 1 then (
-  select json_agg(candidate order by at)::text
-  from unnest(array(\n${CANDIDATES})) with ordinality as next (next_id, at),
-    lateral (select ${candidateColumns('postgres')} from saga_instance where id = next_id and queued is distinct from 1 limit 1) candidate
-) end`);
+/**
+ * `Store.endAndClaim`. The claim's limit comes from the ends, so they are written first. Both functions skip locked rows, so the
+ * statement takes part in no deadlock over them.
+ */
+export const END_AND_CLAIM: ClaimCall = callOf(
+  'freed',
+  `(
+    select string_agg(at::text, ',') as stored, count(*) filter (where at <= $4::integer)::int as freed
+    from ${storeFunction(10)} where locked = 0
+  ) ends cross join`,
+);

@@ -1,11 +1,26 @@
 /** The claims of one coordinator in PostgreSQL. */
 import type { Runtime } from '@quorate/runtime';
-import type { SqlDatabase } from '@quorate/sql';
+import { isOutage } from '@quorate/runtime/internal';
+import { type SqlDatabase, sqlStateOf } from '@quorate/sql';
 import { optionalRoutine, withSchema } from '@quorate/sql/internal';
-import { CLAIM_CALL, CLAIM_CALL_WITH_CANDIDATES, claimStatement, type DueRows } from './claim-statement.js';
+import {
+  CLAIM_CALL,
+  type ClaimCall,
+  claimStatement,
+  type DueRows,
+  END_AND_CLAIM,
+} from './claim-statement.js';
 import { withPrunedMs, withQueues } from './housekeeping.js';
 import { ScanStarts } from './scan-starts.js';
-import { type ClaimedInstance, inBothFormats, recordOf, versionAndTurn } from './store.js';
+import {
+  type ClaimedInstance,
+  inBothFormats,
+  recordOf,
+  type Store,
+  versionAndTurn,
+  type Versioned,
+} from './store.js';
+import { storeValues } from './store-statement.js';
 import { sqlStarvation, withNotes } from './sql-notes.js';
 import type { Candidate, Starvation } from './starvation.js';
 
@@ -42,98 +57,154 @@ type CallRow = (ClaimedRow | { readonly id: null }) & {
   readonly notes: Numeric;
   readonly backdated_ms: Numeric | null;
   readonly candidates: string | null;
+  /** From `END_AND_CLAIM`: the positions of the ends that are stored, and the limit of its claim. */
+  readonly stored?: string | null;
+  readonly freed?: Numeric;
 };
+
+/** The arguments of a claim. */
+interface Terms {
+  readonly owner: string;
+  readonly definitions: readonly Versioned[];
+  readonly limit: number;
+  readonly leaseMs: number;
+  readonly retries: boolean;
+}
+
+/** After their common statement has failed, ends and claims are sent apart for this long. */
+const APART_MS = 10_000;
 
 /** See the top of this file. */
 export class PostgresClaims {
   readonly starts: ScanStarts;
   readonly #ifMigrated = optionalRoutine();
   readonly #db: SqlDatabase;
+  readonly #runtime: Runtime;
   readonly #starvation: Starvation;
   /** The last expiry of the note `BACKDATED` that a claim has seen. */
   #backdatedMs = 0;
+  #apartUntil = -Infinity;
 
   constructor(db: SqlDatabase, runtime: Runtime) {
     this.starts = new ScanStarts(db, runtime);
     this.#db = db;
+    this.#runtime = runtime;
     this.#starvation = sqlStarvation(db, runtime);
-  }
-
-  /** A backdated row may lie before the start of its lane. */
-  #noteBackdating(backdatedMs: number): void {
-    if (backdatedMs !== this.#backdatedMs) this.starts.forget();
-    this.#backdatedMs = backdatedMs;
   }
 
   /** `Store.claim`. */
   async claim(
     owner: string,
-    definitions: readonly { readonly name: string; readonly version: number }[],
+    definitions: readonly Versioned[],
     limit: number,
     leaseMs: number,
     retries: boolean,
     ids?: readonly string[],
   ): Promise<ClaimedInstance[]> {
-    const send = async <Row>(
-      text: string,
-      [names, versions, ...more]: readonly unknown[],
-    ): Promise<readonly Row[]> =>
-      (
-        await this.#db.query<Row>(text, [owner, names, versions, limit, leaseMs, retries, ...more], {
-          urgent: true,
-        })
-      ).rows;
-    const runAsIs = (
-      due: DueRows,
-      lists: readonly unknown[],
-      readsNotes = false,
-    ): Promise<readonly ClaimedRow[]> =>
-      withPrunedMs(
-        (pruned) =>
-          withSchema('tccSagaSchema', () => send<ClaimedRow>(claimStatement(due, pruned, readsNotes), lists)),
-        's.definition',
-      );
-    const run: typeof runAsIs = async (due, lists) =>
-      (await withNotes(() => runAsIs(due, lists, true))) ?? runAsIs(due, lists);
-    const scan = async (): Promise<readonly ClaimedRow[]> => {
-      const sampled = this.#starvation.toSample(definitions);
-      const call = sampled.length === 0 ? CLAIM_CALL : CLAIM_CALL_WITH_CANDIDATES;
-      const lists = [...this.starts.beginScan(definitions), this.#backdatedMs];
-      const answer = (await withNotes(() => this.#ifMigrated(() => send<CallRow>(call, lists)))) ?? [];
-      this.#noteBackdating(Number(answer[0]?.backdated_ms ?? this.#backdatedMs));
-      const claimed =
-        Number(answer[0]?.notes) === 0
-          ? answer.filter((row) => row.id !== null)
-          : await run('lanes', this.starts.beginScan(definitions));
-      const candidates = answer.find((row) => row.candidates !== null)?.candidates ?? '[]';
-      await this.#starvation.sample(sampled, JSON.parse(candidates) as Candidate[], claimed, limit);
-      return claimed;
-    };
-    const rows = await withQueues(async (isMigrated) => {
-      if (isMigrated && ids === undefined) return scan();
+    const terms = { owner, definitions, limit, leaseMs, retries };
+    const rows = await withQueues((isMigrated) => {
+      if (isMigrated && ids === undefined) return this.#scan(terms);
       const wanted = inBothFormats(definitions);
-      return run(isMigrated ? 'among' : 'unmigrated', [
+      return this.#claimPlainly(isMigrated ? 'among' : 'unmigrated', terms, [
         wanted.map((one) => one.name),
         wanted.map((one) => one.version),
         ids ?? null,
       ]);
     });
     this.starts.claimed(rows.length);
-    // An update returns its rows in any order.
-    return rows
-      .toSorted((a, b) => Number(a.rank) - Number(b.rank))
-      .map((row) =>
-        Object.assign(instanceOf(row), {
-          state: row.state,
-          server: row.server,
-          fence: Number(row.fence),
-          nowMs: Number(row.now_ms),
-          remainingMs: Number(row.remaining_ms),
-          createdMs: Number(row.created_ms),
-          prunedMs: Number(row.pruned_ms),
-        }),
-      );
+    return claimedOf(rows);
   }
+
+  readonly endAndClaim: Required<Store>['endAndClaim'] = async (ends, claim) => {
+    if (this.#runtime.monotonic() < this.#apartUntil) return { stored: [], claimed: [] };
+    const sampled = this.#starvation.toSample(claim.definitions);
+    let answer: readonly CallRow[];
+    try {
+      answer = await this.#call(END_AND_CLAIM, { ...claim, retries: true }, sampled, storeValues(ends));
+    } catch (error) {
+      this.#apartUntil = this.#runtime.monotonic() + APART_MS;
+      if (sqlStateOf(error) === undefined || isOutage(error)) throw error;
+      // The server has refused the statement. Once they are sent apart, the part that is to blame reports that.
+      return { stored: [], claimed: [] };
+    }
+    const [[first], rows] = [answer, answer.filter((row) => row.id !== null)];
+    if (Number(first?.notes) === 0)
+      await this.#starvation.sample(sampled, candidatesIn(answer), rows, Number(first?.freed));
+    this.starts.claimed(rows.length);
+    return {
+      stored: first?.stored?.split(',').flatMap((at) => ends[Number(at) - 1] ?? []) ?? [],
+      claimed: claimedOf(rows),
+    };
+  };
+
+  async #scan(terms: Terms): Promise<readonly ClaimedRow[]> {
+    const sampled = this.#starvation.toSample(terms.definitions);
+    const answer =
+      (await withNotes(() => this.#ifMigrated(() => this.#call(CLAIM_CALL, terms, sampled)))) ?? [];
+    const rows =
+      Number(answer[0]?.notes) === 0
+        ? answer.filter((row) => row.id !== null)
+        : await this.#claimPlainly('lanes', terms, this.starts.beginScan(terms.definitions));
+    await this.#starvation.sample(sampled, candidatesIn(answer), rows, terms.limit);
+    return rows;
+  }
+
+  async #call(
+    call: ClaimCall,
+    terms: Terms,
+    sampled: readonly string[],
+    more: readonly unknown[] = [],
+  ): Promise<readonly CallRow[]> {
+    const lists = [...this.starts.beginScan(terms.definitions), this.#backdatedMs, ...more];
+    const answer = await this.#send<CallRow>(sampled.length === 0 ? call.plain : call.sampling, terms, lists);
+    const backdatedMs = Number(answer[0]?.backdated_ms ?? this.#backdatedMs);
+    // A backdated row may lie before the start of its lane.
+    if (backdatedMs !== this.#backdatedMs) this.starts.forget();
+    this.#backdatedMs = backdatedMs;
+    return answer;
+  }
+
+  async #claimPlainly(due: DueRows, terms: Terms, lists: readonly unknown[]): Promise<readonly ClaimedRow[]> {
+    const run = (readsNotes: boolean): Promise<readonly ClaimedRow[]> =>
+      withPrunedMs(
+        (pruned) =>
+          withSchema('tccSagaSchema', () =>
+            this.#send<ClaimedRow>(claimStatement(due, pruned, readsNotes), terms, lists),
+          ),
+        's.definition',
+      );
+    return (await withNotes(() => run(true))) ?? run(false);
+  }
+
+  async #send<Row>(
+    text: string,
+    { owner, limit, leaseMs, retries }: Terms,
+    [names, versions, ...more]: readonly unknown[],
+  ): Promise<readonly Row[]> {
+    const values = [owner, names, versions, limit, leaseMs, retries, ...more];
+    return (await this.#db.query<Row>(text, values, { urgent: true })).rows;
+  }
+}
+
+function candidatesIn(answer: readonly CallRow[]): Candidate[] {
+  return JSON.parse(answer.find((row) => row.candidates !== null)?.candidates ?? '[]') as Candidate[];
+}
+
+function claimedOf(rows: readonly ClaimedRow[]): ClaimedInstance[] {
+  // An update returns its rows in any order.
+  return rows
+    .toSorted((a, b) => Number(a.rank) - Number(b.rank))
+    .map((row) =>
+      Object.assign(instanceOf(row), {
+        state: row.state,
+        server: row.server,
+        fence: Number(row.fence),
+        nowMs: Number(row.now_ms),
+        remainingMs: Number(row.remaining_ms),
+        createdMs: Number(row.created_ms),
+        prunedMs: Number(row.pruned_ms),
+      }),
+    );
 }
 
 /** The fields that a claimed and a stored instance share. */

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { systemRuntime } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
@@ -18,7 +17,7 @@ import { storeWithHooks } from './end-hooks.js';
 import { instanceOf, type InstanceRow, type Numeric, PostgresClaims } from './postgres-claims.js';
 import { PostgresNews } from './postgres-news.js';
 import { storeAfterWork } from './step-transaction.js';
-import { STORE, STORE_CALL, STORE_UNLESS_CANCELLED } from './store-statement.js';
+import { STORE, STORE_CALL, STORE_UNLESS_CANCELLED, storeValues } from './store-statement.js';
 import {
   amendEnded,
   endByForce,
@@ -167,6 +166,8 @@ export class PostgresStore implements Store {
   }
 
   readonly claim: Store['claim'] = (...claim) => this.#claims.claim(...claim);
+
+  readonly endAndClaim: Required<Store>['endAndClaim'] = (...call) => this.#claims.endAndClaim(...call);
 
   readonly extendLocked: Store['extendLocked'] = (...call) => extendLocked(this.#db, ...call);
 
@@ -401,11 +402,6 @@ async function insertRows(
   return rows.map(({ id }) => inserted.get(id));
 }
 
-/** Stands for a state that the server has already, so that it is not sent again. */
-function digestOf(state: string): string {
-  return createHash('sha256').update(state).digest('hex');
-}
-
 async function storeRows(
   connection: SqlConnection<Dialect>,
   rows: readonly CheckedRow[],
@@ -413,29 +409,10 @@ async function storeRows(
     ? STORE_UNLESS_CANCELLED
     : STORE,
 ): Promise<(Stored | undefined)[]> {
-  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(statement, [
-    rows.map((row) => row.id),
-    rows.map((row) => row.fence),
-    rows.map((row) => row.why),
-    rows.map((row) => row.record.status),
-    rows.map((row) => row.record.reason ?? null),
-    rows.map((row) => row.state).join('\n'),
-    rows.map((row) => row.error ?? null),
-    rows.map((row) => row.attempts),
-    rows.map((row) => row.delayMs),
-    rows.map((row) => row.mailCount),
-    rows.map((row) => row.queueKey ?? null),
-    rows.map((row) => row.page?.at ?? null),
-    rows.map((row) => row.page?.text ?? null),
-    rows.map(({ basis }) => basis.owner),
-    rows.map(({ basis }) => basis.confirmed.status),
-    rows.map(({ basis }) => digestOf(basis.confirmed.state)),
-    rows.map(({ basis }) => basis.unanswered?.status ?? null),
-    rows.map(({ basis }) => (basis.unanswered === undefined ? null : digestOf(basis.unanswered.state))),
-    rows.map(({ basis }) => basis.lastMessage),
-    rows.map(({ basis }) => (basis.ended.length === 0 ? null : JSON.stringify(basis.ended))),
-    rows.map(({ basis }) => basis.server ?? null),
-  ]);
+  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(
+    statement,
+    storeValues(rows),
+  );
   const answers = new Map(result.rows.map((row) => [Number(row.at), row]));
   return rows.map(({ mailCount }, at) => {
     const answer = answers.get(at + 1);

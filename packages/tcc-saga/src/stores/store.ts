@@ -309,6 +309,14 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
     retries: boolean,
     ids?: readonly string[],
   ): Promise<ClaimedInstance[]>;
+  /**
+   * Writes the ends of completed tasks, and in the same commit claims one instance for each of the first `limit` ends that is stored.
+   * An end that is not `stored` has had no effect, and `store` finds out why. If it rejects, all of that may have been committed.
+   */
+  readonly endAndClaim?: (
+    ends: readonly CheckedRow[],
+    claim: { owner: string; definitions: readonly Versioned[]; limit: number; leaseMs: number },
+  ) => Promise<{ readonly stored: readonly CheckedRow[]; readonly claimed: readonly ClaimedInstance[] }>;
   /** Makes the next claim forget where earlier ones found nothing: see `scan-starts.ts`. */
   rescan?(): void;
   /**

@@ -9,6 +9,7 @@ import { isTask } from '../../stores/queues.js';
 export class HeldDefinitions {
   readonly #byKey = new Map<string, AnyDefinition>();
   readonly #newest = new Map<string, AnyDefinition>();
+  readonly #versions = new Map<string, readonly AnyDefinition[]>();
 
   /** `Coordinator.register`. */
   add(definition: AnyDefinition): void {
@@ -25,6 +26,7 @@ export class HeldDefinitions {
     if (this.#byKey.has(key))
       throw new InvalidOptionError('definitions', key, 'of different names or versions');
     this.#byKey.set(key, definition);
+    this.#versions.set(name, [...this.versionsOf(name), definition]);
     if (version > (this.#newest.get(name)?.version ?? -1)) this.#newest.set(name, definition);
   }
 
@@ -34,6 +36,10 @@ export class HeldDefinitions {
 
   names(): string[] {
     return [...this.#newest.keys()];
+  }
+
+  versionsOf(name: string): readonly AnyDefinition[] {
+    return this.#versions.get(name) ?? [];
   }
 
   /** The definition of a row. */

@@ -11,7 +11,7 @@ import type { RateLimits } from './rate-limits.js';
 import type { PoolQueue } from './pool-queue.js';
 import type { StartPacer } from './start-pacer.js';
 import type { Survivors } from './survivors.js';
-import type { ClaimedInstance, AnyStore, StoreRow } from '../../stores/store.js';
+import type { CheckedRow, ClaimedInstance, AnyStore, Stored, StoreRow } from '../../stores/store.js';
 
 /** The coordinator, as its runs see it. */
 export interface RunHost {
@@ -37,6 +37,14 @@ export interface RunHost {
   readonly waitCount: () => number;
   /** Another instance may be due. */
   readonly wake: () => void;
+  /** `Store.store` for the end of a completed task whose function has returned. It may also claim the next task for its slot. */
+  readonly storeAndRefill: (row: CheckedRow, run: EndingRun) => Promise<Stored | undefined>;
+}
+
+/** A run that leaves its slot once its end is stored. */
+export interface EndingRun {
+  readonly instance: ClaimedInstance;
+  readonly finished: Promise<RunEnd>;
 }
 
 /** The way in which a run ended. */

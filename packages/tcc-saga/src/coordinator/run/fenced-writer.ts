@@ -13,7 +13,6 @@ import type { CoordinatorErrorEvent, StepPoint } from '../../events.js';
 import { History } from './history.js';
 import {
   type CheckedRow,
-  type ClaimedInstance,
   type EndHook,
   NEW_MAIL,
   RolledBack,
@@ -24,7 +23,7 @@ import {
   type StoreRow,
   type Transaction,
 } from '../../stores/store.js';
-import type { RunEnd, RunHost } from '../host/run-host.js';
+import type { EndingRun, RunEnd, RunHost } from '../host/run-host.js';
 import type { RunSlot } from './run-slot.js';
 
 /** The result of a write: its effect, or why it has none. After `stopped` the run does nothing more. */
@@ -42,9 +41,8 @@ const AFTER_FAILURE = { minMs: 50, maxMs: 2_000 };
 const WHILE_LOCKED = { minMs: 5, maxMs: 250 };
 
 /** The members of `Run` that its writer needs. */
-export interface WritingRun {
+export interface WritingRun extends EndingRun {
   readonly host: RunHost;
-  readonly instance: ClaimedInstance;
   readonly isTask: boolean;
   readonly stopSignal: AbortSignal;
   handOverRow(): StoreRow | undefined;
@@ -198,10 +196,12 @@ export class FencedWriter {
    * this run's last: a decision becomes a hand-over, and the next claim goes on with a new fence.
    */
   async #saveAlone(row: StoreRow): Promise<Saved | undefined> {
-    const { runtime, store } = this.#host;
+    const { runtime, store, storeAndRefill } = this.#host;
     const write = (one: StoreRow) => this.#whenUnlocked(one, store.store);
+    const completesTask = row.why === 'end' && row.record.status === 'completed' && this.#run.isTask;
     try {
-      return await write(row);
+      if (!completesTask || !this.#slot.isIdle) return await write(row);
+      return await this.#whenUnlocked(row, (checked) => storeAndRefill(checked, this.#run));
     } catch (error) {
       if (this.#run.stopSignal.aborted) return 'stopped';
       this.#run.report('store', error);

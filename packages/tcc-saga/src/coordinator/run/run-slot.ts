@@ -55,6 +55,11 @@ export class RunSlot {
     return this.#keepingPlace.size > 0;
   }
 
+  /** Whether all its calls have returned, so that the end of the run frees the slot. */
+  get isIdle(): boolean {
+    return this.#calls.size === 0;
+  }
+
   /** The thing that a repeat needs, and that a call which was told to stop keeps until it returns. */
   obstacle(hasSharedPlace: boolean): 'place' | 'slot' | undefined {
     if (this.#stopping === 0) return undefined;

@@ -51,6 +51,14 @@ export class FairClaims {
     return this.#isOpen() && this.room(name) <= 0 && (lent.includes(name) || this.#ownRoom(name) > 0);
   }
 
+  /** Whether a slot that this definition frees would be its own again. Under a total, it may be the turn of one of the `rivals`. */
+  keepsSlot(name: string, rivals: () => readonly string[]): boolean {
+    if (!this.#isOpen() || this.#slots.running(name) > this.#slots.sizeOf(name)) return false;
+    if (this.#slots.free === Infinity) return true;
+    const waiting = this.#slots.free > this.#reservedInAll ? [...this.#full] : rivals();
+    return waiting.every((other) => other === name || this.#ownRoom(other) <= 0);
+  }
+
   /** Keeps `count` slots that any of these definitions may get. A negative count gives them back. */
   reserve(names: readonly string[], count: number): void {
     this.#reservedInAll += count;

@@ -97,6 +97,15 @@ export class Dispatcher {
     return this.#busy.size > 0;
   }
 
+  /** Whether the queue has a backlog, and a poll would only claim its next task for a slot that it frees. */
+  keepsTurn(name: string): boolean {
+    const { claims, lenders, definitions } = this.#host;
+    if (!claims.full.has(name) && !this.#busy.has(name)) return false;
+    return (
+      lenders.size === 0 && !this.#sweeps.isDue([name]) && claims.keepsSlot(name, () => definitions.names())
+    );
+  }
+
   /** A task that this worker has put back is due after `delayMs`. */
   expectBack(delayMs: number): void {
     const at = this.#host.runtime.monotonic() + delayMs;
@@ -262,6 +271,6 @@ export class Dispatcher {
   }
 
   #definitionsOf({ names }: Request): AnyDefinition[] {
-    return this.#host.definitions.all().filter(({ name }) => names.includes(name));
+    return names.flatMap((name) => this.#host.definitions.versionsOf(name));
   }
 }

@@ -6,7 +6,10 @@ import type { TaskLimits } from '../../tasks/task-limits.js';
 import type { RunHost } from '../host/run-host.js';
 
 /** The parts and settings of a worker, all checked. */
-export interface WorkerOptions extends Omit<RunHost, 'pauses' | 'quarantine' | 'survivors' | 'wake'> {
+export interface WorkerOptions extends Omit<
+  RunHost,
+  'pauses' | 'quarantine' | 'survivors' | 'wake' | 'storeAndRefill'
+> {
   readonly pollMs: number;
   readonly sleepAfterMs: number;
   /** Whether it may poll less often while it is idle and the store notifies it. */

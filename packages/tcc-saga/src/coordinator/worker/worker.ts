@@ -38,6 +38,7 @@ import { giveBack } from './interruptions.js';
 import type { RunEnd, RunHost } from '../host/run-host.js';
 import type { Run } from '../run/run.js';
 import { RunSlot } from '../run/run-slot.js';
+import { type RefillHost, Refills } from './refills.js';
 import { watchSagas } from './saga-queues.js';
 import { Shutdown } from './shutdown.js';
 import type { ClaimedInstance, News } from '../../stores/store.js';
@@ -63,6 +64,7 @@ export class Worker {
   readonly #slots: Slots;
   readonly #claims: FairClaims;
   readonly #dispatcher: Dispatcher;
+  readonly #refills: Refills;
   readonly #lenders = new Map<string, Lender>();
   readonly #notStarted: HealthTracker;
   readonly #idleClock: IdleClock;
@@ -80,38 +82,39 @@ export class Worker {
 
   constructor(options: WorkerOptions) {
     const { runtime, concurrency, definitions } = options;
-    const quarantine = new Quarantine(runtime, () => {
-      this.#roomMade();
-    });
+    const quarantine = new Quarantine(runtime, () => this.#roomMade());
     const pauses = new Pauses(runtime, options.leaseMs);
     const survivors = new Survivors(options.store, runtime);
-    this.#options = { ...options, pauses, quarantine, survivors, wake: () => this.wake() };
+    const storeAndRefill: RunHost['storeAndRefill'] = (row, run) => this.#refills.store(row, run);
+    this.#options = { ...options, pauses, quarantine, survivors, storeAndRefill, wake: () => this.wake() };
     this.#runs = new HeldRuns(this.#options, options.pollMs);
     this.#slots = new Slots(runtime, {
       // The newest version of a definition sets the number of slots for all of them.
       sizeOf: (name) => definitions.newest(name)?.localConcurrency ?? concurrency ?? DEFAULT_SLOTS,
       total: concurrency,
-      onFree: () => {
-        this.#roomMade();
-      },
+      onFree: () => this.#roomMade(),
       report: (error) => {
         if (this.shutdown.phase === 'open') options.report(error, 'sagas wait for a slot');
       },
     });
     this.#claims = new FairClaims(this.#slots, () => quarantine.isOpen && this.isWorking());
-    this.#dispatcher = new Dispatcher({
+    const host: RefillHost = {
       ...this.#options,
       ...{ claims: this.#claims, lenders: this.#lenders },
       isOpen: () => this.shutdown.phase === 'open',
       isWorking: () => this.isWorking(),
       holds: (id) => this.holds(id),
       takeUp: (...claim) => this.#takeUp(...claim),
-    });
+      isPolling: () => this.#polls !== undefined && !this.#draining,
+      onRefilled: () => this.#roomMade(),
+    };
+    this.#dispatcher = new Dispatcher(host);
+    this.#refills = new Refills(host, this.#dispatcher);
     this.shutdown = new Shutdown({
       ...this.#options,
       ...{ runs: this.#runs, slots: this.#slots },
       isStarted: () => this.#polls !== undefined,
-      isClaiming: () => this.#claims.hasReserved,
+      isClaiming: () => this.#claims.hasReserved || this.#refills.isClaiming,
       nextChange: () => this.#nextChange(),
       claim: (ids) => this.#claimDue(Infinity, undefined, ids),
     });
@@ -364,7 +367,7 @@ export class Worker {
   }
 
   #isIdle(): boolean {
-    return this.#runs.size === 0 && !this.#claims.hasReserved;
+    return this.#runs.size === 0 && !this.#claims.hasReserved && !this.#refills.isClaiming;
   }
 
   async #idle(): Promise<void> {
