@@ -42,6 +42,8 @@ export interface Limits {
 export interface Backlog {
   /** A store of 1.2.0 lacks it. */
   readonly positions?: Positions;
+  /** The names of those definitions that may have an instance that is due, or that waits under a `limit`. */
+  withWork?(definitions: readonly { readonly name: string; readonly version: number }[]): Promise<string[]>;
   /** Like `Store.admit`. Returns false if the definition is paused, or nothing was waiting. */
   admit(definition: string, limits: Limits): Promise<boolean>;
   /** The ids of up to `limit` instances of a task or function saga. */

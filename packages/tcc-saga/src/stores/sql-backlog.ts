@@ -10,6 +10,7 @@ import { marks } from './portable-rows.js';
 import { pagedVersion } from './store.js';
 import { sqlStarvation } from './sql-notes.js';
 import { sqlPositions } from './sql-positions.js';
+import { withWork } from './sql-work-probe.js';
 
 const PORTABLE = {
   ended: 'ended_ms',
@@ -96,6 +97,7 @@ export function sqlBacklog(db: SqlDatabase<Dialect>, runtime: Runtime): Backlog 
 
   return {
     positions: sqlPositions(db),
+    withWork: (definitions) => withWork(db, definitions),
     async admit(definition, limits) {
       const locked = await admit(db, definition, limits);
       await starvation.sample([definition], locked ?? [], [], Infinity);

@@ -33,10 +33,14 @@ export class Backlogs {
   }
 
   /** Gives out the free places under each `limit`, and parks the instances that got none. The newest version sets the limit. */
-  async admit(isWorking: () => boolean, turn: Turn | undefined): Promise<Map<string, Admitted>> {
+  async admit(
+    names: readonly string[],
+    isWorking: () => boolean,
+    turn: Turn | undefined,
+  ): Promise<Map<string, Admitted>> {
     const { definitions, failures } = this.#host;
-    const limited = definitions
-      .all()
+    const limited = names
+      .flatMap((name) => definitions.versionsOf(name))
       .filter(isLimited)
       .sort((a, b) => a.version - b.version);
     const admitted = new Map<string, Admitted>();

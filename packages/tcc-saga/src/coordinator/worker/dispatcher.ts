@@ -6,6 +6,7 @@ import { abortable } from '@quorate/runtime';
 import type { Turn } from '@quorate/runtime/internal';
 import type { Permit } from '@quorate/sql/internal';
 import type { AnyDefinition } from '../../definition/definition.js';
+import { isLimited } from '../../function/define.js';
 import type { ClaimedInstance } from '../../stores/store.js';
 import { type Clearance, UNLIMITED } from '../../tasks/clearance.js';
 import type { Lender } from '../../tasks/slot-loans.js';
@@ -14,6 +15,7 @@ import { isHookRow } from '../../tasks/task-rows.js';
 import type { RunHost } from '../host/run-host.js';
 import { Backlogs } from './backlogs.js';
 import type { FairClaims } from './claims.js';
+import type { IdleQueues } from './idle-queues.js';
 import { LeaseSweeps } from './interruptions.js';
 import { nextDueMs } from './next-due.js';
 
@@ -30,6 +32,7 @@ export interface Assignment {
 /** The worker, as its dispatcher sees it. */
 export interface DispatchHost extends RunHost {
   readonly claims: FairClaims;
+  readonly idle: IdleQueues;
   readonly limits: TaskLimits;
   /** The running tasks that await others, by id. */
   readonly lenders: ReadonlyMap<string, Lender>;
@@ -77,18 +80,17 @@ export class Dispatcher {
 
   /** Claims up to `most` instances that may start, and returns how many. With `ids`, only these. */
   async claimDue(most: number, turn?: Turn, ids?: readonly string[]): Promise<number> {
-    const { definitions, claims, limits, store, holds, isWorking } = this.#host;
+    const { definitions, claims, limits, store, holds, idle } = this.#host;
     const now = this.#host.runtime.monotonic();
     for (const at of this.#returns) if (at <= now) this.#returns.delete(at);
     if (store.backlog !== undefined) await limits.keyLines.wake(store.backlog, holds, turn?.progress);
-    const admitted = await this.#backlogs.admit(isWorking, turn);
-    const count = await claims.claimDue(definitions.names(), most, async (names, limit) => {
-      let found = 0;
-      for (const request of this.#split({ names, limit, ids, turn }, admitted))
-        if (found < limit && (ids !== undefined || this.#host.isOpen()))
-          found += await this.#claimWithinLimits({ ...request, limit: limit - found });
-      return found;
-    });
+    const claim = (names: readonly string[]): Promise<number> => this.#claimAmong(names, most, turn, ids);
+    const mayHaveWork = (name: string, claimed: number): boolean =>
+      claimed >= most || claims.full.has(name) || limits.isHoldingBack(name);
+    // A drain and a close have no turn. They end with an empty poll, so they skip no queue.
+    const count = await (turn === undefined
+      ? claim(definitions.names())
+      : idle.poll(definitions.names(), claim, mayHaveWork));
     return this.#host.lenders.size === 0 ? count : count + (await this.#claimForLenders(turn, ids));
   }
 
@@ -99,10 +101,12 @@ export class Dispatcher {
 
   /** Whether the queue has a backlog, and a poll would only claim its next task for a slot that it frees. */
   keepsTurn(name: string): boolean {
-    const { claims, lenders, definitions } = this.#host;
+    const { claims, lenders, definitions, idle } = this.#host;
     if (!claims.full.has(name) && !this.#busy.has(name)) return false;
     return (
-      lenders.size === 0 && !this.#sweeps.isDue([name]) && claims.keepsSlot(name, () => definitions.names())
+      lenders.size === 0 &&
+      !this.#sweeps.isDue([name]) &&
+      claims.keepsSlot(name, () => idle.toPoll(definitions.names()))
     );
   }
 
@@ -112,10 +116,11 @@ export class Dispatcher {
     if (delayMs < RETURNS.withinMs) this.#returns.add(Math.ceil(at / RETURNS.stepMs) * RETURNS.stepMs);
   }
 
-  /** The time until such a task is due, or a limit that has refused may have room again. */
+  /** The time until such a task is due, idle queues have their turn, or a limit that has refused may have room again. */
   retryMs(): number {
     const { definitions, limits, runtime } = this.#host;
     return Math.min(
+      this.#host.idle.retryMs(),
       Math.max(0, Math.min(...this.#returns) - runtime.monotonic()),
       ...definitions
         .names()
@@ -135,6 +140,41 @@ export class Dispatcher {
     for (const one of full)
       dueMs = Math.min(dueMs, Math.max(await nextDueMs(store, [one]), limits.waitMs(one.name)));
     return dueMs;
+  }
+
+  async #claimAmong(
+    all: readonly string[],
+    most: number,
+    turn: Turn | undefined,
+    ids: readonly string[] | undefined,
+  ): Promise<number> {
+    const { claims, isWorking } = this.#host;
+    const asked = await this.#withoutEmptyLimited(all, turn);
+    const admitted = await this.#backlogs.admit(asked, isWorking, turn);
+    return claims.claimDue(asked, most, async (names, limit) => {
+      let found = 0;
+      for (const request of this.#split({ names, limit, ids, turn }, admitted))
+        if (found < limit && (ids !== undefined || this.#host.isOpen()))
+          found += await this.#claimWithinLimits({ ...request, limit: limit - found });
+      return found;
+    });
+  }
+
+  /** Each queue with a limit costs a poll a statement, so one statement first finds the empty ones among them. */
+  async #withoutEmptyLimited(names: readonly string[], turn: Turn | undefined): Promise<readonly string[]> {
+    const { definitions, limits, store, idle } = this.#host;
+    const quiet = names
+      .filter((name) => !idle.isActive(name) && !this.#busy.has(name))
+      .filter((name) => limits.limitsQueue(name) || definitions.versionsOf(name).some(isLimited));
+    if (quiet.length < 2 || store.backlog?.withWork === undefined) return names;
+    const empty = new Set(quiet);
+    for (const name of await abortable(
+      store.backlog.withWork(this.#definitionsOf({ names: quiet })),
+      turn?.signal,
+    ))
+      empty.delete(name);
+    turn?.progress();
+    return names.filter((name) => !empty.has(name));
   }
 
   /** A queue with limits gets claims of its own, and all others share one. Queues that share a limit take turns. */
@@ -270,7 +310,7 @@ export class Dispatcher {
     return Number(lender.canLend && claims.mayBorrow(name, lender.names));
   }
 
-  #definitionsOf({ names }: Request): AnyDefinition[] {
+  #definitionsOf({ names }: Pick<Request, 'names'>): AnyDefinition[] {
     return names.flatMap((name) => this.#host.definitions.versionsOf(name));
   }
 }

@@ -1,11 +1,4 @@
-import {
-  abortable,
-  type Deferred,
-  deferred,
-  errorCode,
-  type Health,
-  type QueueStatus,
-} from '@quorate/runtime';
+import { abortable, type Deferred, deferred, type Health, type QueueStatus } from '@quorate/runtime';
 import {
   addSleeper,
   CLOSE_GRACE_MS,
@@ -33,7 +26,9 @@ import { Lender } from '../../tasks/slot-loans.js';
 import { type Assignment, Dispatcher } from './dispatcher.js';
 import { runOf } from './drivers.js';
 import { Pauses } from '../host/pauses.js';
+import { FirstPoll } from './first-poll.js';
 import { HeldRuns } from './held-runs.js';
+import { IdleQueues } from './idle-queues.js';
 import { giveBack } from './interruptions.js';
 import type { RunEnd, RunHost } from '../host/run-host.js';
 import type { Run } from '../run/run.js';
@@ -64,13 +59,12 @@ export class Worker {
   readonly #slots: Slots;
   readonly #claims: FairClaims;
   readonly #dispatcher: Dispatcher;
+  readonly #idleQueues: IdleQueues;
   readonly #refills: Refills;
   readonly #lenders = new Map<string, Lender>();
   readonly #notStarted: HealthTracker;
   readonly #idleClock: IdleClock;
-  #firstPoll = optionalWait();
-  /** Whether `#firstPoll` found no tables, so that another start asks again. */
-  #lackedTables = false;
+  readonly #firstPoll = new FirstPoll();
   #draining = false;
   readonly #drains = new SerialQueue();
   #polls: Loop | undefined;
@@ -98,9 +92,10 @@ export class Worker {
       },
     });
     this.#claims = new FairClaims(this.#slots, () => quarantine.isOpen && this.isWorking());
+    this.#idleQueues = new IdleQueues(runtime);
     const host: RefillHost = {
       ...this.#options,
-      ...{ claims: this.#claims, lenders: this.#lenders },
+      ...{ claims: this.#claims, lenders: this.#lenders, idle: this.#idleQueues },
       isOpen: () => this.shutdown.phase === 'open',
       isWorking: () => this.isWorking(),
       holds: (id) => this.holds(id),
@@ -135,10 +130,6 @@ export class Worker {
   /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
   start(): Promise<void> {
     const { runtime, pollMs, leaseMs, timeoutMs, failures } = this.#options;
-    if (this.#lackedTables) this.#firstPoll = optionalWait();
-    this.#lackedTables = false;
-    // A poll answers only the starts that came before it.
-    let asked = this.#firstPoll;
     this.#runs.startRenewals();
     if (this.#options.sleepAfterMs < Infinity) this.#removeSleeper ??= addSleeper(() => this.wake());
     if (this.shutdown.phase === 'open') this.#queues.start();
@@ -150,14 +141,11 @@ export class Worker {
       backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
       report: (error) => {
         failures.error('claim', error);
-        const lacksTables = errorCode(error) === 'SCHEMA_MISSING';
-        if (lacksTables) asked.reject(error);
-        else asked.resolve();
-        if (lacksTables && asked === this.#firstPoll) this.#lackedTables = true;
+        this.#firstPoll.fail(error);
       },
-      turn: (turn) => this.#poll(turn, (asked = this.#firstPoll)),
+      turn: (turn) => this.#poll(turn, this.#firstPoll.begin()),
     });
-    return this.#firstPoll.promise;
+    return this.#firstPoll.wait();
   }
 
   /** Claims what is due, resolves `asked`, and returns the time until the next poll. */
@@ -297,13 +285,19 @@ export class Worker {
 
   /** Something may be due: polls now. */
   wake(): void {
+    // Under a total, the next free slot may belong to a queue that was idle.
+    if (this.#options.concurrency !== undefined) this.#idleQueues.includeAll();
+    this.#pollNow();
+  }
+
+  #pollNow(): void {
     this.#stir();
     this.#polls?.wake();
   }
 
   /** Something that was refused may start now. */
   unblock(): void {
-    this.wake();
+    this.#pollNow();
     this.#changed();
   }
 
@@ -317,7 +311,7 @@ export class Worker {
     this.shutdown.begin(drainMs);
     // The runs of a drain may await instances too, which the drain no longer claims.
     if (this.#draining) void this.start();
-    this.#firstPoll.resolve();
+    this.#firstPoll.close();
     this.#changed();
   }
 
@@ -384,7 +378,7 @@ export class Worker {
   }
 
   #roomMade(): void {
-    if (this.#burst.isPausing || this.#claims.mayGoOn || this.shutdown.phase === 'finishing') this.wake();
+    if (this.#burst.isPausing || this.#claims.mayGoOn || this.shutdown.phase === 'finishing') this.#pollNow();
     this.#changed();
     this.#stopUnusedRenewals();
   }
@@ -398,7 +392,7 @@ export class Worker {
     void survivors.post();
     const count = await this.#dispatcher.claimDue(most, turn, ids);
     // A slot that was freed while the loop was on its way out woke nobody.
-    if (this.#claims.mayGoOn) this.wake();
+    if (this.#claims.mayGoOn) this.#pollNow();
     return count;
   }
 
@@ -430,12 +424,14 @@ export class Worker {
     );
     this.#runs.add(run, sentAt);
     this.#claims.served(definition.name);
+    this.#idleQueues.markActive(definition.name);
     void run.finished.then((end) => this.#afterRun(run, end, clearance, slot));
     run.start();
   }
 
   #afterRun(run: Run, end: RunEnd, clearance: Clearance, slot: RunSlot): void {
     this.#runs.delete(run);
+    this.#idleQueues.markActive(run.instance.definition);
     this.stayAwake();
     void this.#options.oldSnapshots?.worked();
     if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome, end.waitCount);
@@ -451,7 +447,7 @@ export class Worker {
     if (end.how === 'paused' && run.isTask) this.#dispatcher.expectBack(end.delayMs);
     // It has joined the queue, or made room.
     if (definition && isLimited(definition) && (end.how === 'ended' || run.instance.queued !== false))
-      this.wake();
+      this.#pollNow();
     if (this.#options.limits.keyLines.has(run.id)) this.wake();
   }
 
@@ -475,11 +471,4 @@ export class Worker {
     if (this.#polls !== undefined || this.#draining || !this.#isIdle()) return;
     this.#runs.suspendRenewals();
   }
-}
-
-/** A promise that nobody has to wait for. */
-function optionalWait(): Deferred<void> {
-  const wait = deferred();
-  wait.promise.catch(() => undefined);
-  return wait;
 }
