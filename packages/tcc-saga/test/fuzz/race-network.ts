@@ -69,6 +69,7 @@ const ASK_MS = 4;
 
 export class Network {
   statements = 0;
+  refills = 0;
   readonly #clock: VirtualRuntime;
   readonly #server: Server | undefined;
   readonly #memory: MemoryStore;
@@ -188,6 +189,7 @@ export class Network {
       const statement: Statement = { socket, done, isDone: false, answer: () => resolve(result) };
       this.#atServer.push(statement);
       this.statements++;
+      if (text.includes('saga_instance_store') && text.includes('saga_instance_claim')) this.refills++;
     });
   }
 

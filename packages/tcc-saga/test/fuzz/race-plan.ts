@@ -31,7 +31,7 @@ export interface Call {
 }
 
 export interface Setup {
-  readonly theme: (typeof THEMES)[number];
+  readonly theme: (typeof THEMES)[number] | 'backlog';
   readonly workers: number;
   readonly leaseMs: number;
   /** The share of statements and answers that come late. */
@@ -68,7 +68,8 @@ export function drawPlan(seed: number, hasRowLocks: boolean): Plan {
   const oneOf = <const T>(choices: readonly T[]): T => choices[Math.floor(random() * choices.length)] as T;
   const times = <T>(length: number, draw: () => T): T[] => Array.from({ length }, draw);
   const [drawn, leaseMs] = [oneOf(THEMES), oneOf([6_000, 15_000])];
-  const theme = drawn.startsWith('steady') && !hasRowLocks ? 'edits' : drawn;
+  // The seed itself chooses a backlog, so that the pinned seeds keep their plans.
+  const theme = seed % 8 === 7 ? 'backlog' : drawn.startsWith('steady') && !hasRowLocks ? 'edits' : drawn;
   const upTo = (leases: number): number => Math.floor(random() * leases * leaseMs);
   const delay = (): number => oneOf([0, 0, upTo(0.1), upTo(1), DAY_MS]);
 
@@ -150,6 +151,12 @@ export function drawPlan(seed: number, hasRowLocks: boolean): Plan {
             [plain('begin', 'kills'), { ...call('replace'), afterMs: upTo(4) }],
           ]),
         ];
+      case 'backlog':
+        // Short tasks wait for few slots, so the end of one claims the next.
+        return times(40, () => [
+          { ...plain('begin', 'returns', upTo(0.02)), afterMs: upTo(0.05) },
+          ...(random() < 0.4 ? edit() : []),
+        ]);
       case 'blocks':
         return times(2, () => [plain('begin', 'blocks', upTo(2)), ...edits()]);
       default:
@@ -160,7 +167,7 @@ export function drawPlan(seed: number, hasRowLocks: boolean): Plan {
   const limit = {
     option: oneOf(['limit', 'concurrency', 'concurrency']),
     most: oneOf([1, 1, 2]),
-    isKeyed: random() < 0.6,
+    isKeyed: random() < 0.6 && theme !== 'backlog',
   };
   const ordinary = (): Call[] => [{ ...call(oneOf(['begin', 'once', 'replace'])), delayMs: 0 }, ...edits()];
   return {
@@ -169,7 +176,7 @@ export function drawPlan(seed: number, hasRowLocks: boolean): Plan {
       leaseMs,
       workers: oneOf([1, 2, 2, 3]),
       lateShare: oneOf([0, 0.1, 0.4]),
-      hasHooks: random() < 0.4,
+      hasHooks: random() < 0.4 && theme !== 'backlog',
       ...(theme !== 'steady twins' && random() < 0.55 && { limit }),
     },
     stories: [
@@ -179,6 +186,7 @@ export function drawPlan(seed: number, hasRowLocks: boolean): Plan {
           edits: 12,
           deployments: 10,
           blocks: 6,
+          backlog: 2,
           deaths: 3,
           'failing edits': 2,
           'steady edits': 2,
@@ -187,7 +195,7 @@ export function drawPlan(seed: number, hasRowLocks: boolean): Plan {
         ordinary,
       ),
     ],
-    deployments: times(theme === 'deployments' ? 3 : 0, () => ({
+    deployments: times(theme === 'deployments' ? 3 : Number(theme === 'backlog'), () => ({
       afterMs: upTo(0.4),
       drainMs: oneOf([0, 0, upTo(0.3), 'kill']),
     })),

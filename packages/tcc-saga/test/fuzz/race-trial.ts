@@ -44,6 +44,8 @@ export interface RaceResult {
   readonly story: string;
   readonly attempts: number;
   readonly statements: number;
+  /** The statements that carried both an end and a claim. */
+  readonly refills: number;
 }
 
 const ROLLBACK = new Error('the caller has changed its mind');
@@ -66,6 +68,7 @@ export async function playRace(
     story: findings.length === 0 ? '' : `race ${String(seed)}: ${storyOf(race.ledger, findings)}`,
     attempts: race.ledger.attempts.length,
     statements: race.network.statements,
+    refills: race.network.refills,
   };
 }
 
@@ -149,7 +152,7 @@ class Race {
   }
 
   #open(role: 'web' | 'worker'): Replica {
-    const [kit, { leaseMs, limit, hasHooks }, process] = [
+    const [kit, { leaseMs, limit, hasHooks, theme }, process] = [
       this.#kit,
       this.#plan.setup,
       new Process(this.#clock),
@@ -157,7 +160,7 @@ class Race {
     const [name, db] = [`${role}${String(this.#processes.push(process))}`, this.network.databaseOf(process)];
     const hook = (): undefined => undefined;
     const task = kit.defineTask(this.#declared, (input, context) => this.#attempt(replica, input, context), {
-      localConcurrency: this.#oneOf([2, 64, 64]),
+      localConcurrency: this.#oneOf(theme === 'backlog' ? [1, 2, 4] : [2, 64, 64]),
       ...(hasHooks && { onCompleted: hook, onFailed: hook, onCompensated: hook }),
       ...(limit?.option === 'concurrency' && {
         concurrency: limit.isKeyed ? { limit: limit.most, key: ({ input }) => input.key } : limit.most,

@@ -40,7 +40,7 @@ const site = ways.includes('model') ? await openSite(store) : undefined;
 const server =
   ways.includes('races') && store !== 'memory' && store !== 'mongodb' ? await SERVERS[store]() : undefined;
 const kit = values.release === undefined ? undefined : await kitOf(values.release);
-const [pairs, raced] = [new Pairs(), { attempts: 0, statements: 0 }];
+const [pairs, raced] = [new Pairs(), { attempts: 0, statements: 0, refills: 0 }];
 
 async function faultsOf(seed: number): Promise<string[]> {
   const faults: (string | undefined)[] = [];
@@ -48,9 +48,10 @@ async function faultsOf(seed: number): Promise<string[]> {
     for (const isMixed of site.earlier ? [false, true] : [false])
       faults.push(await taskFaultOf(seed, site, { isMixed, pairs }));
   if (ways.includes('races')) {
-    const { broken, story, attempts, statements } = await playRace(seed, server, kit);
+    const { broken, story, attempts, statements, refills } = await playRace(seed, server, kit);
     raced.attempts += attempts;
     raced.statements += statements;
+    raced.refills += refills;
     if (broken.length > 0) faults.push(`${story}\nrace ${String(seed)} breaks: ${broken.join('; ')}`);
   }
   return faults.filter((fault) => fault !== undefined);
@@ -68,7 +69,7 @@ if (ways.includes('model'))
   console.log(`${String(names)} calls and options; pairs that have not met: ${unmet.join(', ') || 'none'}`);
 if (ways.includes('races'))
   console.log(
-    `the races had ${String(raced.attempts)} attempts and ${String(raced.statements)} SQL statements`,
+    `the races had ${String(raced.attempts)} attempts and ${String(raced.statements)} SQL statements, of which ${String(raced.refills)} both ended and claimed`,
   );
 console.log(`${String(seed - first)} seeds from ${String(first)} on ${store}: ${String(failures)} failed`);
 process.exit(failures === 0 ? 0 : 1);
