@@ -146,7 +146,7 @@ export class PostgresClaims {
         ? answer.filter((row) => row.id !== null)
         : await this.#claimPlainly('lanes', terms, this.starts.beginScan(terms.definitions));
     await this.#starvation.sample(sampled, candidatesIn(answer), rows, terms.limit);
-    return rows;
+    return rows.length === 0 && (await this.starts.hasMissedRows()) ? this.#scan(terms) : rows;
   }
 
   async #call(

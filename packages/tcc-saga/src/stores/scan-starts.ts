@@ -38,6 +38,8 @@ export class ScanStarts {
   readonly #scanned = new Set<Lane>();
   /** The statement in flight. */
   #move: 'advance' | 'rescan' | undefined;
+  #moved: Promise<void> | undefined;
+  #hasMovedBack = false;
   #horizonMs = 0;
   /** The next horizon, once all transactions before `xid` have ended. */
   #pending: { readonly atMs: number; readonly xid: number } | undefined;
@@ -54,11 +56,18 @@ export class ScanStarts {
   beginScan(definitions: readonly Versioned[]): LaneColumns {
     const lanes = definitions.flatMap((definition) => this.#lanesOf(definition));
     for (const lane of lanes) this.#scanned.add(lane);
+    this.#hasMovedBack = false;
     const now = this.#runtime.monotonic();
     const isRescan = now >= this.#rescanAt;
     if (this.#move === undefined && this.#rowsUntilAdvance <= 0 && (isRescan || now >= this.#advanceAt))
-      void this.#advance(isRescan);
+      this.#moved = this.#advance(isRescan);
     return columnsOf(lanes, this.#rescanAt === -Infinity || (isRescan && this.#move !== 'rescan'));
+  }
+
+  /** For a claim that has found nothing: whether a scan from the beginning beside it finds a row before the starts that it had. */
+  async hasMissedRows(): Promise<boolean> {
+    if (this.#move === 'rescan' && this.#rescanAt > -Infinity) await this.#moved;
+    return this.#hasMovedBack;
   }
 
   claimed(rows: number): void {
@@ -95,8 +104,11 @@ export class ScanStarts {
         urgent: true,
       });
       if (rows[0] !== undefined) this.#moveHorizon(rows[0]);
-      for (const [at, lane] of lanes.entries())
-        lane.fromMs = Math.floor(Math.min(this.#horizonMs, Number(rows[at]?.first_ms ?? Infinity))) - 1;
+      for (const [at, lane] of lanes.entries()) {
+        const firstMs = Number(rows[at]?.first_ms ?? Infinity);
+        this.#hasMovedBack ||= firstMs < lane.fromMs;
+        lane.fromMs = Math.floor(Math.min(this.#horizonMs, firstMs)) - 1;
+      }
       const spacingMs = RESCAN.spacing * (this.#runtime.monotonic() - begunAt);
       if (this.#move === 'rescan')
         this.#rescanAt = begunAt + Math.min(RESCAN.mostMs, Math.max(RESCAN.leastMs, spacingMs));
