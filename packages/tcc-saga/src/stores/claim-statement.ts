@@ -32,29 +32,29 @@ const CANDIDATES = `case when coalesce(rank, 1) = 1 then (
 export type ClaimCall = Readonly<Record<'plain' | 'sampling', string>>;
 
 /** The function knows no notes, so it claims nothing while a lease is extended, or a row was backdated since the time in `$9`. */
-function callOf(limit: string, before = ''): ClaimCall {
-  const textWith = (candidates: string): string => `with due as (
-  select *
-  from ${before} (
+const claimOf = (limit: string): string => `(
     select count(*) filter (where owner = '${ANY_LEASE}' or expires_at <> $9::bigint)::int as notes,
       (max(expires_at) filter (where owner = '${BACKDATED}'))::float8 as backdated_ms
     from saga_instance_worker where owner in ('${ANY_LEASE}', '${BACKDATED}') and expires_at > ${NOW_MS.postgres}
   ) notes
-  left join saga_instance_claim($1, $2, $3, case when notes = 0 then ${limit} else 0 end, $5, $6, $7, $8, ${HISTORY_SQL.postgres}) claimed on true
-) select *, ${candidates} as candidates from due`;
-  return { plain: textWith('null'), sampling: textWith(CANDIDATES) };
-}
+  left join saga_instance_claim($1, $2, $3, case when notes = 0 then ${limit} else 0 end, $5, $6, $7, $8, ${HISTORY_SQL.postgres}) claimed on true`;
 
-export const CLAIM_CALL: ClaimCall = callOf('$4::integer');
+const callOf = (template: string): ClaimCall => ({
+  plain: fillSlots(template, { candidates: 'null' }),
+  sampling: fillSlots(template, { candidates: CANDIDATES }),
+});
+
+export const CLAIM_CALL: ClaimCall = callOf(
+  `with due as (select * from ${claimOf('$4::integer')}) select *, {candidates} as candidates from due`,
+);
 
 /**
  * `Store.endAndClaim`. The claim's limit comes from the ends, so they are written first. Both functions skip locked rows, so the
  * statement takes part in no deadlock over them.
  */
-export const END_AND_CLAIM: ClaimCall = callOf(
-  'freed',
-  `(
+export const END_AND_CLAIM: ClaimCall = callOf(`select *, {candidates} as candidates
+  from (
     select string_agg(at::text, ',') as stored, count(*) filter (where at <= $4::integer)::int as freed
     from ${storeFunction(10)} where locked = 0
-  ) ends cross join`,
-);
+  ) ends
+  cross join ${claimOf('freed')}`);

@@ -13,7 +13,12 @@ afterAll(() => database.drop());
 type Send = () => Promise<SqlResult<unknown>>;
 
 interface Setup {
-  readonly task?: { localConcurrency?: number; concurrency?: number };
+  readonly task?: {
+    localConcurrency?: number;
+    concurrency?: number;
+    timeoutMs?: number;
+    maxAttempts?: number;
+  };
   readonly total?: number;
   /** Runs within task 2. */
   readonly during?: () => Promise<unknown>;
@@ -63,7 +68,18 @@ async function backlog({ task = { localConcurrency: 1 }, total, during, atEnd = 
   const statuses = async () => (await tasks.list()).map(({ status }) => status);
   const completes = (input: number) =>
     eventually(async () => expect((await tasks.read(idOf(input)))?.status).toBe('completed'));
-  return { worker, tasks, others: taskClient(web, other), ran, refilled, errors, idOf, statuses, completes };
+  return {
+    clock,
+    worker,
+    tasks,
+    others: taskClient(web, other),
+    ran,
+    refilled,
+    errors,
+    idOf,
+    statuses,
+    completes,
+  };
 }
 type Backlog = Awaited<ReturnType<typeof backlog>>;
 
@@ -120,6 +136,21 @@ it.each([0, 60_000])('gives back what it claims during a close with drainMs %i',
   await closed.promise;
   expect(on).toMatchObject({ ran: [0, 1, 2], refilled: [1, 2, 3], errors: [] });
   expect((await on.statuses()).slice(2, 4)).toEqual(['completed', 'waiting']);
+});
+
+it('passes no slot on while a function runs past its time limit', async () => {
+  const [begun, returned] = [deferred(), deferred()];
+  const on = await backlog({
+    task: { localConcurrency: 1, timeoutMs: 10, maxAttempts: 1 },
+    during: () => (begun.resolve(), returned.promise),
+  });
+  await on.worker.start();
+  await begun.promise;
+  await on.clock.advance(10);
+  await eventually(async () => expect((await on.statuses()).slice(2, 4)).toEqual(['failed', 'waiting']));
+  expect(on.ran).toEqual([0, 1, 2]);
+  returned.resolve();
+  await on.completes(5);
 });
 
 it('stores the end alone if the claim fails', async () => {

@@ -4,7 +4,6 @@
  * This is a shortcut for a queue with a backlog, while a poll would have nothing to decide. Otherwise the end goes alone, and the free
  * slot wakes the poll. A run keeps its slot until its end is stored, so the statement needs no slot of its own.
  */
-import { coalesce, detached } from '@quorate/runtime/internal';
 import type { AnyDefinition } from '../../definition/definition.js';
 import { isLimited } from '../../function/define.js';
 import type { CheckedRow, ClaimedInstance, Stored } from '../../stores/store.js';
@@ -13,6 +12,7 @@ import { settingsOf } from '../../tasks/task-settings.js';
 import type { EndingRun } from '../host/run-host.js';
 import type { Dispatcher, DispatchHost } from './dispatcher.js';
 import { giveBack } from './interruptions.js';
+import { pairedBatches } from './paired-batches.js';
 
 /** The worker, as its refills see it. */
 export interface RefillHost extends DispatchHost {
@@ -29,16 +29,14 @@ interface End {
   readonly clearance: Clearance;
 }
 
-const MAX_ENDS = 256;
 const STORED: Stored = { mail: undefined };
 
 /** See the top of this file. */
 export class Refills {
   readonly #host: RefillHost;
   readonly #dispatcher: Dispatcher;
-  readonly #inBatch = coalesce((ends: readonly End[]) => detached(() => this.#send(ends)), {
-    maxItems: MAX_ENDS,
-  });
+  readonly #inBatch = pairedBatches((ends: readonly End[]) => this.#send(ends));
+  readonly #leaving = new Set<Promise<unknown>>();
   #inFlight = 0;
 
   constructor(host: RefillHost, dispatcher: Dispatcher) {
@@ -109,7 +107,13 @@ export class Refills {
     const { claims, takeUp, failures, onRefilled } = this.#host;
     try {
       claims.reserve([name], claimed.length);
-      await Promise.all(ends.map(({ run }) => run.finished));
+      for (const { run } of ends) this.#leaving.add(run.finished);
+      // Until a run has left, its slot counts twice. That also goes for the runs of another batch.
+      while (this.#leaving.size > 0) {
+        const leaving = [...this.#leaving];
+        await Promise.all(leaving);
+        for (const one of leaving) this.#leaving.delete(one);
+      }
       claims.reserve([name], -claimed.length);
       // Meanwhile the queue may have lost slots, or a suspect of a crash may have asked to run alone.
       const room = Math.max(0, claims.room(name));
