@@ -38,7 +38,8 @@ export {
 } from './events.js';
 export type { Lease, ReadWriteLease } from './lease.js';
 export type { LeaseSet } from './lease-set.js';
-export { createLocks, type LockHandle, type Locks, type PermitOptions, type ReadWriteLock } from './locks.js';
+export type { LockHandle, PermitOptions, ReadWriteLock } from './handles.js';
+export { createLocks, type Locks } from './locks.js';
 export type { AcquireOptions, LocksOptions } from './options.js';
 export { type LockOwner, readOwner } from './owner.js';
 export type { ReentrantLocks } from './reentrant.js';

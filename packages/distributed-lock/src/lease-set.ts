@@ -18,20 +18,42 @@ export interface LeaseSet extends AsyncDisposable {
   release(): Promise<ReleaseResult>;
 }
 
+interface Mutexes {
+  acquire(key: string, options: AcquireOptions): Promise<Lease>;
+}
+
+/** Whether this is several keys, such as an array or a set. */
+export function isKeyList(keys: unknown): keys is Iterable<string> & object {
+  return typeof keys === 'object' && keys !== null && Symbol.iterator in keys;
+}
+
+/** Checks the keys, and returns each once, in the order in which every caller takes them. */
+export function orderedKeys({ backend }: Shared, keys: Iterable<string>): string[] {
+  // The order of code units is the same on every machine, whatever its locale.
+  return [...new Set(Array.from(keys, (key) => keyOption(backend, key)))].sort((a, b) => (a < b ? -1 : 1));
+}
+
 /** See `Locks.acquireAll`. */
 export async function acquireMany(
-  locks: { acquire(key: string, options: AcquireOptions): Promise<Lease> },
-  { backend, settings }: Shared,
+  locks: Mutexes,
+  shared: Shared,
   keys: Iterable<string>,
   options: AcquireOptions,
 ): Promise<LeaseSet> {
   if (typeof keys === 'string') throw new InvalidOptionError('keys', keys, 'several keys, such as an array');
-  const { waitMs } = acquireOptions(backend, settings, options);
-  // The order of code units is the same on every machine, whatever its locale.
-  const ordered = [...new Set(Array.from(keys, (key) => keyOption(backend, key)))].sort((a, b) =>
-    a < b ? -1 : 1,
-  );
+  const ordered = orderedKeys(shared, keys);
   if (ordered.length === 0) throw new InvalidOptionError('keys', ordered, 'at least one key');
+  return acquireInOrder(locks, shared, ordered, options);
+}
+
+/** Takes the locks one after the other, all or none. */
+export async function acquireInOrder(
+  locks: Mutexes,
+  { backend, settings }: Shared,
+  ordered: readonly string[],
+  options: AcquireOptions,
+): Promise<LeaseSet> {
+  const { waitMs } = acquireOptions(backend, settings, options);
   const { runtime } = settings;
   const until = runtime.monotonic() + waitMs;
   const leases = new Map<string, Lease>();

@@ -44,6 +44,12 @@ export class Loans {
     return done.finally(() => loan.uses.delete(done));
   }
 
+  /** Makes `lend` wait for `run`, if the calling code has borrowed one of these keys. */
+  keepDuring<T>(keys: readonly string[], run: () => Promise<T>): Promise<T> {
+    const lent = keys.find((key) => this.#loanOf(key) !== undefined);
+    return (lent === undefined ? undefined : this.use(lent, run)) ?? run();
+  }
+
   #loanOf(key: string): Loan | undefined {
     const loan = this.#current.getStore();
     return loan?.lease.key === key && this.#open.has(loan) && loan.lease.held ? loan : undefined;

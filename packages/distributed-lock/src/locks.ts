@@ -27,47 +27,18 @@ import { ClaimNews } from './claim-news.js';
 import type { BackendCall, LockBackend, LockCapabilities, LockMode, LockStatus } from './contract.js';
 import { withoutBlocking } from './deprecated.js';
 import { createElection, type Election, type ElectionOptions } from './election.js';
-import { LockClosedError, LockTimeoutError, LockUnsupportedError } from './errors.js';
+import { LockClosedError, LockLostError, LockTimeoutError, LockUnsupportedError } from './errors.js';
+import type { LockHandle, PermitOptions, ReadWriteLock } from './handles.js';
 import { LockLease, type Lease, type ReadWriteLease } from './lease.js';
-import { acquireMany, type LeaseSet } from './lease-set.js';
+import { acquireInOrder, acquireMany, isKeyList, type LeaseSet, orderedKeys } from './lease-set.js';
 import { Loans } from './loans.js';
 import { type AcquireOptions, acquireOptions, keyOption, type LocksOptions, settingsOf } from './options.js';
 import { ownerNames } from './owner.js';
 import { Registry } from './registry.js';
-import { runUnder, type Work } from './using.js';
+import { runUnder, runUnderAll, type Work } from './using.js';
 import { createReentrant, type ReentrantLocks } from './reentrant.js';
 import { isWorkOf, runAsWorkOf } from './running-work.js';
 import { WaitHealth } from './wait-health.js';
-
-/** One way to take a lock on one key. */
-export interface LockHandle<L extends Lease, O extends AcquireOptions = AcquireOptions> {
-  /** Works like {@link Locks.acquire}. */
-  acquire(options?: O): Promise<L>;
-  /** Works like {@link Locks.tryAcquire}. */
-  tryAcquire(options?: Omit<O, 'waitMs' | 'fair'>): Promise<L | undefined>;
-  /** Works like {@link Locks.using}. */
-  using<T>(work: Work<L, T>): Promise<T>;
-  using<T>(options: O, work: Work<L, T>): Promise<T>;
-}
-
-/** A read-write lock. On a FIFO backend, later readers queue behind a waiting writer. */
-export interface ReadWriteLock {
-  /** Takes it for reading, together with other readers. */
-  read(options?: AcquireOptions): Promise<ReadWriteLease>;
-  /** Takes it for writing, alone. */
-  write(options?: AcquireOptions): Promise<ReadWriteLease>;
-  readonly reading: LockHandle<ReadWriteLease>;
-  readonly writing: LockHandle<ReadWriteLease>;
-}
-
-/** Options for taking permits of a semaphore. */
-export interface PermitOptions extends AcquireOptions {
-  /**
-   * The number of permits to take, at most all that the semaphore has.
-   * @defaultValue 1
-   */
-  readonly permits?: number;
-}
 
 /** Locks of one backend. */
 export interface Locks extends AsyncDisposable {
@@ -93,8 +64,17 @@ export interface Locks extends AsyncDisposable {
   using<T>(key: string, work: Work<Lease, T>): Promise<T>;
   using<T>(key: string, options: AcquireOptions, work: Work<Lease, T>): Promise<T>;
   /**
+   * The same under several locks, which it takes as {@link Locks.acquireAll} does. The signal aborts when one of them is lost.
+   * With an empty list, `work` runs without a lock.
+   */
+  using<T>(keys: Iterable<string> & object, work: Work<LeaseSet, T>): Promise<T>;
+  using<T>(keys: Iterable<string> & object, options: AcquireOptions, work: Work<LeaseSet, T>): Promise<T>;
+  /** The same under one lock. */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- a key of type `any` gets the first overload that fits, and `Parameters` reads the last
+  using<T>(key: string, options: AcquireOptions, work: Work<Lease, T>): Promise<T>;
+  /**
    * Takes several locks, all or none. Duplicate keys count once. Every caller takes the locks in the same order, so
-   * that no two callers wait for each other. `waitMs` covers all of them together.
+   * that no two callers wait for each other. `waitMs` covers all of them together. `close` releases them at once; `using` keeps them for its work.
    */
   acquireAll(keys: Iterable<string>, options?: AcquireOptions): Promise<LeaseSet>;
   /** The read-write lock on a key. Its writers also exclude `acquire` on that key, and the other way round. */
@@ -127,6 +107,9 @@ export interface Locks extends AsyncDisposable {
    */
   close(options?: { readonly drainMs?: number | undefined }): Promise<void>;
 }
+
+/** The arguments of `using` after the keys. */
+type Use<L extends Lease | LeaseSet, T> = [Work<L, T>] | [AcquireOptions, Work<L, T>];
 
 /** Claim fields that vary by lock kind. */
 interface Kind {
@@ -175,7 +158,7 @@ class LocksOverBackend implements Locks {
   /** Acquisitions under way, and the cleanup after those that were given up. */
   readonly #pending = new Registry<Promise<unknown>>();
   /** The calls of `using` whose work runs. */
-  readonly #working = new Registry<{ readonly lease: Lease; readonly done: Promise<unknown> }>();
+  readonly #working = new Registry<{ readonly leases: Lease[]; readonly done: Promise<unknown> }>();
   readonly #reentrant = createReentrant(this, (lease, run) => this.#keepDuring(lease, run));
   readonly #closing = new Cancellation();
   /** Cancelled when the work under `using` has ended after `close`, or its time is over. */
@@ -216,7 +199,9 @@ class LocksOverBackend implements Locks {
     return this.#loans.borrow(key) ?? this.#try(key, MUTEX, options);
   }
 
-  async using<T>(key: string, ...rest: [Work<Lease, T>] | [AcquireOptions, Work<Lease, T>]): Promise<T> {
+  async using<T>(key: string | (Iterable<string> & object), ...use: Use<never, T>): Promise<T> {
+    if (isKeyList(key)) return this.#usingAll(key, use as Use<LeaseSet, T>);
+    const rest = use as Use<Lease, T>;
     return (
       this.#loans.use(key, rest.length === 1 ? rest[0] : rest[1]) ??
       this.#handle<Lease>(key, () => MUTEX).using(...(rest as [AcquireOptions, Work<Lease, T>]))
@@ -346,13 +331,29 @@ class LocksOverBackend implements Locks {
     await (await this.#try(PROBE_KEY, MUTEX, {}))?.release();
   }
 
-  /** Makes `close` wait for `run` before it releases the lease. */
-  async #keepDuring<T>(lease: Lease, run: () => Promise<T>): Promise<T> {
+  async #usingAll<T>(given: Iterable<string>, rest: Use<LeaseSet, T>): Promise<T> {
+    const [options, work] = rest.length === 1 ? [undefined, rest[0]] : rest;
+    functionOption('work', work);
+    const keys = orderedKeys(this.#shared, given);
+    const { closing } = this.#sharedNow();
+    if (keys.length === 0 && closing.isCancelled) throw new LockClosedError();
+    return this.#loans.keepDuring(keys, async () => {
+      const set = await acquireInOrder(this, this.#shared, keys, options ?? {}).catch((error: unknown) => {
+        // A close releases the locks that were taken so far, which looks like their loss.
+        throw closing.isCancelled && error instanceof LockLostError ? new LockClosedError(error.key) : error;
+      });
+      return this.#keepDuring(set, () => runUnderAll(set, work));
+    });
+  }
+
+  /** Makes `close` wait for `run` before it releases the leases. */
+  async #keepDuring<T>(held: Lease | LeaseSet, run: () => Promise<T>): Promise<T> {
+    const leases = 'leases' in held ? [...held.leases.values()] : [held];
     const done = deferred();
-    const forget = this.#working.add({ lease, done: done.promise });
+    const forget = this.#working.add({ leases, done: done.promise });
     const unwatch = this.#aborts.watch(
-      lease.signal,
-      () => `the work under the lock ${JSON.stringify(lease.key)}`,
+      held.signal,
+      () => `the work under the lock ${leases.map(({ key }) => JSON.stringify(key)).join(', ')}`,
     );
     try {
       return await runAsWorkOf(this, run);
@@ -365,7 +366,7 @@ class LocksOverBackend implements Locks {
 
   /** Aborts every lease at once. One that `using` holds is renewed until its work has returned. */
   async #releaseAll(): Promise<void> {
-    const inUse = new Set(this.#working.values.map(({ lease }) => lease));
+    const inUse = new Set(this.#working.values.flatMap(({ leases }) => leases));
     for (const lease of this.#held.values) lease.abort();
     await Promise.all(this.#held.values.filter((lease) => !inUse.has(lease)).map((lease) => lease.shut()));
     while (this.#working.size > 0) await Promise.all(this.#working.values.map(({ done }) => done));
