@@ -183,8 +183,14 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
    * Duplicates are still dropped afterwards. It reports the living work that it has left alone. After an error, call it again.
    */
   erase(choice: EraseChoice): Promise<Erasure>;
-  /** The health of the worst part. Before the start only the locks count, so a replica that never starts is ready. `stalled` after the close. */
+  /** The health of the worst part. Before the start and after a stop only the locks count, so a replica that never starts is ready. `stalled` after the close. */
   health(): Health;
+  /**
+   * Takes no new background work, gives running work `drainMs` (5_000 by default) to finish, and hands the rest to other processes.
+   * Until {@link Quorate.close}, all calls but `start` still work, locks stay held, and the tasks and sagas that a caller here awaits go on.
+   * A further `stop` or a `close` waits for this one, and does not shorten it.
+   */
+  stop(options?: { readonly drainMs?: number | undefined }): Promise<void>;
   /**
    * Stops taking events, ticks and sagas at once, and gives all running work the same `drainMs` (5_000 by default) to finish. That
    * work can still make every call, and the tasks and sagas that it awaits still run here.

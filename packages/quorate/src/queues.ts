@@ -28,8 +28,18 @@ export interface AllQueues extends QueueSource {
 export function allQueues({ db, runtime, report, relay, coordinator, schedules }: QueueParts): AllQueues {
   const ofTopics = watchTopics(db, { runtime, report });
   const ofSchedules = watchSchedules(db, { runtime, report });
+  async function topicRows(): Promise<QueueStatus[]> {
+    const asked = relay();
+    try {
+      return await (asked ?? ofTopics).queues();
+    } catch (error) {
+      if (asked === relay()) throw error;
+      // The relay has closed meanwhile, and aborted its statements.
+      return ofTopics.queues();
+    }
+  }
   return {
-    queues: () => rowsOf([relay() ?? ofTopics, coordinator, schedules ?? ofSchedules]),
+    queues: () => rowsOf([{ queues: topicRows }, coordinator, schedules ?? ofSchedules]),
     start() {
       if (relay() === undefined) ofTopics.start();
       else void ofTopics.stop();

@@ -1,5 +1,6 @@
 import { createLocks } from '@quorate/distributed-lock';
 import { once, stopJobs } from '@quorate/distributed-lock/cron';
+import { finishTicks } from '@quorate/distributed-lock/internal';
 import { createInspector, eventFeed, type Inspector } from '@quorate/inspector';
 import { createScheduler, type Session, type TableRelay, type Topics } from '@quorate/outbox';
 import { type AnyInbox, serviceTopicAdmin } from '@quorate/outbox/internal';
@@ -15,11 +16,11 @@ import {
   InvalidOptionError,
   numberOption,
   optionNames,
-  QuorateError,
   systemRuntime,
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  drainOption,
   LONGEST_SLEEP_MS,
   reportUnknownOptions,
   settleWithin,
@@ -45,6 +46,7 @@ import { databaseOf } from './database.js';
 import { waitingForDatabase } from './database-wait.js';
 import { drainAll, type DrainedParts } from './drain.js';
 import { erase } from './erasure.js';
+import { closedError, stoppedError } from './errors.js';
 import { eventParts } from './events.js';
 import { reportIgnoredOptions } from './ignored-options.js';
 import { JobLocks, lockClient } from './job-locks.js';
@@ -290,13 +292,23 @@ function join<Events extends object>(
   const hasHandlers = Object.keys(options.events ?? {}).length > 0;
   const stopRedacting = options.redact === undefined ? undefined : addRedaction(options.redact);
   let closed: Promise<void> | undefined;
+  let stopped: Promise<void> | undefined;
   let hasStarted = false;
-  /** A replica that only serves requests never starts its workers, and is ready without them. */
+  /** A replica that only serves requests has not started its workers or has stopped them, and is ready without them. */
   const workerHealth = (worker: { health(): Health } | undefined): Health | undefined =>
-    hasStarted || closed !== undefined ? worker?.health() : undefined;
-  const closing = new AbortController();
+    (hasStarted && !stopped) || closed ? worker?.health() : undefined;
+  /** Aborts at a stop or a close. */
+  const ending = new AbortController();
   const refuseWhenClosed = (): void => {
     if (closed) throw closedError();
+  };
+  const refuseWhenStopped = (): void => {
+    refuseWhenClosed();
+    if (stopped) throw stoppedError();
+  };
+  /** A stop interrupts a start or a drain with the error of whichever part was at work. */
+  const explainStop = (cause: unknown): never => {
+    throw stopped ? stoppedError({ cause }) : cause;
   };
 
   const stopWorkers = (drainMs: number): Promise<unknown> =>
@@ -316,11 +328,26 @@ function join<Events extends object>(
     };
   }
 
+  async function stopInOrder(drainMs: number): Promise<void> {
+    ending.abort(stoppedError());
+    reminder?.cancel();
+    const endsAt = runtime.monotonic() + drainMs;
+    const runs = stopClaiming(coordinator, drainMs);
+    const [allowDrains] = await Promise.all([
+      stopBeforeHooks(drainMs),
+      settleWithin(runtime, drainMs, finishTicks(locks)),
+      queues.stop(),
+    ]);
+    await runs?.stop(Math.max(0, endsAt - runtime.monotonic()));
+    allowDrains();
+  }
+
   async function closeInOrder(drainMs: number): Promise<void> {
-    closing.abort(closedError());
+    ending.abort(closedError());
     reminder?.cancel();
     const endsAt = runtime.monotonic() + drainMs;
     const left = (): { drainMs: number } => ({ drainMs: Math.max(0, endsAt - runtime.monotonic()) });
+    if (stopped) drainMs = await stopped.then(() => Math.round(left().drainMs));
     // All intake stops here. Jobs and handlers may still begin and await sagas, and all three may take locks.
     stopClaiming(coordinator, drainMs);
     await Promise.all([
@@ -401,25 +428,25 @@ function join<Events extends object>(
       return inspector;
     },
     async start(events) {
-      refuseWhenClosed();
+      refuseWhenStopped();
       if (events !== undefined && (hasHandlers || (hasStarted && relay !== undefined)))
         throw new InvalidOptionError('events', Object.keys(events), 'given once: as an option, or to start');
       if (events !== undefined) [relay, handlers] = [relayOf(events), events];
       hasStarted = true;
       reminder?.cancel();
       // Nothing waits for the database after the relay has started, so no handler runs before the caller has the result.
-      await waitingForDatabase(options, () => jobs.prepare(), closing.signal);
+      await waitingForDatabase(options, () => jobs.prepare(), ending.signal).catch(explainStop);
       let attempts = 0;
       const startRelay = async (): Promise<void> => {
-        refuseWhenClosed();
+        refuseWhenStopped();
         // A relay whose start has failed is closed.
         if (attempts++ > 0) relay = relayOf(events ?? options.events);
         await relay?.start();
       };
-      await waitingForDatabase(options, startRelay, closing.signal);
-      refuseWhenClosed();
+      await waitingForDatabase(options, startRelay, ending.signal).catch(explainStop);
+      refuseWhenStopped();
       await jobs.start();
-      refuseWhenClosed();
+      refuseWhenStopped();
       schedules?.start();
       if (!sleeps) queues.start();
       // Not awaited: steps that use the result of `quorate()` must not run before the caller has it.
@@ -428,9 +455,11 @@ function join<Events extends object>(
       });
     },
     drain: (async (limits?: DrainOptions) => {
+      if (stopped && !closed) await stopped;
       refuseWhenClosed();
       reminder?.cancel();
-      return drainAll(runtime, { ...tickers, coordinator, relay, handled: () => handled }, limits);
+      const drained = drainAll(runtime, { ...tickers, coordinator, relay, handled: () => handled }, limits);
+      return stopped ? drained : drained.catch(explainStop);
     }) as Quorate['drain'],
     prune: () => prune(tables, ages),
     erase: (choice) => erase(db, coordinator, choice),
@@ -441,12 +470,12 @@ function join<Events extends object>(
         participants.health(),
         ...[coordinator, relay, jobs, schedules, queues].map(workerHealth),
       ),
+    async stop(options = {}) {
+      const drainMs = drainOption(optionNames('options', options, { drainMs: true }).drainMs);
+      return closed ?? (stopped ??= stopInOrder(drainMs));
+    },
     close,
     [STOP_WORKERS]: stopBeforeHooks,
     [Symbol.asyncDispose]: () => close(),
   };
-}
-
-function closedError(): QuorateError {
-  return new QuorateError('QUORATE_CLOSED', 'this was closed; call quorate() again for a new one');
 }

@@ -61,13 +61,21 @@ export async function testQuorate<Events extends object = Topics>(
   const schedules = options.schedules === true ? (q.schedules as Schedules<Events>) : undefined;
   // Only `prune` deletes, so that a month of virtual time does not take 720 steps.
   if (options.retention !== false) await jobs.pause(RETENTION_JOB);
+  const stop = q.stop.bind(q);
+  let runsTicks = true;
   return Object.assign(q, {
+    async stop(limits?: Parameters<Quorate['stop']>[0]) {
+      await stop(limits);
+      runsTicks = false;
+    },
     now: () => runtime.now(),
     async advance(durationMs: number) {
       let leftMs = numberOption('durationMs', durationMs);
       await q.drain();
       while (leftMs > 0) {
-        const dueMs = Math.min(jobs.nextDueMs(), (await schedules?.nextDueMs()) ?? Infinity);
+        const dueMs = runsTicks
+          ? Math.min(jobs.nextDueMs(), (await schedules?.nextDueMs()) ?? Infinity)
+          : Infinity;
         const stepMs = Math.min(leftMs, Math.max(1, dueMs));
         leftMs -= stepMs;
         await runtime.advance(stepMs);

@@ -49,7 +49,7 @@ export function laterBeginsOf(coordinator: object): LaterBegins {
 export function stopClaiming(
   coordinator: unknown,
   drainMs: number,
-): Pick<Worker['shutdown'], 'finish' | 'cutOff'> | undefined {
+): Pick<Worker['shutdown'], 'finish' | 'cutOff' | 'stop'> | undefined {
   const worker: Partial<Internals['worker']> | undefined = findInternals(coordinator)?.worker;
   if (worker?.shutdown !== undefined) worker.stopClaiming?.(drainMs);
   return worker?.shutdown;

@@ -8,7 +8,7 @@
  *
  * Between `cutOff` and the close, a framework runs the application's own hooks. If one asks for a drain, the worker is `open` for that time.
  */
-import { SerialQueue, settleWithin, type Slots } from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, SerialQueue, settleWithin, type Slots } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import { CoordinatorClosedError } from '../../errors.js';
 import { FUNCTION_SHAPE } from '../../function/define.js';
@@ -26,6 +26,8 @@ export interface ShutdownHost extends Pick<
 > {
   readonly runs: HeldRuns;
   readonly slots: Slots;
+  /** Withdraws the report by which other processes count this one as a worker. */
+  readonly stopWatch: () => Promise<void>;
   readonly isStarted: () => boolean;
   /** Whether a claim, or an insert with a lease, is in flight. */
   readonly isClaiming: () => boolean;
@@ -147,6 +149,19 @@ export class Shutdown {
     }
     const awaited = [...this.#waits].map(({ id }) => id);
     await this.#host.runs.handOverAll(new Set([...awaited, ...this.#awaited]));
+  }
+
+  /** Lets runs go on for `drainMs`, and gives back those that nobody here awaits. The worker may then stay `finishing` for any time. */
+  async stop(drainMs: number): Promise<void> {
+    const { runtime, runs, stopWatch, wake } = this.#host;
+    if (drainMs > 0) await this.finish(drainMs);
+    if (runs.size > 0) {
+      // Since the last poll, callers may have left, and their sagas may have begun children.
+      const found = this.#findAwaited().then((ids) => (this.#awaited = ids));
+      await settleWithin(runtime, CLOSE_GRACE_MS, found);
+    }
+    await settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([this.cutOff(true), stopWatch()]));
+    if (this.#wantsAny()) wake();
   }
 
   end(): void {

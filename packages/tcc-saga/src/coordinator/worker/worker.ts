@@ -107,7 +107,7 @@ export class Worker {
     this.#refills = new Refills(host, this.#dispatcher);
     this.shutdown = new Shutdown({
       ...this.#options,
-      ...{ runs: this.#runs, slots: this.#slots },
+      ...{ runs: this.#runs, slots: this.#slots, stopWatch: () => this.#queues.stop() },
       isStarted: () => this.#polls !== undefined,
       isClaiming: () => this.#claims.hasReserved || this.#refills.isClaiming,
       nextChange: () => this.#nextChange(),
