@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { manifestOf, versionOf } from '../packed.mjs';
 import { environmentOf } from '../snippets.mjs';
 import { row } from './matrix.mjs';
-import { inProject, install, newProject, singleTarballs } from './project.mjs';
+import { inProject, install, newProject, nodeOf, singleTarballs } from './project.mjs';
 
 const { peerDependencies } = manifestOf('sql');
 /** Clients and their ranges. Those whose types the adapter does not import are no peers, and have theirs here. */
@@ -36,3 +36,24 @@ for (const [name, range] of Object.entries(CLIENTS))
       );
       assert.equal(output.trim(), 'ok');
     });
+
+for (const age of ['oldest', 'newest'])
+  await row(`the ${age} Prisma 8`, async () => {
+    const { node, version } = await nodeOf(24);
+    const client = await versionOf('@prisma/orm-postgres', ['^8.0.1'], age, version);
+    console.log(`      with ${client}`);
+    // All of Prisma's packages must have one version.
+    const parts = ['framework', 'family-sql', 'target-postgres', 'toolchain'].map((name) =>
+      client.replace('postgres', name),
+    );
+    const project = newProject({ type: 'module' });
+    await install(
+      project,
+      ...(await singleTarballs('outbox', 'runtime', 'sql', 'tcc-saga')),
+      client,
+      ...parts,
+      'pg@8',
+    );
+    copyFileSync(join(import.meta.dirname, 'programs/prisma-8.mjs'), join(project, 'program.mjs'));
+    await inProject(project, [node, 'program.mjs'], await environmentOf('DATABASE_URL'));
+  });

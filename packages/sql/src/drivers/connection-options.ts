@@ -87,6 +87,7 @@ const ADAPTERS: readonly (readonly [property: string, database: string, transact
   ['$with', '', 'drizzleTransaction(tx) of @quorate/sql/drizzle'],
   ['isTransaction', '', 'knexTransaction(trx) of @quorate/sql/knex'],
   ['$queryRawUnsafe', '', 'prismaTransaction(tx) of @quorate/sql/prisma'],
+  ['nativeEnums', '', 'prismaTransaction(tx) of @quorate/sql/prisma'],
   ['queryRunner', '', 'typeormTransaction(manager) of @quorate/sql/typeorm'],
   ['getUnitOfWork', '', 'mikroormTransaction(em) of @quorate/sql/mikro-orm'],
   [

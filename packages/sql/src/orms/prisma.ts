@@ -1,13 +1,32 @@
 import { processWide } from '@quorate/runtime/internal';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, type Dialect, type ServerDialect, type SqlTransaction } from '@quorate/sql';
+import {
+  adoptTransaction,
+  type Dialect,
+  type ServerDialect,
+  type SqlTransaction,
+  type StatementResult,
+} from '@quorate/sql';
 import { arraysAsText, LentPgClient, ormDialect } from '@quorate/sql/internal';
 
-/** The client of an interactive transaction of Prisma. */
+/** The client of an interactive transaction of Prisma 7. */
 export interface PrismaTransaction {
   $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown>;
   $executeRawUnsafe(text: string, ...values: unknown[]): PromiseLike<number>;
+}
+
+/** A transaction of Prisma 8 on PostgreSQL, from `@prisma/orm-postgres`. */
+export interface Prisma8Transaction {
+  /** Only a transaction has this, and not the client. */
+  readonly invalidated: boolean;
+  /** Only PostgreSQL has this. */
+  readonly nativeEnums: unknown;
+  readonly raw: { sql(text: TemplateStringsArray): { affectedCount(): { build(): object } } };
+  /** Runs a plan, and returns its rows. */
+  query(plan: object): PromiseLike<unknown[]>;
+  /** Runs a plan, and counts the rows that it has changed. */
+  execute(plan: object): PromiseLike<{ readonly affectedRows: number }>;
 }
 
 const PROVIDERS = new Map<unknown, Dialect>([
@@ -18,17 +37,23 @@ const PROVIDERS = new Map<unknown, Dialect>([
 
 /**
  * An interactive Prisma transaction, for every function of this toolkit that takes a transaction.
+ * With Prisma 8, `query` and `withRowLock` return every value as PostgreSQL's text, such as `'42'` or `'f'`.
  *
  * @param dialect `mysql` for MySQL and MariaDB; by default the provider of `tx`
- * @throws InvalidOptionError unless `tx` is what `prisma.$transaction((tx) => ...)` hands over
+ * @throws InvalidOptionError unless `tx` is what `prisma.$transaction((tx) => ...)` or, in Prisma 8, `db.transaction((tx) => ...)` hands over
  */
-export function prismaTransaction(tx: PrismaTransaction, dialect?: ServerDialect): SqlTransaction {
+export function prismaTransaction(
+  tx: PrismaTransaction | Prisma8Transaction,
+  dialect?: ServerDialect,
+): SqlTransaction {
+  if (isOfPrisma8(tx))
+    return adoptTransaction(tx, { dialect: ormDialect(dialect, 'postgres'), run: runPlan });
   const given = tx as (Partial<PrismaTransaction> & { readonly $connect?: unknown }) | undefined;
   if (typeof given?.$queryRawUnsafe !== 'function' || given.$connect !== undefined) {
     throw new InvalidOptionError(
       'tx',
       tx,
-      'an interactive transaction of Prisma, as in prisma.$transaction((tx) => ...)',
+      'an interactive transaction of Prisma, as in prisma.$transaction((tx) => ...) of Prisma 7, or db.transaction((tx) => ...) of Prisma 8 on PostgreSQL',
     );
   }
   const spoken = ormDialect(
@@ -45,6 +70,29 @@ export function prismaTransaction(tx: PrismaTransaction, dialect?: ServerDialect
       return { rows, rowCount: rows.length };
     },
   });
+}
+
+function isOfPrisma8(tx: unknown): tx is Prisma8Transaction {
+  const given = tx as Partial<Prisma8Transaction> | undefined;
+  return (
+    typeof given?.invalidated === 'boolean' && typeof given.raw?.sql === 'function' && 'nativeEnums' in given
+  );
+}
+
+/**
+ * Runs a statement as a `SqlExecutionPlan`: a plan that already has its text and parameters. Prisma's tag alone would need a codec for
+ * each parameter and column.
+ */
+async function runPlan(
+  tx: Prisma8Transaction,
+  sql: string,
+  values: readonly unknown[] = [],
+): Promise<StatementResult> {
+  const statement = tx.raw.sql(Object.assign([sql], { raw: [sql] }));
+  const plan = { ...statement.affectedCount().build(), sql, params: values };
+  if (!returnsRows(sql)) return { rows: [], rowCount: (await tx.execute(plan)).affectedRows };
+  const rows = await tx.query(plan);
+  return { rows, rowCount: rows.length };
 }
 
 /** The connection for the one transaction that {@link prismaOn} is about to begin. */
@@ -81,7 +129,7 @@ export type PrismaClientOn<Client> = Omit<Client, '$connect' | '$disconnect' | '
 
 /**
  * Runs `work` with an interactive transaction of `prisma` that is a savepoint of `tx`, such as a branch of `atomic`. Inside,
- * `tx` works too. For PostgreSQL.
+ * `tx` works too. For Prisma 7 on PostgreSQL.
  * @throws InvalidOptionError unless the adapter of `prisma` has a {@link prismaPool}; `work` has not run then
  */
 export async function prismaOn<
@@ -93,6 +141,12 @@ export async function prismaOn<
   work: (client: PrismaClientOn<Client>) => PromiseLike<T>,
 ): Promise<T> {
   functionOption('work', work);
+  if (typeof (prisma as Partial<Client> | undefined)?.$transaction !== 'function')
+    throw new InvalidOptionError(
+      'prisma',
+      'a value without $transaction',
+      'a client of Prisma 7; with Prisma 8, begin the transaction there and use prismaTransaction(tx)',
+    );
   const connection = new LentPgClient(tx);
   const offer: { connection: LentPgClient | undefined } = { connection };
   const inside = async (client: PrismaClientOn<Client>): Promise<T> => {
