@@ -1,10 +1,18 @@
-// The first write of a saga. A duplicate key would abort the caller's whole transaction, so nothing here inserts: it upserts.
-import { type BeginRow, labelTexts, queueKeyOf, stateOf, versionColumn } from '@quorate/tcc-saga/internal';
+// The first write of a saga. A duplicate key would abort the caller's whole transaction, so one saga is upserted, and a batch
+// inserts only the ids that its transaction has seen free.
+import {
+  type BeginRow,
+  idsOf,
+  labelTexts,
+  queueKeyOf,
+  stateOf,
+  versionColumn,
+} from '@quorate/tcc-saga/internal';
 import type { ClientSession, Document } from 'mongodb';
 import { isDuplicateKey } from '../errors.js';
 import { literals, NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
-import { keyId, one } from './documents.js';
+import { keyId, one, type SagaDocument, several } from './documents.js';
 
 /** `Store.beginIn`. */
 export async function begin(
@@ -26,19 +34,31 @@ export async function begin(
   return nowMs;
 }
 
-/** `Queues.beginAll`. It leaves out the rows with a dedupe key. */
+/**
+ * `Queues.beginAll`. It leaves out the rows with a dedupe key. If another transaction has taken an id since the snapshot, the insert
+ * is a write conflict, and the transaction runs again.
+ */
 export async function beginAll(
   access: Access,
   session: ClientSession,
   all: readonly BeginRow[],
 ): Promise<string[]> {
   const rows = all.filter(({ dedupeKey }) => dedupeKey === undefined);
-  if (rows.length === 0) return [];
-  const writes = rows.map((row, at) => ({
-    updateOne: { filter: one(row.id), update: unlessBegun(row, at / rows.length), upsert: true },
-  }));
-  const { upsertedIds } = await access.run(session, (o) => access.sagas.bulkWrite(writes, o));
-  return rows.filter((_, at) => at in upsertedIds).map(({ id }) => id);
+  const [first] = rows;
+  if (first === undefined) return [];
+  if (rows.length === 1) return (await upsert(access, session, first)) === undefined ? [] : [first.id];
+  // A facet answers even if no id is taken.
+  const [{ twins, nowMs }] = (await access.read(session, '_id_', [
+    { $match: several(idsOf(rows)) },
+    { $project: { _id: 1 } },
+    { $facet: { twins: [{ $match: {} }] } },
+    { $set: { nowMs: { $toDouble: NOW_MS } } },
+  ])) as [{ twins: { _id: string }[]; nowMs: number }];
+  const taken = new Set(twins.map(({ _id }) => _id));
+  const free = rows.filter(({ id }) => !taken.has(id));
+  const documents = free.map((row, at) => documentOf(row, nowMs, at / free.length));
+  if (free.length > 0) await access.run(session, (o) => access.sagas.insertMany(documents, o));
+  return idsOf(free);
 }
 
 /** `Store.findBegun`. */
@@ -80,32 +100,44 @@ async function upsert(
   }
 }
 
-/** The update that inserts a saga, and leaves one that exists as it is. A `fraction` of a millisecond orders the rows of a batch. */
-function unlessBegun(row: BeginRow, fraction = 0): Document[] {
-  const { id, definition, shape, input, record, dedupeKey, lease } = row;
-  const limitKey = queueKeyOf(row);
-  const claims = lease === undefined ? 0 : 1;
+/** The update that inserts a saga, and leaves one that exists as it is. */
+function unlessBegun(row: BeginRow): Document[] {
+  const { deferred, deadlineMs, dueMs, delayMs, lease } = row;
   const fresh = {
-    ...literals({ ...one(id), open: true, definition, version: versionColumn(row), shape, input, dedupeKey }),
-    ...literals({
-      status: record.status,
-      reason: record.reason,
-      state: stateOf(record),
-      mail: '',
-      mailCount: 0,
-      priority: record.priority,
-    }),
-    ...literals({ limitMs: Math.ceil(row.deadlineMs), owner: lease?.owner, fence: claims, attempts: claims }),
-    ...(limitKey !== undefined && literals({ queued: 1, limitKey })),
-    ...(record.labels && literals({ labels: labelTexts(record.labels) })),
-    ...(!row.deferred && { deadlineMs: nowPlus(row.deadlineMs) }),
-    nextRunMs: {
-      $add: [
-        row.dueMs === undefined ? nowPlus(lease?.leaseMs ?? row.delayMs) : { $max: [NOW_MS, row.dueMs] },
-        fraction,
-      ],
-    },
-    createdMs: { $add: [NOW_MS, fraction] },
+    ...literals(fieldsOf(row)),
+    ...(!deferred && { deadlineMs: nowPlus(deadlineMs) }),
+    nextRunMs: dueMs === undefined ? nowPlus(lease?.leaseMs ?? delayMs) : { $max: [NOW_MS, dueMs] },
+    createdMs: NOW_MS,
   };
   return [{ $replaceWith: { $cond: [{ $gt: ['$createdMs', 0] }, '$$ROOT', fresh] } }];
+}
+
+/** The document of a row without a lease. A `fraction` of a millisecond orders the rows of a batch. */
+function documentOf(row: BeginRow, nowMs: number, fraction: number): SagaDocument {
+  const { deferred, deadlineMs, dueMs, delayMs } = row;
+  return {
+    ...fieldsOf(row),
+    ...(!deferred && { deadlineMs: nowMs + Math.ceil(deadlineMs) }),
+    nextRunMs: (dueMs === undefined ? nowMs + Math.ceil(delayMs) : Math.max(nowMs, dueMs)) + fraction,
+    createdMs: nowMs + fraction,
+  };
+}
+
+/** The fields of a new saga that do not depend on the time. */
+function fieldsOf(row: BeginRow): Omit<SagaDocument, 'nextRunMs' | 'createdMs'> {
+  const { id, definition, shape, input, record, dedupeKey, lease } = row;
+  const { status, reason, priority, labels } = record;
+  const limitKey = queueKeyOf(row);
+  const claims = lease === undefined ? 0 : 1;
+  return {
+    ...one(id),
+    ...{ open: true, definition, version: versionColumn(row), shape, input, status, state: stateOf(record) },
+    ...{ mail: '', mailCount: 0, limitMs: Math.ceil(row.deadlineMs), fence: claims, attempts: claims },
+    ...(dedupeKey !== undefined && { dedupeKey }),
+    ...(reason !== undefined && { reason }),
+    ...(priority !== undefined && { priority }),
+    ...(lease !== undefined && { owner: lease.owner }),
+    ...(limitKey !== undefined && { queued: 1, limitKey }),
+    ...(labels && { labels: labelTexts(labels) }),
+  };
 }
