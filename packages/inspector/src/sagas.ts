@@ -29,6 +29,7 @@ import {
   taskClient,
   tccSagaEvents,
 } from '@quorate/tcc-saga';
+import { briefStatus, withoutValues } from '@quorate/tcc-saga/internal';
 import { causeOf, groupByCause } from './parts/causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './parts/filters.js';
 import { pageFromStart } from './panel.js';
@@ -155,7 +156,7 @@ export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
       const exceptDefinitions = (await tasksAmong?.(all)) ?? [];
       const counts = all.filter(({ definition }) => !exceptDefinitions.includes(definition));
       const [troubled, hour] = [
-        await survey.troubled({ exceptDefinitions }, MAX_TROUBLED),
+        await survey.troubled(withoutValues({ exceptDefinitions }), MAX_TROUBLED),
         await minutes({ exceptDefinitions }),
       ];
       if (exceptDefinitions.length === 0) return report(counts, troubled, hour, {});
@@ -189,7 +190,7 @@ export function sagaPanel<Tx = NonNullable<MessageOptions['tx']>>(
 }
 
 async function removeTask<Tx>(coordinator: Coordinator<Tx>, id: string): Promise<void> {
-  const found = await coordinator.status(id);
+  const found = await briefStatus(coordinator, id);
   const answer =
     found?.taskStatus && (await taskClient(coordinator, declareTask(found.definition)).remove(id));
   if (answer !== 'removed')
@@ -274,7 +275,7 @@ async function list(
   };
   const [all, troubled] = await Promise.all([
     counting,
-    survey.troubled({ ...scope, exceptDefinitions }, MAX_TROUBLED),
+    survey.troubled(withoutValues({ ...scope, exceptDefinitions }), MAX_TROUBLED),
   ]);
   // Where tasks have used up the count, there may be sagas beyond it, and their tabs must stay.
   const counts = all.flatMap((one) => {

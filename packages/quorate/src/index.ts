@@ -67,4 +67,5 @@ export {
   type TaskDetails,
   type TaskSnapshot,
   type TaskStatus,
+  type TaskWait,
 } from '@quorate/tcc-saga';

@@ -10,6 +10,7 @@ import type { Broker } from '@quorate/brokers';
 import { findMessages, type JobAdmin, jobAdmin, type ScheduleAdmin, topicAdmin } from '@quorate/outbox';
 import type { QueueSource, Runtime } from '@quorate/runtime';
 import type { Coordinator } from '@quorate/tcc-saga';
+import { withoutValues } from '@quorate/tcc-saga/internal';
 import type { ServiceStores } from './any-database.js';
 import { queuePanel } from './queue-panel.js';
 import { RETENTION_JOB } from './retention.js';
@@ -46,7 +47,8 @@ export function databasePanels(shown: Shown): Panel[] {
     panels.push(
       {
         ...sagaPanel(coordinator, { tasks: false }),
-        isUsed: async () => shown.hasSagas !== false || (await coordinator.list({ limit: 1 })).length > 0,
+        isUsed: async () =>
+          shown.hasSagas !== false || (await coordinator.list(withoutValues({ limit: 1 }))).length > 0,
       },
       taskPanel(coordinator, { runtime }),
     );

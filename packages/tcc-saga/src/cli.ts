@@ -29,6 +29,7 @@ import {
   tccSagaSchema,
 } from '@quorate/tcc-saga';
 import { readHistories } from './history-file.js';
+import { withoutValues } from './stores/omissions.js';
 import { taskCommands, withCoordinator } from './task-commands.js';
 import { codec, encodeFields } from './values.js';
 
@@ -66,7 +67,7 @@ const list: CliCommand = {
   run: (values) =>
     withCoordinator(values, async (coordinator) => {
       const found = await coordinator.list({
-        ...filterOf(values),
+        ...withoutValues(filterOf(values)),
         ...(values['labels'] !== undefined && { unfinished: false }),
       });
       const describe = values['fields'] === undefined ? summaryOf : fieldsOf;
@@ -270,7 +271,7 @@ function order(
   return withCoordinator(values, async (coordinator) => {
     const found =
       values['id'] === undefined
-        ? await coordinator.list(filterOf(values, statuses))
+        ? await coordinator.list(withoutValues(filterOf(values, statuses)))
         : [{ id: values['id'] }];
     const told: Record<string, string> = {};
     for (const one of found) {

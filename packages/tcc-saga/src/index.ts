@@ -59,7 +59,7 @@ export {
   type TaskDeclarationOptions,
   type TaskOptions,
 } from './function/task.js';
-export type { TaskStatus } from './operations/task-status.js';
+export type { TaskStatus, TaskWait } from './operations/task-status.js';
 export { setProgress } from './definition/progress.js';
 export type {
   RequestOptions,

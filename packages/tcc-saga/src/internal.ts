@@ -1,5 +1,5 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
-export { laterBeginsOf, stopClaiming } from './coordinator/client/internals.js';
+export { briefStatus, laterBeginsOf, stopClaiming } from './coordinator/client/internals.js';
 export { barrierRows } from './core/barrier.js';
 export { instancesOf, placeOf, SURVEY } from './operations/survey.js';
 export { type FirstCall, guard } from './participant/guard.js';
@@ -14,6 +14,7 @@ export {
 } from './stores/backlog.js';
 export { type Census, type InstanceGroup, waitMark } from './stores/census.js';
 export * from './stores/mail-lines.js';
+export { type Omission, omissionOf, parsedInput, RESULT_MARKS, withoutValues } from './stores/omissions.js';
 export * from './stores/positions.js';
 export { isTask, PRIORITIES, type Queues } from './stores/queues.js';
 export type { SagaStores } from './stores/saga-stores.js';

@@ -262,7 +262,7 @@ from saga_instance
 where id = $1 or (definition = $2 and dedupe_key = $3)
 order by id = $1 desc
 limit 1`,
-  'find': `select id, definition, version, shape, status, reason, input::text as input, state::text as state, error, attempts,
+  'find': `select id, definition, version, shape, status, reason, {values}, error, attempts,
   lease_owner, dedupe_key, case when strpos(mail, $9::text) > 0 then mail else '' end as mail, mail_count, queued,
   deadline_ms as limit_ms,
   (extract(epoch from created_at) * 1000)::float8 as created_ms,

@@ -11,6 +11,7 @@ import {
   taskClient,
   type TaskStatus,
 } from '@quorate/tcc-saga';
+import { withoutValues } from './stores/omissions.js';
 
 type Values = Readonly<Record<string, string>>;
 type Tasks = TaskClient<unknown, unknown, unknown, never>;
@@ -64,7 +65,9 @@ export const taskCommands: Readonly<Record<string, CliCommand>> = {
       limit,
     },
     async (tasks, { status, limit = 100 }) => {
-      const found = await tasks.list({ status: status as TaskStatus | undefined, limit: Number(limit) });
+      const found = await tasks.list(
+        withoutValues({ status: status as TaskStatus | undefined, limit: Number(limit) }),
+      );
       return Object.fromEntries(
         found.map(({ id, status, createdAt, error }) => [
           id,
@@ -78,7 +81,9 @@ export const taskCommands: Readonly<Record<string, CliCommand>> = {
     { id: { ...id, required: false }, limit },
     async (tasks, { id, limit = 100 }) => {
       const chosen =
-        id === undefined ? await tasks.list({ status: 'failed', limit: Number(limit) }) : [{ id }];
+        id === undefined
+          ? await tasks.list(withoutValues({ status: 'failed', limit: Number(limit) }))
+          : [{ id }];
       const by = process.env['USER'] ?? 'quorate-saga';
       const answers = new Map<string, string>();
       for (const one of chosen)

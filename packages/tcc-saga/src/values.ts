@@ -30,8 +30,9 @@ export function outputOf(stored: StoredOutput | undefined): unknown {
   return codec.decode(stored?.output, stored?.types);
 }
 
-/** A new copy of an instance's input. */
+/** A new copy of an instance's input; undefined if it was read without it. */
 export function inputOf(instance: { readonly input: unknown; readonly record: object }): unknown {
+  if (instance.input === undefined) return undefined;
   return codec.decode(instance.input, (instance.record as { inputTypes?: unknown }).inputTypes);
 }
 

@@ -3,9 +3,9 @@ import { redacted } from '@quorate/runtime/internal';
 import type { Instance, ListedTask } from '@quorate/tcc-saga';
 import type { PanelItem, PanelRow } from '../panel.js';
 import { traceIdOf } from '../parts/trace-id.js';
-import { stateOf, STATES, type TaskQueue, type TaskState } from './task-queues.js';
+import { type BriefTask, stateOf, STATES, type TaskQueue, type TaskState } from './task-queues.js';
 
-type Task = Omit<ListedTask, 'position'>;
+type Task = Omit<BriefTask, 'position'>;
 
 const ADVICE: Readonly<Partial<Record<TaskState, string>>> = {
   scheduled: 'It is not due yet.',
@@ -43,7 +43,11 @@ export function taskRow(task: Task, queue: TaskQueue, list: 'state' | 'queue' | 
 }
 
 /** A task as a page. Its `instance` has the details of the attempts. */
-export function taskItem(task: Task, queue: TaskQueue, instance: Instance): PanelItem {
+export function taskItem(
+  task: Omit<ListedTask, 'position'>,
+  queue: TaskQueue,
+  instance: Instance,
+): PanelItem {
   const { id, labels, input, progress, result } = task;
   const { version, owner, parent, erased, headers, steps, messages } = instance;
   const state = stateOf(task, queue);

@@ -1,6 +1,6 @@
 // The lists of the panel of tasks: all queues, the tasks of one queue, and a search in all of them.
 import { choiceOption, type QueueCounts } from '@quorate/runtime';
-import type { ListedTask, TaskFilter } from '@quorate/tcc-saga';
+import type { TaskFilter } from '@quorate/tcc-saga';
 import {
   type FilterChoice,
   pageFromStart,
@@ -12,14 +12,21 @@ import { causeOf } from '../parts/causes.js';
 import { causeFilter, periodMs, timeFilter } from '../parts/filters.js';
 import { ifSupported } from './saga-lookups.js';
 import { taskRow } from './task-item.js';
-import { stateOf, STATES, type TaskQueue, type TaskState } from './task-queues.js';
+import {
+  type BriefTask,
+  listInState,
+  stateOf,
+  STATES,
+  type TaskQueue,
+  type TaskState,
+} from './task-queues.js';
 
 const TABS = Object.keys(STATES) as TaskState[];
 /** The states that `queues()` counts. */
 export const COUNTED = TABS.filter(
   (one): one is keyof QueueCounts => one !== 'completed' && one !== 'cancelled',
 );
-/** The most tasks that one page reads to find those of a cause, or of one way to wait. */
+/** The most tasks that one page reads to find those of a cause, or of a period. */
 const MAX_SCANNED = 10_000;
 const SCAN_ROWS = 1_000;
 
@@ -39,15 +46,14 @@ export async function taskList(
   const { state = 'all', cause, time } = request.filters ?? {};
   const tab = choiceOption<TaskState | 'all'>('state', state, ['all', ...TABS]);
   const sinceMs = nowMs - (periodMs(time) ?? Infinity);
-  const fits = (task: ListedTask): boolean =>
+  const fits = (task: BriefTask): boolean =>
     (tab === 'all' || stateOf(task, queue) === tab) &&
     (task.endedAt ?? task.createdAt).getTime() >= sinceMs &&
     (cause === undefined || causeOf(task.error ?? '') === cause);
   const search = await searchOf(queue, text);
-  const status = tab === 'all' ? undefined : STATES[tab].status;
   const hasNone =
     search === undefined || COUNTED.some((one) => one === tab && queue.counts[one] === 0 && !queue.atLeast);
-  const { found, next } = hasNone ? { found: [] } : await scan(queue, { ...search, status }, fits, request);
+  const { found, next } = hasNone ? { found: [] } : await scan(queue, tab, search, fits, request);
   const tabs = TABS.filter(
     (one) => one === tab || (one === 'paused' ? queue.isPaused : one !== 'stuck' || queue.counts.stuck > 0),
   );
@@ -90,7 +96,8 @@ export async function searchList(
     for (const queue of queues) {
       const search = rows.length < limit ? await searchOf(queue, text) : undefined;
       const found =
-        search && (await queue.tasks.list({ ...search, order: 'newest', limit: limit - rows.length }));
+        search &&
+        (await listInState(queue, 'all', { ...search, order: 'newest', limit: limit - rows.length }));
       rows.push(...(found ?? []).map((task) => taskRow(task, queue, 'search')));
     }
     return rows;
@@ -143,25 +150,27 @@ async function countOf(
 }
 
 /** The filter for a text, as an id or else as `name=value`; undefined if no task of the queue has either. */
-async function searchOf({ tasks }: TaskQueue, text: string): Promise<TaskFilter | undefined> {
+async function searchOf(queue: TaskQueue, text: string): Promise<TaskFilter | undefined> {
   if (text === '') return {};
   const [, name, value = ''] = /^([^=]+)=(.+)$/.exec(text) ?? [];
   for (const filter of [{ ids: [text] }, ...(name === undefined ? [] : [{ labels: { [name]: value } }])])
-    if ((await ifSupported(() => tasks.list({ ...filter, limit: 1 })))?.length === 1) return filter;
+    if ((await ifSupported(() => listInState(queue, 'all', { ...filter, limit: 1 })))?.length === 1)
+      return filter;
   return undefined;
 }
 
 async function scan(
-  { tasks }: TaskQueue,
+  queue: TaskQueue,
+  tab: TaskState | 'all',
   filter: TaskFilter,
-  fits: (task: ListedTask) => boolean,
+  fits: (task: BriefTask) => boolean,
   request: PageRequest,
-): Promise<{ found: ListedTask[]; next?: string | undefined }> {
-  const found: ListedTask[] = [];
+): Promise<{ found: BriefTask[]; next?: string | undefined }> {
+  const found: BriefTask[] = [];
   let { after } = request;
   for (let scanned = 0; scanned < MAX_SCANNED;) {
     const limit = scanned === 0 ? Math.min(request.limit + 1, SCAN_ROWS) : SCAN_ROWS;
-    const page = await tasks.list({ ...filter, order: 'newest', after, limit });
+    const page = await listInState(queue, tab, { ...filter, order: 'newest', after, limit });
     if (found.push(...page.filter(fits)) > request.limit)
       return { found: found.slice(0, request.limit), next: found[request.limit - 1]?.position };
     if (page.length < limit) return { found };

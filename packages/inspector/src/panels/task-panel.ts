@@ -1,6 +1,7 @@
 // The panel of tasks, and its actions.
 import { InvalidOptionError, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type Coordinator, type Instance, surveySagas, type TaskClient } from '@quorate/tcc-saga';
+import { briefStatus } from '@quorate/tcc-saga/internal';
 import type { PageRequest, Panel, PanelPage } from '../panel.js';
 import { ifSupported } from './saga-lookups.js';
 import { taskItem } from './task-item.js';
@@ -14,6 +15,9 @@ export interface TaskPanelOptions {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
+
+/** The task of an action. */
+type Target = Pick<Instance, 'id' | 'endedAt'>;
 
 const BY = { by: 'inspector' };
 
@@ -38,7 +42,7 @@ export function taskPanel<Tx>(coordinator: Coordinator<Tx>, options: TaskPanelOp
         : taskList(queue, text, request, runtime.now());
     }
     if (text === '') return queueList(queues, request);
-    const { definition } = (await ifSupported(() => source.status(text))) ?? {};
+    const { definition } = (await ifSupported(() => briefStatus(source, text))) ?? {};
     const searched = queues.filter((one) => one.name === definition || text.includes('='));
     const named = queues.filter((one) => one.name.includes(text));
     return searched.length === 0 && named.length > 0
@@ -54,9 +58,9 @@ export function taskPanel<Tx>(coordinator: Coordinator<Tx>, options: TaskPanelOp
   }
 
   const onTask =
-    (act: (tasks: TaskClient, task: Instance) => Promise<void>) =>
+    (act: (tasks: TaskClient, task: Target) => Promise<void>) =>
     async (id: string): Promise<void> => {
-      const task = await source.status(id);
+      const task = await briefStatus(source, id);
       if (task === undefined || (task.taskStatus === undefined && !(await isTask(task.definition))))
         throw new InvalidOptionError('id', id, 'that of a task');
       await act(clientOf(source, task.definition), task);
@@ -69,7 +73,7 @@ export function taskPanel<Tx>(coordinator: Coordinator<Tx>, options: TaskPanelOp
       await clientOf(source, name)[act]();
     };
 
-  async function retry(tasks: TaskClient, { id, endedAt }: Instance): Promise<void> {
+  async function retry(tasks: TaskClient, { id, endedAt }: Target): Promise<void> {
     if (endedAt === undefined) return source.retry(id, BY);
     const answer = await tasks.retry(id, BY);
     if (answer !== 'retried')
@@ -130,12 +134,12 @@ export function taskPanel<Tx>(coordinator: Coordinator<Tx>, options: TaskPanelOp
   };
 }
 
-async function deleteTask(tasks: TaskClient, { id, endedAt }: Instance): Promise<void> {
+async function deleteTask(tasks: TaskClient, { id, endedAt }: Target): Promise<void> {
   if (endedAt === undefined || (await tasks.delete({ ids: [id] })) === 0)
     throw new InvalidOptionError('id', id, 'that of a task that has ended, and that no saga needs any more');
 }
 
-async function removeTask(tasks: TaskClient, { id, endedAt }: Instance): Promise<void> {
+async function removeTask(tasks: TaskClient, { id, endedAt }: Target): Promise<void> {
   if (endedAt !== undefined || (await tasks.remove(id)) !== 'removed')
     throw new InvalidOptionError('id', id, 'that of a task that waits, and that no saga needs');
 }

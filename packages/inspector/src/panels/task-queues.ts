@@ -8,9 +8,12 @@ import {
   surveySagas,
   type TaskClient,
   taskClient,
+  type TaskFilter,
   type TaskStatus,
 } from '@quorate/tcc-saga';
+import { withoutValues } from '@quorate/tcc-saga/internal';
 import type { Tone } from '../panel.js';
+import { ifSupported } from './saga-lookups.js';
 import { taskNames } from './task-names.js';
 
 /** The states that `queues()` counts, and the two other ends. */
@@ -36,6 +39,10 @@ export interface TaskQueue extends QueueStatus {
   readonly tasks: TaskClient;
 }
 
+/** A task in a list, which shows neither its input nor its result. */
+export type BriefTask = Omit<ListedTask, 'input' | 'result'>;
+
+const WAITS = ['time', 'retry', 'limit', 'worker'] as const;
 const NONE = { scheduled: 0, ready: 0, running: 0, retrying: 0, blocked: 0, paused: 0, failed: 0, stuck: 0 };
 const IDLE = { kind: 'task', counts: NONE, atLeast: false, oldestDueMs: 0, status: 'working' } as const;
 /** The pause between two searches for queues that have neither a worker nor work, but tasks that have ended. */
@@ -63,6 +70,21 @@ export function taskQueues(coordinator: Coordinator, runtime: Runtime): () => Pr
 /** The client of one queue. */
 export function clientOf(coordinator: Coordinator, name: string): TaskClient {
   return taskClient(coordinator, declareTask(name));
+}
+
+/** A page of a queue's tasks in one state. A store of 1.2.0 cannot tell the waiting ones apart, and gives them all. */
+export async function listInState(
+  queue: TaskQueue,
+  state: TaskState | 'all',
+  filter: TaskFilter,
+): Promise<BriefTask[]> {
+  const status = state === 'all' ? undefined : STATES[state].status;
+  const list = (more?: TaskFilter): Promise<BriefTask[]> =>
+    queue.tasks.list(withoutValues({ ...filter, status, ...more }));
+  if (status !== 'waiting') return list();
+  const waitsFor = WAITS.filter((one) => stateOf({ status, waitsFor: one }, queue) === state);
+  if (waitsFor.length === 0) return [];
+  return (await ifSupported(() => list({ waitsFor }))) ?? list();
 }
 
 /** The state under which its queue counts a task. */

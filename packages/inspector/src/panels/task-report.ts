@@ -5,7 +5,7 @@ import type { Finding, PanelReport } from '../panel.js';
 import { type Failure, groupByCause } from '../parts/causes.js';
 import { lastHour, meanTimeOf, rateOf } from '../parts/last-hour.js';
 import { counted } from '../parts/words.js';
-import { STATES, stateOf, type TaskQueue } from './task-queues.js';
+import { listInState, STATES, stateOf, type TaskQueue } from './task-queues.js';
 
 const TROUBLES = ['stuck', 'failed', 'retrying'] as const;
 type Trouble = (typeof TROUBLES)[number];
@@ -77,10 +77,8 @@ export class TaskReports {
     const [key, count, at] = [`${state} ${queue.name}`, queue.counts[state], this.#runtime.monotonic()];
     const known = this.#samples.get(key);
     if (known?.count === count && at - known.at < KEPT_MS) return known;
-    const { status, tone } = STATES[state];
-    // Of the waiting tasks, the oldest have had attempts.
-    const tasks = await queue.tasks.list({
-      status,
+    const { tone } = STATES[state];
+    const tasks = await listInState(queue, state, {
       order: state === 'failed' ? 'newest' : 'oldest',
       limit: MAX_SAMPLE,
     });

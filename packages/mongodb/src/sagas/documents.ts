@@ -5,6 +5,7 @@
 import {
   type ClaimedInstance,
   type HeldInstance,
+  parsedInput,
   recordOf,
   type StoredInstance,
   UNSTORABLE,
@@ -202,7 +203,7 @@ export function instanceOf(found: SagaDocument): Omit<ClaimedInstance, 'fence' |
   return {
     ...{ id, definition, shape, attempts, mail, mailCount },
     ...versionAndTurn({ version, queued: found.queued ?? null }),
-    input: JSON.parse(found.input) as unknown,
+    input: parsedInput(found.input),
     record: recordOf(found.status, found.reason ?? null, found.state),
   };
 }

@@ -21,6 +21,7 @@ import {
   withProgress,
 } from './documents.js';
 import { passHolds } from './holds.js';
+import { omitted, STATE_WITHOUT_RESULT } from './omissions.js';
 
 /** A transaction that prunes stays far below the server's limits of time and size. */
 const PRUNED_AT_ONCE = 500;
@@ -60,7 +61,11 @@ export async function find(
     { $sort: { createdMs: 1, _id: 1 } },
     { $limit: Math.max(1, limit) },
     {
-      $set: { nowMs: NOW_MS, mail: { $cond: [mailIf !== false && contains('$mail', mailIf), '$mail', ''] } },
+      $set: {
+        nowMs: NOW_MS,
+        mail: { $cond: [mailIf !== false && contains('$mail', mailIf), '$mail', ''] },
+        ...omitted(filter.omit),
+      },
     },
   ]);
   return found.slice(0, limit).map(storedInstanceOf);
@@ -100,7 +105,14 @@ export async function oldest(
     Required<Pick<SagaDocument, '_id' | 'definition' | 'status' | 'state' | 'endedMs'>>
   >(undefined, 'ended', [
     ...endedBefore(olderThanMs, from, limit),
-    { $project: { definition: 1, status: 1, endedMs: 1, state: { $cond: [isTied, '$state', '{}'] } } },
+    {
+      $project: {
+        definition: 1,
+        status: 1,
+        endedMs: 1,
+        state: { $cond: [isTied, STATE_WITHOUT_RESULT, '{}'] },
+      },
+    },
   ]);
   return found.map(({ _id, definition, status, state, endedMs }) => ({
     id: _id,

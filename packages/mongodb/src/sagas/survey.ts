@@ -1,7 +1,7 @@
 // Reading for dashboards. Each statement follows an index and reads a bounded number of ended sagas, so a long history costs nothing.
 import { integerOption, numberOption } from '@quorate/runtime';
 import type { EndedMinute, Instance, SagaSurvey, StatusCount, SurveyFilter } from '@quorate/tcc-saga';
-import { instancesOf, placeOf, SURVEY } from '@quorate/tcc-saga/internal';
+import { instancesOf, type Omission, omissionOf, placeOf, SURVEY } from '@quorate/tcc-saga/internal';
 import type { Document } from 'mongodb';
 import { contains, literal } from '../expressions.js';
 import type { Access } from './access.js';
@@ -35,7 +35,7 @@ export class MongoSurvey implements SagaSurvey {
 
   async unfinished(filter: SurveyFilter, limit: number, skip = 0): Promise<Instance[]> {
     const open = openSince(since(await this.#now(), filter.withinMs));
-    return this.#select('open', [open, matching(filter), OLDEST_FIRST], limit, skip);
+    return this.#select('open', [open, matching(filter), OLDEST_FIRST], limit, skip, omissionOf(filter));
   }
 
   async troubled(filter: SurveyFilter, limit: number): Promise<Instance[]> {
@@ -49,6 +49,8 @@ export class MongoSurvey implements SagaSurvey {
       'open',
       [open, matching(filter), { $match: { $expr: hasMetError } }, ...order],
       limit,
+      0,
+      omissionOf(filter),
     );
   }
 
@@ -57,7 +59,13 @@ export class MongoSurvey implements SagaSurvey {
     const sinceMs = since(await this.#now(), filter.withinMs);
     const floorMs = await this.#floor(sinceMs, beforeMs);
     const window = endedBetween(floorMs ?? sinceMs, beforeMs);
-    const found = await this.#select('ended', [window, matching(filter), NEWEST_FIRST], limit + 1, skip);
+    const found = await this.#select(
+      'ended',
+      [window, matching(filter), NEWEST_FIRST],
+      limit + 1,
+      skip,
+      omissionOf(filter),
+    );
     if (found.length <= limit)
       return { instances: found, next: floorMs === undefined ? undefined : `${floorMs}:0` };
     // Sagas that end from now on must not shift the later pages.
@@ -115,7 +123,13 @@ export class MongoSurvey implements SagaSurvey {
     return groups.map(({ _id: names, count, overdue }) => ({ ...names, count, atLeast, overdue }));
   }
 
-  async #select(index: string, stages: Document[], limit: number, skip = 0): Promise<Instance[]> {
+  async #select(
+    index: string,
+    stages: Document[],
+    limit: number,
+    skip = 0,
+    omit?: Omission,
+  ): Promise<Instance[]> {
     const found = await this.#access.read<{ _id: string }>(undefined, index, [
       ...stages,
       { $skip: integerOption('skip', skip) },
@@ -125,6 +139,7 @@ export class MongoSurvey implements SagaSurvey {
     return instancesOf(
       sagaStore(this.#access),
       found.map(({ _id }) => _id),
+      omit,
     );
   }
 

@@ -9,9 +9,10 @@ import {
   type TaskPage,
   type TaskQuery,
   type TaskTable,
+  waitMark,
 } from '@quorate/tcc-saga/internal';
 import type { ClientSession, Document } from 'mongodb';
-import { literal, literals, NOW_MS } from '../expressions.js';
+import { contains, literal, literals, NOW_MS } from '../expressions.js';
 import type { Access } from './access.js';
 import {
   one,
@@ -23,6 +24,7 @@ import {
   type Timed,
 } from './documents.js';
 import { hold } from './holds.js';
+import { omitted } from './omissions.js';
 import { find, IS_HELD, remove } from './queries.js';
 
 /** The status of an open task: see `taskStatusOf`. */
@@ -34,11 +36,26 @@ const OPEN_STATUS = {
   ],
 };
 
+/** Why a waiting task waits: see `taskWaitOf`. */
+const WAIT = {
+  $switch: {
+    branches: [
+      { case: { $eq: ['$queued', 1] }, then: 'limit' },
+      { case: { $lte: ['$nextRunMs', NOW_MS] }, then: 'worker' },
+      { case: contains('$state', waitMark('limit')), then: 'limit' },
+      { case: contains('$state', waitMark('poll')), then: 'time' },
+      { case: { $gt: ['$attempts', 0] }, then: 'retry' },
+    ],
+    default: 'time',
+  },
+};
+
 /** `Queues.table`. */
 export function taskTable(access: Access): TaskTable<ClientSession> {
   return {
-    async lock(session, ids, mode) {
-      const found = await find(access, session, { ids, limit: ids.length });
+    filtersWaits: true,
+    async lock(session, ids, mode, omit) {
+      const found = await find(access, session, { ids, limit: ids.length, omit });
       if (mode === 'hold') await hold(access, session, found);
       return found;
     },
@@ -92,7 +109,7 @@ async function list(
       { $match: { $and: [filter, rest ?? {}] } },
       { $sort: { createdMs: sign, _id: sign } },
       { $limit: limit },
-      { $set: { nowMs: NOW_MS, mail: '' } },
+      { $set: { nowMs: NOW_MS, mail: '', ...omitted(page.omit) } },
     ]);
     for (const task of found)
       tasks.set(task._id, { ...storedInstanceOf(task), position: [task.createdMs, 0, task._id] });
@@ -106,14 +123,15 @@ async function rangesOf(
   session: ClientSession | undefined,
   query: TaskQuery,
 ): Promise<[index: string, filter: Document][]> {
-  const { definition, statuses, ids, olderThanMs } = query;
+  const { definition, statuses, waits, ids, olderThanMs } = query;
   if (session === undefined) await access.catchUp();
   const ranges: [string, Document][] = [];
   const open = statuses.filter((status) => !(status in END_REASONS));
+  const tests = [{ $in: [OPEN_STATUS, open] }, ...(waits === undefined ? [] : [{ $in: [WAIT, waits] }])];
   if (open.length > 0)
     ranges.push([
       'ready',
-      { definition, open: true, priority: { $ne: HOOK_PRIORITY }, $expr: { $in: [OPEN_STATUS, open] } },
+      { definition, open: true, priority: { $ne: HOOK_PRIORITY }, $expr: { $and: tests } },
     ]);
   const untilMs = olderThanMs === undefined ? Infinity : (await serverTime(access, session)) - olderThanMs;
   const ended = { definition, endedMs: { $gte: 0, $lte: untilMs }, createdMs: { $lt: untilMs + 1 } };

@@ -80,7 +80,7 @@ export async function request(
   if ((await abortable(posted, limit.signal)) === undefined) place = undefined;
 
   const look = async (): Promise<StepRecord['reply']> => {
-    const found = await (place === undefined ? observers.latestRun(id) : observers.run(place.run));
+    const found = await (place === undefined ? observers.latestWithoutInput(id) : observers.run(place.run));
     if (found === undefined) throw new SagaNotFoundError(id, 'was deleted, and its reply with it');
     check(found);
     place ??= startOf(found.id);

@@ -44,14 +44,14 @@ export function snapshots<Fields extends object>(
   read: (id: string) => Promise<Snapshot<Fields> | undefined>;
   watch: (id: string, options?: WatchOptions) => AsyncGenerator<Snapshot<Fields>, void>;
 } {
-  async function find(id: string): Promise<StoredInstance | undefined> {
-    const found = await observers.latestRun(identifierOption('id', id));
+  async function find(id: string, reader = observers.latestRun): Promise<StoredInstance | undefined> {
+    const found = await reader(identifierOption('id', id));
     if (found !== undefined) check(id, found);
     return found;
   }
 
   async function read(id: string): Promise<Snapshot<Fields> | undefined> {
-    const found = await find(id);
+    const found = await find(id, observers.latestWithoutInput);
     return found && snapshotOf(id, found);
   }
 

@@ -323,7 +323,7 @@ class TccCoordinator implements Coordinator<Transaction> {
       signal: (name, ...[payload, options]) =>
         this.#signal(id, name, ...signalArguments(payload, options), check),
       wait: async (options) => {
-        check((await this.#store.find({ ids: [id], limit: 1, mailIf: false }))[0]);
+        check((await this.#store.find({ ids: [id], limit: 1, mailIf: false, omit: 'values' }))[0]);
         return this.wait<Definition>(id, options);
       },
     };

@@ -4,7 +4,8 @@ import { describeError, integerOption, InvalidOptionError, numberOption } from '
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, NOW_MS, textOf, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { type Instance, instanceOf } from './instance.js';
-import { withSteps } from '../stores/pages.js';
+import { type Omission, omissionOf } from '../stores/omissions.js';
+import { withListedSteps } from '../stores/pages.js';
 import { type Store, UNSTORABLE } from '../stores/store.js';
 
 /** Selects instances for a {@link SagaSurvey}. All conditions must hold. */
@@ -146,6 +147,7 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
     order: string,
     limit: number,
     skip = 0,
+    omit?: Omission,
   ): Promise<Instance[]> {
     const range = `limit ${integerOption('limit', limit, { min: 1, max: 20_000 })} offset ${integerOption('skip', skip)}`;
     const rows = await query<{ id: Text }>(
@@ -155,6 +157,7 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
     return instancesOf(
       store,
       rows.map(({ id }) => textOf(id)),
+      omit,
     );
   }
 
@@ -194,11 +197,12 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
 
   return {
     count: async (filter = {}) => [...(await count(false, filter)), ...(await count(true, filter))],
-    unfinished: (filter, limit, skip) => select(conditionsOf(false, filter), `${created}, id`, limit, skip),
+    unfinished: (filter, limit, skip) =>
+      select(conditionsOf(false, filter), `${created}, id`, limit, skip, omissionOf(filter)),
     troubled(filter, limit) {
       const met = `error is not null or ${isPostgres ? 'state::text' : 'state'} like '%rror":%' or status = 'stuck'`;
       const order = `case when ${SHOWN_STATUS} = 'stuck' then 0 else 1 end, ${created}, id`;
-      return select([...conditionsOf(false, filter), [met]], order, limit);
+      return select([...conditionsOf(false, filter), [met]], order, limit, 0, omissionOf(filter));
     },
     async ended(filter, limit, after) {
       const [beforeMs, skip] = placeOf(after);
@@ -210,6 +214,7 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
         newestFirst,
         limit + 1,
         skip,
+        omissionOf(filter),
       );
       if (found.length <= limit)
         return { instances: found, next: floorMs === undefined ? undefined : `${floorMs}:0` };
@@ -260,12 +265,13 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
 export async function instancesOf(
   store: Pick<Store<never>, 'find' | 'pages'>,
   ids: readonly string[],
+  omit?: Omission,
 ): Promise<Instance[]> {
-  const found = ids.length === 0 ? [] : await store.find({ ids, limit: ids.length });
+  const found = ids.length === 0 ? [] : await store.find({ ids, limit: ids.length, omit });
   const byId = new Map<string, Instance>();
   for (const one of found) {
     // One saga whose older steps cannot be read hides no other.
-    const whole = await withSteps(store, one).catch((error: unknown) => ({
+    const whole = await withListedSteps(store, one, omit).catch((error: unknown) => ({
       ...one,
       error: describeError(error),
     }));

@@ -1,9 +1,9 @@
 /** The saga of a task, in the words of a job queue. */
 import type { SagaRecord } from '../core/saga.js';
 import { type InstanceFilter, shownStatus, type StoredInstance } from '../stores/store.js';
-import type { TaskStatus } from '../stores/task-table.js';
+import type { TaskStatus, TaskWait } from '../stores/task-table.js';
 
-export type { TaskStatus };
+export type { TaskStatus, TaskWait };
 
 const OPEN = { unfinished: true, statuses: ['running', 'compensating'] };
 
@@ -27,6 +27,14 @@ export function taskStatusOf(found: StoredInstance): TaskStatus {
   if (status === 'completed' || status === 'stuck') return status;
   if (status === 'compensated') return found.record.reason === 'cancelled' ? 'cancelled' : 'failed';
   return isHeld(found) && found.queued !== true ? 'running' : 'waiting';
+}
+
+/** Why a waiting task waits. It makes the same distinctions as `tallyOf`, so that a list agrees with the counts of its queue. */
+export function taskWaitOf({ queued, nextRunMs, nowMs = 0, attempts, record }: StoredInstance): TaskWait {
+  const { waitsFor } = record as SagaRecord;
+  if (queued !== true && nextRunMs <= nowMs) return 'worker';
+  if (queued === true || waitsFor === 'limit') return 'limit';
+  return attempts > 0 && waitsFor !== 'poll' ? 'retry' : 'time';
 }
 
 /** Why a task has failed. `error` is that of its last attempt. */

@@ -1,4 +1,4 @@
-select id, definition, version, shape, status, reason, input::text as input, state::text as state, error, attempts,
+select id, definition, version, shape, status, reason, {values}, error, attempts,
   lease_owner, dedupe_key, case when strpos(mail, $9::text) > 0 then mail else '' end as mail, mail_count, queued,
   deadline_ms as limit_ms,
   (extract(epoch from created_at) * 1000)::float8 as created_ms,

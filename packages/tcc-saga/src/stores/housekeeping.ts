@@ -2,6 +2,7 @@
 import { errorCode } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
 import { NOW_MS, textOf, withSchema, unprepared } from '@quorate/sql/internal';
+import { stateWithoutResult } from './omissions.js';
 import { tableById } from './portable-dialects.js';
 import {
   type ForcedEnd,
@@ -81,7 +82,7 @@ export async function oldest(
       }
     >(
       unprepared(db),
-      `select id, definition, status, ${endedMs} as at, case when ${isTied} then ${state} end as state from saga_instance
+      `select id, definition, status, ${endedMs} as at, case when ${isTied} then ${stateWithoutResult(db.dialect)} end as state from saga_instance
        where ${ended} < ${before} and ${ended} >= ${time} order by ${ended} limit ${String(limit)} offset ${String(from.skip)}`,
       olderThanMs,
       from.endedMs,

@@ -9,6 +9,7 @@ import {
   recordOf,
   stateOf,
 } from './store.js';
+import type { Omission } from './omissions.js';
 
 export interface Row {
   readonly id: string;
@@ -96,9 +97,10 @@ export function holds({ owner, confirmed, unanswered, lastMessage }: CheckedRow[
   return isKnown && row.owner === owner && row.mail.includes(lastMessage);
 }
 
-export function read(row: Row): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
+export function read(row: Row, omit?: Omission): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
   const { id, definition, version, shape, attempts, mail, mailCount, queued } = row;
-  const input = JSON.parse(row.input) as unknown;
+  const hasInput = omit === undefined || (omit === 'open-input' && row.endedMs !== undefined);
+  const input: unknown = hasInput ? JSON.parse(row.input) : undefined;
   const record = recordOf(row.status, row.reason, row.state);
   return { id, definition, version, shape, attempts, input, record, mail, mailCount, queued };
 }

@@ -320,7 +320,12 @@ export class MemoryStore implements Store {
     const { mailIf = '' } = filter;
     const mailIn = ({ mail }: Row): string => (mailIf !== false && mail.includes(mailIf) ? mail : '');
     return Promise.resolve(
-      found.map((row) => ({ ...row, ...read(row), mail: mailIn(row), nowMs: this.#runtime.now() })),
+      found.map((row) => ({
+        ...row,
+        ...read(row, filter.omit),
+        mail: mailIn(row),
+        nowMs: this.#runtime.now(),
+      })),
     );
   }
 

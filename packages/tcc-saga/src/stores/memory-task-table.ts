@@ -1,7 +1,8 @@
 /** The rows of tasks in memory. In place of locks, a transaction of the queues makes all other accesses wait. */
 import type { Runtime } from '@quorate/runtime';
-import { taskStatusOf } from '../operations/task-status.js';
+import { taskStatusOf, taskWaitOf } from '../operations/task-status.js';
 import { read, type Row } from './memory-rows.js';
+import type { Omission } from './omissions.js';
 import { HOOK_PRIORITY } from './backlog.js';
 import { labelTexts, stateOf, type StoredInstance } from './store.js';
 import { byPosition, type PlacedTask, type TaskQuery, type TaskTable } from './task-table.js';
@@ -20,14 +21,17 @@ export function inTurn<T>(rows: object, isTransaction: boolean, work: () => Prom
 
 /** `Queues.table` over these rows. */
 export function memoryTaskTable<Tx>(rows: Map<string, Row>, runtime: Runtime): TaskTable<Tx> {
-  const stored = (row: Row): StoredInstance => ({
+  const stored = (row: Row, omit?: Omission): StoredInstance => ({
     ...row,
-    ...read(row),
+    ...read(row, omit),
     createdMs: row.createdMs,
     nowMs: runtime.now(),
   });
 
-  function select({ definition, statuses, ids, labels, olderThanMs }: TaskQuery): PlacedTask[] {
+  function select(
+    { definition, statuses, waits, ids, labels, olderThanMs }: TaskQuery,
+    omit?: Omission,
+  ): PlacedTask[] {
     return [...rows.values()]
       .filter((row) => row.definition === definition && row.priority !== HOOK_PRIORITY)
       .filter(
@@ -35,13 +39,15 @@ export function memoryTaskTable<Tx>(rows: Map<string, Row>, runtime: Runtime): T
           (ids?.includes(row.id) ?? true) && labelTexts(labels).every((one) => row.labels.includes(one)),
       )
       .filter(({ endedMs = Infinity }) => olderThanMs === undefined || endedMs <= runtime.now() - olderThanMs)
-      .map((row): PlacedTask => ({ ...stored(row), position: [row.createdMs, row.seq, row.id] }))
-      .filter((task) => statuses.includes(taskStatusOf(task)));
+      .map((row): PlacedTask => ({ ...stored(row, omit), position: [row.createdMs, row.seq, row.id] }))
+      .filter((task) => statuses.includes(taskStatusOf(task)) && (waits?.includes(taskWaitOf(task)) ?? true));
   }
 
   return {
     ignoresTransactions: true,
-    lock: (_tx, ids) => Promise.resolve(ids.flatMap((id) => rows.get(id) ?? []).map(stored)),
+    filtersWaits: true,
+    lock: (_tx, ids, _mode, omit) =>
+      Promise.resolve(ids.flatMap((id) => rows.get(id) ?? []).map((row) => stored(row, omit))),
     pages: (_tx, id, count) => Promise.resolve(rows.get(id)?.pages.slice(0, count) ?? []),
     end(_tx, id, record) {
       const [row, { status, reason }] = [rows.get(id), record];
@@ -55,11 +61,11 @@ export function memoryTaskTable<Tx>(rows: Map<string, Row>, runtime: Runtime): T
     },
     list(page) {
       const [{ after, limit }, sign] = [page, page.isNewestFirst ? -1 : 1];
-      const rest = select(page).filter(
+      const rest = select(page, page.omit).filter(
         ({ position }) => after === undefined || sign * byPosition(position, after) > 0,
       );
       return Promise.resolve(rest.sort((a, b) => sign * byPosition(a.position, b.position)).slice(0, limit));
     },
-    count: (query) => Promise.resolve(select(query).length),
+    count: (query) => Promise.resolve(select(query, 'values').length),
   };
 }

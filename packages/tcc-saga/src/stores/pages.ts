@@ -7,7 +7,8 @@
 import { describeValue } from '@quorate/runtime/internal';
 import { isSagaOver, type SagaRecord, type StepRecord } from '../core/saga.js';
 import { TccSagaError } from '../errors.js';
-import { type InstanceRecord, isPaged, type Store, type StoreRow } from './store.js';
+import type { Omission } from './omissions.js';
+import { type InstanceRecord, isPaged, type Store, type StoredInstance, type StoreRow } from './store.js';
 
 type Entries = readonly (readonly [name: string, step: StepRecord])[];
 
@@ -57,6 +58,17 @@ export async function withSteps<Found extends { readonly id: string; readonly re
       `saga ${describeValue(id)} has ${String(texts.length)} of its ${String(pages)} rows in saga_instance_page; unless it was pruned just now, restore that table together with saga_instance`,
     );
   return { ...found, record: joinPages(record, texts) };
+}
+
+/** `withSteps` for a list. A list without values skips the pages of a completed task, which repeat its result. */
+export async function withListedSteps(
+  store: Pick<Store, 'pages'>,
+  found: StoredInstance,
+  omit: Omission | undefined,
+): Promise<StoredInstance> {
+  const { record } = found;
+  const skips = omit === 'values' && record.task === true && record.status === 'completed';
+  return skips ? { ...found, record: joinPages(record) } : withSteps(store, found);
 }
 
 /** Packs the writes of one run. */

@@ -3,6 +3,7 @@ import type { Dialect } from '@quorate/sql';
 import { textOf, withSchema } from '@quorate/sql/internal';
 import { withQueues } from './housekeeping.js';
 import { SHORT_MAIL_BYTES } from './mail-lines.js';
+import { parsedInput } from './omissions.js';
 import { type ClaimedInstance, recordOf, UNSTORABLE, versionAndTurn } from './store.js';
 
 export interface InstanceRow {
@@ -12,7 +13,7 @@ export interface InstanceRow {
   readonly shape: string;
   readonly status: string;
   readonly reason: string | null;
-  readonly input: string;
+  readonly input: string | null;
   readonly state: string;
   readonly attempts: number | bigint;
   readonly mail: string;
@@ -31,8 +32,8 @@ export interface ClaimedRow extends InstanceRow {
 }
 
 /** The columns of an {@link InstanceRow}. The mail is left out unless the condition holds. */
-export function columnsWithMailIf(condition: string): string {
-  return `id, definition, version, shape, status, reason, input, state, attempts, mail_count, queued,
+export function columnsWithMailIf(condition: string, values = 'input, state'): string {
+  return `id, definition, version, shape, status, reason, ${values}, attempts, mail_count, queued,
     case when ${condition} then mail else '' end as mail`;
 }
 
@@ -84,7 +85,7 @@ export function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'n
     ...versionAndTurn(row),
     shape,
     attempts: Number(row.attempts),
-    input: JSON.parse(row.input) as unknown,
+    input: parsedInput(row.input),
     record: recordOf(row.status, row.reason, row.state),
     mail,
     mailCount: Number(row.mail_count),

@@ -22,6 +22,7 @@ import {
 } from './housekeeping.js';
 import { hasMark } from './identity.js';
 import { hasLabel, insertWithLabels } from './labels.js';
+import { valueColumns } from './omissions.js';
 import { copyMail, cutMail, mailCounts, messages, unreadMail } from './mail-column.js';
 import { progressTable } from './progress-table.js';
 import {
@@ -310,7 +311,7 @@ export class PortableStore implements Store {
           readonly now_ms: Big;
         }
       >(
-        `select ${columnsWithMailIf(withMail)}, error, lease_owner, dedupe_key, created_ms, limit_ms, deadline_ms, next_run_ms, ended_ms,
+        `select ${columnsWithMailIf(withMail, valueColumns(this.#db.dialect, filter.omit))}, error, lease_owner, dedupe_key, created_ms, limit_ms, deadline_ms, next_run_ms, ended_ms,
          ${this.#sql.now} as now_ms from saga_instance where ${conditions.join(' and ')} order by created_ms, id limit ${String(limit)} ${lock}`,
         values,
       ),

@@ -20,6 +20,7 @@ import {
   versionAndTurn,
   type Versioned,
 } from './store.js';
+import { parsedInput } from './omissions.js';
 import { storeValues } from './store-statement.js';
 import { sqlStarvation, withNotes } from './sql-notes.js';
 import type { Candidate, Starvation } from './starvation.js';
@@ -34,7 +35,7 @@ export interface InstanceRow {
   readonly shape: string;
   readonly status: string;
   readonly reason: string | null;
-  readonly input: string;
+  readonly input: string | null;
   readonly state: string;
   readonly attempts: Numeric;
   readonly mail: string;
@@ -211,7 +212,7 @@ function claimedOf(rows: readonly ClaimedRow[]): ClaimedInstance[] {
 export function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
   const { id, definition, shape, mail } = row;
   const [attempts, mailCount] = [Number(row.attempts), Number(row.mail_count)];
-  const input = JSON.parse(row.input) as unknown;
+  const input = parsedInput(row.input);
   const record = recordOf(row.status, row.reason, row.state);
   return { id, definition, shape, attempts, input, record, mail, mailCount, ...versionAndTurn(row) };
 }

@@ -28,6 +28,7 @@ import {
   withPrunedMs,
 } from './housekeeping.js';
 import { hasLabel, insertWithLabels } from './labels.js';
+import { valueColumns } from './omissions.js';
 import { copyMail, cutMail, mailCounts, messages } from './mail-column.js';
 import { progressTable } from './progress-table.js';
 import { queueTables, taskConditions } from './queue-tables.js';
@@ -297,7 +298,7 @@ export class PostgresStore implements Store {
           readonly ended_ms: Numeric | null;
           readonly now_ms: Numeric;
         }
-      >(fillSlots(sql.find, { conditions }), [
+      >(fillSlots(sql.find, { values: valueColumns('postgres', filter.omit), conditions }), [
         filter.ids ?? null,
         filter.definition ?? null,
         filter.statuses ?? null,

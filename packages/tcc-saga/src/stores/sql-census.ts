@@ -12,6 +12,7 @@ import {
 } from '@quorate/sql/internal';
 import { type Census, type InstanceGroup, waitMark } from './census.js';
 import { ask } from './housekeeping.js';
+import { stateWithoutResult } from './omissions.js';
 import { PRIORITIES } from './queues.js';
 import { inBothFormats, UNSTORABLE } from './store.js';
 
@@ -141,7 +142,7 @@ export function sqlCensus(db: SqlDatabase<Dialect>): Census {
     const rows = await selectEach<Record<'definition' | 'state', Text>>(
       names.map((name) => ({ name })),
       [
-        `select definition, ${state} as state from saga_instance where definition = {key.name} order by dedupe_key limit 1`,
+        `select definition, ${stateWithoutResult(db.dialect)} as state from saga_instance where definition = {key.name} order by dedupe_key limit 1`,
       ],
       (found) => `select * from (${found}) as samples`,
     );

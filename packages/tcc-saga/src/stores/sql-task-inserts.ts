@@ -85,8 +85,8 @@ async function insertElsewhere(
   if (onConflict === 'overwrite' || !rows.some(mayBeTaken)) return ids;
   if (onConflict === 'keep' && (count === 0 || count === rows.length)) return ids.slice(0, count);
   // These databases do not say which rows an insert has skipped. Each state has a random seed.
-  const text = `select id, state from saga_instance where id in (${marks(ids)})`;
-  const found = await ask<{ id: string | Uint8Array; state: string }>(unprepared(tx), text, ...ids);
+  const text = `select id, case when ended_ms is null then state end as state from saga_instance where id in (${marks(ids)})`;
+  const found = await ask<{ id: string | Uint8Array; state: string | null }>(unprepared(tx), text, ...ids);
   const states = new Map(found.rows.map(({ id, state }) => [textOf(id), state]));
   return rows.filter(({ id, record }) => states.get(id) === stateOf(record)).map(({ id }) => id);
 }

@@ -1,8 +1,10 @@
 /** Reads tasks from SQL. A page of ended tasks merges a few ranges of the index `saga_instance_history`, and reads no other row. */
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { NOW_MS, rowsWith, textOf, unprepared, withSchema } from '@quorate/sql/internal';
+import { waitMark } from './census.js';
 import { ask } from './housekeeping.js';
 import { hasLabel } from './labels.js';
+import { type Omission, valueColumns } from './omissions.js';
 import { instanceOf, type InstanceRow, marks, seqColumn, SHOWN_STATUS, withSeq } from './portable-rows.js';
 import { HOOK_PRIORITY } from './backlog.js';
 import { labelTexts, type StoredInstance } from './store.js';
@@ -51,15 +53,15 @@ export function isRunning(dialect: Dialect): string {
 }
 
 /** The columns of a {@link TaskRow}. */
-export function taskColumns(dialect: Dialect, withMail: boolean): string {
+export function taskColumns(dialect: Dialect, withMail: boolean, omit: Omission | undefined): string {
   const common = `id, definition, version, shape, status, reason, error, attempts, lease_owner, dedupe_key, mail_count, queued,
-    ${withMail ? 'mail' : "'' as mail"}`;
+    ${withMail ? 'mail' : "'' as mail"}, ${valueColumns(dialect, omit)}`;
   if (dialect !== 'postgres')
-    return `${common}, input, state, limit_ms, created_ms, deadline_ms, next_run_ms, ended_ms, ${NOW_MS[dialect]} as now_ms`;
+    return `${common}, limit_ms, created_ms, deadline_ms, next_run_ms, ended_ms, ${NOW_MS[dialect]} as now_ms`;
   const times = ['created', 'deadline', 'next_run', 'ended'].map(
     (name) => `(extract(epoch from ${name}_at) * 1000)::float8 as ${name}_ms`,
   );
-  return `${common}, input::text as input, state::text as state, deadline_ms as limit_ms, ${times.join(', ')},
+  return `${common}, deadline_ms as limit_ms, ${times.join(', ')},
     (extract(epoch from statement_timestamp()) * 1000)::float8 as now_ms`;
 }
 
@@ -99,7 +101,7 @@ export async function listTasks(connection: Connection, page: TaskPage): Promise
     const join = { postgres: 'join', mysql: 'straight_join', sqlite: 'cross join' }[dialect];
     const result = await ask<TaskRow & { page_seq: unknown }>(
       unprepared(connection),
-      `select ${taskColumns(dialect, false)}, page_seq from (${scans.join(' union all ')} ${order}) as page
+      `select ${taskColumns(dialect, false, page.omit)}, page_seq from (${scans.join(' union all ')} ${order}) as page
        ${join} saga_instance on id = page_id ${order}`,
       ...ranges.flatMap(([, ...values]) => values),
     );
@@ -124,7 +126,7 @@ export async function countTasks(connection: Connection, query: TaskQuery): Prom
 /** Conditions that select the tasks together, and of which each can follow one index. */
 function rangesOf(dialect: Dialect, query: TaskQuery, more: readonly Condition[]): Condition[] {
   const { created, ended, isOpen, now, ms } = TASK_SQL[dialect];
-  const { definition, statuses, ids, olderThanMs } = query;
+  const { definition, statuses, waits, ids, olderThanMs } = query;
   const ranges = statuses
     .flatMap((status) => END_REASONS[status] ?? [])
     .map((reason) => {
@@ -144,6 +146,8 @@ function rangesOf(dialect: Dialect, query: TaskQuery, more: readonly Condition[]
   // The plus keeps SQLite from reading the whole queue for a few ids.
   const ofQueue = dialect === 'sqlite' && named.length > 0 ? '+definition = ?' : 'definition = ?';
   const common: Condition[] = [[ofQueue, definition], ...named, ...more];
+  if (waits !== undefined)
+    common.push([`${waitOf(dialect)} in (${waits.map((one) => `'${one}'`).join(', ')})`]);
   // The first of these ends the scan of the index.
   if (olderThanMs !== undefined)
     for (const time of [created, ended]) common.push([`${time} <= ${now} - ${ms}`, Math.ceil(olderThanMs)]);
@@ -151,6 +155,14 @@ function rangesOf(dialect: Dialect, query: TaskQuery, more: readonly Condition[]
     [`(${range})`, ...common.map(([text]) => text)].join(' and '),
     ...common.flatMap(([, ...values]) => values),
   ]);
+}
+
+/** The expression for `taskWaitOf`. */
+function waitOf(dialect: Dialect): string {
+  const { due, now } = TASK_SQL[dialect];
+  const state = dialect === 'postgres' ? 'state::text' : 'state';
+  return `case when queued = 1 then 'limit' when ${due} <= ${now} then 'worker' when ${state} like '%${waitMark('limit')}%' then 'limit'
+    when attempts > 0 and ${state} not like '%${waitMark('poll')}%' then 'retry' else 'time' end`;
 }
 
 function afterPosition(dialect: Dialect, { after, isNewestFirst }: TaskPage, seq = '0'): Condition[] {

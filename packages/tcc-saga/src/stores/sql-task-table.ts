@@ -8,6 +8,7 @@ import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { ours, rowsWith, textOf, unprepared, withSchema } from '@quorate/sql/internal';
 import { taskStatusOf } from '../operations/task-status.js';
 import { ask } from './housekeeping.js';
+import type { Omission } from './omissions.js';
 import { pageCount } from './pages.js';
 import { marks, NOW_MICROS } from './portable-rows.js';
 import { insertTasks } from './sql-task-inserts.js';
@@ -65,8 +66,8 @@ export function sqlTaskTable(
   const unheld: RowLocks<Connection>['unheld'] = async (tx, ids, peeked) => {
     if (isOwn(tx)) return [];
     const inside = async (some: readonly string[]): Promise<StoredInstance[]> =>
-      (await withNotes(() => read(ours(tx, db), some, IS_LOCKED_OUT))) ?? [];
-    const beside: typeof inside = (some) => read(outside, some, IS_LOCKED_OUT).catch(() => []);
+      (await withNotes(() => read(ours(tx, db), some, 'values', IS_LOCKED_OUT))) ?? [];
+    const beside: typeof inside = (some) => read(outside, some, 'values', IS_LOCKED_OUT).catch(() => []);
     return peeked === undefined
       ? beside(idsOf(await inside(ids.filter((id) => contended.has(id)))))
       : inside(idsOf(await beside(idsOf(peeked.filter(isContended)))));
@@ -74,15 +75,16 @@ export function sqlTaskTable(
 
   /** The snapshot of a caller's transaction may be old, so this asks over another connection. */
   const peek = (tx: Connection, ids: readonly string[]): Promise<StoredInstance[] | undefined> =>
-    isOwn(tx) ? read(ours(tx, db), ids) : read(outside, ids).catch(() => undefined);
+    isOwn(tx) ? read(ours(tx, db), ids, 'values') : read(outside, ids, 'values').catch(() => undefined);
 
   async function lockInMysql(
     tx: Connection,
     ids: readonly string[],
     mode: LockMode,
+    omit: Omission | undefined,
   ): Promise<StoredInstance[]> {
     const [own, lock] = [ours(tx, db), mode === 'hold' ? 'lock in share mode' : 'for update'];
-    if (isOwn(tx)) return read(own, ids, lock);
+    if (isOwn(tx)) return read(own, ids, omit, lock);
     const seen = await run<Pick<TaskRow, 'id'>>(
       own,
       `select id from saga_instance where id in (${marks(ids)})`,
@@ -90,7 +92,7 @@ export function sqlTaskTable(
     );
     const known = new Set(seen.map(({ id }) => textOf(id)));
     const others = ids.filter((id) => !known.has(id));
-    return read(own, [...known, ...((await peek(tx, others))?.map(({ id }) => id) ?? others)], lock);
+    return read(own, [...known, ...((await peek(tx, others))?.map(({ id }) => id) ?? others)], omit, lock);
   }
 
   /** Both locks stop a claim, and neither waits for the other. A running task is not held, because that would stop its renewals. */
@@ -98,22 +100,24 @@ export function sqlTaskTable(
     tx: Connection,
     ids: readonly string[],
     mode: LockMode,
+    omit: Omission | undefined,
   ): Promise<StoredInstance[]> {
-    if (mode === 'change') return read(tx, ids, 'order by id collate "C" for no key update');
+    if (mode === 'change') return read(tx, ids, omit, 'order by id collate "C" for no key update');
     readsNotes ||= (await run(tx, MAY_READ_NOTES)).length > 0;
     const isStarved = readsNotes ? hasNote(dialect, 'starved') : 'false';
     // See store.sql for the coalesce.
     const needsHold = `and coalesce(ended_at is null, false) and not ${isRunning(dialect)} and not ${isStarved}`;
-    const held = await read(tx, ids, `${needsHold} for key share`);
+    const held = await read(tx, ids, omit, `${needsHold} for key share`);
     const known = new Set(held.map(({ id }) => id));
     const others = await read(
       tx,
       ids.filter((id) => !known.has(id)),
+      omit,
     );
     // One of them may have been replaced or put back between the two statements.
     const waiting = others.filter((task) => task.endedMs === undefined && taskStatusOf(task) === 'waiting');
-    const isMissed = (await read(tx, idsOf(waiting), `and not ${isStarved}`)).length > 0;
-    return isMissed ? lockInPostgres(tx, ids, mode) : [...held, ...others];
+    const isMissed = (await read(tx, idsOf(waiting), 'values', `and not ${isStarved}`)).length > 0;
+    return isMissed ? lockInPostgres(tx, ids, mode, omit) : [...held, ...others];
   }
 
   const rowLocks: RowLocks<Connection> = {
@@ -156,10 +160,13 @@ export function sqlTaskTable(
 
   return {
     rowLocks: dialect === 'sqlite' ? undefined : rowLocks,
-    lock(tx, ids, mode) {
-      if (mode === 'read' || dialect === 'sqlite') return read(ours(tx, db), ids);
-      if (dialect === 'postgres') return lockInPostgres(ours(tx, db), ids, mode);
-      return mode === 'hold' ? lockInMysql(tx, ids, mode).then(noteHeld) : lockInMysql(tx, ids, mode);
+    filtersWaits: true,
+    lock(tx, ids, mode, omit) {
+      if (mode === 'read' || dialect === 'sqlite') return read(ours(tx, db), ids, omit);
+      if (dialect === 'postgres') return lockInPostgres(ours(tx, db), ids, mode, omit);
+      return mode === 'hold'
+        ? lockInMysql(tx, ids, mode, omit).then(noteHeld)
+        : lockInMysql(tx, ids, mode, omit);
     },
     async pages(tx, id, count) {
       const text = `select steps from ${byKey(dialect, 'saga_instance_page')} where id = ? and page in (${upTo(count).join()})
@@ -181,9 +188,14 @@ export function sqlTaskTable(
   };
 }
 
-async function read(tx: Connection, ids: readonly string[], rest = ''): Promise<StoredInstance[]> {
+async function read(
+  tx: Connection,
+  ids: readonly string[],
+  omit: Omission | undefined,
+  rest = '',
+): Promise<StoredInstance[]> {
   if (ids.length === 0) return [];
-  const text = `select ${taskColumns(tx.dialect, true)} from ${byKey(tx.dialect, 'saga_instance')} where id in (${marks(ids)}) ${rest}`;
+  const text = `select ${taskColumns(tx.dialect, true, omit)} from ${byKey(tx.dialect, 'saga_instance')} where id in (${marks(ids)}) ${rest}`;
   const result = await withSchema('tccSagaSchema', () => ask<TaskRow>(unprepared(tx), text, ...ids));
   return rowsWith(result, 'lease_owner').map(storedInstanceOf);
 }

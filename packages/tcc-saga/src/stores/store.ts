@@ -4,6 +4,7 @@ import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 import type { Backlog, Limits } from './backlog.js';
 import type { BeginRow, InstanceRecord } from './begin-row.js';
 import type { MailRange } from './mail-lines.js';
+import type { Omission } from './omissions.js';
 import type { Queues } from './queues.js';
 
 export type { BeginRow, InstanceRecord, Limits };
@@ -215,6 +216,7 @@ export interface InstanceFilter {
   readonly limit: number;
   /** Selects nothing. It lets the store leave out each mail that lacks this text, or with false every mail. */
   readonly mailIf?: string | false | undefined;
+  readonly omit?: Omission | undefined;
 }
 
 /** The progress of the steps in flight, as one text for each instance. It is deleted with its instance. */

@@ -1,10 +1,14 @@
 /** The rows of tasks, as the calls of their client read and change them. Each change locks its rows, decides, and writes. */
 import { compareUtf8 } from '@quorate/runtime/internal';
+import type { Omission } from './omissions.js';
 import type { Queues } from './queues.js';
 import type { BeginRow, InstanceRecord, StoredInstance } from './store.js';
 
 /** A task is `waiting` before its first attempt and between attempts. A `stuck` one needs a person. */
 export type TaskStatus = 'waiting' | 'running' | 'stuck' | 'completed' | 'failed' | 'cancelled';
+
+/** The reason why a task is `waiting`. */
+export type TaskWait = 'time' | 'retry' | 'limit' | 'worker';
 
 /**
  * - `read` locks nothing.
@@ -21,6 +25,8 @@ export interface TaskQuery {
   readonly definition: string;
   /** Not empty, and without repeats. */
   readonly statuses: readonly TaskStatus[];
+  /** Only those that wait for one of these. It is not empty, and `statuses` has only `waiting`. */
+  readonly waits?: readonly TaskWait[] | undefined;
   readonly ids?: readonly string[] | undefined;
   readonly labels?: InstanceRecord['labels'];
   /** Only those that ended at least this long ago. */
@@ -32,6 +38,7 @@ export interface TaskPage extends TaskQuery {
   readonly isNewestFirst: boolean;
   readonly after: TaskPosition | undefined;
   readonly limit: number;
+  readonly omit?: Omission | undefined;
 }
 
 /** A task in a page. It comes without its mail. */
@@ -46,7 +53,7 @@ export interface Replacement {
 /** See the top of this file. */
 export interface TaskTable<Tx> {
   /** Reads those of these instances that exist, and locks them in the order of their ids. A free id is not locked. */
-  lock(tx: Tx, ids: readonly string[], mode: LockMode): Promise<StoredInstance[]>;
+  lock(tx: Tx, ids: readonly string[], mode: LockMode, omit?: Omission): Promise<StoredInstance[]>;
   /** The first `count` pages of the steps of a locked task. */
   pages(tx: Tx, id: string, count: number): Promise<string[]>;
   /** Ends a locked task with this record. A store of 1.1.0 lacks it. */
@@ -55,6 +62,8 @@ export interface TaskTable<Tx> {
   delete(tx: Tx, tasks: readonly StoredInstance[]): Promise<void>;
   list(page: TaskPage, tx?: Tx): Promise<PlacedTask[]>;
   count(query: TaskQuery): Promise<number>;
+  /** Set if it honours `TaskQuery.waits`. A store of 1.2.0 does not. */
+  readonly filtersWaits?: true;
   /** Set if transactions wait for each other's rows, and so can deadlock. */
   readonly rowLocks?: RowLocks<Tx> | undefined;
   /** Set if the store cannot take part in a caller's transaction. */

@@ -8,7 +8,7 @@ import type {
   MessageOptions,
   WaitOptions,
 } from '../coordinator/contract.js';
-import type { TaskStatus } from '../stores/task-table.js';
+import type { TaskStatus, TaskWait } from '../stores/task-table.js';
 
 /** A task at one moment. */
 export interface TaskSnapshot<Result = unknown, Progress = unknown> extends Pick<
@@ -65,6 +65,8 @@ export type RetryResult = 'retried' | 'missing' | 'erased' | Exclude<TaskStatus,
 export interface TaskChoice extends Pick<ListFilter, 'labels'> {
   /** Only tasks with this status, or with one of these. */
   readonly status?: TaskStatus | readonly TaskStatus[] | undefined;
+  /** Only tasks that are `waiting` for this, or for one of these. A `status` beside it must include `waiting`. */
+  readonly waitsFor?: TaskWait | readonly TaskWait[] | undefined;
   /** Only tasks with one of these ids, at most 10,000. The id of another queue selects nothing. */
   readonly ids?: readonly string[] | undefined;
 }
@@ -112,7 +114,7 @@ export interface TaskDetails<Input = unknown> {
   /** The time from which a waiting task may start. Undefined while it waits for its turn under a `limit`. */
   readonly nextAttemptAt: Date | undefined;
   /** Why a task is waiting. One that a pause or a limit on its whole queue holds back is due, and waits for a `worker`. */
-  readonly waitsFor: 'time' | 'retry' | 'limit' | 'worker' | undefined;
+  readonly waitsFor: TaskWait | undefined;
   /** The time at which it completed, failed or was cancelled. */
   readonly endedAt: Date | undefined;
 }

@@ -108,7 +108,7 @@ async function beginAll(
 
 /** Whether a twin keeps the id. */
 async function isKept({ store }: BeginHost, begin: Begin): Promise<boolean> {
-  const [twin] = await store.find({ ids: [begin.row.id], limit: 1, mailIf: false });
+  const [twin] = await store.find({ ids: [begin.row.id], limit: 1, mailIf: false, omit: 'values' });
   if (twin?.definition !== begin.row.definition || takesId(begin, twin)) return false;
   await store.confirm?.(undefined);
   return true;

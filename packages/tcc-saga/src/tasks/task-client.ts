@@ -1,5 +1,5 @@
 /** The client of a task: a job queue on the rows of one definition. */
-import { InvalidOptionError } from '@quorate/runtime';
+import { identifierOption, InvalidOptionError } from '@quorate/runtime';
 import { reportExtraArgument } from '@quorate/runtime/internal';
 import { callWith } from '@quorate/sql/internal';
 import { progressOf, snapshots } from '../clients/snapshots.js';
@@ -7,7 +7,8 @@ import { internalsOf } from '../coordinator/client/internals.js';
 import type { Coordinator } from '../coordinator/contract.js';
 import { erasedError, TccSagaError } from '../errors.js';
 import type { Task, TaskDeclaration } from '../function/task.js';
-import { taskStatusOf, whyFailed } from '../operations/task-status.js';
+import { taskStatusOf, taskWaitOf, whyFailed } from '../operations/task-status.js';
+import { omissionOf, withoutValues } from '../stores/omissions.js';
 import { MAX_MS, shownError, type StoredInstance } from '../stores/store.js';
 import { inputOf, outputOf } from '../values.js';
 import type { ListedTask, TaskClient, TaskDetails } from './client-contract.js';
@@ -69,13 +70,13 @@ export function taskClient<Input, Result, Progress, Tx>(
         ...detailsOf(found, await recordOf(found), cancelRequested),
       };
     },
-    async list(filter) {
+    async list(filter = {}) {
       const page = await queues.page(name, filter);
       const cancels = await Promise.all(page.map((found) => observers.isCancelRequested(found)));
       const progress = await Promise.all(page.map((found) => progressOf(observers, found)));
       const listed: ListedTask[] = [];
       for (const [at, found] of page.entries()) {
-        const record = await recordOf(found);
+        const record = (omissionOf(filter) && recordWithoutStep(found)) ?? (await recordOf(found));
         const outcome = outcomeOf(found, record, progress[at]?.[TASK_STEP]);
         listed.push({
           id: found.id,
@@ -86,10 +87,13 @@ export function taskClient<Input, Result, Progress, Tx>(
       }
       return listed;
     },
-    async result(id, options) {
-      await find(id);
+    async result(id, options = {}) {
+      const found = await observers.brief(identifierOption('id', id));
+      if (found !== undefined) checkName(name, found);
+      // A `Request` has its signal in a getter, which a spread would lose.
+      const { signal } = options;
       const { status, reason, result, errors, erased } = await coordinator
-        .wait<Task>(id, options)
+        .wait<Task>(id, withoutValues({ ...options, ...(signal && { signal }) }))
         .catch((error: unknown) => {
           throw errorOfWait(name, id, error);
         });
@@ -107,6 +111,12 @@ export function taskClient<Input, Result, Progress, Tx>(
       }),
   };
   return client as TaskClient<Input, Result, Progress, Tx>;
+}
+
+/** The record of a completed task that has counted its attempts. Its step adds only a copy of the result. */
+function recordWithoutStep(found: StoredInstance): TaskRecord | undefined {
+  const record = found.record as TaskRecord;
+  return record.status === 'completed' && record.tries !== undefined ? { ...record, steps: {} } : undefined;
 }
 
 function outcomeOf(found: StoredInstance, record: TaskRecord, progress: unknown): Outcome {
@@ -136,17 +146,7 @@ function detailsOf(found: StoredInstance, record: TaskRecord, cancelRequested: b
     createdAt: new Date(createdMs),
     startedAt: dateOf(record.startedMs ?? claimedMs),
     nextAttemptAt: dateOf(status === 'waiting' && queued !== true ? nextRunMs : undefined),
-    waitsFor: status === 'waiting' ? waitOf(found, record) : undefined,
+    waitsFor: status === 'waiting' ? taskWaitOf(found) : undefined,
     endedAt: dateOf(endedMs),
   };
-}
-
-/** The same distinctions as in `tallyOf`, so that a list agrees with the counts of its queue. */
-function waitOf(
-  { queued, nextRunMs, nowMs = 0, attempts }: StoredInstance,
-  { waitsFor }: TaskRecord,
-): TaskDetails['waitsFor'] {
-  if (queued !== true && nextRunMs <= nowMs) return 'worker';
-  if (queued === true || waitsFor === 'limit') return 'limit';
-  return attempts > 0 && waitsFor !== 'poll' ? 'retry' : 'time';
 }

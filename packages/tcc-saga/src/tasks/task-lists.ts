@@ -11,6 +11,7 @@ import { compareUtf8 } from '@quorate/runtime/internal';
 import type { PruneOptions } from '@quorate/sql';
 import { noteDeleted } from '../coordinator/rows/incarnation.js';
 import { labelsOption } from '../stores/labels.js';
+import { omissionOf } from '../stores/omissions.js';
 import { type AnyStore, MAX_MS, type StoredInstance, type Transaction } from '../stores/store.js';
 import {
   BATCH_ROWS,
@@ -21,10 +22,11 @@ import {
 } from '../stores/task-table.js';
 import type { EndedTaskFilter, TaskChoice, TaskFilter } from './client-contract.js';
 import { mayBeTask, parentOf } from './task-rows.js';
-import { lockTasks, queuesOf, within } from './task-store.js';
+import { lockTasks, outdated, queuesOf, within } from './task-store.js';
 
 const ENDED = ['completed', 'failed', 'cancelled'] as const;
 const STATUSES = ['waiting', 'running', 'stuck', ...ENDED] as const;
+const WAITS = ['time', 'retry', 'limit', 'worker'] as const;
 const CHOICE = { status: true, ids: true, labels: true } as const;
 const MAX_IDS = 10_000;
 
@@ -34,9 +36,10 @@ export async function listTasks(store: AnyStore, name: string, filter: TaskFilte
     order = 'oldest',
     after,
     limit = 100,
-  } = optionNames('filter', filter, { ...CHOICE, order: true, after: true, limit: true });
+  } = optionNames('filter', filter, { ...CHOICE, waitsFor: true, order: true, after: true, limit: true });
   return queuesOf(store).table.list({
-    ...queryOf(name, filter, STATUSES),
+    ...queryOfChoice(store, name, filter),
+    omit: omissionOf(filter),
     isNewestFirst: choiceOption('order', order, ['oldest', 'newest']) === 'newest',
     after: after === undefined ? undefined : readPosition(after),
     limit: integerOption('limit', limit, { min: 1, max: 100_000 }),
@@ -45,7 +48,8 @@ export async function listTasks(store: AnyStore, name: string, filter: TaskFilte
 
 /** `TaskClient.count`. */
 export async function countTasks(store: AnyStore, name: string, filter: TaskChoice): Promise<number> {
-  return queuesOf(store).table.count(queryOf(name, optionNames('filter', filter, CHOICE), STATUSES));
+  optionNames('filter', filter, { ...CHOICE, waitsFor: true });
+  return queuesOf(store).table.count(queryOfChoice(store, name, filter));
 }
 
 /** Checks the filter of `TaskClient.delete`. A condition that is undefined by mistake must not widen it. */
@@ -83,7 +87,10 @@ export async function deleteEnded(
   let after: TaskPosition | undefined;
   do {
     signal?.throwIfAborted();
-    const page = await queuesOf(store).table.list({ ...query, isNewestFirst: false, after, limit }, tx);
+    const page = await queuesOf(store).table.list(
+      { ...query, isNewestFirst: false, after, limit, omit: 'values' },
+      tx,
+    );
     if (page.length > 0)
       count += await within(store, tx, (own) => deletePage(store, own, query.definition, page));
     after = page[limit - 1]?.position;
@@ -133,6 +140,18 @@ async function deletePage(
     name,
     locked.filter(({ id, endedMs }) => endedMs !== undefined && endedMs === ends.get(id)),
   );
+}
+
+function queryOfChoice(store: AnyStore, name: string, filter: TaskChoice): TaskQuery {
+  const [query, { status, waitsFor }] = [queryOf(name, filter, STATUSES), filter];
+  if (waitsFor === undefined) return query;
+  const waits = [...new Set([waitsFor].flat())].map((one) => choiceOption('waitsFor', one, WAITS));
+  if (waits.length === 0)
+    throw new InvalidOptionError('waitsFor', waitsFor, 'a reason to wait, or a list of at least one');
+  if (!query.statuses.includes('waiting'))
+    throw new InvalidOptionError('status', status, "'waiting' beside waitsFor, or left out");
+  if (queuesOf(store).table.filtersWaits !== true) throw outdated();
+  return { ...query, statuses: ['waiting'], waits };
 }
 
 function queryOf(definition: string, filter: TaskChoice, allowed: readonly TaskStatus[]): TaskQuery {

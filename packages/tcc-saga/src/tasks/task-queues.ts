@@ -27,7 +27,7 @@ import { checkName, checkTask, taskNotFound } from './task-errors.js';
 import { countTasks, deleteEnded, deleteLocked, listTasks, queryOfEnded } from './task-lists.js';
 import { isHookRow, isOwnTask, parentOf, refuseChild, rowOfHook, rowOfRetry } from './task-rows.js';
 import { cancelled, type TaskRecord } from './task-state.js';
-import { lockTasks, queuesOf, within, writeTasks } from './task-store.js';
+import { lockTasks, queuesOf, within, withInput, writeTasks } from './task-store.js';
 
 type Options = TaskBeginOptions<unknown, Transaction>;
 
@@ -119,7 +119,7 @@ export class TaskQueues {
       if (status !== 'failed') return status;
       if ('erased' in found.record) return 'erased';
       refuseChild(found);
-      const row = rowOfRetry(found, randomId(runtime));
+      const row = rowOfRetry(await withInput(store, tx, found), randomId(runtime));
       await writeTasks(store, tx, [{ row, twin: found }]);
       await store.post(tx, id, order);
       noteBegun(this.#host, row);
@@ -142,7 +142,7 @@ export class TaskQueues {
     if (store.queues === undefined) return false;
     if (name === undefined) {
       const [found] = await store.find(
-        { ids: [identifierOption('id', id)], limit: 1, mailIf: false },
+        { ids: [identifierOption('id', id)], limit: 1, mailIf: false, omit: 'values' },
         callers,
       );
       if (found === undefined || !this.#isTask(found)) return false;
@@ -161,7 +161,9 @@ export class TaskQueues {
           `has ended as ${taskStatusOf(found)}, and cannot be cancelled`,
         );
       await store.post(tx, id, order, NO_LIMIT);
-      return { ended: found.owner === undefined ? await this.#endCancelled(tx, found) : undefined };
+      if (found.owner !== undefined) return { ended: undefined };
+      // Its hook and the callers of `wait` get the input.
+      return { ended: await this.#endCancelled(tx, await withInput(store, tx, found)) };
     });
     if (done === undefined) return false;
     const receiver = done.ended === undefined ? id : parentOf(done.ended);

@@ -48,7 +48,7 @@ export function within<T>(
   return callers === undefined || queues.table.ignoresTransactions ? queues.transaction(work) : work(callers);
 }
 
-/** `TaskTable.lock` for any number of ids. */
+/** `TaskTable.lock` for any number of ids. The tasks come without their inputs and results. */
 export async function lockTasks(
   store: AnyStore,
   tx: Transaction,
@@ -56,8 +56,19 @@ export async function lockTasks(
   mode: LockMode,
 ): Promise<StoredInstance[]> {
   const found: StoredInstance[] = [];
-  for (const batch of inBatches(ids)) found.push(...(await queuesOf(store).table.lock(tx, batch, mode)));
+  for (const batch of inBatches(ids))
+    found.push(...(await queuesOf(store).table.lock(tx, batch, mode, 'values')));
   return found;
+}
+
+/** A task that `tx` has locked for a change, with its input. */
+export async function withInput(
+  store: AnyStore,
+  tx: Transaction,
+  task: StoredInstance,
+): Promise<StoredInstance> {
+  const [{ input }] = (await queuesOf(store).table.lock(tx, [task.id], 'change')) as [StoredInstance];
+  return { ...task, input };
 }
 
 /** Posts a worker's own message to an instance, unless another one has taken its id. */
@@ -131,7 +142,8 @@ function earlierTable(store: AnyStore, queues: Queues<Transaction>): TaskTable<T
   };
 }
 
-function outdated(): Error {
+/** The refusal of a call that the store is too old for. */
+export function outdated(): Error {
   return new InvalidOptionError(
     'db',
     'a database of an earlier version',

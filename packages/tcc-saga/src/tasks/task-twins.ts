@@ -145,7 +145,7 @@ async function insertFreeIds(
 
 async function deleteInserted(store: AnyStore, tx: Transaction, ids: readonly string[]): Promise<void> {
   const { table } = queuesOf(store);
-  for (const batch of inBatches(ids)) await table.delete(tx, await table.lock(tx, batch, 'change'));
+  for (const batch of inBatches(ids)) await table.delete(tx, await table.lock(tx, batch, 'change', 'values'));
 }
 
 /** Whether a worker has the task, or still owes it the hook for its outcome. */

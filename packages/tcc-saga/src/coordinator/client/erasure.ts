@@ -34,7 +34,7 @@ export async function eraseInstances(store: AnyStore, choice: EraseChoice): Prom
   const filters = filtersOf(choice);
   for (const filter of filters) {
     const related: string[] = [];
-    for (const found of await store.find({ ...filter, limit: ALL })) {
+    for (const found of await store.find({ ...filter, limit: ALL, omit: 'input' })) {
       if (seen.has(found.id)) continue;
       seen.add(found.id);
       const whole = await withSteps(store, found);
@@ -52,7 +52,7 @@ export async function eraseInstances(store: AnyStore, choice: EraseChoice): Prom
 
 /** The rows that keep the inputs of these cancelled tasks until their hooks have run. */
 async function hookRowsOf(store: AnyStore, ids: ReadonlySet<string | undefined>): Promise<StoredInstance[]> {
-  const open = await store.find({ unfinished: true, isCancelled: true, limit: ALL });
+  const open = await store.find({ unfinished: true, isCancelled: true, limit: ALL, omit: 'input' });
   return open.filter(({ record }) => {
     const { formerId } = record as TaskRecord;
     return formerId !== undefined && ids.has(formerId);
@@ -85,7 +85,7 @@ async function isNeeded(store: AnyStore, { record, endedMs }: StoredInstance): P
   if (endedMs === undefined) return true;
   const { parent, continuedAs } = record as SagaRecord;
   const readers = [parent, continuedAs].filter((one) => one !== undefined);
-  const runs = await latestRuns(store, readers, { mailIf: false });
+  const runs = await latestRuns(store, readers, { mailIf: false, omit: 'values' });
   return [...runs.values()].some((run) => run.endedMs === undefined);
 }
 

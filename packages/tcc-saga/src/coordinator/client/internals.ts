@@ -1,6 +1,8 @@
 /** The way from a coordinator, which is all that a client or `quorate` gets, to its parts. */
-import { InvalidOptionError, type Runtime } from '@quorate/runtime';
+import { identifierOption, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import { type Instance, instanceOf } from '../../operations/instance.js';
 import type { SagaSurvey } from '../../operations/survey.js';
+import { joinPages } from '../../stores/pages.js';
 import type { Backend } from '../../stores/saga-stores.js';
 import type { Worker } from '../worker/worker.js';
 import type { LaterBegins } from './later-begins.js';
@@ -38,6 +40,15 @@ export function internalsOf(coordinator: unknown): Internals {
     coordinator,
     'the result of createCoordinator(), or q.coordinator',
   );
+}
+
+/** The part of `Coordinator.status` that needs no input, result or step. */
+export async function briefStatus(
+  coordinator: object,
+  id: string,
+): Promise<Pick<Instance, 'id' | 'definition' | 'taskStatus' | 'endedAt'> | undefined> {
+  const found = await internalsOf(coordinator).observers.brief(identifierOption('id', id));
+  return found && instanceOf({ ...found, record: joinPages(found.record) });
 }
 
 /** The begins of schedules. */

@@ -31,7 +31,7 @@ export function laterBegins(host: BeginHost, queues: TaskQueues): LaterBegins {
   return {
     names: () => definitions.names(),
     async isOpen(id, tx: Transaction) {
-      const [found] = await store.find({ ids: [id], limit: 1, mailIf: false }, tx);
+      const [found] = await store.find({ ids: [id], limit: 1, mailIf: false, omit: 'values' }, tx);
       return found !== undefined && found.endedMs === undefined;
     },
     drop: (name, chooses, tx: Transaction) =>

@@ -2,7 +2,8 @@ import { integerOption, numberOption, optionNames } from '@quorate/runtime';
 import type { ListFilter } from '../contract.js';
 import { type Instance, instanceOf } from '../../operations/instance.js';
 import { labelsOption } from '../../stores/labels.js';
-import { withSteps } from '../../stores/pages.js';
+import { omissionOf } from '../../stores/omissions.js';
+import { withListedSteps } from '../../stores/pages.js';
 import type { AnyStore } from '../../stores/store.js';
 import { isHookRow } from '../../tasks/task-rows.js';
 
@@ -25,12 +26,13 @@ export async function listInstances(store: AnyStore, filter: ListFilter): Promis
   labelsOption(filter.labels);
   // The index of unfinished instances then spares reading those that have ended.
   const isOpen = filter.statuses?.every((status) => !ENDED.includes(status)) === true;
+  const omit = omissionOf(filter);
   const instances: Instance[] = [];
-  for (const found of await store.find({ ...filter, ...(isOpen && { unfinished: true }), limit })) {
+  for (const found of await store.find({ ...filter, ...(isOpen && { unfinished: true }), limit, omit })) {
     if (isHookRow(found)) continue;
-    const whole = await withSteps(store, found).catch(async (error: unknown) => {
+    const whole = await withListedSteps(store, found, omit).catch(async (error: unknown) => {
       // It may have been pruned between the two queries.
-      if ((await store.find({ ids: [found.id], limit: 1 })).length > 0) throw error;
+      if ((await store.find({ ids: [found.id], limit: 1, omit: 'values' })).length > 0) throw error;
     });
     if (whole !== undefined) instances.push(instanceOf(whole));
   }

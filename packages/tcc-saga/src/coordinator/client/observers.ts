@@ -39,9 +39,13 @@ type Reader<T> = (id: string) => Promise<T | undefined>;
 /** See the top of this file. */
 export class Observers {
   readonly runtime: Runtime;
-  /** Reads the run with just this id, the latest run of its loop, and the progress of a run. A run comes without its mail. */
+  /** Reads the run with just this id, without its mail and its input. `brief` may also lack the result. */
   readonly run: Reader<StoredInstance>;
+  readonly brief: Reader<StoredInstance>;
+  /** Reads the latest run of a loop, without its mail. */
   readonly latestRun: Reader<StoredInstance>;
+  readonly latestWithoutInput: Reader<StoredInstance>;
+  /** Reads the progress of a run. */
   readonly progress: Reader<string>;
   /** Reads a run with its mail, if that may hold a cancellation. */
   readonly #runWithCancel: Reader<StoredInstance>;
@@ -54,9 +58,11 @@ export class Observers {
   constructor(options: ObserversOptions) {
     const { store, runtime } = (this.#options = options);
     this.runtime = runtime;
-    this.run = byId(store, { mailIf: false });
-    this.#runWithCancel = byId(store, { mailIf: '"type":"cancel"' });
+    this.run = byId(store, { mailIf: false, omit: 'input' });
+    this.brief = byId(store, { mailIf: false, omit: 'values' });
+    this.#runWithCancel = byId(store, { mailIf: '"type":"cancel"', omit: 'values' });
     this.latestRun = batched((ids) => latestRuns(store, ids, { mailIf: false }));
+    this.latestWithoutInput = batched((ids) => latestRuns(store, ids, { mailIf: false, omit: 'input' }));
     this.progress = batched(async (ids) => store.progress?.read(ids));
   }
 
@@ -162,7 +168,7 @@ export class Observers {
   }
 }
 
-function byId(store: AnyStore, parts: Pick<InstanceFilter, 'mailIf'>): Reader<StoredInstance> {
+function byId(store: AnyStore, parts: Pick<InstanceFilter, 'mailIf' | 'omit'>): Reader<StoredInstance> {
   return batched(
     async (ids) =>
       new Map((await store.find({ ids, limit: ids.length, ...parts })).map((one) => [one.id, one])),

@@ -45,7 +45,13 @@ export function pruner(
 
 async function livingParents(store: AnyStore, old: readonly OldInstance[]): Promise<Set<string>> {
   const parents = [...new Set(old.flatMap(({ record }) => (record as SagaRecord).parent ?? []))];
-  const filter = { ids: parents, unfinished: true, limit: parents.length };
+  const filter = {
+    ids: parents,
+    unfinished: true,
+    limit: parents.length,
+    mailIf: false,
+    omit: 'values',
+  } as const;
   return new Set((parents.length === 0 ? [] : await store.find(filter)).map(({ id }) => id));
 }
 
@@ -64,7 +70,7 @@ async function followLoops(
   const later = new Set(nextOf.values());
   const earliest = [...nextOf].filter(([id]) => !later.has(id));
   const unknown = earliest.flatMap(([id, next]) => (goesOn.has(id) ? [] : [next]));
-  const latest = await latestRuns(store, unknown);
+  const latest = await latestRuns(store, unknown, { mailIf: false, omit: 'values' });
   for (const [first, next] of earliest) {
     const run = latest.get(next);
     const isLiving = goesOn.get(first) ?? (run !== undefined && run.endedMs === undefined);

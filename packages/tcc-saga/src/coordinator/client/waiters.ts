@@ -15,6 +15,7 @@ import type { HeldDefinitions } from '../host/held-definitions.js';
 import type { Worker } from '../worker/worker.js';
 import type { Notifications } from '../messages/notifications.js';
 import { endOf } from '../../operations/instance.js';
+import { omissionOf } from '../../stores/omissions.js';
 import { withSteps } from '../../stores/pages.js';
 import type { AnyStore, StoredInstance } from '../../stores/store.js';
 
@@ -44,6 +45,8 @@ interface Entry {
   /** The next of the short pauses. */
   soon?: Timer;
   warned: boolean;
+  /** Whether any of the calls uses the input in its outcome. */
+  needsInput: boolean;
 }
 
 /** The calls of this process that wait for the end of an instance. One query polls for all of them. */
@@ -78,8 +81,9 @@ export class Waiters {
   /** Resolves when the instance has ended, as far as this process learns it or the poll finds it. */
   async wait(
     id: string,
-    { timeoutMs, signal }: { readonly timeoutMs?: number; readonly signal?: AbortSignal },
+    options: { readonly timeoutMs?: number; readonly signal?: AbortSignal },
   ): Promise<Outcome> {
+    const { timeoutMs, signal } = options;
     const call = deferred<Outcome>();
     // A caller that has given up does not handle the rejection on closing.
     call.promise.catch(() => undefined);
@@ -87,7 +91,9 @@ export class Waiters {
       calls: new Map<Deferred<Outcome>, number>(),
       unwatch: this.#options.notifications.watch(id, () => void this.#pollNow(id)),
       warned: false,
+      needsInput: false,
     };
+    entry.needsInput ||= omissionOf(options) === undefined;
     entry.calls.set(call, this.#count++);
     this.#waiting.set(id, entry);
     const { runtime, pollMs, worker } = this.#options;
@@ -192,7 +198,8 @@ export class Waiters {
 
   async #poll(ids: readonly string[]): Promise<void> {
     const count = this.#count;
-    const found = await this.#options.store.find({ ids, limit: ids.length, mailIf: '"forced"' });
+    const omit = ids.some((id) => this.#waiting.get(id)?.needsInput) ? 'open-input' : 'input';
+    const found = await this.#options.store.find({ ids, limit: ids.length, mailIf: '"forced"', omit });
     const missing = new Set(ids);
     for (const instance of found) {
       missing.delete(instance.id);

@@ -33,6 +33,7 @@ export async function lookAtChildren(
   const latest = await latestRuns(
     host.store,
     begun.map(({ id }) => id),
+    { omit: 'input' },
   );
   const ends: ChildEnd[] = [];
   let missing: Error | undefined;

@@ -31,7 +31,7 @@ interface Walk {
 export async function latestRuns(
   store: AnyStore,
   ids: readonly string[],
-  { tx, mailIf }: { readonly tx?: Transaction | undefined } & Pick<InstanceFilter, 'mailIf'> = {},
+  { tx, mailIf, omit }: { readonly tx?: Transaction | undefined } & Pick<InstanceFilter, 'mailIf' | 'omit'>,
 ): Promise<Map<string, StoredInstance>> {
   const latest = new Map<string, StoredInstance>();
   const read = new Map<string, StoredInstance>();
@@ -41,7 +41,7 @@ export async function latestRuns(
     if (hops === LONG_WALK && tx === undefined) far.push(...walks.map(({ from }) => from));
     const unread = [...new Set(walks.map(({ at }) => at))].filter((id) => !read.has(id));
     if (unread.length > 0)
-      for (const found of await store.find({ ids: unread, limit: unread.length, mailIf }, tx))
+      for (const found of await store.find({ ids: unread, limit: unread.length, mailIf, omit }, tx))
         read.set(found.id, found);
     walks = walks.flatMap(({ from, at, otherwise, hasJumped = false }): Walk[] => {
       const found = read.get(at);
@@ -66,7 +66,7 @@ export async function latestRuns(
 /** Notes a recent run in the first run of its loop. It has no transaction in common with the run, whose lock senders take last. */
 export async function noteRecentRun(store: AnyStore, firstRun: string, recentRun: string): Promise<void> {
   try {
-    const [first] = await store.find({ ids: [firstRun], limit: 1, mailIf: false });
+    const [first] = await store.find({ ids: [firstRun], limit: 1, mailIf: false, omit: 'input' });
     if (first === undefined) return;
     const record: InstanceRecord & Pick<SagaRecord, 'recentRun'> = { ...first.record, recentRun };
     await store.amendEnded(firstRun, record);
@@ -104,6 +104,6 @@ export async function cancelChild(
   if (readMail(mail).some(({ order }) => order?.type === 'cancel')) return;
   const message: StoredMessage = { atMs, by, order: { type: 'cancel' } };
   if (await store.post(undefined, id, JSON.stringify(message), NO_LIMIT)) return;
-  const next = (await latestRuns(store, [id])).get(id);
+  const next = (await latestRuns(store, [id], { omit: 'values' })).get(id);
   if (next !== undefined && next.id !== id) await cancelChild(store, next, by, atMs);
 }

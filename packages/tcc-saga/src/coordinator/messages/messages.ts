@@ -47,9 +47,9 @@ export async function postMessage(
   const limit = isSignal ? MAX_MESSAGES : NO_LIMIT;
   if (check === undefined && (await store.post(tx, id, JSON.stringify(message), limit))) return id;
   for (let tried: string | undefined; ;) {
-    const found = (await latestRuns(store, [tried ?? id], { tx, mailIf: message.key ?? false })).get(
-      tried ?? id,
-    );
+    const found = (
+      await latestRuns(store, [tried ?? id], { tx, mailIf: message.key ?? false, omit: 'values' })
+    ).get(tried ?? id);
     if (found === undefined) throw new SagaNotFoundError(id);
     if (message.key !== undefined && keysIn(readMail(found.mail)).includes(message.key)) {
       await store.confirm?.(tx);
@@ -78,7 +78,7 @@ export async function forceEnd(
   const message: StoredMessage = { atMs: runtime.now(), by, forced: { why } };
   // A call that is repeated after a lost connection finds the saga ended, and does the rest.
   for (let tried: string | undefined; ;) {
-    const found = (await latestRuns(store, [id])).get(id);
+    const found = (await latestRuns(store, [id], { omit: 'values' })).get(id);
     if (found === undefined) throw new SagaNotFoundError(id);
     const isTcc = found.shape === '';
     if (isTcc && !hasConflict(found.record as TccRecord))
@@ -118,7 +118,7 @@ async function cutTies(store: AnyStore, runtime: Runtime, ended: StoredInstance)
   const children = Object.values(steps).flatMap(({ state, child }) =>
     state === 'running' ? (child ?? []) : [],
   );
-  for (const child of (await latestRuns(store, children)).values())
+  for (const child of (await latestRuns(store, children, { omit: 'values' })).values())
     await cancelChild(store, child, ended.id, runtime.now());
 }
 

@@ -94,7 +94,7 @@ export class History {
     { isTask, hadLease }: Refusal,
   ): Promise<Error | 'forced' | undefined> {
     const { id, fence } = this.#instance;
-    const [found] = await store.find({ ids: [id], limit: 1 });
+    const [found] = await store.find({ ids: [id], limit: 1, omit: 'values' });
     const isSame = found !== undefined && isSameInstance(this.#instance, found);
     // Tasks are replaced and deleted all the time.
     if (isTask && !isSame) return undefined;

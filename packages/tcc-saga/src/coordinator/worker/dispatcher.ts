@@ -294,6 +294,7 @@ export class Dispatcher {
         ids: unread.splice(0, IDS_AT_ONCE),
         limit: IDS_AT_ONCE,
         mailIf: false,
+        omit: 'values',
       }))
         if (
           found.endedMs === undefined &&

@@ -194,7 +194,9 @@ export class Shutdown {
     const open = new Set<string>();
     const unread = [...this.#waits].map(({ id }) => id);
     while (unread.length > 0) {
-      for (const found of (await latestRuns(store, unread.splice(0, MAX_IDS), { mailIf: false })).values()) {
+      for (const found of (
+        await latestRuns(store, unread.splice(0, MAX_IDS), { mailIf: false, omit: 'values' })
+      ).values()) {
         if (found.endedMs !== undefined || open.has(found.id)) continue;
         open.add(found.id);
         if (found.shape !== FUNCTION_SHAPE || found.record.task === true) continue;

@@ -1,0 +1,74 @@
+/**
+ * Leaves the user's values out of a read. An input and a result may each have a megabyte, and most calls use neither.
+ *
+ * A result has no column. Once it is large, its step has moved to a page, and the state of a completed task has this form:
+ *
+ * ```text
+ * {"seed":"…","task":true,"tries":1  ,"result":{"output":…},"read":0  ,"pages":1,"recent":[]}
+ *              kept                              left out                      kept
+ * ```
+ *
+ * The server cuts it as text, because MongoDB cannot parse JSON, and the others refuse some of it, such as a NUL or a deep nesting.
+ * A state of another form stays whole. Never store a record that was read without its result.
+ */
+import type { Dialect } from '@quorate/sql';
+
+/**
+ * The parts that a store may leave out. An `input` that is left out is undefined. A store of 1.2.0 gives everything.
+ * - `open-input`: the input, unless the instance has ended.
+ * - `input`: every input.
+ * - `values`: every input, and large results.
+ */
+export type Omission = 'open-input' | 'input' | 'values';
+
+/** The texts by which a server finds a result. Of a user's objects, only the `published` state of a saga can come before it. */
+export const RESULT_MARKS = {
+  result: ',"result":{"output":',
+  published: '"published":{',
+  pages: ',"pages":',
+  end: ',"recent":[]}',
+  /** Enough for `pages`, six digits and `end`. */
+  tailLength: 28,
+} as const;
+
+/** A registered symbol, because the caller may have another copy of this package. */
+const WITHOUT_VALUES = Symbol.for('@quorate/tcc-saga#withoutValues');
+
+/** Marks the filter of a list or a survey, whose caller uses no input and no result. A wait with such options gets no input. */
+export function withoutValues<const Filter extends object>(filter: Filter): Filter {
+  return { ...filter, [WITHOUT_VALUES]: true };
+}
+
+/** Reads the mark of {@link withoutValues}. */
+export function omissionOf(filter: object): 'values' | undefined {
+  return WITHOUT_VALUES in filter ? 'values' : undefined;
+}
+
+/** The SQL for the columns `input` and `state` as text. */
+export function valueColumns(dialect: Dialect, omit: Omission | undefined): string {
+  const [cast, ended] = dialect === 'postgres' ? ['::text', 'ended_at'] : ['', 'ended_ms'];
+  const ofEnded = omit === 'open-input' ? `case when ${ended} is not null then input${cast} end` : 'null';
+  const input = omit === undefined ? `input${cast}` : ofEnded;
+  return `${input} as input, ${omit === 'values' ? stateWithoutResult(dialect) : `state${cast}`} as state`;
+}
+
+/** The SQL for the column `state` without a large result. */
+export function stateWithoutResult(dialect: Dialect): string {
+  const { result, published, pages, end, tailLength } = RESULT_MARKS;
+  const find = (text: string, mark: string): string =>
+    `${dialect === 'postgres' ? 'strpos' : 'instr'}(${text}, '${mark}')`;
+  const tail = dialect === 'sqlite' ? `substr(state, -${tailLength})` : `right(state, ${tailLength})`;
+  const start = find('state', result);
+  const kept = [`substr(state, 1, ${start} - 1)`, `substr(${tail}, ${find(tail, pages)})`] as const;
+  const cut = `case when status = 'completed' and ${tail} like '%${pages}%${end}' and ${start} > 0 and ${find(kept[0], published)} = 0
+    then ${dialect === 'mysql' ? `concat(${kept.join(', ')})` : kept.join(' || ')} else state end`;
+  // Without the offset, PostgreSQL would decompress the column for each mention.
+  return dialect === 'postgres'
+    ? `(select ${cut} from (select state::text as state offset 0) as whole)`
+    : cut;
+}
+
+/** An input from its column, which is null if it was left out. */
+export function parsedInput(text: string | null): unknown {
+  return text === null ? undefined : JSON.parse(text);
+}
