@@ -28,9 +28,6 @@ const CANDIDATES = `case when coalesce(rank, 1) = 1 then (
     lateral (select ${candidateColumns('postgres')} from saga_instance where id = next_id and queued is distinct from 1 limit 1) candidate
 ) end`;
 
-/** A call of the claim's function, which always returns a row. The first row of `sampling` has the candidates for `Starvation`. */
-export type ClaimCall = Readonly<Record<'plain' | 'sampling', string>>;
-
 /** The function knows no notes, so it claims nothing while a lease is extended, or a row was backdated since the time in `$9`. */
 const claimOf = (limit: string): string => `(
     select count(*) filter (where owner = '${ANY_LEASE}' or expires_at <> $9::bigint)::int as notes,
@@ -39,22 +36,22 @@ const claimOf = (limit: string): string => `(
   ) notes
   left join saga_instance_claim($1, $2, $3, case when notes = 0 then ${limit} else 0 end, $5, $6, $7, $8, ${HISTORY_SQL.postgres}) claimed on true`;
 
-const callOf = (template: string): ClaimCall => ({
-  plain: fillSlots(template, { candidates: 'null' }),
-  sampling: fillSlots(template, { candidates: CANDIDATES }),
-});
+const callWith = (candidates: string): string =>
+  `with due as (select * from ${claimOf('$4::integer')}) select *, ${candidates} as candidates from due`;
 
-export const CLAIM_CALL: ClaimCall = callOf(
-  `with due as (select * from ${claimOf('$4::integer')}) select *, {candidates} as candidates from due`,
-);
+/** The claim through its function. It always returns a row, which tells of the notes. */
+export const CLAIM_CALL: string = callWith('null');
+
+/** Like {@link CLAIM_CALL}. Its first row also has the candidates for `Starvation`. */
+export const CLAIM_CALL_WITH_CANDIDATES: string = callWith(CANDIDATES);
 
 /**
  * `Store.endAndClaim`. The claim's limit comes from the ends, so they are written first. Both functions skip locked rows, so the
- * statement takes part in no deadlock over them.
+ * statement takes part in no deadlock over them. It reads no candidates, because a poll comes with each sweep for expired leases.
  */
-export const END_AND_CLAIM: ClaimCall = callOf(`select *, {candidates} as candidates
+export const END_AND_CLAIM: string = `select *
   from (
     select string_agg(at::text, ',') as stored, count(*) filter (where at <= $4::integer)::int as freed
     from ${storeFunction(10)} where locked = 0
   ) ends
-  cross join ${claimOf('freed')}`);
+  cross join ${claimOf('freed')}`;

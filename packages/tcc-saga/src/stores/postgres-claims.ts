@@ -5,7 +5,7 @@ import { type SqlDatabase, sqlStateOf } from '@quorate/sql';
 import { optionalRoutine, withSchema } from '@quorate/sql/internal';
 import {
   CLAIM_CALL,
-  type ClaimCall,
+  CLAIM_CALL_WITH_CANDIDATES,
   claimStatement,
   type DueRows,
   END_AND_CLAIM,
@@ -57,10 +57,9 @@ interface ClaimedRow extends InstanceRow {
 type CallRow = (ClaimedRow | { readonly id: null }) & {
   readonly notes: Numeric;
   readonly backdated_ms: Numeric | null;
-  readonly candidates: string | null;
-  /** From `END_AND_CLAIM`: the positions of the ends that are stored, and the limit of its claim. */
+  readonly candidates?: string | null;
+  /** From `END_AND_CLAIM`: the positions of the ends that are stored. */
   readonly stored?: string | null;
-  readonly freed?: Numeric;
 };
 
 /** The arguments of a claim. */
@@ -74,6 +73,8 @@ interface Terms {
 
 /** After their common statement has failed, ends and claims are sent apart for this long. */
 const APART_MS = 10_000;
+/** A backlog is read in order, and passing a few dead entries costs less than a statement that moves the starts. */
+const REFILLS_PER_MOVE = 64;
 
 /** See the top of this file. */
 export class PostgresClaims {
@@ -118,10 +119,9 @@ export class PostgresClaims {
 
   readonly endAndClaim: Required<Store>['endAndClaim'] = async (ends, claim) => {
     if (this.#runtime.monotonic() < this.#apartUntil) return { stored: [], claimed: [] };
-    const sampled = this.#starvation.toSample(claim.definitions);
     let answer: readonly CallRow[];
     try {
-      answer = await this.#call(END_AND_CLAIM, { ...claim, retries: true }, sampled, storeValues(ends));
+      answer = await this.#call(END_AND_CLAIM, { ...claim, retries: true }, storeValues(ends));
     } catch (error) {
       this.#apartUntil = this.#runtime.monotonic() + APART_MS;
       if (sqlStateOf(error) === undefined || isOutage(error)) throw error;
@@ -129,9 +129,7 @@ export class PostgresClaims {
       return { stored: [], claimed: [] };
     }
     const [[first], rows] = [answer, answer.filter((row) => row.id !== null)];
-    if (Number(first?.notes) === 0)
-      await this.#starvation.sample(sampled, candidatesIn(answer), rows, Number(first?.freed));
-    this.starts.claimed(rows.length);
+    this.starts.claimed(rows.length / REFILLS_PER_MOVE);
     return {
       stored: first?.stored?.split(',').flatMap((at) => ends[Number(at) - 1] ?? []) ?? [],
       claimed: claimedOf(rows),
@@ -140,8 +138,8 @@ export class PostgresClaims {
 
   async #scan(terms: Terms): Promise<readonly ClaimedRow[]> {
     const sampled = this.#starvation.toSample(terms.definitions);
-    const answer =
-      (await withNotes(() => this.#ifMigrated(() => this.#call(CLAIM_CALL, terms, sampled)))) ?? [];
+    const call = sampled.length === 0 ? CLAIM_CALL : CLAIM_CALL_WITH_CANDIDATES;
+    const answer = (await withNotes(() => this.#ifMigrated(() => this.#call(call, terms)))) ?? [];
     const rows =
       Number(answer[0]?.notes) === 0
         ? answer.filter((row) => row.id !== null)
@@ -150,14 +148,9 @@ export class PostgresClaims {
     return rows.length === 0 && (await this.starts.hasMissedRows()) ? this.#scan(terms) : rows;
   }
 
-  async #call(
-    call: ClaimCall,
-    terms: Terms,
-    sampled: readonly string[],
-    more: readonly unknown[] = [],
-  ): Promise<readonly CallRow[]> {
+  async #call(text: string, terms: Terms, more: readonly unknown[] = []): Promise<readonly CallRow[]> {
     const lists = [...this.starts.beginScan(terms.definitions), this.#backdatedMs, ...more];
-    const answer = await this.#send<CallRow>(sampled.length === 0 ? call.plain : call.sampling, terms, lists);
+    const answer = await this.#send<CallRow>(text, terms, lists);
     const backdatedMs = Number(answer[0]?.backdated_ms ?? this.#backdatedMs);
     // A backdated row may lie before the start of its lane.
     if (backdatedMs !== this.#backdatedMs) this.starts.forget();
