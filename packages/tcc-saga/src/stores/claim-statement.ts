@@ -29,15 +29,21 @@ const CANDIDATES = `case when coalesce(rank, 1) = 1 then (
 ) end`;
 
 /** The function knows no notes, so it claims nothing while a lease is extended, or a row was backdated since the time in `$9`. */
-const claimOf = (limit: string): string => `(
-    select count(*) filter (where owner = '${ANY_LEASE}' or expires_at <> $9::bigint)::int as notes,
-      (max(expires_at) filter (where owner = '${BACKDATED}'))::float8 as backdated_ms
-    from saga_instance_worker where owner in ('${ANY_LEASE}', '${BACKDATED}') and expires_at > ${NOW_MS.postgres}
-  ) notes
-  left join saga_instance_claim($1, $2, $3, case when notes = 0 then ${limit} else 0 end, $5, $6, $7, $8, ${HISTORY_SQL.postgres}) claimed on true`;
+const NOTES = `saga_instance_worker where owner in ('${ANY_LEASE}', '${BACKDATED}') and expires_at > ${NOW_MS.postgres}`;
+const STOPS_CLAIM = `(owner = '${ANY_LEASE}' or expires_at <> $9::bigint)`;
 
-const callWith = (candidates: string): string =>
-  `with due as (select * from ${claimOf('$4::integer')}) select *, ${candidates} as candidates from due`;
+const claimFunction = (limit: string): string =>
+  `saga_instance_claim($1, $2, $3, ${limit}, $5, $6, $7, $8, ${HISTORY_SQL.postgres})`;
+
+const callWith = (candidates: string): string => `with due as (
+  select claimed.*, notes.*
+  from (
+    select count(*) filter (where ${STOPS_CLAIM})::int as notes,
+      (max(expires_at) filter (where owner = '${BACKDATED}'))::float8 as backdated_ms
+    from ${NOTES}
+  ) notes
+  left join ${claimFunction('case when notes = 0 then $4::integer else 0 end')} claimed on true
+) select *, ${candidates} as candidates from due`;
 
 /** The claim through its function. It always returns a row, which tells of the notes. */
 export const CLAIM_CALL: string = callWith('null');
@@ -46,12 +52,12 @@ export const CLAIM_CALL: string = callWith('null');
 export const CLAIM_CALL_WITH_CANDIDATES: string = callWith(CANDIDATES);
 
 /**
- * `Store.endAndClaim`. The claim's limit comes from the ends, so they are written first. Both functions skip locked rows, so the
- * statement takes part in no deadlock over them. It reads no candidates, because a poll comes with each sweep for expired leases.
+ * `Store.endAndClaim`, where `$4` is the number of ends that claim nothing. The claim's limit comes from the ends, so they are written
+ * first. Both functions skip locked rows, so the statement takes part in no deadlock over them. It leaves notes and candidates to the
+ * polls, of which one comes with each sweep for expired leases.
  */
-export const END_AND_CLAIM: string = `select *
-  from (
-    select string_agg(at::text, ',') as stored, count(*) filter (where at <= $4::integer)::int as freed
-    from ${storeFunction(10)} where locked = 0
-  ) ends
-  cross join ${claimOf('freed')}`;
+export const END_AND_CLAIM = `select array_to_string(stored, ',') as stored, claimed.*
+  from (select array(select at from ${storeFunction(10)} where locked = 0) as stored offset 0) ends
+  left join ${claimFunction(
+    `case when exists (select from ${NOTES} and ${STOPS_CLAIM}) then 0 else greatest(0, cardinality(stored) - $4::integer) end`,
+  )} claimed on true`;

@@ -57,10 +57,11 @@ interface ClaimedRow extends InstanceRow {
 type CallRow = (ClaimedRow | { readonly id: null }) & {
   readonly notes: Numeric;
   readonly backdated_ms: Numeric | null;
-  readonly candidates?: string | null;
-  /** From `END_AND_CLAIM`: the positions of the ends that are stored. */
-  readonly stored?: string | null;
+  readonly candidates: string | null;
 };
+
+/** A row of `END_AND_CLAIM`, with the positions of the ends that are stored. */
+type EndRow = (ClaimedRow | { readonly id: null }) & { readonly stored: string };
 
 /** The arguments of a claim. */
 interface Terms {
@@ -119,9 +120,11 @@ export class PostgresClaims {
 
   readonly endAndClaim: Required<Store>['endAndClaim'] = async (ends, claim) => {
     if (this.#runtime.monotonic() < this.#apartUntil) return { stored: [], claimed: [] };
-    let answer: readonly CallRow[];
+    const terms = { ...claim, limit: ends.length - claim.limit, retries: true };
+    const lists = [...this.starts.beginScan(claim.definitions), this.#backdatedMs, ...storeValues(ends)];
+    let answer: readonly EndRow[];
     try {
-      answer = await this.#call(END_AND_CLAIM, { ...claim, retries: true }, storeValues(ends));
+      answer = await this.#send(END_AND_CLAIM, terms, lists);
     } catch (error) {
       this.#apartUntil = this.#runtime.monotonic() + APART_MS;
       if (sqlStateOf(error) === undefined || isOutage(error)) throw error;
@@ -131,7 +134,7 @@ export class PostgresClaims {
     const [[first], rows] = [answer, answer.filter((row) => row.id !== null)];
     this.starts.claimed(rows.length / REFILLS_PER_MOVE);
     return {
-      stored: first?.stored?.split(',').flatMap((at) => ends[Number(at) - 1] ?? []) ?? [],
+      stored: first?.stored.split(',').flatMap((at) => ends[Number(at) - 1] ?? []) ?? [],
       claimed: claimedOf(rows),
     };
   };
@@ -148,8 +151,8 @@ export class PostgresClaims {
     return rows.length === 0 && (await this.starts.hasMissedRows()) ? this.#scan(terms) : rows;
   }
 
-  async #call(text: string, terms: Terms, more: readonly unknown[] = []): Promise<readonly CallRow[]> {
-    const lists = [...this.starts.beginScan(terms.definitions), this.#backdatedMs, ...more];
+  async #call(text: string, terms: Terms): Promise<readonly CallRow[]> {
+    const lists = [...this.starts.beginScan(terms.definitions), this.#backdatedMs];
     const answer = await this.#send<CallRow>(text, terms, lists);
     const backdatedMs = Number(answer[0]?.backdated_ms ?? this.#backdatedMs);
     // A backdated row may lie before the start of its lane.

@@ -312,7 +312,7 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
     ids?: readonly string[],
   ): Promise<ClaimedInstance[]>;
   /**
-   * Writes the ends of completed tasks, and in the same commit claims one instance for each of the first `limit` ends that is stored.
+   * Writes the ends of completed tasks, and in the same commit claims up to `limit` instances, less one for each end that is not stored.
    * An end that is not `stored` has had no effect, and `store` finds out why. If it rejects, all of that may have been committed.
    */
   readonly endAndClaim?: (

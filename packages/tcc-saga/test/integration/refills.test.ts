@@ -5,6 +5,7 @@ import type { SqlResult } from '@quorate/sql';
 import { createCoordinator, defineTask, taskClient } from '@quorate/tcc-saga';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { PostgresClaims } from '../../src/stores/postgres-claims.js';
+import { ANY_LEASE, writeNotes } from '../../src/stores/sql-notes.js';
 import { CountingDatabase, deferred, sagaDatabase, uniqueId } from './support.js';
 
 const database = await sagaDatabase();
@@ -151,6 +152,17 @@ it('passes no slot on while a function runs past its time limit', async () => {
   expect(on.ran).toEqual([0, 1, 2]);
   returned.resolve();
   await on.completes(5);
+});
+
+it('leaves the claim to a poll while a note extends a lease', async () => {
+  const on = await backlog({ during: () => writeNotes(database.db, [ANY_LEASE], 600_000) });
+  onTestFinished(
+    async () =>
+      void (await database.db.query('delete from saga_instance_worker where owner = $1', [ANY_LEASE])),
+  );
+  await on.worker.start();
+  await on.completes(5);
+  expect(on).toMatchObject({ ran: [0, 1, 2, 3, 4, 5], refilled: [1, 2], errors: [] });
 });
 
 it('stores the end alone if the claim fails', async () => {

@@ -79,7 +79,7 @@ export class Refills {
     const { store, runtime, definitions, owner, leaseMs } = this.#host;
     const name = ends[0]?.name ?? '';
     const own = this.#mayRefill(name) ? ends.filter((end) => end.name === name) : [];
-    const rows = [...new Set([...own, ...ends])].map(({ row }) => row);
+    const rows = ends.map(({ row }) => row);
     const claim = { owner, leaseMs, definitions: definitions.versionsOf(name), limit: own.length };
     const sentAt = runtime.monotonic();
     let freed: readonly End[] = [];
