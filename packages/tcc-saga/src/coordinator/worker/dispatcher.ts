@@ -105,7 +105,7 @@ export class Dispatcher {
     if (!claims.full.has(name) && !this.#busy.has(name)) return false;
     return (
       lenders.size === 0 &&
-      !this.#sweeps.isDue([name]) &&
+      this.#sweeps.isRecent(name) &&
       claims.keepsSlot(name, () => idle.toPoll(definitions.names()))
     );
   }

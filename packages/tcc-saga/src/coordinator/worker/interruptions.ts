@@ -66,6 +66,11 @@ export class LeaseSweeps {
     return names.some((name) => !this.#exempt.has(name) && (this.#sweeps.get(name)?.nextAt ?? now) <= now);
   }
 
+  /** Whether the last sweep of this definition still counts. */
+  isRecent(name: string): boolean {
+    return this.#host.runtime.monotonic() < (this.#sweeps.get(name)?.nextAt ?? -Infinity);
+  }
+
   async sweep(definitions: readonly Versioned[]): Promise<void> {
     const { runtime, store } = this.#host;
     const [at, names] = [runtime.monotonic(), definitions.map(({ name }) => name)];
