@@ -7,7 +7,9 @@ it.each(Object.entries(stores).filter(([kind]) => kind !== 'memory'))(
   'a poll on %s sends no statement for each empty queue with a limit',
   async (_, open) => {
     const { db, close } = await open();
-    onTestFinished(async () => void (await close()));
+    onTestFinished(async () => {
+      await close();
+    });
     const query = vi.spyOn(db as SqlDatabase<Dialect>, 'query');
     const statements: number[] = [];
     for (const length of [4, 40]) {

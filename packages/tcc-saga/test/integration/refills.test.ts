@@ -63,7 +63,9 @@ async function backlog({ task = { localConcurrency: 1 }, total, during, atEnd = 
     onError: (error) => errors.push(error),
   });
   const web = createCoordinator({ db: database.db, definitions: [job, other] });
-  onTestFinished(async () => void (await Promise.all([worker.close({ drainMs: 0 }), web.close()])));
+  onTestFinished(async () => {
+    await Promise.all([worker.close({ drainMs: 0 }), web.close()]);
+  });
   const tasks = taskClient(web, job);
   await tasks.beginMany([0, 1, 2, 3, 4, 5].map((input) => ({ id: idOf(input), input })));
   const statuses = async () => (await tasks.list()).map(({ status }) => status);
@@ -156,10 +158,9 @@ it('passes no slot on while a function runs past its time limit', async () => {
 
 it('leaves the claim to a poll while a note extends a lease', async () => {
   const on = await backlog({ during: () => writeNotes(database.db, [ANY_LEASE], 600_000) });
-  onTestFinished(
-    async () =>
-      void (await database.db.query('delete from saga_instance_worker where owner = $1', [ANY_LEASE])),
-  );
+  onTestFinished(async () => {
+    await database.db.query('delete from saga_instance_worker where owner = $1', [ANY_LEASE]);
+  });
   await on.worker.start();
   await on.completes(5);
   expect(on).toMatchObject({ ran: [0, 1, 2, 3, 4, 5], refilled: [1, 2], errors: [] });

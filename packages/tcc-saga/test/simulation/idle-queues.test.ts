@@ -9,9 +9,9 @@ async function beside(count: number, options: object, workerOptions: object) {
   const memory = memoryStore({ runtime });
   const db = memory.behind((_what, access) => sleep(runtime, 2).then(access));
   const ran = { busy: 0, idle: 0 };
-  const busy = defineTask('busy', () => void ran.busy++, { localConcurrency: 1 });
+  const busy = defineTask('busy', () => ran.busy++, { localConcurrency: 1 });
   const idle = Array.from({ length: count }, (_, at) =>
-    defineTask(`idle-${String(at)}`, () => void ran.idle++, options),
+    defineTask(`idle-${String(at)}`, () => ran.idle++, options),
   );
   const definitions = [busy, ...idle];
   const web = createCoordinator({ db: memory, runtime, definitions });
