@@ -267,6 +267,7 @@ export class LimitedTopics<T extends object> {
       Math.min(...topic.limits.flatMap(({ key, limit }) => ((key !== undefined) === isKeyed ? limit : [])));
     const most = Math.max(1, Math.min(MAX_PERMITS, maxInFlight - inFlight.messages, lowest(false)));
     const permits = Math.min(most, room);
+    const wasCrowded = reader.isCrowded;
     const candidates = await reader.read({
       holds,
       busyKeys: new Set(inFlight.keyHashes({ only: [lane.topic], without: [] })),
@@ -276,8 +277,8 @@ export class LimitedTopics<T extends object> {
     });
     const found = (await search).get(lane.topic) ?? [];
     signal.throwIfAborted();
-    // A partition that the page has left out may have a more urgent message.
-    if (found.some((hold) => !known.includes(hold))) {
+    // The backlog has ended, or a partition that the page has left out may have a more urgent message.
+    if (!wasCrowded && (found.length === 0 || found.some((hold) => !known.includes(hold)))) {
       reader.hurry({ fromStart: false });
       return true;
     }
