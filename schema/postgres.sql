@@ -428,10 +428,13 @@ create table saga_instance (
   limit_key text,
   nudged smallint not null default 0,
   priority smallint not null default 0,
+  aside_key text collate "C",
+  aside_fence bigint,
   constraint saga_instance_dedupe UNIQUE (definition, dedupe_key),
   constraint saga_instance_pkey PRIMARY KEY (id),
   constraint saga_instance_status_check CHECK (status = ANY (ARRAY['trying'::text, 'confirming'::text, 'cancelling'::text, 'confirmed'::text, 'cancelled'::text, 'running'::text, 'compensating'::text, 'stuck'::text, 'completed'::text, 'compensated'::text]))
 );
+CREATE INDEX saga_instance_aside ON saga_instance USING btree (aside_key, priority DESC, created_at) WHERE aside_fence = fence;
 CREATE INDEX saga_instance_due ON saga_instance USING btree (next_run_at) WHERE ended_at IS NULL;
 CREATE INDEX saga_instance_ended ON saga_instance USING btree (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX saga_instance_history ON saga_instance USING btree (definition, COALESCE(reason, ''::text), created_at, id) WHERE ended_at IS NOT NULL;

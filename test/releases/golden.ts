@@ -33,6 +33,7 @@ import { sagaRaceStores } from './stores/saga-races.js';
 import { sagaStateStores } from './stores/saga-state.js';
 import { deletedTaskStores } from './stores/deleted-tasks.js';
 import { taskChangeStores } from './stores/task-changes.js';
+import { taskLineStores } from './stores/task-lines.js';
 import { taskQueueStores } from './stores/task-queues.js';
 import { taskWaitStores } from './stores/task-waits.js';
 import { sagaStores } from './stores/sagas.js';
@@ -77,6 +78,7 @@ const STORES = [
   taskQueueStores,
   taskChangeStores,
   taskWaitStores,
+  taskLineStores,
   sagaStores,
   scheduleStores,
   schemaStores,

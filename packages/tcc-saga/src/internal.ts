@@ -13,6 +13,15 @@ export {
   type WaitingChange,
 } from './stores/backlog.js';
 export { type Census, type InstanceGroup, waitMark } from './stores/census.js';
+export {
+  ASIDE_MS,
+  firstInLine,
+  type Front,
+  type Joiner,
+  type Lines,
+  MAX_LINES,
+  stateEnd,
+} from './stores/lines.js';
 export * from './stores/mail-lines.js';
 export { type Omission, omissionOf, parsedInput, RESULT_MARKS, withoutValues } from './stores/omissions.js';
 export * from './stores/positions.js';

@@ -92,6 +92,16 @@ export const tccSagaSchema: MigrationSet = {
       name: 'claims with a kept plan',
       sql: { postgres: sql['saga-12.postgres'], mysql: 'do 0', sqlite: 'select 1' },
     },
+    {
+      id: 13,
+      name: 'lines of tasks whose key is full',
+      sql: { postgres: sql['saga-13.postgres'], mysql: sql['saga-13.mysql'], sqlite: sql['saga-13.sqlite'] },
+    },
+    {
+      id: 14,
+      name: 'index of the lines',
+      sql: { postgres: sql['saga-14.postgres'], mysql: sql['saga-14.mysql'], sqlite: sql['saga-14.sqlite'] },
+    },
   ],
 };
 

@@ -284,6 +284,58 @@ where ($1::text[] is null or id = any ($1::text[]))
 {conditions}
 order by created_at, id
 limit $8`,
+  'line-join': `-- See \`Lines.join\`. The lateral finds each row by its primary key, whatever the statistics say.
+with free as materialized (
+  select u.id, u.line
+  from unnest($1::text[], $2::bigint[], $3::text[], $4::integer[], $5::text[]) as u (id, fence, mark, mail_count, line),
+    lateral (
+      select from saga_instance s
+      where s.id = u.id and coalesce(
+        s.fence = u.fence and s.mail_count = u.mail_count and s.lease_owner is not distinct from $6::text
+        and s.ended_at is null and strpos(s.state::text, u.mark) > 0,
+        false
+      )
+      for no key update skip locked
+    ) locked
+), lines as (
+  select jsonb_object_agg(id, line) as by_id from free
+)
+update saga_instance
+set aside_key = (select by_id from lines) ->> id, {changes}
+where id = any (array(select id from free))
+returning id`,
+  'line-wake': `-- See \`Lines.wake\`. A task that a caller's transaction holds cannot start yet, so it is woken but not counted.
+with fronts as materialized (
+  select u.at, cardinality(front.ids) as waiting, front.ids,
+    array(
+      select c.id
+      from unnest(front.ids) as c (id),
+        lateral (select from saga_instance s where s.id = c.id and coalesce(aside_fence = fence, false) for update skip locked) locked
+      limit u.wanted
+    ) as heads,
+    array(
+      select c.id
+      from unnest(front.ids[:u.wanted]) as c (id),
+        lateral (select from saga_instance s where s.id = c.id and coalesce(aside_fence = fence, false) for no key update skip locked) locked
+    ) as firsts
+  from unnest($1::text[], $2::integer[]) with ordinality as u (line, wanted, at),
+    lateral (
+      select array(
+        select id from saga_instance where aside_key = u.line and aside_fence = fence
+        order by priority desc, created_at limit u.wanted + $3::integer
+      ) as ids
+      offset 0
+    ) front
+), chosen as (
+  select array(select id from fronts, unnest(ids) with ordinality as c (id, rank) where id = any (heads || firsts) order by rank desc) as ids
+), woken as (
+  update saga_instance
+  set state = {woken},
+    next_run_at = least(next_run_at, statement_timestamp() - array_position((select ids from chosen), id) * interval '1 microsecond')
+  where id = any ((select ids from chosen)::text[]) and not {isWoken}
+  returning id
+)
+select waiting, to_json(heads)::text as heads, (heads && array(select id from woken))::integer as has_woken from fronts order by at`,
   'nudge': `-- If a coordinator works on it, the mark ends its next pause before it begins.
 update saga_instance
 set nudged = 1,
@@ -593,6 +645,17 @@ returning array_position((select ids from due), s.id) as rank,
   date_part('epoch', s.deadline_at - clock_timestamp()) * 1000 as remaining_ms;
 end
 $$`,
+  'saga-13.mysql': `-- As in PostgreSQL; see there.
+alter table saga_instance add column aside_key varbinary(700), add column aside_fence bigint`,
+  'saga-13.postgres': `-- The line in which a task waits for the limits of its key. It stands there while aside_fence equals its fence.
+alter table saga_instance add column aside_key text collate "C", add column aside_fence bigint`,
+  'saga-13.sqlite': `-- As in PostgreSQL; see there.
+alter table saga_instance add column aside_key text;
+
+alter table saga_instance add column aside_fence integer`,
+  'saga-14.mysql': `create index /*M! if not exists */ saga_instance_aside on saga_instance (aside_key, priority, created_ms, seq)`,
+  'saga-14.postgres': `create index saga_instance_aside on saga_instance (aside_key, priority desc, created_at) where aside_fence = fence`,
+  'saga-14.sqlite': `create index saga_instance_aside on saga_instance (aside_key, priority desc, created_ms) where aside_fence = fence`,
   'saga-2.mysql': `-- As in PostgreSQL; see there.
 alter table saga_instance
   add column queued smallint,

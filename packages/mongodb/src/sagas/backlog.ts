@@ -10,11 +10,11 @@ import type { Document } from 'mongodb';
 import { NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
 import { admit } from './admission.js';
-import { marked, several } from './documents.js';
+import { marked, several, STARTED_DEADLINE } from './documents.js';
+import { lines } from './lines.js';
 import { positions } from './positions.js';
 
 const UNHELD = { owner: { $exists: false } };
-const STARTED_DEADLINE = { $ifNull: ['$deadlineMs', { $add: [NOW_MS, '$limitMs'] }] };
 
 const KINDS: Readonly<Record<DueKind, Document>> = {
   queued: { ...UNHELD, queued: 1, mailCount: 0, reason: null, $expr: { $gt: [STARTED_DEADLINE, NOW_MS] } },
@@ -45,6 +45,7 @@ const CHANGES: Readonly<Record<WaitingChange, Document>> = {
 /** `Store.backlog`. */
 export function backlog(access: Access): Backlog {
   return {
+    lines: lines(access),
     positions: positions(access),
     admit: (definition, limits) => admit(access, definition, limits),
     async due({ name, version }, kind, limit) {

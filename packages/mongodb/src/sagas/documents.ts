@@ -13,7 +13,7 @@ import {
 } from '@quorate/tcc-saga/internal';
 import type { Document } from 'mongodb';
 import type { CollectionSet } from '../collections.js';
-import { literal } from '../expressions.js';
+import { literal, NOW_MS } from '../expressions.js';
 
 export const SAGAS = 'quorate_saga';
 export const KEYS = 'quorate_saga_key';
@@ -24,7 +24,7 @@ const OPEN = { open: true };
 /** The collections of a coordinator. */
 export const SAGA_COLLECTIONS: CollectionSet = {
   name: 'quorate_saga',
-  version: 4,
+  version: 5,
   collections: [
     {
       name: SAGAS,
@@ -45,6 +45,11 @@ export const SAGA_COLLECTIONS: CollectionSet = {
           name: 'turn',
           key: { definition: 1, priority: 1, limitKey: 1, createdMs: 1 },
           partialFilterExpression: { ...OPEN, queued: 1 },
+        },
+        {
+          name: 'aside',
+          key: { asideKey: 1, asidePriority: -1, createdMs: 1 },
+          partialFilterExpression: { asideKey: { $gt: '' } },
         },
         { name: 'open', key: { open: 1, createdMs: 1, _id: 1 }, partialFilterExpression: OPEN },
         { name: 'open_ids', key: { definition: 1, _id: 1 }, partialFilterExpression: OPEN },
@@ -125,6 +130,10 @@ export interface SagaDocument {
   held?: true;
   queued?: 0 | 1;
   limitKey?: string;
+  asideKey?: string;
+  asideFence?: number;
+  /** The priority again, with 0 for normal, so that an index can sort by it. */
+  asidePriority?: number;
   hasPages?: true;
   createdMs: number;
   endedMs?: number;
@@ -154,6 +163,9 @@ export const SHOWN_STATUS = {
     '$status',
   ],
 };
+
+/** A saga's deadline, as an expression. One that has not started yet starts now. */
+export const STARTED_DEADLINE = { $ifNull: ['$deadlineMs', { $add: [NOW_MS, '$limitMs'] }] };
 
 /** Selects the sagas of a priority. */
 export function withPriority(priority: number): Document {

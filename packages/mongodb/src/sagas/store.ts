@@ -95,7 +95,14 @@ export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
     },
     erase: (id, record, mail) =>
       access.transaction(async (session) => {
-        const bare = { input: 'null', state: stateOf(record), mail, error: undefined, limitKey: undefined };
+        const bare = {
+          input: 'null',
+          state: stateOf(record),
+          mail,
+          error: undefined,
+          limitKey: undefined,
+          asideKey: undefined,
+        };
         const isEnded = await access.update(
           session,
           { ...one(id), open: { $exists: false } },

@@ -153,8 +153,9 @@ class TccCoordinator implements Coordinator<Transaction> {
     const mayListen = (options.pollMs ?? options.sleepAfterMs) === undefined;
     const buckets = backend.buckets?.(limits, signal);
     this.#rateLimits = new RateLimits(buckets, runtime, leaseMs, report);
+    const ownStore = backend.store(limits, signal);
     this.#taskLimits = new TaskLimits({
-      ...{ runtime, leaseMs, report },
+      ...{ runtime, owner, leaseMs, report, store: ownStore },
       buckets: buckets ?? backend.taskBuckets?.(),
       limitsSteps: buckets !== undefined,
       definitions: this.#definitions,
@@ -166,7 +167,7 @@ class TccCoordinator implements Coordinator<Transaction> {
       definitions: this.#definitions,
       notifications: this.#notifications,
       failures: new Failures(owner, report, health, this.#definitions),
-      store: backend.store(limits, signal),
+      store: ownStore,
     };
     this.#observers = new Observers({
       ...common,

@@ -1,4 +1,5 @@
 /** The part of a store that lets a worker leave work unclaimed while it may not start. */
+import type { Lines } from './lines.js';
 import type { Positions } from './positions.js';
 import type { Identity } from './identity.js';
 
@@ -26,7 +27,7 @@ export type DueKind = 'queued' | 'admitted' | 'ending' | 'untimed';
  *
  * - `park`: if it is still `queued`, its deadline starts, and it is not due before that or `QUEUED_MS`;
  * - `start-deadline`: if it is still due, its deadline starts, as it would with its first claim;
- * - `wake`: it is due. Only a coordinator or a store of 1.2.0 needs this in place of `Backlog.wake`.
+ * - `wake`: it is due. Only a coordinator of 1.2.0 needs this in place of `Backlog.wake`.
  */
 export type WaitingChange = 'park' | 'start-deadline' | 'wake';
 
@@ -44,6 +45,8 @@ export interface Backlog {
   readonly positions?: Positions;
   /** The names of those definitions that may have an instance that is due, or that waits under a `limit`. */
   withWork?(definitions: readonly { readonly name: string; readonly version: number }[]): Promise<string[]>;
+  /** Without it, a task whose key is full is put back for a while. */
+  readonly lines?: Lines;
   /** Like `Store.admit`. Returns false if the definition is paused, or nothing was waiting. */
   admit(definition: string, limits: Limits): Promise<boolean>;
   /** The ids of up to `limit` instances of a task or function saga. */

@@ -157,14 +157,19 @@ export function erase(
   record: InstanceRecord,
   mail: string,
 ): Promise<boolean> {
-  const text = `update saga_instance set input = 'null', state = ${db.dialect === 'postgres' ? '?::text::json' : '?'}, mail = ?,
-    error = null, limit_key = null where id = ? and ${DIALECTS[db.dialect].ended} is not null`;
-  return db.transaction(async (tx) => {
-    if ((await ask(tx, text, stateOf(record), mail, id)).rowCount === 0) return false;
-    await ask(tx, 'delete from saga_instance_page where id = ?', id);
-    await ask(tx, 'delete from saga_instance_progress where id = ?', id);
-    return true;
-  });
+  const textWith = (
+    more: string,
+  ): string => `update saga_instance set input = 'null', state = ${db.dialect === 'postgres' ? '?::text::json' : '?'}, mail = ?,
+    error = null, limit_key = null ${more} where id = ? and ${DIALECTS[db.dialect].ended} is not null`;
+  return withQueues((hasLines) =>
+    db.transaction(async (tx) => {
+      const text = textWith(hasLines ? ', aside_key = null' : '');
+      if ((await ask(tx, text, stateOf(record), mail, id)).rowCount === 0) return false;
+      await ask(tx, 'delete from saga_instance_page where id = ?', id);
+      await ask(tx, 'delete from saga_instance_progress where id = ?', id);
+      return true;
+    }),
+  );
 }
 
 /** `Store.endByForce` in a database. The new fence stops a coordinator that works on the saga. */

@@ -3,6 +3,7 @@ import type { Runtime } from '@quorate/runtime';
 import { type BucketState, endOf, type LimitStore } from '@quorate/sql/internal';
 import { chooseAdmitted } from './admission.js';
 import { type Backlog, type DueKind, QUEUED_MS } from './backlog.js';
+import { memoryLines } from './memory-lines.js';
 import { pausedIn } from './memory-queues.js';
 import { type Row, rowOf } from './memory-rows.js';
 import { PRIORITIES } from './queues.js';
@@ -27,6 +28,7 @@ const KINDS: Readonly<Record<DueKind, (row: Row, nowMs: number) => boolean>> = {
 /** `Store.backlog` over these rows. */
 export function memoryBacklog(rows: Rows, runtime: Runtime): Backlog {
   return {
+    lines: memoryLines(rows, runtime),
     positions: memoryPositions(rows, runtime),
     admit(definition, limits) {
       // Admissions take turns, as behind the lock of a gate.

@@ -41,6 +41,8 @@ export interface Row {
   nudged?: boolean;
   queued?: boolean;
   queueKey?: string;
+  /** The line that it has joined, and its fence at that time: see `lines.ts`. */
+  aside?: { readonly line: string; readonly fence: number };
   /** The number of its admission among those of the store. */
   admission?: number;
 }

@@ -8,6 +8,7 @@ import { ask, withQueues } from './housekeeping.js';
 import { hasMark } from './identity.js';
 import { marks } from './portable-rows.js';
 import { pagedVersion } from './store.js';
+import { sqlLines } from './sql-lines.js';
 import { sqlStarvation } from './sql-notes.js';
 import { sqlPositions } from './sql-positions.js';
 import { withWork } from './sql-work-probe.js';
@@ -96,6 +97,7 @@ export function sqlBacklog(db: SqlDatabase<Dialect>, runtime: Runtime): Backlog 
   }
 
   return {
+    lines: sqlLines(db, runtime),
     positions: sqlPositions(db),
     withWork: (definitions) => withWork(db, definitions),
     async admit(definition, limits) {

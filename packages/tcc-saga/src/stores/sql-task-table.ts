@@ -242,9 +242,10 @@ function deleteFrom(dialect: Dialect, table: string): string {
 }
 
 /** Whether a task may have a note. */
-function isContended({ endedMs, owner, queued, nextRunMs, nowMs = 0 }: StoredInstance): boolean {
+function isContended({ record, endedMs, owner, queued, nextRunMs, nowMs = 0 }: StoredInstance): boolean {
   return (
-    endedMs === undefined && (owner !== undefined || queued !== undefined || nowMs - nextRunMs >= STARVED_MS)
+    endedMs === undefined &&
+    (owner !== undefined || queued !== undefined || 'waitsFor' in record || nowMs - nextRunMs >= STARVED_MS)
   );
 }
 

@@ -1,113 +1,293 @@
 /**
- * The tasks that this worker has put back because the `concurrency` of their key was used up. Nobody knows when such a slot will be
- * free, so the worker wakes the first task of a line when it frees one, and from time to time for the slots of other processes. The
- * lines only save time: a task that is forgotten comes back by itself.
+ * Wakes the tasks that wait in the table for the limits of their keys: see `stores/lines.ts`.
+ *
+ * A worker remembers no task, only the names of the lines and when to ask each one's limits again. It wakes as many tasks as it gets
+ * permits, and keeps the permits for them until the end of the poll. It finds the lines of other workers in the table.
  */
 import type { Runtime } from '@quorate/runtime';
-import type { Backlog } from '../stores/backlog.js';
-import type { Identity } from '../stores/identity.js';
-import { inBatches } from '../stores/task-table.js';
+import { type Bucket, Permit, type Refusal } from '@quorate/sql/internal';
+import type { Lines } from '../stores/lines.js';
+import type { Versioned } from '../stores/store.js';
 
-/** A task in a line. */
-interface Waiter extends Identity {
-  readonly priority: number;
-  readonly createdMs: number;
+/** A version of a task, and its limits with a key. */
+interface KeyedQueue extends Versioned {
+  readonly limits: readonly Pick<Bucket, 'limit' | 'perMs'>[];
 }
 
-interface Line {
-  readonly waiters: Waiter[];
-  /** The slots that were freed here since the last task was woken. */
-  freed: number;
+/** The tasks of one version that wait for the same buckets. */
+export interface Line {
+  readonly name: string;
+  readonly queue: string;
+  readonly buckets: readonly Bucket[];
+}
+
+/** The parts of {@link KeyLines}. */
+export interface KeyLineOptions {
+  readonly runtime: Runtime;
+  readonly table: Lines | undefined;
+  readonly queues: () => readonly KeyedQueue[];
+  /** Has no answers if the database could not be asked. */
+  readonly take: (requests: readonly (readonly Bucket[])[]) => Promise<readonly (Permit | Refusal)[]>;
+  readonly wake: () => void;
+}
+
+interface Watch {
+  line: Line;
+  /** A monotonic time, or `AT_ONCE`. */
   askAt: number;
+  /** Whether its last request got a permit. */
+  hadRoom: boolean;
+  /** The tasks that were woken for those permits, and that this worker has not claimed yet. */
+  heads: readonly string[];
+  /** Whether a task has given up its turn in the queue for them. They get that turn, since their key is not full. */
+  isOwedTurn: boolean;
 }
 
-/** A task that has left its line to be woken. */
-interface Turn extends Identity {
-  readonly line: Line;
+const AT_ONCE = -Infinity;
+/** The most lines of one poll, and the most tasks of each. */
+const MOST = { lines: 128, tasks: 256 };
+/** The most buckets in the name of a line, which must fit into its column. */
+const MAX_BUCKETS = 8;
+/** A woken task may be cancelled, or go to another worker. If it is still there after the first wait, it lacks a slot or is paused. */
+const RECHECK_MS = { first: 1_000, later: 5_000 };
+/** The time between two searches for lines: at least so long, and so many times as long as a search takes. */
+const SEARCH = { everyMs: 2_000, spacing: 20 };
+
+/** The line for these buckets. */
+export function lineOf({ name, version }: Versioned, all: readonly Bucket[]): Line {
+  const buckets = all.slice(0, MAX_BUCKETS).sort((a, b) => (a.id < b.id ? -1 : 1));
+  const ids = buckets.map(({ id, perMs }) => `${id}/${String(perMs)}`);
+  return { name: `${ids.join()} ${String(version)} ${name}`, queue: name, buckets };
 }
 
-const MAX_WAITERS = 10_000;
-/** The most tasks of a line that one poll tries for one slot. */
-const MAX_ROUNDS = 16;
-const ASK_MS = 1_000;
-const AWAY_MS = { first: 5_000, most: 60_000 };
+/** The line of this name, unless this worker lacks its version or all of its limits. */
+function lineNamed(name: string, queues: readonly KeyedQueue[]): Line | undefined {
+  const [ids = ''] = name.split(' ', 1);
+  const queue = queues.find((one) => name === `${ids} ${String(one.version)} ${one.name}`);
+  if (queue === undefined) return undefined;
+  const buckets = ids.split(',').flatMap((text): Bucket[] => {
+    const [id = '', perMs] = text.split('/');
+    // An id does not say which of several limits it belongs to. The lowest is safe, until `takeKept` learns the right one.
+    const limits = queue.limits.filter((one) => String(one.perMs) === perMs).map(({ limit }) => limit);
+    return limits.length === 0
+      ? []
+      : [{ id, perMs: Number(perMs), limit: Math.min(...limits), isKeyed: true }];
+  });
+  return buckets.length === 0 ? undefined : { name, queue: queue.name, buckets };
+}
 
 /** See the top of this file. */
 export class KeyLines {
-  readonly #runtime: Runtime;
-  readonly #lines = new Map<string, Line>();
-  readonly #lineOf = new Map<string, Line>();
+  readonly #options: KeyLineOptions;
+  /** By name, the line that was served last at the end. */
+  readonly #watches = new Map<string, Watch>();
+  readonly #byBucket = new Map<string, Set<Watch>>();
+  /** The permits of woken tasks, by id. */
+  readonly #kept = new Map<string, { readonly permit: Permit; readonly watch: Watch }>();
+  #searchAt = -Infinity;
+  #isReturning = false;
 
-  constructor(runtime: Runtime) {
-    this.#runtime = runtime;
+  constructor(options: KeyLineOptions) {
+    this.#options = options;
   }
 
-  /** Whether the task stands in a line. */
-  has(id: string): boolean {
-    return this.#lineOf.has(id);
+  /** The ids of the woken tasks for which a permit is kept. */
+  get expected(): string[] {
+    return [...this.#kept.keys()];
   }
 
-  /** Puts a task into the line of a bucket, and returns the time after which it comes back by itself. */
-  join(bucket: string, waiter: Waiter, refusals: number): number {
-    const line = this.#lines.get(bucket) ?? {
-      waiters: [],
-      freed: 0,
-      askAt: this.#runtime.monotonic() + ASK_MS,
-    };
-    this.#lines.set(bucket, line);
-    const isAhead = ({ priority, createdMs }: Waiter): boolean =>
-      priority === waiter.priority ? createdMs <= waiter.createdMs : priority > waiter.priority;
-    line.waiters.splice(line.waiters.findLastIndex(isAhead) + 1, 0, waiter);
-    this.#lineOf.set(waiter.id, line);
-    if (line.waiters.length > MAX_WAITERS) this.#lineOf.delete(line.waiters.pop()?.id ?? '');
-    return (Math.min(AWAY_MS.most, AWAY_MS.first * 2 ** refusals) * (1 + this.#runtime.random())) / 2;
+  /** Whether something has happened to a line since its limits were asked. */
+  get hasWork(): boolean {
+    return [...this.#watches.values()].some(({ askAt }) => askAt === AT_ONCE);
   }
 
-  /** The task was claimed again. */
-  leave(id: string): void {
-    const waiters = this.#lineOf.get(id)?.waiters;
-    waiters?.splice(
-      waiters.findIndex((one) => one.id === id),
-      1,
+  has({ name }: Line): boolean {
+    return this.#watches.has(name);
+  }
+
+  /** Whether a line waits only for its limits, and not for a claim of its woken tasks. */
+  isFull({ name }: Line): boolean {
+    return this.#watches.get(name)?.heads.length === 0;
+  }
+
+  /** The woken tasks of a queue that are owed a turn. */
+  owed(queue: string): string[] {
+    return [...this.#watches.values()].flatMap(({ line, heads, isOwedTurn }) =>
+      isOwedTurn && line.queue === queue ? heads : [],
     );
-    this.#lineOf.delete(id);
   }
 
-  /** A slot of the bucket is free. Returns whether a task waits for it. */
-  freed(bucket: string): boolean {
-    const line = this.#lines.get(bucket);
-    if (line !== undefined) line.freed++;
-    return line !== undefined;
-  }
-
-  /** Wakes the tasks whose turn has come. One that no longer waits, as after a `replace`, passes its turn on. */
-  async wake(backlog: Backlog, isHeld: (id: string) => boolean, onAnswer?: () => void): Promise<void> {
-    for (let round = 0; round < MAX_ROUNDS; round++) {
-      const turns = this.#takeDue(isHeld);
-      let missed = 0;
-      for (const batch of inBatches(turns)) {
-        const ids = batch.map(({ id }) => id);
-        const woken = await (backlog.wake?.(batch) ?? backlog.change(ids, 'wake').then(() => ids));
-        for (const { id, line } of batch) if (!woken.includes(id)) line.freed++;
-        missed += batch.length - woken.length;
-        onAnswer?.();
+  /** A woken task was claimed. One that `ends` without an attempt leaves its turn to the next. */
+  claimed(id: string, buckets: readonly Bucket[], ends: boolean): void {
+    for (const bucket of buckets) {
+      for (const watch of this.#byBucket.get(bucket.id) ?? []) {
+        if (!ends && watch.heads.includes(id)) watch.isOwedTurn = false;
+        watch.heads = watch.heads.filter((head) => head !== id);
       }
-      if (missed === 0) return;
+      // The end of a run frees no slot of a rate, so nothing else would ask for the next task.
+      if (ends || bucket.perMs > 0) this.freed(bucket.id);
     }
   }
 
-  /** Removes and returns the tasks to wake now. One that `isHeld` is still on its way back to the table. */
-  #takeDue(isHeld: (id: string) => boolean): Turn[] {
-    const now = this.#runtime.monotonic();
-    const due: Turn[] = [];
-    for (const [bucket, line] of this.#lines) {
-      const next = line.waiters.slice(0, Math.max(line.freed, Number(line.askAt <= now)));
-      if (line.waiters.length === 0) this.#lines.delete(bucket);
-      if (next.length === 0 || next.some(({ id }) => isHeld(id))) continue;
-      [line.freed, line.askAt] = [0, now + ASK_MS];
-      due.push(...next.map(({ id, mark }) => ({ id, mark, line })));
+  /** Whether any line waits for this bucket. */
+  waitsFor({ id }: Bucket): boolean {
+    return this.#byBucket.has(id);
+  }
+
+  /** The time until the limits of a line should be asked again. `chooses` selects the queues. */
+  waitMs(chooses: (queue: string) => boolean = () => true): number {
+    let at = Infinity;
+    for (const { askAt, line } of this.#watches.values()) if (askAt < at && chooses(line.queue)) at = askAt;
+    return Math.max(0, at - this.#options.runtime.monotonic());
+  }
+
+  /** Tasks stand in this line. The next poll asks for it, because a slot may have been freed while they joined. */
+  watch(line: Line, wasClaimed = false): void {
+    const watch = this.#watches.get(line.name) ?? {
+      line,
+      askAt: AT_ONCE,
+      hadRoom: false,
+      heads: [],
+      isOwedTurn: false,
+    };
+    [watch.line, watch.askAt] = [line, AT_ONCE];
+    watch.isOwedTurn ||= wasClaimed && watch.heads.length > 0;
+    this.#watches.set(line.name, watch);
+    for (const { id } of line.buckets)
+      this.#byBucket.set(id, (this.#byBucket.get(id) ?? new Set()).add(watch));
+  }
+
+  /** The bucket may have room. */
+  freed(bucket: string): void {
+    // A line that has left permits unused would only take them again.
+    const watches = [...(this.#byBucket.get(bucket) ?? [])].filter(
+      ({ hadRoom }) => !(hadRoom && this.#isReturning),
+    );
+    for (const watch of watches) watch.askAt = AT_ONCE;
+    if (watches.length > 0) this.#options.wake();
+  }
+
+  /** Makes the next poll search the table, and ask for every line. */
+  expire(): void {
+    this.#searchAt = -Infinity;
+    for (const watch of this.#watches.values()) watch.askAt = AT_ONCE;
+  }
+
+  /** Reads the names of the lines, unless it has done so lately. */
+  async search(): Promise<void> {
+    const { runtime, table } = this.#options;
+    const begunAt = runtime.monotonic();
+    const queues = begunAt < this.#searchAt ? [] : this.#options.queues();
+    if (table === undefined || queues.length === 0) return;
+    this.#searchAt = begunAt + SEARCH.everyMs;
+    const known = [...this.#watches.values()];
+    const names = new Set(await table.names());
+    for (const watch of known) if (!names.has(watch.line.name)) this.#forget(watch);
+    for (const name of names) {
+      const line = this.#watches.has(name) ? undefined : lineNamed(name, queues);
+      if (line !== undefined) this.watch(line);
     }
-    for (const { id } of due) this.leave(id);
-    return due;
+    this.#searchAt = begunAt + Math.max(SEARCH.everyMs, SEARCH.spacing * (runtime.monotonic() - begunAt));
+  }
+
+  /** Wakes the tasks whose turn has come. */
+  async wake(): Promise<void> {
+    const { runtime, table } = this.#options;
+    const now = runtime.monotonic();
+    const due = [...this.#watches.values()].filter(({ askAt }) => askAt <= now).slice(0, MOST.lines);
+    if (table === undefined || due.length === 0) return;
+    for (const watch of due) watch.askAt = now + RECHECK_MS.first;
+    const turns = await this.#ask(due);
+    if (turns.length === 0) return;
+    try {
+      const fronts = await table.wake(
+        turns.map(({ watch, permits }) => ({ line: watch.line.name, count: permits.length })),
+      );
+      for (const [at, { watch, permits, waitMs }] of turns.entries()) {
+        const { waiting = 0, heads = [], hasWoken = false } = fronts[at] ?? {};
+        watch.heads = heads;
+        const isMoving = hasWoken || heads.length === 0;
+        if (
+          waiting < permits.length &&
+          waiting === heads.length &&
+          (waiting === 0 || !watch.isOwedTurn) &&
+          watch.askAt !== AT_ONCE
+        )
+          this.#forget(watch);
+        this.#askAfter(watch, isMoving ? Math.min(waitMs, RECHECK_MS.first) : RECHECK_MS.later);
+        for (const id of heads) {
+          const permit = this.#kept.has(id) ? undefined : permits.pop();
+          if (permit !== undefined) this.#kept.set(id, { permit, watch });
+        }
+      }
+    } finally {
+      this.#return(turns.flatMap(({ permits }) => permits));
+    }
+  }
+
+  /** Hands out the permit that was kept for a task, if it is for some of these buckets and no others. */
+  takeKept(id: string, buckets: readonly Bucket[]): Permit | undefined {
+    const kept = this.#kept.get(id);
+    if (kept === undefined) return undefined;
+    this.#kept.delete(id);
+    const { permit, watch } = kept;
+    const own = buckets.filter((one) =>
+      permit.buckets.some((held) => held.id === one.id && held.limit <= one.limit),
+    );
+    if (own.length < permit.buckets.length) {
+      permit.cancel();
+      return undefined;
+    }
+    watch.line = { ...watch.line, buckets: own };
+    return permit;
+  }
+
+  /** Gives back the permits whose tasks were not claimed, and returns whether there were any. */
+  returnKept(): boolean {
+    const permits = [...this.#kept.values()].map(({ permit }) => permit);
+    this.#kept.clear();
+    this.#return(permits);
+    return permits.length > 0;
+  }
+
+  /** Asks the limits of these lines, and returns those that got permits. */
+  async #ask(due: readonly Watch[]): Promise<{ watch: Watch; permits: Permit[]; waitMs: number }[]> {
+    // The request beyond the limit is refused, and so tells the time to wait.
+    const requests = due.map(({ line: { buckets } }) =>
+      Array.from({ length: Math.min(MOST.tasks, ...buckets.map(({ limit }) => limit + 1)) }, () => buckets),
+    );
+    const answers = [...(await this.#options.take(requests.flat()))];
+    return due.flatMap((watch, at) => {
+      const own = answers.splice(0, requests[at]?.length);
+      const [last, permits] = [own.at(-1), own.filter((answer) => answer instanceof Permit)];
+      const waitMs = last === undefined || last instanceof Permit ? RECHECK_MS.first : last.waitMs;
+      watch.hadRoom = permits.length > 0;
+      if (!watch.hadRoom) {
+        [watch.heads, watch.isOwedTurn] = [[], false];
+        this.#askAfter(watch, waitMs);
+      }
+      // Lines that share a bucket take turns, and so do more lines than fit into one poll.
+      if ((watch.hadRoom || due.length === MOST.lines) && this.#watches.delete(watch.line.name))
+        this.#watches.set(watch.line.name, watch);
+      return watch.hadRoom ? [{ watch, permits, waitMs }] : [];
+    });
+  }
+
+  #askAfter(watch: Watch, waitMs: number): void {
+    if (watch.askAt !== AT_ONCE) watch.askAt = this.#options.runtime.monotonic() + waitMs;
+  }
+
+  #return(permits: readonly Permit[]): void {
+    this.#isReturning = true;
+    for (const permit of permits) permit.cancel();
+    this.#isReturning = false;
+  }
+
+  #forget(watch: Watch): void {
+    if (this.#watches.get(watch.line.name) === watch) this.#watches.delete(watch.line.name);
+    for (const { id } of watch.line.buckets) {
+      this.#byBucket.get(id)?.delete(watch);
+      if (this.#byBucket.get(id)?.size === 0) this.#byBucket.delete(id);
+    }
   }
 }

@@ -2,10 +2,9 @@
  * The `concurrency` and `rateLimit` of tasks, decided at the claim.
  *
  * A limit on the whole queue is asked first, and only as many tasks are claimed as it has granted. The others stay in the table, in
- * their order. The key of a limit comes from a task's input, so such a limit is asked after the claim. A task that it refuses goes
- * back for a while, and is out of the way of other keys.
+ * their order. A limit with a key is asked after the claim: see `key-limits.ts`.
  */
-import { asError, type ErrorReporter, type Runtime } from '@quorate/runtime';
+import type { ErrorReporter, Runtime } from '@quorate/runtime';
 import {
   type Bucket,
   bucketsOf,
@@ -16,18 +15,15 @@ import {
   type Refusal,
 } from '@quorate/sql/internal';
 import type { HeldDefinitions } from '../coordinator/host/held-definitions.js';
-import { RateLine } from '../coordinator/host/rate-line.js';
-import { identityOf } from '../stores/identity.js';
-import { joinPages } from '../stores/pages.js';
-import type { ClaimedInstance } from '../stores/store.js';
-import { inputOf } from '../values.js';
+import type { AnyStore, ClaimedInstance } from '../stores/store.js';
 import { cancelPermits, type Clearance } from './clearance.js';
-import { KeyLines } from './key-lines.js';
+import { KeyLimits } from './key-limits.js';
 import { type LimitedTask, settingsOf } from './task-settings.js';
-import { stepOf, type TaskRecord } from './task-state.js';
 
 /** The parts and settings of {@link TaskLimits}. */
 export interface TaskLimitOptions {
+  readonly store: AnyStore;
+  readonly owner: string;
   readonly buckets: LimitStore | undefined;
   /** Whether the store limits the rates of steps. If not, it does not limit those that a task shares with them by name. */
   readonly limitsSteps: boolean;
@@ -45,9 +41,8 @@ const STILL_LIMITED_MS = 2_000;
 
 /** See the top of this file. The newest version of a task sets the limits on its whole queue. */
 export class TaskLimits {
-  readonly keyLines: KeyLines;
+  readonly keys: KeyLimits;
   readonly #options: TaskLimitOptions;
-  readonly #rateLine: RateLine;
   #limiter: Limiter | undefined;
   /** For each bucket of a whole queue that has refused, the monotonic time at which to ask again. */
   readonly #fullUntil = new Map<string, number>();
@@ -57,8 +52,12 @@ export class TaskLimits {
 
   constructor(options: TaskLimitOptions) {
     this.#options = options;
-    this.keyLines = new KeyLines(options.runtime);
-    this.#rateLine = new RateLine(options.runtime);
+    this.keys = new KeyLimits({
+      ...options,
+      limitsOf: (definition) => this.#limitsOf(definition, true),
+      take: async (requests) => (await this.#take(requests)).answers,
+      report: this.#failed,
+    });
   }
 
   /** Whether a task needs a permit before its claim. */
@@ -114,32 +113,19 @@ export class TaskLimits {
     this.#isReturning = false;
   }
 
-  /** Asks the keyed limits of claimed instances, and returns the clearance of each. `permits` are those of their queue. Never rejects. */
-  async clear(claimed: readonly ClaimedInstance[], permits: readonly Permit[]): Promise<Clearance[]> {
-    const clearances = claimed.map((_, at): Clearance => ({ permits: permits.slice(at, at + 1) }));
-    const requests = claimed.flatMap((instance, at) => {
-      try {
-        const buckets = this.#bucketsOfKeys(instance);
-        return buckets.length === 0 ? [] : [{ instance, at, buckets }];
-      } catch (error) {
-        clearances[at] = { permits: permits.slice(at, at + 1), error: asError(error) };
-        return [];
-      }
+  /** See {@link KeyLimits.grant}. It adds the `permits` of their queue, and gives back those of the tasks that may not start. */
+  async grant(
+    claimed: readonly ClaimedInstance[],
+    permits: readonly Permit[],
+    areAwaited = false,
+  ): Promise<(Clearance | undefined)[]> {
+    return (await this.keys.grant(claimed, areAwaited)).map((ofKeys, at) => {
+      const own = permits.slice(at, at + 1);
+      if (ofKeys !== undefined && ofKeys.retryMs === undefined)
+        return { ...ofKeys, permits: [...own, ...ofKeys.permits] };
+      cancelPermits({ permits: own });
+      return ofKeys;
     });
-    if (requests.length === 0) return clearances;
-    const { answers, freed } = await this.#take(requests.map(({ buckets }) => buckets));
-    this.#rateLine.prune();
-    for (const [index, { instance, at }] of requests.entries()) {
-      const [answer, own] = [answers[index], permits.slice(at, at + 1)];
-      this.keyLines.leave(instance.id);
-      if (answer instanceof Permit) clearances[at] = { permits: [...own, answer] };
-      else {
-        cancelPermits({ permits: own });
-        clearances[at] = { permits: [], retryMs: this.#lineUp(instance, answer) };
-      }
-    }
-    for (const id of freed) this.#freed(id);
-    return clearances;
   }
 
   /** Tells the database of the last starts and ends. Never rejects: without that, their slots are free a lease later. */
@@ -168,19 +154,13 @@ export class TaskLimits {
     });
   }
 
-  #bucketsOfKeys(instance: ClaimedInstance): Bucket[] {
-    const { id, record } = instance;
-    const limits = this.#limitsOf(this.#options.definitions.of(instance), true);
-    if (limits.length === 0 || record.reason !== undefined) return [];
-    return bucketsOf(limits, { id, gid: id, input: inputOf(instance) });
-  }
-
   /** There are no answers if the database could not be asked. */
   async #take(
     requests: readonly (readonly Bucket[])[],
   ): Promise<{ answers: (Permit | Refusal)[]; freed: string[] }> {
     const { buckets: store, runtime, leaseMs, report } = this.#options;
-    const onFree = ({ id }: Bucket): void => {
+    const onFree = ({ id, isKeyed }: Bucket): void => {
+      if (isKeyed) this.keys.freed(id);
       for (const freed of this.#freedMeanwhile) freed.push(id);
       this.#freed(id);
     };
@@ -196,23 +176,7 @@ export class TaskLimits {
     const now = this.#options.runtime.monotonic();
     const wasFull = (this.#fullUntil.get(bucket) ?? now) > now;
     if (wasFull) this.#fullUntil.set(bucket, now);
-    if ((wasFull && !this.#isReturning) || this.keyLines.freed(bucket)) this.#options.wake();
-  }
-
-  /** Returns the time for which a refused task stays away. */
-  #lineUp({ id, record, createdMs = 0 }: ClaimedInstance, refusal: Refusal | undefined): number {
-    if (refusal === undefined) return AFTER_FAILURE_MS;
-    const { priority = 0 } = record;
-    const { throttled = 0 } = stepOf(joinPages(record) as TaskRecord);
-    // Permits that were granted just now count from their starts, which are rounded up. A task that is early loses its position.
-    const marginMs = refusal.waitMs === refusal.bucket.perMs ? 20 + refusal.waitMs / 200 : 0;
-    return refusal.bucket.perMs > 0
-      ? this.#rateLine.join({ ...refusal, waitMs: refusal.waitMs + marginMs }, throttled, priority)
-      : this.keyLines.join(
-          refusal.bucket.id,
-          { ...identityOf({ id, record }), priority, createdMs },
-          throttled,
-        );
+    if (wasFull && !this.#isReturning) this.#options.wake();
   }
 
   readonly #failed = (error: unknown): undefined => {

@@ -9,6 +9,20 @@
  *                          └──retry── stuck ◀───┘ a result that cannot be stored
  * ```
  *
+ * No field has these states. They follow from the record, its step `run` and its row:
+ *
+ * | State | `status` | The record | The step | The row |
+ * | --- | --- | --- | --- | --- |
+ * | scheduled | `running` | | `running`; `dueMs` after a failure | due later |
+ * | ready | `running` | `waitsFor` while its key is full | `running`, or none yet | due, `queued`, or in a line |
+ * | running | `running` | as before the claim | as before the claim | has a lease |
+ * | stuck | `running` | | `running`, `unstorable` | an `error` that begins with `UNSTORABLE` |
+ * | completed | `completed` | `result` | `done`; `stands` unless it was asked to stop | ended |
+ * | failed | `compensated` | `turned`; `reason` is `failed`, `refused` or `deadline` | `failed`, `refused`, or `skipped` if it never ran | ended |
+ * | cancelled | `compensated` | `turned`; `reason` is `cancelled` | `failed`, or `skipped` if it never ran | ended |
+ *
+ * A task whose hook has failed keeps its outcome in an open row, as `running` or, with `turned`, as `compensating`.
+ *
  * Invariants:
  * - one claim makes at most one attempt;
  * - no attempt begins after a cancellation or the deadline, which end a task from any state, and the first of the two counts;

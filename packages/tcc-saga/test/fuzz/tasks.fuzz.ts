@@ -1,16 +1,18 @@
 // Random uses of tasks: `npm run fuzz -- tasks --seed 1 --runs 300 --database memory|sqlite|postgres|mysql|mongodb`.
 //
-// Each seed is played in two ways, unless `--only` names one:
+// Each seed is played in these ways, unless `--only` names one:
 //
 // - `model`: one call at a time, against a model of a queue. On a database it is played again beside workers of 1.1.0, whose code
 //   comes from git. Days pass only in memory and on SQLite.
 // - `races`: several workers and callers at once, in virtual time. `--release COMMIT` races the code of that commit. MongoDB's clock
 //   cannot be set, so `npm run chaos` has its races.
+// - `keys`: large and small tenants under limits with keys, with kills and deployments. Only in memory.
 //
 // No seed begins after `--minutes`, or after `--failures` seeds have failed.
 import { parseArgs } from 'node:util';
 import { choiceOption, integerOption, numberOption, systemRuntime } from '@quorate/runtime';
 import { kitOf } from './earlier-releases.js';
+import { keyFaultOf } from './key-trial.js';
 import { SERVERS } from './race-servers.js';
 import { playRace } from './race-trial.js';
 import { Pairs } from './task-draws.js';
@@ -32,7 +34,8 @@ const first = integerOption('--seed', Number(values.seed));
 const runs = integerOption('--runs', Number(values.runs));
 const mostFailures = integerOption('--failures', Number(values.failures), { min: 1 });
 const store = choiceOption('--database', values.database, STORES);
-const possible = store === 'mongodb' ? ['model'] : ['model', 'races'];
+const possible =
+  store === 'mongodb' ? ['model'] : ['model', 'races', ...(store === 'memory' ? ['keys'] : [])];
 const ways = values.only === undefined ? possible : [choiceOption('--only', values.only, possible)];
 const untilMs = systemRuntime.monotonic() + 60_000 * numberOption('--minutes', Number(values.minutes));
 
@@ -54,6 +57,7 @@ async function faultsOf(seed: number): Promise<string[]> {
     raced.refills += refills;
     if (broken.length > 0) faults.push(`${story}\nrace ${String(seed)} breaks: ${broken.join('; ')}`);
   }
+  if (ways.includes('keys')) faults.push(await keyFaultOf(seed));
   return faults.filter((fault) => fault !== undefined);
 }
 

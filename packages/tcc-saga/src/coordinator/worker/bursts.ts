@@ -26,7 +26,7 @@ export class BurstRamp {
   /** Takes the result of a poll. A worker that merely lacks room is still within its burst. */
   polled(claimed: number, lacksRoom: boolean): void {
     if (this.#part === Infinity) return;
-    this.#isPausing = claimed === this.#part;
+    this.#isPausing = claimed >= this.#part;
     if (this.#isPausing || !lacksRoom) this.#part = Math.max(1, 2 * claimed);
   }
 }

@@ -8,7 +8,7 @@ import type { Permit } from '@quorate/sql/internal';
 import type { AnyDefinition } from '../../definition/definition.js';
 import { isLimited } from '../../function/define.js';
 import type { ClaimedInstance } from '../../stores/store.js';
-import { type Clearance, UNLIMITED } from '../../tasks/clearance.js';
+import type { Clearance } from '../../tasks/clearance.js';
 import type { Lender } from '../../tasks/slot-loans.js';
 import type { TaskLimits } from '../../tasks/task-limits.js';
 import { isHookRow } from '../../tasks/task-rows.js';
@@ -78,25 +78,34 @@ export class Dispatcher {
     this.#sweeps = new LeaseSweeps(host);
   }
 
-  /** Claims up to `most` instances that may start, and returns how many. With `ids`, only these. */
-  async claimDue(most: number, turn?: Turn, ids?: readonly string[]): Promise<number> {
-    const { definitions, claims, limits, store, holds, idle } = this.#host;
+  /** Claims up to `part` instances that may start, besides those that it wakes, and returns how many. With `ids`, only these. */
+  async claimDue(part: number, turn?: Turn, ids?: readonly string[]): Promise<number> {
+    const { definitions, claims, limits, idle } = this.#host;
     const now = this.#host.runtime.monotonic();
     for (const at of this.#returns) if (at <= now) this.#returns.delete(at);
-    if (store.backlog !== undefined) await limits.keyLines.wake(store.backlog, holds, turn?.progress);
+    await this.#tendKeys(turn, ids);
+    const most = part + limits.keys.lines.expected.length;
     const claim = (names: readonly string[]): Promise<number> => this.#claimAmong(names, most, turn, ids);
     const mayHaveWork = (name: string, claimed: number): boolean =>
       claimed >= most || claims.full.has(name) || limits.isHoldingBack(name);
-    // A drain and a close have no turn. They end with an empty poll, so they skip no queue.
-    const count = await (turn === undefined
-      ? claim(definitions.names())
-      : idle.poll(definitions.names(), claim, mayHaveWork));
-    return this.#host.lenders.size === 0 ? count : count + (await this.#claimForLenders(turn, ids));
+    let count: number;
+    let hasUnclaimedTurns: boolean;
+    try {
+      // A drain and a close have no turn. They end with an empty poll, so they skip no queue.
+      count = await (turn === undefined
+        ? claim(definitions.names())
+        : idle.poll(definitions.names(), claim, mayHaveWork));
+    } finally {
+      hasUnclaimedTurns = limits.keys.lines.returnKept();
+    }
+    return this.#host.lenders.size === 0
+      ? count
+      : count + (await this.#claimForLenders(turn, ids, hasUnclaimedTurns));
   }
 
-  /** Whether a queue has used all the permits that it got, so that more of its tasks may be due. */
+  /** Whether a queue or a key has used all the permits that it got, so that more of its tasks may be due. */
   get lacksPermits(): boolean {
-    return this.#busy.size > 0;
+    return this.#busy.size > 0 || this.#host.limits.keys.hasWork;
   }
 
   /** Whether the queue has a backlog, and a poll would only claim its next task for a slot that it frees. */
@@ -121,6 +130,7 @@ export class Dispatcher {
     const { definitions, limits, runtime } = this.#host;
     return Math.min(
       this.#host.idle.retryMs(),
+      limits.keys.lines.waitMs(),
       Math.max(0, Math.min(...this.#returns) - runtime.monotonic()),
       ...definitions
         .names()
@@ -139,7 +149,19 @@ export class Dispatcher {
     );
     for (const one of full)
       dueMs = Math.min(dueMs, Math.max(await nextDueMs(store, [one]), limits.waitMs(one.name)));
-    return dueMs;
+    return Math.min(dueMs, await limits.keys.nextTurnMs(definitions));
+  }
+
+  /** Looks after the tasks that wait for their keys. A worker that closes wakes only the `ids` that it awaits. */
+  async #tendKeys(turn: Turn | undefined, ids: readonly string[] | undefined): Promise<void> {
+    const { limits, failures } = this.#host;
+    try {
+      await (ids === undefined ? limits.keys.tend(turn?.progress) : limits.keys.wakeAwaited(ids));
+    } catch (error) {
+      // A drain must not end as if it were done. A poll claims other work all the same.
+      if (turn === undefined) throw error;
+      failures.error('claim', error);
+    }
   }
 
   async #claimAmong(
@@ -182,6 +204,8 @@ export class Dispatcher {
     const [own, shared, served]: [Request[], string[], string[]] = [[], [], [...this.#busy]];
     for (const name of request.names.toSorted((a, b) => served.indexOf(a) - served.indexOf(b))) {
       const first = request.ids === undefined ? admitted.get(name) : undefined;
+      const passed = request.ids === undefined ? this.#host.limits.keys.takeFirst(name) : [];
+      if (passed.length > 0) own.push({ ...request, names: [name], ids: passed });
       if (first !== undefined) own.push({ ...request, names: [name], ids: first.ids });
       if (first?.isAll === true) continue;
       if (this.#host.limits.limitsQueue(name)) own.push({ ...request, names: [name] });
@@ -248,24 +272,27 @@ export class Dispatcher {
       const clearances =
         typeof granted === 'string' && permits.length === 0
           ? claimed.map(({ definition }) => ({ permits, retryMs: Math.max(0, limits.waitMs(definition)) }))
-          : await limits.clear(claimed, permits);
-      assignments = claimed.map((instance, at) => ({
-        instance,
-        sentAt,
-        lender,
-        clearance: clearances[at] ?? UNLIMITED,
-      }));
+          : await limits.grant(claimed, permits, lender !== undefined || !this.#host.isOpen());
+      permits = permits.slice(claimed.length);
+      assignments = claimed.flatMap((instance, at) => {
+        const clearance = clearances[at];
+        return clearance === undefined ? [] : [{ instance, sentAt, lender, clearance }];
+      });
       this.#backlogs.claimed(claimed);
       // The store of an earlier release ignores `ids`.
-      return claimed.filter(({ id }) => ids?.includes(id) ?? true).length;
+      return assignments.filter(({ instance }) => ids?.includes(instance.id) ?? true).length;
     } finally {
-      limits.returnUnused(permits.slice(assignments.length));
+      limits.returnUnused(permits);
       await takeUp(assignments, names, limit);
     }
   }
 
   /** Claims the awaited instances that have no other slot: see `slot-loans.ts`. */
-  async #claimForLenders(turn: Turn | undefined, only: readonly string[] | undefined): Promise<number> {
+  async #claimForLenders(
+    turn: Turn | undefined,
+    only: readonly string[] | undefined,
+    hasUnclaimedTurns: boolean,
+  ): Promise<number> {
     const { definitions, claims, lenders, holds, isOpen } = this.#host;
     if (definitions.names().every((name) => claims.room(name) > 0)) return 0;
     const offers = [...lenders.values()]
@@ -274,7 +301,9 @@ export class Dispatcher {
         lender,
         ids: lender.candidates(holds).filter((id) => only?.includes(id) ?? isOpen()),
       }));
-    const due = await this.#dueAmong(offers.flatMap(({ ids }) => ids));
+    const awaited = offers.flatMap(({ ids }) => ids);
+    if (hasUnclaimedTurns) await this.#host.limits.keys.wakeAwaited(awaited);
+    const due = await this.#dueAmong(awaited);
     let count = 0;
     for (const { lender, ids } of offers) {
       for (const name of new Set(ids.flatMap((id) => (holds(id) ? [] : (due.get(id) ?? [])))))

@@ -180,6 +180,9 @@ export class Worker {
     using _open = this.shutdown.openForDrain();
     this.#runs.startRenewals();
     this.#options.store.rescan?.();
+    const { keys } = this.#options.limits;
+    keys.lines.expire();
+    let hasAskedLines = true;
     this.#draining = true;
     try {
       while (limit?.stop.aborted !== true) {
@@ -189,6 +192,11 @@ export class Worker {
         this.shutdown.refuseUnlessOpen('drain');
         const freed = this.#nextChange();
         const isDone = wasIdle && claimed === 0 && this.#isIdle();
+        // Another process may have freed a key or set tasks aside meanwhile.
+        const asksLines = isDone && !hasAskedLines && keys.isUsed;
+        hasAskedLines = isDone;
+        if (asksLines) keys.lines.expire();
+        if (asksLines || keys.hasWork) continue;
         if (isDone && !(await this.#lacksSlots())) return;
         if (isDone || !this.#isIdle() || !this.#options.quarantine.isOpen)
           await abortable(freed, limit?.stop).catch(() => undefined);
@@ -346,12 +354,13 @@ export class Worker {
     this.#options.store.news?.stir();
   }
 
-  /** Nothing notifies of room for a queued saga, so a worker with limits never rests. */
+  /** Nothing notifies of room for a queued saga, so a worker with limits or full keys never rests. */
   async #mayRest(news: News): Promise<boolean> {
     const { restsWhenIdle, leaseMs } = this.#options;
     if (!restsWhenIdle || !this.#isIdle()) return false;
     const definitions = this.#options.definitions.all();
     if (definitions.some(isLimited)) return false;
+    if ((await this.#options.limits.keys.nextTurnMs(definitions)) < Infinity) return false;
     return news.mayRest(
       definitions,
       leaseMs,
@@ -448,7 +457,6 @@ export class Worker {
     // It has joined the queue, or made room.
     if (definition && isLimited(definition) && (end.how === 'ended' || run.instance.queued !== false))
       this.#pollNow();
-    if (this.#options.limits.keyLines.has(run.id)) this.wake();
   }
 
   #slotFor(definition: AnyDefinition, lender: Lender | undefined): RunSlot {

@@ -1,0 +1,305 @@
+/**
+ * The limits of tasks that have a key. The key comes from a task's input, so only a worker knows it.
+ *
+ * A claimed task joins a line in the table if its key is full, or if others already wait there. More of that key may be due behind
+ * it. So the worker then sifts the queue: it reads due tasks in growing batches, and sets them aside without claiming them.
+ * `key-lines.ts` wakes them.
+ */
+import { asError } from '@quorate/runtime';
+import { type Bucket, bucketsOf, type Limit, Permit, type Refusal } from '@quorate/sql/internal';
+import type { HeldDefinitions } from '../coordinator/host/held-definitions.js';
+import { RateLine } from '../coordinator/host/rate-line.js';
+import type { AnyDefinition } from '../definition/definition.js';
+import type { FunctionSaga } from '../function/contract.js';
+import { waitMark } from '../stores/census.js';
+import { identityOf } from '../stores/identity.js';
+import { type DueTask, isWoken } from '../stores/lines.js';
+import { joinPages } from '../stores/pages.js';
+import type { AnyStore, ClaimedInstance } from '../stores/store.js';
+import { idsOf, inBatches } from '../stores/task-table.js';
+import { inputOf } from '../values.js';
+import { type Clearance, UNLIMITED } from './clearance.js';
+import { type KeyLineOptions, KeyLines, type Line, lineOf } from './key-lines.js';
+import { needsPlace } from './task-rows.js';
+import type { LimitedTask } from './task-settings.js';
+import { stepOf, type TaskRecord } from './task-state.js';
+
+/** The parts of {@link KeyLimits}. */
+interface KeyLimitOptions extends Pick<KeyLineOptions, 'runtime' | 'take' | 'wake'> {
+  readonly store: AnyStore;
+  readonly owner: string;
+  readonly definitions: HeldDefinitions;
+  readonly limitsOf: (definition: AnyDefinition) => readonly Limit<LimitedTask>[];
+  readonly report: (error: unknown) => undefined;
+}
+
+/** A task with the buckets of its keys. */
+interface Keyed<Task = DueTask> {
+  readonly task: Task;
+  readonly definition: AnyDefinition;
+  readonly buckets: readonly Bucket[];
+  /** Whether all its limits have the same key. */
+  readonly hasOneKey: boolean;
+}
+
+interface Sift {
+  readonly begunAt: number;
+  rows: number;
+  /** Whether an earlier batch was mostly set aside. */
+  hasBacklog: boolean;
+}
+
+/** The bounds of a batch. */
+const SIFT = { firstRows: 16, mostRows: 1_000, characters: 4_000_000 };
+/** A sift that has lasted this long also reads the newest tasks, so that these need not wait for its end. */
+const BOTH_ENDS_MS = 1_000;
+/** The delay of a task that could not join its line. It doubles with each refusal. */
+const AWAY_MS = { first: 100, most: 60_000 };
+const RETRY_MS = 1_000;
+const NO_ATTEMPT: Clearance = { permits: [], retryMs: RETRY_MS };
+
+/** See the top of this file. */
+export class KeyLimits {
+  readonly lines: KeyLines;
+  readonly #options: KeyLimitOptions;
+  readonly #rateLine: RateLine;
+  readonly #sifts = new Map<AnyDefinition, Sift>();
+  /** For each queue whose sift continues, the tasks that this poll has read and left. */
+  readonly #passed = new Map<string, string[]>();
+  #wakeAwaitedAt = -Infinity;
+
+  constructor(options: KeyLimitOptions) {
+    const { runtime, store, definitions, limitsOf } = options;
+    this.#options = options;
+    this.#rateLine = new RateLine(runtime);
+    this.lines = new KeyLines({
+      ...options,
+      table: store.backlog?.lines,
+      queues: () =>
+        definitions
+          .all()
+          .map((one) => ({ name: one.name, version: one.version, limits: limitsOf(one) }))
+          .filter(({ limits }) => limits.length > 0),
+    });
+  }
+
+  /** Whether any task of this worker has a limit with a key. */
+  get isUsed(): boolean {
+    return this.#options.definitions.all().some((one) => this.#options.limitsOf(one).length > 0);
+  }
+
+  /** Whether `tend` has more to do at once. */
+  get hasWork(): boolean {
+    return this.#sifts.size > 0 || this.lines.hasWork;
+  }
+
+  /** This process has freed a slot of the bucket. */
+  freed(bucket: string): void {
+    this.#wakeAwaitedAt = -Infinity;
+    this.lines.freed(bucket);
+  }
+
+  /** Sets tasks aside and wakes others, before a poll's claims. */
+  async tend(onProgress?: () => void): Promise<void> {
+    this.#passed.clear();
+    await this.lines.search();
+    for (const [definition, sift] of [...this.#sifts]) {
+      this.#sifts.delete(definition);
+      const ids = await this.#sift(definition, sift);
+      if (this.#sifts.has(definition)) this.#passed.set(definition.name, ids);
+      onProgress?.();
+    }
+    await this.lines.wake();
+  }
+
+  /** The tasks to claim first, by id: those that are owed a turn, or once in a poll those behind a backlog that is being sifted. */
+  takeFirst(name: string): string[] {
+    const ids = this.#passed.get(name);
+    this.#passed.delete(name);
+    return [
+      ...(ids ?? []),
+      ...(ids === undefined ? this.lines.owed(name) : this.lines.expected).slice(0, SIFT.mostRows),
+    ];
+  }
+
+  /** The time until a task of these definitions that was set aside may get its turn. */
+  async nextTurnMs(definitions: readonly AnyDefinition[]): Promise<number> {
+    await this.lines.search();
+    if (this.lines.waitMs() === Infinity) return Infinity;
+    const names = new Set(definitions.map(({ name }) => name));
+    for (const name of (await this.#options.store.queues?.paused()) ?? []) names.delete(name);
+    return this.lines.waitMs((queue) => names.has(queue));
+  }
+
+  /** Lets awaited tasks out of their lines, because this worker cannot claim those ahead of them. */
+  async wakeAwaited(ids: readonly string[]): Promise<void> {
+    const { runtime, store } = this.#options;
+    if (ids.length === 0 || runtime.monotonic() < this.#wakeAwaitedAt || !this.isUsed) return;
+    this.#wakeAwaitedAt = runtime.monotonic() + RETRY_MS;
+    for (const some of inBatches(ids))
+      await store.backlog?.wake?.(some.map((id) => ({ id, mark: waitMark('limit') })));
+  }
+
+  /** The clearance of each claimed instance; undefined if it was set aside. Awaited ones may pass their line. Never rejects. */
+  async grant(claimed: readonly ClaimedInstance[], areAwaited: boolean): Promise<(Clearance | undefined)[]> {
+    const { definitions, owner, take, report, runtime } = this.#options;
+    const clearances = new Map<ClaimedInstance, Clearance>();
+    const asking: (Keyed<ClaimedInstance> & { kept: Permit | undefined; missing: Bucket[] })[] = [];
+    const refused: (Keyed<ClaimedInstance> & { refusal?: Refusal })[] = [];
+    for (const task of claimed) {
+      try {
+        const keyed = this.#keyed(task, definitions.of(task));
+        if (keyed === undefined) continue;
+        const isLate = task.remainingMs <= 0;
+        if (isWoken(task)) this.lines.claimed(task.id, keyed.buckets, isLate);
+        if (isLate) {
+          clearances.set(task, NO_ATTEMPT);
+          continue;
+        }
+        const kept = this.lines.takeKept(task.id, keyed.buckets);
+        const missing = keyed.buckets.filter(({ id }) => kept?.buckets.some((one) => one.id === id) !== true);
+        if (kept === undefined && !areAwaited && mayJoin(keyed) && this.#isBehindOthers(keyed))
+          refused.push(keyed);
+        else if (kept !== undefined && missing.length === 0) clearances.set(task, { permits: [kept] });
+        else asking.push({ ...keyed, kept, missing });
+      } catch (error) {
+        clearances.set(task, { permits: [], error: asError(error) });
+      }
+    }
+    const answers = asking.length === 0 ? [] : await take(asking.map(({ missing }) => missing));
+    for (const [at, { kept, ...keyed }] of asking.entries()) {
+      const answer = answers[at];
+      if (answer instanceof Permit) clearances.set(keyed.task, { permits: kept ? [kept, answer] : [answer] });
+      else if (answer === undefined) clearances.set(keyed.task, NO_ATTEMPT);
+      else refused.push({ ...keyed, refusal: answer });
+      if (!(answer instanceof Permit)) kept?.cancel();
+    }
+    const aside =
+      refused.length === 0 ? undefined : await this.#join(refused.filter(mayJoin), owner).catch(report);
+    for (const { task, definition, refusal } of refused) {
+      if (aside?.has(task.id) !== true)
+        clearances.set(task, { permits: [], retryMs: this.#awayMs(task, refusal) });
+      else if (!isWoken(task) && !this.#sifts.has(definition))
+        this.#sifts.set(definition, {
+          begunAt: runtime.monotonic(),
+          rows: SIFT.firstRows,
+          hasBacklog: false,
+        });
+    }
+    return claimed.map((task) =>
+      aside?.has(task.id) === true ? undefined : (clearances.get(task) ?? UNLIMITED),
+    );
+  }
+
+  /** Sets aside one batch of a queue, and returns the ids of its other tasks. The sift continues if those were the smaller part. */
+  async #sift(definition: AnyDefinition, sift: Sift): Promise<string[]> {
+    const { runtime, store } = this.#options;
+    const table = store.backlog?.lines;
+    if (table === undefined) return [];
+    const oldest = await table.due(definition, 'oldest', sift.rows);
+    const isLong = runtime.monotonic() - sift.begunAt >= BOTH_ENDS_MS;
+    const newest = isLong ? await table.due(definition, 'newest', Math.ceil(sift.rows / 4)) : [];
+    const tasks = [...new Map([...oldest, ...newest].map((task) => [task.id, task])).values()];
+    const behind = this.#thoseToWait(definition, tasks, sift.hasBacklog);
+    // The deadlines of a paused queue must not start.
+    if (behind.length === 0 || (await store.queues?.paused())?.includes(definition.name) === true) return [];
+    const aside = await this.#join(behind);
+    sift.hasBacklog = oldest.filter(({ id }) => aside.has(id)).length >= sift.rows / 2;
+    if (sift.hasBacklog) this.#sifts.set(definition, sift);
+    const size = tasks.reduce((sum, { characters }) => sum + characters, 0) / tasks.length;
+    sift.rows = Math.ceil(Math.min(4 * sift.rows, SIFT.mostRows, SIFT.characters / size));
+    return idsOf(tasks).filter((id) => !aside.has(id));
+  }
+
+  /** The due tasks whose key is full. In a backlog also those whose key has a line, or so many tasks that it will need one. */
+  #thoseToWait(definition: AnyDefinition, tasks: readonly DueTask[], isBacklog: boolean): Keyed[] {
+    const groups = new Map<string, { line: Line; members: Keyed[] }>();
+    for (const task of tasks) {
+      try {
+        const keyed = isSettled(task, 0) && !isWoken(task) ? this.#keyed(task, definition) : undefined;
+        if (keyed === undefined || !wantsAttempt(keyed)) continue;
+        const line = this.#lineOf(keyed);
+        const group = groups.get(line.name) ?? { line, members: [] };
+        groups.set(line.name, group);
+        group.members.push(keyed);
+      } catch {
+        // Its claim reports the error of the key.
+      }
+    }
+    return [...groups.values()].flatMap(({ line, members }) => {
+      const needsLine = this.lines.has(line) || line.buckets.some(({ limit }) => members.length > 2 * limit);
+      return (isBacklog ? needsLine : this.lines.isFull(line)) ? members : [];
+    });
+  }
+
+  /** Returns the ids of those that now stand in their lines. */
+  async #join(
+    tasks: readonly (Keyed & { readonly refusal?: Refusal })[],
+    owner?: string,
+  ): Promise<Set<string>> {
+    const { store, wake } = this.#options;
+    const placed = tasks.map((keyed) => ({ task: keyed.task, line: this.#lineOf(keyed, keyed.refusal) }));
+    const joiners = placed.map(({ task, line }) =>
+      Object.assign(identityOf(task), { fence: task.fence, mailCount: task.mailCount, line: line.name }),
+    );
+    const aside = new Set(joiners.length === 0 ? [] : await store.backlog?.lines?.join(joiners, owner));
+    for (const { task, line } of placed) if (aside.has(task.id)) this.lines.watch(line, owner !== undefined);
+    if (aside.size > 0) wake();
+    return aside;
+  }
+
+  /** Undefined if it needs no permit of a key. Throws if a `key` does. */
+  #keyed<Task extends DueTask>(task: Task, definition: AnyDefinition | undefined): Keyed<Task> | undefined {
+    const limits = definition === undefined ? [] : this.#options.limitsOf(definition);
+    if (definition === undefined || limits.length === 0 || task.record.reason !== undefined) return undefined;
+    const subject = { id: task.id, gid: task.id, input: inputOf(task) };
+    const buckets = bucketsOf(limits, subject);
+    const hasOneKey = limits.length === 1 || new Set(limits.map(({ key }) => key?.(subject))).size === 1;
+    return { task, definition, buckets, hasOneKey };
+  }
+
+  /**
+   * A task with different keys, such as a tenant and a user, waits only for those that have been full. A line for just one of them
+   * would pass its tasks back and forth with the other, and a line for all would give each user of a full tenant its own.
+   */
+  #lineOf({ definition, buckets, hasOneKey }: Keyed, refusal?: Refusal): Line {
+    const others = buckets.filter(
+      (one) => one.id !== refusal?.bucket.id && (hasOneKey || this.lines.waitsFor(one)),
+    );
+    return lineOf(definition, refusal === undefined ? others : [refusal.bucket, ...others]);
+  }
+
+  #isBehindOthers(keyed: Keyed): boolean {
+    return !isWoken(keyed.task) && this.lines.has(this.#lineOf(keyed));
+  }
+
+  /** The delay of a refused task that its run has to put back. */
+  #awayMs(task: ClaimedInstance, refusal: Refusal | undefined): number {
+    const { throttled = 0 } = stepOf(joinPages(task.record) as TaskRecord);
+    // That write settles it, so its next claim can join the line.
+    if (throttled === 0 && !isSettled(task, 1)) return 0;
+    if (refusal === undefined || refusal.bucket.perMs === 0)
+      return (
+        (Math.min(AWAY_MS.most, AWAY_MS.first * 2 ** throttled) * (1 + this.#options.runtime.random())) / 2
+      );
+    this.#rateLine.prune();
+    return this.#rateLine.join(refusal, throttled, task.record.priority);
+  }
+}
+
+/** Whether the run of a claimed task would do nothing but put it back. */
+function mayJoin(keyed: Keyed<ClaimedInstance>): boolean {
+  return isSettled(keyed.task, 1) && wantsAttempt(keyed);
+}
+
+/** Whether its record accounts for all messages and earlier claims. A lost lease or a failed hook leaves a claim open. */
+function isSettled({ record, attempts, mailCount }: DueTask, ownClaims: number): boolean {
+  const { read = 0, claims = 0 } = record as TaskRecord;
+  return mailCount <= read && attempts - ownClaims <= claims;
+}
+
+function wantsAttempt({ task, definition }: Keyed): boolean {
+  const record = joinPages(task.record) as TaskRecord;
+  const { state, unstorable } = stepOf(record);
+  return state === 'running' && unstorable !== true && !needsPlace(definition as FunctionSaga, task, record);
+}
