@@ -44,6 +44,13 @@ describe('the slot of work that has returned', () => {
     expect(limiter.passOn([ONE])).toBeUndefined();
   });
 
+  it('goes back with the request for another key', async () => {
+    const { take, run, held } = stage();
+    await run(await take({ ...ONE, id: 'ann', isKeyed: true }));
+    await take({ ...ONE, id: 'bob', isKeyed: true });
+    expect(held()).toBe(1);
+  });
+
   it('is passed on for half a second while the database is silent', async () => {
     const { line, limiter, take, run } = stage();
     let runs = await run(await take(ONE));

@@ -192,8 +192,11 @@ export class Limiter {
     const changes = this.#changes;
     this.#changes = new Map();
     const kept = [...due.map(([permit]) => permit), ...expired];
-    // The requests compete for the spares of their buckets by the rules of the row.
-    const unused = this.#spares.remove(sentAt, new Set(requests.flat().map(({ id }) => id)));
+    // The requests compete for the spares of their buckets by the rules of the row. A process that turns to other work keeps no key.
+    const asked = new Set(requests.flat().map(({ id }) => id));
+    const unused = this.#spares.remove(sentAt, ({ id, isKeyed }) =>
+      isKeyed ? asked.size > 0 : asked.has(id),
+    );
     for (const bucket of [...requests.flat(), ...kept.flatMap((permit) => permit.buckets), ...unused])
       changeOf(changes, bucket);
     if (changes.size === 0) return [];

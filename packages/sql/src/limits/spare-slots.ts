@@ -63,11 +63,11 @@ export class SpareSlots {
     if (this.count(id) === 0) this.#spares.delete(id);
   }
 
-  /** Removes the spares that have expired by `now`, and all of the buckets `ids`. Returns the buckets that have lost any. */
-  remove(now: number, ids?: ReadonlySet<string>): Bucket[] {
+  /** Removes the spares that have expired by `now`, and all of the buckets that match. Returns the buckets that have lost any. */
+  remove(now: number, matches?: (bucket: Bucket) => boolean): Bucket[] {
     const buckets: Bucket[] = [];
     for (const [id, spares] of this.#spares) {
-      const kept = ids?.has(id) === true ? [] : spares.until.filter((until) => until > now);
+      const kept = matches?.(spares.bucket) === true ? [] : spares.until.filter((until) => until > now);
       if (kept.length < spares.until.length) buckets.push(spares.bucket);
       spares.until = kept;
       if (kept.length === 0) this.#spares.delete(id);
