@@ -1,3 +1,4 @@
+// @tier slow
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { createCoordinator, defineTask } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished, vi } from 'vitest';
