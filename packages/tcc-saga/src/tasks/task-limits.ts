@@ -48,6 +48,8 @@ export class TaskLimits {
   readonly #fullUntil = new Map<string, number>();
   /** For each request in flight, the buckets that were freed too late for it. */
   readonly #freedMeanwhile = new Set<string[]>();
+  /** By definition. The id of a bucket is a hash, and each task asks for it several times. */
+  readonly #queueBuckets = new Map<object | undefined, readonly Bucket[]>();
   #isReturning = false;
 
   constructor(options: TaskLimitOptions) {
@@ -146,12 +148,13 @@ export class TaskLimits {
     );
   }
 
-  #bucketsOfQueue(name: string): Bucket[] {
-    return bucketsOf(this.#limitsOf(this.#options.definitions.newest(name), false), {
-      id: '',
-      gid: '',
-      input: undefined,
-    });
+  #bucketsOfQueue(name: string): readonly Bucket[] {
+    const definition = this.#options.definitions.newest(name);
+    const buckets =
+      this.#queueBuckets.get(definition) ??
+      bucketsOf(this.#limitsOf(definition, false), { id: '', gid: '', input: undefined });
+    this.#queueBuckets.set(definition, buckets);
+    return buckets;
   }
 
   /** There are no answers if the database could not be asked. */
