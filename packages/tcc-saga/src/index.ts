@@ -58,7 +58,7 @@ export {
   type TaskDeclaration,
   type TaskDeclarationOptions,
   type TaskOptions,
-} from './function/task.js';
+} from './tasks/core/define.js';
 export type { TaskStatus, TaskWait } from './operations/task-status.js';
 export { setProgress } from './definition/progress.js';
 export type {
@@ -82,7 +82,7 @@ export type {
   TaskSnapshot,
 } from './tasks/client-contract.js';
 export { sagaClient } from './clients/saga-client.js';
-export { taskClient } from './tasks/task-client.js';
+export { taskClient } from './tasks/client/task-client.js';
 export {
   checkDefinitions,
   type CheckedInstance,
@@ -207,4 +207,4 @@ export { describeInstance, drawInstance } from './operations/timeline.js';
 export type { SagaDatabase, Session } from './saga-database.js';
 export { barrierSchema, tccSagaSchema } from './schemas.js';
 export * from './deprecated.js';
-export type { LimitedTask, TaskAttemptOptions, TaskRetryOptions } from './tasks/task-settings.js';
+export type { LimitedTask, TaskAttemptOptions, TaskRetryOptions } from './tasks/core/task-settings.js';

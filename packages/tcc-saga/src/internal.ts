@@ -30,4 +30,4 @@ export type { SagaStores } from './stores/saga-stores.js';
 export { type Candidate, Starvation, STARVED_MS } from './stores/starvation.js';
 export * from './stores/store.js';
 export * from './stores/task-table.js';
-export { retentionRules } from './tasks/task-retention.js';
+export { retentionRules } from './tasks/client/task-retention.js';

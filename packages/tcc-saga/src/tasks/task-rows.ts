@@ -11,7 +11,7 @@ import { joinPages, pagedRecord } from '../stores/pages.js';
 import type { WaitingTask } from '../stores/queues.js';
 import { type BeginRow, type InstanceRecord, MAX_MS, type StoredInstance } from '../stores/store.js';
 import { HOOK_PRIORITY } from '../stores/backlog.js';
-import { beforeEnd, stepOf, TASK_STEP, type TaskRecord } from './task-state.js';
+import { beforeEnd, stepOf, TASK_STEP, type TaskRecord } from './core/task-state.js';
 
 /** The row of a failed task with all of its attempts ahead. A barrier takes it for the same task. */
 export function rowOfRetry(failed: StoredInstance, seed: string): BeginRow {

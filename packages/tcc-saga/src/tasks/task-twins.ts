@@ -28,7 +28,7 @@ import {
 import { idsOf, inBatches, type LockMode, type RowLocks } from '../stores/task-table.js';
 import { checkName, checkTask } from './task-errors.js';
 import { parentOf, refuseChild, rowAfter } from './task-rows.js';
-import { stepOf, type TaskRecord } from './task-state.js';
+import { stepOf, type TaskRecord } from './core/task-state.js';
 import { lockTasks, queuesOf, type TaskWrite, writeTasks } from './task-store.js';
 
 /** A row to insert, and its rule for a twin. */

@@ -2,7 +2,7 @@
 import { identifierOption, numberOption, optionNames, randomId } from '@quorate/runtime';
 import type { AnyDefinition } from '../../definition/definition.js';
 import { SagaConflictError } from '../../errors.js';
-import type { TaskDeclaration } from '../../function/task.js';
+import type { TaskDeclaration } from '../../tasks/core/define.js';
 import { labelsOption } from '../../stores/labels.js';
 import { mayBeTaken } from '../../stores/queues.js';
 import { type BeginRow, type ClaimedInstance, MAX_MS, type Transaction } from '../../stores/store.js';

@@ -13,7 +13,7 @@ import {
   type AnyStore,
   type StoredInstance,
 } from '../../stores/store.js';
-import type { TaskRecord } from '../../tasks/task-state.js';
+import type { TaskRecord } from '../../tasks/core/task-state.js';
 import { latestRuns } from '../messages/children.js';
 import type { EraseChoice, ErasedInstances } from '../contract.js';
 import { derivedId } from '../rows/first-row.js';

@@ -7,7 +7,7 @@ import type { Backend } from '../../stores/saga-stores.js';
 import type { Worker } from '../worker/worker.js';
 import type { LaterBegins } from './later-begins.js';
 import type { Observers } from './observers.js';
-import type { TaskQueues } from '../../tasks/task-queues.js';
+import type { TaskQueues } from '../../tasks/client/task-queues.js';
 
 /** A registered symbol, because a client from the ESM build may get a coordinator from the CommonJS build. */
 export const INTERNALS: unique symbol = Symbol.for('@quorate/tcc-saga#coordinator');

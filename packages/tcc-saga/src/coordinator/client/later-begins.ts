@@ -2,7 +2,7 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import type { AnyDefinition } from '../../definition/definition.js';
 import type { Transaction } from '../../stores/store.js';
-import type { TaskQueues } from '../../tasks/task-queues.js';
+import type { TaskQueues } from '../../tasks/client/task-queues.js';
 import { isRemovable } from '../../tasks/task-rows.js';
 import { isObject } from '../../values.js';
 import type { BeginOptions } from '../contract.js';

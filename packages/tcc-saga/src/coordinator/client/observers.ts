@@ -12,7 +12,7 @@ import { withSteps } from '../../stores/pages.js';
 import { remembered } from '../../stores/remembered.js';
 import type { ClaimedInstance, AnyStore, InstanceFilter, StoredInstance } from '../../stores/store.js';
 import { latestRuns } from '../messages/children.js';
-import { lendSlotTo } from '../../tasks/slot-loans.js';
+import { lendSlotTo } from '../../tasks/worker/slot-loans.js';
 import type { Failures } from '../host/failures.js';
 import type { Notifications } from '../messages/notifications.js';
 

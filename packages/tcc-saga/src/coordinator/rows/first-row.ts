@@ -11,7 +11,7 @@ import { tccSagaEvents } from '../../events.js';
 import type { FunctionSaga } from '../../function/contract.js';
 import { FUNCTION_SHAPE, isFunctionSaga } from '../../function/define.js';
 import { Replay } from '../../function/replay.js';
-import { TASK_STEP, type TaskDeclaration } from '../../function/task.js';
+import { TASK_STEP, type TaskDeclaration } from '../../tasks/core/define.js';
 import { pagedRecord } from '../../stores/pages.js';
 import type { BeginRow, InstanceRecord } from '../../stores/store.js';
 import { codec, inputOf, MAX_JSON_BYTES } from '../../values.js';

@@ -39,7 +39,7 @@ import {
   type Transaction,
 } from '../../stores/store.js';
 import { needsPlace, successorIn } from '../../tasks/task-rows.js';
-import { asAttempted } from '../../tasks/task-state.js';
+import { asAttempted } from '../../tasks/core/task-state.js';
 import { inputOf, type StoredOutput, storedOutput } from '../../values.js';
 import type { StuckEvent } from '../../events.js';
 import { afterReopening } from './history.js';

@@ -1,10 +1,10 @@
 import type { AnyDefinition } from '../../definition/definition.js';
 import type { FunctionSaga } from '../../function/contract.js';
 import { isFunctionSaga } from '../../function/define.js';
-import { type TaskClaim, TaskRun } from '../../tasks/task-run.js';
-import type { Lender } from '../../tasks/slot-loans.js';
-import { settingsOf } from '../../tasks/task-settings.js';
-import { TASK_STEP } from '../../tasks/task-state.js';
+import { type TaskClaim, TaskRun } from '../../tasks/worker/task-run.js';
+import type { Lender } from '../../tasks/worker/slot-loans.js';
+import { settingsOf } from '../../tasks/core/task-settings.js';
+import { TASK_STEP } from '../../tasks/core/task-state.js';
 import { FunctionRun } from '../function-runs/function-run.js';
 import type { FencedWriter } from '../run/fenced-writer.js';
 import { Journal } from '../run/journal.js';

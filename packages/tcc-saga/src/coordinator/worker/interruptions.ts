@@ -13,7 +13,7 @@ import { withSteps } from '../../stores/pages.js';
 import type { Interrupted } from '../../stores/positions.js';
 import { type ClaimedInstance, MAX_MS, type Versioned } from '../../stores/store.js';
 import { inBatches } from '../../stores/task-table.js';
-import { nextAttempt, type TaskRecord } from '../../tasks/task-state.js';
+import { nextAttempt, type TaskRecord } from '../../tasks/core/task-state.js';
 import type { RunHost } from '../host/run-host.js';
 
 /** After so many in a row an instance goes behind the others, so that it cannot block its queue. */

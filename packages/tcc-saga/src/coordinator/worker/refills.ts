@@ -7,8 +7,8 @@
 import type { AnyDefinition } from '../../definition/definition.js';
 import { isLimited } from '../../function/define.js';
 import type { CheckedRow, ClaimedInstance, Stored } from '../../stores/store.js';
-import { cancelPermits, type Clearance, UNLIMITED } from '../../tasks/clearance.js';
-import { settingsOf } from '../../tasks/task-settings.js';
+import { cancelPermits, type Clearance, UNLIMITED } from '../../tasks/worker/clearance.js';
+import { settingsOf } from '../../tasks/core/task-settings.js';
 import type { EndingRun } from '../host/run-host.js';
 import type { Dispatcher, DispatchHost } from './dispatcher.js';
 import { giveBack } from './interruptions.js';

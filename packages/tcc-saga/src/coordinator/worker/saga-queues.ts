@@ -11,7 +11,7 @@ import { TccSagaError } from '../../errors.js';
 import { isLimited } from '../../function/define.js';
 import { type Census, tallyOf, TROUBLES } from '../../stores/census.js';
 import { isTask } from '../../stores/queues.js';
-import { settingsOf } from '../../tasks/task-settings.js';
+import { settingsOf } from '../../tasks/core/task-settings.js';
 import type { HeldDefinitions } from '../host/held-definitions.js';
 import type { RunHealth } from '../host/run-health.js';
 

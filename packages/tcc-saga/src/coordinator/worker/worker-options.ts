@@ -2,7 +2,7 @@ import type { ErrorReporter } from '@quorate/runtime';
 import type { OldSnapshots } from '@quorate/sql/internal';
 import type { Outcome } from '../../definition/definition.js';
 import type { Census } from '../../stores/census.js';
-import type { TaskLimits } from '../../tasks/task-limits.js';
+import type { TaskLimits } from '../../tasks/worker/task-limits.js';
 import type { RunHost } from '../host/run-host.js';
 
 /** The parts and settings of a worker, all checked. */

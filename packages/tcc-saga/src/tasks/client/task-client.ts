@@ -2,19 +2,19 @@
 import { identifierOption, InvalidOptionError } from '@quorate/runtime';
 import { reportExtraArgument } from '@quorate/runtime/internal';
 import { callWith } from '@quorate/sql/internal';
-import { progressOf, snapshots } from '../clients/snapshots.js';
-import { internalsOf } from '../coordinator/client/internals.js';
-import type { Coordinator } from '../coordinator/contract.js';
-import { erasedError, TccSagaError } from '../errors.js';
-import type { Task, TaskDeclaration } from '../function/task.js';
-import { taskStatusOf, taskWaitOf, whyFailed } from '../operations/task-status.js';
-import { omissionOf, withoutValues } from '../stores/omissions.js';
-import { MAX_MS, shownError, type StoredInstance } from '../stores/store.js';
-import { inputOf, outputOf } from '../values.js';
-import type { ListedTask, TaskClient, TaskDetails } from './client-contract.js';
-import { checkName, errorOfWait, nameOfTask, taskNotFound } from './task-errors.js';
-import { writePosition } from './task-lists.js';
-import { attemptsOf, ENDLESS_ATTEMPTS, lastErrorOf, TASK_STEP, type TaskRecord } from './task-state.js';
+import { progressOf, snapshots } from '../../clients/snapshots.js';
+import { internalsOf } from '../../coordinator/client/internals.js';
+import type { Coordinator } from '../../coordinator/contract.js';
+import { erasedError, TccSagaError } from '../../errors.js';
+import type { Task, TaskDeclaration } from '../core/define.js';
+import { taskStatusOf, taskWaitOf, whyFailed } from '../../operations/task-status.js';
+import { omissionOf, withoutValues } from '../../stores/omissions.js';
+import { MAX_MS, shownError, type StoredInstance } from '../../stores/store.js';
+import { inputOf, outputOf } from '../../values.js';
+import type { ListedTask, TaskClient, TaskDetails } from '../client-contract.js';
+import { checkName, errorOfWait, nameOfTask, taskNotFound } from '../task-errors.js';
+import { writePosition } from '../task-lists.js';
+import { attemptsOf, ENDLESS_ATTEMPTS, lastErrorOf, TASK_STEP, type TaskRecord } from '../core/task-state.js';
 
 type Outcome = Pick<ListedTask, 'status' | 'progress' | 'result' | 'error'>;
 

@@ -1,13 +1,13 @@
 /** Declares and defines tasks. To other parts a task looks like a function saga of one step; `tasks/` runs it. */
 import { functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
-import { setProgress } from '../definition/progress.js';
-import type { StepContext } from '../definition/step.js';
-import { whyFailed } from '../operations/task-status.js';
-import { ATTEMPT_OPTIONS, type TaskAttemptOptions, taskSettings } from '../tasks/task-settings.js';
-import { TASK_STEP } from '../tasks/task-state.js';
-import type { FunctionSaga, FunctionSagaOptions, FunctionStepOptions } from './contract.js';
-import { defineSaga } from './define.js';
+import { setProgress } from '../../definition/progress.js';
+import type { StepContext } from '../../definition/step.js';
+import { whyFailed } from '../../operations/task-status.js';
+import { ATTEMPT_OPTIONS, type TaskAttemptOptions, taskSettings } from './task-settings.js';
+import { TASK_STEP } from './task-state.js';
+import type { FunctionSaga, FunctionSagaOptions, FunctionStepOptions } from '../../function/contract.js';
+import { defineSaga } from '../../function/define.js';
 
 export { TASK_STEP };
 

@@ -7,22 +7,22 @@
  */
 import { asError } from '@quorate/runtime';
 import { type Bucket, bucketsOf, type Limit, Permit, type Refusal } from '@quorate/sql/internal';
-import type { HeldDefinitions } from '../coordinator/host/held-definitions.js';
-import { RateLine } from '../coordinator/host/rate-line.js';
-import type { AnyDefinition } from '../definition/definition.js';
-import type { FunctionSaga } from '../function/contract.js';
-import { waitMark } from '../stores/census.js';
-import { identityOf } from '../stores/identity.js';
-import { type DueTask, isWoken } from '../stores/lines.js';
-import { joinPages } from '../stores/pages.js';
-import type { AnyStore, ClaimedInstance } from '../stores/store.js';
-import { idsOf, inBatches } from '../stores/task-table.js';
-import { inputOf } from '../values.js';
+import type { HeldDefinitions } from '../../coordinator/host/held-definitions.js';
+import { RateLine } from '../../coordinator/host/rate-line.js';
+import type { AnyDefinition } from '../../definition/definition.js';
+import type { FunctionSaga } from '../../function/contract.js';
+import { waitMark } from '../../stores/census.js';
+import { identityOf } from '../../stores/identity.js';
+import { type DueTask, isWoken } from '../../stores/lines.js';
+import { joinPages } from '../../stores/pages.js';
+import type { AnyStore, ClaimedInstance } from '../../stores/store.js';
+import { idsOf, inBatches } from '../../stores/task-table.js';
+import { inputOf } from '../../values.js';
 import { type Clearance, UNLIMITED } from './clearance.js';
 import { type KeyLineOptions, KeyLines, type Line, lineOf } from './key-lines.js';
-import { needsPlace } from './task-rows.js';
-import type { LimitedTask } from './task-settings.js';
-import { stepOf, type TaskRecord } from './task-state.js';
+import { needsPlace } from '../task-rows.js';
+import type { LimitedTask } from '../core/task-settings.js';
+import { stepOf, type TaskRecord } from '../core/task-state.js';
 
 /** The parts of {@link KeyLimits}. */
 interface KeyLimitOptions extends Pick<KeyLineOptions, 'runtime' | 'take' | 'wake'> {

@@ -30,7 +30,7 @@
  *
  * The record is that of a function saga with the one step `run`, so that a worker of an earlier release can continue from any write.
  */
-import { failureCount, isFinalFailure } from '../core/failed-attempts.js';
+import { failureCount, isFinalFailure } from '../../core/failed-attempts.js';
 import {
   afterRun,
   isPast,
@@ -40,7 +40,7 @@ import {
   type StepRecord,
   type StepResult,
   without,
-} from '../core/saga.js';
+} from '../../core/saga.js';
 
 /** The name of a task's step. */
 export const TASK_STEP = 'run';

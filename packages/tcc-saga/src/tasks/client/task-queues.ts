@@ -5,15 +5,15 @@
  * it starts, or it starts and gets the cancellation as a message, but never both.
  */
 import { identifierOption, optionNames, randomId } from '@quorate/runtime';
-import { type BeginHost, noteBegun } from '../coordinator/client/begins.js';
-import type { BeginResult, MessageOptions } from '../coordinator/contract.js';
-import type { Task, TaskDeclaration } from '../function/task.js';
-import { taskStatusOf } from '../operations/task-status.js';
-import type { StoredMessage } from '../stores/mail.js';
-import { pageCount, pagedRecord, withSteps } from '../stores/pages.js';
-import { isTask } from '../stores/queues.js';
-import { NO_LIMIT, type StoredInstance, type Transaction } from '../stores/store.js';
-import { BATCH_ROWS, type PlacedTask } from '../stores/task-table.js';
+import { type BeginHost, noteBegun } from '../../coordinator/client/begins.js';
+import type { BeginResult, MessageOptions } from '../../coordinator/contract.js';
+import type { Task, TaskDeclaration } from '../core/define.js';
+import { taskStatusOf } from '../../operations/task-status.js';
+import type { StoredMessage } from '../../stores/mail.js';
+import { pageCount, pagedRecord, withSteps } from '../../stores/pages.js';
+import { isTask } from '../../stores/queues.js';
+import { NO_LIMIT, type StoredInstance, type Transaction } from '../../stores/store.js';
+import { BATCH_ROWS, type PlacedTask } from '../../stores/task-table.js';
 import type {
   EndedTaskFilter,
   RemoveResult,
@@ -21,13 +21,13 @@ import type {
   TaskBeginOptions,
   TaskChoice,
   TaskFilter,
-} from './client-contract.js';
+} from '../client-contract.js';
 import { announceDue, beginTask, beginTasks, type InTransaction, transactionOf } from './task-begins.js';
-import { checkName, checkTask, taskNotFound } from './task-errors.js';
-import { countTasks, deleteEnded, deleteLocked, listTasks, queryOfEnded } from './task-lists.js';
-import { isHookRow, isOwnTask, parentOf, refuseChild, rowOfHook, rowOfRetry } from './task-rows.js';
-import { cancelled, type TaskRecord } from './task-state.js';
-import { lockTasks, queuesOf, within, withInput, writeTasks } from './task-store.js';
+import { checkName, checkTask, taskNotFound } from '../task-errors.js';
+import { countTasks, deleteEnded, deleteLocked, listTasks, queryOfEnded } from '../task-lists.js';
+import { isHookRow, isOwnTask, parentOf, refuseChild, rowOfHook, rowOfRetry } from '../task-rows.js';
+import { cancelled, type TaskRecord } from '../core/task-state.js';
+import { lockTasks, queuesOf, within, withInput, writeTasks } from '../task-store.js';
 
 type Options = TaskBeginOptions<unknown, Transaction>;
 

@@ -14,11 +14,11 @@ import {
   Permit,
   type Refusal,
 } from '@quorate/sql/internal';
-import type { HeldDefinitions } from '../coordinator/host/held-definitions.js';
-import type { AnyStore, ClaimedInstance } from '../stores/store.js';
+import type { HeldDefinitions } from '../../coordinator/host/held-definitions.js';
+import type { AnyStore, ClaimedInstance } from '../../stores/store.js';
 import { cancelPermits, type Clearance } from './clearance.js';
 import { KeyLimits } from './key-limits.js';
-import { type LimitedTask, settingsOf } from './task-settings.js';
+import { type LimitedTask, settingsOf } from '../core/task-settings.js';
 
 /** The parts and settings of {@link TaskLimits}. */
 export interface TaskLimitOptions {

@@ -1,15 +1,15 @@
 /** `begin` and `beginMany` of tasks: their options, and their transaction. */
 import { choiceOption, integerOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
 import { isDate } from '@quorate/runtime/internal';
-import { type BeginHost, beginOnce, insert, noteBegun, rowOf } from '../coordinator/client/begins.js';
-import { BEGIN_OPTIONS } from '../coordinator/client/option-names.js';
-import type { BeginResult, MessageOptions } from '../coordinator/contract.js';
-import type { Task, TaskDeclaration } from '../function/task.js';
-import { type BeginRow, MAX_MS, type Transaction } from '../stores/store.js';
-import type { TaskBeginOptions } from './client-contract.js';
-import { ENDLESS_ATTEMPTS } from './task-state.js';
-import { assertQueues, within } from './task-store.js';
-import { type Begin, beginBesideTwins, takesId } from './task-twins.js';
+import { type BeginHost, beginOnce, insert, noteBegun, rowOf } from '../../coordinator/client/begins.js';
+import { BEGIN_OPTIONS } from '../../coordinator/client/option-names.js';
+import type { BeginResult, MessageOptions } from '../../coordinator/contract.js';
+import type { Task, TaskDeclaration } from '../core/define.js';
+import { type BeginRow, MAX_MS, type Transaction } from '../../stores/store.js';
+import type { TaskBeginOptions } from '../client-contract.js';
+import { ENDLESS_ATTEMPTS } from '../core/task-state.js';
+import { assertQueues, within } from '../task-store.js';
+import { type Begin, beginBesideTwins, takesId } from '../task-twins.js';
 
 /** The last argument of a call that changes tasks. */
 export type InTransaction = Pick<MessageOptions<Transaction>, 'tx'>;

@@ -2,12 +2,12 @@
 import { identifierOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
 import { isPlainObject } from '@quorate/runtime/internal';
 import { pruneInBatches } from '@quorate/sql/internal';
-import { pruner } from '../coordinator/client/pruning.js';
-import type { CoordinatorPruneOptions, TaskRetention } from '../coordinator/contract.js';
-import { type AnyStore, MAX_MS } from '../stores/store.js';
-import type { TaskStatus } from '../stores/task-table.js';
-import { deleteEnded } from './task-lists.js';
-import { queuesOf } from './task-store.js';
+import { pruner } from '../../coordinator/client/pruning.js';
+import type { CoordinatorPruneOptions, TaskRetention } from '../../coordinator/contract.js';
+import { type AnyStore, MAX_MS } from '../../stores/store.js';
+import type { TaskStatus } from '../../stores/task-table.js';
+import { deleteEnded } from '../task-lists.js';
+import { queuesOf } from '../task-store.js';
 
 const STATUSES = { completedMs: ['completed'], failedMs: ['failed', 'cancelled'] } as const;
 

@@ -1,20 +1,20 @@
 /** One claim of a task: call its function at most once, decide, store. `task-state.ts` makes the decisions. */
 import { deferred, type Deferred } from '@quorate/runtime';
-import type { Journal, SagaDriver } from '../coordinator/run/journal.js';
-import type { Run } from '../coordinator/run/run.js';
-import { resultOfError, type StepAttempt } from '../coordinator/run/step-attempts.js';
-import type { SagaClaim, SagaOrder, StepResult } from '../core/saga.js';
-import type { StepLimits } from '../definition/step.js';
-import type { FunctionSaga } from '../function/contract.js';
-import { stepContext } from '../function/step-context.js';
-import type { StoreRow } from '../stores/store.js';
-import { storedOutput } from '../values.js';
+import type { Journal, SagaDriver } from '../../coordinator/run/journal.js';
+import type { Run } from '../../coordinator/run/run.js';
+import { resultOfError, type StepAttempt } from '../../coordinator/run/step-attempts.js';
+import type { SagaClaim, SagaOrder, StepResult } from '../../core/saga.js';
+import type { StepLimits } from '../../definition/step.js';
+import type { FunctionSaga } from '../../function/contract.js';
+import { stepContext } from '../../function/step-context.js';
+import type { StoreRow } from '../../stores/store.js';
+import { storedOutput } from '../../values.js';
 import { type Clearance, withPermits } from './clearance.js';
 import type { Lender } from './slot-loans.js';
 import { endWork } from './task-end.js';
-import { needsPlace, successorIn } from './task-rows.js';
-import type { TaskSettings } from './task-settings.js';
-import * as state from './task-state.js';
+import { needsPlace, successorIn } from '../task-rows.js';
+import type { TaskSettings } from '../core/task-settings.js';
+import * as state from '../core/task-state.js';
 
 /** The definition of a claimed task, and what the claim has granted it. */
 export interface TaskClaim {

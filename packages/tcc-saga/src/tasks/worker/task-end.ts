@@ -1,11 +1,11 @@
 /** The work that commits together with the end of a task. */
-import { publishBegun } from '../coordinator/rows/first-row.js';
-import type { Journal } from '../coordinator/run/journal.js';
-import { readMail } from '../stores/mail.js';
-import type { EndHook, Transaction } from '../stores/store.js';
-import { isHookRow, rowAfter, successorIn } from './task-rows.js';
-import type { TaskRecord } from './task-state.js';
-import { lockTasks, queuesOf, writeTasks } from './task-store.js';
+import { publishBegun } from '../../coordinator/rows/first-row.js';
+import type { Journal } from '../../coordinator/run/journal.js';
+import { readMail } from '../../stores/mail.js';
+import type { EndHook, Transaction } from '../../stores/store.js';
+import { isHookRow, rowAfter, successorIn } from '../task-rows.js';
+import type { TaskRecord } from '../core/task-state.js';
+import { lockTasks, queuesOf, writeTasks } from '../task-store.js';
 
 /**
  * Wakes the task's parent, passes its id on, and calls its hook unless it `isReplaced` before its outcome. Undefined if there is

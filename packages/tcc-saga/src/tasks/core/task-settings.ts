@@ -3,7 +3,7 @@ import { type BackoffOptions, integerOption, InvalidOptionError, optionNames } f
 import { backoffOptions } from '@quorate/runtime/internal';
 import type { ConcurrencyLimit, RateLimit } from '@quorate/sql';
 import { concurrencyOption, type Limit, rateLimitOption } from '@quorate/sql/internal';
-import { type StepLimits, stepLimits, type StepRetryOptions } from '../definition/step.js';
+import { type StepLimits, stepLimits, type StepRetryOptions } from '../../definition/step.js';
 
 /** A task, as the `key` of its `concurrency` or `rateLimit` gets it. */
 export interface LimitedTask<Input = unknown> {

@@ -6,8 +6,8 @@
  */
 import type { Runtime } from '@quorate/runtime';
 import { type Bucket, Permit, type Refusal } from '@quorate/sql/internal';
-import type { Lines } from '../stores/lines.js';
-import type { Versioned } from '../stores/store.js';
+import type { Lines } from '../../stores/lines.js';
+import type { Versioned } from '../../stores/store.js';
 
 /** A version of a task, and its limits with a key. */
 interface KeyedQueue extends Versioned {

@@ -2,8 +2,8 @@
 import { deferred, type Timer } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { Permit } from '@quorate/sql/internal';
-import type { Run } from '../coordinator/run/run.js';
-import { LeaseLostError } from '../errors.js';
+import type { Run } from '../../coordinator/run/run.js';
+import { LeaseLostError } from '../../errors.js';
 
 /** The terms on which a claimed task may make its attempt. */
 export interface Clearance {
