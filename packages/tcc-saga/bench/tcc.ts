@@ -16,8 +16,8 @@ import {
 } from '@quorate/tcc-saga';
 import { isolated } from '@quorate/testing';
 import { Pool } from 'pg';
-import { beginStatement } from '../src/stores/begin-statement.js';
-import { STORE } from '../src/stores/store-statement.js';
+import { beginStatement } from '../src/stores/postgres/begin-statement.js';
+import { STORE } from '../src/stores/postgres/store-statement.js';
 import { bareCommits, callers, type Contender, contest } from './contest.js';
 
 const WIDTH = 16;

@@ -185,7 +185,7 @@ export type { Instance } from './operations/instance.js';
 export type { EndedMinute, SagaSurvey, StatusCount, SurveyFilter } from './operations/survey.js';
 export { surveySagas } from './clients/survey-sagas.js';
 export type { Forced, SagaMessage } from './stores/mail.js';
-export { memoryStore, type MemoryStore } from './stores/memory-store.js';
+export { memoryStore, type MemoryStore } from './stores/memory/memory-store.js';
 export {
   type AnySaga,
   saga,

@@ -3,7 +3,7 @@ export { briefStatus, laterBeginsOf, stopClaiming } from './coordinator/client/i
 export { barrierRows } from './core/barrier.js';
 export { instancesOf, placeOf, SURVEY } from './operations/survey.js';
 export { type FirstCall, guard } from './participant/guard.js';
-export { chooseAdmitted } from './stores/admission.js';
+export { chooseAdmitted } from './stores/sql/admission.js';
 export {
   type Backlog,
   type DueKind,

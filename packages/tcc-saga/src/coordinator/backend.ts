@@ -13,11 +13,11 @@ import {
 } from '@quorate/sql/internal';
 import { tableSurvey } from '../operations/survey.js';
 import { isSagaDatabase, type SagaDatabase } from '../saga-database.js';
-import { MemoryStore } from '../stores/memory-store.js';
-import { PortableStore } from '../stores/portable-store.js';
-import { PostgresStore } from '../stores/postgres-store.js';
+import { MemoryStore } from '../stores/memory/memory-store.js';
+import { PortableStore } from '../stores/mysql-sqlite/portable-store.js';
+import { PostgresStore } from '../stores/postgres/postgres-store.js';
 import { type Backend, storesOf } from '../stores/saga-stores.js';
-import { sqlCensus } from '../stores/sql-census.js';
+import { sqlCensus } from '../stores/sql/sql-census.js';
 import type { Store, StoreOptions } from '../stores/store.js';
 
 const TIMEOUT_MS = 10_000;

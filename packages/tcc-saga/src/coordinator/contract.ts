@@ -12,7 +12,7 @@ import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorat
 import type { AnyDefinition, InputOf, OutcomeOf, SignalsOf } from '../definition/definition.js';
 import type { Instance } from '../operations/instance.js';
 import type { SagaDatabase } from '../saga-database.js';
-import type { MemoryStore } from '../stores/memory-store.js';
+import type { MemoryStore } from '../stores/memory/memory-store.js';
 
 /** Options of {@link createCoordinator}. */
 export interface CoordinatorOptions extends ErrorReportOptions {

@@ -10,7 +10,7 @@ import {
 import { compareUtf8 } from '@quorate/runtime/internal';
 import type { PruneOptions } from '@quorate/sql';
 import { noteDeleted } from '../coordinator/rows/incarnation.js';
-import { labelsOption } from '../stores/labels.js';
+import { labelsOption } from '../stores/sql/labels.js';
 import { omissionOf } from '../stores/omissions.js';
 import { type AnyStore, MAX_MS, type StoredInstance, type Transaction } from '../stores/store.js';
 import {

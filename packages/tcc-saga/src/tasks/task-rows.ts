@@ -5,7 +5,7 @@ import { type SagaRecord, without } from '../core/saga.js';
 import { TccSagaError } from '../errors.js';
 import type { FunctionSaga } from '../function/contract.js';
 import { FUNCTION_SHAPE } from '../function/define.js';
-import { sparesStuck } from '../stores/admission.js';
+import { sparesStuck } from '../stores/sql/admission.js';
 import type { StoredMessage } from '../stores/mail.js';
 import { joinPages, pagedRecord } from '../stores/pages.js';
 import type { WaitingTask } from '../stores/queues.js';

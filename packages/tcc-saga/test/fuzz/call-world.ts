@@ -5,7 +5,7 @@ import { sqliteDatabase } from '@quorate/sql/sqlite';
 import * as kit from '@quorate/tcc-saga';
 import Database from 'better-sqlite3';
 import { z } from 'zod';
-import { MemoryStore } from '../../src/stores/memory-store.js';
+import { MemoryStore } from '../../src/stores/memory/memory-store.js';
 import type { Line } from './call-ledger.js';
 import type { Releases } from './earlier-releases.js';
 

@@ -4,8 +4,8 @@ import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { NOW_MS } from '@quorate/sql/internal';
 import { createCoordinator, type MemoryStore } from '@quorate/tcc-saga';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { PostgresClaims } from '../../src/stores/postgres-claims.js';
-import { sqlPositions } from '../../src/stores/sql-positions.js';
+import { PostgresClaims } from '../../src/stores/postgres/postgres-claims.js';
+import { sqlPositions } from '../../src/stores/sql/sql-positions.js';
 import { testContention } from './contention-kit.js';
 import { type OpenStore, stores } from './open-stores.js';
 

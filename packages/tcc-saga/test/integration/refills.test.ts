@@ -4,8 +4,8 @@ import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import type { SqlResult } from '@quorate/sql';
 import { createCoordinator, defineTask, taskClient } from '@quorate/tcc-saga';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
-import { PostgresClaims } from '../../src/stores/postgres-claims.js';
-import { ANY_LEASE, writeNotes } from '../../src/stores/sql-notes.js';
+import { PostgresClaims } from '../../src/stores/postgres/postgres-claims.js';
+import { ANY_LEASE, writeNotes } from '../../src/stores/sql/sql-notes.js';
 import { CountingDatabase, deferred, sagaDatabase, uniqueId } from './support.js';
 
 const database = await sagaDatabase();

@@ -7,7 +7,7 @@ import { createCoordinator, defineSaga, tccSagaSchema } from '@quorate/tcc-saga'
 import { freshDatabase } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
-import { PostgresNews } from '../../src/stores/postgres-news.js';
+import { PostgresNews } from '../../src/stores/postgres/postgres-news.js';
 
 const PATIENT = { timeout: 40_000, interval: 20 };
 const LIMITS = { statementTimeoutMs: 60_000, idleTimeoutMs: 60_000 };

@@ -6,7 +6,7 @@ import { tccSagaSchema } from '@quorate/tcc-saga';
 import { isolated } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, expect, it } from 'vitest';
-import { PostgresClaims } from '../../src/stores/postgres-claims.js';
+import { PostgresClaims } from '../../src/stores/postgres/postgres-claims.js';
 
 // The open transactions of other tests would hold the horizon back.
 const server = await isolated('postgres', { settings: { autovacuum: 'off' } });

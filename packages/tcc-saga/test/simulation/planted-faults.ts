@@ -16,7 +16,7 @@ export const faults = [
   },
   {
     what: 'a write does not return new mail, so a step runs after a cancellation',
-    file: 'stores/memory-store.ts',
+    file: 'stores/memory/memory-store.ts',
     find: 'return { mail: news ? row.mail : undefined };',
     replace: 'return { mail: undefined };',
     found: /"mark checked".* not as \{"status":"compensated"/,

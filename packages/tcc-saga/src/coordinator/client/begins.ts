@@ -3,7 +3,7 @@ import { identifierOption, numberOption, optionNames, randomId } from '@quorate/
 import type { AnyDefinition } from '../../definition/definition.js';
 import { SagaConflictError } from '../../errors.js';
 import type { TaskDeclaration } from '../../tasks/core/define.js';
-import { labelsOption } from '../../stores/labels.js';
+import { labelsOption } from '../../stores/sql/labels.js';
 import { mayBeTaken } from '../../stores/queues.js';
 import { type BeginRow, type ClaimedInstance, MAX_MS, type Transaction } from '../../stores/store.js';
 import { taskConflict, warnOfDedupeKey } from '../../tasks/task-errors.js';

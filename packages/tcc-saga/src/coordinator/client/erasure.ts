@@ -3,7 +3,7 @@ import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runt
 import type { SagaRecord } from '../../core/saga.js';
 import type { TccRecord } from '../../core/tcc.js';
 import { type Instance, instanceOf } from '../../operations/instance.js';
-import { labelsOption } from '../../stores/labels.js';
+import { labelsOption } from '../../stores/sql/labels.js';
 import { readMail } from '../../stores/mail.js';
 import { pagedRecord, withSteps } from '../../stores/pages.js';
 import {

@@ -1,7 +1,7 @@
 import { integerOption, numberOption, optionNames } from '@quorate/runtime';
 import type { ListFilter } from '../contract.js';
 import { type Instance, instanceOf } from '../../operations/instance.js';
-import { labelsOption } from '../../stores/labels.js';
+import { labelsOption } from '../../stores/sql/labels.js';
 import { omissionOf } from '../../stores/omissions.js';
 import { withListedSteps } from '../../stores/pages.js';
 import type { AnyStore } from '../../stores/store.js';

@@ -3,7 +3,7 @@ import type { Turn } from '@quorate/runtime/internal';
 import type { AnyDefinition } from '../../definition/definition.js';
 import type { FunctionSaga } from '../../function/contract.js';
 import { isLimited } from '../../function/define.js';
-import { sparesStuck } from '../../stores/admission.js';
+import { sparesStuck } from '../../stores/sql/admission.js';
 import type { DueKind } from '../../stores/backlog.js';
 import { isTask } from '../../stores/queues.js';
 import { type ClaimedInstance, type Limits, MAX_MS } from '../../stores/store.js';

@@ -1,0 +1,24 @@
+/** The statement that inserts instances in PostgreSQL. */
+import { HISTORY_SQL } from '@quorate/sql/internal';
+import { sql } from '../../sql.gen.js';
+import { fillSlots } from '../sql/sql-slots.js';
+
+/** The variants of that statement. */
+export interface BeginTerms {
+  /** See `withPrunedMs`. */
+  readonly pruned?: string;
+  /** Gives up instead of waiting for somebody else's open transaction that has inserted the same id or dedupe key. */
+  readonly atOnce?: boolean;
+  /** Rows without a priority also go in before its column is migrated. */
+  readonly hasPriority?: boolean;
+}
+
+export function beginStatement({ pruned = 'null', atOnce = false, hasPriority = false }: BeginTerms): string {
+  return fillSlots(sql.begin, {
+    history: HISTORY_SQL.postgres,
+    pruned,
+    lockTimeout: atOnce ? `where set_config('lock_timeout', '20ms', true) is not null` : '',
+    priority: hasPriority ? ', priority' : '',
+    priorities: hasPriority ? ', $14::smallint[]' : '',
+  });
+}
