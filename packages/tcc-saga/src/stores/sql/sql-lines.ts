@@ -56,7 +56,7 @@ export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
       const values = lanes.flatMap(() => [name, pagedVersion(version)]);
       const rows = await run<InstanceRow & { fence: unknown }>(urgent, lanes.join(' union all '), ...values);
       return rows.map((row) =>
-        Object.assign(instanceOf(row), { fence: Number(row.fence), characters: row.input.length }),
+        Object.assign(instanceOf(row), { fence: Number(row.fence), characters: row.input?.length ?? 0 }),
       );
     },
     join: (tasks, owner) => ifMigrated(async () => [...(await changes.join(tasks, owner))]),
