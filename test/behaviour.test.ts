@@ -89,6 +89,13 @@ describe("the tests that differ from today's", () => {
     },
   );
 
+  it.each([
+    ['slow', []],
+    ['night', [one]],
+  ])('after a move to the tier %s are %j', (tier, expected) => {
+    expect([...after({ [one]: `// @tier ${tier}\n${released[one]}` }).tests.keys()]).toEqual(expected);
+  });
+
   it('are none after changes of the product and of prose', () => {
     const changes = { 'packages/a/src/index.ts': 'changed', 'docs/first.md': `More. ${page('first();')}` };
     expect([...after(changes).tests]).toEqual([]);

@@ -1,3 +1,4 @@
+// @tier slow
 // The figures of docs/quorate/retries.md, compared with work that keeps failing in virtual time.
 import { readFileSync } from 'node:fs';
 import { memoryBroker } from '@quorate/brokers';

@@ -1,3 +1,4 @@
+// @tier slow
 // A function that a release let take any option warns of an unknown one, and goes on.
 import { setImmediate } from 'node:timers/promises';
 import { listInDoubt } from '@quorate/atomic-commit/in-doubt';

@@ -59,9 +59,14 @@ function isPage(file: string): boolean {
 function differs(released: string, today: string): boolean {
   if (!existsSync(today)) return true;
   const [before, now] = [readFileSync(released), readFileSync(today)];
-  if (!isPage(released)) return !before.equals(now);
+  if (!isPage(released)) return withoutTier(before) !== withoutTier(now);
   const kept = new Set(blocksOf(now.toString()));
   return blocksOf(before.toString()).some((block) => !kept.has(block));
+}
+
+/** CI runs the quick and the slow tier, so a test that has moved between them is still repeated. */
+function withoutTier(file: Buffer): string {
+  return file.toString('latin1').replace(/^\/\/ @tier slow\n/, '');
 }
 
 /** The code blocks of a page. Those in TypeScript lose their comments, line breaks and trailing commas. */

@@ -1,3 +1,4 @@
+// @tier slow
 import { createInbox, createOutbox, createRelay, inboxSchema, listDead } from '@quorate/outbox';
 import { relayOn, storesOf } from '@quorate/outbox/internal';
 import { QuorateError, sleep } from '@quorate/runtime';

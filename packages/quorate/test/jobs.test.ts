@@ -1,3 +1,4 @@
+// @tier slow
 import Database from 'better-sqlite3';
 import { defineSaga, type Job, type Quorate, quorate, type QuorateOptions } from 'quorate';
 import { createLocks } from 'quorate/distributed-lock';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createMemoryLog } from '@quorate/durable-log';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';

@@ -1,3 +1,4 @@
+// @tier slow
 import { createRing } from '@quorate/hash-ring';
 import { memoryStore } from '@quorate/replication-adapters';
 import {

@@ -1,3 +1,4 @@
+// @tier slow
 import { memoryStore, type MultiPrimaryReplicated } from '@quorate/replication-adapters';
 import { backup } from '@quorate/replication-adapters/backup';
 import { sqlStore } from '@quorate/replication-adapters/sql';

@@ -1,3 +1,4 @@
+// @tier slow
 import {
   type LostWrite,
   memoryStore,

@@ -1,3 +1,4 @@
+// @tier slow
 // Ordinary things that a work does, or that its database has, and that must not tear a transaction.
 import {
   createTransactionManager,

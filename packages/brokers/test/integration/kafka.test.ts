@@ -1,3 +1,4 @@
+// @tier slow
 // With KafkaJS; `npm run test:kafka` runs the same with the other clients.
 import type { ReceivedMessage } from '@quorate/brokers';
 import { kafkaBroker, type KafkaClient, kafkajsClient } from '@quorate/brokers/kafka';

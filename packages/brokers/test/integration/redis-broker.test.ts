@@ -1,3 +1,4 @@
+// @tier slow
 import { redisBroker, type RedisBrokerOptions, type StreamsRedis } from '@quorate/brokers/redis';
 import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';

@@ -1,3 +1,4 @@
+// @tier slow
 import { testSeeds } from '@quorate/simulator';
 import { expect, it } from 'vitest';
 import { LEASE_MS, simulatedGroup } from './dispatch-world.js';

@@ -1,3 +1,4 @@
+// @tier slow
 import { lockConformance } from '@quorate/distributed-lock/conformance';
 import { redlockBackend, redlockCapabilities } from '@quorate/distributed-lock/redlock';
 import type { Instance } from '@quorate/testing';

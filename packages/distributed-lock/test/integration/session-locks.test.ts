@@ -1,3 +1,4 @@
+// @tier slow
 import { lockConformance } from '@quorate/distributed-lock/conformance';
 import * as mysql from '@quorate/distributed-lock/mysql';
 import * as postgres from '@quorate/distributed-lock/postgres';

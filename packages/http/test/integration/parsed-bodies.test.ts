@@ -1,3 +1,4 @@
+// @tier slow
 // After a parser, json() gives what the framework has validated, and everything else goes by the bytes that were sent.
 import { once } from 'node:events';
 import type { Server } from 'node:http';

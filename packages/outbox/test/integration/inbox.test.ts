@@ -1,3 +1,4 @@
+// @tier slow
 import { createInbox } from '@quorate/outbox';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

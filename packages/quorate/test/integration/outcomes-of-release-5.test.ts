@@ -1,3 +1,4 @@
+// @tier slow
 // Programs whose outcome differs between 1.0.0 and 1.1.0, each with the line of docs/upgrading.md that gives the earlier one.
 import { once } from 'node:events';
 import { createServer } from 'node:http';

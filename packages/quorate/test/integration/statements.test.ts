@@ -1,3 +1,4 @@
+// @tier slow
 // The statements that reach a driver, as its instrumentation and the wrappers of users see them.
 import { createInbox } from '@quorate/outbox';
 import { defineParticipant } from '@quorate/tcc-saga';

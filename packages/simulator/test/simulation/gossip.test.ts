@@ -1,3 +1,4 @@
+// @tier slow
 import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { detection, faults, periods, quiet, seen } from './gossip.js';

@@ -1,3 +1,4 @@
+// @tier slow
 import { runSeed, runSeeds, ViolationError } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { counterScenario } from './toy.js';

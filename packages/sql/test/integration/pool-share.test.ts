@@ -1,3 +1,4 @@
+// @tier slow
 import { deferred } from '@quorate/runtime';
 import { detached } from '@quorate/runtime/internal';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';

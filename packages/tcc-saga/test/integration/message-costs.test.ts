@@ -1,3 +1,4 @@
+// @tier slow
 import type { Socket } from 'node:net';
 import { createCoordinator, defineSaga, sagaClient } from '@quorate/tcc-saga';
 import { afterAll, expect, it, onTestFinished } from 'vitest';

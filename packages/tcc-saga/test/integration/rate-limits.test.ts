@@ -1,3 +1,4 @@
+// @tier slow
 // The rate limits of steps on real servers, with only the tables of this package.
 import { createCoordinator, defineSaga, saga } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished } from 'vitest';

@@ -1,3 +1,4 @@
+// @tier slow
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import type { SqlDatabase } from '@quorate/sql';

@@ -1,3 +1,4 @@
+// @tier slow
 // Tasks that wait for the limits of their keys.
 import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';

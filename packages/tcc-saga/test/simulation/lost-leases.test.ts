@@ -1,3 +1,4 @@
+// @tier slow
 import { type Runtime, sleep } from '@quorate/runtime';
 import { type SimProcess, Simulation } from '@quorate/simulator';
 import { type AnySaga, createCoordinator, defineSaga, memoryStore, saga } from '@quorate/tcc-saga';

@@ -1,3 +1,4 @@
+// @tier slow
 import { abortable, deferred, sleep } from '@quorate/runtime';
 import { type AnySaga, checkDefinitions, saga } from '@quorate/tcc-saga';
 import { describe, expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @tier slow
 import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createCoordinator, defineTask, memoryStore, taskClient } from '@quorate/tcc-saga';

@@ -1,3 +1,4 @@
+// @tier slow
 import { runSeed, testSeeds } from '@quorate/simulator';
 import { defineSaga, type SagaContext } from '@quorate/tcc-saga';
 import { sagaScenario, simulateSaga } from '@quorate/tcc-saga/simulate';
