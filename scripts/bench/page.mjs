@@ -120,8 +120,21 @@ function defaultFigures() {
   return [
     'This is [`quorate()` with default options](BENCHMARKS.md#quorate) beside other libraries, on PostgreSQL that syncs each ' +
       'commit.\nFor the tasks, BullMQ runs on a Redis that syncs once a second. The best figure of each row is bold.',
-    markdownTable(['', 'Quorate', 'Others'], [...lines, ...serviceLines()]),
+    markdownTable(['', 'Quorate', 'Others'], [...lines, ...limitLines(), ...serviceLines()]),
   ];
+}
+
+function limitLines() {
+  const { findings = [] } = readJson('benchmarks/task-limit.json') ?? {};
+  return findings.map(({ rows }) => {
+    const [[, ours], ...others] = Object.entries(rows).map(([name, row]) => [name, row['per second']]);
+    return comparison(
+      'tasks of 20 ms per second, [`concurrency: 10`](BENCHMARKS.md#task-limit)',
+      ours,
+      others,
+      Math.max,
+    );
+  });
 }
 
 function serviceLines() {

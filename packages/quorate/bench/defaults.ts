@@ -2,6 +2,7 @@
  * `quorate()` with default options beside DBOS, graphile-worker and pg-boss, on one private PostgreSQL with fsync on.
  * benchmarks/quorate.md describes the method. `--quick` only shows that the benchmark works; `--profile DIR` writes a CPU profile
  * of each service; `--tasks` measures only tasks: their two latencies and their backlog. `--backlog` measures only the latter.
+ * `--limit` runs the benchmark of benchmarks/task-limit.md instead.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -20,7 +21,7 @@ import {
   runScript,
 } from '@quorate/testing/bench';
 import { Client } from 'pg';
-import { measureBacklogs } from './defaults/backlogs.js';
+import { measureBacklogs, measureLimit } from './defaults/backlogs.js';
 import { atDistance } from './defaults/distance.js';
 import { VERSIONS } from './defaults/peers.js';
 import type { Library, Setup } from './defaults/service.js';
@@ -31,12 +32,14 @@ const {
   quick,
   tasks,
   backlog: onlyBacklog,
+  limit,
   profile,
 } = parseArgs({
   options: {
     quick: { type: 'boolean' },
     tasks: { type: 'boolean' },
     backlog: { type: 'boolean' },
+    limit: { type: 'boolean' },
     profile: { type: 'string' },
   },
 }).values;
@@ -74,12 +77,13 @@ await admin.connect();
 /** The address at which the services reach the server. */
 let address = server.url;
 
-if (!onlyBacklog) await measureNews();
-await measureBacklogs(
-  { peers, node, profile, database },
-  { rounds: Math.min(rounds, 3), count: backlog / 2 },
-);
-if (!tasks && !onlyBacklog) await measureServices();
+const stage = { peers, node, profile, database };
+if (limit) await measureLimit(stage, { rounds, count: 1_000 });
+else {
+  if (!onlyBacklog) await measureNews();
+  await measureBacklogs(stage, { rounds: Math.min(rounds, 3), count: backlog / 2 });
+  if (!tasks && !onlyBacklog) await measureServices();
+}
 await admin.end();
 await server.stop();
 

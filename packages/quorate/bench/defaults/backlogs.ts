@@ -20,12 +20,16 @@ type Size = Readonly<Record<'rounds' | 'count', number>>;
 /** The rates of one library in each round. */
 type Rounds = Readonly<{ library: string } & Record<keyof BacklogRates, number[]>>;
 
-/** Measures empty jobs with default options, and then short ones under a small limit. It ends all processes of the benchmark. */
+/** Measures empty jobs with default options. It ends all processes of the benchmark. */
 export async function measureBacklogs(stage: Stage, { rounds, count }: Size): Promise<void> {
   const empty = await takeTurns(stage, { rounds, count });
   report('Enqueueing empty jobs, 500 in a call', empty, 'enqueued');
   report(`A backlog of ${count.toLocaleString('en')} empty jobs`, empty, 'run');
-  const limited = await takeTurns(stage, { rounds, count: Math.min(count, 1_000) }, LIMIT);
+}
+
+/** The same for short jobs under a small limit. */
+export async function measureLimit(stage: Stage, size: Size): Promise<void> {
+  const limited = await takeTurns(stage, size, LIMIT);
   report(`Jobs of ${LIMIT.workMs} ms, ${LIMIT.concurrency} at a time`, limited, 'run');
 }
 
