@@ -35,7 +35,7 @@ export function writePages(name, folder, quorate = name === 'quorate' ? '.' : un
   const lead = hasManual
     ? `[The whole manual](${manualLink(quorate, 'README.md')}) is installed with this package.`
     : 'The whole manual is in the folder `docs`, both of the repository and of the package `quorate`.';
-  writeFileSync(join(folder, 'README.md'), `${text}\n${lead}\n`);
+  writeFileSync(join(folder, 'README.md'), `${withoutPadding(text)}\n${lead}\n`);
 }
 
 /** Writes the pages into the packages of the workspace, and restores those when the process ends. */
