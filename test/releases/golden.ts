@@ -16,6 +16,7 @@ import { groupStores } from './stores/groups.js';
 import { idempotencyKeyStores } from './stores/idempotency-keys.js';
 import { webhookEndpointStore } from './stores/webhook-endpoints.js';
 import { jobStores } from './stores/jobs.js';
+import { leaseNoteStores } from './stores/lease-notes.js';
 import { mongoServiceStore } from './stores/mongodb-service.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
@@ -79,6 +80,7 @@ const STORES = [
   taskChangeStores,
   taskWaitStores,
   taskLineStores,
+  leaseNoteStores,
   sagaStores,
   scheduleStores,
   schemaStores,
