@@ -110,6 +110,9 @@ function isBelow(file: string, name: string): boolean {
 async function run(files: readonly string[]): Promise<Outcome[]> {
   // Servers that run as other users read files of the tree.
   chmodSync(tree, 0o755);
+  // The tier `night` runs every file that is named, but early releases lack it. Without a tier, the other two run.
+  const needsNight = files.some((file) => /^\/\/ @tier night$/m.test(readFileSync(join(tree, file), 'utf8')));
+  const tier = needsNight ? 'night' : undefined;
   const vitest = spawn(
     process.execPath,
     [
@@ -118,11 +121,11 @@ async function run(files: readonly string[]): Promise<Outcome[]> {
       ...(values.workers === undefined ? [] : [`--maxWorkers=${values.workers}`]),
       ...files,
     ],
-    // With `CI`, a missing server fails its tests. Without `TEST_TIER`, both tiers run.
+    // With `CI`, a missing server fails its tests.
     {
       cwd: tree,
       stdio: 'inherit',
-      env: { SEEDS: '2', ...process.env, CI: 'true', TEST_TIER: undefined, TEST_RECORDS: undefined },
+      env: { SEEDS: '2', ...process.env, CI: 'true', TEST_TIER: tier, TEST_RECORDS: undefined },
     },
   );
   // After an interruption, vitest stops its servers first, and the tree is removed afterwards.
