@@ -15,7 +15,9 @@ export async function check(what, work) {
     console.log(`ok    ${what}`);
   } catch (error) {
     tally.failed.push(what);
-    console.log(`FAIL  ${what}\n${[error.stack ?? error, error.stdout].filter(Boolean).join('\n')}`);
+    // A failed `fetch` has its reason only in the cause.
+    const reasons = [error.stack ?? error, error.cause?.code, error.stdout];
+    console.log(`FAIL  ${what}\n${reasons.filter(Boolean).join('\n')}`);
   }
 }
 
