@@ -1,4 +1,5 @@
 // Takes uploads, and serves the admin page. It begins tasks, and runs none.
+import { once } from 'node:events';
 import express from 'express';
 import { quorate } from 'quorate';
 import { db } from './database.js';
@@ -75,6 +76,7 @@ app.delete('/users/:user', async (request, response) => {
 });
 
 const server = app.listen(Number(process.env['PORT']), '127.0.0.1');
+await once(server, 'listening');
 
 async function shutDown(): Promise<void> {
   await inspector.close();
