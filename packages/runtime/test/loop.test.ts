@@ -104,6 +104,18 @@ describe('the background loop', () => {
     expect(loop.health().status).toBe('degraded');
   });
 
+  it('extends the deadline of a turn without ending a failure', async () => {
+    let extendLast = (): void => undefined;
+    const { runtime, loop, reports } = setUp(({ extend }) => ((extendLast = extend), never));
+    await runtime.advance(1_200);
+    for (let n = 0; n < 5; n++) {
+      extendLast();
+      await runtime.advance(900);
+    }
+    expect(reports).toHaveLength(1);
+    expect(loop.health().status).toBe('degraded');
+  });
+
   it('stops within drainMs although its turn hangs, reports nothing, and leaves no timer', async () => {
     let given: AbortSignal | undefined;
     const { runtime, loop, reports } = setUp(({ signal }) => ((given = signal), never));

@@ -26,6 +26,8 @@ export interface Turn {
   readonly stopping: AbortSignal;
   /** Counts as a success and restarts the deadline. For long turns, such as a stream, at each sign of life. */
   readonly progress: () => void;
+  /** Only restarts the deadline. For a step whose success says nothing about the turn's, such as a read before a write. */
+  readonly extend: () => void;
   /**
    * Waits for the user's code, which may rightly take long and so has no deadline. After `withinMs` the loop is not `working`,
    * and reports the error from `overdue` once. The wait ends with `signal`.
@@ -160,9 +162,12 @@ class BackgroundLoop implements Loop {
       timer = leftMs > 0 ? runtime.setTimer(leftMs, check, { keepAlive }) : undefined;
       if (timer === undefined) abandon.abort(new DeadlineError(turnTimeoutMs, what));
     };
+    const extend = (): void => {
+      dueAt = runtime.monotonic() + turnTimeoutMs;
+    };
     const progress = (): void => {
       if (timer === undefined) return;
-      dueAt = runtime.monotonic() + turnTimeoutMs;
+      extend();
       this.#succeeded();
     };
     const watch: Turn['watch'] = (call, withinMs, overdue) => {
@@ -173,8 +178,8 @@ class BackgroundLoop implements Loop {
     };
     check();
     try {
-      const { signal } = abandon;
-      return await abortable(turn({ signal, stopping: this.#stopping.signal, progress, watch }), signal);
+      const [signal, stopping] = [abandon.signal, this.#stopping.signal];
+      return await abortable(turn({ signal, stopping, progress, extend, watch }), signal);
     } finally {
       timer?.cancel();
       timer = undefined;

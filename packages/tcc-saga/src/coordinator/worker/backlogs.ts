@@ -58,7 +58,7 @@ export class Backlogs {
         // Other definitions are claimed all the same.
         failures.error('claim', error);
       }
-      turn?.progress();
+      turn?.extend();
     }
     return admitted;
   }

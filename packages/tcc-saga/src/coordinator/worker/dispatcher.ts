@@ -156,7 +156,7 @@ export class Dispatcher {
   async #tendKeys(turn: Turn | undefined, ids: readonly string[] | undefined): Promise<void> {
     const { limits, failures } = this.#host;
     try {
-      await (ids === undefined ? limits.keys.tend(turn?.progress) : limits.keys.wakeAwaited(ids));
+      await (ids === undefined ? limits.keys.tend(turn?.extend) : limits.keys.wakeAwaited(ids));
     } catch (error) {
       // A drain must not end as if it were done. A poll claims other work all the same.
       if (turn === undefined) throw error;
@@ -195,7 +195,7 @@ export class Dispatcher {
       turn?.signal,
     ))
       empty.delete(name);
-    turn?.progress();
+    turn?.extend();
     return names.filter((name) => !empty.has(name));
   }
 
@@ -226,7 +226,7 @@ export class Dispatcher {
     // A paused queue takes none either. Its claim finds only the hooks of cancelled tasks.
     if (await this.#isPaused(name)) return this.#claim({ ...request, limit: 1 }, 'paused');
     const permits = limits.waitMs(name) > 0 ? [] : await limits.takeForQueue(name, request.limit);
-    request.turn?.progress();
+    request.turn?.extend();
     if (permits.length === 0) {
       const ids = request.ids === undefined ? await this.#backlogs.ending(name, versions, request.limit) : [];
       return ids.length === 0 ? 0 : this.#claim({ ...request, ids }, 'refused');
@@ -258,7 +258,7 @@ export class Dispatcher {
       if (permits.length > 0) this.#sweeps.noteBacklog(names, true);
       if (ids === undefined && this.#sweeps.isDue(names)) {
         await abortable(this.#sweeps.sweep(this.#definitionsOf(request)), turn?.signal);
-        turn?.progress();
+        turn?.extend();
       }
       const sentAt = runtime.monotonic();
       const claimed = await abortable(
