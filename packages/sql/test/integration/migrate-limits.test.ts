@@ -3,7 +3,7 @@ import { migrate, printGrants, printMigrations, type SqlDatabase } from '@quorat
 import { engineNamed } from '@quorate/sql/internal';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
-import { cuttingRelay, freshDatabase, isolated } from '@quorate/testing';
+import { cuttingRelay, freshDatabase, isolated, service } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { describe, expect, test, type TestContext, vi } from 'vitest';
@@ -65,7 +65,10 @@ describe.concurrent.each(['postgres', 'mysql'] as const)('migrate in %s', (diale
   });
 });
 
-test('an engine is refused by its name, for the tables of the toolkit alone', async () => {
+test('an engine is refused by its name, for the tables of the toolkit alone', async ({ skip }) => {
+  const shared = createPool(await service('mysql'));
+  const [versions] = await shared.query('select version()').finally(() => shared.end());
+  skip(!JSON.stringify(versions).includes('MariaDB'), 'only MariaDB can be started under another version');
   await using server = await isolated('mysql', { settings: { version: '8.0.11-TiDB-v8.5.6' } });
   const pool = createPool(server.url);
   const db = mysqlDatabase(pool);

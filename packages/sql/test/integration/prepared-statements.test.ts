@@ -15,11 +15,13 @@ async function connect() {
     );
     return Number(rows[0]?.['Value']);
   };
-  return { connection, count, open: async () => (await count('prepare')) - (await count('close')) };
+  // MySQL prepares a statement again when a parameter has another type than it expected, and counts that too.
+  const prepared = async () => (await count('prepare')) - (await count('reprepare'));
+  return { connection, prepared, open: async () => (await prepared()) - (await count('close')) };
 }
 
 it('keeps 64 statements on a connection, among them those that are in use, and leaves the driver its own', async () => {
-  const { connection, count, open } = await connect();
+  const { connection, prepared, open } = await connect();
   const db = mysqlDatabase(connection);
   await connection.execute('select ? as own', [1]);
   for (let n = 0; n < 300; n++) {
@@ -28,7 +30,7 @@ it('keeps 64 statements on a connection, among them those that are in use, and l
   }
   await connection.execute('select ? as own', [1]);
   expect(await open()).toBe(64 + 1);
-  expect(await count('prepare')).toBe(300 + 2);
+  expect(await prepared()).toBe(300 + 2);
 });
 
 it('also closes statements that were sent together, or that failed', async () => {
@@ -44,12 +46,12 @@ it('also closes statements that were sent together, or that failed', async () =>
 it.each(['', 'NO_BACKSLASH_ESCAPES,ANSI_QUOTES'])(
   'text stays text in an unprepared statement, with sql_mode "%s"',
   async (mode) => {
-    const { connection, count } = await connect();
+    const { connection, prepared } = await connect();
     await connection.query(`set sql_mode = '${mode}'`);
     const db = unprepared(mysqlDatabase(connection));
     for (const value of ['', `'); -- "\\`, '? $& \0', 'Zoë 🦊', Buffer.from([0, 39, 255]), -7, null])
       expect((await db.query('select ? as value, ? as next', [value, 1])).rows).toEqual([{ value, next: 1 }]);
     await expect(db.query('select ?', [{}])).rejects.toMatchObject({ code: 'INVALID_OPTION' });
-    expect(await count('prepare')).toBe(0);
+    expect(await prepared()).toBe(0);
   },
 );

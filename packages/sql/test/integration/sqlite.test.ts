@@ -84,9 +84,10 @@ describe.each(drivers)('%s', (name, connect) => {
   });
 
   test('a writer waits for another one while the process goes on, and at last gives up', async () => {
-    const other = connect(join(folder, 'busy.db'));
+    const file = `busy-${String(clients.length)}.db`;
+    const other = connect(join(folder, file));
     clients.push(other);
-    const patient = open('busy.db');
+    const patient = open(file);
     await patient.query('create table t (n int)');
     other.exec('begin immediate');
     const waiting = patient.transaction((tx) => tx.query('insert into t values (1)'));
@@ -97,7 +98,7 @@ describe.each(drivers)('%s', (name, connect) => {
     expect((await patient.query('select n from t')).rows).toEqual([{ n: 0 }, { n: 1 }]);
 
     other.exec('begin immediate');
-    const client = connect(join(folder, 'busy.db'));
+    const client = connect(join(folder, file));
     clients.push(client);
     const error: unknown = await sqliteDatabase(client, { busyTimeoutMs: 20 })
       .query('insert into t values (2)')
