@@ -62,8 +62,12 @@ export function textSql({ dialect, kind, quoted, scale = 1 }: Spelled): string {
       return asText(`lpad(bin(${quoted}), ${scale}, '0')`);
     // A float alone is written with six digits, and zerofill pads numbers.
     case 'float4':
-    case 'float8':
-      return asText(`${quoted} + 0e0`);
+    case 'float8': {
+      // MySQL rounds the text to 22 characters, near 1e308 even out of range. JSON has all digits, but spells whole numbers differently.
+      const [double, text] = [`${quoted} + 0e0`, asText(`${quoted} + 0e0`)];
+      const whole = asText(`json_extract(json_array(${double}), '$[0]')`);
+      return `if(abs(${double}) > 1e308 or ${text} + 0e0 <> ${double}, ${whole}, ${text})`;
+    }
     case 'integer':
     case 'decimal':
       return asText(`${quoted} + 0`);
