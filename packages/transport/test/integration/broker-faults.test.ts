@@ -161,6 +161,13 @@ describe('start says that the broker', () => {
     ['redis', { 'client-output-buffer-limit': 'pubsub 100000 0 0' }],
   ] as const)('drops large messages, and works with smaller ones: %s', async ([name, settings], test) => {
     const { url } = await serverOf(test, name, settings);
+    if (name === 'redis') {
+      // Valkey 9 delivers a large message past the buffer and its limit, unless this setting is 0.
+      const [admin, setting] = [new Redis(url), 'min-string-size-avoid-copy-reply'];
+      test.onTestFinished(() => admin.disconnect());
+      if (JSON.stringify(await admin.config('GET', setting)).includes(setting))
+        await admin.config('SET', setting, '0');
+    }
     await test
       .expect((await nodeAt(test, name, url)).start())
       .rejects.toThrow(/^BROKER_UNUSABLE.*lower maxPayload/);
