@@ -18,7 +18,15 @@ if (!['add', 'reverse'].includes(command) || revision === undefined) {
 const git = (...args) => execFileSync('git', args, { cwd: root, maxBuffer: 2 ** 30 });
 const commit = git('rev-parse', '--verify', `${revision}^{commit}`).toString().slice(0, 7);
 const known = readdirSync(golden);
-const release = known.find((name) => name.endsWith(commit)) ?? `${known.length + 1}-${commit}`;
+const release =
+  known.find((name) => name.endsWith(commit)) ??
+  (command === 'add' ? `${known.length + 1}-${commit}` : latestReleaseInCommit());
+
+/** A folder is named after the commit that wrote it. The commit that is released comes later, because it contains that folder. */
+function latestReleaseInCommit() {
+  const folders = git('ls-tree', '--name-only', `${commit}:test/releases/golden`).toString().trim();
+  return folders.split('\n').sort((a, b) => parseInt(b) - parseInt(a))[0];
+}
 
 /** Unpacks the commit's packages. The stores and the test servers are the present ones, and so are third-party modules. */
 function unpack(tree) {
