@@ -8,7 +8,7 @@ import { build } from 'esbuild';
 import type { quorate } from 'quorate';
 import type { Database } from './bank/protocol.js';
 
-export const LAST_RELEASE = '7fedafb1';
+export const LAST_RELEASE = 'efd88356';
 
 /** Release 1.0.0, the first with events between services. */
 const FIRST_MAJOR = 'cfa8f814';
