@@ -38,7 +38,9 @@ while (samples.length < count) {
 }
 await stopOrders();
 const unhandled = (): number => shop.counts.published - shop.counts.handled;
-for (let second = 0; second < 60 && unhandled() > 0; second++) await sleep(systemRuntime, 1_000);
+const openTasks = (): number => shop.counts.tasks - shop.counts.endedTasks;
+for (let second = 0; second < 60 && (unhandled() > 0 || openTasks() > 0); second++)
+  await sleep(systemRuntime, 1_000);
 await shop.q.close();
 
 const errors = [...new Set(shop.errors.map((error) => describeError(error)))];
@@ -47,6 +49,7 @@ const late = errors.filter((error) => /^BACKGROUND_FAILURE.*DEADLINE_EXCEEDED/.t
 const findings = [
   ...printTrends().map((gauge) => `this keeps growing: ${gauge}`),
   ...(unhandled() > 0 ? [`${unhandled()} events were not handled`] : []),
+  ...(openTasks() > 0 ? [`${openTasks()} tasks did not end`] : []),
   ...Object.entries(shop.counts).flatMap(([name, done]) =>
     done === 0 ? [`the count of ${name} is zero`] : [],
   ),

@@ -1,8 +1,8 @@
 // The load of the soak and of the count of statements: a shop that uses every part of `quorate()`.
 import { createIdempotency } from '@quorate/http';
 import { mongoIdempotency } from '@quorate/mongodb';
-import { sleep, systemRuntime } from '@quorate/runtime';
-import { BranchRefused, defineSaga, saga } from '@quorate/tcc-saga';
+import { RetryAfterError, sleep, systemRuntime } from '@quorate/runtime';
+import { BranchRefused, defineSaga, defineTask, saga } from '@quorate/tcc-saga';
 import { type Quorate, quorate, type QuorateOptions } from 'quorate';
 
 /** The shortest retention there is. With the default of 30 days, tables would level off only after a month. */
@@ -11,6 +11,10 @@ const KEEP_MS = 60_000;
 interface Order {
   readonly n: number;
   readonly tenant: string;
+}
+
+interface Page extends Order {
+  readonly page: number;
 }
 
 export interface ShopOptions extends Pick<QuorateOptions, 'db' | 'lockBackend'> {
@@ -22,7 +26,7 @@ export type Shop = Awaited<ReturnType<typeof openShop>>;
 
 /** Starts the shop. Apart from retention, all options are the defaults. */
 export async function openShop({ longestMs, ...options }: ShopOptions) {
-  const counts = { operations: 0, published: 0, handled: 0, sagas: 0, ticks: 0 };
+  const counts = { operations: 0, published: 0, handled: 0, sagas: 0, tasks: 0, endedTasks: 0, ticks: 0 };
   const errors: unknown[] = [];
   const planned = new Error('a planned failure');
   // Most work is short, and some is long.
@@ -49,6 +53,20 @@ export async function openShop({ longestMs, ...options }: ShopOptions) {
     },
     { limit: { perKey: 2, key: ({ tenant }) => tenant } },
   );
+  // The pages of an order share a key that no later order has, so some are set aside under it.
+  const orderOf = ({ input }: { input: Page }) => `order-${input.n}`;
+  const print = defineTask(
+    'print',
+    async (input: Page, { attempt }) => {
+      await work(input);
+      if (attempt === 1 && input.page === 0) {
+        if (input.n % 5 === 0) throw new RetryAfterError(100, { usesAttempt: false, cause: planned });
+        if (input.n % 5 === 1) throw planned;
+      }
+      counts.endedTasks++;
+    },
+    { concurrency: [20, { limit: 1, key: orderOf }], rateLimit: { limit: 50, perMs: 1_000, key: orderOf } },
+  );
 
   const failing = new Set<number>();
   const q: Quorate<Record<'placed' | 'mail' | 'synced' | 'indexed', Order>> = await quorate({
@@ -65,6 +83,7 @@ export async function openShop({ longestMs, ...options }: ShopOptions) {
       indexed: ({ payload }) => work(payload),
     },
     sagas: [checkout, delivery],
+    tasks: [print],
     jobs: { report: { everyMs: 1_000, run: () => counts.ticks++ } },
     retention: { sagasMs: KEEP_MS, inboxMs: KEEP_MS, locksMs: KEEP_MS },
     onError: (error) => String(error).includes(planned.message) || errors.push(error),
@@ -75,7 +94,7 @@ export async function openShop({ longestMs, ...options }: ShopOptions) {
     keepMs: KEEP_MS,
   });
 
-  /** One order: a request under a lock that publishes events, and a saga. Keys and tenants never stop changing. */
+  /** One order: a request under a lock that publishes events, some tasks and a saga. Keys and tenants never stop changing. */
   async function order(n: number): Promise<void> {
     const payload = { n, tenant: `tenant-${Math.floor(n / 100) + (n % 7)}` };
     const key = `order-${n}`;
@@ -102,13 +121,17 @@ export async function openShop({ longestMs, ...options }: ShopOptions) {
     if (response.status !== 201) throw new Error(`${key} was answered with ${response.status}`);
     counts.published += events.length;
 
+    const pages = Array.from({ length: 1 + (n % 4) }, (_, page) => ({ input: { ...payload, page } }));
+    await q.task(print).beginMany(pages);
+    counts.tasks += pages.length;
+
     const isDelivery = n % 4 === 1;
     const { id } = await q.coordinator.begin(isDelivery ? delivery : checkout, { id: key, input: payload });
     if (isDelivery) await q.coordinator.signal(id, 'collected', true);
     await q.coordinator.wait(id);
     counts.sagas++;
     // Also the delayed event, the inbox, the request, the lock and the saga.
-    counts.operations += events.length + 5;
+    counts.operations += events.length + pages.length + 5;
   }
 
   return { q, order, counts, errors };
