@@ -19,7 +19,7 @@ const REPLICA_FAULTS = ['freeze', 'wrong-clock', 'kill', 'deployment'] as const;
 export const FAULTS = [...DATABASE_FAULTS, ...REPLICA_FAULTS, 'deadly-task', 'upgrade'] as const;
 export type FaultName = (typeof FAULTS | typeof MONGODB_FAULTS)[number];
 
-/** The faults that a database can have. MongoDB has no upgrade, because the last release loses saves of Mongoose. */
+/** The faults that a database can have. The upgrade is built only for the SQL bank. */
 export function faultsOn(database: Database): readonly FaultName[] {
   return database === 'mongodb' ? [...MONGODB_FAULTS, ...REPLICA_FAULTS, 'deadly-task'] : FAULTS;
 }
@@ -99,7 +99,6 @@ export function drawPlan(seed: number, minutes: number, allowed: readonly FaultN
     upgrade: upgrades ? shuffled(ROLES) : [],
     hasDeadlyTask: allowed.includes('deadly-task'),
     lanes: [lane([...DATABASE_FAULTS, ...MONGODB_FAULTS]), lane(REPLICA_FAULTS)],
-    // The listener of the last release would take a session that its own pool needs.
-    poolMode: !upgrades && random() < 1 / 2 ? 'session' : 'transaction',
+    poolMode: random() < 1 / 2 ? 'session' : 'transaction',
   };
 }

@@ -64,7 +64,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       database === 'mongodb' ? '' : `; behind the pooler in ${plan.poolMode} mode: ${plan.pooled.join(', ')}`;
     say(`start on ${isOld ? LAST_RELEASE : 'the working tree'}${pooled}`);
     await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { retriesStart: false })));
-    await untilAllWorks(fleet, { hasTasks: !isOld });
+    await untilAllWorks(fleet);
     await upgrade(plan, world, say);
     const lanes = await Promise.allSettled([
       ...plan.lanes.map((lane) => inflictAll(lane, world, say)),
@@ -121,7 +121,7 @@ async function inflictAll(lane: readonly Fault[], world: World, say: Say): Promi
 }
 
 /** Waits until each server has taken a new order, each lock was held anew, and the job `interest`, the partner's topic and a task have run again. */
-async function untilAllWorks(fleet: Fleet, { hasTasks = true } = {}): Promise<void> {
+async function untilAllWorks(fleet: Fleet): Promise<void> {
   const known = fleet.facts.length;
   const untilFact = (what: string, matches: (fact: Fleet['facts'][number]) => boolean): Promise<void> =>
     fleet.until(what, () => fleet.facts.slice(known).some(matches));
@@ -131,7 +131,7 @@ async function untilAllWorks(fleet: Fleet, { hasTasks = true } = {}): Promise<vo
     await untilFact(`${lock} is granted`, (fact) => fact.table === 'hold' && fact.row.name === lock);
   await untilFact('the job runs', (fact) => fact.table === 'tick_run' && fact.row.job === 'interest');
   await untilFact('the partner is called', ({ table }) => table === 'partner_call');
-  if (hasTasks) await untilFact('a task runs', ({ table }) => table === 'print_run');
+  await untilFact('a task runs', ({ table }) => table === 'print_run');
 }
 
 /** The latest tick that the job `fee` has begun. */

@@ -33,7 +33,7 @@ export interface Witnessed {
   attempt: { order_id: string; step: string };
   /** A replica asked for a lock, and was sure of it from one time to another. */
   hold: { name: string; fence: number; asked_us: number; from_us: number; to_us: number };
-  /** A job began an attempt at a tick. The last release does not tell its tick, and reports zeros. */
+  /** A job began an attempt at a tick. */
   tick_run: { job: string; tick_ms: number; attempt: number; from_us: number };
   /** A call of the partner, whose limits hold for all replicas together. */
   partner_call: { branch: number; from_us: number; to_us: number };

@@ -20,8 +20,6 @@ export function openStatements(
   books: Books,
   { works, random, nextId }: { works: boolean; random: () => number; nextId: () => string },
 ): () => Promise<void> {
-  // The release on which an upgrade begins has no tasks.
-  if (!Object.hasOwn(toolkit, 'declareTask')) return () => Promise.resolve();
   const below = (limit: number): number => Math.floor(random() * limit);
 
   async function print(wish: Wish, { id, attempt, signal }: toolkit.TaskContext): Promise<void> {

@@ -27,8 +27,7 @@ export function checkoutOf(service: string, { gatewayUrl }: Wiring): FunctionSag
     async (s, { skus, cents }: Order) => {
       const purchase = `${service}/${s.id}`;
       await s.step('reserve', stock.each(skus.map((sku) => ({ purchase, sku }))));
-      // The last release tells callers apart only by the name of the step.
-      return s.step(`charge for ${service}`, { run: payments.step({ purchase, cents }).run, pivot: true });
+      return s.step('charge', { run: payments.step({ purchase, cents }).run, pivot: true });
     },
     {
       onCompleted: (tx, { id, status, result }) => tx.query(end, [id, status, result]),
