@@ -3,7 +3,7 @@
 //   npm run check:behaviour                           the latest release's tests of public entry points that have changed or are gone
 //   npm run check:behaviour -- sql outbox             those of some packages, or below some paths
 //   npm run check:behaviour -- --except brokers       all but those of a package, or below a path; it can be repeated
-//   npm run check:behaviour -- --release 7fedafb1     those of another release
+//   npm run check:behaviour -- --release 1.2.0        those of another release, by its version or commit
 //   npm run check:behaviour -- --workers 2            with fewer files at a time, on a busy machine
 //   npm run check:behaviour -- --list                 runs nothing, and says which files would run, which are left out, and why
 import { execFileSync, spawn } from 'node:child_process';
@@ -12,6 +12,7 @@ import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { LAST_RELEASE, revisionOf } from '../releases.ts';
 import { differencesOf, emptyPages } from './differences.ts';
 import { selectTests } from './selection.ts';
 import { installToday, lendHistory, unpack } from './tree.ts';
@@ -47,14 +48,15 @@ const { values, positionals: names } = parseArgs({
 
 const tree = mkdtempSync(join(tmpdir(), 'quorate-behaviour-'));
 try {
-  process.exitCode = await check(values.release ?? Object.keys(excuses).at(-1) ?? '');
+  process.exitCode = await check(values.release ?? LAST_RELEASE);
 } finally {
   rmSync(tree, { recursive: true, force: true });
 }
 
 async function check(release: string): Promise<number> {
   const commit = commitOf(release);
-  if (commit === undefined) return refuse(`--release takes a commit of this clone; got "${release}"`);
+  if (commit === undefined)
+    return refuse(`--release takes a released version or a commit of this clone; got "${release}"`);
   const groundless = Object.values(excuses)
     .flat()
     .find((excuse) => !hasGround(excuse));
@@ -92,7 +94,7 @@ async function check(release: string): Promise<number> {
 }
 
 function commitOf(release: string): string | undefined {
-  const args = ['rev-parse', '--verify', '--quiet', `${release}^{commit}`];
+  const args = ['rev-parse', '--verify', '--quiet', `${revisionOf(release)}^{commit}`];
   try {
     return execFileSync('git', args, { cwd: root, encoding: 'utf8' }).trim();
   } catch {

@@ -36,8 +36,8 @@ const ON_SERVERS = {
 
 /** Checks that neither CI nor the night runs. */
 const ONLY_FOR_A_RELEASE = {
-  'behaviour-1.1.0': 'npm run check:behaviour -- --workers 2 --release f59c0806',
-  'behaviour-1.2.0': 'npm run check:behaviour -- --workers 2 --release d0b7f6f8',
+  'behaviour-1.1.0': 'npm run check:behaviour -- --workers 2 --release 1.1.0',
+  'behaviour-1.2.0': 'npm run check:behaviour -- --workers 2 --release 1.2.0',
   'installs/readme': 'npm run test:installs -- readme',
   'installs/versions': 'npm run test:installs -- versions',
   'installs/orms': 'npm run test:installs -- orms',
