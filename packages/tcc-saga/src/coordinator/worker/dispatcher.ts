@@ -68,7 +68,8 @@ export class Dispatcher {
   readonly #sweeps: LeaseSweeps;
   /** The queues whose last claim used all its permits, the one that was served last at the end. */
   readonly #busy = new Set<string>();
-
+  /** The queues of which this poll has claimed a task only to set it aside. It claims no more of them: the next poll does that in bulk. */
+  readonly #parking = new Set<string>();
   /** The monotonic times of `expectBack`. */
   readonly #returns = new Set<number>();
 
@@ -173,7 +174,9 @@ export class Dispatcher {
     const { claims, isWorking } = this.#host;
     const asked = await this.#withoutEmptyLimited(all, turn);
     const admitted = await this.#backlogs.admit(asked, isWorking, turn);
-    return claims.claimDue(asked, most, async (names, limit) => {
+    this.#parking.clear();
+    return claims.claimDue(asked, most, async (group, limit) => {
+      const names = group.filter((name) => !this.#parking.has(name));
       let found = 0;
       for (const request of this.#split({ names, limit, ids, turn }, admitted))
         if (found < limit && (ids !== undefined || this.#host.isOpen()))
@@ -276,11 +279,12 @@ export class Dispatcher {
       permits = permits.slice(claimed.length);
       assignments = claimed.flatMap((instance, at) => {
         const clearance = clearances[at];
+        if (clearance === undefined) this.#parking.add(instance.definition);
         return clearance === undefined ? [] : [{ instance, sentAt, lender, clearance }];
       });
       this.#backlogs.claimed(claimed);
-      // The store of an earlier release ignores `ids`.
-      return assignments.filter(({ instance }) => ids?.includes(instance.id) ?? true).length;
+      // Tasks that were set aside count, or all queues of this claim would seem empty. The store of an earlier release ignores `ids`.
+      return claimed.filter(({ id }) => ids?.includes(id) ?? true).length;
     } finally {
       limits.returnUnused(permits);
       await takeUp(assignments, names, limit);
