@@ -27,6 +27,13 @@ const WAITS_FOR = {
   },
 };
 
+/** These follow the indexes `trouble`, `turn` and `aside`. A union takes no hint. */
+const OWED_BUT_NOT_DUE = [
+  [{ $match: { status: 'stuck' } }],
+  [{ $match: { open: true, queued: 1 } }, { $sort: { definition: 1, priority: 1, limitKey: 1 } }],
+  [{ $match: { asideKey: { $gt: '' } } }],
+];
+
 /** The census of one coordinator. */
 export function census(access: Access): Census {
   const { handle, options } = access;
@@ -104,7 +111,7 @@ export function census(access: Access): Census {
       // The server skips from each definition to the next. This process's clock is good enough for a hint.
       const found = await access.read(undefined, 'due', [
         ...[{ $match: { open: true, nextRunMs: { $lte: handle.runtime.now() } } }, ...any],
-        { $unionWith: { coll: SAGAS, pipeline: [{ $match: { status: 'stuck' } }, ...any] } },
+        ...OWED_BUT_NOT_DUE.map((stages) => ({ $unionWith: { coll: SAGAS, pipeline: [...stages, ...any] } })),
       ]);
       return found.length > 0;
     },

@@ -34,7 +34,7 @@ export const TROUBLES = ['stuck', 'compensated', 'cancelled'] as const;
 /** Counts instances. No call reads more than `QUEUE_CAP` rows from one range of an index. */
 export interface Census {
   readonly reports: WorkerReports;
-  /** Whether any instance is due or stuck. One statement. */
+  /** Whether any instance is due or stuck, or may be waiting for a limit. One statement. */
   hasWork(): Promise<boolean>;
   /** The instances that have not ended, without those of the status `stuck`. */
   open(): Promise<InstanceGroup[]>;

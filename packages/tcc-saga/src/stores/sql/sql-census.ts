@@ -11,7 +11,7 @@ import {
   withSchema,
 } from '@quorate/sql/internal';
 import { type Census, type InstanceGroup, waitMark } from '../census.js';
-import { ask } from './housekeeping.js';
+import { ask, withQueues } from './housekeeping.js';
 import { stateWithoutResult } from '../omissions.js';
 import { PRIORITIES } from '../queues.js';
 import { inBothFormats, UNSTORABLE } from '../store.js';
@@ -152,11 +152,18 @@ export function sqlCensus(db: SqlDatabase<Dialect>): Census {
   return {
     reports: sqlWorkerReports(db, 'saga_instance_worker'),
     async hasWork() {
-      const [row] = await select<Record<'due' | 'stuck', unknown>>(
-        `select (select 1 from saga_instance where ${open} and ${due} <= ${now} order by ${due} limit 1) as due,
-           (select 1 from saga_instance where status = 'stuck' order by definition limit 1) as stuck`,
-      );
-      return (row?.due ?? row?.stuck ?? null) !== null;
+      // MySQL's index also has the tasks that have left their lines, until a worker removes them.
+      const inLine = db.dialect === 'mysql' ? `aside_key > ''` : 'aside_fence = fence';
+      const [row] = await withQueues((hasLines) => {
+        const probes = [
+          `${open} and ${due} <= ${now} order by ${due}`,
+          `status = 'stuck' order by definition`,
+          `queued = 1 and ${open} order by definition, limit_key`,
+          ...(hasLines ? [`${inLine} order by aside_key`] : []),
+        ].map((probe) => `(select 1 from saga_instance where ${probe} limit 1)`);
+        return select<{ has_work: unknown }>(`select coalesce(${probes.join(', ')}, 0) as has_work`);
+      });
+      return Number(row?.has_work) === 1;
     },
     open: groups,
     async troubled(status) {
