@@ -1,0 +1,42 @@
+// @tier slow
+// The clock of a test stands still, so no task of a batch may be due a moment after the others.
+import { PGlite } from '@electric-sql/pglite';
+import { defineTask } from 'quorate';
+import { testQuorate } from 'quorate/testing';
+import { afterAll, expect, it } from 'vitest';
+
+const db = new PGlite();
+afterAll(() => db.close());
+
+it.each(
+  Object.entries({
+    plain: {},
+    serial: { localConcurrency: 1 },
+    keyed: { concurrency: { limit: 1, key: () => 'tenant' } },
+    limited: { limit: { total: 1 } },
+  }),
+)('runs a whole batch of a %s queue on PGlite, on time and in order', async (name, options) => {
+  const ran: string[] = [];
+  const task = defineTask(name, (input: string) => void ran.push(input), options);
+  await using q = await testQuorate({ db, tasks: [task] });
+  const inputs = ['cy', 'ann', 'di', 'bob'];
+  const begin = (more: (input: string) => object) =>
+    q.task(task).beginMany(inputs.map((input) => ({ input, ...more(input) })));
+
+  for (const more of [
+    () => ({}),
+    (input: string) => ({ id: `${name} ${input}` }),
+    () => ({ runAt: new Date(0) }),
+  ]) {
+    await begin(more);
+    await q.drain();
+    expect(ran.splice(0)).toEqual(inputs);
+  }
+  for (const more of [() => ({ delayMs: 1_000 }), () => ({ runAt: new Date(q.now() + 1_000) })]) {
+    await begin(more);
+    await q.advance(999);
+    expect(ran).toEqual([]);
+    await q.advance(1);
+    expect(ran.splice(0)).toEqual(inputs);
+  }
+});
