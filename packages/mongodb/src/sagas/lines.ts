@@ -144,7 +144,7 @@ async function wake(access: Access, line: string, count: number): Promise<Front>
     heads.push(...idsOf(next.filter(({ id, isWoken }) => isWoken || woken.includes(id))));
     hasWoken ||= woken.length > 0;
   }
-  return { waiting: entries.length, heads, hasWoken };
+  return { waiting: entries.length, first: entries[0]?.id, heads, hasWoken };
 }
 
 /** The state with another `waitsFor`. */

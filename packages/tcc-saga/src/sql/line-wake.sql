@@ -29,4 +29,5 @@ with fronts as materialized (
   where id = any ((select ids from chosen)::text[]) and not {isWoken}
   returning id
 )
-select waiting, to_json(heads)::text as heads, (heads && array(select id from woken))::integer as has_woken from fronts order by at
+select waiting, ids[1] as first, to_json(heads)::text as heads, (heads && array(select id from woken))::integer as has_woken
+from fronts order by at

@@ -47,7 +47,9 @@ export interface Front {
   readonly waiting: number;
   /** The ids of the first tasks, which are now due. */
   readonly heads: readonly string[];
-  /** Whether one of them was still aside. */
+  /** The id of the first task, even if none was to be woken. A store of 1.3.0 does not tell. */
+  readonly first?: string | undefined;
+  /** Whether one of the heads was still aside. */
   readonly hasWoken: boolean;
 }
 

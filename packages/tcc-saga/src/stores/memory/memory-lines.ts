@@ -46,13 +46,18 @@ export function memoryLines(rows: ReadonlyMap<string, Row>, runtime: Runtime): L
     wake: (turns) =>
       Promise.resolve(
         turns.map(({ line, count }) => {
-          const heads = [...rows.values()]
+          const all = [...rows.values()]
             .filter((row) => lineOf(row) === line)
-            .sort((a, b) => b.priority - a.priority || a.seq - b.seq)
-            .slice(0, count);
+            .sort((a, b) => b.priority - a.priority || a.seq - b.seq);
+          const heads = all.slice(0, count);
           const aside = heads.filter((row) => !isWoken(read(row)));
           for (const row of aside) setWait(row, 'woken', Math.min(row.nextRunMs, runtime.now()));
-          return { waiting: heads.length, heads: heads.map(({ id }) => id), hasWoken: aside.length > 0 };
+          return {
+            waiting: all.length,
+            first: all[0]?.id,
+            heads: heads.map(({ id }) => id),
+            hasWoken: aside.length > 0,
+          };
         }),
       ),
   };

@@ -78,13 +78,15 @@ function postgresChanges(db: Connection): Changes {
       return idsOf((await db.query<{ id: string }>(join, [...lists, owner ?? null])).rows);
     },
     async wake(turns) {
-      const { rows } = await db.query<{ waiting: unknown; heads: string; has_woken: unknown }>(wake, [
+      type Row = Record<'waiting' | 'has_woken', unknown> & { first: string | null; heads: string };
+      const { rows } = await db.query<Row>(wake, [
         turns.map(({ line }) => line),
         turns.map(({ count }) => count),
         SPARE_HEADS,
       ]);
       return rows.map((row) => ({
         waiting: Number(row.waiting),
+        first: row.first ?? undefined,
         heads: JSON.parse(row.heads) as string[],
         hasWoken: Number(row.has_woken) === 1,
       }));
@@ -209,7 +211,7 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
         const isAside = (id: string): boolean => Number(rows.get(id)?.woken) === 0;
         const fronts = firsts.map((ids, at): Front => {
           const heads = ids.filter((id) => rows.has(id)).slice(0, turns[at]?.count);
-          return { waiting: ids.length, heads, hasWoken: heads.some(isAside) };
+          return { waiting: ids.length, first: ids[0], heads, hasWoken: heads.some(isAside) };
         });
         const changes = `state = ${stateWith(dialect, 'woken')}, next_run_ms = ${leastIn(dialect)}(next_run_ms, ${now})`;
         await update(

@@ -75,6 +75,7 @@ export class KeyLimits {
     this.lines = new KeyLines({
       ...options,
       table: store.backlog?.lines,
+      readBuckets: (ids) => this.#readBuckets(ids),
       queues: () =>
         definitions
           .all()
@@ -248,8 +249,26 @@ export class KeyLimits {
     return aside;
   }
 
+  async #readBuckets(ids: readonly string[]): Promise<Map<string, readonly Bucket[]>> {
+    const { store, definitions } = this.#options;
+    const buckets = new Map<string, readonly Bucket[]>();
+    if (ids.length === 0) return buckets;
+    for (const task of await store.find({ ids, limit: ids.length, mailIf: false })) {
+      try {
+        const keyed = this.#keyed(task, definitions.of(task));
+        if (keyed !== undefined) buckets.set(task.id, keyed.buckets);
+      } catch {
+        // Its claim reports the error of the key.
+      }
+    }
+    return buckets;
+  }
+
   /** Undefined if it needs no permit of a key. Throws if a `key` does. */
-  #keyed<Task extends DueTask>(task: Task, definition: AnyDefinition | undefined): Keyed<Task> | undefined {
+  #keyed<Task extends Omit<DueTask, 'fence'>>(
+    task: Task,
+    definition: AnyDefinition | undefined,
+  ): Keyed<Task> | undefined {
     const limits = definition === undefined ? [] : this.#options.limitsOf(definition);
     if (definition === undefined || limits.length === 0 || task.record.reason !== undefined) return undefined;
     const subject = { id: task.id, gid: task.id, input: inputOf(task) };

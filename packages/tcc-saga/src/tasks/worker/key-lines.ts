@@ -19,6 +19,8 @@ export interface Line {
   readonly name: string;
   readonly queue: string;
   readonly buckets: readonly Bucket[];
+  /** Set if it is known only by its name, which does not say to which of several limits a bucket belongs. It then has the lowest. */
+  readonly isAmbiguous?: boolean;
 }
 
 /** The parts of {@link KeyLines}. */
@@ -28,6 +30,8 @@ export interface KeyLineOptions {
   readonly queues: () => readonly KeyedQueue[];
   /** Has no answers if the database could not be asked. */
   readonly take: (requests: readonly (readonly Bucket[])[]) => Promise<readonly (Permit | Refusal)[]>;
+  /** Reads these tasks, and returns the buckets of their keys by id. */
+  readonly readBuckets: (ids: readonly string[]) => Promise<ReadonlyMap<string, readonly Bucket[]>>;
   readonly wake: () => void;
 }
 
@@ -67,13 +71,15 @@ function lineNamed(name: string, queues: readonly KeyedQueue[]): Line | undefine
   if (queue === undefined) return undefined;
   const buckets = ids.split(',').flatMap((text): Bucket[] => {
     const [id = '', perMs] = text.split('/');
-    // An id does not say which of several limits it belongs to. The lowest is safe, until `takeKept` learns the right one.
     const limits = queue.limits.filter((one) => String(one.perMs) === perMs).map(({ limit }) => limit);
     return limits.length === 0
       ? []
       : [{ id, perMs: Number(perMs), limit: Math.min(...limits), isKeyed: true }];
   });
-  return buckets.length === 0 ? undefined : { name, queue: queue.name, buckets };
+  const isAmbiguous = buckets.some(({ perMs, limit }) =>
+    queue.limits.some((one) => one.perMs === perMs && one.limit > limit),
+  );
+  return buckets.length === 0 ? undefined : { name, queue: queue.name, buckets, isAmbiguous };
 }
 
 /** See the top of this file. */
@@ -197,7 +203,11 @@ export class KeyLines {
     const due = [...this.#watches.values()].filter(({ askAt }) => askAt <= now).slice(0, MOST.lines);
     if (table === undefined || due.length === 0) return;
     for (const watch of due) watch.askAt = now + RECHECK_MS.first;
-    const turns = await this.#ask(due);
+    await this.#readLimits(
+      table,
+      due.filter(({ line }) => line.isAmbiguous === true),
+    );
+    const turns = await this.#ask(due.filter(({ line }) => this.has(line)));
     if (turns.length === 0) return;
     try {
       const fronts = await table.wake(
@@ -238,7 +248,7 @@ export class KeyLines {
       permit.cancel();
       return undefined;
     }
-    watch.line = { ...watch.line, buckets: own };
+    watch.line = { ...watch.line, buckets: own, isAmbiguous: false };
     return permit;
   }
 
@@ -248,6 +258,22 @@ export class KeyLines {
     this.#kept.clear();
     this.#return(permits);
     return permits.length > 0;
+  }
+
+  /** Gives ambiguous lines the limits of their first tasks, and forgets the empty ones. */
+  async #readLimits(table: Lines, watches: readonly Watch[]): Promise<void> {
+    if (watches.length === 0) return;
+    const fronts = await table.wake(watches.map(({ line }) => ({ line: line.name, count: 0 })));
+    const byTask = await this.#options.readBuckets(fronts.flatMap(({ first }) => first ?? []));
+    for (const [at, watch] of watches.entries()) {
+      const { waiting, first = '' } = fronts[at] ?? {};
+      if (waiting === 0 && watch.askAt !== AT_ONCE) this.#forget(watch);
+      const own = byTask.get(first);
+      if (own === undefined) continue;
+      // After a deployment, the task may have other keys than its line.
+      const buckets = watch.line.buckets.map((bucket) => own.find(({ id }) => id === bucket.id) ?? bucket);
+      watch.line = { ...watch.line, buckets, isAmbiguous: false };
+    }
   }
 
   /** Asks the limits of these lines, and returns those that got permits. */
