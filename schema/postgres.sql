@@ -430,6 +430,7 @@ create table saga_instance (
   priority smallint not null default 0,
   aside_key text collate "C",
   aside_fence bigint,
+  aside_due_at timestamp with time zone,
   constraint saga_instance_dedupe UNIQUE (definition, dedupe_key),
   constraint saga_instance_pkey PRIMARY KEY (id),
   constraint saga_instance_status_check CHECK (status = ANY (ARRAY['trying'::text, 'confirming'::text, 'cancelling'::text, 'confirmed'::text, 'cancelled'::text, 'running'::text, 'compensating'::text, 'stuck'::text, 'completed'::text, 'compensated'::text]))
@@ -438,6 +439,7 @@ CREATE INDEX saga_instance_aside ON saga_instance USING btree (aside_key, priori
 CREATE INDEX saga_instance_due ON saga_instance USING btree (next_run_at) WHERE ended_at IS NULL;
 CREATE INDEX saga_instance_ended ON saga_instance USING btree (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX saga_instance_history ON saga_instance USING btree (definition, COALESCE(reason, ''::text), created_at, id) WHERE ended_at IS NOT NULL;
+CREATE INDEX saga_instance_line ON saga_instance USING btree (aside_key, priority DESC, GREATEST(aside_due_at, created_at), created_at) WHERE (aside_fence - fence) = 0;
 CREATE INDEX saga_instance_queue ON saga_instance USING btree (queued, definition, limit_key, created_at) WHERE queued IS NOT NULL AND ended_at IS NULL;
 CREATE INDEX saga_instance_ready ON saga_instance USING btree (definition, version, priority, next_run_at) WHERE COALESCE(ended_at IS NULL, true);
 CREATE INDEX saga_instance_trouble ON saga_instance USING btree (status, definition) WHERE status = 'stuck'::text OR status = 'compensated'::text OR status = 'cancelled'::text;

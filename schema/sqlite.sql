@@ -254,13 +254,15 @@ CREATE TABLE saga_instance (
   mail text not null default '',
   mail_count integer not null default 0,
   created_ms integer not null,
-  ended_ms integer, queued integer, limit_key text, nudged integer not null default 0, priority integer not null default 0, aside_key text, aside_fence integer,
+  ended_ms integer, queued integer, limit_key text, nudged integer not null default 0, priority integer not null default 0, aside_key text, aside_fence integer, aside_due_ms integer,
   unique (definition, dedupe_key)
 );
 CREATE INDEX saga_instance_aside on saga_instance (aside_key, priority desc, created_ms) where aside_fence = fence;
 CREATE INDEX saga_instance_due on saga_instance (next_run_ms) where ended_ms is null;
 CREATE INDEX saga_instance_ended on saga_instance (ended_ms) where ended_ms is not null;
 CREATE INDEX saga_instance_history on saga_instance (definition, coalesce(reason, ''), created_ms) where ended_ms is not null;
+CREATE INDEX saga_instance_line on saga_instance (aside_key, priority desc, coalesce(aside_due_ms, created_ms), created_ms)
+  where aside_fence = fence;
 CREATE INDEX saga_instance_queue on saga_instance (queued, definition, limit_key, created_ms)
   where queued is not null and ended_ms is null;
 CREATE INDEX saga_instance_ready on saga_instance (definition, version, priority, next_run_ms) where ended_ms is null;

@@ -102,6 +102,16 @@ export const tccSagaSchema: MigrationSet = {
       name: 'index of the lines',
       sql: { postgres: sql['saga-14.postgres'], mysql: sql['saga-14.mysql'], sqlite: sql['saga-14.sqlite'] },
     },
+    {
+      id: 15,
+      name: 'due times in lines',
+      sql: { postgres: sql['saga-15.postgres'], mysql: sql['saga-15.mysql'], sqlite: sql['saga-15.sqlite'] },
+    },
+    {
+      id: 16,
+      name: 'index of the lines by due time',
+      sql: { postgres: sql['saga-16.postgres'], mysql: sql['saga-16.mysql'], sqlite: sql['saga-16.sqlite'] },
+    },
   ],
 };
 

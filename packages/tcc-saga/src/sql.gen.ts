@@ -286,22 +286,25 @@ order by created_at, id
 limit $8`,
   'line-join': `-- See \`Lines.join\`. The lateral finds each row by its primary key, whatever the statistics say.
 with free as materialized (
-  select u.id, u.line
-  from unnest($1::text[], $2::bigint[], $3::text[], $4::integer[], $5::text[]) as u (id, fence, mark, mail_count, line),
+  select u.id, u.line, u.due_ms
+  from unnest($1::text[], $2::bigint[], $3::text[], $4::integer[], $5::text[], $6::float8[])
+      as u (id, fence, mark, mail_count, line, due_ms),
     lateral (
       select from saga_instance s
       where s.id = u.id and coalesce(
-        s.fence = u.fence and s.mail_count = u.mail_count and s.lease_owner is not distinct from $6::text
+        s.fence = u.fence and s.mail_count = u.mail_count and s.lease_owner is not distinct from $7::text
         and s.ended_at is null and strpos(s.state::text, u.mark) > 0,
         false
       )
       for no key update skip locked
     ) locked
 ), lines as (
-  select jsonb_object_agg(id, line) as by_id from free
+  select jsonb_object_agg(id, line) as by_id,
+    jsonb_object_agg(id, least(to_timestamp(due_ms / 1000), statement_timestamp())) filter (where due_ms is not null) as due_by_id
+  from free
 )
 update saga_instance
-set aside_key = (select by_id from lines) ->> id, {changes}
+set aside_key = (select by_id from lines) ->> id, {dueTime} {changes}
 where id = any (array(select id from free))
 returning id`,
   'line-wake': `-- See \`Lines.wake\`. A task that a caller's transaction holds cannot start yet, so it is woken but not counted.
@@ -321,8 +324,8 @@ with fronts as materialized (
   from unnest($1::text[], $2::integer[]) with ordinality as u (line, wanted, at),
     lateral (
       select array(
-        select id from saga_instance where aside_key = u.line and aside_fence = fence
-        order by priority desc, created_at limit u.wanted + $3::integer
+        select id from saga_instance where aside_key = u.line and {isInLine}
+        order by priority desc, {order} limit u.wanted + $3::integer
       ) as ids
       offset 0
     ) front
@@ -657,6 +660,18 @@ alter table saga_instance add column aside_fence integer`,
   'saga-14.mysql': `create index /*M! if not exists */ saga_instance_aside on saga_instance (aside_key, priority, created_ms, seq)`,
   'saga-14.postgres': `create index saga_instance_aside on saga_instance (aside_key, priority desc, created_at) where aside_fence = fence`,
   'saga-14.sqlite': `create index saga_instance_aside on saga_instance (aside_key, priority desc, created_ms) where aside_fence = fence`,
+  'saga-15.mysql': `-- As in PostgreSQL; see there.
+alter table saga_instance add column aside_due_ms bigint`,
+  'saga-15.postgres': `-- The time at which a task in a line became due, if it had a delay. The others are due since their begins.
+alter table saga_instance add column aside_due_at timestamptz`,
+  'saga-15.sqlite': `-- As in PostgreSQL; see there.
+alter table saga_instance add column aside_due_ms integer`,
+  'saga-16.mysql': `create index /*M! if not exists */ saga_instance_line on saga_instance (aside_key, priority, aside_due_ms, created_ms, seq)`,
+  'saga-16.postgres': `-- The predicate is spelled unlike that of saga_instance_aside, so that the planner cannot take that index and sort a whole line.
+create index saga_instance_line on saga_instance (aside_key, priority desc, greatest(aside_due_at, created_at), created_at)
+  where aside_fence - fence = 0`,
+  'saga-16.sqlite': `create index saga_instance_line on saga_instance (aside_key, priority desc, coalesce(aside_due_ms, created_ms), created_ms)
+  where aside_fence = fence`,
   'saga-2.mysql': `-- As in PostgreSQL; see there.
 alter table saga_instance
   add column queued smallint,

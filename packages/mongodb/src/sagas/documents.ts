@@ -24,7 +24,7 @@ const OPEN = { open: true };
 /** The collections of a coordinator. */
 export const SAGA_COLLECTIONS: CollectionSet = {
   name: 'quorate_saga',
-  version: 5,
+  version: 6,
   collections: [
     {
       name: SAGAS,
@@ -49,6 +49,11 @@ export const SAGA_COLLECTIONS: CollectionSet = {
         {
           name: 'aside',
           key: { asideKey: 1, asidePriority: -1, createdMs: 1 },
+          partialFilterExpression: { asideKey: { $gt: '' } },
+        },
+        {
+          name: 'line',
+          key: { asideKey: 1, asidePriority: -1, asideDueMs: 1, createdMs: 1 },
           partialFilterExpression: { asideKey: { $gt: '' } },
         },
         { name: 'open', key: { open: 1, createdMs: 1, _id: 1 }, partialFilterExpression: OPEN },
@@ -134,6 +139,7 @@ export interface SagaDocument {
   asideFence?: number;
   /** The priority again, with 0 for normal, so that an index can sort by it. */
   asidePriority?: number;
+  asideDueMs?: number;
   hasPages?: true;
   createdMs: number;
   endedMs?: number;

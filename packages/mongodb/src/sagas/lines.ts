@@ -12,7 +12,7 @@ import {
   stateEnd,
 } from '@quorate/tcc-saga/internal';
 import type { ClientSession, Document } from 'mongodb';
-import { literal, nowPlus } from '../expressions.js';
+import { literal, NOW_MS, nowPlus } from '../expressions.js';
 import type { Access } from './access.js';
 import { instanceOf, type SagaDocument, several, STARTED_DEADLINE, withPriority } from './documents.js';
 import { serverTime } from './task-table.js';
@@ -20,6 +20,9 @@ import { serverTime } from './task-table.js';
 interface Entry extends Readonly<Record<'hasLeft' | 'isWoken', boolean>> {
   readonly id: string;
   readonly held?: true;
+  readonly priority: number;
+  readonly dueMs: number;
+  readonly createdMs: number;
 }
 
 const IS_IN_LINE = { $eq: ['$asideFence', '$fence'] };
@@ -88,17 +91,58 @@ async function join(
     const task = byId.get(id);
     return task?.fence === fence && task.mailCount === mailCount && task.state.includes(mark);
   });
-  for (const line of new Set(same.map((task) => task.line)))
-    await access.updateAll(session, several(idsOf(same.filter((task) => task.line === line))), {
+  for (const line of new Set(same.map((task) => task.line))) {
+    const members = same.filter((task) => task.line === line);
+    await access.updateAll(session, several(idsOf(members)), {
       asideKey: literal(line),
       asideFence: '$fence',
       asidePriority: { $ifNull: ['$priority', 0] },
+      asideDueMs: dueTimeOf(members),
       state: stateWith('limit'),
       deadlineMs: STARTED_DEADLINE,
       nextRunMs: { $min: [STARTED_DEADLINE, nowPlus(ASIDE_MS)] },
       ...(owner !== undefined && { owner: '$$REMOVE', attempts: { $subtract: ['$attempts', 1] } }),
     });
+  }
   return idsOf(same);
+}
+
+/** The expression for the due time of each of these tasks. One without a delay gets none. */
+function dueTimeOf(tasks: readonly Joiner[]): Document {
+  const delayed = tasks.filter(({ dueMs }) => dueMs !== undefined);
+  const given = { $arrayElemAt: [delayed.map(({ dueMs }) => dueMs), '$$at'] };
+  return {
+    $let: {
+      vars: { at: { $indexOfArray: [literal(idsOf(delayed)), '$_id'] } },
+      in: { $cond: [{ $lt: ['$$at', 0] }, '$$REMOVE', { $max: ['$createdMs', { $min: [given, NOW_MS] }] }] },
+    },
+  };
+}
+
+/** The first tasks of a line. In the index, those without a delay come first, so a long line needs a second read for the others. */
+async function entriesOf(access: Access, line: string, limit: number): Promise<Entry[]> {
+  const read = (range: Document): Promise<Entry[]> =>
+    access.read<Entry>(undefined, 'line', [
+      { $match: { asideKey: line, ...range, owner: { $exists: false } } },
+      { $sort: { asidePriority: -1, asideDueMs: 1, createdMs: 1 } },
+      { $limit: limit },
+      {
+        $project: {
+          id: '$_id',
+          held: 1,
+          hasLeft: { $not: [IS_IN_LINE] },
+          isWoken: { $eq: [END, stateEnd('woken')] },
+          priority: { $toDouble: '$asidePriority' },
+          dueMs: { $toDouble: { $max: ['$asideDueMs', '$createdMs'] } },
+          createdMs: { $toDouble: '$createdMs' },
+        },
+      },
+    ]);
+  const first = await read({});
+  const delayed = first.length < limit ? [] : await read({ asideDueMs: { $gte: 0 } });
+  return [...new Map([...first, ...delayed].map((entry) => [entry.id, entry])).values()]
+    .sort((a, b) => b.priority - a.priority || a.dueMs - b.dueMs || a.createdMs - b.createdMs)
+    .slice(0, limit);
 }
 
 async function wake(access: Access, line: string, count: number): Promise<Front> {
@@ -107,23 +151,15 @@ async function wake(access: Access, line: string, count: number): Promise<Front>
       await access.updateAll(session, { ...several(some), $expr }, fields);
       return some;
     });
-  const gone = { asideKey: '$$REMOVE', asideFence: '$$REMOVE', asidePriority: '$$REMOVE' };
+  const gone = {
+    asideKey: '$$REMOVE',
+    asideFence: '$$REMOVE',
+    asidePriority: '$$REMOVE',
+    asideDueMs: '$$REMOVE',
+  };
   const entries = await firstInLine(
     count,
-    (limit) =>
-      access.read<Entry>(undefined, 'aside', [
-        { $match: { asideKey: line, owner: { $exists: false } } },
-        { $sort: { asidePriority: -1, createdMs: 1 } },
-        { $limit: limit },
-        {
-          $project: {
-            id: '$_id',
-            held: 1,
-            hasLeft: { $not: [IS_IN_LINE] },
-            isWoken: { $eq: [END, stateEnd('woken')] },
-          },
-        },
-      ]),
+    (limit) => entriesOf(access, line, limit),
     async (ids) => (await change(ids, { $not: [IS_IN_LINE] }, gone)).length,
   );
   // A woken task that a caller's transaction may hold must not keep the others waiting.

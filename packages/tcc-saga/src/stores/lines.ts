@@ -9,7 +9,8 @@
  *
  * A task stands in a line for as long as it has the fence with which it joined. So a claim, a replacement or an end takes it out, even
  * one by a process that knows no lines, and waking cannot shorten a later delay. The `waitsFor` of its record is `limit` while it is
- * aside, and `woken` afterwards. A line is ordered by priority, and then by the times of the begins.
+ * aside, and `woken` afterwards. A line is ordered by priority, and then by the time at which each task became due: its begin, or the end
+ * of its latest delay.
  */
 import type { InstanceRecord } from './begin-row.js';
 import type { Identity } from './identity.js';
@@ -39,6 +40,8 @@ export interface DueTask {
 /** A task as it was read, and its line. */
 export interface Joiner extends Identity, Pick<DueTask, 'fence' | 'mailCount'> {
   readonly line: string;
+  /** The end of its latest delay, if it had one. The store keeps this time between the task's begin and the present. */
+  readonly dueMs?: number | undefined;
 }
 
 /** The front of a line after a wake. */

@@ -56,6 +56,7 @@ export async function rowOf(
   const isNamed = options.id !== undefined;
   const id = isNamed ? identifierOption('id', options.id) : randomId(runtime);
   const labels = labelsOption(options.labels);
+  const dueMs = runtime.now() + delayMs;
   const first = await firstRow(runtime, definition, {
     id,
     input,
@@ -64,9 +65,10 @@ export async function rowOf(
     paged,
     ...(scope && { scope }),
   });
+  const record = first.record.task === true && delayMs > 0 ? { ...first.record, dueMs } : first.record;
   return {
     ...first,
-    record: isNamed ? withReusableId(first.record) : first.record,
+    record: isNamed ? withReusableId(record) : record,
     dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
     delayMs,
     // Without a deadline this only makes the first claim of a task store its time.

@@ -25,7 +25,7 @@ export function memoryLines(rows: ReadonlyMap<string, Row>, runtime: Runtime): L
     },
     join(tasks, owner) {
       const joined: string[] = [];
-      for (const { id, mark, fence, mailCount, line } of tasks) {
+      for (const { id, mark, fence, mailCount, line, dueMs = 0 } of tasks) {
         const row = rowOf(rows, id, mark);
         if (
           row?.fence !== fence ||
@@ -36,7 +36,7 @@ export function memoryLines(rows: ReadonlyMap<string, Row>, runtime: Runtime): L
           continue;
         if (owner !== undefined) row.attempts--;
         row.owner = undefined;
-        row.aside = { line, fence };
+        row.aside = { line, fence, dueMs: Math.max(row.createdMs, Math.min(dueMs, runtime.now())) };
         row.deadlineMs ??= runtime.now() + row.limitMs;
         setWait(row, 'limit', Math.min(row.deadlineMs, runtime.now() + ASIDE_MS));
         joined.push(id);
@@ -48,7 +48,10 @@ export function memoryLines(rows: ReadonlyMap<string, Row>, runtime: Runtime): L
         turns.map(({ line, count }) => {
           const all = [...rows.values()]
             .filter((row) => lineOf(row) === line)
-            .sort((a, b) => b.priority - a.priority || a.seq - b.seq);
+            .sort(
+              (a, b) =>
+                b.priority - a.priority || Number(a.aside?.dueMs) - Number(b.aside?.dueMs) || a.seq - b.seq,
+            );
           const heads = all.slice(0, count);
           const aside = heads.filter((row) => !isWoken(read(row)));
           for (const row of aside) setWait(row, 'woken', Math.min(row.nextRunMs, runtime.now()));

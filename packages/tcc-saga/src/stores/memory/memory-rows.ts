@@ -42,7 +42,7 @@ export interface Row {
   queued?: boolean;
   queueKey?: string;
   /** The line that it has joined, and its fence at that time: see `lines.ts`. */
-  aside?: { readonly line: string; readonly fence: number };
+  aside?: { readonly line: string; readonly fence: number; readonly dueMs: number };
   /** The number of its admission among those of the store. */
   admission?: number;
 }

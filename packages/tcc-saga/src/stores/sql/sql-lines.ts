@@ -1,10 +1,19 @@
 /** `Backlog.lines` in SQL. Until the columns are migrated there are no lines, and no task joins one. */
-import type { Runtime } from '@quorate/runtime';
+import { describeError, type Runtime } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { distinctInIndex, textOf, unprepared } from '@quorate/sql/internal';
 import { sql } from '../../sql.gen.js';
 import { ask, withQueues } from './housekeeping.js';
-import { ASIDE_MS, firstInLine, type Front, type Lines, MAX_LINES, SPARE_HEADS, stateEnd } from '../lines.js';
+import {
+  ASIDE_MS,
+  firstInLine,
+  type Front,
+  type Joiner,
+  type Lines,
+  MAX_LINES,
+  SPARE_HEADS,
+  stateEnd,
+} from '../lines.js';
 import { DIALECTS, tableById } from './portable-dialects.js';
 import { instanceOf, type InstanceRow, marks, seqColumn } from './portable-rows.js';
 import { PRIORITIES } from '../queues.js';
@@ -18,6 +27,14 @@ type Connection = SqlConnection<Dialect>;
 type Text = string | Uint8Array;
 type Changes = Pick<Lines, 'join' | 'wake'>;
 
+interface Fragment {
+  readonly text: string;
+  readonly values: readonly (string | number)[];
+}
+
+/** The names from migrations 15 and 16. Until those have run, a line is in the order of its begins. SQLite's error has no code of its own. */
+const LACKS_DUE_TIMES = /aside_due_|saga_instance_line/;
+
 /** The lines in a database with deadlines. */
 export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
   const { dialect } = db;
@@ -27,7 +44,17 @@ export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
     dialect,
     query: (text, values) => db.query(text, values, { urgent: true }),
   };
-  const changes = dialect === 'postgres' ? postgresChanges(urgent) : portableChanges(db, urgent, runtime);
+  const changesOf = (hasDueTimes: boolean): Changes =>
+    dialect === 'postgres'
+      ? postgresChanges(urgent, hasDueTimes)
+      : portableChanges(db, urgent, runtime, hasDueTimes);
+  const byDueTime = changesOf(true);
+  const byBegin = changesOf(false);
+  const change = <T>(work: (changes: Changes) => Promise<T>): Promise<T> =>
+    work(byDueTime).catch((error: unknown) => {
+      if (!LACKS_DUE_TIMES.test(describeError(error))) throw error;
+      return work(byBegin);
+    });
   const names =
     dialect === 'mysql'
       ? `select aside_key as name from saga_instance where aside_key > '' group by aside_key limit ${String(MAX_LINES)}`
@@ -59,21 +86,28 @@ export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
         Object.assign(instanceOf(row), { fence: Number(row.fence), characters: row.input?.length ?? 0 }),
       );
     },
-    join: (tasks, owner) => ifMigrated(async () => [...(await changes.join(tasks, owner))]),
-    wake: changes.wake,
+    join: (tasks, owner) =>
+      ifMigrated(async () => [...(await change((changes) => changes.join(tasks, owner)))]),
+    wake: (turns) => change((changes) => changes.wake(turns)),
   };
 }
 
-function postgresChanges(db: Connection): Changes {
-  const join = fillSlots(sql['line-join'], { changes: asideChanges('postgres') });
+function postgresChanges(db: Connection, hasDueTimes: boolean): Changes {
+  const join = fillSlots(sql['line-join'], {
+    dueTime: hasDueTimes ? 'aside_due_at = ((select due_by_id from lines) ->> id)::timestamptz,' : '',
+    changes: asideChanges('postgres'),
+  });
   const wake = fillSlots(sql['line-wake'], {
+    // The predicate and the columns of `saga_instance_line`, or of `saga_instance_aside`.
+    isInLine: hasDueTimes ? 'aside_fence - fence = 0' : 'aside_fence = fence',
+    order: hasDueTimes ? 'greatest(aside_due_at, created_at), created_at' : 'created_at',
     woken: stateWith('postgres', 'woken'),
     isWoken: stateHas('postgres', 'woken'),
   });
   return {
     async join(tasks, owner) {
-      const lists = (['id', 'fence', 'mark', 'mailCount', 'line'] as const).map((field) =>
-        tasks.map((task) => task[field]),
+      const lists = (['id', 'fence', 'mark', 'mailCount', 'line', 'dueMs'] as const).map((field) =>
+        tasks.map((task) => task[field] ?? null),
       );
       return idsOf((await db.query<{ id: string }>(join, [...lists, owner ?? null])).rows);
     },
@@ -94,7 +128,12 @@ function postgresChanges(db: Connection): Changes {
   };
 }
 
-function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: Runtime): Changes {
+function portableChanges(
+  db: SqlDatabase<Dialect>,
+  urgent: Connection,
+  runtime: Runtime,
+  hasDueTimes: boolean,
+): Changes {
   const starvation = sqlStarvation(db, runtime);
   const dialect = db.dialect === 'mysql' ? 'mysql' : 'sqlite';
   const [table, { lock, now }] = [tableById(db), DIALECTS[dialect]];
@@ -121,31 +160,14 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
     tx: Connection,
     ids: readonly string[],
     changes: string,
-    ...values: string[]
+    ...values: (string | number)[]
   ): Promise<void> {
     for (const some of inBatches(ids))
       await run(tx, `update ${table} set ${changes} where id in (${marks(some)})`, ...values, ...some);
   }
 
-  /** MySQL has no partial indexes, and MariaDB before 10.8 no descending ones. */
   async function entriesOf(line: string, limit: number): Promise<{ id: string; hasLeft: boolean }[]> {
-    const most = `limit ${String(limit)}`;
-    const lanes = PRIORITIES.map(
-      (priority) => `(select id, aside_fence <> fence as has_left, priority, created_ms, seq
-        from saga_instance force index (saga_instance_aside)
-        where aside_key = ? and priority = ${String(priority)} and lease_owner is null order by created_ms, seq ${most})`,
-    );
-    const [text, values] =
-      dialect === 'mysql'
-        ? [
-            `${lanes.join(' union all ')} order by priority desc, created_ms, seq ${most}`,
-            lanes.map(() => line),
-          ]
-        : [
-            `select id, 0 as has_left from saga_instance where aside_key = ? and aside_fence = fence
-             order by priority desc, created_ms, rowid ${most}`,
-            [line],
-          ];
+    const { text, values } = (dialect === 'mysql' ? mysqlFront : sqliteFront)(line, limit, hasDueTimes);
     const rows = await run<{ id: Text; has_left: unknown }>(urgent, text, ...values);
     return rows.map((row) => ({ id: textOf(row.id), hasLeft: Number(row.has_left) === 1 }));
   }
@@ -189,12 +211,10 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
           );
         });
         for (const line of new Set(same.map((task) => task.line)))
-          await update(
-            tx,
-            idsOf(same.filter((task) => task.line === line)),
-            `aside_key = ?, ${asideChanges(dialect)}`,
-            line,
-          );
+          for (const some of inBatches(same.filter((task) => task.line === line))) {
+            const { text, values } = hasDueTimes ? dueTimeChange(dialect, some) : { text: '', values: [] };
+            await update(tx, idsOf(some), `aside_key = ?, ${text} ${asideChanges(dialect)}`, line, ...values);
+          }
         return idsOf(same);
       }),
     async wake(turns) {
@@ -227,6 +247,49 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
       );
       return woken;
     },
+  };
+}
+
+/**
+ * The query for the first tasks of a line. MySQL has no partial indexes, and MariaDB none on expressions, nor descending ones before
+ * 10.8. So it merges ranges: for each priority, one that begins with the tasks without a delay, and one of the others.
+ */
+function mysqlFront(line: string, limit: number, hasDueTimes: boolean): Fragment {
+  const index = hasDueTimes ? 'saga_instance_line' : 'saga_instance_aside';
+  const times = hasDueTimes ? 'aside_due_ms, created_ms' : 'created_ms';
+  const ranges = PRIORITIES.flatMap((priority) =>
+    (hasDueTimes ? ['', 'and aside_due_ms is not null'] : ['']).map(
+      (
+        range,
+      ) => `(select id, aside_fence <> fence as has_left, priority, coalesce(${times}) as due_ms, created_ms, seq
+        from saga_instance force index (${index})
+        where aside_key = ? and priority = ${String(priority)} ${range} and lease_owner is null
+        order by ${times}, seq limit ${String(limit)})`,
+    ),
+  );
+  return {
+    text: `${ranges.join(' union ')} order by priority desc, due_ms, created_ms, seq limit ${String(limit)}`,
+    values: ranges.map(() => line),
+  };
+}
+
+function sqliteFront(line: string, limit: number, hasDueTimes: boolean): Fragment {
+  return {
+    text: `select id, 0 as has_left from saga_instance where aside_key = ? and aside_fence = fence
+      order by priority desc, ${hasDueTimes ? 'coalesce(aside_due_ms, created_ms),' : ''} created_ms, rowid limit ${String(limit)}`,
+    values: [line],
+  };
+}
+
+/** The assignment of these tasks' due times, with a comma. A task without a delay gets null. */
+function dueTimeChange(dialect: 'mysql' | 'sqlite', tasks: readonly Joiner[]): Fragment {
+  const delayed = tasks.flatMap(({ id, dueMs }) => (dueMs === undefined ? [] : [[id, dueMs]]));
+  if (delayed.length === 0) return { text: 'aside_due_ms = null,', values: [] };
+  const given = `case id ${delayed.map(() => 'when ? then ?').join(' ')} end`;
+  const greatest = dialect === 'sqlite' ? 'max' : 'greatest';
+  return {
+    text: `aside_due_ms = ${greatest}(created_ms, ${leastIn(dialect)}(${given}, ${DIALECTS[dialect].now})),`,
+    values: delayed.flat(),
   };
 }
 

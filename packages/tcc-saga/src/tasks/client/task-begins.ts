@@ -128,6 +128,7 @@ async function checked(host: BeginHost, task: TaskDeclaration, options: Options)
   if (!isNormal || rule.onceForMs !== undefined) assertQueues(host.store);
   const own = {
     ...(!isNormal && { priority: priority === 'high' ? (1 as const) : (-1 as const) }),
+    ...(time !== undefined && { dueMs: time.dueMs }),
     ...(maxAttempts !== undefined && {
       maxAttempts:
         maxAttempts === Infinity ? ENDLESS_ATTEMPTS : integerOption('maxAttempts', maxAttempts, { min: 1 }),

@@ -54,6 +54,8 @@ export interface TaskRecord extends SagaRecord {
   readonly maxAttempts?: number;
   /** The number of the last attempt that has returned. Workers before 1.2 do not write it. */
   readonly tries?: number;
+  /** The end of its latest delay, which gives it its position in the line of a full key. A claim overwrites the row's time. */
+  readonly dueMs?: number;
   /** In a row that only runs the hook of a cancelled task: the id of that task. */
   readonly formerId?: string;
 }
@@ -109,9 +111,11 @@ export function asAttempted(task: TaskRecord, orders: readonly SagaOrder[], read
 }
 
 /** A task that goes back without an attempt, because a limit has refused it. */
-export function afterRefusal(task: TaskRecord): TaskRecord {
+export function afterRefusal(task: TaskRecord, nowMs: number): TaskRecord {
   const step = stepOf(task);
-  return withStep(task, { ...step, throttled: (step.throttled ?? 0) + 1 });
+  // A `retry` may have cut its delay short.
+  const due = (task.dueMs ?? 0) > nowMs ? { ...task, dueMs: nowMs } : task;
+  return withStep(due, { ...step, throttled: (step.throttled ?? 0) + 1 });
 }
 
 /** A task whose attempt has returned. */
@@ -119,7 +123,8 @@ export function afterAttempt(task: TaskRecord, result: StepResult, nowMs: number
   const step: StepRecord = { kind: 'plain', ...afterRun(stepOf(task), result, nowMs) };
   const counted = { ...task, tries: nextAttempt(task) };
   if (result.outcome !== 'succeeded') {
-    const next = withStep(counted, step);
+    // The step may move to a page, which a claim does not read.
+    const next = withStep(step.dueMs === undefined ? counted : { ...counted, dueMs: step.dueMs }, step);
     return result.outcome === 'refused' || isFinalFailure(result) ? failed(next, nowMs) : next;
   }
   if (result.stands !== true) return withStep(counted, { seq: 0, ...step });
@@ -181,6 +186,12 @@ export function attemptsOf(task: TaskRecord): number {
 /** The error of the last attempt, unless that has succeeded. */
 export function lastErrorOf(task: TaskRecord): string | undefined {
   return stepOf(task).error;
+}
+
+/** The end of the task's latest delay, if it had one. A worker of 1.3.0 stores it only in the step. */
+export function dueMsOf(task: TaskRecord): number | undefined {
+  const dueMs = stepOf(task).dueMs ?? task.dueMs;
+  return dueMs === undefined ? undefined : Math.ceil(dueMs);
 }
 
 /** The task's step. */

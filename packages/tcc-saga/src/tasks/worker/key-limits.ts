@@ -22,7 +22,7 @@ import { type Clearance, UNLIMITED } from './clearance.js';
 import { type KeyLineOptions, KeyLines, type Line, lineOf } from './key-lines.js';
 import { needsPlace } from '../task-rows.js';
 import type { LimitedTask } from '../core/task-settings.js';
-import { stepOf, type TaskRecord } from '../core/task-state.js';
+import { dueMsOf, stepOf, type TaskRecord } from '../core/task-state.js';
 
 /** The parts of {@link KeyLimits}. */
 interface KeyLimitOptions extends Pick<KeyLineOptions, 'runtime' | 'take' | 'wake'> {
@@ -241,7 +241,12 @@ export class KeyLimits {
     const { store, wake } = this.#options;
     const placed = tasks.map((keyed) => ({ task: keyed.task, line: this.#lineOf(keyed, keyed.refusal) }));
     const joiners = placed.map(({ task, line }) =>
-      Object.assign(identityOf(task), { fence: task.fence, mailCount: task.mailCount, line: line.name }),
+      Object.assign(identityOf(task), {
+        fence: task.fence,
+        mailCount: task.mailCount,
+        line: line.name,
+        dueMs: dueMsOf(joinPages(task.record) as TaskRecord),
+      }),
     );
     const aside = new Set(joiners.length === 0 ? [] : await store.backlog?.lines?.join(joiners, owner));
     for (const { task, line } of placed) if (aside.has(task.id)) this.lines.watch(line, owner !== undefined);

@@ -74,7 +74,7 @@ export class TaskRun implements SagaDriver {
     await Promise.resolve();
     while (this.#wantsAttempt()) {
       if (clearance.retryMs !== undefined)
-        return this.#putBack(state.afterRefusal(this.#task), run.nowMs() + clearance.retryMs);
+        return this.#putBack(state.afterRefusal(this.#task, run.nowMs()), run.nowMs() + clearance.retryMs);
       const pause = run.pauseBeforeStart();
       if (pause === undefined) {
         await this.#attempt();

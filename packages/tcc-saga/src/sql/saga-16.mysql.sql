@@ -1,0 +1,1 @@
+create index /*M! if not exists */ saga_instance_line on saga_instance (aside_key, priority, aside_due_ms, created_ms, seq)
