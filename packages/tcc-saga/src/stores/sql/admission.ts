@@ -71,9 +71,9 @@ const DIALECTS = {
   postgres: {
     ended: 'ended_at',
     created: 'created_at',
-    // They start in the order of their admission.
+    // They start in the order of their admission. No time lies ahead, because the clock of a test would not reach it.
     due: (ids: string) =>
-      `next_run_at = statement_timestamp() + array_position(array[${ids}]::text[], id) * interval '1 microsecond'`,
+      `next_run_at = statement_timestamp() - array_position(array[${ids}]::text[], id) * interval '1 microsecond'`,
     lock: SKIP_LOCKED,
     touch: TOUCH,
   },
@@ -178,7 +178,7 @@ export async function admit(
     await ask(
       unprepared(tx),
       `update saga_instance set queued = 0, fence = fence + 1, ${due(marks(ids))} where id in (${marks(ids)})`,
-      ...(db.dialect === 'postgres' ? ids : []),
+      ...(db.dialect === 'postgres' ? ids.toReversed() : []),
       ...ids,
     );
     await ask(tx, 'update saga_instance_gate set last_key = ? where definition = ?', last.key, definition);
