@@ -6,7 +6,8 @@
 //   comes from git. Days pass only in memory and on SQLite.
 // - `races`: several workers and callers at once, in virtual time. `--release COMMIT` races the code of that commit. MongoDB's clock
 //   cannot be set, so `npm run chaos` has its races.
-// - `keys`: large and small tenants under limits with keys, with kills and deployments. Only in memory.
+// - `keys`: large and small tenants under limits with keys, beside a second queue, with retries, kills and deployments. It takes the
+//   same databases as `races`, and `--release` on all of them but memory.
 //
 // No seed begins after `--minutes`, or after `--failures` seeds have failed.
 import { parseArgs } from 'node:util';
@@ -34,14 +35,13 @@ const first = integerOption('--seed', Number(values.seed));
 const runs = integerOption('--runs', Number(values.runs));
 const mostFailures = integerOption('--failures', Number(values.failures), { min: 1 });
 const store = choiceOption('--database', values.database, STORES);
-const possible =
-  store === 'mongodb' ? ['model'] : ['model', 'races', ...(store === 'memory' ? ['keys'] : [])];
+const possible = store === 'mongodb' ? ['model'] : ['model', 'races', 'keys'];
 const ways = values.only === undefined ? possible : [choiceOption('--only', values.only, possible)];
 const untilMs = systemRuntime.monotonic() + 60_000 * numberOption('--minutes', Number(values.minutes));
 
 const site = ways.includes('model') ? await openSite(store) : undefined;
 const server =
-  ways.includes('races') && store !== 'memory' && store !== 'mongodb' ? await SERVERS[store]() : undefined;
+  values.only !== 'model' && store !== 'memory' && store !== 'mongodb' ? await SERVERS[store]() : undefined;
 const kit = values.release === undefined ? undefined : await kitOf(values.release);
 const [pairs, raced] = [new Pairs(), { attempts: 0, statements: 0, refills: 0 }];
 
@@ -57,7 +57,7 @@ async function faultsOf(seed: number): Promise<string[]> {
     raced.refills += refills;
     if (broken.length > 0) faults.push(`${story}\nrace ${String(seed)} breaks: ${broken.join('; ')}`);
   }
-  if (ways.includes('keys')) faults.push(await keyFaultOf(seed));
+  if (ways.includes('keys')) faults.push(await keyFaultOf(seed, server, server && kit));
   return faults.filter((fault) => fault !== undefined);
 }
 
