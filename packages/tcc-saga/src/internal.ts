@@ -17,11 +17,11 @@ export {
   ASIDE_MS,
   firstInLine,
   type Front,
-  type Joiner,
+  type ParkRequest,
   type Lines,
   MAX_LINES,
   stateEnd,
-} from './stores/lines.js';
+} from './stores/wait-lists.js';
 export * from './stores/mail-lines.js';
 export { type Omission, omissionOf, parsedInput, RESULT_MARKS, withoutValues } from './stores/omissions.js';
 export * from './stores/positions.js';

@@ -4,7 +4,7 @@ import {
   firstInLine,
   type Front,
   idsOf,
-  type Joiner,
+  type ParkRequest,
   type Lines,
   MAX_LINES,
   pagedVersion,
@@ -75,7 +75,7 @@ export function lines(access: Access): Lines {
 async function join(
   access: Access,
   session: ClientSession,
-  tasks: readonly Joiner[],
+  tasks: readonly ParkRequest[],
   owner: string | undefined,
 ): Promise<string[]> {
   const found = await access.read<Pick<SagaDocument, '_id' | 'state' | 'fence' | 'mailCount'>>(
@@ -108,7 +108,7 @@ async function join(
 }
 
 /** The expression for the due time of each of these tasks. One without a delay gets none. */
-function dueTimeOf(tasks: readonly Joiner[]): Document {
+function dueTimeOf(tasks: readonly ParkRequest[]): Document {
   const delayed = tasks.filter(({ dueMs }) => dueMs !== undefined);
   const given = { $arrayElemAt: [delayed.map(({ dueMs }) => dueMs), '$$at'] };
   return {

@@ -35,23 +35,23 @@ export class IdleClock {
   constructor(runtime: Runtime, sleepAfterMs: number) {
     this.#runtime = runtime;
     this.#sleepAfterMs = sleepAfterMs;
-    this.stir();
+    this.markActive();
   }
 
   /** There is work, or there may be some soon. */
-  stir(): void {
+  markActive(): void {
     this.#sleepAt = this.#runtime.monotonic() + this.#sleepAfterMs;
   }
 
-  /** Whether nothing has stirred it for `sleepAfterMs`. */
-  get isSleepy(): boolean {
+  /** Whether it has not been active for `sleepAfterMs`. */
+  get isIdleLong(): boolean {
     return this.#runtime.monotonic() >= this.#sleepAt;
   }
 
   /** How long a sleepy part may sleep. It is 0 if work is due too soon, or has come during the question. */
   async sleepMs(nextDueMs: () => Promise<number>): Promise<number> {
     const dueMs = await nextDueMs();
-    if (dueMs <= this.#sleepAfterMs) this.stir();
-    return this.isSleepy ? Math.min(dueMs, LONGEST_SLEEP_MS) : 0;
+    if (dueMs <= this.#sleepAfterMs) this.markActive();
+    return this.isIdleLong ? Math.min(dueMs, LONGEST_SLEEP_MS) : 0;
   }
 }

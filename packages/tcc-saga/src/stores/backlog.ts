@@ -1,5 +1,5 @@
 /** The part of a store that lets a worker leave work unclaimed while it may not start. */
-import type { Lines } from './lines.js';
+import type { Lines } from './wait-lists.js';
 import type { Positions } from './positions.js';
 import type { Identity } from './identity.js';
 

@@ -227,19 +227,19 @@ export interface ProgressStore {
   read(ids: readonly string[]): Promise<ReadonlyMap<string, string>>;
 }
 
-/** Notifications of work that other processes have made due; see `postgres-news.ts`. */
-export interface News {
+/** Notifications of work that other processes have made due; see `postgres-notifier.ts`. */
+export interface Notifier {
   /** The pause between two polls of a coordinator that rests. */
   readonly restMs: number;
   /** Whether the coordinator may skip this claim, and pause for `restMs`. `wake` is called when that no longer holds. */
-  mayRest(
+  maySkipPolls(
     definitions: readonly Versioned[],
     leaseMs: number,
     wake: () => void,
     onError?: (error: unknown) => void,
   ): Promise<boolean>;
   /** The coordinator has work, or expects some. */
-  stir(): void;
+  markActive(): void;
   /** Resolves when this store has sent its last notification. Never rejects. */
   flush(): Promise<void>;
   close(): Promise<void>;
@@ -259,7 +259,7 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   /** Whether `post` with `NO_LIMIT` takes several messages at once, one on each line. */
   readonly postsMany?: boolean;
   /** Without it, an idle coordinator keeps polling at its usual interval. */
-  readonly news?: News | undefined;
+  readonly notifier?: Notifier | undefined;
   /** Without it, no progress is shown. */
   readonly progress?: ProgressStore;
   /** Without it, tasks have no priorities, and cannot be paused, removed or retried. */

@@ -7,7 +7,7 @@ import { createCoordinator, defineSaga, tccSagaSchema } from '@quorate/tcc-saga'
 import { freshDatabase } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
-import { PostgresNews } from '../../src/stores/postgres/postgres-news.js';
+import { PostgresNotifier } from '../../src/stores/postgres/postgres-notifier.js';
 
 const PATIENT = { timeout: 40_000, interval: 20 };
 const LIMITS = { statementTimeoutMs: 60_000, idleTimeoutMs: 60_000 };
@@ -28,25 +28,25 @@ const checkout = defineSaga('checkout', (s) => s.step('a', { run: () => 1 }));
 const listening = `from pg_stat_activity where datname = current_database() and query ~ '^(un)?listen "'`;
 const listeners = async () => (await pool.query(`select ${listening}`)).rowCount;
 
-/** The news of an idle coordinator, on a clock that the test moves. The listener has real time. */
+/** The notifier of an idle coordinator, on a clock that the test moves. The listener has real time. */
 async function resting() {
   const runtime = createVirtualRuntime();
-  const news = new PostgresNews(boundedDatabase(db, LIMITS), runtime, listener);
-  onTestFinished(() => news.close());
+  const notifier = new PostgresNotifier(boundedDatabase(db, LIMITS), runtime, listener);
+  onTestFinished(() => notifier.close());
   const wake = vi.fn();
-  const mayRest = () => news.mayRest([checkout], LEASE_MS, wake, vi.fn());
-  const mayRestLater = async () => {
+  const maySkipPolls = () => notifier.maySkipPolls([checkout], LEASE_MS, wake, vi.fn());
+  const maySkipPollsLater = async () => {
     await runtime.advance(10_000);
-    return mayRest();
+    return maySkipPolls();
   };
-  expect([await mayRest(), await mayRestLater()]).toEqual([false, false]);
+  expect([await maySkipPolls(), await maySkipPollsLater()]).toEqual([false, false]);
   await vi.waitUntil(() => wake.mock.calls.length > 0, PATIENT);
-  expect([await mayRest(), await mayRestLater()]).toEqual([false, true]);
+  expect([await maySkipPolls(), await maySkipPollsLater()]).toEqual([false, true]);
   wake.mockClear();
   return {
-    news,
-    mayRest,
-    mayRestLater,
+    notifier,
+    maySkipPolls,
+    maySkipPollsLater,
     woken: () => vi.waitUntil(() => wake.mock.calls.length > 0, PATIENT),
   };
 }
@@ -63,9 +63,9 @@ it('wakes for a saga that another process begins, and stays alert until it has c
   await db.transaction(async (tx) => {
     await caller().begin(checkout, { input: undefined, tx });
     await idle.woken();
-    expect(await idle.mayRest()).toBe(false);
+    expect(await idle.maySkipPolls()).toBe(false);
   });
-  expect(await idle.mayRestLater()).toBe(false);
+  expect(await idle.maySkipPollsLater()).toBe(false);
 });
 
 it('rests beside a saga that is due in an hour, and wakes for its signal', async () => {
@@ -92,24 +92,24 @@ it('does not rest while another process holds a lease, of which nobody has notif
   await pool.query(`insert into shop.saga_instance
     (id, definition, version, shape, status, input, state, deadline_ms, next_run_at, lease_owner, fence, attempts)
     values ('held', 'checkout', 1, '', 'running', '1', '{}', 0, now() + interval '15 seconds', 'dead', 1, 1)`);
-  expect(await idle.mayRestLater()).toBe(false);
+  expect(await idle.maySkipPollsLater()).toBe(false);
 });
 
 it('wakes when its connection is lost, and rests again on a new one', async () => {
   const idle = await resting();
   await pool.query(`select pg_terminate_backend(pid) ${listening}`);
   await idle.woken();
-  expect(await idle.mayRest()).toBe(false);
-  await vi.waitUntil(idle.mayRestLater, PATIENT);
+  expect(await idle.maySkipPolls()).toBe(false);
+  await vi.waitUntil(idle.maySkipPollsLater, PATIENT);
 });
 
 it('shares one connection with other parts, which the last of them ends', async () => {
   const [first, second] = [await resting(), await resting()];
   await vi.waitUntil(async () => (await listeners()) === 1, PATIENT);
-  await first.news.close();
+  await first.notifier.close();
   await caller().begin(checkout, { input: undefined });
   await second.woken();
-  await second.news.close();
+  await second.notifier.close();
   await vi.waitUntil(async () => (await listeners()) === 0, PATIENT);
 });
 
@@ -117,9 +117,9 @@ it('sends one notification for all that a process makes due within two seconds',
   const runtime = createVirtualRuntime();
   const bounded = boundedDatabase(db, LIMITS);
   const query = vi.spyOn(bounded, 'query');
-  const news = new PostgresNews(bounded, runtime, listener);
+  const notifier = new PostgresNotifier(bounded, runtime, listener);
   for (let tenths = 0; tenths < 40; tenths++) {
-    await news.announce();
+    await notifier.announce();
     await runtime.advance(100);
   }
   expect(query).toHaveBeenCalledTimes(2);

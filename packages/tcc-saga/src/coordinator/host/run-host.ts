@@ -5,7 +5,7 @@ import type { Outcome } from '../../definition/definition.js';
 import type { Failures } from './failures.js';
 import type { HeldDefinitions } from './held-definitions.js';
 import type { RunHealth } from './run-health.js';
-import type { Pauses } from './pauses.js';
+import type { Stalls } from './stalls.js';
 import type { Notifications } from '../messages/notifications.js';
 import type { RateLimits } from './rate-limits.js';
 import type { PoolQueue } from './pool-queue.js';
@@ -22,7 +22,7 @@ export interface RunHost {
   readonly notifications: Notifications;
   readonly rateLimits: RateLimits;
   readonly poolQueue: PoolQueue;
-  readonly pauses: Pauses;
+  readonly stalls: Stalls;
   readonly pacer: StartPacer;
   readonly quarantine: Quarantine;
   readonly survivors: Survivors;

@@ -23,7 +23,7 @@ import { identityOf } from '../../stores/identity.js';
 import { isTask } from '../../stores/queues.js';
 import type { ClaimedInstance, Renewal, StoreRow } from '../../stores/store.js';
 import { FencedWriter } from './fenced-writer.js';
-import { lostInPause } from '../host/pauses.js';
+import { lostInStall } from '../host/stalls.js';
 import type { OpenCall, RunSlot } from './run-slot.js';
 import type { RunDriver, RunEnd, RunHost } from '../host/run-host.js';
 import { StepProgress } from './step-progress.js';
@@ -235,7 +235,7 @@ export class Run {
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
     if (this.#doubt !== undefined && this.#attempts.size > 0)
-      this.report('renew', lostInPause(this.instance.definition, this.host.leaseMs, this.taskPhrase));
+      this.report('renew', lostInStall(this.instance.definition, this.host.leaseMs, this.taskPhrase));
     else this.#unreportedLoss = cause ?? lost;
     this.#stop(lost);
   }
@@ -455,8 +455,8 @@ export class Run {
       // Whether a write in flight still counts is decided by its fence.
       if (this.#writer.state === 'idle') this.lose();
     };
-    this.host.pauses.notice();
-    const askMs = this.host.pauses.askMs();
+    this.host.stalls.notice();
+    const askMs = this.host.stalls.askMs();
     if (askMs === 0) giveUp();
     else this.#doubt = this.host.runtime.setTimer(askMs, giveUp);
   }

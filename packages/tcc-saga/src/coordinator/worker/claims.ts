@@ -36,7 +36,7 @@ export class FairClaims {
   }
 
   /** Whether one of those has a slot again. */
-  get mayGoOn(): boolean {
+  get canClaimMore(): boolean {
     return this.#full.size > 0 && [...this.#full].some((name) => this.room(name) > 0);
   }
 
@@ -80,7 +80,7 @@ export class FairClaims {
     // Most polls find little, and need one query. It leaves half of the room to instances that begin meanwhile.
     const all = names.filter((name) => this.room(name) > 0);
     const half = Math.floor(this.#roomOf(all) / 2);
-    if (all.length > 0 && half > 0 && !this.mayGoOn) await ask(all, half);
+    if (all.length > 0 && half > 0 && !this.canClaimMore) await ask(all, half);
     while (count < most) {
       const ready = [...open].filter((name) => this.room(name) > 0);
       const first = this.#slots.next(ready);

@@ -84,7 +84,7 @@ export class Dispatcher {
     const { definitions, claims, limits, idle } = this.#host;
     const now = this.#host.runtime.monotonic();
     for (const at of this.#returns) if (at <= now) this.#returns.delete(at);
-    await this.#tendKeys(turn, ids);
+    await this.#parkAndWake(turn, ids);
     const most = part + limits.keys.lines.expected.length;
     const claim = (names: readonly string[]): Promise<number> => this.#claimAmong(names, most, turn, ids);
     const mayHaveWork = (name: string, claimed: number): boolean =>
@@ -154,10 +154,10 @@ export class Dispatcher {
   }
 
   /** Looks after the tasks that wait for their keys. A worker that closes wakes only the `ids` that it awaits. */
-  async #tendKeys(turn: Turn | undefined, ids: readonly string[] | undefined): Promise<void> {
+  async #parkAndWake(turn: Turn | undefined, ids: readonly string[] | undefined): Promise<void> {
     const { limits, failures } = this.#host;
     try {
-      await (ids === undefined ? limits.keys.tend(turn?.extend) : limits.keys.wakeAwaited(ids));
+      await (ids === undefined ? limits.keys.parkAndWake(turn?.extend) : limits.keys.wakeAwaited(ids));
     } catch (error) {
       // A drain must not end as if it were done. A poll claims other work all the same.
       if (turn === undefined) throw error;

@@ -72,8 +72,8 @@ export class HeldRuns {
   /** Renews the leases after each third of a lease, from now on. */
   startRenewals(): void {
     if (this.#renewals !== undefined) return;
-    const { runtime, leaseMs, failures, pauses, pacer } = this.#host;
-    pauses.expectRenewal(runtime.monotonic() + leaseMs / 3);
+    const { runtime, leaseMs, failures, stalls, pacer } = this.#host;
+    stalls.expectRenewal(runtime.monotonic() + leaseMs / 3);
     const schedule = renewalSchedule(leaseMs);
     this.#renewals = startLoop({
       ...schedule,
@@ -87,9 +87,9 @@ export class HeldRuns {
         const sentAt = runtime.monotonic();
         const dueAt = sentAt + leaseMs / 3;
         // The process may also stand still while a renewal is in flight.
-        pauses.expectRenewal(sentAt + schedule.turnTimeoutMs);
+        stalls.expectRenewal(sentAt + schedule.turnTimeoutMs);
         await pacer.yieldTo(this.#renew(this.#all().filter((run) => run.needsRenewal)));
-        pauses.expectRenewal(Math.max(dueAt, runtime.monotonic()));
+        stalls.expectRenewal(Math.max(dueAt, runtime.monotonic()));
         this.#locked.afterRenewal(sentAt);
         return dueAt - runtime.monotonic();
       },
@@ -100,7 +100,7 @@ export class HeldRuns {
   suspendRenewals(): void {
     void this.#renewals?.stop(Infinity);
     this.#renewals = undefined;
-    this.#host.pauses.expectRenewal(Infinity);
+    this.#host.stalls.expectRenewal(Infinity);
   }
 
   /** Ends the renewals, and waits up to `graceMs` for one in flight. */

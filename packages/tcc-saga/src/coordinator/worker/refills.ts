@@ -58,12 +58,12 @@ export class Refills {
   }
 
   #mayRefill(name: string): boolean {
-    const { store, definitions, pauses, isOpen, isPolling } = this.#host;
+    const { store, definitions, stalls, isOpen, isPolling } = this.#host;
     if (store.endAndClaim === undefined || !isOpen() || !isPolling()) return false;
-    pauses.notice();
+    stalls.notice();
     // After a pause of the process, it could claim what it still runs.
     return (
-      pauses.askMs() === 0 && this.#dispatcher.keepsTurn(name) && !definitions.versionsOf(name).some(hasKeys)
+      stalls.askMs() === 0 && this.#dispatcher.keepsTurn(name) && !definitions.versionsOf(name).some(hasKeys)
     );
   }
 

@@ -8,7 +8,7 @@ import type { RunHost } from '../host/run-host.js';
 /** The parts and settings of a worker, all checked. */
 export interface WorkerOptions extends Omit<
   RunHost,
-  'pauses' | 'quarantine' | 'survivors' | 'wake' | 'storeAndRefill'
+  'stalls' | 'quarantine' | 'survivors' | 'wake' | 'storeAndRefill'
 > {
   readonly pollMs: number;
   readonly sleepAfterMs: number;

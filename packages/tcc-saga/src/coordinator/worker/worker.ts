@@ -25,7 +25,7 @@ import { cancelPermits, type Clearance, UNLIMITED } from '../../tasks/worker/cle
 import { Lender } from '../../tasks/worker/slot-loans.js';
 import { type Assignment, Dispatcher } from './dispatcher.js';
 import { runOf } from './drivers.js';
-import { Pauses } from '../host/pauses.js';
+import { Stalls } from '../host/stalls.js';
 import { FirstPoll } from './first-poll.js';
 import { HeldRuns } from './held-runs.js';
 import { IdleQueues } from './idle-queues.js';
@@ -36,7 +36,7 @@ import { RunSlot } from '../run/run-slot.js';
 import { type RefillHost, Refills } from './refills.js';
 import { watchSagas } from './saga-queues.js';
 import { Shutdown } from './shutdown.js';
-import type { ClaimedInstance, News } from '../../stores/store.js';
+import type { ClaimedInstance, Notifier } from '../../stores/store.js';
 import { Survivors } from '../host/survivors.js';
 import type { WorkerOptions } from './worker-options.js';
 
@@ -77,10 +77,10 @@ export class Worker {
   constructor(options: WorkerOptions) {
     const { runtime, concurrency, definitions } = options;
     const quarantine = new Quarantine(runtime, () => this.#roomMade());
-    const pauses = new Pauses(runtime, options.leaseMs);
+    const stalls = new Stalls(runtime, options.leaseMs);
     const survivors = new Survivors(options.store, runtime);
     const storeAndRefill: RunHost['storeAndRefill'] = (row, run) => this.#refills.store(row, run);
-    this.#options = { ...options, pauses, quarantine, survivors, storeAndRefill, wake: () => this.wake() };
+    this.#options = { ...options, stalls, quarantine, survivors, storeAndRefill, wake: () => this.wake() };
     this.#runs = new HeldRuns(this.#options, options.pollMs);
     this.#slots = new Slots(runtime, {
       // The newest version of a definition sets the number of slots for all of them.
@@ -113,7 +113,7 @@ export class Worker {
       nextChange: () => this.#nextChange(),
       claim: (ids) => this.#claimDue(Infinity, undefined, ids),
     });
-    this.#burst = new BurstRamp(options.store.news !== undefined);
+    this.#burst = new BurstRamp(options.store.notifier !== undefined);
     this.#idleClock = new IdleClock(runtime, options.sleepAfterMs);
     this.#notStarted = new HealthTracker(runtime);
     this.#notStarted.stopped();
@@ -122,7 +122,7 @@ export class Worker {
       paused: async () => (await options.store.queues?.paused()) ?? [],
       slots: this.#slots,
       isHeldBack: (name) => options.limits.isHoldingBack(name),
-      isAsleep: () => this.#idleClock.isSleepy && this.#isIdle(),
+      isAsleep: () => this.#idleClock.isIdleLong && this.#isIdle(),
       attempts: (id, piece) => this.#runs.isCalling(id, piece),
     });
   }
@@ -152,9 +152,9 @@ export class Worker {
   async #poll(turn: Turn, asked: Deferred<void>): Promise<number> {
     const { store, pollMs } = this.#options;
     if (this.shutdown.phase !== 'open') return this.shutdown.poll().then(() => pollMs);
-    if (store.news !== undefined && (await this.#mayRest(store.news))) {
+    if (store.notifier !== undefined && (await this.#maySkipPolls(store.notifier))) {
       asked.resolve();
-      return store.news.restMs;
+      return store.notifier.restMs;
     }
     const claimed = await this.#claimDue(this.#burst.part, turn);
     asked.resolve();
@@ -167,7 +167,7 @@ export class Worker {
   async #delayAfterEmptyPoll(): Promise<number> {
     const delayMs = Math.min(this.#expectMs, this.#options.pollMs, this.#dispatcher.retryMs());
     this.#expectMs *= 2;
-    if (!this.#idleClock.isSleepy || !this.#isIdle()) return delayMs;
+    if (!this.#idleClock.isIdleLong || !this.#isIdle()) return delayMs;
     return Math.max(delayMs, await this.#idleClock.sleepMs(() => this.nextDueMs()));
   }
 
@@ -280,15 +280,15 @@ export class Worker {
 
   /** An instance was inserted in a transaction that may commit at any time: poll again soon, then less and less often. */
   expect(): void {
-    this.#stir();
+    this.#markActive();
     this.#expectMs = EXPECT_MS;
     this.#polls?.wake(EXPECT_MS);
   }
 
   /** Something may become due later. Polls that had ended because of `sleepAfterMs` go on. */
   stayAwake(): void {
-    if (this.#idleClock.isSleepy) this.#polls?.wake(this.#options.pollMs);
-    this.#stir();
+    if (this.#idleClock.isIdleLong) this.#polls?.wake(this.#options.pollMs);
+    this.#markActive();
   }
 
   /** Something may be due: polls now. */
@@ -299,7 +299,7 @@ export class Worker {
   }
 
   #pollNow(): void {
-    this.#stir();
+    this.#markActive();
     this.#polls?.wake();
   }
 
@@ -334,12 +334,12 @@ export class Worker {
     this.shutdown.end();
     const handOvers = this.#runs
       .handOverAll()
-      .then(() => Promise.all([store.news?.flush(), this.#options.limits.close()]));
+      .then(() => Promise.all([store.notifier?.flush(), this.#options.limits.close()]));
     const rest = [
       this.#polls?.stop(CLOSE_GRACE_MS),
       this.#runs.close(CLOSE_GRACE_MS),
       this.#idle(),
-      store.news?.close(),
+      store.notifier?.close(),
       this.#queues.stop(),
       alsoAwaited(),
     ];
@@ -349,19 +349,19 @@ export class Worker {
     return answered;
   }
 
-  #stir(): void {
-    this.#idleClock.stir();
-    this.#options.store.news?.stir();
+  #markActive(): void {
+    this.#idleClock.markActive();
+    this.#options.store.notifier?.markActive();
   }
 
   /** Nothing notifies of room for a queued saga, so a worker with limits or full keys never rests. */
-  async #mayRest(news: News): Promise<boolean> {
+  async #maySkipPolls(notifier: Notifier): Promise<boolean> {
     const { restsWhenIdle, leaseMs } = this.#options;
     if (!restsWhenIdle || !this.#isIdle()) return false;
     const definitions = this.#options.definitions.all();
     if (definitions.some(isLimited)) return false;
     if ((await this.#options.limits.keys.nextTurnMs(definitions)) < Infinity) return false;
-    return news.mayRest(
+    return notifier.maySkipPolls(
       definitions,
       leaseMs,
       () => this.expect(),
@@ -387,21 +387,22 @@ export class Worker {
   }
 
   #roomMade(): void {
-    if (this.#burst.isPausing || this.#claims.mayGoOn || this.shutdown.phase === 'finishing') this.#pollNow();
+    if (this.#burst.isPausing || this.#claims.canClaimMore || this.shutdown.phase === 'finishing')
+      this.#pollNow();
     this.#changed();
     this.#stopUnusedRenewals();
   }
 
   /** Claims up to `most` due instances as long as there are slots, and returns how many. With `ids`, only these. */
   async #claimDue(most: number, turn?: Turn, ids?: readonly string[]): Promise<number> {
-    const { pauses, survivors } = this.#options;
-    pauses.notice();
-    // After a pause of the process, it would claim what it still runs.
-    if (pauses.askMs() > 0) await this.#runs.renewAll();
+    const { stalls, survivors } = this.#options;
+    stalls.notice();
+    // After a stall of the process, it would claim what it still runs.
+    if (stalls.askMs() > 0) await this.#runs.renewAll();
     void survivors.post();
     const count = await this.#dispatcher.claimDue(most, turn, ids);
     // A slot that was freed while the loop was on its way out woke nobody.
-    if (this.#claims.mayGoOn) this.#pollNow();
+    if (this.#claims.canClaimMore) this.#pollNow();
     return count;
   }
 

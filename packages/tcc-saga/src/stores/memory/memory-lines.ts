@@ -1,6 +1,6 @@
 /** `Backlog.lines` in memory. */
 import type { Runtime } from '@quorate/runtime';
-import { ASIDE_MS, isWoken, type Lines } from '../lines.js';
+import { ASIDE_MS, isWoken, type Lines } from '../wait-lists.js';
 import { read, type Row, rowOf } from './memory-rows.js';
 import { PRIORITIES } from '../queues.js';
 

@@ -41,7 +41,7 @@ export interface Row {
   nudged?: boolean;
   queued?: boolean;
   queueKey?: string;
-  /** The line that it has joined, and its fence at that time: see `lines.ts`. */
+  /** The line that it has joined, and its fence at that time: see `wait-lists.ts`. */
   aside?: { readonly line: string; readonly fence: number; readonly dueMs: number };
   /** The number of its admission among those of the store. */
   admission?: number;

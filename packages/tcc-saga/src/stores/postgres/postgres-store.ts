@@ -15,7 +15,7 @@ import { sqlBacklog } from '../sql/sql-backlog.js';
 import { extendLocked } from '../sql/sql-notes.js';
 import { storeWithHooks } from '../sql/end-hooks.js';
 import { instanceOf, type InstanceRow, type Numeric, PostgresClaims } from './postgres-claims.js';
-import { PostgresNews } from './postgres-news.js';
+import { PostgresNotifier } from './postgres-notifier.js';
 import { storeAfterWork } from '../sql/step-transaction.js';
 import { STORE, STORE_CALL, STORE_UNLESS_CANCELLED, storeValues } from './store-statement.js';
 import {
@@ -73,7 +73,7 @@ export class PostgresStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
-  readonly news: PostgresNews | undefined;
+  readonly notifier: PostgresNotifier | undefined;
   readonly progress: ProgressStore;
   readonly backlog: Required<Store>['backlog'];
   readonly queues: Required<Store>['queues'];
@@ -91,8 +91,8 @@ export class PostgresStore implements Store {
     this.progress = progressTable(db);
     // Notifications arrive in real time.
     const listener = options.runtime === systemRuntime ? hintsOf(db)?.listener : undefined;
-    this.news = listener && new PostgresNews(db, options.runtime, listener);
-    this.queues = queueTables(db, () => void this.news?.announce());
+    this.notifier = listener && new PostgresNotifier(db, options.runtime, listener);
+    this.queues = queueTables(db, () => void this.notifier?.announce());
     this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(undefined, rows), BATCHES);
     const atOnce = coalesce(
       (rows: readonly BeginRow[]) =>
@@ -130,7 +130,7 @@ export class PostgresStore implements Store {
       const write = row.unlessCancelled === true ? storeUnlessCancelled : store;
       const stored = await showingCancel(row, write);
       // Coordinators that rest find a longer pause before it ends. The run must end before anybody claims it again.
-      if (row.why === 'retry' && row.delayMs < REST_MS) void this.news?.announce();
+      if (row.why === 'retry' && row.delayMs < REST_MS) void this.notifier?.announce();
       return stored;
     };
     // A missing function would end the transaction of these two.
@@ -349,7 +349,7 @@ export class PostgresStore implements Store {
   /** Tells other coordinators of a write. An open transaction does not wait for that: it may hold the pool's last connection. */
   async #announced<T>(write: Promise<T>, tx?: SqlConnection<Dialect>): Promise<T> {
     const result = await write;
-    const announced = this.news?.announce();
+    const announced = this.notifier?.announce();
     if (tx === undefined) await announced;
     return result;
   }

@@ -8,12 +8,12 @@ import {
   ASIDE_MS,
   firstInLine,
   type Front,
-  type Joiner,
+  type ParkRequest,
   type Lines,
   MAX_LINES,
   SPARE_HEADS,
   stateEnd,
-} from '../lines.js';
+} from '../wait-lists.js';
 import { DIALECTS, tableById } from './portable-dialects.js';
 import { instanceOf, type InstanceRow, marks, seqColumn } from './portable-rows.js';
 import { PRIORITIES } from '../queues.js';
@@ -282,7 +282,7 @@ function sqliteFront(line: string, limit: number, hasDueTimes: boolean): Fragmen
 }
 
 /** The assignment of these tasks' due times, with a comma. A task without a delay gets null. */
-function dueTimeChange(dialect: 'mysql' | 'sqlite', tasks: readonly Joiner[]): Fragment {
+function dueTimeChange(dialect: 'mysql' | 'sqlite', tasks: readonly ParkRequest[]): Fragment {
   const delayed = tasks.flatMap(({ id, dueMs }) => (dueMs === undefined ? [] : [[id, dueMs]]));
   if (delayed.length === 0) return { text: 'aside_due_ms = null,', values: [] };
   const given = `case id ${delayed.map(() => 'when ? then ?').join(' ')} end`;

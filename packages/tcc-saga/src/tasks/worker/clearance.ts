@@ -70,10 +70,10 @@ async function hold<T>(
 
 /** Stops the run when its permit expires, because another process may get the slot. After a pause, it first asks for the slot again. */
 function watch(permit: Permit, run: Run): void {
-  const { runtime, pauses } = run.host;
+  const { runtime, stalls } = run.host;
   const onExpired = async (): Promise<void> => {
-    pauses.notice();
-    const askMs = pauses.askMs();
+    stalls.notice();
+    const askMs = stalls.askMs();
     if (askMs > 0) await settleWithin(runtime, askMs, permit.regain());
     // The function has returned meanwhile.
     if (permit.buckets.length === 0) return;

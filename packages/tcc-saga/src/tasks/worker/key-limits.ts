@@ -2,7 +2,7 @@
  * The limits of tasks that have a key. The key comes from a task's input, so only a worker knows it.
  *
  * A claimed task joins a line in the table if its key is full, or if others already wait there. More of that key may be due behind
- * it. So the worker then sifts the queue: it reads due tasks in growing batches, and sets them aside without claiming them.
+ * it. So the worker then scans the queue: it reads due tasks in growing batches, and sets them aside without claiming them.
  * `key-lines.ts` wakes them.
  */
 import { asError } from '@quorate/runtime';
@@ -13,7 +13,7 @@ import type { AnyDefinition } from '../../definition/definition.js';
 import type { FunctionSaga } from '../../function/contract.js';
 import { waitMark } from '../../stores/census.js';
 import { identityOf } from '../../stores/identity.js';
-import { type DueTask, isWoken } from '../../stores/lines.js';
+import { type DueTask, isWoken } from '../../stores/wait-lists.js';
 import { joinPages } from '../../stores/pages.js';
 import type { AnyStore, ClaimedInstance } from '../../stores/store.js';
 import { idsOf, inBatches } from '../../stores/task-table.js';
@@ -42,7 +42,7 @@ interface Keyed<Task = DueTask> {
   readonly hasOneKey: boolean;
 }
 
-interface Sift {
+interface Scan {
   readonly begunAt: number;
   rows: number;
   /** Whether an earlier batch was mostly set aside. */
@@ -50,11 +50,11 @@ interface Sift {
 }
 
 /** The bounds of a batch. */
-const SIFT = { firstRows: 16, mostRows: 1_000, characters: 4_000_000 };
-/** A sift that has lasted this long also reads the newest tasks, so that these need not wait for its end. */
+const SCAN = { firstRows: 16, mostRows: 1_000, characters: 4_000_000 };
+/** A scan that has lasted this long also reads the newest tasks, so that these need not wait for its end. */
 const BOTH_ENDS_MS = 1_000;
 /** The delay of a task that could not join its line. It doubles with each refusal. */
-const AWAY_MS = { first: 100, most: 60_000 };
+const RETRY_DELAY_MS = { first: 100, most: 60_000 };
 const RETRY_MS = 1_000;
 const NO_ATTEMPT: Clearance = { permits: [], retryMs: RETRY_MS };
 
@@ -63,8 +63,8 @@ export class KeyLimits {
   readonly lines: KeyLines;
   readonly #options: KeyLimitOptions;
   readonly #rateLine: RateLine;
-  readonly #sifts = new Map<AnyDefinition, Sift>();
-  /** For each queue whose sift continues, the tasks that this poll has read and left. */
+  readonly #scans = new Map<AnyDefinition, Scan>();
+  /** For each queue whose scan continues, the tasks that this poll has read and left. */
   readonly #passed = new Map<string, string[]>();
   #wakeAwaitedAt = -Infinity;
 
@@ -89,9 +89,9 @@ export class KeyLimits {
     return this.#options.definitions.all().some((one) => this.#options.limitsOf(one).length > 0);
   }
 
-  /** Whether `tend` has more to do at once. */
+  /** Whether `parkAndWake` has more to do at once. */
   get hasWork(): boolean {
-    return this.#sifts.size > 0 || this.lines.hasWork;
+    return this.#scans.size > 0 || this.lines.hasWork;
   }
 
   /** This process has freed a slot of the bucket. */
@@ -101,25 +101,25 @@ export class KeyLimits {
   }
 
   /** Sets tasks aside and wakes others, before a poll's claims. */
-  async tend(onProgress?: () => void): Promise<void> {
+  async parkAndWake(onProgress?: () => void): Promise<void> {
     this.#passed.clear();
     await this.lines.search();
-    for (const [definition, sift] of [...this.#sifts]) {
-      this.#sifts.delete(definition);
-      const ids = await this.#sift(definition, sift);
-      if (this.#sifts.has(definition)) this.#passed.set(definition.name, ids);
+    for (const [definition, scan] of [...this.#scans]) {
+      this.#scans.delete(definition);
+      const ids = await this.#parkBatch(definition, scan);
+      if (this.#scans.has(definition)) this.#passed.set(definition.name, ids);
       onProgress?.();
     }
     await this.lines.wake();
   }
 
-  /** The tasks to claim first, by id: those that are owed a turn, or once in a poll those behind a backlog that is being sifted. */
+  /** The tasks to claim first, by id: those that are owed a turn, or once in a poll those behind a backlog that is being scanned. */
   takeFirst(name: string): string[] {
     const ids = this.#passed.get(name);
     this.#passed.delete(name);
     return [
       ...(ids ?? []),
-      ...(ids === undefined ? this.lines.owed(name) : this.lines.expected).slice(0, SIFT.mostRows),
+      ...(ids === undefined ? this.lines.owed(name) : this.lines.expected).slice(0, SCAN.mostRows),
     ];
   }
 
@@ -159,7 +159,7 @@ export class KeyLimits {
         }
         const kept = this.lines.takeKept(task.id, keyed.buckets);
         const missing = keyed.buckets.filter(({ id }) => kept?.buckets.some((one) => one.id === id) !== true);
-        if (kept === undefined && !areAwaited && mayJoin(keyed) && this.#isBehindOthers(keyed))
+        if (kept === undefined && !areAwaited && mayPark(keyed) && this.#isBehindOthers(keyed))
           refused.push(keyed);
         else if (kept !== undefined && missing.length === 0) clearances.set(task, { permits: [kept] });
         else asking.push({ ...keyed, kept, missing });
@@ -176,14 +176,14 @@ export class KeyLimits {
       if (!(answer instanceof Permit)) kept?.cancel();
     }
     const aside =
-      refused.length === 0 ? undefined : await this.#join(refused.filter(mayJoin), owner).catch(report);
+      refused.length === 0 ? undefined : await this.#park(refused.filter(mayPark), owner).catch(report);
     for (const { task, definition, refusal } of refused) {
       if (aside?.has(task.id) !== true)
-        clearances.set(task, { permits: [], retryMs: this.#awayMs(task, refusal) });
-      else if (!isWoken(task) && !this.#sifts.has(definition))
-        this.#sifts.set(definition, {
+        clearances.set(task, { permits: [], retryMs: this.#retryDelayMs(task, refusal) });
+      else if (!isWoken(task) && !this.#scans.has(definition))
+        this.#scans.set(definition, {
           begunAt: runtime.monotonic(),
-          rows: SIFT.firstRows,
+          rows: SCAN.firstRows,
           hasBacklog: false,
         });
     }
@@ -192,28 +192,28 @@ export class KeyLimits {
     );
   }
 
-  /** Sets aside one batch of a queue, and returns the ids of its other tasks. The sift continues if those were the smaller part. */
-  async #sift(definition: AnyDefinition, sift: Sift): Promise<string[]> {
+  /** Sets aside one batch of a queue, and returns the ids of its other tasks. The scan continues if those were the smaller part. */
+  async #parkBatch(definition: AnyDefinition, scan: Scan): Promise<string[]> {
     const { runtime, store } = this.#options;
     const table = store.backlog?.lines;
     if (table === undefined) return [];
-    const oldest = await table.due(definition, 'oldest', sift.rows);
-    const isLong = runtime.monotonic() - sift.begunAt >= BOTH_ENDS_MS;
-    const newest = isLong ? await table.due(definition, 'newest', Math.ceil(sift.rows / 4)) : [];
+    const oldest = await table.due(definition, 'oldest', scan.rows);
+    const isLong = runtime.monotonic() - scan.begunAt >= BOTH_ENDS_MS;
+    const newest = isLong ? await table.due(definition, 'newest', Math.ceil(scan.rows / 4)) : [];
     const tasks = [...new Map([...oldest, ...newest].map((task) => [task.id, task])).values()];
-    const behind = this.#thoseToWait(definition, tasks, sift.hasBacklog);
+    const behind = this.#tasksToPark(definition, tasks, scan.hasBacklog);
     // The deadlines of a paused queue must not start.
     if (behind.length === 0 || (await store.queues?.paused())?.includes(definition.name) === true) return [];
-    const aside = await this.#join(behind);
-    sift.hasBacklog = oldest.filter(({ id }) => aside.has(id)).length >= sift.rows / 2;
-    if (sift.hasBacklog) this.#sifts.set(definition, sift);
+    const aside = await this.#park(behind);
+    scan.hasBacklog = oldest.filter(({ id }) => aside.has(id)).length >= scan.rows / 2;
+    if (scan.hasBacklog) this.#scans.set(definition, scan);
     const size = tasks.reduce((sum, { characters }) => sum + characters, 0) / tasks.length;
-    sift.rows = Math.ceil(Math.min(4 * sift.rows, SIFT.mostRows, SIFT.characters / size));
+    scan.rows = Math.ceil(Math.min(4 * scan.rows, SCAN.mostRows, SCAN.characters / size));
     return idsOf(tasks).filter((id) => !aside.has(id));
   }
 
   /** The due tasks whose key is full. In a backlog also those whose key has a line, or so many tasks that it will need one. */
-  #thoseToWait(definition: AnyDefinition, tasks: readonly DueTask[], isBacklog: boolean): Keyed[] {
+  #tasksToPark(definition: AnyDefinition, tasks: readonly DueTask[], isBacklog: boolean): Keyed[] {
     const groups = new Map<string, { line: Line; members: Keyed[] }>();
     for (const task of tasks) {
       try {
@@ -234,13 +234,13 @@ export class KeyLimits {
   }
 
   /** Returns the ids of those that now stand in their lines. */
-  async #join(
+  async #park(
     tasks: readonly (Keyed & { readonly refusal?: Refusal })[],
     owner?: string,
   ): Promise<Set<string>> {
     const { store, wake } = this.#options;
     const placed = tasks.map((keyed) => ({ task: keyed.task, line: this.#lineOf(keyed, keyed.refusal) }));
-    const joiners = placed.map(({ task, line }) =>
+    const requests = placed.map(({ task, line }) =>
       Object.assign(identityOf(task), {
         fence: task.fence,
         mailCount: task.mailCount,
@@ -248,7 +248,7 @@ export class KeyLimits {
         dueMs: dueMsOf(joinPages(task.record) as TaskRecord),
       }),
     );
-    const aside = new Set(joiners.length === 0 ? [] : await store.backlog?.lines?.join(joiners, owner));
+    const aside = new Set(requests.length === 0 ? [] : await store.backlog?.lines?.join(requests, owner));
     for (const { task, line } of placed) if (aside.has(task.id)) this.lines.watch(line, owner !== undefined);
     if (aside.size > 0) wake();
     return aside;
@@ -298,13 +298,15 @@ export class KeyLimits {
   }
 
   /** The delay of a refused task that its run has to put back. */
-  #awayMs(task: ClaimedInstance, refusal: Refusal | undefined): number {
+  #retryDelayMs(task: ClaimedInstance, refusal: Refusal | undefined): number {
     const { throttled = 0 } = stepOf(joinPages(task.record) as TaskRecord);
     // That write settles it, so its next claim can join the line.
     if (throttled === 0 && !isSettled(task, 1)) return 0;
     if (refusal === undefined || refusal.bucket.perMs === 0)
       return (
-        (Math.min(AWAY_MS.most, AWAY_MS.first * 2 ** throttled) * (1 + this.#options.runtime.random())) / 2
+        (Math.min(RETRY_DELAY_MS.most, RETRY_DELAY_MS.first * 2 ** throttled) *
+          (1 + this.#options.runtime.random())) /
+        2
       );
     this.#rateLine.prune();
     return this.#rateLine.join(refusal, throttled, task.record.priority);
@@ -312,7 +314,7 @@ export class KeyLimits {
 }
 
 /** Whether the run of a claimed task would do nothing but put it back. */
-function mayJoin(keyed: Keyed<ClaimedInstance>): boolean {
+function mayPark(keyed: Keyed<ClaimedInstance>): boolean {
   return isSettled(keyed.task, 1) && wantsAttempt(keyed);
 }
 

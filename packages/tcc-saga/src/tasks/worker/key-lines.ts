@@ -1,12 +1,12 @@
 /**
- * Wakes the tasks that wait in the table for the limits of their keys: see `stores/lines.ts`.
+ * Wakes the tasks that wait in the table for the limits of their keys: see `stores/wait-lists.ts`.
  *
  * A worker remembers no task, only the names of the lines and when to ask each one's limits again. It wakes as many tasks as it gets
  * permits, and keeps the permits for them until the end of the poll. It finds the lines of other workers in the table.
  */
 import type { Runtime } from '@quorate/runtime';
 import { type Bucket, Permit, type Refusal } from '@quorate/sql/internal';
-import type { Lines } from '../../stores/lines.js';
+import type { Lines } from '../../stores/wait-lists.js';
 import type { Versioned } from '../../stores/store.js';
 
 /** A version of a task, and its limits with a key. */
@@ -43,7 +43,7 @@ interface Watch {
   hadRoom: boolean;
   /** The tasks that were woken for those permits, and that this worker has not claimed yet. */
   heads: readonly string[];
-  /** Whether a task has given up its turn in the queue for them. They get that turn, since their key is not full. */
+  /** True if a claimed task was parked behind `heads`, which are then claimed first. */
   isOwedTurn: boolean;
 }
 

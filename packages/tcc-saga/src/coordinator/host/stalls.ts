@@ -11,7 +11,7 @@ import { TccSagaError } from '../../errors.js';
 const ASK_MS = 2_000;
 
 /** See the top of this file. */
-export class Pauses {
+export class Stalls {
   readonly #runtime: Runtime;
   readonly #leaseMs: number;
   #renewalAt = Infinity;
@@ -28,12 +28,12 @@ export class Pauses {
     this.#renewalAt = atMs;
   }
 
-  /** Notes a pause if the renewal is overdue. The time to ask the database begins then. */
+  /** Notes a stall if the renewal is overdue. The time to ask the database begins then. */
   notice(): void {
     if (this.#isOverdue()) this.expectRenewal(Infinity);
   }
 
-  /** The time that is left to ask the database after the last pause that was noticed, or 0. */
+  /** The time that is left to ask the database after the last stall that was noticed, or 0. */
   askMs(): number {
     return Math.max(0, this.#noticedAt + ASK_MS - this.#runtime.monotonic());
   }
@@ -43,8 +43,8 @@ export class Pauses {
   }
 }
 
-/** The error of a saga whose lease was lost in a pause, while a step ran. */
-export function lostInPause(definition: string, leaseMs: number, task?: string): TccSagaError {
+/** The error of a saga whose lease was lost in a stall, while a step ran. */
+export function lostInStall(definition: string, leaseMs: number, task?: string): TccSagaError {
   const [subject, work] =
     task === undefined ? [`a saga of ${describeValue(definition)}`, 'step'] : [task, 'function'];
   return new TccSagaError(

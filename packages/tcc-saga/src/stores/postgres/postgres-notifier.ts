@@ -14,7 +14,7 @@
 import type { Runtime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import { channelOf, type SharedListener } from '@quorate/sql/internal';
-import { inBothFormats, type News, type Versioned } from '../store.js';
+import { inBothFormats, type Notifier, type Versioned } from '../store.js';
 
 const ALERT_MS = 10_000;
 /** The least time between two notifications of a process. */
@@ -29,7 +29,7 @@ const DUE_SOON = `select 1 as due from saga_instance
   order by next_run_at limit 1`;
 
 /** See the top of this file. */
-export class PostgresNews implements News {
+export class PostgresNotifier implements Notifier {
   readonly #db: SqlDatabase;
   readonly #runtime: Runtime;
   readonly #listener: SharedListener;
@@ -46,7 +46,7 @@ export class PostgresNews implements News {
     this.#db = db;
     this.#runtime = runtime;
     this.#listener = listener;
-    this.stir();
+    this.markActive();
   }
 
   get restMs(): number {
@@ -66,14 +66,14 @@ export class PostgresNews implements News {
     await this.#announced;
   }
 
-  stir(): void {
+  markActive(): void {
     this.#restAt = this.#runtime.monotonic() + ALERT_MS;
     const wake = this.#wake;
     this.#wake = undefined;
     wake?.();
   }
 
-  async mayRest(
+  async maySkipPolls(
     definitions: readonly Versioned[],
     leaseMs: number,
     wake: () => void,
@@ -91,10 +91,10 @@ export class PostgresNews implements News {
     ];
     // After a failure, the polls that follow notice the cure as early as usual.
     const { rows } = await this.#db.query(DUE_SOON, values).catch((error: unknown) => {
-      this.stir();
+      this.markActive();
       throw error;
     });
-    if (rows.length > 0) this.stir();
+    if (rows.length > 0) this.markActive();
     if (this.#runtime.monotonic() >= this.#restAt) this.#wake = wake;
     return this.#wake !== undefined;
   }
@@ -108,12 +108,12 @@ export class PostgresNews implements News {
     return this.#listener.subscribe(channelOf(this.#db, 'quorate_saga_news'), {
       onError,
       onHint: (hint) => {
-        if (hint === 'due') this.stir();
+        if (hint === 'due') this.markActive();
       },
       onListening: (isListening) => {
         this.#isListening = isListening;
         // Others may have notified just before, and rely on that for a while.
-        this.stir();
+        this.markActive();
         if (isListening) wake();
       },
     });

@@ -1,5 +1,5 @@
 /**
- * The lines in which tasks wait for the limits of their keys.
+ * The wait lists, or lines, in which tasks wait for the limits of their keys. To park a task is to set it aside in its line.
  *
  * ```text
  * due or claimed ──join──▶ aside ──wake──▶ woken ──a claim──▶ out of the line
@@ -21,7 +21,7 @@ export const ASIDE_MS = 540_000;
 /** The most lines that a worker finds in the table. */
 export const MAX_LINES = 100_000;
 
-/** A wake reads so many more tasks than it wants, since the first ones may be locked. */
+/** Extra rows to read, in case the first ones are locked. */
 export const SPARE_HEADS = 16;
 
 const FORGOTTEN_AT_ONCE = 1_000;
@@ -38,7 +38,7 @@ export interface DueTask {
 }
 
 /** A task as it was read, and its line. */
-export interface Joiner extends Identity, Pick<DueTask, 'fence' | 'mailCount'> {
+export interface ParkRequest extends Identity, Pick<DueTask, 'fence' | 'mailCount'> {
   readonly line: string;
   /** The end of its latest delay, if it had one. The store keeps this time between the task's begin and the present. */
   readonly dueMs?: number | undefined;
@@ -67,7 +67,7 @@ export interface Lines {
     limit: number,
   ): Promise<(DueTask & { readonly characters: number })[]>;
   /** Sets aside those that have not changed, starts their deadlines, and returns their ids. With an `owner`, it undoes that one's claims. */
-  join(tasks: readonly Joiner[], owner?: string): Promise<readonly string[]>;
+  join(tasks: readonly ParkRequest[], owner?: string): Promise<readonly string[]>;
   /** Makes sure that the first `count` tasks of each line are woken. */
   wake(turns: readonly { readonly line: string; readonly count: number }[]): Promise<Front[]>;
 }
