@@ -9,6 +9,7 @@ import type { AnyDefinition } from '../../definition/definition.js';
 import { isLimited } from '../../function/define.js';
 import type { ClaimedInstance } from '../../stores/store.js';
 import type { Clearance } from '../../tasks/worker/clearance.js';
+import type { KeyLimits } from '../../tasks/worker/key-limits.js';
 import type { Lender } from '../../tasks/worker/slot-loans.js';
 import type { TaskLimits } from '../../tasks/worker/task-limits.js';
 import { isHookRow } from '../../tasks/task-rows.js';
@@ -57,6 +58,15 @@ interface Request {
   readonly lender?: Lender;
 }
 
+/** The answer of the limits on a whole queue, before a claim. */
+type QueueGrant =
+  /** One permit for each task to claim, or none if the queue has no such limits. */
+  | { readonly type: 'granted'; readonly permits: readonly Permit[] }
+  /** The claim is for tasks that end without an attempt. */
+  | { readonly type: 'refused' }
+  /** The limits were not asked. The claim finds only hooks, unless the queue was resumed meanwhile. */
+  | { readonly type: 'paused' };
+
 const IDS_AT_ONCE = 1_000;
 /** A task with a longer delay is left to the regular polls. */
 const RETURNS = { withinMs: 10_000, stepMs: 20 };
@@ -64,6 +74,7 @@ const RETURNS = { withinMs: 10_000, stepMs: 20 };
 /** See the top of this file. */
 export class Dispatcher {
   readonly #host: DispatchHost;
+  readonly #keys: KeyLimits;
   readonly #backlogs: Backlogs;
   readonly #sweeps: LeaseSweeps;
   /** The queues whose last claim used all its permits, the one that was served last at the end. */
@@ -75,6 +86,7 @@ export class Dispatcher {
 
   constructor(host: DispatchHost) {
     this.#host = host;
+    this.#keys = host.limits.keys;
     this.#backlogs = new Backlogs(host);
     this.#sweeps = new LeaseSweeps(host);
   }
@@ -85,7 +97,7 @@ export class Dispatcher {
     const now = this.#host.runtime.monotonic();
     for (const at of this.#returns) if (at <= now) this.#returns.delete(at);
     await this.#parkAndWake(turn, ids);
-    const most = part + limits.keys.lines.expected.length;
+    const most = part + this.#keys.keptCount;
     const claim = (names: readonly string[]): Promise<number> => this.#claimAmong(names, most, turn, ids);
     const mayHaveWork = (name: string, claimed: number): boolean =>
       claimed >= most || claims.full.has(name) || limits.isHoldingBack(name);
@@ -97,7 +109,7 @@ export class Dispatcher {
         ? claim(definitions.names())
         : idle.poll(definitions.names(), claim, mayHaveWork));
     } finally {
-      hasUnclaimedTurns = limits.keys.lines.returnKept();
+      hasUnclaimedTurns = this.#keys.returnKept();
     }
     return this.#host.lenders.size === 0
       ? count
@@ -106,7 +118,7 @@ export class Dispatcher {
 
   /** Whether a queue or a key has used all the permits that it got, so that more of its tasks may be due. */
   get lacksPermits(): boolean {
-    return this.#busy.size > 0 || this.#host.limits.keys.hasWork;
+    return this.#busy.size > 0 || this.#keys.hasWork;
   }
 
   /** Whether the queue has a backlog, and a poll would only claim its next task for a slot that it frees. */
@@ -131,7 +143,7 @@ export class Dispatcher {
     const { definitions, limits, runtime } = this.#host;
     return Math.min(
       this.#host.idle.retryMs(),
-      limits.keys.lines.waitMs(),
+      this.#keys.waitMs(),
       Math.max(0, Math.min(...this.#returns) - runtime.monotonic()),
       ...definitions
         .names()
@@ -150,14 +162,14 @@ export class Dispatcher {
     );
     for (const one of full)
       dueMs = Math.min(dueMs, Math.max(await nextDueMs(store, [one]), limits.waitMs(one.name)));
-    return Math.min(dueMs, await limits.keys.nextTurnMs(definitions));
+    return Math.min(dueMs, await this.#keys.nextTurnMs(definitions));
   }
 
   /** Looks after the tasks that wait for their keys. A worker that closes wakes only the `ids` that it awaits. */
   async #parkAndWake(turn: Turn | undefined, ids: readonly string[] | undefined): Promise<void> {
-    const { limits, failures } = this.#host;
+    const { failures } = this.#host;
     try {
-      await (ids === undefined ? limits.keys.parkAndWake(turn?.extend) : limits.keys.wakeAwaited(ids));
+      await (ids === undefined ? this.#keys.parkAndWake(turn?.extend) : this.#keys.wakeAwaited(ids));
     } catch (error) {
       // A drain must not end as if it were done. A poll claims other work all the same.
       if (turn === undefined) throw error;
@@ -207,7 +219,7 @@ export class Dispatcher {
     const [own, shared, served]: [Request[], string[], string[]] = [[], [], [...this.#busy]];
     for (const name of request.names.toSorted((a, b) => served.indexOf(a) - served.indexOf(b))) {
       const first = request.ids === undefined ? admitted.get(name) : undefined;
-      const passed = request.ids === undefined ? this.#host.limits.keys.takeFirst(name) : [];
+      const passed = request.ids === undefined ? this.#keys.takeFirst(name) : [];
       if (passed.length > 0) own.push({ ...request, names: [name], ids: passed });
       if (first !== undefined) own.push({ ...request, names: [name], ids: first.ids });
       if (first?.isAll === true) continue;
@@ -222,19 +234,19 @@ export class Dispatcher {
     const { limits, store } = this.#host;
     const [name = ''] = request.names;
     if (request.ids?.length === 0) return 0;
-    if (!limits.limitsQueue(name)) return this.#claim(request, []);
+    if (!limits.limitsQueue(name)) return this.#claim(request, { type: 'granted', permits: [] });
     const versions = this.#definitionsOf(request);
     // An idle queue costs a read, and takes no permits from others.
     if (!this.#busy.has(name) && (await store.nextDueMs(versions)) > 0) return 0;
     // A paused queue takes none either. Its claim finds only the hooks of cancelled tasks.
-    if (await this.#isPaused(name)) return this.#claim({ ...request, limit: 1 }, 'paused');
+    if (await this.#isPaused(name)) return this.#claim({ ...request, limit: 1 }, { type: 'paused' });
     const permits = limits.waitMs(name) > 0 ? [] : await limits.takeForQueue(name, request.limit);
     request.turn?.extend();
     if (permits.length === 0) {
       const ids = request.ids === undefined ? await this.#backlogs.ending(name, versions, request.limit) : [];
-      return ids.length === 0 ? 0 : this.#claim({ ...request, ids }, 'refused');
+      return ids.length === 0 ? 0 : this.#claim({ ...request, ids }, { type: 'refused' });
     }
-    const found = await this.#claim({ ...request, limit: permits.length }, permits);
+    const found = await this.#claim({ ...request, limit: permits.length }, { type: 'granted', permits });
     this.#busy.delete(name);
     if (found === permits.length) this.#busy.add(name);
     return found;
@@ -247,10 +259,10 @@ export class Dispatcher {
     return (await store.queues?.paused())?.includes(name) === true;
   }
 
-  async #claim(request: Request, granted: readonly Permit[] | 'refused' | 'paused'): Promise<number> {
+  async #claim(request: Request, grant: QueueGrant): Promise<number> {
     const { store, runtime, owner, leaseMs, claims, limits, takeUp } = this.#host;
     const { names, ids, turn, lender } = request;
-    let permits = typeof granted === 'string' ? [] : granted;
+    let permits = grant.type === 'granted' ? grant.permits : [];
     // Slots may have been taken while the limits were asked.
     const limit = Math.max(0, Math.min(request.limit, ...names.map((name) => this.#room(name, lender))));
     let assignments: Assignment[] = [];
@@ -270,10 +282,10 @@ export class Dispatcher {
       );
       turn?.progress();
       if (ids === undefined) this.#sweeps.noteBacklog(names, claimed.length >= limit);
-      const resumed = granted === 'paused' ? claimed.find((one) => !isHookRow(one)) : undefined;
+      const resumed = grant.type === 'paused' ? claimed.find((one) => !isHookRow(one)) : undefined;
       if (resumed !== undefined) permits = await limits.takeForQueue(resumed.definition, 1);
       const clearances =
-        typeof granted === 'string' && permits.length === 0
+        grant.type !== 'granted' && permits.length === 0
           ? claimed.map(({ definition }) => ({ permits, retryMs: Math.max(0, limits.waitMs(definition)) }))
           : await limits.grant(claimed, permits, lender !== undefined || !this.#host.isOpen());
       permits = permits.slice(claimed.length);
@@ -306,7 +318,7 @@ export class Dispatcher {
         ids: lender.candidates(holds).filter((id) => only?.includes(id) ?? isOpen()),
       }));
     const awaited = offers.flatMap(({ ids }) => ids);
-    if (hasUnclaimedTurns) await this.#host.limits.keys.wakeAwaited(awaited);
+    if (hasUnclaimedTurns) await this.#keys.wakeAwaited(awaited);
     const due = await this.#dueAmong(awaited);
     let count = 0;
     for (const { lender, ids } of offers) {

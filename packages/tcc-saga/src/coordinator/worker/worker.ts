@@ -181,7 +181,7 @@ export class Worker {
     this.#runs.startRenewals();
     this.#options.store.rescan?.();
     const { keys } = this.#options.limits;
-    keys.lines.expire();
+    keys.recheckLines();
     let hasAskedLines = true;
     this.#draining = true;
     try {
@@ -195,7 +195,7 @@ export class Worker {
         // Another process may have freed a key or set tasks aside meanwhile.
         const asksLines = isDone && !hasAskedLines && keys.isUsed;
         hasAskedLines = isDone;
-        if (asksLines) keys.lines.expire();
+        if (asksLines) keys.recheckLines();
         if (asksLines || keys.hasWork) continue;
         if (isDone && !(await this.#lacksSlots())) return;
         if (isDone || !this.#isIdle() || !this.#options.quarantine.isOpen)

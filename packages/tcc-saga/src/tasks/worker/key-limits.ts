@@ -42,6 +42,17 @@ interface Keyed<Task = DueTask> {
   readonly hasOneKey: boolean;
 }
 
+/** The tasks of one claim, on their way through the steps of `grant`. */
+interface Grant {
+  readonly clearances: Map<ClaimedInstance, Clearance>;
+  /** The tasks that lack the permits of some buckets. */
+  readonly asking: (Keyed<ClaimedInstance> & { kept: Permit | undefined; missing: Bucket[] })[];
+  /** The tasks that must wait. One without a `refusal` waits because others are before it. */
+  readonly refused: (Keyed<ClaimedInstance> & { refusal?: Refusal })[];
+  readonly parked: Set<ClaimedInstance>;
+}
+
+/** A pass over the due tasks of a queue, one batch in each poll. */
 interface Scan {
   readonly begunAt: number;
   rows: number;
@@ -60,7 +71,7 @@ const NO_ATTEMPT: Clearance = { permits: [], retryMs: RETRY_MS };
 
 /** See the top of this file. */
 export class KeyLimits {
-  readonly lines: KeyLines;
+  readonly #lines: KeyLines;
   readonly #options: KeyLimitOptions;
   readonly #rateLine: RateLine;
   readonly #scans = new Map<AnyDefinition, Scan>();
@@ -72,7 +83,7 @@ export class KeyLimits {
     const { runtime, store, definitions, limitsOf } = options;
     this.#options = options;
     this.#rateLine = new RateLine(runtime);
-    this.lines = new KeyLines({
+    this.#lines = new KeyLines({
       ...options,
       table: store.backlog?.lines,
       readBuckets: (ids) => this.#readBuckets(ids),
@@ -91,26 +102,46 @@ export class KeyLimits {
 
   /** Whether `parkAndWake` has more to do at once. */
   get hasWork(): boolean {
-    return this.#scans.size > 0 || this.lines.hasWork;
+    return this.#scans.size > 0 || this.#lines.hasWork;
+  }
+
+  /** The number of woken tasks for which this poll keeps a permit. */
+  get keptCount(): number {
+    return this.#lines.expected.length;
+  }
+
+  /** Ends a poll: gives back the permits whose tasks were not claimed, and returns whether there were any. */
+  returnKept(): boolean {
+    return this.#lines.returnKept();
+  }
+
+  /** The time until the limits of a line should be asked again. */
+  waitMs(): number {
+    return this.#lines.waitMs();
+  }
+
+  /** Makes the next poll search the table for lines, and ask the limits of each. */
+  recheckLines(): void {
+    this.#lines.expire();
   }
 
   /** This process has freed a slot of the bucket. */
   freed(bucket: string): void {
     this.#wakeAwaitedAt = -Infinity;
-    this.lines.freed(bucket);
+    this.#lines.freed(bucket);
   }
 
   /** Sets tasks aside and wakes others, before a poll's claims. */
   async parkAndWake(onProgress?: () => void): Promise<void> {
     this.#passed.clear();
-    await this.lines.search();
+    await this.#lines.search();
     for (const [definition, scan] of [...this.#scans]) {
       this.#scans.delete(definition);
       const ids = await this.#parkBatch(definition, scan);
       if (this.#scans.has(definition)) this.#passed.set(definition.name, ids);
       onProgress?.();
     }
-    await this.lines.wake();
+    await this.#lines.wake();
   }
 
   /** The tasks to claim first, by id: those that are owed a turn, or once in a poll those behind a backlog that is being scanned. */
@@ -119,17 +150,17 @@ export class KeyLimits {
     this.#passed.delete(name);
     return [
       ...(ids ?? []),
-      ...(ids === undefined ? this.lines.owed(name) : this.lines.expected).slice(0, SCAN.mostRows),
+      ...(ids === undefined ? this.#lines.owed(name) : this.#lines.expected).slice(0, SCAN.mostRows),
     ];
   }
 
   /** The time until a task of these definitions that was set aside may get its turn. */
   async nextTurnMs(definitions: readonly AnyDefinition[]): Promise<number> {
-    await this.lines.search();
-    if (this.lines.waitMs() === Infinity) return Infinity;
+    await this.#lines.search();
+    if (this.#lines.waitMs() === Infinity) return Infinity;
     const names = new Set(definitions.map(({ name }) => name));
     for (const name of (await this.#options.store.queues?.paused()) ?? []) names.delete(name);
-    return this.lines.waitMs((queue) => names.has(queue));
+    return this.#lines.waitMs((queue) => names.has(queue));
   }
 
   /** Lets awaited tasks out of their lines, because this worker cannot claim those ahead of them. */
@@ -143,21 +174,30 @@ export class KeyLimits {
 
   /** The clearance of each claimed instance; undefined if it was set aside. Awaited ones may pass their line. Never rejects. */
   async grant(claimed: readonly ClaimedInstance[], areAwaited: boolean): Promise<(Clearance | undefined)[]> {
-    const { definitions, owner, take, report, runtime } = this.#options;
-    const clearances = new Map<ClaimedInstance, Clearance>();
-    const asking: (Keyed<ClaimedInstance> & { kept: Permit | undefined; missing: Bucket[] })[] = [];
-    const refused: (Keyed<ClaimedInstance> & { refusal?: Refusal })[] = [];
+    const grant = this.#sort(claimed, areAwaited);
+    if (grant.asking.length > 0) await this.#askLimits(grant);
+    if (grant.refused.length > 0) await this.#parkRefused(grant);
+    return claimed.map((task) =>
+      grant.parked.has(task) ? undefined : (grant.clearances.get(task) ?? UNLIMITED),
+    );
+  }
+
+  /** Decides what needs no statement: a task may be late, have a permit kept for it, or belong behind others. */
+  #sort(claimed: readonly ClaimedInstance[], areAwaited: boolean): Grant {
+    const { definitions } = this.#options;
+    const grant: Grant = { clearances: new Map(), asking: [], refused: [], parked: new Set() };
+    const { clearances, asking, refused } = grant;
     for (const task of claimed) {
       try {
         const keyed = this.#keyed(task, definitions.of(task));
         if (keyed === undefined) continue;
         const isLate = task.remainingMs <= 0;
-        if (isWoken(task)) this.lines.claimed(task.id, keyed.buckets, isLate);
+        if (isWoken(task)) this.#lines.claimed(task.id, keyed.buckets, isLate);
         if (isLate) {
           clearances.set(task, NO_ATTEMPT);
           continue;
         }
-        const kept = this.lines.takeKept(task.id, keyed.buckets);
+        const kept = this.#lines.takeKept(task.id, keyed.buckets);
         const missing = keyed.buckets.filter(({ id }) => kept?.buckets.some((one) => one.id === id) !== true);
         if (kept === undefined && !areAwaited && mayPark(keyed) && this.#isBehindOthers(keyed))
           refused.push(keyed);
@@ -167,7 +207,11 @@ export class KeyLimits {
         clearances.set(task, { permits: [], error: asError(error) });
       }
     }
-    const answers = asking.length === 0 ? [] : await take(asking.map(({ missing }) => missing));
+    return grant;
+  }
+
+  async #askLimits({ clearances, asking, refused }: Grant): Promise<void> {
+    const answers = await this.#options.take(asking.map(({ missing }) => missing));
     for (const [at, { kept, ...keyed }] of asking.entries()) {
       const answer = answers[at];
       if (answer instanceof Permit) clearances.set(keyed.task, { permits: kept ? [kept, answer] : [answer] });
@@ -175,21 +219,25 @@ export class KeyLimits {
       else refused.push({ ...keyed, refusal: answer });
       if (!(answer instanceof Permit)) kept?.cancel();
     }
-    const aside =
-      refused.length === 0 ? undefined : await this.#park(refused.filter(mayPark), owner).catch(report);
+  }
+
+  /** Parks the refused tasks, and starts a scan of their queues. One that cannot be parked goes back with a delay. */
+  async #parkRefused({ clearances, refused, parked }: Grant): Promise<void> {
+    const { owner, report, runtime } = this.#options;
+    const ids = await this.#park(refused.filter(mayPark), owner).catch(report);
     for (const { task, definition, refusal } of refused) {
-      if (aside?.has(task.id) !== true)
+      if (ids?.has(task.id) !== true) {
         clearances.set(task, { permits: [], retryMs: this.#retryDelayMs(task, refusal) });
-      else if (!isWoken(task) && !this.#scans.has(definition))
+        continue;
+      }
+      parked.add(task);
+      if (!isWoken(task) && !this.#scans.has(definition))
         this.#scans.set(definition, {
           begunAt: runtime.monotonic(),
           rows: SCAN.firstRows,
           hasBacklog: false,
         });
     }
-    return claimed.map((task) =>
-      aside?.has(task.id) === true ? undefined : (clearances.get(task) ?? UNLIMITED),
-    );
   }
 
   /** Sets aside one batch of a queue, and returns the ids of its other tasks. The scan continues if those were the smaller part. */
@@ -228,8 +276,8 @@ export class KeyLimits {
       }
     }
     return [...groups.values()].flatMap(({ line, members }) => {
-      const needsLine = this.lines.has(line) || line.buckets.some(({ limit }) => members.length > 2 * limit);
-      return (isBacklog ? needsLine : this.lines.isFull(line)) ? members : [];
+      const needsLine = this.#lines.has(line) || line.buckets.some(({ limit }) => members.length > 2 * limit);
+      return (isBacklog ? needsLine : this.#lines.isFull(line)) ? members : [];
     });
   }
 
@@ -249,7 +297,7 @@ export class KeyLimits {
       }),
     );
     const aside = new Set(requests.length === 0 ? [] : await store.backlog?.lines?.join(requests, owner));
-    for (const { task, line } of placed) if (aside.has(task.id)) this.lines.watch(line, owner !== undefined);
+    for (const { task, line } of placed) if (aside.has(task.id)) this.#lines.watch(line, owner !== undefined);
     if (aside.size > 0) wake();
     return aside;
   }
@@ -288,13 +336,13 @@ export class KeyLimits {
    */
   #lineOf({ definition, buckets, hasOneKey }: Keyed, refusal?: Refusal): Line {
     const others = buckets.filter(
-      (one) => one.id !== refusal?.bucket.id && (hasOneKey || this.lines.waitsFor(one)),
+      (one) => one.id !== refusal?.bucket.id && (hasOneKey || this.#lines.waitsFor(one)),
     );
     return lineOf(definition, refusal === undefined ? others : [refusal.bucket, ...others]);
   }
 
   #isBehindOthers(keyed: Keyed): boolean {
-    return !isWoken(keyed.task) && this.lines.has(this.#lineOf(keyed));
+    return !isWoken(keyed.task) && this.#lines.has(this.#lineOf(keyed));
   }
 
   /** The delay of a refused task that its run has to put back. */

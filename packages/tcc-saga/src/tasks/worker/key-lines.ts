@@ -3,6 +3,32 @@
  *
  * A worker remembers no task, only the names of the lines and when to ask each one's limits again. It wakes as many tasks as it gets
  * permits, and keeps the permits for them until the end of the poll. It finds the lines of other workers in the table.
+ *
+ * ```text
+ * a task is parked, or a search finds the line
+ *        ▼
+ *       due ◀──a freed slot, a parked task, or its time── any state
+ *        ├──no permit──▶ full ◀──its heads are claimed──┐
+ *        ├──permits────▶ woken ─────────────────────────┤
+ *        │                 └──a task is parked behind──▶ owed
+ *        └──more permits than tasks──▶ forgotten
+ * ```
+ *
+ * No field has these states, because a line can be due again while its heads wait. They follow from its `Watch`:
+ *
+ * | State | `askAt` | `hadRoom` | `heads` | `isOwedTurn` | The next poll |
+ * | --- | --- | --- | --- | --- | --- |
+ * | due | `AT_ONCE`, or past | | | | asks its limits |
+ * | full | later | false, unless its heads have used the room | none | | leaves it alone |
+ * | woken | later | true | some | false | claims its heads in the order of the queue |
+ * | owed | | true | some | true | claims its heads first, by id |
+ *
+ * Invariants:
+ * - no task starts because it was woken; it needs a permit for each of its own buckets, under a limit no higher than its own;
+ * - a kept permit goes to its task or back to the limiter within the same poll;
+ * - `AT_ONCE` that is set while a request is in flight outlasts the answer, so no freed slot is missed;
+ * - returning a permit does not make its own line due, or the worker would spin;
+ * - forgetting a line loses nothing, because the next search finds it in the table.
  */
 import type { Runtime } from '@quorate/runtime';
 import { type Bucket, Permit, type Refusal } from '@quorate/sql/internal';
@@ -91,6 +117,7 @@ export class KeyLines {
   /** The permits of woken tasks, by id. */
   readonly #kept = new Map<string, { readonly permit: Permit; readonly watch: Watch }>();
   #searchAt = -Infinity;
+  /** True only inside `#return`, whose cancelled permits call `freed`. */
   #isReturning = false;
 
   constructor(options: KeyLineOptions) {
