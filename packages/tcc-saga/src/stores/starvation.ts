@@ -1,7 +1,3 @@
-/**
- * Finds the tasks that only locks keep from starting. Transactions that hold a task may overlap without a gap, and only a worker
- * that had room for the task can tell that from a pause, a backlog or a limit. It then stores a note, and begins stop holding the task.
- */
 import type { Runtime } from '@quorate/runtime';
 import { isTask } from './queues.js';
 
@@ -28,7 +24,10 @@ const SAMPLE_MS = 250;
 /** A note must last until the next claim, which comes late in a queue of long tasks. */
 const NOTE = { leastMs: 30_000, timesTheWait: 4 };
 
-/** See the top of this file. */
+/**
+ * Finds the tasks that only locks keep from starting. Transactions that hold a task may overlap without a gap, and only a worker
+ * that had room for the task can tell that from a pause, a backlog or a limit. It then stores a note, and begins stop holding the task.
+ */
 export class Starvation {
   readonly #runtime: Runtime;
   readonly #write: WriteNotes;

@@ -1,17 +1,3 @@
-/**
- * The wait lists, or lines, in which tasks wait for the limits of their keys. To park a task is to set it aside in its line.
- *
- * ```text
- * due or claimed ──join──▶ aside ──wake──▶ woken ──a claim──▶ out of the line
- *        ▲                   │
- *        └───────────────────┘ a message, its deadline, or ASIDE_MS
- * ```
- *
- * A task stands in a line for as long as it has the fence with which it joined. So a claim, a replacement or an end takes it out, even
- * one by a process that knows no lines, and waking cannot shorten a later delay. The `waitsFor` of its record is `limit` while it is
- * aside, and `woken` afterwards. A line is ordered by priority, and then by the time at which each task became due: its begin, or the end
- * of its latest delay.
- */
 import type { InstanceRecord } from './begin-row.js';
 import type { Identity } from './identity.js';
 
@@ -56,7 +42,22 @@ export interface Front {
   readonly hasWoken: boolean;
 }
 
-/** See the top of this file. No call waits for a row that is locked. */
+/**
+ * The wait lists, or lines, in which tasks wait for the limits of their keys. To park a task is to set it aside in its line.
+ *
+ * ```text
+ * due or claimed ──join──▶ aside ──wake──▶ woken ──a claim──▶ out of the line
+ *        ▲                   │
+ *        └───────────────────┘ a message, its deadline, or ASIDE_MS
+ * ```
+ *
+ * A task stands in a line for as long as it has the fence with which it joined. So a claim, a replacement or an end takes it out, even
+ * one by a process that knows no lines, and waking cannot shorten a later delay. The `waitsFor` of its record is `limit` while it is
+ * aside, and `woken` afterwards. A line is ordered by priority, and then by the time at which each task became due: its begin, or the end
+ * of its latest delay.
+ *
+ * No call waits for a row that is locked.
+ */
 export interface Lines {
   /** The lines that have tasks, and perhaps some that had. */
   names(): Promise<string[]>;

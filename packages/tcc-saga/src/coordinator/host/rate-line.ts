@@ -1,7 +1,3 @@
-/**
- * Spreads the work that a rate limit has refused over time, so that a long line is not read again for each free slot. The work ahead
- * may be cancelled in any process. So each piece stays away only about as long as it has waited already.
- */
 import type { Runtime } from '@quorate/runtime';
 import type { Refusal } from '@quorate/sql/internal';
 
@@ -10,7 +6,10 @@ const SPACING = 0.9;
 /** The furthest position in the line after a first refusal. It doubles with each further one. */
 const FIRST_REACH_MS = 5_000;
 
-/** See the top of this file. */
+/**
+ * Spreads the work that a rate limit has refused over time, so that a long line is not read again for each free slot. The work ahead
+ * may be cancelled in any process. So each piece stays away only about as long as it has waited already.
+ */
 export class RateLine {
   readonly #runtime: Runtime;
   /** For each bucket and priority, the monotonic time at which the last refused piece comes back. */

@@ -1,8 +1,3 @@
-/**
- * Notices that this process stood still, as when a step blocks the event loop. Its leases may have run out although the database
- * works and nobody has taken them. A run then does not give up at once: it begins no step, and one renewal asks whether its fence
- * still holds. If it does, the steps in flight go on, and their results count.
- */
 import type { Runtime } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { TccSagaError } from '../../errors.js';
@@ -10,7 +5,11 @@ import { TccSagaError } from '../../errors.js';
 /** The time for that renewal, which may need a new connection. */
 const ASK_MS = 2_000;
 
-/** See the top of this file. */
+/**
+ * Notices that this process stood still, as when a step blocks the event loop. Its leases may have run out although the database
+ * works and nobody has taken them. A run then does not give up at once: it begins no step, and one renewal asks whether its fence
+ * still holds. If it does, the steps in flight go on, and their results count.
+ */
 export class Stalls {
   readonly #runtime: Runtime;
   readonly #leaseMs: number;

@@ -1,9 +1,3 @@
-/**
- * Lets the event loop turn between the starts of tasks. One claim starts dozens of functions, and if each computes for a moment,
- * together they keep the process from renewing its leases and from answering.
- *
- * The timers are Node's own, because the event loop is real even where a test has faked the global ones.
- */
 // eslint-disable-next-line no-restricted-imports -- used only beside systemRuntime, whose timers may be faked
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
@@ -19,7 +13,12 @@ const PAUSE = { share: 1 / 20, maxMs: 100 };
 /** The longest wait for a renewal in flight. */
 const RENEWAL_MS = 2_000;
 
-/** See the top of this file. */
+/**
+ * Lets the event loop turn between the starts of tasks. One claim starts dozens of functions, and if each computes for a moment,
+ * together they keep the process from renewing its leases and from answering.
+ *
+ * The timers are Node's own, because the event loop is real even where a test has faked the global ones.
+ */
 export class StartPacer {
   readonly #runtime: Runtime;
   /** The monotonic time of the first start in this turn of the event loop. */

@@ -1,4 +1,3 @@
-/** Looks after the instances that a limit holds back, without claiming them. */
 import type { Turn } from '@quorate/runtime/internal';
 import type { AnyDefinition } from '../../definition/definition.js';
 import type { FunctionSaga } from '../../function/contract.js';
@@ -21,7 +20,7 @@ const BATCH = 1_000;
 /** A search for tasks that end reads the whole backlog, so the next one waits this many times as long as it took. */
 const SEARCH_SPACING = 20;
 
-/** See the top of this file. */
+/** Looks after the instances that a limit holds back, without claiming them. */
 export class Backlogs {
   readonly #host: RunHost;
   /** The definitions of which an instance without a place was claimed since the last admission. */

@@ -1,7 +1,3 @@
-/**
- * Decides which instances a worker claims. The store's claim follows pauses and priorities. Slots, `limit`, `concurrency` and
- * `rateLimit` are decided here, so that work which may not start stays in the table.
- */
 import { abortable } from '@quorate/runtime';
 import type { Turn } from '@quorate/runtime/internal';
 import type { Permit } from '@quorate/sql/internal';
@@ -71,7 +67,10 @@ const IDS_AT_ONCE = 1_000;
 /** A task with a longer delay is left to the regular polls. */
 const RETURNS = { withinMs: 10_000, stepMs: 20 };
 
-/** See the top of this file. */
+/**
+ * Decides which instances a worker claims. The store's claim follows pauses and priorities. Slots, `limit`, `concurrency` and
+ * `rateLimit` are decided here, so that work which may not start stays in the table.
+ */
 export class Dispatcher {
   readonly #host: DispatchHost;
   readonly #keys: KeyLimits;
@@ -216,7 +215,9 @@ export class Dispatcher {
 
   /** A queue with limits gets claims of its own, and all others share one. Queues that share a limit take turns. */
   #split(request: Request, admitted: Awaited<ReturnType<Backlogs['admit']>>): Request[] {
-    const [own, shared, served]: [Request[], string[], string[]] = [[], [], [...this.#busy]];
+    const own: Request[] = [];
+    const shared: string[] = [];
+    const served = [...this.#busy];
     for (const name of request.names.toSorted((a, b) => served.indexOf(a) - served.indexOf(b))) {
       const first = request.ids === undefined ? admitted.get(name) : undefined;
       const passed = request.ids === undefined ? this.#keys.takeFirst(name) : [];
@@ -333,7 +334,8 @@ export class Dispatcher {
   /** The definitions of those of these instances that are due, by id. */
   async #dueAmong(all: readonly string[]): Promise<Map<string, string>> {
     const { store, definitions } = this.#host;
-    const [unread, due] = [[...new Set(all)], new Map<string, string>()];
+    const unread = [...new Set(all)];
+    const due = new Map<string, string>();
     while (unread.length > 0)
       for (const found of await store.find({
         ids: unread.splice(0, IDS_AT_ONCE),

@@ -1,7 +1,3 @@
-/**
- * The runs of one worker. It renews all their leases with one request, whose answer also brings their new mail, such as a
- * cancellation. A notification or a poll brings that mail sooner.
- */
 import type { Health, Timer } from '@quorate/runtime';
 import { detached, type Loop, renewalSchedule, startLoop } from '@quorate/runtime/internal';
 import { CoordinatorClosedError } from '../../errors.js';
@@ -10,7 +6,10 @@ import type { Run } from '../run/run.js';
 import { keepPositions } from './interruptions.js';
 import { LockedLeases } from './locked-leases.js';
 
-/** See the top of this file. */
+/**
+ * The runs of one worker. It renews all their leases with one request, whose answer also brings their new mail, such as a
+ * cancellation. A notification or a poll brings that mail sooner.
+ */
 export class HeldRuns {
   readonly #host: RunHost;
   readonly #pollMs: number;

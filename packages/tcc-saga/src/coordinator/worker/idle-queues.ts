@@ -1,8 +1,3 @@
-/**
- * Keeps the polls of a busy queue from paying for idle ones. A queue is idle if it has had no run for a second, and the last poll of
- * all queues has left no work in it. While another queue is active, such polls get a fifth of the time, and the others skip the idle
- * queues. A worker whose polls are rare or cheap skips nothing.
- */
 import type { Runtime } from '@quorate/runtime';
 
 const ACTIVE_MS = 1_000;
@@ -11,7 +6,11 @@ const SPACING = { times: 4, mostMsPerQueue: 10, mostMs: 1_000 };
 /** Pauses are taken only once they add up to this. */
 const CREDIT_MS = 100;
 
-/** See the top of this file. */
+/**
+ * Keeps the polls of a busy queue from paying for idle ones. A queue is idle if it has had no run for a second, and the last poll of
+ * all queues has left no work in it. While another queue is active, such polls get a fifth of the time, and the others skip the idle
+ * queues. A worker whose polls are rare or cheap skips nothing.
+ */
 export class IdleQueues {
   readonly #runtime: Runtime;
   readonly #activeUntil = new Map<string, number>();
@@ -57,7 +56,8 @@ export class IdleQueues {
     claim: (names: readonly string[]) => Promise<number>,
     mayHaveWork: (name: string, claimed: number) => boolean,
   ): Promise<number> {
-    const [names, begunAt] = [this.toPoll(all), this.#runtime.monotonic()];
+    const names = this.toPoll(all);
+    const begunAt = this.#runtime.monotonic();
     this.#hasSkipped = names.length < all.length;
     if (this.#hasSkipped) return claim(names);
     this.#isPollWanted = false;

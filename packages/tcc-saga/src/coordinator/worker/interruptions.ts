@@ -73,9 +73,11 @@ export class LeaseSweeps {
 
   async sweep(definitions: readonly Versioned[]): Promise<void> {
     const { runtime, store } = this.#host;
-    const [at, names] = [runtime.monotonic(), definitions.map(({ name }) => name)];
+    const at = runtime.monotonic();
+    const names = definitions.map(({ name }) => name);
     const lastAt = Math.min(...names.map((name) => this.#sweeps.get(name)?.at ?? at - MAX_MS));
-    let [sweptAt, nextAt] = [lastAt, at];
+    let sweptAt = lastAt;
+    let nextAt = at;
     try {
       const agoMs = at - lastAt + SWEEP.overlapMs;
       const leases = (await store.backlog?.positions?.endingLeases(definitions, agoMs, SWEEP.everyMs)) ?? [];

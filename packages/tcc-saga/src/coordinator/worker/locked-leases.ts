@@ -1,7 +1,3 @@
-/**
- * Keeps the leases that a renewal has missed. A transaction that signals, cancels or replaces an instance locks its row, and neither
- * a renewal nor a write waits for it. So the worker tries again at short intervals, and meanwhile extends the lease beside the row.
- */
 import { errorCode } from '@quorate/runtime';
 import { detached, isOutage } from '@quorate/runtime/internal';
 import { afterBlanks, mailOf } from '../../stores/mail-lines.js';
@@ -12,7 +8,10 @@ import type { Run } from '../run/run.js';
 
 const TRIES_PER_LEASE = 12;
 
-/** See the top of this file. */
+/**
+ * Keeps the leases that a renewal has missed. A transaction that signals, cancels or replaces an instance locks its row, and neither
+ * a renewal nor a write waits for it. So the worker tries again at short intervals, and meanwhile extends the lease beside the row.
+ */
 export class LockedLeases {
   readonly #host: RunHost;
   readonly #runs: () => Run[];

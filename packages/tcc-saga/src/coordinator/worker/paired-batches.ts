@@ -1,14 +1,15 @@
-/**
- * Turns calls into batches, of which two may be in flight. With a single one, the database and the process would only take turns,
- * because the answer to a batch of ends starts the tasks of the next.
- */
 import { type Deferred, deferred } from '@quorate/runtime';
 import { coalesce, detached } from '@quorate/runtime/internal';
 
 /** A small batch costs hardly more than a single item, so only a larger one is halved. */
 const BATCH = { inFlight: 2, halvedFrom: 32, maxItems: 256 };
 
-/** See the top of this file. `run` returns the answers in the order of the items. */
+/**
+ * Turns calls into batches, of which two may be in flight. With a single one, the database and the process would only take turns,
+ * because the answer to a batch of ends starts the tasks of the next.
+ *
+ * `run` returns the answers in the order of the items.
+ */
 export function pairedBatches<Item, Answer>(
   run: (items: readonly Item[]) => Promise<readonly Answer[]>,
 ): (item: Item) => Promise<Answer> {

@@ -1,9 +1,3 @@
-/**
- * Passes the slot of a completed task straight to the next task of its queue: one statement stores the end and makes the claim.
- *
- * This is a shortcut for a queue with a backlog, while a poll would have nothing to decide. Otherwise the end goes alone, and the free
- * slot wakes the poll. A run keeps its slot until its end is stored, so the statement needs no slot of its own.
- */
 import type { AnyDefinition } from '../../definition/definition.js';
 import { isLimited } from '../../function/define.js';
 import type { CheckedRow, ClaimedInstance, Stored } from '../../stores/store.js';
@@ -31,7 +25,12 @@ interface End {
 
 const STORED: Stored = { mail: undefined };
 
-/** See the top of this file. */
+/**
+ * Passes the slot of a completed task straight to the next task of its queue: one statement stores the end and makes the claim.
+ *
+ * This is a shortcut for a queue with a backlog, while a poll would have nothing to decide. Otherwise the end goes alone, and the free
+ * slot wakes the poll. A run keeps its slot until its end is stored, so the statement needs no slot of its own.
+ */
 export class Refills {
   readonly #host: RefillHost;
   readonly #dispatcher: Dispatcher;

@@ -37,7 +37,9 @@ export interface SagaQueueOptions {
 export function watchSagas(options: SagaQueueOptions): QueueWatch {
   const { runtime, owner, report, health, isAsleep } = options;
   return new QueueWatch({
-    ...{ runtime, report, isAsleep },
+    runtime,
+    report,
+    isAsleep,
     kind: 'saga',
     tables: tablesOf(options),
     worker: { owner, queues: () => queuesOf(options) },

@@ -1,13 +1,3 @@
-/**
- * The phases of a worker's close, and the instances that it still claims meanwhile.
- *
- * - `open`: it claims whatever is due.
- * - `finishing`: runs continue, and all calls work. It claims only the instances that a caller in this process awaits, and, once,
- *   the tasks that this process began while it had a free slot. These are ordinary claims, so slots, pauses and limits hold.
- * - `closed`: it claims nothing, and calls are refused.
- *
- * Between `cutOff` and the close, a framework runs the application's own hooks. If one asks for a drain, the worker is `open` for that time.
- */
 import { CLOSE_GRACE_MS, SerialQueue, settleWithin, type Slots } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import { CoordinatorClosedError } from '../../errors.js';
@@ -40,7 +30,16 @@ export interface ShutdownHost extends Pick<
 /** The most ids in one claim. */
 const MAX_IDS = 1_000;
 
-/** See the top of this file. */
+/**
+ * The phases of a worker's close, and the instances that it still claims meanwhile.
+ *
+ * - `open`: it claims whatever is due.
+ * - `finishing`: runs continue, and all calls work. It claims only the instances that a caller in this process awaits, and, once,
+ *   the tasks that this process began while it had a free slot. These are ordinary claims, so slots, pauses and limits hold.
+ * - `closed`: it claims nothing, and calls are refused.
+ *
+ * Between `cutOff` and the close, a framework runs the application's own hooks. If one asks for a drain, the worker is `open` for that time.
+ */
 export class Shutdown {
   readonly #host: ShutdownHost;
   #phase: 'open' | 'finishing' | 'closed' = 'open';

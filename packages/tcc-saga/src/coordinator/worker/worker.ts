@@ -95,7 +95,9 @@ export class Worker {
     this.#idleQueues = new IdleQueues(runtime);
     const host: RefillHost = {
       ...this.#options,
-      ...{ claims: this.#claims, lenders: this.#lenders, idle: this.#idleQueues },
+      claims: this.#claims,
+      lenders: this.#lenders,
+      idle: this.#idleQueues,
       isOpen: () => this.shutdown.phase === 'open',
       isWorking: () => this.isWorking(),
       holds: (id) => this.holds(id),
@@ -107,7 +109,9 @@ export class Worker {
     this.#refills = new Refills(host, this.#dispatcher);
     this.shutdown = new Shutdown({
       ...this.#options,
-      ...{ runs: this.#runs, slots: this.#slots, stopWatch: () => this.#queues.stop() },
+      runs: this.#runs,
+      slots: this.#slots,
+      stopWatch: () => this.#queues.stop(),
       isStarted: () => this.#polls !== undefined,
       isClaiming: () => this.#claims.hasReserved || this.#refills.isClaiming,
       nextChange: () => this.#nextChange(),

@@ -1,16 +1,3 @@
-/**
- * Lets an idle coordinator on PostgreSQL poll less often.
- *
- *     alert ──no work for ALERT_MS, and none is due soon──▶ resting
- *       ▲                                                      │
- *       └── work, a notification, or the listener is lost ─────┘
- *
- * An alert coordinator polls as usual. A process that makes a saga due for others notifies them, outside of its transaction,
- * because PostgreSQL commits transactions that notify only one after the other. One notification keeps everybody alert for a while,
- * so it may come before the commit, and a busy process sends only a few.
- *
- * Notifications are only hints. A coordinator that misses one finds the saga after at most `restMs`.
- */
 import type { Runtime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import { channelOf, type SharedListener } from '@quorate/sql/internal';
@@ -28,7 +15,19 @@ const DUE_SOON = `select 1 as due from saga_instance
     and (definition, version) in (select * from unnest($1::text[], $2::integer[]))
   order by next_run_at limit 1`;
 
-/** See the top of this file. */
+/**
+ * Lets an idle coordinator on PostgreSQL poll less often.
+ *
+ *     alert ──no work for ALERT_MS, and none is due soon──▶ resting
+ *       ▲                                                      │
+ *       └── work, a notification, or the listener is lost ─────┘
+ *
+ * An alert coordinator polls as usual. A process that makes a saga due for others notifies them, outside of its transaction,
+ * because PostgreSQL commits transactions that notify only one after the other. One notification keeps everybody alert for a while,
+ * so it may come before the commit, and a busy process sends only a few.
+ *
+ * Notifications are only hints. A coordinator that misses one finds the saga after at most `restMs`.
+ */
 export class PostgresNotifier implements Notifier {
   readonly #db: SqlDatabase;
   readonly #runtime: Runtime;

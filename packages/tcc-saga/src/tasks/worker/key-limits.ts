@@ -1,10 +1,3 @@
-/**
- * The limits of tasks that have a key. The key comes from a task's input, so only a worker knows it.
- *
- * A claimed task joins a line in the table if its key is full, or if others already wait there. More of that key may be due behind
- * it. So the worker then scans the queue: it reads due tasks in growing batches, and sets them aside without claiming them.
- * `key-lines.ts` wakes them.
- */
 import { asError } from '@quorate/runtime';
 import { type Bucket, bucketsOf, type Limit, Permit, type Refusal } from '@quorate/sql/internal';
 import type { HeldDefinitions } from '../../coordinator/host/held-definitions.js';
@@ -69,7 +62,13 @@ const RETRY_DELAY_MS = { first: 100, most: 60_000 };
 const RETRY_MS = 1_000;
 const NO_ATTEMPT: Clearance = { permits: [], retryMs: RETRY_MS };
 
-/** See the top of this file. */
+/**
+ * The limits of tasks that have a key. The key comes from a task's input, so only a worker knows it.
+ *
+ * A claimed task joins a line in the table if its key is full, or if others already wait there. More of that key may be due behind
+ * it. So the worker then scans the queue: it reads due tasks in growing batches, and sets them aside without claiming them.
+ * `key-lines.ts` wakes them.
+ */
 export class KeyLimits {
   readonly #lines: KeyLines;
   readonly #options: KeyLimitOptions;

@@ -1,35 +1,3 @@
-/**
- * Wakes the tasks that wait in the table for the limits of their keys: see `stores/wait-lists.ts`.
- *
- * A worker remembers no task, only the names of the lines and when to ask each one's limits again. It wakes as many tasks as it gets
- * permits, and keeps the permits for them until the end of the poll. It finds the lines of other workers in the table.
- *
- * ```text
- * a task is parked, or a search finds the line
- *        ▼
- *       due ◀──a freed slot, a parked task, or its time── any state
- *        ├──no permit──▶ full ◀──its heads are claimed──┐
- *        ├──permits────▶ woken ─────────────────────────┤
- *        │                 └──a task is parked behind──▶ owed
- *        └──more permits than tasks──▶ forgotten
- * ```
- *
- * No field has these states, because a line can be due again while its heads wait. They follow from its `Watch`:
- *
- * | State | `askAt` | `hadRoom` | `heads` | `isOwedTurn` | The next poll |
- * | --- | --- | --- | --- | --- | --- |
- * | due | `AT_ONCE`, or past | | | | asks its limits |
- * | full | later | false, unless its heads have used the room | none | | leaves it alone |
- * | woken | later | true | some | false | claims its heads in the order of the queue |
- * | owed | | true | some | true | claims its heads first, by id |
- *
- * Invariants:
- * - no task starts because it was woken; it needs a permit for each of its own buckets, under a limit no higher than its own;
- * - a kept permit goes to its task or back to the limiter within the same poll;
- * - `AT_ONCE` that is set while a request is in flight outlasts the answer, so no freed slot is missed;
- * - returning a permit does not make its own line due, or the worker would spin;
- * - forgetting a line loses nothing, because the next search finds it in the table.
- */
 import type { Runtime } from '@quorate/runtime';
 import { type Bucket, Permit, type Refusal } from '@quorate/sql/internal';
 import type { Lines } from '../../stores/wait-lists.js';
@@ -108,7 +76,38 @@ function lineNamed(name: string, queues: readonly KeyedQueue[]): Line | undefine
   return buckets.length === 0 ? undefined : { name, queue: queue.name, buckets, isAmbiguous };
 }
 
-/** See the top of this file. */
+/**
+ * Wakes the tasks that wait in the table for the limits of their keys: see `stores/wait-lists.ts`.
+ *
+ * A worker remembers no task, only the names of the lines and when to ask each one's limits again. It wakes as many tasks as it gets
+ * permits, and keeps the permits for them until the end of the poll. It finds the lines of other workers in the table.
+ *
+ * ```text
+ * a task is parked, or a search finds the line
+ *        ▼
+ *       due ◀──a freed slot, a parked task, or its time── any state
+ *        ├──no permit──▶ full ◀──its heads are claimed──┐
+ *        ├──permits────▶ woken ─────────────────────────┤
+ *        │                 └──a task is parked behind──▶ owed
+ *        └──more permits than tasks──▶ forgotten
+ * ```
+ *
+ * No field has these states, because a line can be due again while its heads wait. They follow from its `Watch`:
+ *
+ * | State | `askAt` | `hadRoom` | `heads` | `isOwedTurn` | The next poll |
+ * | --- | --- | --- | --- | --- | --- |
+ * | due | `AT_ONCE`, or past | | | | asks its limits |
+ * | full | later | false, unless its heads have used the room | none | | leaves it alone |
+ * | woken | later | true | some | false | claims its heads in the order of the queue |
+ * | owed | | true | some | true | claims its heads first, by id |
+ *
+ * Invariants:
+ * - no task starts because it was woken; it needs a permit for each of its own buckets, under a limit no higher than its own;
+ * - a kept permit goes to its task or back to the limiter within the same poll;
+ * - `AT_ONCE` that is set while a request is in flight outlasts the answer, so no freed slot is missed;
+ * - returning a permit does not make its own line due, or the worker would spin;
+ * - forgetting a line loses nothing, because the next search finds it in the table.
+ */
 export class KeyLines {
   readonly #options: KeyLineOptions;
   /** By name, the line that was served last at the end. */
@@ -183,7 +182,8 @@ export class KeyLines {
       heads: [],
       isOwedTurn: false,
     };
-    [watch.line, watch.askAt] = [line, AT_ONCE];
+    watch.line = line;
+    watch.askAt = AT_ONCE;
     watch.isOwedTurn ||= wasClaimed && watch.heads.length > 0;
     this.#watches.set(line.name, watch);
     for (const { id } of line.buckets)
@@ -312,11 +312,13 @@ export class KeyLines {
     const answers = [...(await this.#options.take(requests.flat()))];
     return due.flatMap((watch, at) => {
       const own = answers.splice(0, requests[at]?.length);
-      const [last, permits] = [own.at(-1), own.filter((answer) => answer instanceof Permit)];
+      const last = own.at(-1);
+      const permits = own.filter((answer) => answer instanceof Permit);
       const waitMs = last === undefined || last instanceof Permit ? RECHECK_MS.first : last.waitMs;
       watch.hadRoom = permits.length > 0;
       if (!watch.hadRoom) {
-        [watch.heads, watch.isOwedTurn] = [[], false];
+        watch.heads = [];
+        watch.isOwedTurn = false;
         this.#askAfter(watch, waitMs);
       }
       // Lines that share a bucket take turns, and so do more lines than fit into one poll.

@@ -59,7 +59,8 @@ export class Lender {
 
   /** The first instances that it awaits, directly or through other tasks of this worker, and that do not run here. */
   candidates(isHeld: (id: string) => boolean): string[] {
-    const [found, lenders] = [new Set<string>(), new Set<Lender>([this])];
+    const found = new Set<string>();
+    const lenders = new Set<Lender>([this]);
     for (const lender of lenders)
       for (const { id } of lender.#waits ?? []) {
         const further = this.#waiting.get(id);

@@ -1,9 +1,3 @@
-/**
- * The `concurrency` and `rateLimit` of tasks, decided at the claim.
- *
- * A limit on the whole queue is asked first, and only as many tasks are claimed as it has granted. The others stay in the table, in
- * their order. A limit with a key is asked after the claim: see `key-limits.ts`.
- */
 import type { ErrorReporter, Runtime } from '@quorate/runtime';
 import {
   type Bucket,
@@ -39,7 +33,14 @@ const AFTER_FAILURE_MS = 1_000;
 /** A queue counts as limited for this long after its wait, in which the next refusal comes. */
 const STILL_LIMITED_MS = 2_000;
 
-/** See the top of this file. The newest version of a task sets the limits on its whole queue. */
+/**
+ * The `concurrency` and `rateLimit` of tasks, decided at the claim.
+ *
+ * A limit on the whole queue is asked first, and only as many tasks are claimed as it has granted. The others stay in the table, in
+ * their order. A limit with a key is asked after the claim: see `key-limits.ts`.
+ *
+ * The newest version of a task sets the limits on its whole queue.
+ */
 export class TaskLimits {
   readonly keys: KeyLimits;
   readonly #options: TaskLimitOptions;

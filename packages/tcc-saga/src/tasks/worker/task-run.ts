@@ -1,4 +1,3 @@
-/** One claim of a task: call its function at most once, decide, store. `task-state.ts` makes the decisions. */
 import { deferred, type Deferred } from '@quorate/runtime';
 import type { Journal, SagaDriver } from '../../coordinator/run/journal.js';
 import type { Run } from '../../coordinator/run/run.js';
@@ -24,7 +23,7 @@ export interface TaskClaim {
   readonly lender: Lender;
 }
 
-/** See the top of this file. */
+/** One claim of a task: call its function at most once, decide, store. `task-state.ts` makes the decisions. */
 export class TaskRun implements SagaDriver {
   readonly #claim: TaskClaim;
   readonly #journal: Journal;
@@ -69,7 +68,8 @@ export class TaskRun implements SagaDriver {
   }
 
   async #work(): Promise<void> {
-    const [run, { clearance, definition }] = [this.#run, this.#claim];
+    const run = this.#run;
+    const { clearance, definition } = this.#claim;
     // The worker first takes up the rest of its claim.
     await Promise.resolve();
     while (this.#wantsAttempt()) {
@@ -112,7 +112,8 @@ export class TaskRun implements SagaDriver {
   }
 
   async #attempt(): Promise<void> {
-    const [run, limits] = [this.#run, this.#limits];
+    const run = this.#run;
+    const limits = this.#limits;
     this.#task = state.beforeAttempt(this.#task, run.nowMs());
     const known = state.stepOf(this.#task);
     const call = {
@@ -138,7 +139,8 @@ export class TaskRun implements SagaDriver {
 
   /** Calls the function. Resolves with undefined if its permits have expired before that. */
   #call(call: StepAttempt): Promise<StepResult | undefined> {
-    const [run, { clearance, definition, settings, lender }] = [this.#run, this.#claim];
+    const run = this.#run;
+    const { clearance, definition, settings, lender } = this.#claim;
     return run.attempt('run', call.name, call.limits, (control, progress) =>
       withPermits(clearance, { run, control, abortGraceMs: definition.abortGraceMs }, async () => {
         const taken: { signal?: AbortSignal } = {};
@@ -174,7 +176,8 @@ export class TaskRun implements SagaDriver {
 
   /** Stores the end, unless a message overtakes it. After a failure of its hook, the task goes back with its outcome. */
   async #end(ended: state.TaskRecord, isReplaced: boolean): Promise<'new mail' | undefined> {
-    const [run, journal] = [this.#run, this.#journal];
+    const run = this.#run;
+    const journal = this.#journal;
     const record = { ...ended, read: journal.mailCount };
     const row = journal.row('end', record, 0);
     const guarded: StoreRow = record.status === 'completed' ? row : { ...row, unlessCancelled: true };
