@@ -12,7 +12,7 @@ export {
   QUEUED_MS,
   type WaitingChange,
 } from './stores/backlog.js';
-export { type Census, type InstanceGroup, waitMark } from './stores/census.js';
+export { type Census, type InstanceGroup } from './stores/census.js';
 export {
   ASIDE_MS,
   firstInLine,
@@ -20,14 +20,21 @@ export {
   type ParkRequest,
   type Lines,
   MAX_LINES,
-  stateEnd,
 } from './stores/wait-lists.js';
 export * from './stores/mail-lines.js';
-export { type Omission, omissionOf, parsedInput, RESULT_MARKS, withoutValues } from './stores/omissions.js';
+export { type Omission, omissionOf, parsedInput, withoutValues } from './stores/omissions.js';
 export * from './stores/positions.js';
 export { isTask, PRIORITIES, type Queues } from './stores/queues.js';
 export type { SagaStores } from './stores/saga-stores.js';
 export { type Candidate, Starvation, STARVED_MS } from './stores/starvation.js';
+export {
+  ERROR_MARK,
+  RESULT_MARKS,
+  SPARED_START,
+  stateEnd,
+  TIE_MARKS,
+  waitMark,
+} from './stores/state-text.js';
 export * from './stores/store.js';
 export * from './stores/task-table.js';
 export { retentionRules } from './tasks/client/task-retention.js';

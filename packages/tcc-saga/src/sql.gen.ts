@@ -403,8 +403,8 @@ update saga_instance
 set attempts = attempts + (fence < $2::bigint)::int,
   fence = $2::bigint,
   lease_owner = null,
-  -- As text, because JSON functions refuse \\u0000.
-  state = case when shape = '' then state else ('{"spared":true,' || substr(state::text, 2))::json end,
+  -- See state-text.ts.
+  state = case when shape = '' then state else ('{sparedStart}' || substr(state::text, 2))::json end,
   next_run_at = clock_timestamp(),
   deadline_at = case when deadline_at is not null
     then greatest(deadline_at, clock_timestamp() + $4::float8 * interval '1 millisecond') end

@@ -13,6 +13,7 @@ import {
   NO_LIMIT,
   type Renewal,
   renewalTimeoutMs,
+  SPARED_START,
   type Starvation,
   type Versioned,
 } from '@quorate/tcc-saga/internal';
@@ -236,7 +237,7 @@ export function reopen(
     { owner, fence: { $lte: fence } },
     { owner: { $exists: false }, fence: { $lt: fence } },
   ];
-  const spared = { $concat: ['{"spared":true,', { $substrBytes: ['$state', 1, -1] }] };
+  const spared = { $concat: [SPARED_START, { $substrBytes: ['$state', 1, -1] }] };
   return access.update(
     undefined,
     { ...one(id), open: true, $or: unclaimed, $expr: contains('$state', mark) },

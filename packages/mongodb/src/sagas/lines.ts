@@ -4,10 +4,10 @@ import {
   firstInLine,
   type Front,
   idsOf,
-  type ParkRequest,
   type Lines,
   MAX_LINES,
   pagedVersion,
+  type ParkRequest,
   PRIORITIES,
   stateEnd,
 } from '@quorate/tcc-saga/internal';

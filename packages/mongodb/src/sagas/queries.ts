@@ -6,6 +6,7 @@ import {
   type OldPosition,
   recordOf,
   type StoredInstance,
+  TIE_MARKS,
 } from '@quorate/tcc-saga/internal';
 import type { ClientSession, Document } from 'mongodb';
 import { contains, literal, NOW_MS, nowPlus } from '../expressions.js';
@@ -100,7 +101,7 @@ export async function oldest(
   from: OldPosition,
   limit: number,
 ): Promise<OldInstance[]> {
-  const isTied = { $or: [contains('$state', '"continuedAs":'), contains('$state', '"parent":')] };
+  const isTied = { $or: TIE_MARKS.map((mark) => contains('$state', mark)) };
   const found = await access.read<
     Required<Pick<SagaDocument, '_id' | 'definition' | 'status' | 'state' | 'endedMs'>>
   >(undefined, 'ended', [

@@ -1,7 +1,14 @@
 // Reading for dashboards. Each statement follows an index and reads a bounded number of ended sagas, so a long history costs nothing.
 import { integerOption, numberOption } from '@quorate/runtime';
 import type { EndedMinute, Instance, SagaSurvey, StatusCount, SurveyFilter } from '@quorate/tcc-saga';
-import { instancesOf, type Omission, omissionOf, placeOf, SURVEY } from '@quorate/tcc-saga/internal';
+import {
+  ERROR_MARK,
+  instancesOf,
+  type Omission,
+  omissionOf,
+  placeOf,
+  SURVEY,
+} from '@quorate/tcc-saga/internal';
 import type { Document } from 'mongodb';
 import { contains, literal } from '../expressions.js';
 import type { Access } from './access.js';
@@ -40,7 +47,7 @@ export class MongoSurvey implements SagaSurvey {
 
   async troubled(filter: SurveyFilter, limit: number): Promise<Instance[]> {
     const open = openSince(since(await this.#now(), filter.withinMs));
-    const hasMetError = { $or: [{ $gt: ['$error', null] }, contains('$state', 'rror":'), IS_STUCK] };
+    const hasMetError = { $or: [{ $gt: ['$error', null] }, contains('$state', ERROR_MARK), IS_STUCK] };
     const order = [
       { $project: { createdMs: 1, isStuck: IS_STUCK } },
       { $sort: { isStuck: -1, createdMs: 1, _id: 1 } },

@@ -7,6 +7,7 @@ import { type Instance, instanceOf } from './instance.js';
 import { type Omission, omissionOf } from '../stores/omissions.js';
 import { withListedSteps } from '../stores/pages.js';
 import { type Store, UNSTORABLE } from '../stores/store.js';
+import { ERROR_MARK } from '../stores/state-text.js';
 
 /** Selects instances for a {@link SagaSurvey}. All conditions must hold. */
 export interface SurveyFilter {
@@ -200,7 +201,7 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
     unfinished: (filter, limit, skip) =>
       select(conditionsOf(false, filter), `${created}, id`, limit, skip, omissionOf(filter)),
     troubled(filter, limit) {
-      const met = `error is not null or ${isPostgres ? 'state::text' : 'state'} like '%rror":%' or status = 'stuck'`;
+      const met = `error is not null or ${isPostgres ? 'state::text' : 'state'} like '%${ERROR_MARK}%' or status = 'stuck'`;
       const order = `case when ${SHOWN_STATUS} = 'stuck' then 0 else 1 end, ${created}, id`;
       return select([...conditionsOf(false, filter), [met]], order, limit, 0, omissionOf(filter));
     },

@@ -23,11 +23,6 @@ export interface InstanceGroup {
   readonly nowMs: number;
 }
 
-/** The text by which a store finds a value of `waitsFor` without parsing the record. */
-export function waitMark(waitsFor: 'limit' | 'poll'): string {
-  return `"waitsFor":"${waitsFor}"`;
-}
-
 /** The statuses that are counted apart from the open instances. */
 export const TROUBLES = ['stuck', 'compensated', 'cancelled'] as const;
 

@@ -4,6 +4,7 @@
  */
 import type { Dialect } from '@quorate/sql';
 import type { InstanceRecord } from './begin-row.js';
+import { seedMark } from './state-text.js';
 
 /** One instance, and no other that takes its id. */
 export interface Identity {
@@ -21,7 +22,7 @@ export function identityOf({
   readonly record: InstanceRecord;
 }): Identity {
   const { seed } = record as { readonly seed?: string };
-  return { id, mark: seed === undefined ? '' : `"seed":${JSON.stringify(seed)}` };
+  return { id, mark: seed === undefined ? '' : seedMark(seed) };
 }
 
 /** One claim of one instance. */

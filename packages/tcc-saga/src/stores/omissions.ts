@@ -1,17 +1,11 @@
 /**
  * Leaves the user's values out of a read. An input and a result may each have a megabyte, and most calls use neither.
  *
- * A result has no column. Once it is large, its step has moved to a page, and the state of a completed task has this form:
- *
- * ```text
- * {"seed":"…","task":true,"tries":1  ,"result":{"output":…},"read":0  ,"pages":1,"recent":[]}
- *              kept                              left out                      kept
- * ```
- *
- * The server cuts it as text, because MongoDB cannot parse JSON, and the others refuse some of it, such as a NUL or a deep nesting.
- * A state of another form stays whole. Never store a record that was read without its result.
+ * A result has no column, so the server cuts it out of the state: see `state-text.ts`. Never store a record that was read without
+ * its result.
  */
 import type { Dialect } from '@quorate/sql';
+import { RESULT_MARKS } from './state-text.js';
 
 /**
  * The parts that a store may leave out. An `input` that is left out is undefined. A store of 1.2.0 gives everything.
@@ -20,16 +14,6 @@ import type { Dialect } from '@quorate/sql';
  * - `values`: every input, and large results.
  */
 export type Omission = 'open-input' | 'input' | 'values';
-
-/** The texts by which a server finds a result. Of a user's objects, only the `published` state of a saga can come before it. */
-export const RESULT_MARKS = {
-  result: ',"result":{"output":',
-  published: '"published":{',
-  pages: ',"pages":',
-  end: ',"recent":[]}',
-  /** Enough for `pages`, six digits and `end`. */
-  tailLength: 28,
-} as const;
 
 /** A registered symbol, because the caller may have another copy of this package. */
 const WITHOUT_VALUES = Symbol.for('@quorate/tcc-saga#withoutValues');

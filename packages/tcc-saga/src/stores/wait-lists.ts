@@ -73,11 +73,6 @@ export interface Lines {
   wake(turns: readonly { readonly line: string; readonly count: number }[]): Promise<Front[]>;
 }
 
-/** The end of the state of a task in a line. Both have one length, so a statement can replace either without parsing the state. */
-export function stateEnd(waitsFor: 'limit' | 'woken'): string {
-  return `,"waitsFor":"${waitsFor}"}`;
-}
-
 /** Whether it is this task's turn. */
 export function isWoken({ record }: Pick<DueTask, 'record'>): boolean {
   return 'waitsFor' in record && record.waitsFor === 'woken';

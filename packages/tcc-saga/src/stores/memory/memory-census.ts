@@ -1,10 +1,11 @@
 /** The census of the store in memory. */
 import type { Runtime } from '@quorate/runtime';
 import { REPORT_MS } from '@quorate/runtime/internal';
-import { type Census, waitMark } from '../census.js';
+import { type Census } from '../census.js';
 import type { Row } from './memory-rows.js';
 import { PRIORITIES } from '../queues.js';
 import { shownStatus } from '../store.js';
+import { waitMark } from '../state-text.js';
 
 /** The reports of the coordinators that share some rows. */
 const reportsOf = new WeakMap<object, Map<string, { readonly report: string; readonly untilMs: number }>>();

@@ -61,6 +61,7 @@ import {
   versionColumn,
   yieldsToCancel,
 } from '../store.js';
+import { SPARED_START } from '../state-text.js';
 
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
@@ -218,9 +219,9 @@ export class PostgresStore implements Store {
     owner: string,
     graceMs: number,
   ): Promise<boolean> {
+    const text = fillSlots(sql.reopen, { sparedStart: SPARED_START });
     return (
-      (await this.#db.query(sql.reopen, [held.id, held.fence, owner, graceMs, held.mark ?? ''])).rows.length >
-      0
+      (await this.#db.query(text, [held.id, held.fence, owner, graceMs, held.mark ?? ''])).rows.length > 0
     );
   }
 

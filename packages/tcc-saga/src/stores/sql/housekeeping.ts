@@ -15,6 +15,7 @@ import {
   stateOf,
   type Versioned,
 } from '../store.js';
+import { TIE_MARKS } from '../state-text.js';
 
 const DIALECTS = {
   postgres: {
@@ -72,7 +73,7 @@ export async function oldest(
   limit: number,
 ): Promise<OldInstance[]> {
   const { ended, endedMs, time, before, state } = DIALECTS[db.dialect];
-  const isTied = `version < 0 and (${state} like '%"continuedAs":%' or ${state} like '%"parent":%')`;
+  const isTied = `version < 0 and (${TIE_MARKS.map((mark) => `${state} like '%${mark}%'`).join(' or ')})`;
   const { rows } = await withSchema('tccSagaSchema', () =>
     ask<
       Record<'id' | 'definition', string | Uint8Array> & {

@@ -1,5 +1,6 @@
 import type { Dialect } from '@quorate/sql';
 import { NOW_MS } from '@quorate/sql/internal';
+import { SPARED_START } from '../state-text.js';
 
 type Pieces = Readonly<Record<'now' | 'insert' | 'append' | 'spared' | 'lock', string>>;
 
@@ -9,7 +10,7 @@ export const DIALECTS: Readonly<Record<'mysql' | 'sqlite', Pieces>> = {
     now: NOW_MS.mysql,
     insert: 'insert ignore',
     append: 'concat(mail, ?)',
-    spared: `concat('{"spared":true,', substr(state, 2))`,
+    spared: `concat('${SPARED_START}', substr(state, 2))`,
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
   },
@@ -17,7 +18,7 @@ export const DIALECTS: Readonly<Record<'mysql' | 'sqlite', Pieces>> = {
     now: NOW_MS.sqlite,
     insert: 'insert or ignore',
     append: 'mail || ?',
-    spared: `'{"spared":true,' || substr(state, 2)`,
+    spared: `'${SPARED_START}' || substr(state, 2)`,
     lock: '',
   },
 };

@@ -10,11 +10,12 @@ import {
   unprepared,
   withSchema,
 } from '@quorate/sql/internal';
-import { type Census, type InstanceGroup, waitMark } from '../census.js';
+import { type Census, type InstanceGroup } from '../census.js';
 import { ask, withQueues } from './housekeeping.js';
 import { stateWithoutResult } from '../omissions.js';
 import { PRIORITIES } from '../queues.js';
 import { inBothFormats, UNSTORABLE } from '../store.js';
+import { waitMark } from '../state-text.js';
 
 type Text = string | Uint8Array;
 type Flags = 'stuck' | 'due' | 'held' | 'waits' | 'failed';

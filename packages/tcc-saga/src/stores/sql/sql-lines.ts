@@ -12,7 +12,6 @@ import {
   type Lines,
   MAX_LINES,
   SPARE_HEADS,
-  stateEnd,
 } from '../wait-lists.js';
 import { DIALECTS, tableById } from './portable-dialects.js';
 import { instanceOf, type InstanceRow, marks, seqColumn } from './portable-rows.js';
@@ -22,6 +21,7 @@ import { fillSlots } from './sql-slots.js';
 import { TASK_SQL } from './sql-task-lists.js';
 import { pagedVersion } from '../store.js';
 import { idsOf, inBatches } from '../task-table.js';
+import { stateEnd } from '../state-text.js';
 
 type Connection = SqlConnection<Dialect>;
 type Text = string | Uint8Array;
@@ -305,8 +305,8 @@ function asideChanges(dialect: Dialect): string {
     ${due} = ${leastIn(dialect)}(${started}, ${after(String(ASIDE_MS))}), ${deadline} = ${started}`;
 }
 
-/** The state with another `waitsFor`. It is changed as text, because PostgreSQL's JSON functions refuse \u0000. */
-function stateWith(dialect: Dialect, waitsFor: 'limit' | 'woken'): string {
+/** The state with another `waitsFor`: see `state-text.ts`. */
+export function stateWith(dialect: Dialect, waitsFor: 'limit' | 'woken'): string {
   const end = stateEnd(waitsFor);
   const cut = `case when ${stateHas(dialect, 'limit')} or ${stateHas(dialect, 'woken')} then ${String(end.length)} else 1 end`;
   return {

@@ -1,7 +1,6 @@
 /** Reads tasks from SQL. A page of ended tasks merges a few ranges of the index `saga_instance_history`, and reads no other row. */
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { NOW_MS, rowsWith, textOf, unprepared, withSchema } from '@quorate/sql/internal';
-import { waitMark } from '../census.js';
 import { ask } from './housekeeping.js';
 import { hasLabel } from './labels.js';
 import { type Omission, valueColumns } from '../omissions.js';
@@ -9,6 +8,7 @@ import { instanceOf, type InstanceRow, marks, seqColumn, SHOWN_STATUS, withSeq }
 import { HOOK_PRIORITY } from '../backlog.js';
 import { labelTexts, type StoredInstance } from '../store.js';
 import { END_REASONS, type PlacedTask, type TaskPage, type TaskQuery } from '../task-table.js';
+import { waitMark } from '../state-text.js';
 
 type Connection = SqlConnection<Dialect>;
 type Condition = readonly [text: string, ...values: (string | number)[]];

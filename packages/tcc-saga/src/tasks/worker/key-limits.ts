@@ -4,7 +4,6 @@ import type { HeldDefinitions } from '../../coordinator/host/held-definitions.js
 import { RateLine } from '../../coordinator/host/rate-line.js';
 import type { AnyDefinition } from '../../definition/definition.js';
 import type { FunctionSaga } from '../../function/contract.js';
-import { waitMark } from '../../stores/census.js';
 import { identityOf } from '../../stores/identity.js';
 import { type DueTask, isWoken } from '../../stores/wait-lists.js';
 import { joinPages } from '../../stores/pages.js';
@@ -16,6 +15,7 @@ import { type KeyLineOptions, KeyLines, type Line, lineOf } from './key-lines.js
 import { needsPlace } from '../task-rows.js';
 import type { LimitedTask } from '../core/task-settings.js';
 import { dueMsOf, stepOf, type TaskRecord } from '../core/task-state.js';
+import { waitMark } from '../../stores/state-text.js';
 
 /** The parts of {@link KeyLimits}. */
 interface KeyLimitOptions extends Pick<KeyLineOptions, 'runtime' | 'take' | 'wake'> {
