@@ -1,6 +1,7 @@
 // Pins the checksums of new migrations and writes the schema of each dialect into schema/: `npm run generate:schemas [dialect ...]`.
 // It never changes a checksum that is pinned.
 import { writeFileSync } from 'node:fs';
+import { CLAIM_FILE, claimText } from '../test/stored/claim-text.ts';
 import {
   CHECKSUMS,
   checksumLines,
@@ -29,6 +30,7 @@ if (changed.length > 0) {
 await Promise.all(
   dialects.map(async (dialect) => writeFileSync(schemaFile(dialect), await schemaAfter(dialect, sets))),
 );
+writeFileSync(CLAIM_FILE, await claimText());
 writeFileSync(CHECKSUMS, `${checksumLines(sets).join('\n')}\n`);
 console.log(`Pinned ${unpinned.length} new checksums, and wrote the schema of ${dialects.join(', ')}.`);
 process.exit(0);

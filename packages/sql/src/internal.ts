@@ -32,6 +32,7 @@ export { copyIn } from './drivers/pg-copy.js';
 export { SCAN_SETTINGS, sumRows } from './core/pg-row-sum.js';
 export type { StreamControl } from './core/stream-control.js';
 export { amended, type CopyText, unreadText, withText } from './core/copy-text.js';
+export { fillSlots } from './core/slots.js';
 export { distinctInIndex, forEachKey } from './for-each-key.js';
 export { unprepared, withLiterals } from './unprepared.js';
 export { inPowersOfTwo, upsert, type UpsertTarget } from './upsert.js';

@@ -1,7 +1,6 @@
 /** The statement that inserts instances in PostgreSQL. */
-import { HISTORY_SQL } from '@quorate/sql/internal';
+import { fillSlots, HISTORY_SQL } from '@quorate/sql/internal';
 import { sql } from '../../sql.gen.js';
-import { fillSlots } from '../sql/sql-slots.js';
 
 /** The variants of that statement. */
 export interface BeginTerms {

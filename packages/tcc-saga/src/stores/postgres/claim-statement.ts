@@ -1,8 +1,10 @@
-/** The statements that claim instances in PostgreSQL, and the function that keeps the plan of the usual one. */
-import { HISTORY_SQL, NOW_MS } from '@quorate/sql/internal';
+/**
+ * The statements that claim instances in PostgreSQL, and the function that keeps the plan of the usual one.
+ * `schema/postgres-claims.sql` has their whole texts.
+ */
+import { fillSlots, HISTORY_SQL, NOW_MS } from '@quorate/sql/internal';
 import { sql } from '../../sql.gen.js';
 import { ANY_LEASE, BACKDATED, candidateColumns, unlessExtended } from '../sql/sql-notes.js';
-import { fillSlots } from '../sql/sql-slots.js';
 import { storeFunction } from './store-statement.js';
 
 /** The rows that a claim takes: those in its `lanes`, those `among` a list of ids, or either before priorities are migrated. */

@@ -3,6 +3,7 @@ import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import {
   awaitStandbys,
+  fillSlots,
   hintsOf,
   optionalRoutine,
   ours,
@@ -34,7 +35,6 @@ import { progressTable } from '../sql/progress-table.js';
 import { queueTables, taskConditions } from '../sql/queue-tables.js';
 import { sql } from '../../sql.gen.js';
 import { beginStatement, type BeginTerms } from './begin-statement.js';
-import { fillSlots } from '../sql/sql-slots.js';
 import { afterBlanks } from '../mail-lines.js';
 import {
   type BeginRow,

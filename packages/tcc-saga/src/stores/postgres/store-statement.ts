@@ -1,8 +1,7 @@
 /** The statement that writes the states of sagas in PostgreSQL, and the function that keeps its plan. */
 import { createHash } from 'node:crypto';
-import { HISTORY_SQL } from '@quorate/sql/internal';
+import { fillSlots, HISTORY_SQL } from '@quorate/sql/internal';
 import { sql } from '../../sql.gen.js';
-import { fillSlots } from '../sql/sql-slots.js';
 import type { CheckedRow } from '../store.js';
 
 /** The states come a line each, which spares the driver escaping their quotes. */

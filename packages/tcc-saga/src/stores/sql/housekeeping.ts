@@ -1,7 +1,7 @@
 /** Rare statements on rows that no run holds. They are the same in all databases, up to the names of the columns for times. */
 import { errorCode } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
-import { NOW_MS, textOf, withSchema, unprepared } from '@quorate/sql/internal';
+import { NOW_MS, textOf, unprepared, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { stateWithoutResult } from '../omissions.js';
 import { tableById } from './portable-dialects.js';
 import {
@@ -191,7 +191,5 @@ export function ask<Row>(
   text: string,
   ...values: readonly (string | number | null)[]
 ): Promise<SqlResult<Row>> {
-  let count = 0;
-  const own = connection.dialect === 'postgres' ? text.replaceAll('?', () => `$${String(++count)}`) : text;
-  return connection.query<Row>(own, values);
+  return connection.query<Row>(withPlaceholders(connection.dialect, text), values);
 }

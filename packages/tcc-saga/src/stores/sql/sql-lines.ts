@@ -1,7 +1,7 @@
 /** `Backlog.lines` in SQL. Until the columns are migrated there are no lines, and no task joins one. */
 import { describeError, type Runtime } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { distinctInIndex, textOf, unprepared } from '@quorate/sql/internal';
+import { distinctInIndex, fillSlots, textOf, unprepared } from '@quorate/sql/internal';
 import { sql } from '../../sql.gen.js';
 import { ask, withQueues } from './housekeeping.js';
 import {
@@ -17,7 +17,6 @@ import { DIALECTS, tableById } from './portable-dialects.js';
 import { instanceOf, type InstanceRow, marks, seqColumn } from './portable-rows.js';
 import { PRIORITIES } from '../queues.js';
 import { candidateColumns, candidateOf, type CandidateRow, sqlStarvation } from './sql-notes.js';
-import { fillSlots } from './sql-slots.js';
 import { TASK_SQL } from './sql-task-lists.js';
 import { pagedVersion } from '../store.js';
 import { idsOf, inBatches } from '../task-table.js';

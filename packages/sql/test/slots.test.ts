@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { fillSlots } from '../src/stores/sql/sql-slots.js';
+import { fillSlots } from '../src/core/slots.js';
 
 it('fills each slot with its piece as it is', () => {
   expect(fillSlots(`{a} '{1,2}' {b} {a}`, { a: '$1 $&', b: '{a}' })).toBe(`$1 $& '{1,2}' {a} $1 $&`);
