@@ -34,6 +34,7 @@ import { sagaRaceStores } from './stores/saga-races.js';
 import { sagaStateStores } from './stores/saga-state.js';
 import { deletedTaskStores } from './stores/deleted-tasks.js';
 import { taskChangeStores } from './stores/task-changes.js';
+import { taskDueTimeStores } from './stores/task-due-times.js';
 import { taskLineStores } from './stores/task-lines.js';
 import { taskQueueStores } from './stores/task-queues.js';
 import { taskWaitStores } from './stores/task-waits.js';
@@ -80,6 +81,7 @@ const STORES = [
   taskChangeStores,
   taskWaitStores,
   taskLineStores,
+  taskDueTimeStores,
   leaseNoteStores,
   sagaStores,
   scheduleStores,

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { Site } from '../site.js';
 import { type Database, DATABASES, HOUR_MS, type Store } from '../store.js';
 
-async function open(site: Site, kind: Database, limit: number) {
+export async function openLimitedQueue(site: Site, kind: Database, limit: number) {
   const { createCoordinator, defineTask, taskClient, tccSagaSchema } = await import('@quorate/tcc-saga');
   const ran: string[] = [];
   const task = defineTask('mail', (input: string) => void ran.push(input), {
@@ -22,14 +22,14 @@ export const taskLineStores: Store[] = DATABASES.map((kind) => ({
   since: 8,
   serverTimes: true,
   async write(site) {
-    const { coordinator, tasks } = await open(site, kind, 1);
+    const { coordinator, tasks } = await openLimitedQueue(site, kind, 1);
     await tasks.beginMany(['first', 'second', 'third'].map((id) => ({ id, input: id })));
     await coordinator.drain();
     await tasks.begin({ id: 'urgent', input: 'urgent', priority: 'high' });
     await coordinator.drain();
   },
   async read(site) {
-    const { ran, coordinator, tasks } = await open(site, kind, 4);
+    const { ran, coordinator, tasks } = await openLimitedQueue(site, kind, 4);
     assert.deepEqual(
       (await tasks.list()).map(({ waitsFor }) => waitsFor),
       [undefined, 'limit', 'limit', 'limit'],

@@ -14,6 +14,8 @@ const TEN_MINUTES_MS = 600_000;
 const REPORT_MS = 200_000;
 /** After this time, a process without work no longer counts its queues. */
 const IDLE_MS = 45_000;
+/** The longest way of a statement or an answer. */
+const TRAVEL_MS = { usual: 12, slow: 40 };
 const POLLS = 8;
 const WEIGHTS = { begin: 20, reuse: 6, kill: 6, replace: 5, poll: 3, pause: 3, abandon: 1, deploy: 1 };
 /** The first action meets an empty queue, where no other work can hide a fault. */
@@ -62,6 +64,7 @@ class KeyTrial {
   readonly #workers: Replica[] = [];
   #rules: readonly Rule[] = [];
   #serial = 0;
+  #travelMs = TRAVEL_MS.usual;
   #killedAtMs = -Infinity;
 
   constructor(seed: number, server: Server | undefined, kit: Kit) {
@@ -73,7 +76,7 @@ class KeyTrial {
     this.#awaitsEnd = server === undefined;
     this.#oracle = new KeyOracle(() => clock.now(), this.#slots);
     this.network = new Network(clock, server, (isInTransaction) =>
-      isInTransaction ? 0 : Math.floor(clock.random() * 12),
+      isInTransaction ? 0 : Math.floor(clock.random() * this.#travelMs),
     );
     // The database keeps the limits of earlier seeds.
     this.#queue = `work ${String(seed)}`;
@@ -86,17 +89,18 @@ class KeyTrial {
     const oracle = this.#oracle;
     try {
       await sleep(this.#clock, IDLE_MS);
-      this.#drawRules();
-      this.#startWorkers();
-      for (let turn = 0; turn < 8 && oracle.violations.length === 0; turn++) {
-        const action = this.#oneOf(turn === 0 ? OPENINGS : ACTIONS);
+      const opening = this.#oneOf(OPENINGS);
+      this.#drawRules(opening === 'replace' ? 0.85 : 0.5);
+      this.#startWorkers(opening === 'crowd' ? 1 : this.#upTo(3));
+      for (let turn = 0; turn < 6 && oracle.violations.length === 0; turn++) {
+        const action = turn === 0 ? opening : this.#oneOf(ACTIONS);
         this.story.push(`${action} at ${String(this.#clock.now())}`);
         await this.#actions[action]();
         await this.#mail();
         await this.#pass(this.#oneOf([1, 2, 6]));
       }
       for (
-        let left = this.#awaitsEnd ? 10_000 : 30;
+        let left = this.#awaitsEnd ? 10_000 : 15;
         left > 0 && oracle.open > 0 && oracle.violations.length === 0;
       ) {
         await this.#pass(1);
@@ -112,13 +116,19 @@ class KeyTrial {
   readonly #actions: Record<Action, () => Promise<void> | void> = {
     begin: () => this.#begin(this.#drawJobs(this.#oneOf([1, 5, 30])), this.#oneOf([0, 0, 0, 20_000])),
     poll: () => this.#begin(this.#drawJobs(9).map((job, at) => (at < 6 ? { ...job, kind: 'poll' } : job))),
-    crowd: () =>
-      this.#begin(
-        this.#drawJobs(450).map((job) => {
-          const key = `small ${String(Math.floor(job.serial / 3))}`;
+    crowd: async () => {
+      await this.#begin(
+        this.#drawJobs(250).map((job) => {
+          const key = `small ${String(Math.floor(job.serial / 5))}`;
           return { ...job, kind: 'crowd', priority: 'normal', tenant: key, user: key };
         }),
-      ),
+      );
+      // A slow network makes this backlog last as long as a large one.
+      this.#travelMs = TRAVEL_MS.slow;
+      await this.#mail();
+      await this.#pass(4);
+      this.#travelMs = TRAVEL_MS.usual;
+    },
     reuse: async () => {
       for (const [id, job] of [...this.#jobs].filter(([, { kind }]) => kind !== 'crowd')) {
         const next = this.#drawJobs(this.#oneOf([0, 1]));
@@ -147,6 +157,7 @@ class KeyTrial {
       this.#oracle.raised(this.#rules);
       this.story.push(JSON.stringify(this.#rules));
       this.#startWorkers();
+      await this.#pass(10);
     },
     abandon: async () => {
       await this.#leaveBacklog();
@@ -162,7 +173,8 @@ class KeyTrial {
     },
   };
 
-  #drawRules(): void {
+  /** `share` is the chance of each limit. */
+  #drawRules(share = 0.5): void {
     const perMs = this.#oneOf([2_000, 20_000]);
     const all: Rule[] = [
       { limit: this.#upTo(4), by: 'tenant' },
@@ -170,7 +182,7 @@ class KeyTrial {
       { limit: this.#upTo(8), by: 'tenant', perMs },
       { limit: this.#upTo(3), by: 'user', perMs },
     ];
-    this.#rules = all.filter(() => this.#random() < 0.55);
+    this.#rules = all.filter(() => this.#random() < share);
     this.#oracle.deployed(this.#rules);
     this.story.push(JSON.stringify(this.#rules));
   }

@@ -1,10 +1,12 @@
 // The order of a line and its limits after a take-over, which every store keeps alike.
-import { deferred, RetryAfterError } from '@quorate/runtime';
+import { deferred, RetryAfterError, sleep, systemRuntime } from '@quorate/runtime';
 import { type AnyDefinition, type Coordinator, defineTask, taskClient } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished } from 'vitest';
 
 const SOON = { timeout: 30_000 };
 const HOUR_MS = 3_600_000;
+/** Stores keep whole milliseconds, and a worker only estimates the database's clock. */
+const letTimesDiffer = () => sleep(systemRuntime, 200);
 const names = (prefix: string, length: number) => Array.from({ length }, (_, at) => `${prefix}${String(at)}`);
 
 /** `open` makes a coordinator that is not started. */
@@ -45,9 +47,11 @@ export function testLineOrder(
     await begin(['returns', 'holds', 'early']);
     await worker.start();
     await untilParked(2);
+    await letTimesDiffer();
     gates.returns.resolve();
     await expect.poll(() => ran, SOON).toEqual(['returns', 'holds']);
     await untilParked(2);
+    await letTimesDiffer();
     // These are more rows than a wake reads.
     await begin(names('late', 20));
     await untilParked(22);
@@ -70,6 +74,7 @@ export function testLineOrder(
     const { id } = await tasks.begin({ input: 'delayed', delayMs: HOUR_MS });
     await tasks.beginMany([{ input: 'first' }, { input: 'second' }]);
     await worker.drain();
+    await letTimesDiffer();
     await worker.retry(id);
     await worker.drain();
     for (const limit of [2, 3]) await drainWith(limit);
