@@ -31,6 +31,9 @@ interface Fragment {
   readonly values: readonly (string | number)[];
 }
 
+/** The most rows of a line that MySQL reads whole. */
+const SHORT_LINE = 16;
+
 /** The names from migrations 15 and 16. Until those have run, a line is in the order of its begins. SQLite's error has no code of its own. */
 const LACKS_DUE_TIMES = /aside_due_|saga_instance_line/;
 
@@ -191,6 +194,33 @@ function portableChanges(
       return left.size;
     });
 
+  /** The tasks of each line that is short enough to be read whole. Many small keys thus share one read, and one `forget`. */
+  async function shortLines(turns: readonly { readonly line: string }[]): Promise<(string[] | undefined)[]> {
+    const ranges = turns.map(
+      (
+        _,
+        at,
+      ) => `(select ${String(at)} as turn, id, aside_fence <> fence as has_left, priority, created_ms, seq,
+          ${hasDueTimes ? 'coalesce(aside_due_ms, created_ms)' : 'created_ms'} as due_ms
+        from saga_instance force index (saga_instance_aside) where aside_key = ? and lease_owner is null limit ${String(SHORT_LINE + 1)})`,
+    );
+    const rows = await run<{ turn: unknown; id: Text; has_left: unknown }>(
+      urgent,
+      `${ranges.join(' union all ')} order by priority desc, due_ms, created_ms, seq`,
+      ...turns.map(({ line }) => line),
+    );
+    const spent: string[] = [];
+    const lines = turns.map((_, at) => {
+      const own = rows.filter(({ turn }) => Number(turn) === at);
+      if (own.length > SHORT_LINE) return undefined;
+      const waiting = own.filter((row) => Number(row.has_left) === 0);
+      if (waiting.length === 0) spent.push(...own.map(({ id }) => textOf(id)));
+      return waiting.map(({ id }) => textOf(id));
+    });
+    if (spent.length > 0) await forget(spent);
+    return lines;
+  }
+
   return {
     join: (tasks, owner) =>
       transaction(async (tx) => {
@@ -217,9 +247,10 @@ function portableChanges(
         return idsOf(same);
       }),
     async wake(turns) {
+      const short = dialect === 'mysql' && turns.length > 1 ? await shortLines(turns) : [];
       const firsts: string[][] = [];
-      for (const { line, count } of turns)
-        firsts.push(idsOf(await firstInLine(count, (limit) => entriesOf(line, limit), forget)));
+      for (const [at, { line, count }] of turns.entries())
+        firsts.push(short[at] ?? idsOf(await firstInLine(count, (limit) => entriesOf(line, limit), forget)));
       const woken = await transaction(async (tx) => {
         const rows = await lockRows<{ woken: unknown }>(
           tx,
