@@ -1,6 +1,5 @@
 // A task that has returned from a delay, and stands in the line of its key behind one that began later.
 import assert from 'node:assert/strict';
-import { setTimeout } from 'node:timers/promises';
 import { DATABASES, HOUR_MS, type Store } from '../store.js';
 import { openLimitedQueue } from './task-lines.js';
 
@@ -9,11 +8,12 @@ export const taskDueTimeStores: Store[] = DATABASES.map((kind) => ({
   since: 9,
   serverTimes: true,
   async write(site) {
+    const { sleep, systemRuntime } = await import('@quorate/runtime');
     const { coordinator, tasks } = await openLimitedQueue(site, kind, 1);
     await tasks.begin({ id: 'delayed', input: 'delayed', delayMs: HOUR_MS });
     await tasks.beginMany(['first', 'second'].map((id) => ({ id, input: id })));
     await coordinator.drain();
-    await setTimeout(200);
+    await sleep(systemRuntime, 200);
     await coordinator.retry('delayed');
     await coordinator.drain();
   },

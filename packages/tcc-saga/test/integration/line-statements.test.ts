@@ -19,7 +19,9 @@ const ROWS_READ: Partial<Record<string, string>> = {
 describe.each(Object.entries(stores).filter(([kind]) => kind !== 'memory'))('on %s', (kind, open) => {
   async function site() {
     const store = await open();
-    onTestFinished(async () => void (await store.close()));
+    onTestFinished(async () => {
+      await store.close();
+    });
     const db = store.db as SqlDatabase<Dialect>;
     const ran: number[] = [];
     /** Begins tasks, of which every second one has a due time of its own, and drains. */
