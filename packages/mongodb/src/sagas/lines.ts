@@ -4,6 +4,7 @@ import {
   firstInLine,
   type Front,
   idsOf,
+  inBatches,
   type Lines,
   MAX_LINES,
   pagedVersion,
@@ -19,12 +20,17 @@ import { serverTime } from './task-table.js';
 
 interface Entry extends Readonly<Record<'hasLeft' | 'isWoken', boolean>> {
   readonly id: string;
+  readonly line: string;
   readonly held?: true;
   readonly priority: number;
   readonly dueMs: number;
   readonly createdMs: number;
 }
 
+type Turns = Parameters<Lines['wake']>[0];
+
+/** The documents for each line in the read that several lines share. */
+const SHORT_LINE = 16;
 const IS_IN_LINE = { $eq: ['$asideFence', '$fence'] };
 const LENGTH = { $strLenCP: '$state' };
 const END_LENGTH = stateEnd('limit').length;
@@ -64,11 +70,7 @@ export function lines(access: Access): Lines {
     },
     join: (tasks, owner) =>
       access.skippingLocked(tasks, (session, some) => join(access, session, some, owner)),
-    async wake(turns) {
-      const fronts: Front[] = [];
-      for (const { line, count } of turns) fronts.push(await wake(access, line, count));
-      return fronts;
-    },
+    wake: (turns) => wake(access, turns),
   };
 }
 
@@ -91,13 +93,13 @@ async function join(
     const task = byId.get(id);
     return task?.fence === fence && task.mailCount === mailCount && task.state.includes(mark);
   });
-  for (const line of new Set(same.map((task) => task.line))) {
-    const members = same.filter((task) => task.line === line);
-    await access.updateAll(session, several(idsOf(members)), {
-      asideKey: literal(line),
+  if (same.length > 0) {
+    const at = { $indexOfArray: [literal(idsOf(same)), '$_id'] };
+    await access.updateAll(session, several(idsOf(same)), {
+      asideKey: { $arrayElemAt: [literal(same.map(({ line }) => line)), at] },
       asideFence: '$fence',
       asidePriority: { $ifNull: ['$priority', 0] },
-      asideDueMs: dueTimeOf(members),
+      asideDueMs: dueTimeOf(same),
       state: stateWith('limit'),
       deadlineMs: STARTED_DEADLINE,
       nextRunMs: { $min: [STARTED_DEADLINE, nowPlus(ASIDE_MS)] },
@@ -119,68 +121,114 @@ function dueTimeOf(tasks: readonly ParkRequest[]): Document {
   };
 }
 
-/** The first tasks of a line. In the index, those without a delay come first, so a long line needs a second read for the others. */
-async function entriesOf(access: Access, line: string, limit: number): Promise<Entry[]> {
-  const read = (range: Document): Promise<Entry[]> =>
-    access.read<Entry>(undefined, 'line', [
-      { $match: { asideKey: line, ...range, owner: { $exists: false } } },
-      { $sort: { asidePriority: -1, asideDueMs: 1, createdMs: 1 } },
-      { $limit: limit },
-      {
-        $project: {
-          id: '$_id',
-          held: 1,
-          hasLeft: { $not: [IS_IN_LINE] },
-          isWoken: { $eq: [END, stateEnd('woken')] },
-          priority: { $toDouble: '$asidePriority' },
-          dueMs: { $toDouble: { $max: ['$asideDueMs', '$createdMs'] } },
-          createdMs: { $toDouble: '$createdMs' },
-        },
+/** Reads in the order of the index, where the tasks without a delay come first. */
+function readEntries(access: Access, range: Document, limit: number): Promise<Entry[]> {
+  return access.read<Entry>(undefined, 'line', [
+    { $match: { ...range, owner: { $exists: false } } },
+    { $sort: { asideKey: 1, asidePriority: -1, asideDueMs: 1, createdMs: 1 } },
+    { $limit: limit },
+    {
+      $project: {
+        id: '$_id',
+        line: '$asideKey',
+        held: 1,
+        hasLeft: { $not: [IS_IN_LINE] },
+        isWoken: { $eq: [END, stateEnd('woken')] },
+        priority: { $toDouble: '$asidePriority' },
+        dueMs: { $toDouble: { $max: ['$asideDueMs', '$createdMs'] } },
+        createdMs: { $toDouble: '$createdMs' },
       },
-    ]);
-  const first = await read({});
-  const delayed = first.length < limit ? [] : await read({ asideDueMs: { $gte: 0 } });
+    },
+  ]);
+}
+
+function byPosition(a: Entry, b: Entry): number {
+  return b.priority - a.priority || a.dueMs - b.dueMs || a.createdMs - b.createdMs;
+}
+
+/** The first tasks of a line. A long line needs a second read for those that had a delay. */
+async function entriesOf(access: Access, asideKey: string, limit: number): Promise<Entry[]> {
+  const first = await readEntries(access, { asideKey }, limit);
+  const delayed =
+    first.length < limit ? [] : await readEntries(access, { asideKey, asideDueMs: { $gte: 0 } }, limit);
   return [...new Map([...first, ...delayed].map((entry) => [entry.id, entry])).values()]
-    .sort((a, b) => b.priority - a.priority || a.dueMs - b.dueMs || a.createdMs - b.createdMs)
+    .sort(byPosition)
     .slice(0, limit);
 }
 
-async function wake(access: Access, line: string, count: number): Promise<Front> {
-  const change = (ids: readonly string[], $expr: Document, fields: Document): Promise<readonly string[]> =>
-    access.skippingLocked(ids, async (session, some) => {
-      await access.updateAll(session, { ...several(some), $expr }, fields);
-      return some;
-    });
+/** The first tasks that stand in each line. Short lines share one read, and one write that removes the tasks which have left them. */
+async function firstInLines(access: Access, turns: Turns): Promise<Entry[][]> {
   const gone = {
     asideKey: '$$REMOVE',
     asideFence: '$$REMOVE',
     asidePriority: '$$REMOVE',
     asideDueMs: '$$REMOVE',
   };
-  const entries = await firstInLine(
-    count,
-    (limit) => entriesOf(access, line, limit),
-    async (ids) => (await change(ids, { $not: [IS_IN_LINE] }, gone)).length,
-  );
-  // A woken task that a caller's transaction may hold must not keep the others waiting.
-  const rest = entries.filter(({ held, isWoken }) => !(held === true && isWoken));
-  const heads: string[] = [];
-  let hasWoken = false;
-  while (heads.length < count && rest.length > 0) {
-    const next = rest.splice(0, count - heads.length);
-    const ids = idsOf(next.filter(({ isWoken }) => !isWoken));
-    // Fractions of a millisecond keep them in their order.
-    const dueMs = {
-      $add: [nowPlus(-1), { $divide: [{ $indexOfArray: [literal(ids), '$_id'] }, ids.length] }],
-    };
-    const woken = await change(ids, IS_IN_LINE, {
-      state: stateWith('woken'),
-      nextRunMs: { $min: ['$nextRunMs', dueMs] },
-    });
-    heads.push(...idsOf(next.filter(({ id, isWoken }) => isWoken || woken.includes(id))));
-    hasWoken ||= woken.length > 0;
+  const forget = async (ids: readonly string[]): Promise<number> =>
+    (await change(access, ids, { $not: [IS_IN_LINE] }, gone)).length;
+  const most = turns.length > 1 ? SHORT_LINE * turns.length : 0;
+  const shared =
+    most === 0 ? [] : await readEntries(access, { asideKey: { $in: turns.map(({ line }) => line) } }, most);
+  const firsts: Entry[][] = [];
+  const left: Entry[] = [];
+  for (const { line, count } of turns) {
+    const own = shared.filter((entry) => entry.line === line);
+    const isWhole = shared.length < most || (own.length > 0 && shared.at(-1)?.line !== line);
+    if (isWhole) {
+      firsts.push(own.filter(({ hasLeft }) => !hasLeft).sort(byPosition));
+      left.push(...own.filter(({ hasLeft }) => hasLeft));
+    } else firsts.push(await firstInLine(count, (limit) => entriesOf(access, line, limit), forget));
   }
-  return { waiting: entries.length, first: entries[0]?.id, heads, hasWoken };
+  await forget(idsOf(left));
+  return firsts;
+}
+
+/** All lines share a write. Where a task is locked, a further round takes the next one. */
+async function wake(access: Access, turns: Turns): Promise<Front[]> {
+  const fronts = (await firstInLines(access, turns)).map((entries, at) => ({
+    entries,
+    count: turns[at]?.count ?? 0,
+    // A woken task that a caller's transaction may hold must not keep the others waiting.
+    rest: entries.filter(({ held, isWoken }) => !(held === true && isWoken)),
+    heads: [] as Entry[],
+  }));
+  while (fronts.some(({ heads, count, rest }) => heads.length < count && rest.length > 0)) {
+    const round = fronts.map(({ heads, count, rest }) => ({
+      heads,
+      next: rest.splice(0, count - heads.length),
+    }));
+    const ids = idsOf(round.flatMap(({ next }) => next.filter(({ isWoken }) => !isWoken)));
+    const woken = new Set<string>();
+    for (const some of inBatches(ids)) {
+      // Fractions of a millisecond keep them in their order.
+      const dueMs = {
+        $add: [nowPlus(-1), { $divide: [{ $indexOfArray: [literal(some), '$_id'] }, some.length] }],
+      };
+      const fields = { state: stateWith('woken'), nextRunMs: { $min: ['$nextRunMs', dueMs] } };
+      for (const id of await change(access, some, IS_IN_LINE, fields)) woken.add(id);
+    }
+    for (const { heads, next } of round)
+      heads.push(...next.filter(({ id, isWoken }) => isWoken || woken.has(id)));
+  }
+  return fronts.map(({ entries, heads }) => ({
+    waiting: entries.length,
+    first: entries[0]?.id,
+    heads: idsOf(heads),
+    hasWoken: heads.some(({ isWoken }) => !isWoken),
+  }));
+}
+
+/** Changes those of these tasks that meet the condition, and returns the ids that were not locked. */
+function change(
+  access: Access,
+  ids: readonly string[],
+  $expr: Document,
+  fields: Document,
+): Promise<readonly string[]> {
+  return access.skippingLocked(ids, async (session, some) => {
+    await access.updateAll(session, { ...several(some), $expr }, fields);
+    return some;
+  });
 }
 
 /** The state with another `waitsFor`. */

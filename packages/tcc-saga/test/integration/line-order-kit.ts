@@ -81,6 +81,26 @@ export function testLineOrder(
     expect(ran).toEqual(['first', 'second', 'delayed']);
   });
 
+  it('wakes the first tasks of short and long lines together', async () => {
+    const ran: string[] = [];
+    const taskWith = (limit: number) =>
+      defineTask('many lines', (input: string) => void ran.push(input), {
+        rateLimit: { limit, perMs: HOUR_MS, key: ({ input }) => input.slice(0, 1) },
+      });
+    const inputs = (long: number) => [
+      ...names('a', 2),
+      ...names('b', long),
+      ...names('c', 3),
+      ...names('d', 3),
+    ];
+    const task = taskWith(1);
+    const before = workerWith(task);
+    await taskClient(before, task).beginMany(inputs(80).map((input) => ({ input })));
+    await before.drain();
+    await workerWith(taskWith(3)).drain();
+    expect(ran.toSorted()).toEqual(inputs(3));
+  });
+
   it('gives a key its own limit, and no more, in a line that another worker has left', async () => {
     const ran: string[] = [];
     const taskWith = (limit: number) =>
