@@ -15,8 +15,8 @@ with fronts as materialized (
   from unnest($1::text[], $2::integer[]) with ordinality as u (line, wanted, at),
     lateral (
       select array(
-        select id from saga_instance where aside_key = u.line and aside_fence = fence
-        order by priority desc, created_at limit u.wanted + $3::integer
+        select id from saga_instance where aside_key = u.line and {isInLine}
+        order by priority desc, {order} limit u.wanted + $3::integer
       ) as ids
       offset 0
     ) front
@@ -29,4 +29,5 @@ with fronts as materialized (
   where id = any ((select ids from chosen)::text[]) and not {isWoken}
   returning id
 )
-select waiting, to_json(heads)::text as heads, (heads && array(select id from woken))::integer as has_woken from fronts order by at
+select waiting, ids[1] as first, to_json(heads)::text as heads, (heads && array(select id from woken))::integer as has_woken
+from fronts order by at

@@ -23,18 +23,13 @@ export interface InstanceGroup {
   readonly nowMs: number;
 }
 
-/** The text by which a store finds a value of `waitsFor` without parsing the record. */
-export function waitMark(waitsFor: 'limit' | 'poll'): string {
-  return `"waitsFor":"${waitsFor}"`;
-}
-
 /** The statuses that are counted apart from the open instances. */
 export const TROUBLES = ['stuck', 'compensated', 'cancelled'] as const;
 
 /** Counts instances. No call reads more than `QUEUE_CAP` rows from one range of an index. */
 export interface Census {
   readonly reports: WorkerReports;
-  /** Whether any instance is due or stuck. One statement. */
+  /** Whether any instance is due or stuck, or may be waiting for a limit. One statement. */
   hasWork(): Promise<boolean>;
   /** The instances that have not ended, without those of the status `stuck`. */
   open(): Promise<InstanceGroup[]>;

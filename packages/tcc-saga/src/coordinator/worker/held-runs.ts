@@ -1,7 +1,3 @@
-/**
- * The runs of one worker. It renews all their leases with one request, whose answer also brings their new mail, such as a
- * cancellation. A notification or a poll brings that mail sooner.
- */
 import type { Health, Timer } from '@quorate/runtime';
 import { detached, type Loop, renewalSchedule, startLoop } from '@quorate/runtime/internal';
 import { CoordinatorClosedError } from '../../errors.js';
@@ -10,7 +6,10 @@ import type { Run } from '../run/run.js';
 import { keepPositions } from './interruptions.js';
 import { LockedLeases } from './locked-leases.js';
 
-/** See the top of this file. */
+/**
+ * The runs of one worker. It renews all their leases with one request, whose answer also brings their new mail, such as a
+ * cancellation. A notification or a poll brings that mail sooner.
+ */
 export class HeldRuns {
   readonly #host: RunHost;
   readonly #pollMs: number;
@@ -72,8 +71,8 @@ export class HeldRuns {
   /** Renews the leases after each third of a lease, from now on. */
   startRenewals(): void {
     if (this.#renewals !== undefined) return;
-    const { runtime, leaseMs, failures, pauses, pacer } = this.#host;
-    pauses.expectRenewal(runtime.monotonic() + leaseMs / 3);
+    const { runtime, leaseMs, failures, stalls, pacer } = this.#host;
+    stalls.expectRenewal(runtime.monotonic() + leaseMs / 3);
     const schedule = renewalSchedule(leaseMs);
     this.#renewals = startLoop({
       ...schedule,
@@ -87,9 +86,9 @@ export class HeldRuns {
         const sentAt = runtime.monotonic();
         const dueAt = sentAt + leaseMs / 3;
         // The process may also stand still while a renewal is in flight.
-        pauses.expectRenewal(sentAt + schedule.turnTimeoutMs);
+        stalls.expectRenewal(sentAt + schedule.turnTimeoutMs);
         await pacer.yieldTo(this.#renew(this.#all().filter((run) => run.needsRenewal)));
-        pauses.expectRenewal(Math.max(dueAt, runtime.monotonic()));
+        stalls.expectRenewal(Math.max(dueAt, runtime.monotonic()));
         this.#locked.afterRenewal(sentAt);
         return dueAt - runtime.monotonic();
       },
@@ -100,7 +99,7 @@ export class HeldRuns {
   suspendRenewals(): void {
     void this.#renewals?.stop(Infinity);
     this.#renewals = undefined;
-    this.#host.pauses.expectRenewal(Infinity);
+    this.#host.stalls.expectRenewal(Infinity);
   }
 
   /** Ends the renewals, and waits up to `graceMs` for one in flight. */

@@ -1,9 +1,3 @@
-/**
- * Passes the slot of a completed task straight to the next task of its queue: one statement stores the end and makes the claim.
- *
- * This is a shortcut for a queue with a backlog, while a poll would have nothing to decide. Otherwise the end goes alone, and the free
- * slot wakes the poll. A run keeps its slot until its end is stored, so the statement needs no slot of its own.
- */
 import type { AnyDefinition } from '../../definition/definition.js';
 import { isLimited } from '../../function/define.js';
 import type { CheckedRow, ClaimedInstance, Stored } from '../../stores/store.js';
@@ -31,7 +25,12 @@ interface End {
 
 const STORED: Stored = { mail: undefined };
 
-/** See the top of this file. */
+/**
+ * Passes the slot of a completed task straight to the next task of its queue: one statement stores the end and makes the claim.
+ *
+ * This is a shortcut for a queue with a backlog, while a poll would have nothing to decide. Otherwise the end goes alone, and the free
+ * slot wakes the poll. A run keeps its slot until its end is stored, so the statement needs no slot of its own.
+ */
 export class Refills {
   readonly #host: RefillHost;
   readonly #dispatcher: Dispatcher;
@@ -58,12 +57,12 @@ export class Refills {
   }
 
   #mayRefill(name: string): boolean {
-    const { store, definitions, pauses, isOpen, isPolling } = this.#host;
+    const { store, definitions, stalls, isOpen, isPolling } = this.#host;
     if (store.endAndClaim === undefined || !isOpen() || !isPolling()) return false;
-    pauses.notice();
+    stalls.notice();
     // After a pause of the process, it could claim what it still runs.
     return (
-      pauses.askMs() === 0 && this.#dispatcher.keepsTurn(name) && !definitions.versionsOf(name).some(hasKeys)
+      stalls.askMs() === 0 && this.#dispatcher.keepsTurn(name) && !definitions.versionsOf(name).some(hasKeys)
     );
   }
 

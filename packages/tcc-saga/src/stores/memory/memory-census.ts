@@ -1,10 +1,11 @@
 /** The census of the store in memory. */
 import type { Runtime } from '@quorate/runtime';
 import { REPORT_MS } from '@quorate/runtime/internal';
-import { type Census, waitMark } from '../census.js';
+import { type Census } from '../census.js';
 import type { Row } from './memory-rows.js';
 import { PRIORITIES } from '../queues.js';
 import { shownStatus } from '../store.js';
+import { waitMark } from '../state-text.js';
 
 /** The reports of the coordinators that share some rows. */
 const reportsOf = new WeakMap<object, Map<string, { readonly report: string; readonly untilMs: number }>>();
@@ -15,6 +16,7 @@ export function memoryCensus(rows: ReadonlyMap<string, Row>, runtime: Runtime): 
   reportsOf.set(rows, reports);
   const open = (): Row[] => [...rows.values()].filter(({ endedMs }) => endedMs === undefined);
   const isDue = ({ nextRunMs }: Row): boolean => nextRunMs <= runtime.now();
+  const waitsForLimit = ({ queued, aside, fence }: Row): boolean => queued === true || aside?.fence === fence;
   return {
     reports: {
       write: (owner, report) =>
@@ -28,7 +30,11 @@ export function memoryCensus(rows: ReadonlyMap<string, Row>, runtime: Runtime): 
         ),
     },
     hasWork: () =>
-      Promise.resolve(open().some((row) => isDue(row) || shownStatus(row.status, row.error) === 'stuck')),
+      Promise.resolve(
+        open().some(
+          (row) => isDue(row) || waitsForLimit(row) || shownStatus(row.status, row.error) === 'stuck',
+        ),
+      ),
     open: () =>
       Promise.resolve(
         open()

@@ -1,6 +1,6 @@
 /** `Backlog.lines` in memory. */
 import type { Runtime } from '@quorate/runtime';
-import { ASIDE_MS, isWoken, type Lines } from '../lines.js';
+import { ASIDE_MS, isWoken, type Lines } from '../wait-lists.js';
 import { read, type Row, rowOf } from './memory-rows.js';
 import { PRIORITIES } from '../queues.js';
 
@@ -25,7 +25,7 @@ export function memoryLines(rows: ReadonlyMap<string, Row>, runtime: Runtime): L
     },
     join(tasks, owner) {
       const joined: string[] = [];
-      for (const { id, mark, fence, mailCount, line } of tasks) {
+      for (const { id, mark, fence, mailCount, line, dueMs = 0 } of tasks) {
         const row = rowOf(rows, id, mark);
         if (
           row?.fence !== fence ||
@@ -36,7 +36,7 @@ export function memoryLines(rows: ReadonlyMap<string, Row>, runtime: Runtime): L
           continue;
         if (owner !== undefined) row.attempts--;
         row.owner = undefined;
-        row.aside = { line, fence };
+        row.aside = { line, fence, dueMs: Math.max(row.createdMs, Math.min(dueMs, runtime.now())) };
         row.deadlineMs ??= runtime.now() + row.limitMs;
         setWait(row, 'limit', Math.min(row.deadlineMs, runtime.now() + ASIDE_MS));
         joined.push(id);
@@ -46,13 +46,21 @@ export function memoryLines(rows: ReadonlyMap<string, Row>, runtime: Runtime): L
     wake: (turns) =>
       Promise.resolve(
         turns.map(({ line, count }) => {
-          const heads = [...rows.values()]
+          const all = [...rows.values()]
             .filter((row) => lineOf(row) === line)
-            .sort((a, b) => b.priority - a.priority || a.seq - b.seq)
-            .slice(0, count);
+            .sort(
+              (a, b) =>
+                b.priority - a.priority || Number(a.aside?.dueMs) - Number(b.aside?.dueMs) || a.seq - b.seq,
+            );
+          const heads = all.slice(0, count);
           const aside = heads.filter((row) => !isWoken(read(row)));
           for (const row of aside) setWait(row, 'woken', Math.min(row.nextRunMs, runtime.now()));
-          return { waiting: heads.length, heads: heads.map(({ id }) => id), hasWoken: aside.length > 0 };
+          return {
+            waiting: all.length,
+            first: all[0]?.id,
+            heads: heads.map(({ id }) => id),
+            hasWoken: aside.length > 0,
+          };
         }),
       ),
   };

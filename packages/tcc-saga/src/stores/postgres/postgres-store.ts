@@ -3,6 +3,7 @@ import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import {
   awaitStandbys,
+  fillSlots,
   hintsOf,
   optionalRoutine,
   ours,
@@ -15,7 +16,7 @@ import { sqlBacklog } from '../sql/sql-backlog.js';
 import { extendLocked } from '../sql/sql-notes.js';
 import { storeWithHooks } from '../sql/end-hooks.js';
 import { instanceOf, type InstanceRow, type Numeric, PostgresClaims } from './postgres-claims.js';
-import { PostgresNews } from './postgres-news.js';
+import { PostgresNotifier } from './postgres-notifier.js';
 import { storeAfterWork } from '../sql/step-transaction.js';
 import { STORE, STORE_CALL, STORE_UNLESS_CANCELLED, storeValues } from './store-statement.js';
 import {
@@ -34,7 +35,6 @@ import { progressTable } from '../sql/progress-table.js';
 import { queueTables, taskConditions } from '../sql/queue-tables.js';
 import { sql } from '../../sql.gen.js';
 import { beginStatement, type BeginTerms } from './begin-statement.js';
-import { fillSlots } from '../sql/sql-slots.js';
 import { afterBlanks } from '../mail-lines.js';
 import {
   type BeginRow,
@@ -61,6 +61,7 @@ import {
   versionColumn,
   yieldsToCancel,
 } from '../store.js';
+import { SPARED_START } from '../state-text.js';
 
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
@@ -73,7 +74,7 @@ export class PostgresStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
-  readonly news: PostgresNews | undefined;
+  readonly notifier: PostgresNotifier | undefined;
   readonly progress: ProgressStore;
   readonly backlog: Required<Store>['backlog'];
   readonly queues: Required<Store>['queues'];
@@ -91,8 +92,8 @@ export class PostgresStore implements Store {
     this.progress = progressTable(db);
     // Notifications arrive in real time.
     const listener = options.runtime === systemRuntime ? hintsOf(db)?.listener : undefined;
-    this.news = listener && new PostgresNews(db, options.runtime, listener);
-    this.queues = queueTables(db, () => void this.news?.announce());
+    this.notifier = listener && new PostgresNotifier(db, options.runtime, listener);
+    this.queues = queueTables(db, () => void this.notifier?.announce());
     this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(undefined, rows), BATCHES);
     const atOnce = coalesce(
       (rows: readonly BeginRow[]) =>
@@ -130,7 +131,7 @@ export class PostgresStore implements Store {
       const write = row.unlessCancelled === true ? storeUnlessCancelled : store;
       const stored = await showingCancel(row, write);
       // Coordinators that rest find a longer pause before it ends. The run must end before anybody claims it again.
-      if (row.why === 'retry' && row.delayMs < REST_MS) void this.news?.announce();
+      if (row.why === 'retry' && row.delayMs < REST_MS) void this.notifier?.announce();
       return stored;
     };
     // A missing function would end the transaction of these two.
@@ -218,9 +219,9 @@ export class PostgresStore implements Store {
     owner: string,
     graceMs: number,
   ): Promise<boolean> {
+    const text = fillSlots(sql.reopen, { sparedStart: SPARED_START });
     return (
-      (await this.#db.query(sql.reopen, [held.id, held.fence, owner, graceMs, held.mark ?? ''])).rows.length >
-      0
+      (await this.#db.query(text, [held.id, held.fence, owner, graceMs, held.mark ?? ''])).rows.length > 0
     );
   }
 
@@ -349,7 +350,7 @@ export class PostgresStore implements Store {
   /** Tells other coordinators of a write. An open transaction does not wait for that: it may hold the pool's last connection. */
   async #announced<T>(write: Promise<T>, tx?: SqlConnection<Dialect>): Promise<T> {
     const result = await write;
-    const announced = this.news?.announce();
+    const announced = this.notifier?.announce();
     if (tx === undefined) await announced;
     return result;
   }

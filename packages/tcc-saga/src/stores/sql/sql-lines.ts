@@ -1,22 +1,41 @@
 /** `Backlog.lines` in SQL. Until the columns are migrated there are no lines, and no task joins one. */
-import type { Runtime } from '@quorate/runtime';
+import { describeError, type Runtime } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { distinctInIndex, textOf, unprepared } from '@quorate/sql/internal';
+import { distinctInIndex, fillSlots, textOf, unprepared } from '@quorate/sql/internal';
 import { sql } from '../../sql.gen.js';
 import { ask, withQueues } from './housekeeping.js';
-import { ASIDE_MS, firstInLine, type Front, type Lines, MAX_LINES, SPARE_HEADS, stateEnd } from '../lines.js';
+import {
+  ASIDE_MS,
+  firstInLine,
+  type Front,
+  type ParkRequest,
+  type Lines,
+  MAX_LINES,
+  SPARE_HEADS,
+} from '../wait-lists.js';
 import { DIALECTS, tableById } from './portable-dialects.js';
 import { instanceOf, type InstanceRow, marks, seqColumn } from './portable-rows.js';
 import { PRIORITIES } from '../queues.js';
 import { candidateColumns, candidateOf, type CandidateRow, sqlStarvation } from './sql-notes.js';
-import { fillSlots } from './sql-slots.js';
 import { TASK_SQL } from './sql-task-lists.js';
 import { pagedVersion } from '../store.js';
 import { idsOf, inBatches } from '../task-table.js';
+import { stateEnd } from '../state-text.js';
 
 type Connection = SqlConnection<Dialect>;
 type Text = string | Uint8Array;
 type Changes = Pick<Lines, 'join' | 'wake'>;
+
+interface Fragment {
+  readonly text: string;
+  readonly values: readonly (string | number)[];
+}
+
+/** The most rows of a line that MySQL reads whole. */
+const SHORT_LINE = 16;
+
+/** The names from migrations 15 and 16. Until those have run, a line is in the order of its begins. SQLite's error has no code of its own. */
+const LACKS_DUE_TIMES = /aside_due_|saga_instance_line/;
 
 /** The lines in a database with deadlines. */
 export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
@@ -27,7 +46,17 @@ export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
     dialect,
     query: (text, values) => db.query(text, values, { urgent: true }),
   };
-  const changes = dialect === 'postgres' ? postgresChanges(urgent) : portableChanges(db, urgent, runtime);
+  const changesOf = (hasDueTimes: boolean): Changes =>
+    dialect === 'postgres'
+      ? postgresChanges(urgent, hasDueTimes)
+      : portableChanges(db, urgent, runtime, hasDueTimes);
+  const byDueTime = changesOf(true);
+  const byBegin = changesOf(false);
+  const change = <T>(work: (changes: Changes) => Promise<T>): Promise<T> =>
+    work(byDueTime).catch((error: unknown) => {
+      if (!LACKS_DUE_TIMES.test(describeError(error))) throw error;
+      return work(byBegin);
+    });
   const names =
     dialect === 'mysql'
       ? `select aside_key as name from saga_instance where aside_key > '' group by aside_key limit ${String(MAX_LINES)}`
@@ -59,32 +88,41 @@ export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
         Object.assign(instanceOf(row), { fence: Number(row.fence), characters: row.input?.length ?? 0 }),
       );
     },
-    join: (tasks, owner) => ifMigrated(async () => [...(await changes.join(tasks, owner))]),
-    wake: changes.wake,
+    join: (tasks, owner) =>
+      ifMigrated(async () => [...(await change((changes) => changes.join(tasks, owner)))]),
+    wake: (turns) => change((changes) => changes.wake(turns)),
   };
 }
 
-function postgresChanges(db: Connection): Changes {
-  const join = fillSlots(sql['line-join'], { changes: asideChanges('postgres') });
+function postgresChanges(db: Connection, hasDueTimes: boolean): Changes {
+  const join = fillSlots(sql['line-join'], {
+    dueTime: hasDueTimes ? 'aside_due_at = ((select due_by_id from lines) ->> id)::timestamptz,' : '',
+    changes: asideChanges('postgres'),
+  });
   const wake = fillSlots(sql['line-wake'], {
+    // The predicate and the columns of `saga_instance_line`, or of `saga_instance_aside`.
+    isInLine: hasDueTimes ? 'aside_fence - fence = 0' : 'aside_fence = fence',
+    order: hasDueTimes ? 'greatest(aside_due_at, created_at), created_at' : 'created_at',
     woken: stateWith('postgres', 'woken'),
     isWoken: stateHas('postgres', 'woken'),
   });
   return {
     async join(tasks, owner) {
-      const lists = (['id', 'fence', 'mark', 'mailCount', 'line'] as const).map((field) =>
-        tasks.map((task) => task[field]),
+      const lists = (['id', 'fence', 'mark', 'mailCount', 'line', 'dueMs'] as const).map((field) =>
+        tasks.map((task) => task[field] ?? null),
       );
       return idsOf((await db.query<{ id: string }>(join, [...lists, owner ?? null])).rows);
     },
     async wake(turns) {
-      const { rows } = await db.query<{ waiting: unknown; heads: string; has_woken: unknown }>(wake, [
+      type Row = Record<'waiting' | 'has_woken', unknown> & { first: string | null; heads: string };
+      const { rows } = await db.query<Row>(wake, [
         turns.map(({ line }) => line),
         turns.map(({ count }) => count),
         SPARE_HEADS,
       ]);
       return rows.map((row) => ({
         waiting: Number(row.waiting),
+        first: row.first ?? undefined,
         heads: JSON.parse(row.heads) as string[],
         hasWoken: Number(row.has_woken) === 1,
       }));
@@ -92,7 +130,12 @@ function postgresChanges(db: Connection): Changes {
   };
 }
 
-function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: Runtime): Changes {
+function portableChanges(
+  db: SqlDatabase<Dialect>,
+  urgent: Connection,
+  runtime: Runtime,
+  hasDueTimes: boolean,
+): Changes {
   const starvation = sqlStarvation(db, runtime);
   const dialect = db.dialect === 'mysql' ? 'mysql' : 'sqlite';
   const [table, { lock, now }] = [tableById(db), DIALECTS[dialect]];
@@ -119,31 +162,14 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
     tx: Connection,
     ids: readonly string[],
     changes: string,
-    ...values: string[]
+    ...values: (string | number)[]
   ): Promise<void> {
     for (const some of inBatches(ids))
       await run(tx, `update ${table} set ${changes} where id in (${marks(some)})`, ...values, ...some);
   }
 
-  /** MySQL has no partial indexes, and MariaDB before 10.8 no descending ones. */
   async function entriesOf(line: string, limit: number): Promise<{ id: string; hasLeft: boolean }[]> {
-    const most = `limit ${String(limit)}`;
-    const lanes = PRIORITIES.map(
-      (priority) => `(select id, aside_fence <> fence as has_left, priority, created_ms, seq
-        from saga_instance force index (saga_instance_aside)
-        where aside_key = ? and priority = ${String(priority)} and lease_owner is null order by created_ms, seq ${most})`,
-    );
-    const [text, values] =
-      dialect === 'mysql'
-        ? [
-            `${lanes.join(' union all ')} order by priority desc, created_ms, seq ${most}`,
-            lanes.map(() => line),
-          ]
-        : [
-            `select id, 0 as has_left from saga_instance where aside_key = ? and aside_fence = fence
-             order by priority desc, created_ms, rowid ${most}`,
-            [line],
-          ];
+    const { text, values } = (dialect === 'mysql' ? mysqlFront : sqliteFront)(line, limit, hasDueTimes);
     const rows = await run<{ id: Text; has_left: unknown }>(urgent, text, ...values);
     return rows.map((row) => ({ id: textOf(row.id), hasLeft: Number(row.has_left) === 1 }));
   }
@@ -168,6 +194,33 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
       return left.size;
     });
 
+  /** The tasks of each line that is short enough to be read whole. Many small keys thus share one read, and one `forget`. */
+  async function shortLines(turns: readonly { readonly line: string }[]): Promise<(string[] | undefined)[]> {
+    const ranges = turns.map(
+      (
+        _,
+        at,
+      ) => `(select ${String(at)} as turn, id, aside_fence <> fence as has_left, priority, created_ms, seq,
+          ${hasDueTimes ? 'coalesce(aside_due_ms, created_ms)' : 'created_ms'} as due_ms
+        from saga_instance force index (saga_instance_aside) where aside_key = ? and lease_owner is null limit ${String(SHORT_LINE + 1)})`,
+    );
+    const rows = await run<{ turn: unknown; id: Text; has_left: unknown }>(
+      urgent,
+      `${ranges.join(' union all ')} order by priority desc, due_ms, created_ms, seq`,
+      ...turns.map(({ line }) => line),
+    );
+    const spent: string[] = [];
+    const lines = turns.map((_, at) => {
+      const own = rows.filter(({ turn }) => Number(turn) === at);
+      if (own.length > SHORT_LINE) return undefined;
+      const waiting = own.filter((row) => Number(row.has_left) === 0);
+      if (waiting.length === 0) spent.push(...own.map(({ id }) => textOf(id)));
+      return waiting.map(({ id }) => textOf(id));
+    });
+    if (spent.length > 0) await forget(spent);
+    return lines;
+  }
+
   return {
     join: (tasks, owner) =>
       transaction(async (tx) => {
@@ -187,18 +240,17 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
           );
         });
         for (const line of new Set(same.map((task) => task.line)))
-          await update(
-            tx,
-            idsOf(same.filter((task) => task.line === line)),
-            `aside_key = ?, ${asideChanges(dialect)}`,
-            line,
-          );
+          for (const some of inBatches(same.filter((task) => task.line === line))) {
+            const { text, values } = hasDueTimes ? dueTimeChange(dialect, some) : { text: '', values: [] };
+            await update(tx, idsOf(some), `aside_key = ?, ${text} ${asideChanges(dialect)}`, line, ...values);
+          }
         return idsOf(same);
       }),
     async wake(turns) {
+      const short = dialect === 'mysql' && turns.length > 1 ? await shortLines(turns) : [];
       const firsts: string[][] = [];
-      for (const { line, count } of turns)
-        firsts.push(idsOf(await firstInLine(count, (limit) => entriesOf(line, limit), forget)));
+      for (const [at, { line, count }] of turns.entries())
+        firsts.push(short[at] ?? idsOf(await firstInLine(count, (limit) => entriesOf(line, limit), forget)));
       const woken = await transaction(async (tx) => {
         const rows = await lockRows<{ woken: unknown }>(
           tx,
@@ -209,7 +261,7 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
         const isAside = (id: string): boolean => Number(rows.get(id)?.woken) === 0;
         const fronts = firsts.map((ids, at): Front => {
           const heads = ids.filter((id) => rows.has(id)).slice(0, turns[at]?.count);
-          return { waiting: ids.length, heads, hasWoken: heads.some(isAside) };
+          return { waiting: ids.length, first: ids[0], heads, hasWoken: heads.some(isAside) };
         });
         const changes = `state = ${stateWith(dialect, 'woken')}, next_run_ms = ${leastIn(dialect)}(next_run_ms, ${now})`;
         await update(
@@ -228,6 +280,49 @@ function portableChanges(db: SqlDatabase<Dialect>, urgent: Connection, runtime: 
   };
 }
 
+/**
+ * The query for the first tasks of a line. MySQL has no partial indexes, and MariaDB none on expressions, nor descending ones before
+ * 10.8. So it merges ranges: for each priority, one that begins with the tasks without a delay, and one of the others.
+ */
+function mysqlFront(line: string, limit: number, hasDueTimes: boolean): Fragment {
+  const index = hasDueTimes ? 'saga_instance_line' : 'saga_instance_aside';
+  const times = hasDueTimes ? 'aside_due_ms, created_ms' : 'created_ms';
+  const ranges = PRIORITIES.flatMap((priority) =>
+    (hasDueTimes ? ['', 'and aside_due_ms is not null'] : ['']).map(
+      (
+        range,
+      ) => `(select id, aside_fence <> fence as has_left, priority, coalesce(${times}) as due_ms, created_ms, seq
+        from saga_instance force index (${index})
+        where aside_key = ? and priority = ${String(priority)} ${range} and lease_owner is null
+        order by ${times}, seq limit ${String(limit)})`,
+    ),
+  );
+  return {
+    text: `${ranges.join(' union ')} order by priority desc, due_ms, created_ms, seq limit ${String(limit)}`,
+    values: ranges.map(() => line),
+  };
+}
+
+function sqliteFront(line: string, limit: number, hasDueTimes: boolean): Fragment {
+  return {
+    text: `select id, 0 as has_left from saga_instance where aside_key = ? and aside_fence = fence
+      order by priority desc, ${hasDueTimes ? 'coalesce(aside_due_ms, created_ms),' : ''} created_ms, rowid limit ${String(limit)}`,
+    values: [line],
+  };
+}
+
+/** The assignment of these tasks' due times, with a comma. A task without a delay gets null. */
+function dueTimeChange(dialect: 'mysql' | 'sqlite', tasks: readonly ParkRequest[]): Fragment {
+  const delayed = tasks.flatMap(({ id, dueMs }) => (dueMs === undefined ? [] : [[id, dueMs]]));
+  if (delayed.length === 0) return { text: 'aside_due_ms = null,', values: [] };
+  const given = `case id ${delayed.map(() => 'when ? then ?').join(' ')} end`;
+  const greatest = dialect === 'sqlite' ? 'max' : 'greatest';
+  return {
+    text: `aside_due_ms = ${greatest}(created_ms, ${leastIn(dialect)}(${given}, ${DIALECTS[dialect].now})),`,
+    values: delayed.flat(),
+  };
+}
+
 /** The assignments that set a task aside. MySQL makes them from left to right. */
 function asideChanges(dialect: Dialect): string {
   const { due, now, ms } = TASK_SQL[dialect];
@@ -240,8 +335,8 @@ function asideChanges(dialect: Dialect): string {
     ${due} = ${leastIn(dialect)}(${started}, ${after(String(ASIDE_MS))}), ${deadline} = ${started}`;
 }
 
-/** The state with another `waitsFor`. It is changed as text, because PostgreSQL's JSON functions refuse \u0000. */
-function stateWith(dialect: Dialect, waitsFor: 'limit' | 'woken'): string {
+/** The state with another `waitsFor`: see `state-text.ts`. */
+export function stateWith(dialect: Dialect, waitsFor: 'limit' | 'woken'): string {
   const end = stateEnd(waitsFor);
   const cut = `case when ${stateHas(dialect, 'limit')} or ${stateHas(dialect, 'woken')} then ${String(end.length)} else 1 end`;
   return {

@@ -1,19 +1,11 @@
-/**
- * The limits of tasks that have a key. The key comes from a task's input, so only a worker knows it.
- *
- * A claimed task joins a line in the table if its key is full, or if others already wait there. More of that key may be due behind
- * it. So the worker then sifts the queue: it reads due tasks in growing batches, and sets them aside without claiming them.
- * `key-lines.ts` wakes them.
- */
 import { asError } from '@quorate/runtime';
 import { type Bucket, bucketsOf, type Limit, Permit, type Refusal } from '@quorate/sql/internal';
 import type { HeldDefinitions } from '../../coordinator/host/held-definitions.js';
 import { RateLine } from '../../coordinator/host/rate-line.js';
 import type { AnyDefinition } from '../../definition/definition.js';
 import type { FunctionSaga } from '../../function/contract.js';
-import { waitMark } from '../../stores/census.js';
 import { identityOf } from '../../stores/identity.js';
-import { type DueTask, isWoken } from '../../stores/lines.js';
+import { type DueTask, isWoken } from '../../stores/wait-lists.js';
 import { joinPages } from '../../stores/pages.js';
 import type { AnyStore, ClaimedInstance } from '../../stores/store.js';
 import { idsOf, inBatches } from '../../stores/task-table.js';
@@ -22,7 +14,8 @@ import { type Clearance, UNLIMITED } from './clearance.js';
 import { type KeyLineOptions, KeyLines, type Line, lineOf } from './key-lines.js';
 import { needsPlace } from '../task-rows.js';
 import type { LimitedTask } from '../core/task-settings.js';
-import { stepOf, type TaskRecord } from '../core/task-state.js';
+import { dueMsOf, stepOf, type TaskRecord } from '../core/task-state.js';
+import { waitMark } from '../../stores/state-text.js';
 
 /** The parts of {@link KeyLimits}. */
 interface KeyLimitOptions extends Pick<KeyLineOptions, 'runtime' | 'take' | 'wake'> {
@@ -42,7 +35,18 @@ interface Keyed<Task = DueTask> {
   readonly hasOneKey: boolean;
 }
 
-interface Sift {
+/** The tasks of one claim, on their way through the steps of `grant`. */
+interface Grant {
+  readonly clearances: Map<ClaimedInstance, Clearance>;
+  /** The tasks that lack the permits of some buckets. */
+  readonly asking: (Keyed<ClaimedInstance> & { kept: Permit | undefined; missing: Bucket[] })[];
+  /** The tasks that must wait. One without a `refusal` waits because others are before it. */
+  readonly refused: (Keyed<ClaimedInstance> & { refusal?: Refusal })[];
+  readonly parked: Set<ClaimedInstance>;
+}
+
+/** A pass over the due tasks of a queue, one batch in each poll. */
+interface Scan {
   readonly begunAt: number;
   rows: number;
   /** Whether an earlier batch was mostly set aside. */
@@ -50,21 +54,27 @@ interface Sift {
 }
 
 /** The bounds of a batch. */
-const SIFT = { firstRows: 16, mostRows: 1_000, characters: 4_000_000 };
-/** A sift that has lasted this long also reads the newest tasks, so that these need not wait for its end. */
+const SCAN = { firstRows: 16, mostRows: 1_000, characters: 4_000_000 };
+/** A scan that has lasted this long also reads the newest tasks, so that these need not wait for its end. */
 const BOTH_ENDS_MS = 1_000;
 /** The delay of a task that could not join its line. It doubles with each refusal. */
-const AWAY_MS = { first: 100, most: 60_000 };
+const RETRY_DELAY_MS = { first: 100, most: 60_000 };
 const RETRY_MS = 1_000;
 const NO_ATTEMPT: Clearance = { permits: [], retryMs: RETRY_MS };
 
-/** See the top of this file. */
+/**
+ * The limits of tasks that have a key. The key comes from a task's input, so only a worker knows it.
+ *
+ * A claimed task joins a line in the table if its key is full, or if others already wait there. More of that key may be due behind
+ * it. So the worker then scans the queue: it reads due tasks in growing batches, and sets them aside without claiming them.
+ * `key-lines.ts` wakes them.
+ */
 export class KeyLimits {
-  readonly lines: KeyLines;
+  readonly #lines: KeyLines;
   readonly #options: KeyLimitOptions;
   readonly #rateLine: RateLine;
-  readonly #sifts = new Map<AnyDefinition, Sift>();
-  /** For each queue whose sift continues, the tasks that this poll has read and left. */
+  readonly #scans = new Map<AnyDefinition, Scan>();
+  /** For each queue whose scan continues, the tasks that this poll has read and left. */
   readonly #passed = new Map<string, string[]>();
   #wakeAwaitedAt = -Infinity;
 
@@ -72,9 +82,10 @@ export class KeyLimits {
     const { runtime, store, definitions, limitsOf } = options;
     this.#options = options;
     this.#rateLine = new RateLine(runtime);
-    this.lines = new KeyLines({
+    this.#lines = new KeyLines({
       ...options,
       table: store.backlog?.lines,
+      readBuckets: (ids) => this.#readBuckets(ids),
       queues: () =>
         definitions
           .all()
@@ -88,47 +99,67 @@ export class KeyLimits {
     return this.#options.definitions.all().some((one) => this.#options.limitsOf(one).length > 0);
   }
 
-  /** Whether `tend` has more to do at once. */
+  /** Whether `parkAndWake` has more to do at once. */
   get hasWork(): boolean {
-    return this.#sifts.size > 0 || this.lines.hasWork;
+    return this.#scans.size > 0 || this.#lines.hasWork;
+  }
+
+  /** The number of woken tasks for which this poll keeps a permit. */
+  get keptCount(): number {
+    return this.#lines.expected.length;
+  }
+
+  /** Ends a poll: gives back the permits whose tasks were not claimed, and returns whether there were any. */
+  returnKept(): boolean {
+    return this.#lines.returnKept();
+  }
+
+  /** The time until the limits of a line should be asked again. */
+  waitMs(): number {
+    return this.#lines.waitMs();
+  }
+
+  /** Makes the next poll search the table for lines, and ask the limits of each. */
+  recheckLines(): void {
+    this.#lines.expire();
   }
 
   /** This process has freed a slot of the bucket. */
   freed(bucket: string): void {
     this.#wakeAwaitedAt = -Infinity;
-    this.lines.freed(bucket);
+    this.#lines.freed(bucket);
   }
 
   /** Sets tasks aside and wakes others, before a poll's claims. */
-  async tend(onProgress?: () => void): Promise<void> {
+  async parkAndWake(onProgress?: () => void): Promise<void> {
     this.#passed.clear();
-    await this.lines.search();
-    for (const [definition, sift] of [...this.#sifts]) {
-      this.#sifts.delete(definition);
-      const ids = await this.#sift(definition, sift);
-      if (this.#sifts.has(definition)) this.#passed.set(definition.name, ids);
+    await this.#lines.search();
+    for (const [definition, scan] of [...this.#scans]) {
+      this.#scans.delete(definition);
+      const ids = await this.#parkBatch(definition, scan);
+      if (this.#scans.has(definition)) this.#passed.set(definition.name, ids);
       onProgress?.();
     }
-    await this.lines.wake();
+    await this.#lines.wake();
   }
 
-  /** The tasks to claim first, by id: those that are owed a turn, or once in a poll those behind a backlog that is being sifted. */
+  /** The tasks to claim first, by id: those that are owed a turn, or once in a poll those behind a backlog that is being scanned. */
   takeFirst(name: string): string[] {
     const ids = this.#passed.get(name);
     this.#passed.delete(name);
     return [
       ...(ids ?? []),
-      ...(ids === undefined ? this.lines.owed(name) : this.lines.expected).slice(0, SIFT.mostRows),
+      ...(ids === undefined ? this.#lines.owed(name) : this.#lines.expected).slice(0, SCAN.mostRows),
     ];
   }
 
   /** The time until a task of these definitions that was set aside may get its turn. */
   async nextTurnMs(definitions: readonly AnyDefinition[]): Promise<number> {
-    await this.lines.search();
-    if (this.lines.waitMs() === Infinity) return Infinity;
+    await this.#lines.search();
+    if (this.#lines.waitMs() === Infinity) return Infinity;
     const names = new Set(definitions.map(({ name }) => name));
     for (const name of (await this.#options.store.queues?.paused()) ?? []) names.delete(name);
-    return this.lines.waitMs((queue) => names.has(queue));
+    return this.#lines.waitMs((queue) => names.has(queue));
   }
 
   /** Lets awaited tasks out of their lines, because this worker cannot claim those ahead of them. */
@@ -142,23 +173,32 @@ export class KeyLimits {
 
   /** The clearance of each claimed instance; undefined if it was set aside. Awaited ones may pass their line. Never rejects. */
   async grant(claimed: readonly ClaimedInstance[], areAwaited: boolean): Promise<(Clearance | undefined)[]> {
-    const { definitions, owner, take, report, runtime } = this.#options;
-    const clearances = new Map<ClaimedInstance, Clearance>();
-    const asking: (Keyed<ClaimedInstance> & { kept: Permit | undefined; missing: Bucket[] })[] = [];
-    const refused: (Keyed<ClaimedInstance> & { refusal?: Refusal })[] = [];
+    const grant = this.#sort(claimed, areAwaited);
+    if (grant.asking.length > 0) await this.#askLimits(grant);
+    if (grant.refused.length > 0) await this.#parkRefused(grant);
+    return claimed.map((task) =>
+      grant.parked.has(task) ? undefined : (grant.clearances.get(task) ?? UNLIMITED),
+    );
+  }
+
+  /** Decides what needs no statement: a task may be late, have a permit kept for it, or belong behind others. */
+  #sort(claimed: readonly ClaimedInstance[], areAwaited: boolean): Grant {
+    const { definitions } = this.#options;
+    const grant: Grant = { clearances: new Map(), asking: [], refused: [], parked: new Set() };
+    const { clearances, asking, refused } = grant;
     for (const task of claimed) {
       try {
         const keyed = this.#keyed(task, definitions.of(task));
         if (keyed === undefined) continue;
         const isLate = task.remainingMs <= 0;
-        if (isWoken(task)) this.lines.claimed(task.id, keyed.buckets, isLate);
+        if (isWoken(task)) this.#lines.claimed(task.id, keyed.buckets, isLate);
         if (isLate) {
           clearances.set(task, NO_ATTEMPT);
           continue;
         }
-        const kept = this.lines.takeKept(task.id, keyed.buckets);
+        const kept = this.#lines.takeKept(task.id, keyed.buckets);
         const missing = keyed.buckets.filter(({ id }) => kept?.buckets.some((one) => one.id === id) !== true);
-        if (kept === undefined && !areAwaited && mayJoin(keyed) && this.#isBehindOthers(keyed))
+        if (kept === undefined && !areAwaited && mayPark(keyed) && this.#isBehindOthers(keyed))
           refused.push(keyed);
         else if (kept !== undefined && missing.length === 0) clearances.set(task, { permits: [kept] });
         else asking.push({ ...keyed, kept, missing });
@@ -166,7 +206,11 @@ export class KeyLimits {
         clearances.set(task, { permits: [], error: asError(error) });
       }
     }
-    const answers = asking.length === 0 ? [] : await take(asking.map(({ missing }) => missing));
+    return grant;
+  }
+
+  async #askLimits({ clearances, asking, refused }: Grant): Promise<void> {
+    const answers = await this.#options.take(asking.map(({ missing }) => missing));
     for (const [at, { kept, ...keyed }] of asking.entries()) {
       const answer = answers[at];
       if (answer instanceof Permit) clearances.set(keyed.task, { permits: kept ? [kept, answer] : [answer] });
@@ -174,45 +218,49 @@ export class KeyLimits {
       else refused.push({ ...keyed, refusal: answer });
       if (!(answer instanceof Permit)) kept?.cancel();
     }
-    const aside =
-      refused.length === 0 ? undefined : await this.#join(refused.filter(mayJoin), owner).catch(report);
+  }
+
+  /** Parks the refused tasks, and starts a scan of their queues. One that cannot be parked goes back with a delay. */
+  async #parkRefused({ clearances, refused, parked }: Grant): Promise<void> {
+    const { owner, report, runtime } = this.#options;
+    const ids = await this.#park(refused.filter(mayPark), owner).catch(report);
     for (const { task, definition, refusal } of refused) {
-      if (aside?.has(task.id) !== true)
-        clearances.set(task, { permits: [], retryMs: this.#awayMs(task, refusal) });
-      else if (!isWoken(task) && !this.#sifts.has(definition))
-        this.#sifts.set(definition, {
+      if (ids?.has(task.id) !== true) {
+        clearances.set(task, { permits: [], retryMs: this.#retryDelayMs(task, refusal) });
+        continue;
+      }
+      parked.add(task);
+      if (!isWoken(task) && !this.#scans.has(definition))
+        this.#scans.set(definition, {
           begunAt: runtime.monotonic(),
-          rows: SIFT.firstRows,
+          rows: SCAN.firstRows,
           hasBacklog: false,
         });
     }
-    return claimed.map((task) =>
-      aside?.has(task.id) === true ? undefined : (clearances.get(task) ?? UNLIMITED),
-    );
   }
 
-  /** Sets aside one batch of a queue, and returns the ids of its other tasks. The sift continues if those were the smaller part. */
-  async #sift(definition: AnyDefinition, sift: Sift): Promise<string[]> {
+  /** Sets aside one batch of a queue, and returns the ids of its other tasks. The scan continues if those were the smaller part. */
+  async #parkBatch(definition: AnyDefinition, scan: Scan): Promise<string[]> {
     const { runtime, store } = this.#options;
     const table = store.backlog?.lines;
     if (table === undefined) return [];
-    const oldest = await table.due(definition, 'oldest', sift.rows);
-    const isLong = runtime.monotonic() - sift.begunAt >= BOTH_ENDS_MS;
-    const newest = isLong ? await table.due(definition, 'newest', Math.ceil(sift.rows / 4)) : [];
+    const oldest = await table.due(definition, 'oldest', scan.rows);
+    const isLong = runtime.monotonic() - scan.begunAt >= BOTH_ENDS_MS;
+    const newest = isLong ? await table.due(definition, 'newest', Math.ceil(scan.rows / 4)) : [];
     const tasks = [...new Map([...oldest, ...newest].map((task) => [task.id, task])).values()];
-    const behind = this.#thoseToWait(definition, tasks, sift.hasBacklog);
+    const behind = this.#tasksToPark(definition, tasks, scan.hasBacklog);
     // The deadlines of a paused queue must not start.
     if (behind.length === 0 || (await store.queues?.paused())?.includes(definition.name) === true) return [];
-    const aside = await this.#join(behind);
-    sift.hasBacklog = oldest.filter(({ id }) => aside.has(id)).length >= sift.rows / 2;
-    if (sift.hasBacklog) this.#sifts.set(definition, sift);
+    const aside = await this.#park(behind);
+    scan.hasBacklog = oldest.filter(({ id }) => aside.has(id)).length >= scan.rows / 2;
+    if (scan.hasBacklog) this.#scans.set(definition, scan);
     const size = tasks.reduce((sum, { characters }) => sum + characters, 0) / tasks.length;
-    sift.rows = Math.ceil(Math.min(4 * sift.rows, SIFT.mostRows, SIFT.characters / size));
+    scan.rows = Math.ceil(Math.min(4 * scan.rows, SCAN.mostRows, SCAN.characters / size));
     return idsOf(tasks).filter((id) => !aside.has(id));
   }
 
   /** The due tasks whose key is full. In a backlog also those whose key has a line, or so many tasks that it will need one. */
-  #thoseToWait(definition: AnyDefinition, tasks: readonly DueTask[], isBacklog: boolean): Keyed[] {
+  #tasksToPark(definition: AnyDefinition, tasks: readonly DueTask[], isBacklog: boolean): Keyed[] {
     const groups = new Map<string, { line: Line; members: Keyed[] }>();
     for (const task of tasks) {
       try {
@@ -227,29 +275,52 @@ export class KeyLimits {
       }
     }
     return [...groups.values()].flatMap(({ line, members }) => {
-      const needsLine = this.lines.has(line) || line.buckets.some(({ limit }) => members.length > 2 * limit);
-      return (isBacklog ? needsLine : this.lines.isFull(line)) ? members : [];
+      const needsLine = this.#lines.has(line) || line.buckets.some(({ limit }) => members.length > 2 * limit);
+      return (isBacklog ? needsLine : this.#lines.isFull(line)) ? members : [];
     });
   }
 
   /** Returns the ids of those that now stand in their lines. */
-  async #join(
+  async #park(
     tasks: readonly (Keyed & { readonly refusal?: Refusal })[],
     owner?: string,
   ): Promise<Set<string>> {
     const { store, wake } = this.#options;
     const placed = tasks.map((keyed) => ({ task: keyed.task, line: this.#lineOf(keyed, keyed.refusal) }));
-    const joiners = placed.map(({ task, line }) =>
-      Object.assign(identityOf(task), { fence: task.fence, mailCount: task.mailCount, line: line.name }),
+    const requests = placed.map(({ task, line }) =>
+      Object.assign(identityOf(task), {
+        fence: task.fence,
+        mailCount: task.mailCount,
+        line: line.name,
+        dueMs: dueMsOf(joinPages(task.record) as TaskRecord),
+      }),
     );
-    const aside = new Set(joiners.length === 0 ? [] : await store.backlog?.lines?.join(joiners, owner));
-    for (const { task, line } of placed) if (aside.has(task.id)) this.lines.watch(line, owner !== undefined);
+    const aside = new Set(requests.length === 0 ? [] : await store.backlog?.lines?.join(requests, owner));
+    for (const { task, line } of placed) if (aside.has(task.id)) this.#lines.watch(line, owner !== undefined);
     if (aside.size > 0) wake();
     return aside;
   }
 
+  async #readBuckets(ids: readonly string[]): Promise<Map<string, readonly Bucket[]>> {
+    const { store, definitions } = this.#options;
+    const buckets = new Map<string, readonly Bucket[]>();
+    if (ids.length === 0) return buckets;
+    for (const task of await store.find({ ids, limit: ids.length, mailIf: false })) {
+      try {
+        const keyed = this.#keyed(task, definitions.of(task));
+        if (keyed !== undefined) buckets.set(task.id, keyed.buckets);
+      } catch {
+        // Its claim reports the error of the key.
+      }
+    }
+    return buckets;
+  }
+
   /** Undefined if it needs no permit of a key. Throws if a `key` does. */
-  #keyed<Task extends DueTask>(task: Task, definition: AnyDefinition | undefined): Keyed<Task> | undefined {
+  #keyed<Task extends Omit<DueTask, 'fence'>>(
+    task: Task,
+    definition: AnyDefinition | undefined,
+  ): Keyed<Task> | undefined {
     const limits = definition === undefined ? [] : this.#options.limitsOf(definition);
     if (definition === undefined || limits.length === 0 || task.record.reason !== undefined) return undefined;
     const subject = { id: task.id, gid: task.id, input: inputOf(task) };
@@ -264,23 +335,25 @@ export class KeyLimits {
    */
   #lineOf({ definition, buckets, hasOneKey }: Keyed, refusal?: Refusal): Line {
     const others = buckets.filter(
-      (one) => one.id !== refusal?.bucket.id && (hasOneKey || this.lines.waitsFor(one)),
+      (one) => one.id !== refusal?.bucket.id && (hasOneKey || this.#lines.waitsFor(one)),
     );
     return lineOf(definition, refusal === undefined ? others : [refusal.bucket, ...others]);
   }
 
   #isBehindOthers(keyed: Keyed): boolean {
-    return !isWoken(keyed.task) && this.lines.has(this.#lineOf(keyed));
+    return !isWoken(keyed.task) && this.#lines.has(this.#lineOf(keyed));
   }
 
   /** The delay of a refused task that its run has to put back. */
-  #awayMs(task: ClaimedInstance, refusal: Refusal | undefined): number {
+  #retryDelayMs(task: ClaimedInstance, refusal: Refusal | undefined): number {
     const { throttled = 0 } = stepOf(joinPages(task.record) as TaskRecord);
     // That write settles it, so its next claim can join the line.
     if (throttled === 0 && !isSettled(task, 1)) return 0;
     if (refusal === undefined || refusal.bucket.perMs === 0)
       return (
-        (Math.min(AWAY_MS.most, AWAY_MS.first * 2 ** throttled) * (1 + this.#options.runtime.random())) / 2
+        (Math.min(RETRY_DELAY_MS.most, RETRY_DELAY_MS.first * 2 ** throttled) *
+          (1 + this.#options.runtime.random())) /
+        2
       );
     this.#rateLine.prune();
     return this.#rateLine.join(refusal, throttled, task.record.priority);
@@ -288,7 +361,7 @@ export class KeyLimits {
 }
 
 /** Whether the run of a claimed task would do nothing but put it back. */
-function mayJoin(keyed: Keyed<ClaimedInstance>): boolean {
+function mayPark(keyed: Keyed<ClaimedInstance>): boolean {
   return isSettled(keyed.task, 1) && wantsAttempt(keyed);
 }
 

@@ -1,12 +1,6 @@
-/**
- * Wakes the tasks that wait in the table for the limits of their keys: see `stores/lines.ts`.
- *
- * A worker remembers no task, only the names of the lines and when to ask each one's limits again. It wakes as many tasks as it gets
- * permits, and keeps the permits for them until the end of the poll. It finds the lines of other workers in the table.
- */
 import type { Runtime } from '@quorate/runtime';
 import { type Bucket, Permit, type Refusal } from '@quorate/sql/internal';
-import type { Lines } from '../../stores/lines.js';
+import type { Lines } from '../../stores/wait-lists.js';
 import type { Versioned } from '../../stores/store.js';
 
 /** A version of a task, and its limits with a key. */
@@ -19,6 +13,8 @@ export interface Line {
   readonly name: string;
   readonly queue: string;
   readonly buckets: readonly Bucket[];
+  /** Set if it is known only by its name, which does not say to which of several limits a bucket belongs. It then has the lowest. */
+  readonly isAmbiguous?: boolean;
 }
 
 /** The parts of {@link KeyLines}. */
@@ -28,6 +24,8 @@ export interface KeyLineOptions {
   readonly queues: () => readonly KeyedQueue[];
   /** Has no answers if the database could not be asked. */
   readonly take: (requests: readonly (readonly Bucket[])[]) => Promise<readonly (Permit | Refusal)[]>;
+  /** Reads these tasks, and returns the buckets of their keys by id. */
+  readonly readBuckets: (ids: readonly string[]) => Promise<ReadonlyMap<string, readonly Bucket[]>>;
   readonly wake: () => void;
 }
 
@@ -39,7 +37,7 @@ interface Watch {
   hadRoom: boolean;
   /** The tasks that were woken for those permits, and that this worker has not claimed yet. */
   heads: readonly string[];
-  /** Whether a task has given up its turn in the queue for them. They get that turn, since their key is not full. */
+  /** True if a claimed task was parked behind `heads`, which are then claimed first. */
   isOwedTurn: boolean;
 }
 
@@ -67,16 +65,49 @@ function lineNamed(name: string, queues: readonly KeyedQueue[]): Line | undefine
   if (queue === undefined) return undefined;
   const buckets = ids.split(',').flatMap((text): Bucket[] => {
     const [id = '', perMs] = text.split('/');
-    // An id does not say which of several limits it belongs to. The lowest is safe, until `takeKept` learns the right one.
     const limits = queue.limits.filter((one) => String(one.perMs) === perMs).map(({ limit }) => limit);
     return limits.length === 0
       ? []
       : [{ id, perMs: Number(perMs), limit: Math.min(...limits), isKeyed: true }];
   });
-  return buckets.length === 0 ? undefined : { name, queue: queue.name, buckets };
+  const isAmbiguous = buckets.some(({ perMs, limit }) =>
+    queue.limits.some((one) => one.perMs === perMs && one.limit > limit),
+  );
+  return buckets.length === 0 ? undefined : { name, queue: queue.name, buckets, isAmbiguous };
 }
 
-/** See the top of this file. */
+/**
+ * Wakes the tasks that wait in the table for the limits of their keys: see `stores/wait-lists.ts`.
+ *
+ * A worker remembers no task, only the names of the lines and when to ask each one's limits again. It wakes as many tasks as it gets
+ * permits, and keeps the permits for them until the end of the poll. It finds the lines of other workers in the table.
+ *
+ * ```text
+ * a task is parked, or a search finds the line
+ *        ▼
+ *       due ◀──a freed slot, a parked task, or its time── any state
+ *        ├──no permit──▶ full ◀──its heads are claimed──┐
+ *        ├──permits────▶ woken ─────────────────────────┤
+ *        │                 └──a task is parked behind──▶ owed
+ *        └──more permits than tasks──▶ forgotten
+ * ```
+ *
+ * No field has these states, because a line can be due again while its heads wait. They follow from its `Watch`:
+ *
+ * | State | `askAt` | `hadRoom` | `heads` | `isOwedTurn` | The next poll |
+ * | --- | --- | --- | --- | --- | --- |
+ * | due | `AT_ONCE`, or past | | | | asks its limits |
+ * | full | later | false, unless its heads have used the room | none | | leaves it alone |
+ * | woken | later | true | some | false | claims its heads in the order of the queue |
+ * | owed | | true | some | true | claims its heads first, by id |
+ *
+ * Invariants:
+ * - no task starts because it was woken; it needs a permit for each of its own buckets, under a limit no higher than its own;
+ * - a kept permit goes to its task or back to the limiter within the same poll;
+ * - `AT_ONCE` that is set while a request is in flight outlasts the answer, so no freed slot is missed;
+ * - returning a permit does not make its own line due, or the worker would spin;
+ * - forgetting a line loses nothing, because the next search finds it in the table.
+ */
 export class KeyLines {
   readonly #options: KeyLineOptions;
   /** By name, the line that was served last at the end. */
@@ -85,6 +116,7 @@ export class KeyLines {
   /** The permits of woken tasks, by id. */
   readonly #kept = new Map<string, { readonly permit: Permit; readonly watch: Watch }>();
   #searchAt = -Infinity;
+  /** True only inside `#return`, whose cancelled permits call `freed`. */
   #isReturning = false;
 
   constructor(options: KeyLineOptions) {
@@ -150,7 +182,8 @@ export class KeyLines {
       heads: [],
       isOwedTurn: false,
     };
-    [watch.line, watch.askAt] = [line, AT_ONCE];
+    watch.line = line;
+    watch.askAt = AT_ONCE;
     watch.isOwedTurn ||= wasClaimed && watch.heads.length > 0;
     this.#watches.set(line.name, watch);
     for (const { id } of line.buckets)
@@ -197,7 +230,11 @@ export class KeyLines {
     const due = [...this.#watches.values()].filter(({ askAt }) => askAt <= now).slice(0, MOST.lines);
     if (table === undefined || due.length === 0) return;
     for (const watch of due) watch.askAt = now + RECHECK_MS.first;
-    const turns = await this.#ask(due);
+    await this.#readLimits(
+      table,
+      due.filter(({ line }) => line.isAmbiguous === true),
+    );
+    const turns = await this.#ask(due.filter(({ line }) => this.has(line)));
     if (turns.length === 0) return;
     try {
       const fronts = await table.wake(
@@ -238,7 +275,7 @@ export class KeyLines {
       permit.cancel();
       return undefined;
     }
-    watch.line = { ...watch.line, buckets: own };
+    watch.line = { ...watch.line, buckets: own, isAmbiguous: false };
     return permit;
   }
 
@@ -250,6 +287,22 @@ export class KeyLines {
     return permits.length > 0;
   }
 
+  /** Gives ambiguous lines the limits of their first tasks, and forgets the empty ones. */
+  async #readLimits(table: Lines, watches: readonly Watch[]): Promise<void> {
+    if (watches.length === 0) return;
+    const fronts = await table.wake(watches.map(({ line }) => ({ line: line.name, count: 0 })));
+    const byTask = await this.#options.readBuckets(fronts.flatMap(({ first }) => first ?? []));
+    for (const [at, watch] of watches.entries()) {
+      const { waiting, first = '' } = fronts[at] ?? {};
+      if (waiting === 0 && watch.askAt !== AT_ONCE) this.#forget(watch);
+      const own = byTask.get(first);
+      if (own === undefined) continue;
+      // After a deployment, the task may have other keys than its line.
+      const buckets = watch.line.buckets.map((bucket) => own.find(({ id }) => id === bucket.id) ?? bucket);
+      watch.line = { ...watch.line, buckets, isAmbiguous: false };
+    }
+  }
+
   /** Asks the limits of these lines, and returns those that got permits. */
   async #ask(due: readonly Watch[]): Promise<{ watch: Watch; permits: Permit[]; waitMs: number }[]> {
     // The request beyond the limit is refused, and so tells the time to wait.
@@ -259,11 +312,13 @@ export class KeyLines {
     const answers = [...(await this.#options.take(requests.flat()))];
     return due.flatMap((watch, at) => {
       const own = answers.splice(0, requests[at]?.length);
-      const [last, permits] = [own.at(-1), own.filter((answer) => answer instanceof Permit)];
+      const last = own.at(-1);
+      const permits = own.filter((answer) => answer instanceof Permit);
       const waitMs = last === undefined || last instanceof Permit ? RECHECK_MS.first : last.waitMs;
       watch.hadRoom = permits.length > 0;
       if (!watch.hadRoom) {
-        [watch.heads, watch.isOwedTurn] = [[], false];
+        watch.heads = [];
+        watch.isOwedTurn = false;
         this.#askAfter(watch, waitMs);
       }
       // Lines that share a bucket take turns, and so do more lines than fit into one poll.

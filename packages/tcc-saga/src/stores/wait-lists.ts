@@ -1,16 +1,3 @@
-/**
- * The lines in which tasks wait for the limits of their keys.
- *
- * ```text
- * due or claimed ──join──▶ aside ──wake──▶ woken ──a claim──▶ out of the line
- *        ▲                   │
- *        └───────────────────┘ a message, its deadline, or ASIDE_MS
- * ```
- *
- * A task stands in a line for as long as it has the fence with which it joined. So a claim, a replacement or an end takes it out, even
- * one by a process that knows no lines, and waking cannot shorten a later delay. The `waitsFor` of its record is `limit` while it is
- * aside, and `woken` afterwards. A line is ordered by priority, and then by the times of the begins.
- */
 import type { InstanceRecord } from './begin-row.js';
 import type { Identity } from './identity.js';
 
@@ -20,7 +7,7 @@ export const ASIDE_MS = 540_000;
 /** The most lines that a worker finds in the table. */
 export const MAX_LINES = 100_000;
 
-/** A wake reads so many more tasks than it wants, since the first ones may be locked. */
+/** Extra rows to read, in case the first ones are locked. */
 export const SPARE_HEADS = 16;
 
 const FORGOTTEN_AT_ONCE = 1_000;
@@ -37,8 +24,10 @@ export interface DueTask {
 }
 
 /** A task as it was read, and its line. */
-export interface Joiner extends Identity, Pick<DueTask, 'fence' | 'mailCount'> {
+export interface ParkRequest extends Identity, Pick<DueTask, 'fence' | 'mailCount'> {
   readonly line: string;
+  /** The end of its latest delay, if it had one. The store keeps this time between the task's begin and the present. */
+  readonly dueMs?: number | undefined;
 }
 
 /** The front of a line after a wake. */
@@ -47,11 +36,28 @@ export interface Front {
   readonly waiting: number;
   /** The ids of the first tasks, which are now due. */
   readonly heads: readonly string[];
-  /** Whether one of them was still aside. */
+  /** The id of the first task, even if none was to be woken. A store of 1.3.0 does not tell. */
+  readonly first?: string | undefined;
+  /** Whether one of the heads was still aside. */
   readonly hasWoken: boolean;
 }
 
-/** See the top of this file. No call waits for a row that is locked. */
+/**
+ * The wait lists, or lines, in which tasks wait for the limits of their keys. To park a task is to set it aside in its line.
+ *
+ * ```text
+ * due or claimed ──join──▶ aside ──wake──▶ woken ──a claim──▶ out of the line
+ *        ▲                   │
+ *        └───────────────────┘ a message, its deadline, or ASIDE_MS
+ * ```
+ *
+ * A task stands in a line for as long as it has the fence with which it joined. So a claim, a replacement or an end takes it out, even
+ * one by a process that knows no lines, and waking cannot shorten a later delay. The `waitsFor` of its record is `limit` while it is
+ * aside, and `woken` afterwards. A line is ordered by priority, and then by the time at which each task became due: its begin, or the end
+ * of its latest delay.
+ *
+ * No call waits for a row that is locked.
+ */
 export interface Lines {
   /** The lines that have tasks, and perhaps some that had. */
   names(): Promise<string[]>;
@@ -62,14 +68,9 @@ export interface Lines {
     limit: number,
   ): Promise<(DueTask & { readonly characters: number })[]>;
   /** Sets aside those that have not changed, starts their deadlines, and returns their ids. With an `owner`, it undoes that one's claims. */
-  join(tasks: readonly Joiner[], owner?: string): Promise<readonly string[]>;
+  join(tasks: readonly ParkRequest[], owner?: string): Promise<readonly string[]>;
   /** Makes sure that the first `count` tasks of each line are woken. */
   wake(turns: readonly { readonly line: string; readonly count: number }[]): Promise<Front[]>;
-}
-
-/** The end of the state of a task in a line. Both have one length, so a statement can replace either without parsing the state. */
-export function stateEnd(waitsFor: 'limit' | 'woken'): string {
-  return `,"waitsFor":"${waitsFor}"}`;
 }
 
 /** Whether it is this task's turn. */

@@ -1,8 +1,3 @@
-/**
- * Notices that this process stood still, as when a step blocks the event loop. Its leases may have run out although the database
- * works and nobody has taken them. A run then does not give up at once: it begins no step, and one renewal asks whether its fence
- * still holds. If it does, the steps in flight go on, and their results count.
- */
 import type { Runtime } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { TccSagaError } from '../../errors.js';
@@ -10,8 +5,12 @@ import { TccSagaError } from '../../errors.js';
 /** The time for that renewal, which may need a new connection. */
 const ASK_MS = 2_000;
 
-/** See the top of this file. */
-export class Pauses {
+/**
+ * Notices that this process stood still, as when a step blocks the event loop. Its leases may have run out although the database
+ * works and nobody has taken them. A run then does not give up at once: it begins no step, and one renewal asks whether its fence
+ * still holds. If it does, the steps in flight go on, and their results count.
+ */
+export class Stalls {
   readonly #runtime: Runtime;
   readonly #leaseMs: number;
   #renewalAt = Infinity;
@@ -28,12 +27,12 @@ export class Pauses {
     this.#renewalAt = atMs;
   }
 
-  /** Notes a pause if the renewal is overdue. The time to ask the database begins then. */
+  /** Notes a stall if the renewal is overdue. The time to ask the database begins then. */
   notice(): void {
     if (this.#isOverdue()) this.expectRenewal(Infinity);
   }
 
-  /** The time that is left to ask the database after the last pause that was noticed, or 0. */
+  /** The time that is left to ask the database after the last stall that was noticed, or 0. */
   askMs(): number {
     return Math.max(0, this.#noticedAt + ASK_MS - this.#runtime.monotonic());
   }
@@ -43,8 +42,8 @@ export class Pauses {
   }
 }
 
-/** The error of a saga whose lease was lost in a pause, while a step ran. */
-export function lostInPause(definition: string, leaseMs: number, task?: string): TccSagaError {
+/** The error of a saga whose lease was lost in a stall, while a step ran. */
+export function lostInStall(definition: string, leaseMs: number, task?: string): TccSagaError {
   const [subject, work] =
     task === undefined ? [`a saga of ${describeValue(definition)}`, 'step'] : [task, 'function'];
   return new TccSagaError(
