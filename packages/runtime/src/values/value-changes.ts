@@ -69,9 +69,13 @@ const SPELLINGS: Readonly<Record<string, string>> = {
   Uint8Array: "use Buffer.from(bytes).toString('base64')",
 };
 
+/** `postgres` 4 returns rows in an array with these getters. They describe the statement, and the rows are kept whole. */
+const RESULT_GETTERS = ['count', 'command', 'columns', 'statement'];
+
 /** Says how an instance differs from its own enumerable fields, and what to write instead. */
 function lossOf(value: object, { builtIn, getters, isTagged, isCollection }: ClassFacts): string | undefined {
   if (builtIn !== undefined) return `whose content is not kept; ${String(SPELLINGS[builtIn])}`;
+  if (Array.isArray(value) && RESULT_GETTERS.every((name) => getters.includes(name))) return undefined;
   const getter = getters.find((name) => !Object.prototype.propertyIsEnumerable.call(value, name));
   if (getter !== undefined && bsonTypeOf(value) === undefined)
     return `whose getters are not kept; use plain data with the fields that you need, such as { ${getter}: value.${getter} }`;
