@@ -16,8 +16,14 @@ const MAX_LIFTS = 16;
 /** The name of every log file begins with the timeline. The control file has it only after a checkpoint. Null on a standby. */
 const PRESENT = `('x' || left(pg_walfile_name(case when not pg_is_in_recovery() then '0/1'::pg_lsn end), 8))::bit(32)::bigint`;
 const COMPARING = `with timeline as (select ${PRESENT} as present, (select fence from quorate_lock where key = '') as recorded)`;
+/**
+ * Only one session inserts the row. Others would wait for its transaction, which stays open in a test that is rolled back.
+ * The number spells `QLTL`.
+ */
+const MAY_RECORD = `pg_try_advisory_xact_lock(1363956812, 'quorate_lock'::regclass::oid::integer)`;
 const RECORDING = `${COMPARING}, sighting as (insert into quorate_lock (key, fence, state)
-  select '', present, '' from timeline where recorded is null and present is not null on conflict do nothing)`;
+  select '', present, '' from timeline where case when recorded is null and present is not null then ${MAY_RECORD} end
+  on conflict do nothing)`;
 const UNKNOWN = 'with timeline as (select null::bigint as present, null::bigint as recorded)';
 
 /** A missing right, a missing function, and the ways in which a hosted server declines one. */

@@ -48,16 +48,18 @@ export interface RowLockOptions {
  * @throws LockTimeoutError where `nowait` found a locked row, or the server's lock timeout ran out; DeadlockError where the
  * server ended this transaction (in a `db.transaction` it is run again). PostgreSQL undoes the transaction with either.
  */
-export async function withRowLock<T, Row extends object = SqlRow>(
+export function withRowLock<T, Row extends object = SqlRow>(
   tx: SqlTransaction,
   table: TableName,
   where: NoInfer<Readonly<Partial<Row>>>,
   options: RowLockOptions,
   work: (rows: readonly Row[]) => T | PromiseLike<T>,
 ): Promise<T> {
-  reportUnknownOptions('withRowLock', options, ['wait', 'mode', 'orderBy', 'limit']);
-  functionOption('work', work);
-  return work(await workIn(tx, (own) => lockRows<Row>(own, table, where, options)));
+  return workIn(tx, async (own) => {
+    reportUnknownOptions('withRowLock', options, ['wait', 'mode', 'orderBy', 'limit']);
+    functionOption('work', work);
+    return work(await lockRows<Row>(own, table, where, options));
+  });
 }
 
 /** Locks rows, and resolves with them. */
