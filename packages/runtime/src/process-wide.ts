@@ -5,7 +5,8 @@
 
 /**
  * The value that the first copy of a module has made under `name`. Copies may be of different releases, so a value that
- * changes its shape needs a new name.
+ * changes its shape needs a new name. That includes the objects in it and the parameters of their methods. If the copies must
+ * keep sharing it, each shape has to work in both directions instead.
  */
 export function processWide<T>(name: string, make: () => T): T {
   return ((globalThis as Record<symbol, unknown>)[Symbol.for(`@quorate/${name}`)] ??= make()) as T;

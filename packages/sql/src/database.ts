@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
 import { Deadlines, processWide, reportUnknownOptions } from '@quorate/runtime/internal';
-import type { Call } from './calls/open-calls.js';
+import { Call } from './calls/open-calls.js';
 import type {
   Dialect,
   ServerDialect,
@@ -70,7 +70,16 @@ function resultOf<Row>(given: StatementResult | readonly StatementResult[]): Sql
   return { rows: rows as Row[], rowCount: rowCount ?? rows.length, command };
 }
 
-const adopted = /* @__PURE__ */ processWide('sql#adopted', () => new WeakMap<object, TransactionBody>());
+/** A body that a copy of 1.2.0 has made. It knows nothing of calls. */
+interface EarlierBody extends SqlConnection<Dialect> {
+  savepoint<T>(name: string, work: () => Promise<T>): Promise<T>;
+}
+
+/** All releases must share this name. Otherwise two copies would give their nested savepoints the same name. */
+const adopted = /* @__PURE__ */ processWide(
+  'sql#adopted',
+  () => new WeakMap<object, TransactionBody | EarlierBody>(),
+);
 
 /** How statements and savepoints run in a transaction that somebody else began. */
 export interface AdoptedClient<Client extends object> {
@@ -103,7 +112,7 @@ export function adoptTransaction<Client extends object>(
 }
 
 /** The adapter of a client whose commit and rollback we can see: see `calls/client-watch.ts`. */
-interface WatchedClient<Client extends object> extends AdoptedClient<Client> {
+export interface WatchedClient<Client extends object> extends AdoptedClient<Client> {
   /** Adds a call to the open calls of the client. */
   enterCall?(call: Call): void;
 }
@@ -113,12 +122,48 @@ export function adoptWatched<Client extends object>(
   client: Client,
   adapter: WatchedClient<Client>,
 ): SqlTransaction {
+  const body = adoptedBody(client, adapter);
+  return handleOf('enter' in body ? body : besideEarlierBody(body, client, adapter));
+}
+
+/** {@link adoptWatched} for a proxy that may stand for another transaction at each use. `identity` names the present one. */
+export function adoptProxy<Client extends object>(
+  proxy: Client,
+  adapter: WatchedClient<Client>,
+  identity: () => object,
+): SqlTransaction {
+  return handleOf(new AdoptedTransaction(proxy, adapter, identity));
+}
+
+/** The one body of a client, by which all its handles find each other's savepoints. */
+export function adoptedBody<Client extends object>(
+  client: Client,
+  adapter: WatchedClient<Client>,
+): TransactionBody | EarlierBody {
   let body = adopted.get(client);
-  if (body === undefined) {
-    body = new AdoptedTransaction(client, adapter);
-    adopted.set(client, body);
-  }
+  if (body === undefined) adopted.set(client, (body = new AdoptedTransaction(client, adapter)));
+  return body;
+}
+
+function handleOf(body: TransactionBody): SqlTransaction {
   return new SavepointTransaction(body) as SqlTransaction<Dialect> as SqlTransaction;
+}
+
+/** A body that watches calls, and shares its savepoints with `earlier`. */
+function besideEarlierBody<Client extends object>(
+  earlier: EarlierBody,
+  client: Client,
+  adapter: WatchedClient<Client>,
+): TransactionBody {
+  if (adapter.nest === undefined) return new AdoptedTransaction(client, adapter, () => earlier);
+  // Only `earlier` knows the innermost client, so everything passes through it. The client names these savepoints.
+  const through: WatchedClient<Client> = {
+    dialect: adapter.dialect,
+    run: (_, text, values) => earlier.query(text, values),
+    nest: (_, work) => earlier.savepoint('quorate', () => work(client)),
+    enterCall: (call) => adapter.enterCall?.(call),
+  };
+  return new AdoptedTransaction(client, through, () => earlier, earlier);
 }
 
 class AdoptedTransaction<Client extends object> implements TransactionBody {
@@ -127,12 +172,16 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
   readonly #adapter: WatchedClient<Client>;
   readonly #connection: SqlConnection<Dialect>;
 
-  constructor(client: Client, adapter: WatchedClient<Client>) {
+  constructor(
+    client: Client,
+    adapter: WatchedClient<Client>,
+    readonly identity?: () => object,
+    connection?: SqlConnection<Dialect>,
+  ) {
     this.#client = client;
     this.#adapter = adapter;
-    this.#connection = sqlConnection(adapter.dialect, (text, values) =>
-      adapter.run(this.#client, text, values),
-    );
+    this.#connection =
+      connection ?? sqlConnection(adapter.dialect, (text, values) => adapter.run(this.#client, text, values));
   }
 
   get dialect(): Dialect {
@@ -151,7 +200,9 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
     return result;
   }
 
-  async savepoint<T>(name: string, work: () => Promise<T>, call: Call): Promise<T> {
+  /** A handle of 1.2.0 passes no `call`. */
+  async savepoint<T>(name: string, work: () => Promise<T>, call = new Call(false)): Promise<T> {
+    call.check();
     if (this.#adapter.nest !== undefined) {
       const outer = this.#client;
       const abandoned = deferred<never>();

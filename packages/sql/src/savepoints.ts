@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { asError, functionOption, type Runtime } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
-import { Call, OpenCalls } from './calls/open-calls.js';
+import { Call, OpenCalls, refusedStatement } from './calls/open-calls.js';
 import type { Dialect, SqlConnection, SqlResult, SqlRow, SqlTransaction } from './contract.js';
 import { rolledBackError, TransactionMisuseError } from './errors.js';
 import { type HandleInternals, INTERNALS } from './handle-internals.js';
@@ -9,6 +9,8 @@ import { type HandleInternals, INTERNALS } from './handle-internals.js';
 /** The statements of an open transaction, ours or the caller's own. */
 export interface TransactionBody extends SqlConnection<Dialect>, Pick<HandleInternals, 'hintAfterCommit'> {
   readonly runtime: Runtime;
+  /** The key of the transaction's savepoints, if that is not this body. */
+  readonly identity?: (() => object) | undefined;
   /** See {@link HandleInternals.enter}. */
   enter(call: Call): boolean;
   /** Runs `work` between a savepoint and its release. When it throws, its effects are undone and the error thrown on. */
@@ -17,19 +19,21 @@ export interface TransactionBody extends SqlConnection<Dialect>, Pick<HandleInte
   undoable?<T>(name: string, work: () => Promise<T>, call: Call): Promise<T>;
 }
 
+/** Copies of all releases share these. One that 1.2.0 has opened lacks the optional members. */
 interface Savepoint {
-  readonly body: TransactionBody;
+  /** The identity of its transaction. */
+  readonly body: object;
   readonly depth: number;
   /** The savepoint that the code which opened this one belongs to, perhaps of another transaction. */
   readonly caller: Savepoint | undefined;
   /** The savepoint around this one. */
-  readonly parent: Savepoint | undefined;
+  readonly parent?: Savepoint | undefined;
   /** The savepoint itself, as a call in its transaction. */
-  readonly call: Call;
+  readonly call?: Call;
   /** The calls that began inside. */
-  readonly calls: OpenCalls;
+  readonly calls?: OpenCalls;
   /** Set when its work has thrown. A later statement would arrive after the rollback, and stay. */
-  hasFailed: boolean;
+  hasFailed?: boolean;
 }
 
 /** The savepoint that the running code belongs to. */
@@ -37,7 +41,7 @@ const current = /* @__PURE__ */ processWide('sql#currentSavepoint', () => new As
 /** The innermost savepoint that is open in each transaction. */
 const innermost = /* @__PURE__ */ processWide(
   'sql#innermostSavepoints',
-  () => new WeakMap<TransactionBody, Savepoint>(),
+  () => new WeakMap<object, Savepoint>(),
 );
 
 /**
@@ -60,15 +64,20 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     return this.#body.dialect;
   }
 
+  get #identity(): object {
+    return this.#body.identity?.() ?? this.#body;
+  }
+
   get [INTERNALS](): HandleInternals {
     return { hintAfterCommit: this.#body.hintAfterCommit, enter: (call) => this.#enter(call) };
   }
 
   query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
     try {
+      if (this.#isRolledBack()) return refusedStatement();
       this.#checkTurn();
       const send = (): Promise<SqlResult<Row>> => this.#body.query<Row>(text, values);
-      return innermost.get(this.#body)?.call.send(send) ?? send();
+      return innermost.get(this.#identity)?.call?.send(send) ?? send();
     } catch (error) {
       return Promise.reject(asError(error));
     }
@@ -96,12 +105,14 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     enclose: (name: string, run: () => Promise<T>, call: Call) => Promise<T>,
   ): Promise<T> {
     functionOption('work', work);
+    if (this.#isRolledBack()) throw rolledBackError();
     this.#checkTurn();
     const body = this.#body;
-    const parent = innermost.get(body);
+    const identity = this.#identity;
+    const parent = innermost.get(identity);
     const [call, calls, depth] = [new Call(false), new OpenCalls(), (parent?.depth ?? 0) + 1];
     const savepoint: Savepoint = {
-      body,
+      body: identity,
       depth,
       caller: current.getStore(),
       parent,
@@ -121,32 +132,36 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
       }
     };
     this.#enter(call);
-    innermost.set(body, savepoint);
+    innermost.set(identity, savepoint);
     try {
       return await enclose(`quorate_${String(depth)}`, run, call);
     } finally {
       call.end();
-      if (parent === undefined) innermost.delete(body);
-      else if (!parent.call.hasEnded) innermost.set(body, parent);
+      if (parent === undefined) innermost.delete(identity);
+      else if (parent.call?.hasEnded !== true) innermost.set(identity, parent);
     }
   }
 
   #enter(call: Call): boolean {
     const inside = this.#enclosing() ?? this.#own;
     for (let savepoint = inside; savepoint !== undefined; savepoint = savepoint.parent)
-      savepoint.calls.add(call);
+      savepoint.calls?.add(call);
     return this.#body.enter(call) || inside !== undefined;
   }
 
-  #checkTurn(): void {
-    const open = innermost.get(this.#body);
+  /** Whether the savepoint that the running code belongs to has been rolled back, or is about to be. */
+  #isRolledBack(): boolean {
+    const open = innermost.get(this.#identity);
     const enclosing = this.#enclosing();
     // The work of a savepoint runs on after a rollback around it.
-    if (enclosing?.call.hasEnded === false) enclosing.call.check();
-    if (open === this.#own || open === enclosing) {
-      if (open !== undefined && (open.hasFailed || open.call.isAbandoned)) throw rolledBackError();
-      return;
-    }
+    if (enclosing?.call?.hasEnded === false && enclosing.call.isAbandoned) return true;
+    if (open !== this.#own && open !== enclosing) return false;
+    return open?.hasFailed === true || open?.call?.isAbandoned === true;
+  }
+
+  #checkTurn(): void {
+    const open = innermost.get(this.#identity);
+    if (open === this.#own || open === this.#enclosing()) return;
     throw new TransactionMisuseError(
       'SAVEPOINT_BUSY',
       open === undefined
@@ -159,7 +174,7 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
   /** The innermost savepoint of this transaction that the running code is inside of. */
   #enclosing(): Savepoint | undefined {
     let savepoint = current.getStore();
-    while (savepoint !== undefined && savepoint.body !== this.#body) savepoint = savepoint.caller;
+    while (savepoint !== undefined && savepoint.body !== this.#identity) savepoint = savepoint.caller;
     return savepoint;
   }
 }

@@ -8,7 +8,8 @@ import { processWide } from '@quorate/runtime/internal';
 import type { ServerDialect } from '../contract.js';
 import { transactionControl } from '../core/transaction-control.js';
 import { TransactionAbortedError } from '../errors.js';
-import { OpenCalls, sendingCall } from './open-calls.js';
+import { type Call, OpenCalls, sendingCall } from './open-calls.js';
+import { isRollingBack } from './pending-rollbacks.js';
 
 type Method = (...parameters: unknown[]) => unknown;
 
@@ -33,7 +34,7 @@ export function intercept(target: object, name: string, interceptor: Interceptor
   Reflect.defineProperty(target, name, { configurable: true, writable: true, ...own, value });
 }
 
-/** The one watch of a connection. */
+/** The one watch of a connection. A copy of 1.3.0 may have made it, so rely on no later member. */
 export function watchOf(connection: object, dialect: ServerDialect): ClientWatch {
   let watch = watches.get(connection);
   if (watch === undefined) watches.set(connection, (watch = new ClientWatch(dialect)));
@@ -43,6 +44,13 @@ export function watchOf(connection: object, dialect: ServerDialect): ClientWatch
 /** The watch of a connection, if it has one. */
 export function findWatch(connection: object): ClientWatch | undefined {
   return watches.get(connection);
+}
+
+/** Ties a call to the transaction on a watched connection, or refuses it if that transaction is being rolled back. */
+export function joinTransaction(connection: object | undefined, call: Call): void {
+  if (connection === undefined) return;
+  if (isRollingBack(connection)) call.abandon();
+  else findWatch(connection)?.calls.add(call);
 }
 
 /** Spares other statements the parser. */
@@ -89,6 +97,8 @@ export class ClientWatch {
     if (!this.note(text)) return send();
     const { promise, resolve, reject } = deferred<unknown>();
     this.hold((error) => {
+      // The client alone would resolve this promise, so a program may have left it without a handler.
+      if (error) promise.catch(() => undefined);
       new Promise((sent) => sent(send(error))).then(error ? () => reject(error) : resolve, reject);
     });
     return promise;

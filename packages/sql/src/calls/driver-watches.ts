@@ -1,32 +1,55 @@
-/** The place at which each driver takes a statement. See `client-watch.ts`. */
+/** The place at which each driver takes a statement. Each function returns the connection that it watches: see `client-watch.ts`. */
 import type { ServerDialect } from '../contract.js';
 import { findWatch, intercept, watchOf } from './client-watch.js';
-import type { OpenCalls } from './open-calls.js';
+import { isRollingBack, notingAnswer, trackRollback } from './pending-rollbacks.js';
+import { realClient } from './real-client.js';
 
 type Callback = (error: unknown, ...results: unknown[]) => void;
 
 /** Watches a client of `pg`, or another object whose `query` looks the same. */
-export function watchQuery(client: object, dialect: ServerDialect): OpenCalls {
+export function watchQuery(given: object, dialect: ServerDialect): object {
+  const client = realClient(given, 'query');
   const watch = watchOf(client, dialect);
   intercept(client, 'query', (proceed, parameters) => {
     watch.keepOrder();
     const [first, last] = [parameters[0], parameters.at(-1)];
     const config = (typeof first === 'string' ? { text: first } : Object(first)) as Record<string, unknown>;
     const text = config['text'] ?? config['sql'];
+    const onAnswer = dialect === 'postgres' ? trackRollback(client, text) : undefined;
     const isSubmittable = 'submit' in config;
-    if (typeof last !== 'function' && !isSubmittable) return watch.pass(text, proceed);
+    const callback = typeof last === 'function' || isSubmittable ? last : config['callback'];
+    const hasCallback = typeof callback === 'function';
+    if (!hasCallback && !isSubmittable) return notingAnswer(() => watch.pass(text, proceed), onAnswer);
+    // A query object may have a callback of its own, so we cannot count on seeing its answer.
+    if (isSubmittable) onAnswer?.();
+    else if (onAnswer)
+      replaceCallback(parameters, function (this: unknown, ...outcome) {
+        onAnswer();
+        (callback as Callback).apply(this, outcome);
+      });
     if (!watch.note(text)) return proceed();
     watch.hold((error) => {
-      if (error && typeof last === 'function') parameters.splice(-1, 1, () => (last as Callback)(error));
+      if (error && hasCallback)
+        replaceCallback(parameters, () => {
+          onAnswer?.();
+          (callback as Callback)(error);
+        });
       proceed();
     });
     return isSubmittable ? first : undefined;
   });
-  return watch.calls;
+  return client;
+}
+
+/** `pg` takes a callback as the last parameter, or in the config, which the user may use again. */
+function replaceCallback(parameters: unknown[], callback: Callback): void {
+  const config = parameters[0] as { readonly text?: unknown };
+  if (typeof parameters.at(-1) === 'function') parameters.splice(-1, 1, callback);
+  else parameters[0] = { ...config, text: config.text, callback };
 }
 
 /** Watches a connection of `mysql2`, with or without promises. All its methods end in `addCommand`. */
-export function watchMysql(client: object): OpenCalls {
+export function watchMysql(client: object): object {
   const connection = Object((client as { readonly connection?: unknown }).connection ?? client) as object;
   if (!('addCommand' in connection)) return watchQuery(client, 'mysql');
   const watch = watchOf(connection, 'mysql');
@@ -42,7 +65,7 @@ export function watchMysql(client: object): OpenCalls {
     });
     return command;
   });
-  return watch.calls;
+  return connection;
 }
 
 /** A statement of `postgres`. Those of one transaction have the same `handler`. */
@@ -59,7 +82,7 @@ interface PostgresQuery {
  * Watches a transaction of `postgres` 3, which shows its `rollback` to nothing but the class of its statements. Version 4 has
  * `rollback()`, and refuses a late statement by itself.
  */
-export function watchPostgres(sql: { unsafe(text: string): unknown }): OpenCalls | undefined {
+export function watchPostgres(sql: { unsafe(text: string): unknown }): object | undefined {
   if ('rollback' in sql) return undefined;
   // An object without the driver's `types` is a wrapper or a test double, which would take the sample for a statement.
   if (!('types' in sql)) return undefined;
@@ -69,8 +92,12 @@ export function watchPostgres(sql: { unsafe(text: string): unknown }): OpenCalls
   intercept(Object.getPrototypeOf(sample) as object, 'handle', (proceed, _, receiver) => {
     const query = receiver as PostgresQuery;
     const watch = findWatch(query.handler);
-    if (watch === undefined || query.executed) return proceed();
+    // The first call of a transaction may begin after the driver's rollback.
+    const matters = watch !== undefined || query.strings[0] === 'rollback' || isRollingBack(query.handler);
+    if (query.executed || !matters) return proceed();
     const text = query.strings.join('value');
+    notingAnswer(() => query, trackRollback(query.handler, text));
+    if (watch === undefined) return proceed();
     // An awaited statement gets here after a microtask. The rollback waits as long, so that it overtakes none.
     if (!watch.note(text)) {
       if (!text.startsWith('rollback') || !query.tagged) return proceed();
@@ -83,5 +110,6 @@ export function watchPostgres(sql: { unsafe(text: string): unknown }): OpenCalls
     });
     return undefined;
   });
-  return watchOf(sample.handler, 'postgres').calls;
+  watchOf(sample.handler, 'postgres');
+  return sample.handler;
 }

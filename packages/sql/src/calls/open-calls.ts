@@ -21,6 +21,13 @@ export function sendingCall(): Call | undefined {
   return sending.call;
 }
 
+/** The answer to a statement that comes after a rollback. The client would have run it, so it may have no handler. */
+export function refusedStatement(): Promise<never> {
+  const refusal = Promise.reject(rolledBackError());
+  refusal.catch(() => undefined);
+  return refusal;
+}
+
 /** One call, from its first line to its result. */
 export class Call {
   #isAbandoned = false;
@@ -51,7 +58,7 @@ export class Call {
 
   /** Hands a statement to the client, unless a rollback came first. */
   send<T>(statement: () => Promise<T>): Promise<T> {
-    if (this.isAbandoned) return Promise.reject(rolledBackError());
+    if (this.isAbandoned) return refusedStatement();
     const caller = sending.call;
     sending.call ??= this;
     try {

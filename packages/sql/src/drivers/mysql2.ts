@@ -1,3 +1,4 @@
+import { types } from 'node:util';
 import type { Socket } from 'node:net';
 import { asError, deferred, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { isBytes, reportUnknownOptions, withDeadline } from '@quorate/runtime/internal';
@@ -20,6 +21,8 @@ import {
   type TransactionOptions,
 } from '@quorate/sql';
 import {
+  adoptedBody,
+  adoptProxy,
   adoptWatched,
   beginStatements,
   borrowConnection,
@@ -32,6 +35,10 @@ import {
   sharedSpare,
   sqlConnection,
   tracedToCaller,
+  joinTransaction,
+  realClient,
+  transactionKey,
+  type WatchedClient,
   watchMysql,
 } from '@quorate/sql/internal';
 import { sharedPoolOf, sparePoolOf } from './mysql2-spare.js';
@@ -122,12 +129,24 @@ export function mysqlTransaction(
       'a connection on which you have begun a transaction, and no pool',
     );
   }
-  const run = runOn(given);
-  return adoptWatched(connection, {
+  const inside = callbacksOf(given);
+  if (!types.isProxy(connection) || inside === undefined) return adoptWatched(connection, adapterOf(given));
+  // An adapter stays with the connection inside, and the proxy may stand for another one in the next request.
+  const real = realClient(connection, 'query');
+  const identity = types.isProxy(real)
+    ? transactionKey(connection, inside)
+    : adoptedBody(real, adapterOf(withPromises(real)));
+  return adoptProxy(connection, adapterOf(given), () => identity);
+}
+
+function adapterOf(connection: MysqlConnection): WatchedClient<object> {
+  const run = runOn(connection);
+  const real = realClient(connection, 'query');
+  return {
     dialect: 'mysql',
     run: (_, text, values) => run(text, values),
-    enterCall: (call) => watchMysql(given).add(call),
-  });
+    enterCall: (call) => joinTransaction(watchMysql(real), call),
+  };
 }
 
 /**
@@ -146,7 +165,7 @@ export function mysqlConnection(
   client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
 ): SqlTransaction {
   const given = withPromises(client);
-  return checkedConnection('mysql', runOn(given), (call) => watchMysql(given).add(call));
+  return checkedConnection('mysql', runOn(given), (call) => joinTransaction(watchMysql(given), call));
 }
 
 function withPromises<Client extends MysqlQueryable>(client: Client | MysqlCallbackClient<Client>): Client {

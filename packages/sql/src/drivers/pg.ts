@@ -22,6 +22,8 @@ import {
   sharedSpare,
   SPARE_CONNECTIONS,
   sqlConnection,
+  joinTransaction,
+  watchOf,
   watchQuery,
 } from '@quorate/sql/internal';
 import { cancelStatementOf } from './pg-cancel.js';
@@ -99,10 +101,12 @@ export function pgTransaction(client: PgClient | PgPoolClient): SqlTransaction {
   if (isPool(client)) throw notBegun(client);
   const { getTransactionStatus } = client as { getTransactionStatus?: () => string | null };
   if (getTransactionStatus?.call(client) === 'I') throw notBegun(client);
+  // The rollback may come before the first call.
+  watchQuery(client, 'postgres');
   return adoptWatched(client, {
     dialect: 'postgres',
     run: (_, text, values) => runOn(client)(text, values),
-    enterCall: (call) => watchQuery(client, 'postgres').add(call),
+    enterCall: (call) => joinTransaction(watchQuery(client, 'postgres'), call),
   });
 }
 
@@ -120,7 +124,10 @@ export function pgPoolOn<Pool extends object = PgPool>(tx: SqlTransaction<Dialec
 /** @deprecated Use `pgTransaction` for a client on which you have begun a transaction, and else `pgDatabase`. */
 export function pgConnection(client: PgQueryable): SqlTransaction {
   checkClient(client);
-  return checkedConnection('postgres', runOn(client), (call) => watchQuery(client, 'postgres').add(call));
+  // A call behind a rollback is not refused here, because it may need no transaction.
+  return checkedConnection('postgres', runOn(client), (call) =>
+    watchOf(watchQuery(client, 'postgres'), 'postgres').calls.add(call),
+  );
 }
 
 function notBegun(client: unknown): InvalidOptionError {

@@ -16,6 +16,7 @@ import {
   ownNames,
   PING_TIMEOUT_MS,
   sqlConnection,
+  joinTransaction,
   watchPostgres,
   withOwnNames,
 } from '@quorate/sql/internal';
@@ -86,7 +87,7 @@ export function postgresTransaction(sql: PostgresTransaction): SqlTransaction {
   return adoptWatched(sql, {
     dialect: 'postgres',
     run: (client, text, values) => runOn(client)(text, values),
-    enterCall: (call) => watchPostgres(sql)?.add(call),
+    enterCall: (call) => joinTransaction(watchPostgres(sql), call),
     nest: async <T>(client: PostgresTransaction, work: (inner: PostgresTransaction) => Promise<T>) =>
       (await client.savepoint(work as never)) as T,
   });

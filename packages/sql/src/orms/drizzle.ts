@@ -4,7 +4,7 @@ import {
   adoptWatched,
   arraysAsText,
   dialectOfSyntax,
-  type OpenCalls,
+  joinTransaction,
   ormDialect,
   watchMysql,
   watchPostgres,
@@ -29,6 +29,8 @@ export function drizzleTransaction(tx: DrizzleTransaction, dialect?: ServerDiale
   if (typeof (tx as Partial<DrizzleTransaction> | undefined)?.rollback !== 'function')
     throw new InvalidOptionError('tx', tx, 'a transaction of Drizzle, as in db.transaction((tx) => ...)');
   const spoken = ormDialect(dialect, dialectOf(tx));
+  // The rollback may come before the first call.
+  if (spoken === 'postgres') watchDriver(tx, spoken);
   return adoptWatched(tx, {
     dialect: spoken,
     async run(client, text, values) {
@@ -36,7 +38,7 @@ export function drizzleTransaction(tx: DrizzleTransaction, dialect?: ServerDiale
       // `then` sends the statement at once. With `await` alone, a rollback could get ahead of it.
       return await client.execute(withParameters(text, spoken, parameters)).then(resultOf);
     },
-    enterCall: (call) => watchDriver(tx, spoken)?.add(call),
+    enterCall: (call) => joinTransaction(watchDriver(tx, spoken), call),
     nest: async <T>(client: DrizzleTransaction, work: (inner: DrizzleTransaction) => Promise<T>) =>
       (await withOwnSavepointNames(client).transaction(work as never)) as T,
   });
@@ -50,7 +52,7 @@ function withOwnSavepointNames(tx: DrizzleTransaction): DrizzleTransaction {
 }
 
 /** Drizzle ends a transaction through the connection of its driver. */
-function watchDriver(tx: DrizzleTransaction, dialect: ServerDialect): OpenCalls | undefined {
+function watchDriver(tx: DrizzleTransaction, dialect: ServerDialect): object | undefined {
   const client = (tx as { readonly session?: { readonly client?: object } }).session?.client;
   if (client === undefined) return undefined;
   if ('unsafe' in client) return watchPostgres(client as never);

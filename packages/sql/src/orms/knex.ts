@@ -1,13 +1,19 @@
+import { types } from 'node:util';
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, RunStatement, ServerDialect, SqlTransaction, StatementResult } from '@quorate/sql';
 import {
+  adoptedBody,
+  adoptProxy,
   adoptWatched,
   arraysAsText,
   intercept,
   LentMysqlClient,
   LentPgClient,
   type OpenCalls,
+  realClient,
   sendingCall,
+  transactionKey,
+  type WatchedClient,
   watchOf,
 } from '@quorate/sql/internal';
 
@@ -31,17 +37,31 @@ export function knexTransaction(trx: KnexTransaction): SqlTransaction {
       'an open transaction of Knex, as in knex.transaction((trx) => ...)',
     );
   const dialect = trx.client.dialect.startsWith('mysql') ? 'mysql' : 'postgres';
+  if (!types.isProxy(trx)) return adoptWatched(trx, adapterOf(trx, dialect));
+  return adoptProxy(trx, adapterOf(trx, dialect), () => {
+    const real = realClient(trx, 'raw');
+    // Knex makes a client for each transaction.
+    return types.isProxy(real)
+      ? transactionKey(trx, trx.client)
+      : adoptedBody(real, adapterOf(real, dialect));
+  });
+}
+
+function adapterOf(trx: KnexTransaction, dialect: ServerDialect): WatchedClient<KnexTransaction> {
   const run = dialect === 'mysql' ? runOnMysql(trx) : runOnPostgres(trx);
-  return adoptWatched(trx, {
+  return {
     dialect,
     run: (_, text, values) => run(text, values),
-    enterCall: (call) => watchKnex(trx, dialect).add(call),
-  });
+    enterCall(call) {
+      // Between transactions a proxy may stand for Knex itself, whose client reports the rollbacks of all requests.
+      if (trx.isTransaction === true) watchKnex(realClient(trx, 'raw'), dialect).add(call);
+    },
+  };
 }
 
 /** Knex refuses a late statement by itself, but its commit would cut a call in half. */
 function watchKnex(trx: KnexTransaction, dialect: ServerDialect): OpenCalls {
-  const watch = watchOf(trx, dialect);
+  const watch = watchOf(transactionKey(trx, trx.client), dialect);
   const ends = trx as KnexTransaction & { rollback(error: Error): unknown };
   intercept(trx, 'rollback', (proceed) => watch.pass('rollback', proceed));
   intercept(trx, 'commit', (proceed) =>

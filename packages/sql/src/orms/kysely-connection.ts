@@ -4,11 +4,25 @@
  */
 import { processWide } from '@quorate/runtime/internal';
 import type { ServerDialect } from '@quorate/sql';
-import { type Call, intercept, sendingCall, watchOf } from '@quorate/sql/internal';
+import {
+  type Call,
+  intercept,
+  joinTransaction,
+  notingAnswer,
+  sendingCall,
+  trackRollback,
+  watchOf,
+} from '@quorate/sql/internal';
 import type { CompiledQuery, DatabaseConnection, QueryResult, Transaction } from 'kysely';
 
 /** For each watched connection, whether its latest transaction was rolled back. */
 const rolledBack = /* @__PURE__ */ processWide('sql#kyselyRollbacks', () => new WeakMap<object, boolean>());
+
+/** Numbers the rollbacks of all watched connections, and has the latest of each. The next `begin` does not erase that. */
+const rollbacks = /* @__PURE__ */ processWide('sql#kyselyRollbackNumbers', () => ({
+  count: 0,
+  latest: new WeakMap<object, number>(),
+}));
 
 /** Numbers the savepoints of all watched connections, and has the latest of each. */
 const savepoints = /* @__PURE__ */ processWide('sql#kyselySavepoints', () => ({
@@ -27,6 +41,7 @@ export class KyselyConnection<Tables> {
   /** The calls that began before that turn. */
   readonly #earlyCalls: Call[] = [];
   #savepointsBeforeCalls = Infinity;
+  #rollbacksBeforeCalls = Infinity;
   #mayHaveMissedRollback = false;
 
   constructor(trx: Transaction<Tables>, dialect: ServerDialect) {
@@ -39,9 +54,12 @@ export class KyselyConnection<Tables> {
   }
 
   add(call: Call): void {
-    if (this.#earlyCalls.length === 0) this.#savepointsBeforeCalls = savepoints.count;
+    if (this.#earlyCalls.length === 0) {
+      this.#savepointsBeforeCalls = savepoints.count;
+      this.#rollbacksBeforeCalls = rollbacks.count;
+    }
     if (this.#connection === undefined) this.#earlyCalls.push(call);
-    else watchOf(this.#connection, this.#dialect).calls.add(call);
+    else joinTransaction(this.#connection, call);
   }
 
   run(text: string, parameters: readonly unknown[]): Result {
@@ -71,18 +89,14 @@ export class KyselyConnection<Tables> {
 
   #watch(connection: DatabaseConnection, hasWaited: boolean): void {
     const watch = watchOf(connection, this.#dialect);
-    intercept(connection, 'executeQuery', (proceed, [query]) => {
-      const { sql } = query as CompiledQuery;
-      if (/^(rollback$|begin|start transaction)/i.test(sql)) rolledBack.set(connection, /^r/i.test(sql));
-      if (/^savepoint /i.test(sql)) savepoints.latest.set(connection, { sql, number: ++savepoints.count });
-      return watch.pass(sql, proceed);
-    });
+    watchStatements(connection, this.#dialect);
     const isRolledBack = rolledBack.get(connection);
     rolledBack.set(connection, isRolledBack ?? false);
     this.#connection = connection;
     this.#mayHaveMissedRollback = hasWaited && isRolledBack === undefined && this.#earlyCalls.length > 0;
+    const wasOvertaken = (rollbacks.latest.get(connection) ?? 0) > this.#rollbacksBeforeCalls;
     for (const call of this.#earlyCalls)
-      if (isRolledBack === true) call.abandon();
+      if (isRolledBack === true || wasOvertaken) call.abandon();
       else this.add(call);
     // The early calls did not begin inside a savepoint that was made while they waited.
     const latest = savepoints.latest.get(connection);
@@ -111,6 +125,25 @@ export class KyselyConnection<Tables> {
       return String(error).includes('rolled back');
     }
   }
+}
+
+function watchStatements(connection: DatabaseConnection, dialect: ServerDialect): void {
+  const watch = watchOf(connection, dialect);
+  const numberRollback = (): void => void rollbacks.latest.set(connection, ++rollbacks.count);
+  intercept(connection, 'executeQuery', (proceed, [query]) => {
+    const { sql } = query as CompiledQuery;
+    if (/^(rollback$|begin|start transaction)/i.test(sql)) rolledBack.set(connection, /^r/i.test(sql));
+    if (/^rollback$/i.test(sql)) numberRollback();
+    if (/^savepoint /i.test(sql)) savepoints.latest.set(connection, { sql, number: ++savepoints.count });
+    const send = (): unknown => watch.pass(sql, proceed);
+    const onAnswer = dialect === 'postgres' ? trackRollback(connection, sql) : undefined;
+    if (onAnswer === undefined) return send();
+    return notingAnswer(send, () => {
+      // Again, for the calls that have begun since it was sent.
+      if (rolledBack.get(connection) === true) numberRollback();
+      onAnswer();
+    });
+  });
 }
 
 /** The same as `CompiledQuery.raw` of Kysely, which may not be installed where another library brings its own. */

@@ -1,6 +1,14 @@
+import { types } from 'node:util';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, ServerDialect, SqlTransaction } from '@quorate/sql';
-import { adoptWatched, arraysAsText, dialectOfSyntax, ormDialect } from '@quorate/sql/internal';
+import {
+  adoptWatched,
+  arraysAsText,
+  dialectOfSyntax,
+  ormDialect,
+  realClient,
+  transactionKey,
+} from '@quorate/sql/internal';
 import type { Transaction } from 'kysely';
 import { KyselyConnection } from './kysely-connection.js';
 
@@ -23,9 +31,12 @@ export function kyselyTransaction<Tables>(trx: Transaction<Tables>, dialect?: Se
   // Plugins rename columns and parse values.
   const plain = trx.withoutPlugins();
   const spoken = ormDialect(dialect, dialectOf(plain));
-  const connection = connections.get(trx) ?? new KyselyConnection(plain, spoken);
-  connections.set(trx, connection);
-  return adoptWatched(trx, {
+  const real = realClient(trx, 'getExecutor');
+  // Kysely makes an executor for each transaction.
+  const key = types.isProxy(real) ? transactionKey(trx, trx.getExecutor()) : real;
+  const connection = connections.get(key) ?? new KyselyConnection(plain, spoken);
+  connections.set(key, connection);
+  return adoptWatched(key, {
     dialect: spoken,
     enterCall: (call) => connection.add(call),
     async run(_, text, values) {

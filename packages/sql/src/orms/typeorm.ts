@@ -4,6 +4,7 @@ import {
   adoptWatched,
   arraysAsText,
   intercept,
+  joinTransaction,
   LentMysqlClient,
   LentPgClient,
   watchOf,
@@ -43,12 +44,15 @@ export function typeormTransaction(manager: TypeormManager): SqlTransaction {
   }
   const mysql = /mysql|mariadb/.test(manager.connection.options.type);
   const dialect = mysql ? 'mysql' : 'postgres';
+  // The rollback may come before the first call.
+  if (!mysql) watchQuery(runner, dialect);
   return adoptWatched(runner, {
     dialect,
     enterCall(call) {
-      watchQuery(runner, dialect).add(call);
-      intercept(runner, 'release', (proceed) => {
-        watchOf(runner, dialect).keepOrder();
+      const watched = watchQuery(runner, dialect);
+      joinTransaction(watched, call);
+      intercept(watched, 'release', (proceed) => {
+        watchOf(watched, dialect).keepOrder();
         return proceed();
       });
     },
