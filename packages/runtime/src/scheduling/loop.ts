@@ -5,7 +5,7 @@
  *               └────throws, or its deadline passes──▶ report ──▶ back off ──▶ turn
  */
 import { detached } from '../context.js';
-import { abortable, sleep } from './abort.js';
+import { abortable, type LinkedSignal, linkSignals, sleep } from './abort.js';
 import { Alarm } from './alarm.js';
 import { type Backoff, backoff, type BackoffOptions, growthOf } from './backoff.js';
 import { settleWithin } from './bounded-waits.js';
@@ -70,6 +70,8 @@ export interface LoopOptions extends Pick<HealthTrackerOptions, 'stalledAfterMs'
 export interface Loop extends HealthSource {
   /** Begins the next turn now, or within `delayMs`. A call during a turn counts for the wait that follows it. */
   wake(delayMs?: number): void;
+  /** Ends the pause after a failure, if the loop is in one. For a caller that has just seen the server answer. */
+  retryNow(): void;
   /**
    * Begins no further turn, and aborts the current one after `drainMs`; with `Infinity`, at its own deadline. Resolves by
    * then, and never rejects.
@@ -92,6 +94,8 @@ class BackgroundLoop implements Loop {
   readonly #finished: Promise<void>;
   /** Turns share one controller until it aborts: most turns are short, and a new one costs microseconds. */
   #abandon = new AbortController();
+  /** Ends the latest pause after a failure. */
+  #retry: LinkedSignal | undefined;
 
   constructor(options: LoopOptions) {
     const { runtime } = options;
@@ -113,6 +117,10 @@ class BackgroundLoop implements Loop {
     else this.#alarm.ring();
   }
 
+  retryNow(): void {
+    this.#retry?.abort(undefined);
+  }
+
   health(): Health {
     return this.#health.health();
   }
@@ -129,8 +137,7 @@ class BackgroundLoop implements Loop {
   }
 
   async #run(): Promise<void> {
-    const { runtime, what, report, keepAlive, firstDelayMs = 0 } = this.#options;
-    const { signal } = this.#stopping;
+    const { what, report, firstDelayMs = 0 } = this.#options;
     // The first turn begins after the caller has the loop.
     await (firstDelayMs > 0 ? this.#alarm.wait(firstDelayMs) : Promise.resolve());
     while (!this.#isStopping()) {
@@ -144,11 +151,18 @@ class BackgroundLoop implements Loop {
         if (this.#isStopping()) break;
         this.#health.failed(error);
         report(error, `${what} failed`);
-        await sleep(runtime, this.#pauses.nextMs(), { signal, keepAlive }).catch(() => undefined);
+        await this.#backOff();
       }
     }
     this.#slice.end();
     this.#health.stopped();
+  }
+
+  async #backOff(): Promise<void> {
+    const { runtime, keepAlive } = this.#options;
+    using retry = linkSignals(this.#stopping.signal);
+    this.#retry = retry;
+    await sleep(runtime, this.#pauses.nextMs(), { signal: retry.signal, keepAlive }).catch(() => undefined);
   }
 
   async #turn(): Promise<number> {
