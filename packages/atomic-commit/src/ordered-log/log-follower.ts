@@ -46,6 +46,8 @@ export interface FollowOptions extends ErrorReportOptions {
   /**
    * Writes changes into the tables of the database, in a transaction that commits with the position in the log. `reset` means
    * that the database was unavailable for so long that it gets all keys there are: delete the others.
+   *
+   * Each key comes once, with its newest value, in the order of the last writes. So a row can come before the row that it refers to.
    */
   readonly apply: (
     tx: SqlTransaction,

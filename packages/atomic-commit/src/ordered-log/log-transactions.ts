@@ -13,6 +13,7 @@ import {
 import { drainOption, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
 import { encodeIntention, MAX_KEY_BYTES } from '../core/log-format.js';
 import { markKey } from '../core/log-state.js';
+import { ConflictBackoff } from './conflict-backoff.js';
 import type { LogAnswer, LogCommit, LogQuery } from './log-machine.js';
 
 /** Options of {@link createLogTransactions}. */
@@ -26,7 +27,8 @@ export interface LogTransactionsOptions {
 /** Options of {@link LogTransactions.transact}. */
 export interface LogTransactOptions {
   /**
-   * How often the work runs again because others changed what it had read.
+   * How often the work runs again because others changed what it had read. While other transactions of this node are retrying too,
+   * each retry waits for a random time of up to 2 seconds.
    * @defaultValue 100
    */
   readonly retries?: number;
@@ -85,23 +87,18 @@ class LogClient implements LogTransactions {
     functionOption('work', work);
     optionNames('options', options, { retries: true });
     const retries = integerOption('retries', options.retries ?? 100);
-    for (let attempt = 0; attempt <= retries; attempt++) {
-      // Everything that was acknowledged before is visible from here on.
-      const { key, version } = this.#mark;
-      const { items } = await this.log.read({ type: 'get', key }, 'linearizable');
-      // The log has lost commits of this client. Writing the same mark again would hide that from followers.
-      if ((items[0]?.[1].version ?? 0) < version) this.#mark = this.#newMark();
-      const tx = new OpenTransaction(this.log);
-      let result: T;
-      try {
-        result = await work(tx);
-      } catch (error) {
-        // The work may have failed only because it saw half of another transaction.
-        if ((await this.#validate(tx)).committed) throw error;
-        continue;
+    let backoff: ConflictBackoff | undefined;
+    try {
+      for (let attempt = 0; ; attempt++) {
+        const startedAt = this.runtime.monotonic();
+        const outcome = await this.#attempt(work);
+        if (outcome !== undefined) return outcome;
+        if (attempt === retries) break;
+        backoff ??= new ConflictBackoff(this.runtime, this.log);
+        await backoff.wait(this.runtime.monotonic() - startedAt);
       }
-      const { committed, index } = await this.#commit(tx);
-      if (committed) return { result, index };
+    } finally {
+      backoff?.end();
     }
     throw new AtomicCommitError(
       'CONFLICT',
@@ -119,6 +116,28 @@ class LogClient implements LogTransactions {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
+  }
+
+  /** Runs the work once. Undefined after a conflict. */
+  async #attempt<T>(
+    work: (tx: LogTransaction) => Promise<T>,
+  ): Promise<{ readonly result: T; readonly index: number } | undefined> {
+    // Everything that was acknowledged before is visible from here on.
+    const { key, version } = this.#mark;
+    const { items } = await this.log.read({ type: 'get', key }, 'linearizable');
+    // The log has lost commits of this client. Writing the same mark again would hide that from followers.
+    if ((items[0]?.[1].version ?? 0) < version) this.#mark = this.#newMark();
+    const tx = new OpenTransaction(this.log);
+    let result: T;
+    try {
+      result = await work(tx);
+    } catch (error) {
+      // The work may have failed only because it saw half of another transaction.
+      if ((await this.#validate(tx)).committed) throw error;
+      return undefined;
+    }
+    const { committed, index } = await this.#commit(tx);
+    return committed ? { result, index } : undefined;
   }
 
   /** Commits the reads alone: values that were read one after another existed at the same moment if none has changed since. */
