@@ -2,7 +2,7 @@ import { QuorateError } from '@quorate/runtime';
 
 /** Codes of {@link ConfigError}. */
 export type ConfigErrorCode =
-  /** A value does not fit its schema. Nothing was published. */
+  /** A value does not fit its schema. A call that rejects with it has published nothing; in `onError` it is a warning. */
   | 'CONFIG_INVALID'
   /** Somebody else published first. Nothing was published: read the new values and decide again. */
   | 'CONFIG_CONFLICT'

@@ -72,9 +72,9 @@ describe('a configuration by broadcast', () => {
     cut(network, 'sever', 'c', ['a', 'b']);
     await a.publish({ limit: 2, banner: 'a' });
     await runtime.advance(10);
-    await c.publish({ limit: 3 });
     expect(c.get('limit')).toBe(1);
-    await runtime.runUntil(() => c.get('limit') === 3);
+    await c.publish({ limit: 3 });
+    expect(c.get('limit')).toBe(3);
     await all((config) => config.get('limit') > 1);
 
     const health = () => nodes.map(({ backend }) => backend.health().status);

@@ -24,7 +24,7 @@ export {
   type LeaseOptions,
   renewalSchedule,
 } from './leases/held-lease.js';
-export { editDistance } from './values/options.js';
+export { nearestName, spelling } from './values/nearest-name.js';
 export { savedText } from './values/saved-text.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './scheduling/loop.js';
 export { paced, TimeSlice } from './scheduling/time-slice.js';

@@ -104,7 +104,12 @@ export function postgresBackend(db: SqlDatabase, options: PostgresBackendOptions
     capabilities,
     confirmMs,
     get: (prefix, call) => entriesOf(bounded(call), prefix),
-    publish: (writes, call) => publish(bounded(call), checkWrites(writes)),
+    // Our own watchers read at once, without waiting for a poll or a notification.
+    publish: (writes, call) =>
+      publish(bounded(call), checkWrites(writes)).then((result) => {
+        if (result.state === 'published') ring();
+        return result;
+      }),
     async renew(keys, ttlMs, call) {
       const { rows } = await withSchema('configSchema', () =>
         bounded(call).query<{ key: string }>(RENEW, [JSON.stringify(checkKeys(keys)), checkTtl(ttlMs)]),

@@ -163,6 +163,8 @@ export function redisBackend(
         [JSON.stringify(checkWrites(writes))],
         call,
       )) as [PublishResult['state'], number, string?];
+      // Our own watchers read at once, without waiting for a poll or a notification.
+      if (state === 'published') ring();
       return state === 'published' ? { state, revision } : { state, key, revision };
     },
     async renew(renewed, ttlMs, call) {

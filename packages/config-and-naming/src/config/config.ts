@@ -22,18 +22,13 @@ import {
   releaseKey,
   type ValueChange,
 } from '../core/releases.js';
-import {
-  type Audience,
-  type ConfigInstance,
-  newestValues,
-  rolloutOf,
-  type Trial,
-  valueOf,
-} from '../core/rollout.js';
+import { type Audience, type ConfigInstance, newestValues, rolloutOf, type Trial } from '../core/rollout.js';
 import { type SecretOptions, Secrets } from '../core/secrets.js';
+import { ConfigError } from '../errors.js';
 import type { Layer } from './layers.js';
 import { LentValues } from './lent-values.js';
 import { Mirror, type MirrorOptions, type MirrorStatus } from '../mirror/mirror.js';
+import { PUBLISHER_HOOKS, type PublisherHooks } from './publisher-hooks.js';
 import { ReleaseFollower } from './release-follower.js';
 import {
   type DraftOptions,
@@ -94,7 +89,7 @@ export interface ConfigStatus extends MirrorStatus {
 
 /** The effect that a publish would have. Pass `ifVersion` and `ifAt` to it, so that it has exactly this one. */
 export interface Preview {
-  /** Against the values for everybody. Secrets stay encrypted. */
+  /** Against the values for everybody. Secrets stay encrypted, and count as changed until the first key encrypts them. */
   readonly changes: readonly ValueChange[];
   readonly ifVersion: number;
   readonly ifAt: number;
@@ -132,7 +127,8 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
   ): AsyncIterable<ReleaseEvent>;
   /**
    * Publishes new values for some keys, together: every service sees all of them or none. `undefined` brings a default back.
-   * Resolves once the backend has stored them; services see them soon after. Trials of these keys end, and all others go on.
+   * Resolves once the backend has stored them and `get` returns them, or a second after they were stored; other services see them
+   * soon after. A member that its schema drops is reported to `onError`. Trials of these keys end, and all others go on.
    * Without any value it promotes the only trial, or widens it to `to`.
    *
    * Rejects with `CONFIG_INVALID` for a value that does not fit its schema or would not arrive as it is, with `CONFIG_CONFLICT`
@@ -159,7 +155,10 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
   reconcile(keep: 'service' | 'store', options?: TrialOptions): Promise<Release>;
   /** The last 100 releases, the newest first. */
   history(): Promise<readonly Release[]>;
-  /** Publishes an earlier version as a new one, with the trials that ran then and no others. */
+  /**
+   * Publishes an earlier version as a new one, with the trials that ran then and no others. Reports each key to `onError` that a
+   * new instance could not read from it.
+   */
   rollback(version: number, options?: PublishOptions): Promise<Release>;
   /** The values that differ between two versions; 0 has none. Rejects with `CONFIG_NO_VERSION` for one that is not kept. */
   diff(from: number, to: number): Promise<readonly ValueChange[]>;
@@ -194,8 +193,12 @@ export async function openConfig<const S extends Schemas>(options: ConfigOptions
 
 class FollowedConfig<S extends Schemas> implements Config<S> {
   readonly namespace: string;
+  readonly [PUBLISHER_HOOKS]: PublisherHooks = {
+    release: (store) => this.#release(store),
+    valueWarnings: (values) => this.#reader.valueWarnings(values),
+    releaseWarnings: (release) => this.#reader.releaseWarnings(release),
+  };
   readonly #report: ErrorReporter;
-  readonly #secrets: Secrets;
   readonly #reader: ValueReader;
   readonly #follower: ReleaseFollower;
   readonly #mirror: Mirror;
@@ -227,8 +230,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     const { id = randomId(runtime), labels = {} } = options.instance ?? {};
     this.namespace = namespace;
     this.#report = report;
-    this.#secrets = new Secrets(namespace, options.secrets);
-    this.#reader = new ValueReader(options, this.#secrets, runtime);
+    this.#reader = new ValueReader(options, new Secrets(namespace, options.secrets), runtime);
     const host = { backend, runtime, report };
     this.#follower = new ReleaseFollower({
       ...host,
@@ -271,13 +273,18 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     return this.#lent.lend(found?.value) as OutputOf<S[Key]>;
   }
 
-  async *watch(
-    options: { readonly signal?: AbortSignal } = {},
-  ): AsyncGenerator<ConfigChange<S>, void, undefined> {
+  watch(options: { readonly signal?: AbortSignal } = {}): AsyncGenerator<ConfigChange<S>, void, undefined> {
     reportUnknownOptions('Config.watch', options, ['signal']);
+    // A generator starts at its first `next`, and would miss a release that arrives before.
+    return this.#changesAfter(this.#follower.values, options);
+  }
+
+  async *#changesAfter(
+    values: ReleaseFollower['values'],
+    options: { readonly signal?: AbortSignal },
+  ): AsyncGenerator<ConfigChange<S>, void, undefined> {
     const stop = AbortSignal.any([this.#stop.signal, ...(options.signal ? [options.signal] : [])]);
     const follower = this.#follower;
-    let { values } = follower;
     while (!stop.aborted) {
       const next = follower.bell.next(stop);
       if (values === follower.values) {
@@ -319,18 +326,17 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
 
   async publish(values: ConfigInput<S>, options: PublishOptions = {}): Promise<Release> {
     const checked = publishOptions(options);
-    return this.#history.publish(await this.#reader.toPublished(values), checked);
+    const published = await this.#reader.toPublished(values);
+    const release = await this.#release(() => this.#history.publish(published, checked));
+    await this.#warnOfValues(published, `version ${String(release.version)}`);
+    return release;
   }
 
   async preview(values: ConfigInput<S>): Promise<Preview> {
     const published = await this.#reader.toPublished(values);
     const release = (await this.#history.newest()) ?? this.#follower.release;
-    const { stable } = rolloutOf(release);
-    const textOf = (key: string, value: unknown): string | undefined =>
-      JSON.stringify(this.#reader.canOpen(key, value) ? this.#secrets.open(key, value) : value);
-    const changes = Object.entries(published)
-      .map(([key, to]) => ({ key, from: valueOf(stable, key), to }))
-      .filter(({ key, from, to }) => textOf(key, from) !== textOf(key, to));
+    const changes = this.#reader.changes(rolloutOf(release).stable, published);
+    await this.#warnOfValues(published, 'a preview');
     return { changes, ifVersion: release.version, ifAt: release.at };
   }
 
@@ -344,7 +350,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     await this.#reader.toPublished(
       unset(keys.filter((key) => this.keys.includes(key) || !Object.hasOwn(published, key))),
     );
-    return this.#history.publish(unset(keys), options);
+    return this.#release(() => this.#history.publish(unset(keys), options));
   }
 
   async trials(): Promise<readonly Trial[]> {
@@ -352,24 +358,28 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   }
 
   widen(key: string, to: Audience, options: TrialOptions = {}): Promise<Release> {
-    return this.#history.widen(key, to, options);
+    return this.#release(() => this.#history.widen(key, to, options));
   }
 
   promote(key: string, options: TrialOptions = {}): Promise<Release> {
-    return this.#history.promote(key, options);
+    return this.#release(() => this.#history.promote(key, options));
   }
 
   abort(key: string, options: TrialOptions = {}): Promise<Release> {
-    return this.#history.abort(key, options);
+    return this.#releaseStored(() => this.#history.abort(key, options));
   }
 
   async reconcile(keep: 'service' | 'store', options: TrialOptions = {}): Promise<Release> {
-    return this.#history.reconcile(choiceOption('keep', keep, ['service', 'store']), options);
+    return this.#releaseStored(() =>
+      this.#history.reconcile(choiceOption('keep', keep, ['service', 'store']), options),
+    );
   }
 
   async saveDraft(name: string, values: ConfigInput<S>, options: DraftOptions = {}): Promise<Draft> {
     optionNames('options', options, { author: true, note: true });
-    return this.#history.saveDraft(name, await this.#reader.toPublished(values), options);
+    const draft = await this.#history.saveDraft(name, await this.#reader.toPublished(values), options);
+    await this.#warnOfValues(draft.values, `the draft ${name}`);
+    return draft;
   }
 
   drafts(): Promise<readonly Draft[]> {
@@ -377,7 +387,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   }
 
   publishDraft(name: string, options: PublishOptions = {}): Promise<Release> {
-    return this.#history.publishDraft(name, options);
+    return this.#releaseStored(() => this.#history.publishDraft(name, options));
   }
 
   discardDraft(name: string): Promise<void> {
@@ -393,7 +403,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   }
 
   rollback(version: number, options: PublishOptions = {}): Promise<Release> {
-    return this.#history.rollback(version, options);
+    return this.#releaseStored(() => this.#history.rollback(version, options));
   }
 
   async close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
@@ -404,5 +414,34 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** Runs `store`, then waits for the watch to bring that release or a later one. Only the watch puts releases into force. */
+  async #release(store: () => Promise<Release>): Promise<Release> {
+    const follower = this.#follower;
+    const { held, refusal } = follower;
+    const release = await store();
+    await this.#mirror.catchUp(() => {
+      // An earlier refusal may end with this release.
+      if (follower.refusal !== undefined) return follower.refusal !== refusal;
+      // After a restore of the store, the release that was in force before may have the higher version.
+      return follower.held !== held && follower.release.version >= release.version;
+    });
+    return release;
+  }
+
+  /** Releases values that were stored earlier, which today's schemas and encryption keys may no longer read. */
+  async #releaseStored(store: () => Promise<Release>): Promise<Release> {
+    const release = await this.#release(store);
+    const what = `version ${String(release.version)} of ${this.namespace} was published with a warning`;
+    for (const warning of await this.#reader.releaseWarnings(release))
+      this.#report(new ConfigError('CONFIG_INVALID', warning), what);
+    return release;
+  }
+
+  async #warnOfValues(published: Release['values'], place: string): Promise<void> {
+    const what = `${place} of ${this.namespace} has a member that this service ignores`;
+    for (const warning of await this.#reader.valueWarnings(published))
+      this.#report(new ConfigError('CONFIG_INVALID', warning), what);
   }
 }

@@ -1,8 +1,9 @@
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { ConfigError, type CopyStore, type Layer } from '@quorate/config-and-naming';
+import { nearestName, spelling } from '@quorate/runtime/internal';
 import { valueOf } from '../core/rollout.js';
-import { type DescribedLayer, nearest, spelling } from './layers.js';
+import type { DescribedLayer } from './layers.js';
 import { readValuesFile } from './values-file.js';
 
 /**
@@ -51,7 +52,7 @@ export async function fileLayer(path: string, parse: (text: string) => unknown =
     const unknown = names
       .filter((name) => !used.includes(name) && !name.startsWith('$'))
       .map((name) => {
-        const meant = nearest(name, keys);
+        const meant = nearestName(name, keys);
         return `${file.placeOf(name)}: ${name} is no key${meant === undefined ? '' : `; did you mean ${meant}?`}`;
       });
     return [...file.duplicates, ...unknown];

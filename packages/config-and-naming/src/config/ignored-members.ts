@@ -1,7 +1,7 @@
 // Finds the members of a value that its schema drops in silence, as most schemas do with a misspelt one.
 import { isDeepStrictEqual } from 'node:util';
+import { nearestName } from '@quorate/runtime/internal';
 import { isPlainObject } from '../core/json-values.js';
-import { nearest } from './layers.js';
 
 /** The most members of one value that are examined: each costs a run of the schema. */
 const MAX_EXAMINED = 20;
@@ -30,6 +30,13 @@ export async function ignoredMembers(
   return ignored;
 }
 
+/** Names an ignored member of the value of `key`, and the likely cure. */
+export function describeIgnored(key: string, { path, meant }: IgnoredMember): string {
+  const problem = `${[key, ...path].join('.')} is not in the schema`;
+  if (path.at(-1) === '<<') return `${problem}; YAML 1.2 has no merge keys, so write the members out`;
+  return meant === undefined ? problem : `${problem}; did you mean ${meant}?`;
+}
+
 function missingMembers(
   given: unknown,
   output: unknown,
@@ -42,7 +49,7 @@ function missingMembers(
   return Object.entries(given).flatMap(([name, part]) => {
     if (Object.hasOwn(output, name)) return missingMembers(part, output[name], [...path, name]);
     if (name.startsWith('$') || name === '//') return [];
-    return [{ path: [...path, name], meant: nearest(name, Object.keys(output)) }];
+    return [{ path: [...path, name], meant: nearestName(name, Object.keys(output)) }];
   });
 }
 

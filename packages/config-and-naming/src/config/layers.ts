@@ -1,5 +1,5 @@
 // Sources of values below the published ones:  published ▶ last layer ▶ … ▶ first layer ▶ defaults ▶ the schema's default
-import { editDistance } from '@quorate/runtime/internal';
+import { nearestName, spelling } from '@quorate/runtime/internal';
 
 /**
  * Returns the value of a key, or undefined if it has none. Text that the key's schema refuses is read as JSON, then as a
@@ -33,25 +33,13 @@ export function environmentLayer(
     return Object.keys(environment)
       .filter((name) => name.toUpperCase().startsWith(prefix.toUpperCase()) && !names.includes(name))
       .flatMap((name) => {
-        const meant = nearest(rest(name), names.map(rest));
+        const meant = nearestName(rest(name), names.map(rest));
         // Without a prefix, most variables belong to others.
         const isOurs = meant !== undefined && (prefix !== '' || spelling(meant) === spelling(name));
         return isOurs ? [`${name} is no key; did you mean ${prefix}${meant}?`] : [];
       });
   };
   return Object.assign(read, { placeOf, unread }) satisfies DescribedLayer;
-}
-
-/** A name without its letter case and separators. */
-export function spelling(name: string): string {
-  return name.toLowerCase().replaceAll(/[\s_.-]/g, '');
-}
-
-/** The one of `names` that `name` is most likely a misspelling of, if any. */
-export function nearest(name: string, names: readonly string[]): string | undefined {
-  const distance = (other: string): number => editDistance(spelling(name), spelling(other));
-  const [best] = [...names].sort((one, other) => distance(one) - distance(other));
-  return best !== undefined && distance(best) <= (best.length > 4 ? 2 : 1) ? best : undefined;
 }
 
 const SWITCHES: Readonly<Record<string, boolean>> = {

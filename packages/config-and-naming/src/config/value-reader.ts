@@ -1,13 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import { InvalidOptionError, type Runtime } from '@quorate/runtime';
-import { validate } from '@quorate/runtime/internal';
+import { nearestName, validate } from '@quorate/runtime/internal';
 import { isJson, isTooDeep, MAX_DEPTH, throughJson } from '../core/json-values.js';
-import type { Release } from '../core/releases.js';
-import { isObject, valueOf } from '../core/rollout.js';
-import type { Secrets } from '../core/secrets.js';
+import type { Release, ValueChange } from '../core/releases.js';
+import { isObject, rolloutOf, valueOf } from '../core/rollout.js';
+import { isSealed, type Secrets } from '../core/secrets.js';
 import { ConfigError } from '../errors.js';
-import { ignoredMembers } from './ignored-members.js';
-import { type DescribedLayer, type Layer, nearest, readingsOf } from './layers.js';
+import { describeIgnored, type IgnoredMember, ignoredMembers } from './ignored-members.js';
+import { type DescribedLayer, type Layer, readingsOf } from './layers.js';
 import type { Schema } from '../standard-schema.js';
 
 /** A value as its schema made it. */
@@ -94,12 +94,57 @@ export class ValueReader {
     return Object.fromEntries(published);
   }
 
+  /** A warning for each member that its schema drops from these values, which may be encrypted. Never rejects. */
+  async valueWarnings(values: Release['values']): Promise<readonly string[]> {
+    const warnings: string[] = [];
+    for (const [key, value] of Object.entries(values)) {
+      if (!this.canOpen(key, value)) continue;
+      const ignored = await this.#ignoredMembers(key, this.#secrets.open(key, value));
+      if (!this.#secrets.isSecret(key))
+        warnings.push(...ignored.map((member) => describeIgnored(key, member)));
+      else if (ignored.length > 0)
+        warnings.push(
+          `${key} has a member that is not in the schema; it is not named, because ${key} is secret`,
+        );
+    }
+    return warnings;
+  }
+
+  /** A warning for each key that an instance could not read from a release, within a trial or outside. Never rejects. */
+  async releaseWarnings(release: Release): Promise<readonly string[]> {
+    const { stable, trials } = rolloutOf(release);
+    const warnings = new Set<string>();
+    for (const key of this.keys) {
+      const tried = trials.map(({ values }) => values).filter((values) => Object.hasOwn(values, key));
+      for (const values of [stable, ...tried]) {
+        const published = valueOf(values, key) ?? undefined;
+        await this.read(key, published).catch(() => warnings.add(this.#describeUnreadable(key, published)));
+      }
+    }
+    return [...warnings];
+  }
+
+  /** The changes that values of `toPublished` would make. A secret also changes if the first key has yet to encrypt it. */
+  changes(stored: Release['values'], published: Release['values']): readonly ValueChange[] {
+    const secrets = this.#secrets;
+    const textOf = (key: string, value: unknown): string | undefined =>
+      JSON.stringify(this.canOpen(key, value) ? secrets.open(key, value) : value);
+    return Object.entries(published).flatMap(([key, to]) => {
+      const from = valueOf(stored, key);
+      if (textOf(key, from) === textOf(key, to) && !secrets.needsSealing(key, from)) return [];
+      // The stored value may date from before its key became secret.
+      return [
+        { key, from: isSealed(from) ? from : secrets.seal(key, from, this.#runtime.randomBytes(12)), to },
+      ];
+    });
+  }
+
   /** Returns the schema of a key. Throws if it has none. */
   checkKey(key: string): Schema {
     const { schemas } = this.#sources;
     const schema = Object.hasOwn(schemas, key) ? schemas[key] : undefined;
     if (schema !== undefined) return schema;
-    const meant = typeof key === 'string' ? nearest(key, this.keys) : undefined;
+    const meant = typeof key === 'string' ? nearestName(key, this.keys) : undefined;
     const hint = meant === undefined ? '' : `; did you mean ${meant}?`;
     throw new InvalidOptionError('key', key, `one of ${this.keys.join(', ')}${hint}`);
   }
@@ -110,14 +155,25 @@ export class ValueReader {
     if (layer?.placeOf === undefined || this.#secrets.isSecret(key)) return [];
     const { placeOf } = layer;
     const given = readingsOf(layer(key)).find((reading) => typeof reading === 'object');
-    if (given === undefined || isTooDeep(given)) return [];
-    const parse = async (value: unknown): Promise<unknown> => (await this.#parse(key, [value])).value;
-    const ignored = await ignoredMembers(given, await parse(given).catch(() => undefined), parse);
-    return ignored.map(({ path, meant }) => {
-      const place = placeOf(key, ...path.filter((name) => typeof name === 'string'));
-      const hint = meant === undefined ? '' : `; did you mean ${meant}?`;
-      return invalid(`${place}: ${[key, ...path].join('.')} is not in the schema${hint}`);
+    return (await this.#ignoredMembers(key, given)).map((member) => {
+      const place = placeOf(key, ...member.path.filter((name) => typeof name === 'string'));
+      return invalid(`${place}: ${describeIgnored(key, member)}`);
     });
+  }
+
+  async #ignoredMembers(key: string, given: unknown): Promise<readonly IgnoredMember[]> {
+    if (typeof given !== 'object' || isTooDeep(given)) return [];
+    const parse = async (value: unknown): Promise<unknown> => (await this.#parse(key, [value])).value;
+    return ignoredMembers(given, await parse(given).catch(() => undefined), parse);
+  }
+
+  /** Says why this service cannot use a published value, without quoting it. */
+  #describeUnreadable(key: string, published: unknown): string {
+    if (published === undefined)
+      return `${key} has no value and no default that fits, so new instances will not start; publish a value for it`;
+    return this.canOpen(key, published)
+      ? `${key} does not fit its schema, so instances keep an earlier value if they find one; publish a value that fits`
+      : `${key} is encrypted with a key that this service does not have, so new instances will not start; publish it again`;
   }
 
   /** `null` and `undefined` are both stored as no value, so services take their defaults. */

@@ -60,10 +60,23 @@ export class Secrets {
   /** The value as it was before `seal`. Throws if no key fits. */
   open(name: string, value: unknown): unknown {
     if (!isSealed(value)) return value;
+    const opened = this.#decrypt(name, value, this.#keys);
+    if (opened !== undefined) return opened;
+    throw new Error(`${name} is encrypted with a key that this service does not have`);
+  }
+
+  /** Whether a published secret is in plain text, or encrypted with another key than the first. */
+  needsSealing(name: string, value: unknown): boolean {
+    if (!this.isSecret(name) || value === undefined) return false;
+    return !isSealed(value) || this.#decrypt(name, value, this.#keys.slice(0, 1)) === undefined;
+  }
+
+  /** Undefined if none of `keys` fits. */
+  #decrypt(name: string, value: Sealed, keys: readonly Buffer[]): unknown {
     const sealed = Buffer.from(value.$secret, 'base64url');
     const body = 1 + NONCE_BYTES + TAG_BYTES;
     if (sealed[0] === VERSION && sealed.length > body)
-      for (const key of this.#keys) {
+      for (const key of keys) {
         const decipher = createDecipheriv(CIPHER, key, sealed.subarray(1, 1 + NONCE_BYTES))
           .setAAD(this.#place(name))
           .setAuthTag(sealed.subarray(1 + NONCE_BYTES, body));
@@ -74,7 +87,7 @@ export class Secrets {
           // Another key encrypted it.
         }
       }
-    throw new Error(`${name} is encrypted with a key that this service does not have`);
+    return undefined;
   }
 
   #place(name: string): Buffer {
@@ -82,7 +95,8 @@ export class Secrets {
   }
 }
 
-function isSealed(value: unknown): value is Sealed {
+/** Whether a published value is encrypted. */
+export function isSealed(value: unknown): value is Sealed {
   return (
     typeof value === 'object' && value !== null && typeof (value as Partial<Sealed>).$secret === 'string'
   );

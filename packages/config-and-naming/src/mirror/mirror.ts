@@ -15,9 +15,10 @@ import {
   type Turn,
 } from '@quorate/runtime/internal';
 import { silenceMs, timeoutOption } from './bounded-backend.js';
+import { unstoppableDeadline } from './unstoppable-deadline.js';
 import type { Backend, Entry, WatchEvent } from '../contract.js';
 import { ConfigError } from '../errors.js';
-import type { Position } from '../backends/watch-changes.js';
+import { Bell, type Position } from '../backends/watch-changes.js';
 
 /** Keeps the last copy of a service, so that it can start while the backend is unavailable. */
 export interface CopyStore {
@@ -101,6 +102,8 @@ type Options = MirrorOptions & { readonly runtime: Runtime; readonly report: Err
 
 /** While nothing changes, the copy's time is written anew this often. */
 const SAVE_TIME_EVERY_MS = 60_000;
+/** The longest that a writer waits for the watch to bring its write. */
+const CATCH_UP_MS = 1_000;
 const RETRY = { minMs: 100, maxMs: 5_000 };
 /** A position that no store has, so that a watch begins with the whole state. */
 const NOWHERE: Position = { revision: -1 };
@@ -119,6 +122,10 @@ export class Mirror {
   readonly #prefix: string;
   readonly #follower: Follower;
   readonly #answered = deferred();
+  readonly #closed = new AbortController();
+  /** Rings after each event, and after each failure of the watch. */
+  readonly #bell = new Bell();
+  #failures = 0;
   #position = NOWHERE;
   #source: 'live' | 'copy' = 'copy';
   /** By the wall clock, because it may be that of an earlier run. */
@@ -152,7 +159,11 @@ export class Mirror {
     this.#loop = startLoop({
       runtime,
       what: `following ${backend.name}`,
-      report,
+      report: (error, what) => {
+        report(error, what);
+        this.#failures++;
+        this.#bell.ring();
+      },
       backoff: RETRY,
       keepAlive: false,
       turnTimeoutMs,
@@ -168,9 +179,20 @@ export class Mirror {
     throw new ConfigError('CONFIG_UNREACHABLE', `${what}, and there is no earlier copy`, { cause });
   }
 
+  /** Waits after a write until `isDone`, but at most a second, and only until the watch fails or is closed. Never rejects. */
+  async catchUp(isDone: () => boolean): Promise<void> {
+    const { runtime } = this.#options;
+    const failures = this.#failures;
+    using limit = unstoppableDeadline(runtime, CATCH_UP_MS, this.#closed.signal);
+    this.#loop?.retryNow();
+    while (!isDone() && failures === this.#failures && !limit.signal.aborted)
+      await this.#bell.next(limit.signal);
+  }
+
   /** Gives the last save of the copy `drainMs`. */
   async close(drainMs?: number): Promise<void> {
     const waitMs = drainOption(drainMs);
+    this.#closed.abort();
     await this.#loop?.stop(0);
     await settleWithin(this.#options.runtime, waitMs, this.#saves.settled());
   }
@@ -190,6 +212,7 @@ export class Mirror {
       if (isTaken) this.#confirm(event);
       progress();
       this.#answered.resolve();
+      this.#bell.ring();
     }
     return RETRY.minMs;
   }

@@ -104,6 +104,7 @@ class FollowedNaming implements Naming {
   readonly #services = new Map<string, ServiceList>();
   readonly #balancers = new Map<string, Balancer>();
   readonly #registrations = new Set<KeptRegistration>();
+  readonly #reportedNames = new Set<string>();
   readonly #bell = new Bell();
   readonly #stop = new AbortController();
 
@@ -175,6 +176,7 @@ class FollowedNaming implements Naming {
       throw new ConfigError('CONFIG_CLOSED', `the naming was closed before ${key} was registered`);
     }
     this.#registrations.add(registration);
+    this.#warnUnlessHost(service);
     return registration;
   }
 
@@ -228,6 +230,19 @@ class FollowedNaming implements Naming {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** Reports once that a URL would change this name, so that calls by URL miss the service. */
+  #warnUnlessHost(service: string): void {
+    const url = `http://${service}`;
+    if ((URL.canParse(url) && new URL(url).hostname === service) || this.#reportedNames.has(service)) return;
+    this.#reportedNames.add(service);
+    const message =
+      'a URL cannot have exactly this name as its host; use a name in lower case, such as order-service';
+    this.#report(
+      new ConfigError('CONFIG_INVALID', message),
+      `${service} is registered, but serviceFetch and serviceInterceptor will not find it`,
+    );
   }
 
   #add(service: string): ServiceList {

@@ -7,7 +7,6 @@ import {
   type Trial,
   type ValueChange,
 } from '@quorate/config-and-naming';
-import { readValues } from '@quorate/config-and-naming/file';
 import { InvalidOptionError } from '@quorate/runtime';
 import {
   type CliCommand,
@@ -16,10 +15,11 @@ import {
   FIELDS_OPTION,
   runCli,
 } from '@quorate/runtime/internal/cli';
+import { byKey, readAppliedFile } from './applied-file.js';
 import { call, type Given, lines } from './cli-client.js';
-import { spelling } from '../config/layers.js';
+import { showingWarnings, type Warn, type Warned, type WarningCommand } from './cli-warnings.js';
 import { diffValues, noteText } from '../core/releases.js';
-import { newestValues, rolloutOf } from '../core/rollout.js';
+import { newestValues, rolloutOf, trialsOf } from '../core/rollout.js';
 
 const connection: Readonly<Record<string, CliOption>> = {
   url: { value: 'URL', help: 'where a service serves configHandler; otherwise QUORATE_CONFIG_URL' },
@@ -56,7 +56,7 @@ const share: CliOption = {
 
 type Output = Promise<Readonly<Record<string, string | number>>>;
 
-const audit: CliCommand = {
+const audit: WarningCommand = {
   summary: 'Lists releases and changes of access, the newest first.',
   options: { ...connection, ...FIELDS_OPTION },
   async run(given) {
@@ -71,7 +71,7 @@ const audit: CliCommand = {
   },
 };
 
-const trialCommands: Readonly<Record<string, CliCommand>> = {
+const trialCommands: Readonly<Record<string, WarningCommand>> = {
   trials: {
     summary: 'Lists the keys that are on trial.',
     options: { namespace, ...connection, ...FIELDS_OPTION },
@@ -83,27 +83,30 @@ const trialCommands: Readonly<Record<string, CliCommand>> = {
   widen: {
     summary: 'Gives the trial of a key to another share of the instances.',
     options: { namespace, key, share: { ...share, required: true }, ...said, ...connection },
-    async run(given) {
+    async run(given, warn) {
       const trials = await call<readonly Trial[]>(given, path(given, '/trials'));
       // A trial for some labels must not spread beyond them.
       const { labels } = trials.find(({ values }) => Object.hasOwn(values, given['key'] ?? ''))?.to ?? {};
-      return change(given, '/widen', { key: given['key'], to: { labels, share: numberOf(given, 'share') } });
+      return change(given, warn, '/widen', {
+        key: given['key'],
+        to: { labels, share: numberOf(given, 'share') },
+      });
     },
   },
   promote: {
     summary: 'Gives the trial of a key to everybody.',
     options: { namespace, key, ...said, ...connection },
-    run: (given) => change(given, '/promote', { key: given['key'] }),
+    run: (given, warn) => change(given, warn, '/promote', { key: given['key'] }),
   },
   abort: {
     summary: 'Ends the trial of a key; its instances get the values for everybody again.',
     options: { namespace, key, ...said, ...connection },
-    run: (given) => change(given, '/abort', { key: given['key'] }),
+    run: (given, warn) => change(given, warn, '/abort', { key: given['key'] }),
   },
 };
 
 /** The commands of `quorate-config`. `print` shows what comes before the command ends. */
-function configCommands(print: (line: string) => void): Readonly<Record<string, CliCommand>> {
+function configCommands(print: (line: string) => void): Readonly<Record<string, WarningCommand>> {
   return {
     get: {
       summary: 'Prints the values for everybody and those on trial, or those of one key.',
@@ -126,13 +129,13 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
         ...said,
         ...connection,
       },
-      run: (given) =>
-        change(given, '', { values: { [given['key'] ?? '']: jsonOf('--value', given['value']) } }),
+      run: (given, warn) =>
+        change(given, warn, '', { values: { [given['key'] ?? '']: jsonOf('--value', given['value']) } }),
     },
     unset: {
       summary: 'Takes a published value away, so that services use their own default.',
       options: { namespace, key, share, ...said, ...connection },
-      run: (given) => change(given, '/unset', { keys: [given['key']] }),
+      run: (given, warn) => change(given, warn, '/unset', { keys: [given['key']] }),
     },
     publish: {
       summary:
@@ -145,7 +148,7 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
         ...said,
         ...connection,
       },
-      run: (given) => change(given, '', { values: jsonOf('--values', given['values']) }),
+      run: (given, warn) => change(given, warn, '', { values: jsonOf('--values', given['values']) }),
     },
     apply: {
       summary:
@@ -168,7 +171,7 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
         ...said,
         ...connection,
       },
-      run: (given) => apply(given, given['json'] === undefined ? print : () => undefined),
+      run: (given, warn) => apply(given, warn, given['json'] === undefined ? print : () => undefined),
     },
     ...trialCommands,
     rollback: {
@@ -179,7 +182,7 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
         ...said,
         ...connection,
       },
-      run: (given) => change(given, '/rollback', { version: numberOf(given, 'version') }),
+      run: (given, warn) => change(given, warn, '/rollback', { version: numberOf(given, 'version') }),
     },
     history: {
       summary: 'Lists the versions that are kept, the newest first.',
@@ -289,7 +292,11 @@ function namingCommands(print: (line: string) => void): Readonly<Record<string, 
 
 /** The command `quorate-config`. Resolves with the exit code. */
 export function configMain(args: readonly string[], output?: CliOutput): Promise<number> {
-  return runCli('quorate-config', configCommands(output?.out ?? console.log), args, output);
+  const commands = showingWarnings(
+    configCommands(output?.out ?? console.log),
+    output?.error ?? console.error,
+  );
+  return runCli('quorate-config', commands, args, output);
 }
 
 /** The command `quorate-naming`. Resolves with the exit code. */
@@ -302,67 +309,57 @@ function path({ namespace: name = '' }: Given, detail = ''): string {
 }
 
 /** Posts a change with the options that all of them have, and shows the new release. */
-async function change(given: Given, detail: string, body: object): Output {
+async function change(given: Given, warn: Warn, detail: string, body: object): Output {
   const part = numberOf(given, 'share');
-  const release = await call<Release>(given, path(given, detail), {
+  const release = await call<Warned<Release>>(given, path(given, detail), {
     note: given['note'],
     ifVersion: numberOf(given, 'if-version'),
     to: part === undefined ? undefined : { share: part },
     ...body,
   });
+  release.warnings?.forEach(warn);
   return { version: release.version, ...shownRelease(release) };
-}
-
-/** The values of a file under the keys that its names stand for, as in a layer. Other names stay, for the service to refuse. */
-function byKey(
-  content: Readonly<Record<string, unknown>>,
-  keys: readonly string[],
-): readonly (readonly [string, unknown])[] {
-  const free = new Set(keys.filter((key) => !Object.hasOwn(content, key)));
-  return Object.entries(content)
-    .filter(([name]) => name !== '$schema')
-    .map(([name, value]) => {
-      const key = keys.includes(name)
-        ? name
-        : ([...free].find((one) => spelling(one) === spelling(name)) ?? name);
-      free.delete(key);
-      return [key, value];
-    });
 }
 
 async function apply(
   given: Given,
+  warn: Warn,
   print: (line: string) => void,
 ): Promise<Readonly<Record<string, unknown>>> {
   const { file = '', key: name } = given;
-  const content = await readValues(file, /\.ya?ml$/i.test(file) ? await yamlParser(file) : undefined);
+  const content = await readAppliedFile(file, warn);
   const all =
     name === undefined
       ? byKey(content, await call<readonly string[]>(given, path(given, '/keys')))
       : [[name, content] as const];
-  const { changes, ...seen } = await call<Preview>(given, path(given, '/preview'), {
-    values: Object.fromEntries(all),
-  });
+  const { changes, warnings, ...seen } = await call<Warned<Preview>>(
+    given,
+    path(given, '/preview?warnings'),
+    {
+      values: Object.fromEntries(all),
+    },
+  );
+  warnings?.forEach(warn);
   const diff = shownChanges(changes);
+  // A file that is applied at each deployment must not end the trials of the keys that it leaves as they are.
+  const trials = await call<readonly Trial[]>(given, path(given, '/trials'));
+  for (const [one] of all)
+    if (!Object.hasOwn(diff, one) && trialsOf(trials, [one]).length > 0)
+      warn(
+        `${one} is on trial, and the file does not change its value for everybody, so the trial continues; abort ends it`,
+      );
   for (const [one, text] of Object.entries(diff)) print(`${one}: ${text}`);
   const details = given['json'] === undefined ? {} : { changes: diff };
   if (changes.length === 0) return { ...details, published: 'nothing: the file changes no value' };
   if (given['yes'] === undefined)
     return { ...details, published: `nothing yet: repeat with --yes --if-version ${String(seen.ifVersion)}` };
   const values = Object.fromEntries(all.filter(([one]) => Object.hasOwn(diff, one)));
-  const { version } = await change(given, '', {
+  const { version } = await change(given, warn, '', {
     values,
     ...seen,
     ifVersion: numberOf(given, 'if-version') ?? seen.ifVersion,
   });
   return { ...details, published: `version ${String(version)}` };
-}
-
-async function yamlParser(file: string): Promise<(text: string) => unknown> {
-  const yaml = await import('yaml').catch(() => {
-    throw new InvalidOptionError('--file', file, 'JSON, unless you install the package yaml');
-  });
-  return yaml.parse;
 }
 
 /** `Number` alone would read an empty text as 0. */
@@ -391,7 +388,8 @@ function jsonOf(option: string, text = ''): unknown {
   try {
     return JSON.parse(text) as unknown;
   } catch {
-    throw new InvalidOptionError(option, text, 'JSON; a text needs quotes, such as \'"on"\'');
+    // Not with the text, which may be a secret.
+    throw new InvalidOptionError(option, '…', 'JSON; a text needs quotes, such as \'"on"\'');
   }
 }
 

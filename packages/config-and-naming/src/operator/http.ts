@@ -21,6 +21,7 @@ import { NO_RELEASE, releaseKey } from '../core/releases.js';
 import { rolloutOf } from '../core/rollout.js';
 import { evict } from '../naming/eviction.js';
 import { bodyOf, pathOf, Refusal, writeLine } from './http-messages.js';
+import { publisherHooks } from '../config/publisher-hooks.js';
 import { ReleaseHistory } from '../config/release-history.js';
 
 export { type AccessOptions, grantAccess, revokeAccess } from './access.js';
@@ -77,6 +78,7 @@ interface Call extends Host {
   readonly author: string;
   /** Its members are checked where they are used. */
   readonly body: Body;
+  readonly query: URLSearchParams;
 }
 
 interface Body extends Omit<PublishOptions, 'author'> {
@@ -99,6 +101,8 @@ interface Route {
 
 const DETAILS = ['note', 'ifVersion', 'ifAt'] as const;
 const historyOf = ({ backend, runtime, namespace }: Call) => new ReleaseHistory(backend, runtime, namespace);
+const configOf = ({ configs, namespace }: Call) => configs.find((one) => one.namespace === namespace);
+const hooksOf = (call: Call) => publisherHooks(configOf(call));
 const detailsOf = ({ author, body: { note, ifVersion, ifAt } }: Call) => ({ author, note, ifVersion, ifAt });
 const optionsOf = (call: Call): PublishOptions => ({ ...detailsOf(call), to: call.body.to });
 
@@ -107,8 +111,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   'GET config/*': { answer: (call) => historyOf(call).newest() },
   'GET config/*/history': { answer: (call) => historyOf(call).list() },
   'GET config/*/keys': {
-    answer: ({ configs, namespace }) =>
-      Promise.resolve(configs.find((one) => one.namespace === namespace)?.keys ?? []),
+    answer: (call) => Promise.resolve(configOf(call)?.keys ?? []),
   },
   'GET config/*/trials': {
     answer: async (call) => rolloutOf((await historyOf(call).newest()) ?? NO_RELEASE).trials,
@@ -116,17 +119,24 @@ const ROUTES: Readonly<Record<string, Route>> = {
   'GET config/*/watch': { watches: releaseKey, answer: (call) => historyOf(call).newest() },
   'POST config/*': {
     takes: ['values', 'to', ...DETAILS],
-    answer(call) {
+    async answer(call) {
       const { values = {}, to } = call.body;
       // No values would promote a trial, which a request must not do by leaving something out.
       if (call.body.values === undefined && to === undefined)
         throw new InvalidOptionError('values', undefined, 'an object with a value for each key');
-      return methodOf(call, 'publish')(values, optionsOf(call));
+      const release = await methodOf(call, 'publish')(values, optionsOf(call));
+      return withWarnings(release, await hooksOf(call)?.valueWarnings(values));
     },
   },
   'POST config/*/preview': {
     takes: ['values'],
-    answer: (call) => methodOf(call, 'preview')(call.body.values ?? {}),
+    async answer(call) {
+      const values = call.body.values ?? {};
+      const preview = await methodOf(call, 'preview')(values);
+      // Only on request: callers pass all but `changes` on to a publish, which refuses unknown fields.
+      if (!call.query.has('warnings')) return preview;
+      return withWarnings(preview, await hooksOf(call)?.valueWarnings(values));
+    },
   },
   'POST config/*/unset': {
     takes: ['keys', 'to', ...DETAILS],
@@ -134,23 +144,33 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   'POST config/*/rollback': {
     takes: ['version', 'values', 'to', ...DETAILS],
-    answer(call) {
+    async answer(call) {
       const { version } = call.body as { readonly version?: unknown };
       const number = integerOption('version', typeof version === 'string' ? Number(version) : version);
-      return historyOf(call).rollback(number, optionsOf(call));
+      const release = await released(call, () => historyOf(call).rollback(number, optionsOf(call)));
+      return withWarnings(
+        release,
+        await (hooksOf(call)?.releaseWarnings(release) ?? removalWarnings(call, release)),
+      );
     },
   },
   'POST config/*/widen': {
     takes: ['key', 'to', ...DETAILS],
-    answer: (call) => historyOf(call).widen(call.body.key, call.body.to ?? missing('to'), detailsOf(call)),
+    answer: (call) =>
+      released(call, () =>
+        historyOf(call).widen(call.body.key, call.body.to ?? missing('to'), detailsOf(call)),
+      ),
   },
   'POST config/*/promote': {
     takes: ['key', ...DETAILS],
-    answer: (call) => historyOf(call).promote(call.body.key, detailsOf(call)),
+    answer: (call) => released(call, () => historyOf(call).promote(call.body.key, detailsOf(call))),
   },
   'POST config/*/abort': {
     takes: ['key', ...DETAILS],
-    answer: (call) => historyOf(call).abort(call.body.key, detailsOf(call)),
+    async answer(call) {
+      const release = await released(call, () => historyOf(call).abort(call.body.key, detailsOf(call)));
+      return withWarnings(release, await hooksOf(call)?.releaseWarnings(release));
+    },
   },
   'GET naming': { answer: ({ backend }) => servicesOf(backend) },
   'GET naming/watch': { watches: () => INSTANCES, answer: ({ backend }) => servicesOf(backend) },
@@ -208,7 +228,8 @@ async function answer(host: Host, request: IncomingMessage, response: ServerResp
   const author = await checkAccess();
   const members = Object.fromEntries((route.takes ?? []).map((name) => [name, true]));
   const body = optionNames('body', route.takes === undefined ? {} : await bodyOf(request), members) as Body;
-  const call = { ...host, namespace, author, body };
+  const query = new URLSearchParams(request.url?.split('?')[1]);
+  const call = { ...host, namespace, author, body, query };
   if (route.watches === undefined) {
     const text = JSON.stringify((await route.answer(call)) ?? null);
     response.writeHead(200, { 'content-type': 'application/json' }).end(text);
@@ -244,6 +265,26 @@ async function answer(host: Host, request: IncomingMessage, response: ServerResp
     stop.abort();
     events.return?.().catch(() => undefined);
   }
+}
+
+/** Runs `store`, and lets the namespace's open configuration, if there is one, take the release. */
+function released(call: Call, store: () => Promise<Release>): Promise<Release> {
+  return hooksOf(call)?.release(store) ?? store();
+}
+
+function withWarnings(result: object, warnings: readonly string[] = []): object {
+  return warnings.length === 0 ? result : { ...result, warnings };
+}
+
+/** Without schemas, any key that a release removes may be a required one. */
+async function removalWarnings(call: Call, { version }: Release): Promise<readonly string[]> {
+  // The release is stored, so the request must not fail any more.
+  const changes = await historyOf(call)
+    .diff(version - 1, version)
+    .catch(() => []);
+  return changes
+    .filter(({ to }) => to === undefined)
+    .map(({ key }) => `${key} has no value any more; unless it has a default, new instances will not start`);
 }
 
 function missing(member: string): never {

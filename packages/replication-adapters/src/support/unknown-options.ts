@@ -5,7 +5,7 @@ import {
   QuorateError,
   type Runtime,
 } from '@quorate/runtime';
-import { editDistance } from '@quorate/runtime/internal';
+import { nearestName } from '@quorate/runtime/internal';
 
 /** The names of all options of a call. */
 export type OptionNames<T> = { readonly [Name in keyof Required<T>]: true };
@@ -43,12 +43,9 @@ export class UnknownOptions {
     if (this.#reported.has(key) || this.#reported.size >= MAX_REPORTS) return;
     this.#reported.add(key);
     const names = Object.keys(known);
-    const guess = name === undefined ? '.' : `; did you mean ${nearest(name, names)}?`;
+    const meant = name === undefined ? undefined : nearestName(name, names);
+    const guess = meant === undefined ? '.' : `; did you mean ${meant}?`;
     const message = `the call went on, but ${mistake}${guess} Its options are ${names.join(', ')}`;
     this.#report(new QuorateError('UNKNOWN_OPTION', message), `${call} ignored an option`);
   }
-}
-
-function nearest(name: string, names: readonly string[]): string {
-  return names.reduce((best, one) => (editDistance(name, one) < editDistance(name, best) ? one : best));
 }

@@ -60,6 +60,9 @@ function ownBrand(constructor: unknown): string | undefined {
 
 const PASSWORD_IN_ADDRESS = /(?<=:\/\/[^\s/:]*:)\S{1,1024}(?=@)/g;
 
+/** Begins the `expected` of an unknown option. Its name is at fault, so the message does not end with its value. */
+export const NO_SUCH_OPTION = 'left out: there is no such option';
+
 /** An option or argument that cannot be honoured. Nothing was done. Code `INVALID_OPTION`. */
 export class InvalidOptionError extends QuorateError {
   static override readonly brand: string = '@quorate/runtime#InvalidOptionError';
@@ -73,7 +76,11 @@ export class InvalidOptionError extends QuorateError {
 
   constructor(option: string, value: unknown, expected: string) {
     const shown = typeof value === 'string' ? value.replaceAll(PASSWORD_IN_ADDRESS, '***') : value;
-    super('INVALID_OPTION', `${option} must be ${expected}, got ${describeValue(shown)}`);
+    const demand = `${option} must be ${expected}`;
+    super(
+      'INVALID_OPTION',
+      demand.includes(NO_SUCH_OPTION) ? demand : `${demand}, got ${describeValue(shown)}`,
+    );
     this.option = option;
     this.value = value;
     this.expected = expected;

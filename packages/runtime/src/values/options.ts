@@ -1,5 +1,6 @@
 import { platform } from '#platform';
-import { describeValue, InvalidOptionError } from '../errors/errors.js';
+import { describeValue, InvalidOptionError, NO_SUCH_OPTION } from '../errors/errors.js';
+import { nearestName } from './nearest-name.js';
 
 /** The inclusive bounds of a number. */
 export interface NumberBounds {
@@ -57,7 +58,8 @@ export function functionOption<T>(option: string, value: T): T {
 
 /**
  * Checks that `options` is an object with no other names than those of `known`, so that a mistyped option is not ignored.
- * Throws {@link InvalidOptionError} with the nearest known name. `known` lists every option, which the compiler checks.
+ * Throws {@link InvalidOptionError} with the known name that was likely meant, if any.
+ * `known` lists every option, which the compiler checks.
  */
 export function optionNames<T extends object>(
   place: string,
@@ -69,28 +71,15 @@ export function optionNames<T extends object>(
   const names = Object.keys(known);
   for (const name of Object.keys(options)) {
     if (Object.hasOwn(known, name)) continue;
-    const [nearest = ''] = [...names].sort((a, b) => editDistance(name, a) - editDistance(name, b));
-    throw new InvalidOptionError(
-      `${place}.${name}`,
-      (options as Record<string, unknown>)[name],
-      `left out, because there is no such option; did you mean ${nearest}? There are ${names.join(', ')}`,
-    );
+    const value = (options as Record<string, unknown>)[name];
+    const meant = nearestName(name, names);
+    // Only a number is quoted: any other value may be a secret.
+    const got = typeof value === 'number' ? ` It got ${String(value)}.` : '';
+    const hint = meant === undefined ? '.' : `; did you mean ${meant}?${got}`;
+    const list = names.length === 0 ? '' : ` The options are ${names.join(', ')}.`;
+    throw new InvalidOptionError(`${place}.${name}`, value, NO_SUCH_OPTION + hint + list);
   }
   return options;
-}
-
-/** Insertions, deletions and replacements that turn one name into the other (Levenshtein); the case does not count. */
-export function editDistance(from: string, to: string): number {
-  let row = Array.from({ length: to.length + 1 }, (_, index) => index);
-  for (const [i, character] of Array.from(from.toLowerCase()).entries()) {
-    const next = [i + 1];
-    for (const [j, wanted] of Array.from(to.toLowerCase()).entries()) {
-      const replaced = (row[j] ?? 0) + (character === wanted ? 0 : 1);
-      next.push(Math.min(replaced, (row[j + 1] ?? 0) + 1, (next[j] ?? 0) + 1));
-    }
-    row = next;
-  }
-  return row.at(-1) ?? 0;
 }
 
 /** The most bytes that an identifier may take on the wire. */

@@ -1,0 +1,26 @@
+import { deadline, type LinkedSignal, onAbort, type Runtime } from '@quorate/runtime';
+
+/**
+ * A deadline that also passes in a test whose fake timers or virtual clock stand still, after `timeoutMs` of real time. While a
+ * virtual clock advances, that clock alone decides, so that simulations can be replayed.
+ */
+export function unstoppableDeadline(runtime: Runtime, timeoutMs: number, signal: AbortSignal): LinkedSignal {
+  const limit = deadline(runtime, timeoutMs, { signal });
+  let stopChecking: () => void;
+  const checkLater = (): void => {
+    const remainingMs = limit.remainingMs();
+    // eslint-disable-next-line no-restricted-properties -- this timer must run when those of the runtime do not
+    stopChecking = onAbort(AbortSignal.timeout(timeoutMs), () => {
+      if ([0, remainingMs].includes(limit.remainingMs())) limit.abort(undefined);
+      else checkLater();
+    });
+  };
+  checkLater();
+  return {
+    ...limit,
+    [Symbol.dispose]() {
+      stopChecking();
+      limit[Symbol.dispose]();
+    },
+  };
+}
