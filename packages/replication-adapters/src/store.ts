@@ -92,8 +92,8 @@ export interface ReplicaStore {
    * tombstone at or below `reap` (never above `to`) that is left as the newest of its key there. Entries of the empty
    * key stay. Never called for the last entry, but possibly during a write.
    *
-   * `done` has the `to` and `reap` of the previous call: only keys written since then, and later tombstones, need to be
-   * checked.
+   * Only keys written after `done.to`, and tombstones after `done.reap`, need to be checked. A call may cover a range that an
+   * earlier one has covered.
    */
   compact(to: number, reap: number, done: { readonly to: number; readonly reap: number }): Promise<void>;
 }

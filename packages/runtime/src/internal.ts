@@ -27,7 +27,7 @@ export {
 export { editDistance } from './values/options.js';
 export { savedText } from './values/saved-text.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './scheduling/loop.js';
-export { paced, TimeSlice } from './scheduling/time-slice.js';
+export { paced, TimeSlice, yieldIfDue } from './scheduling/time-slice.js';
 export { LargeMap } from './collections/large-map.js';
 export { SortedKeys } from './collections/sorted-keys.js';
 export {

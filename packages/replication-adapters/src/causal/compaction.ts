@@ -34,6 +34,8 @@ export class Compaction {
   #isRunning = false;
   /** The end of the log at the last run. */
   #lastRunAt = 0;
+  /** The end of the last compaction that has begun, which the notes may not have yet. */
+  #target = 0;
 
   constructor(
     private readonly parts: Life & { readonly keepEntries: number },
@@ -56,6 +58,16 @@ export class Compaction {
     this.#progress.set(member, { after, applied });
   }
 
+  /**
+   * Finishes a running or interrupted compaction that reaches beyond `after`. A member with a new disk could otherwise copy a
+   * value from there, and miss its deletion. Later compactions stop at the member's position.
+   */
+  async finishBeyond(after: number): Promise<void> {
+    const { log } = this.parts;
+    const to = Math.min(log.last.seq - 1, Math.max(this.#target, log.notes.compacted));
+    if (after < to) await log.compact(to, to);
+  }
+
   /** Compacts the log if it is due. */
   async run(): Promise<void> {
     const { log, keepEntries } = this.parts;
@@ -75,7 +87,9 @@ export class Compaction {
         log.last.seq - keepEntries,
         ...[...this.#progress.values()].map(({ after }) => after),
       );
-      if (to > log.notes.compacted) await log.compact(to, to);
+      if (to <= log.notes.compacted) return;
+      this.#target = to;
+      await log.compact(to, to);
     } finally {
       this.#isRunning = false;
     }

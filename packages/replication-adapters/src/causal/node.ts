@@ -58,7 +58,6 @@ interface QueuedChange {
 /** How long a node holds back its answer while it has nothing new. */
 const POLL_MS = 1_000;
 const ANSWER_MS = 2_000;
-const PAGE_BYTES = 1024 * 1024;
 
 /**
  * A node of a causal group. It takes writes at once, and pulls the logs of all other members. core/causal.ts explains
@@ -114,7 +113,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const { log, runtime, transport } = parts;
     const node = new CausalNode<T>(parts, await nameDisk(log, transport.self, runtime));
     for (let after = 0; after < log.last.seq;) {
-      const page = await log.read(after, PAGE_BYTES);
+      const page = await log.pageAfter(after);
       for (const { key, value } of page) {
         if (key === '') continue;
         const change = value && decodeChange(value);
@@ -403,6 +402,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       return causalRange.encode({ disk, applied: VersionVector.empty, range: undefined });
     const after = pull.disk === disk ? pull.after : 0;
     this.#compaction.reached(from, after, pull.applied);
+    await this.#compaction.finishBeyond(after);
     if (after >= log.last.seq) await this.#changed.wait(POLL_MS, signal);
     // Taken before the entries are read: it must not cover more than they do.
     const applied = this.#applied;

@@ -1,4 +1,5 @@
 import { functionOption, identifierOption, integerOption, optionNames, type Runtime } from '@quorate/runtime';
+import { yieldIfDue } from '@quorate/runtime/internal';
 import { formatPlace, isOfHistory, parsePlace } from '../core/data-tokens.js';
 import { rangeAfter, rangeOf } from '../core/key-range.js';
 import type {
@@ -82,6 +83,8 @@ export class DataCalls<T> implements ReplicatedData<T> {
         '`page` is of another group, or of this one before it was restored; begin the scan again',
       );
     }
+    // The caller's loop over the pages must not keep the node from sending heartbeats.
+    if (last !== undefined) await yieldIfDue(this.#runtime);
     const history = histories[0] ?? '';
     return { items, token, next: last && formatPlace('page', subject, { history, seq: 0, text: last }) };
   }

@@ -3,6 +3,7 @@
  * and gets a `reset` once its place is gone.
  */
 import { errorCode, type Runtime, sleep } from '@quorate/runtime';
+import { yieldIfDue } from '@quorate/runtime/internal';
 import { formatPlace, parsePlace, type Place } from '../core/data-tokens.js';
 import { rangeOf } from '../core/key-range.js';
 import type { WatchEvent, WatchOptions } from './contract.js';
@@ -68,6 +69,7 @@ export function watch<T>(
         const token = tokenOf(at);
         yield item === undefined ? { type: 'delete', key, token } : { type: 'write', ...item, token };
       }
+      if (found.passed > 0) await yieldIfDue(runtime);
       place = found.place;
       passed += found.passed - found.changes.length;
       if (passed < PROGRESS_EVERY) continue;

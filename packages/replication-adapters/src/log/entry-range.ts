@@ -3,6 +3,10 @@ import { continues } from '../core/position.js';
 import type { ReplicaLog } from './replica-log.js';
 import type { Entry } from '../store.js';
 
+/** An upper bound for the size of an entry in a message. */
+export const bytesInMessage = ({ key, value }: Entry): number =>
+  ENTRY_OVERHEAD_BYTES + Buffer.byteLength(key) + (value?.length ?? 0);
+
 /**
  * Entries after `after` in a log, as many as fit into one message, and never a part of a transaction. If they are among the `recent` batches, the store is
  * not asked: with two replicas, that saves two of the five calls to stores for each batch.
@@ -14,6 +18,7 @@ export async function readEntryRange(
   recent: readonly (readonly Entry[])[] = [],
 ): Promise<Omit<PullAnswer, 'commit'>> {
   const last = log.last.seq;
+  const reapedBefore = log.notes.reaped;
   const most = maxBytes - ANSWER_OVERHEAD_BYTES;
   const entries: Entry[] = [];
   let bytes = 0;
@@ -24,7 +29,7 @@ export async function readEntryRange(
   while (page.length > 0) {
     const before = entries.length;
     for (const entry of page) {
-      bytes += ENTRY_OVERHEAD_BYTES + Buffer.byteLength(entry.key) + (entry.value?.length ?? 0);
+      bytes += bytesInMessage(entry);
       if (entry.seq > last || (bytes > most && whole > 0)) break;
       entries.push(entry);
       if (!continues(entry) || entry.seq < log.notes.compacted) whole = entries.length;
@@ -36,5 +41,7 @@ export async function readEntryRange(
   entries.length = whole;
   // Read after the entries, so that any gap in them is noted by now.
   const { compacted, reaped } = log.notes;
+  // The entries may have a value whose tombstone was dropped during the read.
+  if (reaped !== reapedBefore && after < reaped) return readEntryRange(log, after, maxBytes);
   return { last, compacted, reaped, entries };
 }

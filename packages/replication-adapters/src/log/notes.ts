@@ -15,6 +15,11 @@ export interface LogNotes {
   /** Up to here tombstones may be missing. */
   readonly reaped: number;
   /**
+   * Only while the log ends before `reaped`: the lower `reaped` of another node that it has copied from meanwhile. It may have
+   * values whose tombstones come after this position.
+   */
+  readonly sourceReaped?: number | undefined;
+  /**
    * The log is complete once it reaches this entry. Entries copied earlier, when the log was new or far behind, may
    * have had gaps.
    */

@@ -1,5 +1,5 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
-import { SerialQueue } from '@quorate/runtime/internal';
+import { SerialQueue, yieldIfDue } from '@quorate/runtime/internal';
 import { type BoundedStore, boundedStore, STORE_TIMEOUT_MS } from '../stores/bounded-store.js';
 import { Condition } from '../support/condition.js';
 import { KeyIndex } from '../data/key-index.js';
@@ -8,6 +8,7 @@ import { type Attributes, chain, follows, hasAttributes, START, type Position } 
 import { randomName } from '../support/random-name.js';
 import { ReplicationError, StaleWriterError } from '../errors.js';
 import { storeChanged, storeReplaced } from '../history/store-errors.js';
+import { compactionSteps, gapsOfBoth } from './compaction-steps.js';
 import { corrupt, EXTENDED_FORMAT, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';
 import { SharedReads } from './shared-reads.js';
 import { sharedCall } from '../support/shared-call.js';
@@ -39,6 +40,7 @@ export class ReplicaLog {
   /** How many cuts have begun, and how many of them the fields above reflect. */
   readonly #cuts = { begun: 0, loaded: 0 };
   readonly #turns = new SerialQueue();
+  readonly #compactions = new SerialQueue();
   #lineage: Lineage;
   #root: string | undefined;
   #confirmed: Confirmed;
@@ -68,7 +70,7 @@ export class ReplicaLog {
     readonly life: string,
     head: StoredLog,
     first: Entry | undefined,
-    runtime: Runtime,
+    private readonly runtime: Runtime,
   ) {
     this.grown = new Condition(runtime);
     this.#confirmed = this.#take(head);
@@ -269,7 +271,8 @@ export class ReplicaLog {
   adopt(epoch: number, last: Position, entries: readonly Entry[], notes: LogNotes): Promise<void> {
     return this.#inTurn(() => {
       this.#expect(epoch, last);
-      return this.#append(epoch, entries, notes);
+      // A compaction may have noted further gaps since the caller read the notes.
+      return this.#append(epoch, entries, { ...notes, ...gapsOfBoth(notes, this.#notes) });
     });
   }
 
@@ -297,16 +300,22 @@ export class ReplicaLog {
     }
   }
 
-  /** Removes replaced entries up to `to`, and tombstones up to `reap`. Writes go on meanwhile. */
-  async compact(to: number, reap: number): Promise<void> {
-    const done = { to: this.#notes.compacted, reap: this.#notes.reaped };
-    // The gaps are noted first. If the note claims too many, a replica only asks again; if it claimed too few, the
-    // replica would miss entries.
-    await this.#inTurn(() => {
-      const notes = { ...this.#notes, compacted: Math.max(done.to, to), reaped: Math.max(done.reap, reap) };
-      return this.#append(this.#epoch, [], notes);
+  /** Removes replaced entries up to `to`, and tombstones up to `reap`. Writes go on meanwhile, and a cut ends it early. */
+  compact(to: number, reap: number): Promise<void> {
+    const { loaded } = this.#cuts;
+    const isVoid = (): boolean => this.#cuts.begun !== loaded || this.#ended !== undefined;
+    return this.#compactions.run(async () => {
+      for (const step of compactionSteps(this.#notes, to, reap)) {
+        await yieldIfDue(this.runtime);
+        if (isVoid()) return;
+        if ('remove' in step) await this.store.compact(...step.remove);
+        else
+          await this.#inTurn(async () => {
+            if (isVoid()) return;
+            await this.#append(this.#epoch, [], { ...this.#notes, ...gapsOfBoth(this.#notes, step.note) });
+          });
+      }
     });
-    await this.store.compact(to, reap, done);
   }
 
   get(key: string): Promise<Entry | undefined> {
@@ -315,6 +324,13 @@ export class ReplicaLog {
 
   read(after: number, maxBytes: number): Promise<readonly Entry[]> {
     return this.#verified(() => this.store.read(after, maxBytes));
+  }
+
+  /** The next page for a loop over the log. If more follow, the event loop gets a turn when it is due one. */
+  async pageAfter(after: number): Promise<readonly Entry[]> {
+    const page = await this.read(after, PAGE_BYTES);
+    if ((page.at(-1)?.seq ?? Infinity) < this.#last.seq) await yieldIfDue(this.runtime);
+    return page;
   }
 
   /** As `ReplicaStore.keys`, for every store. */
@@ -334,7 +350,7 @@ export class ReplicaLog {
 
   #keyIndex(): KeyIndex {
     return (this.#index ??= new KeyIndex(
-      (...call) => this.read(...call),
+      (after) => this.pageAfter(after),
       () => this.#last.seq,
     ));
   }
@@ -432,7 +448,7 @@ export class ReplicaLog {
     const start = Math.max(0, this.#last.seq - CHECKED_ENTRIES);
     let previous = START;
     for (let after = start; after < this.#last.seq;) {
-      const page = await this.read(after, PAGE_BYTES);
+      const page = await this.pageAfter(after);
       for (const entry of page) {
         if (entry.seq - 1 > Math.max(previous.seq, start, this.#notes.compacted))
           throw corrupt(`entry ${String(entry.seq - 1)} is missing`);

@@ -45,7 +45,7 @@ export async function catchUp(
     const fork = forkIn(comparable, { epochBefore: base?.epoch ?? 0, entries, last });
     if (fork !== undefined) {
       for (let after = fork - 1; after < end.seq;) {
-        const page = await log.read(after, PAGE_BYTES);
+        const page = await log.pageAfter(after);
         await reportLostWrites(page.filter(({ key }) => key !== ''));
         after = page.at(-1)?.seq ?? end.seq;
       }
@@ -56,11 +56,19 @@ export async function catchUp(
     }
   }
   const before = log.last;
-  if (before.seq > 0 && before.seq < answer.reaped && log.notes.reaped < answer.reaped) {
+  const { reaped, sourceReaped = reaped } = log.notes;
+  if (before.seq > 0 && before.seq < answer.reaped && sourceReaped < answer.reaped) {
     // The primary has already removed deletions that this log has not seen, so the log must be copied from the
     // beginning.
     const lagging = log.complete || log.lagging;
-    await log.cut(epoch, before, 0, { commit: 0, compacted: 0, reaped: 0, completeAt: last, lagging });
+    await log.cut(epoch, before, 0, {
+      commit: 0,
+      compacted: 0,
+      reaped: 0,
+      sourceReaped: undefined,
+      completeAt: last,
+      lagging,
+    });
     return 0;
   }
   return append(log, epoch, before, answer);
@@ -81,11 +89,13 @@ async function append(
   else if (before.seq < compacted) completeAt = Math.max(completeAt, compacted);
   const end = entries.at(-1)?.seq ?? before.seq;
   const lagging = end < completeAt && (log.lagging || (log.complete && before.seq < compacted));
+  const sourceReaped = Math.min(reaped, notes.sourceReaped ?? Infinity);
   const next = {
     commit: Math.max(notes.commit, Math.min(answer.commit, end)),
     // Entries that may be missing on the primary may now be missing here too.
     compacted: before.seq < compacted ? Math.max(notes.compacted, compacted) : notes.compacted,
     reaped: before.seq < reaped ? Math.max(notes.reaped, reaped) : notes.reaped,
+    ...(Math.max(end, sourceReaped) < notes.reaped && { sourceReaped }),
     completeAt,
     ...(lagging && { lagging }),
   };

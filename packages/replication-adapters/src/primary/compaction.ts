@@ -1,5 +1,8 @@
 import type { ReplicaLog } from '../log/replica-log.js';
 
+/** After a member's long absence, each compaction clears this many positions of the backlog. A replica does not pull meanwhile. */
+const BACKLOG_ENTRIES = 100_000;
+
 /**
  * Removes replaced entries once the log has twice `keepEntries` since its last compaction. It also removes the deletions up to
  * `reapable`, which every member has.
@@ -8,5 +11,6 @@ export async function compactIfDue(log: ReplicaLog, keepEntries: number, reapabl
   const { notes, last } = log;
   if (last.seq - notes.compacted <= 2 * keepEntries) return;
   const to = Math.min(notes.commit, last.seq - keepEntries);
-  if (to > notes.compacted) await log.compact(to, Math.min(to, reapable));
+  const furthest = notes.reaped + (to - notes.compacted) + BACKLOG_ENTRIES;
+  if (to > notes.compacted) await log.compact(to, Math.min(to, reapable, furthest));
 }

@@ -1,4 +1,4 @@
-import { errorCode, sleep } from '@quorate/runtime';
+import { errorCode } from '@quorate/runtime';
 import type { Loop, Turn } from '@quorate/runtime/internal';
 import { inBackground } from '../support/background.js';
 import { expiryOf } from '../core/position.js';
@@ -7,8 +7,6 @@ import { ExpiryQueue } from '../data/expiry-queue.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import type { Entry } from '../store.js';
 import type { Group } from './group.js';
-
-const PAGE_BYTES = 1024 * 1024;
 
 /** Expires keys during one leadership. Only the primary's clock decides: it writes a deletion, which replicas copy. */
 export class PrimaryExpiry {
@@ -63,7 +61,7 @@ export class PrimaryExpiry {
     const end = this.log.last.seq;
     let after = 0;
     while (after < end && !stopping.aborted) {
-      const page = await this.log.read(after, PAGE_BYTES);
+      const page = await this.log.pageAfter(after);
       for (const entry of page) {
         const atMs = expiryOf(entry);
         if (atMs === undefined) times.delete(entry.key);
@@ -71,8 +69,6 @@ export class PrimaryExpiry {
       }
       after = page.at(-1)?.seq ?? end;
       progress();
-      // A store that answers without I/O would keep the heartbeats waiting.
-      if (after < end) await sleep(this.group.runtime, 0, { keepAlive: false });
     }
     for (const [key, atMs] of times) this.#queue.checkBy(key, atMs);
     return Infinity;

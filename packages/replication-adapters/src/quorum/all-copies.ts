@@ -2,6 +2,7 @@
  * Reads every key from the members, for a backup of the whole group. An acknowledged write is on `w` nodes, so all but `w - 1`
  * members have every one of them, wherever a placement has put it.
  */
+import { yieldIfDue } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { MergedCopies } from '../backup/group-source.js';
 import type { CallOptions } from '../contract.js';
@@ -75,6 +76,7 @@ export class AllCopies<T> {
           : transport.request(member, CHANNEL, question, { timeoutMs, ...(signal && { signal }) })),
       );
       if (page.remaining === 0) return;
+      await yieldIfDue(transport.runtime);
       while (page.remaining > 0) {
         after = page.string();
         const bytes = page.bytes();

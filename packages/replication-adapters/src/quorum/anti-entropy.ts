@@ -4,7 +4,7 @@
  */
 import { describeError, identifierOption, sleep } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { boundedBatches, CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal';
+import { boundedBatches, CLOSE_GRACE_MS, type Loop, type Turn, yieldIfDue } from '@quorate/runtime/internal';
 import { TransportError } from '@quorate/transport';
 import { inBackground } from '../support/background.js';
 import { differences, encodeHashes, FAN_OUT } from '../core/hash-tree.js';
@@ -177,6 +177,7 @@ export class AntiEntropy<T> {
 
   /** Those of the keys that are deleted, and of which every member has the same deletion. */
   async #agreed(deleted: readonly string[]): Promise<Names> {
+    await yieldIfDue(this.parts.runtime);
     const found = await Promise.all(
       deleted.map(async (key) => [key, await this.parts.keys.get(key)] as const),
     );
@@ -287,6 +288,7 @@ export class AntiEntropy<T> {
   async #pause(ms: number): Promise<void> {
     this.#progress?.();
     if (ms > 0) await sleep(this.parts.runtime, ms, { signal: this.signal, keepAlive: false });
+    else await yieldIfDue(this.parts.runtime);
   }
 
   /** Runs one step unless the node is closed. A failure is reported, and the next round tries again. */

@@ -28,7 +28,6 @@ interface Update {
   readonly stored: Deferred<Versions>;
 }
 
-const PAGE_BYTES = 1024 * 1024;
 /** After this many writes, replaced entries are removed. */
 const COMPACT_EVERY = 10_000;
 /** They are removed earlier if they have more bytes than this, and more than the current values. */
@@ -90,7 +89,7 @@ export class KeyStore implements Writer {
   static async open(log: ReplicaLog, self: string, owners: Owners, runtime: Runtime): Promise<KeyStore> {
     const keys = new KeyStore(log, self, owners, runtime, await nameDisk(log, self, runtime));
     for (let after = 0; after < log.last.seq;) {
-      const page = await log.read(after, PAGE_BYTES);
+      const page = await log.pageAfter(after);
       for (const { key, value } of page) {
         if (key !== '') keys.#index(key, value === undefined ? NO_VERSIONS : decodeVersions(value), value);
       }

@@ -7,6 +7,7 @@ import {
   identifierOption,
   sleep,
 } from '@quorate/runtime';
+import { yieldIfDue } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { TransportError } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
@@ -117,6 +118,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     const { keys, codec, runtime } = this.parts;
     await this.#within({}, () => Promise.resolve());
     for (const key of [...keys.conflicts]) {
+      await yieldIfDue(runtime);
       const { values } = await keys.get(key);
       yield {
         key,

@@ -15,18 +15,23 @@ export function memoryStore(): ReplicaStore {
   return new MemoryStore();
 }
 
+/** Like a database, the store shares no bytes with its callers. The `slice` of a Buffer would not copy. */
+function copyOf<E extends Entry | undefined>(entry: E): E {
+  return entry && { ...entry, value: entry.value && Uint8Array.prototype.slice.call(entry.value) };
+}
+
 class MemoryStore implements ReplicaStore {
   #head: StoredHead = { epoch: 0, notes: '' };
   #entries: Entry[] = [];
   #newest = new LargeMap<Entry>();
 
   load(): Promise<StoredLog> {
-    return Promise.resolve({ ...this.#head, last: this.#entries.at(-1) });
+    return Promise.resolve({ ...this.#head, last: copyOf(this.#entries.at(-1)) });
   }
 
   append(head: StoredHead, after: number, entries: readonly Entry[]): Promise<void> {
     return this.#write(head, after, () => {
-      for (const entry of entries) {
+      for (const entry of entries.map(copyOf)) {
         this.#entries.push(entry);
         this.#newest.set(entry.key, entry);
       }
@@ -40,11 +45,11 @@ class MemoryStore implements ReplicaStore {
   }
 
   get(key: string): Promise<Entry | undefined> {
-    return Promise.resolve(this.#newest.get(key));
+    return Promise.resolve(copyOf(this.#newest.get(key)));
   }
 
   at(seq: number): Promise<Entry | undefined> {
-    return Promise.resolve(this.#entries[this.#indexAbove(seq) - 1]);
+    return Promise.resolve(copyOf(this.#entries[this.#indexAbove(seq) - 1]));
   }
 
   read(after: number, maxBytes: number): Promise<readonly Entry[]> {
@@ -53,21 +58,27 @@ class MemoryStore implements ReplicaStore {
     for (let at = this.#indexAbove(after); page.length === 0 || bytes < maxBytes; at++) {
       const entry = this.#entries[at];
       if (entry === undefined) break;
-      page.push(entry);
+      page.push(copyOf(entry));
       bytes += entry.key.length + (entry.value?.length ?? 0);
     }
     return Promise.resolve(page);
   }
 
-  compact(to: number, reap: number): Promise<void> {
-    const newest = new Map<string, Entry>();
-    for (const entry of this.#entries) if (entry.seq <= to) newest.set(entry.key, entry);
-    this.#replace(
-      this.#entries.filter((entry) => {
-        if (entry.seq > to || entry.key === '') return true;
-        return newest.get(entry.key) === entry && (entry.value !== undefined || entry.seq > reap);
-      }),
-    );
+  /** Trusts `done` as the stores in databases do, so that tests on this store show what happens on those. */
+  compact(to: number, reap: number, done = { to: 0, reap: 0 }): Promise<void> {
+    const written = this.#entries.slice(this.#indexAbove(done.to), this.#indexAbove(to));
+    const newest = new Map(written.map(({ key, seq }) => [key, seq]));
+    const isRemoved = ({ key, seq, value }: Entry): boolean =>
+      key !== '' && (seq < (newest.get(key) ?? 0) || (value === undefined && seq > done.reap && seq <= reap));
+    const kept: Entry[] = [];
+    const uncovered = new Set<string>();
+    for (const entry of this.#entries) {
+      if (!isRemoved(entry)) kept.push(entry);
+      else if (this.#newest.get(entry.key) === entry) uncovered.add(entry.key);
+    }
+    this.#entries = kept;
+    for (const key of uncovered) this.#newest.delete(key);
+    for (const entry of kept) if (uncovered.has(entry.key)) this.#newest.set(entry.key, entry);
     return Promise.resolve();
   }
 

@@ -28,11 +28,14 @@ function rootContext(): AsyncResource {
 
 const root = /* @__PURE__ */ rootContext();
 
+/** Some fake timers also replace the exports of `node:timers`, which CommonJS would look up for each call. */
+const realSetImmediate = setImmediate;
+
 export const platform: Platform = {
   clock: performance,
   randomBytes: (size) => new Uint8Array(randomBytes(size)),
   unref: (timer) => timer.unref(),
-  nextTurn: (run) => setImmediate(run),
+  nextTurn: (run) => realSetImmediate(run),
   // Each call has a resource of its own, because `enterWith` writes to the current one.
   detached: (run) => root.runInAsyncScope(() => new AsyncResource('quorate')).runInAsyncScope(run),
   allocate: (size) => Buffer.allocUnsafe(size),

@@ -1,3 +1,4 @@
+import { platform } from '#platform';
 import { type Deferred, deferred } from './deferred.js';
 import type { Runtime, Timer } from '../runtime.js';
 
@@ -29,9 +30,18 @@ export class TimeSlice {
     return undefined;
   }
 
-  /** Waits if the event loop is due a turn. The work that follows is always part of a slice. */
+  /**
+   * Waits if the event loop is due a turn. It does not wait for the timer, which a test may have faked. The work that follows is
+   * always part of a slice.
+   */
   async pause(): Promise<void> {
-    for (let due = this.pauseIfDue(); due !== undefined; due = this.pauseIfDue()) await due;
+    for (let due = this.pauseIfDue(); due !== undefined; due = this.pauseIfDue()) {
+      const overdue = this.#current;
+      platform.nextTurn(() => {
+        if (this.#current === overdue) this.end();
+      });
+      await due;
+    }
   }
 
   /** Ends the present slice and its pause, and leaves no timer behind. */
@@ -40,6 +50,15 @@ export class TimeSlice {
     this.#current?.ended.resolve();
     this.#current = undefined;
   };
+}
+
+const sharedSlices = new WeakMap<Runtime, TimeSlice>();
+
+/** Call it between two pages of a store that may answer without I/O. All loops of a runtime share one {@link TimeSlice}. */
+export function yieldIfDue(runtime: Runtime): Promise<void> {
+  const slice = sharedSlices.get(runtime) ?? new TimeSlice(runtime, { keepAlive: false });
+  sharedSlices.set(runtime, slice);
+  return slice.pause();
 }
 
 /** The same items. The event loop gets a turn between two of them whenever making and using them has taken a time slice. */
