@@ -328,13 +328,16 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   async #readAny(key: string, limit: Deadline): Promise<Versions> {
     const { owners, layout, keys, transport } = this.parts;
     const { self } = transport;
-    if (!owners(key).includes(self) || !layout.hasOwned(key, self))
-      return join((await this.#ask(key, () => 1, limit)).map(({ versions }) => versions));
+    if (!owners(key).includes(self) || !layout.hasOwned(key, self)) {
+      const found = join((await this.#ask(key, () => 1, limit)).map(({ versions }) => versions));
+      return owners(key).includes(self) && !layout.readsBeforeWrite ? this.#keep(key, found, limit) : found;
+    }
     // A store that went back may have keys that were deleted since. Any one of the others may lag, so all are asked.
     while (!this.#refill.isFilled(key)) {
       const others = transport.peers().filter(({ id, up }) => up && owners(key).includes(id));
       const asked = others.map(({ id }) => this.#copies.versionsAt(id, key).catch(() => undefined));
       const found = (await fromStore(Promise.all(asked), limit.signal)).filter((one) => one !== undefined);
+      if (found.length > 0 && !layout.readsBeforeWrite) return this.#keep(key, join(found), limit);
       if (found.length > 0) return join([await fromStore(keys.get(key), limit.signal), ...found]);
       await sleep(this.parts.runtime, REFILL_POLL_MS, { signal: limit.signal }).catch((error: unknown) => {
         if (!(error instanceof DeadlineError)) throw error;
@@ -343,6 +346,12 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       });
     }
     return fromStore(keys.get(key), limit.signal);
+  }
+
+  /** Stores the versions that a read is about to show, because a write that asks no peer replaces only those in this store. */
+  #keep(key: string, found: Versions, limit: Deadline): Promise<Versions> {
+    const stored = this.parts.keys.update(key, (current) => merged(current, found));
+    return fromStore(stored, limit.signal);
   }
 
   /** The versions that a quorum of owners has. It waits for owners that are being refilled. */
