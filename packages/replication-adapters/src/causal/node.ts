@@ -40,7 +40,8 @@ import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
 import { membersMissing } from '../history/service-health.js';
 import type { CausalNotes } from '../log/notes.js';
-import { readEntryRange } from '../log/entry-range.js';
+import { PageSender } from '../log/page-sender.js';
+import { PullDeadlines } from '../log/pull-deadlines.js';
 import { appliedByAll, tellApplied } from './all-applied.js';
 import { Compaction } from './compaction.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
@@ -75,6 +76,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   readonly #highest = new Map<string, number>();
   readonly #compaction: Compaction;
   readonly #refill: CausalRefill;
+  readonly #pages: PageSender;
+  readonly #deadlines: PullDeadlines;
   /** While this disk is new: the member that it copies, and the members that are new as well. */
   #source: string | undefined;
   readonly #alsoNew = new Set<string>();
@@ -93,6 +96,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
     this.#refill = new CausalRefill(parts);
+    this.#pages = new PageSender(parts.log, parts.runtime, ANSWER_MS);
+    this.#deadlines = new PullDeadlines(parts.runtime, POLL_MS + ANSWER_MS);
     this.#compaction = new Compaction(parts, {
       applied: () => this.#applied,
       notes: () => this.#notes,
@@ -181,7 +186,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   shortfall(away: readonly string[]): Error | undefined {
-    return membersMissing(away, 'it exchanges no writes with them');
+    return (
+      membersMissing(away, 'it exchanges no writes with them') ?? this.#deadlines.shortfall(this.#others)
+    );
   }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
@@ -324,12 +331,10 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const known = this.#notes.pulled[member] ?? { disk: '', after: 0 };
     const { roster } = this.parts.membership;
     const question = causalPull.encode({ ...known, applied: this.#applied });
-    const answer = causalRange.decode(
-      await this.parts.transport.request(member, 'pull', question, {
-        timeoutMs: POLL_MS + ANSWER_MS,
-        signal: this.#closing.signal,
-      }),
-    );
+    const { signal } = this.#closing;
+    const request = async (timeoutMs: number): Promise<CausalRange> =>
+      causalRange.decode(await this.parts.transport.request(member, 'pull', question, { timeoutMs, signal }));
+    const answer = await this.#deadlines.pull(member, request, ({ range }) => range);
     if (answer.range === undefined) {
       this.#alsoNew.add(member);
       this.#refill.note(member, 'new');
@@ -407,7 +412,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     // Taken before the entries are read: it must not cover more than they do.
     const applied = this.#applied;
     const room = transport.capabilities.maxPayload - applied.encode().length - 2 * disk.length;
-    const range = await readEntryRange(log, after, room);
+    const range = await this.#pages.read(from, after, room);
     return causalRange.encode({ disk, applied, range: { ...range, commit: 0 } });
   }
 

@@ -1,6 +1,9 @@
+import { linkSignals } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal';
-import { announcement, pullAnswer, pullRequest } from '../core/messages.js';
+import { TransportError } from '@quorate/transport';
+import { announcement, type PullAnswer, pullAnswer, pullRequest } from '../core/messages.js';
 import { ReplicationError } from '../errors.js';
+import { PullDeadlines } from '../log/pull-deadlines.js';
 import { inBackground } from '../support/background.js';
 import { recallPromises } from './campaign.js';
 import { catchUp } from './catch-up.js';
@@ -13,6 +16,9 @@ import type { KnownPrimary, NodeParts, NodeState } from './state.js';
 export class PrimaryFollower<T> {
   readonly #storeStall: StoreStall;
   readonly #loop: Loop;
+  readonly #deadlines: PullDeadlines;
+  /** Aborts when another primary is heard, so that the node does not wait for the deadline of a pull from the former one. */
+  #superseded = new AbortController();
   /** Whether the members have told what this node may have promised before its store changed. */
   #hasRecalled = false;
   #primaryLast = 0;
@@ -24,6 +30,8 @@ export class PrimaryFollower<T> {
     private readonly state: NodeState,
     private readonly onAnswer: () => void,
   ) {
+    const { runtime, heartbeatMs, suspectMs } = parts.group;
+    this.#deadlines = new PullDeadlines(runtime, heartbeatMs + suspectMs);
     this.#storeStall = new StoreStall(parts.group, parts.log);
     this.#loop = inBackground(parts.group, {
       what: 'following the primary',
@@ -39,6 +47,12 @@ export class PrimaryFollower<T> {
   /** The commit of a primary, as far as this log agrees with it. The notes only get it with the next entries. */
   get commit(): number {
     return this.#commit;
+  }
+
+  /** An error while the entries of the primary do not arrive. */
+  shortfall(): Error | undefined {
+    const { primary } = this.state;
+    return primary && this.#deadlines.shortfall([primary.id]);
   }
 
   /** Handles the heartbeat of a primary. */
@@ -58,6 +72,8 @@ export class PrimaryFollower<T> {
     }
     state.leadership?.stop(`${id} leads epoch ${String(epoch)}`);
     state.primary = { id, epoch };
+    this.#superseded.abort();
+    this.#superseded = new AbortController();
     this.#loop.wake();
     state.changed.notifyAll();
   }
@@ -70,10 +86,12 @@ export class PrimaryFollower<T> {
     const { self, heartbeatMs, runtime } = this.parts.group;
     const { primary, stopped } = this.state;
     if (primary === undefined || primary.id === self || stopped.aborted) return Infinity;
+    using wanted = linkSignals(stopped, this.#superseded.signal);
     try {
-      await this.#pullFrom(primary, turn);
+      await this.#pullFrom(primary, turn, wanted.signal);
       return 0;
     } catch (error) {
+      if (wanted.signal.aborted && error instanceof TransportError) return 0;
       this.state.failed(error);
       return Math.max(1, heartbeatMs * runtime.random());
     } finally {
@@ -82,12 +100,11 @@ export class PrimaryFollower<T> {
   }
 
   /** Pulls the log of one primary for as long as it stays the primary, from a position at which both logs certainly agree. */
-  async #pullFrom(primary: KnownPrimary, turn: Turn): Promise<void> {
+  async #pullFrom(primary: KnownPrimary, turn: Turn, signal: AbortSignal): Promise<void> {
     const { parts, state } = this;
     const { log, keepEntries } = parts;
-    const { transport, heartbeatMs, suspectMs } = parts.group;
+    const { transport } = parts.group;
     const { epoch } = primary;
-    const signal = state.stopped;
     let agreed = log.notes.commit;
     /** The primary's last entry when this began. Nothing that this node acknowledged before and still counts is later. */
     let owed: number | undefined;
@@ -99,11 +116,12 @@ export class PrimaryFollower<T> {
       }
       const question = pullRequest.encode({ epoch, after: agreed, complete: log.complete });
       this.#storeStall.pulling();
-      const answer = pullAnswer.decode(
-        await transport.request(primary.id, 'pull', question, { timeoutMs: heartbeatMs + suspectMs, signal }),
-      );
+      const request = async (timeoutMs: number): Promise<PullAnswer | undefined> =>
+        pullAnswer.decode(await transport.request(primary.id, 'pull', question, { timeoutMs, signal }));
+      const answer = await this.#deadlines.pull(primary.id, request, (page) => page);
+      if (state.primary !== primary) return;
       if (answer === undefined) {
-        if (state.primary === primary) state.primary = undefined;
+        state.primary = undefined;
         return;
       }
       state.heard();

@@ -14,7 +14,7 @@ import {
 } from '../core/messages.js';
 import { transactionRequest } from '../core/transactions.js';
 import { ReplicationError } from '../errors.js';
-import { readEntryRange } from '../log/entry-range.js';
+import { PageSender } from '../log/page-sender.js';
 import type { PrimaryFollower } from './follower.js';
 import type { Leadership } from './leadership.js';
 import type { NodeParts, NodeState } from './state.js';
@@ -55,6 +55,7 @@ export function handleAnnouncements<T>(
 /** Answers candidates, which ask for promises and copy the best log. */
 export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeState): void {
   const { transport } = group;
+  const pages = new PageSender(log, group.runtime, group.suspectMs);
   transport.respond('survey', async ({ body }) => {
     const { epoch, leased } = surveyRequest.decode(body);
     const { hasPrimary } = state;
@@ -67,23 +68,24 @@ export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeSta
     const { last, complete, lagging } = log;
     return surveyAnswer.encode({ epoch: log.epoch, granted, hasPrimary, last, complete, lagging });
   });
-  transport.respond('copy', async ({ body }) => {
+  transport.respond('copy', async ({ from, body }) => {
     const { epoch, after } = pullRequest.decode(body);
     if (epoch !== log.epoch || log.lagging) return pullAnswer.encode(undefined);
-    const range = await readEntryRange(log, after, transport.capabilities.maxPayload);
+    const range = await pages.read(from, after, transport.capabilities.maxPayload);
     return pullAnswer.encode({ ...range, commit: log.notes.commit });
   });
 }
 
 /** Answers replicas, which pull the primary's log and forward their calls to it. */
-export function answerReplicas<T>({ group }: NodeParts<T>, state: NodeState): void {
+export function answerReplicas<T>({ group, log }: NodeParts<T>, state: NodeState): void {
   const { transport, self } = group;
+  const pages = new PageSender(log, group.runtime, group.suspectMs);
   const leading = (): Leadership => {
     if (state.leadership !== undefined) return state.leadership;
     throw new ReplicationError('NO_PRIMARY', `${self} is not the primary`);
   };
   transport.respond('pull', async ({ from, body, signal }) =>
-    pullAnswer.encode(await state.leadership?.pull(from, pullRequest.decode(body), signal)),
+    pullAnswer.encode(await state.leadership?.pull(from, pullRequest.decode(body), pages, signal)),
   );
   transport.respond('write', ({ body }) =>
     Promise.resolve(changeRequest.decode(body))

@@ -21,7 +21,7 @@ import { PrimaryExpiry } from './expiry.js';
 import type { Group } from './group.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import { sharedCall } from '../support/shared-call.js';
-import { readEntryRange } from '../log/entry-range.js';
+import type { PageSender } from '../log/page-sender.js';
 
 /** The most bytes that are stored in one step. */
 const BATCH_BYTES = 1024 * 1024;
@@ -361,6 +361,7 @@ export class Leadership {
   async pull(
     from: string,
     { epoch, after, complete }: PullRequest,
+    pages: PageSender,
     signal: AbortSignal,
   ): Promise<PullAnswer | undefined> {
     if (epoch !== this.epoch) return undefined;
@@ -375,7 +376,7 @@ export class Leadership {
       await this.#moved.wait(Math.min(heartbeatMs, hasNews ? COMMIT_NEWS_MS : Infinity), signal);
     if (this.stopped.aborted) return undefined;
     const { maxPayload } = this.group.transport.capabilities;
-    const range = await readEntryRange(log, after, maxPayload, this.#recent);
+    const range = await pages.read(from, after, maxPayload, this.#recent);
     this.#told.set(from, this.#progress.commit);
     return { ...range, commit: this.#progress.commit };
   }

@@ -66,6 +66,11 @@ export class PrimaryNode<T> {
     return primaryLast === 0 ? 0 : this.#log.last.seq / primaryLast;
   }
 
+  /** An error while the entries of the primary do not arrive. */
+  shortfall(): Error | undefined {
+    return this.#follower.shortfall();
+  }
+
   /** Its own leadership, while it leads. */
   get leadership(): Leadership | undefined {
     return this.#state.leadership;

@@ -157,6 +157,10 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     );
   }
 
+  shortfall(): Error | undefined {
+    return this.node.shortfall();
+  }
+
   waitsAt(): number | undefined {
     const { leadership, log } = this.node;
     return leadership !== undefined && leadership.commit < log.last.seq ? leadership.commit : undefined;
