@@ -13,6 +13,7 @@ import type { NodeParts, NodeState } from './state.js';
 export class Candidate<T> {
   readonly #loop: Loop;
   #turn: Turn | undefined;
+  #hasWithdrawn = false;
 
   constructor(
     private readonly parts: NodeParts<T>,
@@ -29,13 +30,18 @@ export class Candidate<T> {
     this.#turn?.progress();
   }
 
+  /** Begins no further campaign. */
+  withdraw(): void {
+    this.#hasWithdrawn = true;
+  }
+
   stop(): Promise<void> {
     return this.#loop.stop(CLOSE_GRACE_MS);
   }
 
   async #stand(turn: Turn): Promise<number> {
     const { state } = this;
-    if (state.stopped.aborted) return Infinity;
+    if (state.stopped.aborted || this.#hasWithdrawn) return Infinity;
     const { runtime, heartbeatMs, membership } = this.parts.group;
     if (!membership.roster.serves) return heartbeatMs;
     const { lease = (stop: AbortSignal) => this.#untilPrimaryIsSilent(stop) } = this.parts;
@@ -75,6 +81,7 @@ export class Candidate<T> {
   }
 
   async #tryToLead(lease: AbortSignal, turn: Turn): Promise<void> {
+    if (this.#hasWithdrawn) return;
     const { parts, state } = this;
     const { group, log, keepEntries } = parts;
     const leased = parts.lease !== undefined;

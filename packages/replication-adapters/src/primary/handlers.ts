@@ -87,16 +87,16 @@ export function answerReplicas<T>({ group, log }: NodeParts<T>, state: NodeState
   transport.respond('pull', async ({ from, body, signal }) =>
     pullAnswer.encode(await state.leadership?.pull(from, pullRequest.decode(body), pages, signal)),
   );
-  transport.respond('write', ({ body }) =>
-    Promise.resolve(changeRequest.decode(body))
-      .then((change) => leading().write(change))
-      .then((result) => changeAnswer.encode(result), failureAnswer),
-  );
-  transport.respond('transact', ({ body }) =>
-    Promise.resolve(transactionRequest.decode(body))
-      .then((transaction) => leading().write(transaction))
-      .then((result) => changeAnswer.encode(result), failureAnswer),
-  );
+  for (const [channel, format] of [
+    ['write', changeRequest],
+    ['transact', transactionRequest],
+  ] as const)
+    transport.respond(channel, ({ from, body }) => {
+      state.forwarders.add(from);
+      return Promise.resolve(format.decode(body))
+        .then((change) => leading().write(change))
+        .then((result) => changeAnswer.encode(result), failureAnswer);
+    });
   transport.respond('read', ({ body, signal }) =>
     Promise.resolve(keyRequest.decode(body))
       .then((key) => leading().readNewest(key, signal))

@@ -1,6 +1,6 @@
 import { deadline } from '@quorate/runtime';
 import { campaignQuorum } from '../core/election.js';
-import { announcement } from '../core/messages.js';
+import { announcement, surveyRequest } from '../core/messages.js';
 import type { Position } from '../core/position.js';
 import { ReplicationError } from '../errors.js';
 import type { ReplicaLog } from '../log/replica-log.js';
@@ -30,6 +30,9 @@ export class PrimaryNode<T> {
   readonly #state: NodeState;
   readonly #follower: PrimaryFollower<T>;
   readonly #candidate: Candidate<T>;
+  /** How many writes of this node wait for the answer of another one. */
+  #forwarded = 0;
+  #isClosing = false;
 
   constructor(parts: NodeParts<T>) {
     const state = new NodeState(parts.group);
@@ -131,15 +134,53 @@ export class PrimaryNode<T> {
     );
   }
 
-  /** Hands over the role of the primary, if it has it. */
+  /** Sends a write to the primary. A node that closes sends no further ones, because it could not wait for their answers. */
+  async forward<R>(send: () => Promise<R>): Promise<R> {
+    if (this.#isClosing) throw new ReplicationError('CLOSED', 'this replica is closed');
+    this.#forwarded++;
+    try {
+      return await send();
+    } finally {
+      this.#answered();
+    }
+  }
+
+  #answered(): void {
+    if (--this.#forwarded === 0 && this.#isClosing) this.#state.changed.notifyAll();
+  }
+
+  /** Hands over the role of the primary, if it has it, and lets the writes in flight get their answers. */
   async drain(drainMs = DRAIN_MS): Promise<void> {
-    const leadership = this.#state.leadership;
-    if (leadership === undefined) return;
-    const { runtime, report } = this.#group;
+    const { runtime, report, heartbeatMs, suspectMs } = this.#group;
+    const { leadership } = this.#state;
+    this.#isClosing = true;
     using limit = deadline(runtime, drainMs);
-    if (!(await leadership.transfer(limit.signal, { leaving: true })) && leadership.hasUncopiedWrites)
-      report(this.incompleteTransfer(leadership));
-    this.resign(leadership);
+    if (leadership !== undefined) {
+      if (!(await leadership.transfer(limit.signal, { leaving: true })) && leadership.hasUncopiedWrites)
+        report(this.incompleteTransfer(leadership));
+      this.resign(leadership);
+    }
+    this.#candidate.withdraw();
+    await this.#awaitForwarders(limit.signal);
+    // A primary that has just resigned still answers, and a silent one is not worth the whole time to drain.
+    const graceEndsMs = runtime.monotonic() + suspectMs / 2;
+    const mayAnswer = (): boolean => this.hasPrimary || runtime.monotonic() < graceEndsMs;
+    while (this.#forwarded > 0 && mayAnswer() && !limit.signal.aborted)
+      await this.news(heartbeatMs, limit.signal);
+  }
+
+  /**
+   * Members forward writes until they learn that this node has resigned. After one round trip all of these have arrived and are
+   * refused, so their senders can repeat them at the next primary. A closed connection would leave their outcome unknown.
+   */
+  async #awaitForwarders(signal: AbortSignal): Promise<void> {
+    const { transport, others, suspectMs } = this.#group;
+    const question = surveyRequest.encode({ epoch: 0, leased: false });
+    await Promise.allSettled(
+      others
+        .filter((id) => this.#state.forwarders.has(id))
+        .map((id) => transport.request(id, 'survey', question, { timeoutMs: suspectMs / 2, signal })),
+    );
   }
 
   async stop(reason: ReplicationError): Promise<void> {

@@ -282,7 +282,8 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
       const { leadership, primary } = this.node;
       try {
         if (leadership !== undefined) return await abortable(call.here(leadership), limit.signal);
-        if (primary !== undefined && primary !== self) return await call.there(primary);
+        if (primary !== undefined && primary !== self)
+          return await (repeatable ? call.there(primary) : this.node.forward(() => call.there(primary)));
       } catch (error) {
         // The reason why this node stopped says nothing about a write in flight.
         const own = error instanceof ReplicationError && error !== limit.signal.reason;

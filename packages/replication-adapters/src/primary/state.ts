@@ -39,6 +39,8 @@ export class NodeState {
   leadership: Leadership | undefined;
   /** When this node last heard from a primary, or from a node that is about to become one. */
   heardMs = -Infinity;
+  /** The members that have forwarded writes to this node. */
+  readonly forwarders = new Set<string>();
   readonly #stop = new AbortController();
 
   constructor(private readonly group: Group) {
