@@ -35,6 +35,10 @@ const STORE: Readonly<Record<string, CliOption>> = {
   database: { help: '', ...STORE_FLAGS['database'], required: true, env: 'DATABASE_URL' },
 };
 const QUIET: CliOption = { help: 'prints no progress' };
+const KEEP_NEEDS_FULL =
+  '--keep counts full backups, and a backup without --full adds to the last one. Pass --full regularly, or nothing is ever deleted';
+
+const isVerbose = ({ quiet, json }: Flags): boolean => quiet === undefined && json === undefined;
 
 /** Runs the command, and resolves with its exit code. Progress goes to standard error. */
 export function main(
@@ -92,7 +96,7 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         keep: {
           value: 'COUNT',
           kind: 'number',
-          help: 'afterwards deletes all but this many full backups with their additions',
+          help: 'afterwards deletes all but this many full backups with their additions; only --full begins another',
         },
         quiet: QUIET,
       },
@@ -109,6 +113,7 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         return withBackups(flags, async (storage) => {
           const point = await withStore(flags, (store) => backup(store, storage, options));
           if (keep !== undefined) await pruneBackups(storage, { keep });
+          if (keep !== undefined && !options.full && isVerbose(flags)) error(KEEP_NEEDS_FULL);
           return { ...point, at: point.at.toISOString() };
         });
       },
@@ -145,10 +150,7 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         };
         return withBackups(flags, async (storage) => {
           if (flags['name'] === undefined)
-            await checkDefaultName(
-              storage,
-              flags['quiet'] === undefined && flags['json'] === undefined ? error : undefined,
-            );
+            await checkDefaultName(storage, isVerbose(flags) ? error : undefined);
           const restored = await withStore(flags, (store) => restore(storage, store, options), {
             mayBeNew: true,
           });
