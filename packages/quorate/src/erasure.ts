@@ -1,6 +1,8 @@
 /** `Quorate.erase`: joins the erasure of events and of sagas, and finds the schedules that go on. */
 import { type ErasedMessages, eraseMessages, type ScheduleStatus } from '@quorate/outbox';
 import { schedulesOn } from '@quorate/outbox/internal';
+import { systemRuntime } from '@quorate/runtime';
+import { yieldIfDue } from '@quorate/runtime/internal';
 import type { Coordinator, EraseChoice, ErasedInstances } from '@quorate/tcc-saga';
 import type { AnyDatabase } from './any-database.js';
 
@@ -40,6 +42,7 @@ async function schedulesOf(db: AnyDatabase, key: string): Promise<string[]> {
   const ids: string[] = [];
   let page: ScheduleStatus[] = [];
   do {
+    if (page.length > 0) await yieldIfDue(systemRuntime);
     page = await schedules.list({ after: page.at(-1)?.id, limit: PAGE });
     ids.push(...page.flatMap(({ id, event }) => (id === key || event?.key === key ? id : [])));
   } while (page.length === PAGE);

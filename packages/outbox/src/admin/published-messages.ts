@@ -8,7 +8,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions, wakeSleepers } from '@quorate/runtime/internal';
+import { reportUnknownOptions, wakeSleepers, yieldIfDue } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { SEQUENCE_HEADER } from '../messages/key-gaps.js';
 import { hashKey, timeOption, uuid7 } from '../messages/message.js';
@@ -116,6 +116,7 @@ export async function replayPublished(
       await archive.replay(copies);
       replayed += chosen.length;
       wakeSleepers();
+      if (page.length === REPLAY_PAGE) await yieldIfDue(runtime);
     }
     return replayed;
   }

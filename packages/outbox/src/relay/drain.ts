@@ -1,6 +1,6 @@
 /** Reads pages until nothing is due, for `drain()`. */
 import { sleep, systemRuntime } from '@quorate/runtime';
-import { settleWithin } from '@quorate/runtime/internal';
+import { settleWithin, yieldIfDue } from '@quorate/runtime/internal';
 import { RelayStateError } from '../errors.js';
 import type { NextPage } from './delivery/courier.js';
 import { HANDOVER_MS } from './leases/leases.js';
@@ -51,7 +51,10 @@ export async function finishVisit<T extends object>(
     await settleWithin(settings.runtime, HANDOVER_MS, pipeline.nextChange());
   }
   let mayPrune = settings.keepPublishedMs > 0;
-  while (mayPrune && stop?.aborted !== true) mayPrune = await stores.prunePublished();
+  while (mayPrune && stop?.aborted !== true) {
+    mayPrune = await stores.prunePublished();
+    if (mayPrune) await yieldIfDue(settings.runtime);
+  }
 }
 
 /** Reads once more after the scheduled messages, which the loop of a started relay may have moved or taken meanwhile. */

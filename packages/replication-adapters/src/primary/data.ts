@@ -60,6 +60,12 @@ interface Snapshot {
   readonly last?: string | undefined;
 }
 
+/**
+ * The primary's answers about entries that are due here, by their hashes. An entry that is gone stays in a copy whose deletion an
+ * earlier release dropped too soon, so asking again would never end.
+ */
+type Decisions = Map<string, 'alive' | 'gone'>;
+
 /** The data of a node in a group with a primary. */
 export class PrimaryData<T> implements DataSource<T> {
   constructor(
@@ -254,8 +260,7 @@ export class PrimaryData<T> implements DataSource<T> {
     const beganMs = this.group.runtime.now();
     const own =
       typeof level === 'object' ? await this.calls.placeOf(level.atLeast, foreignToken, limit) : undefined;
-    /** The hashes of entries that are due here, but not at the primary. */
-    const alive = new Set<string>();
+    const decided: Decisions = new Map();
     for (;;) {
       throwIfLate(signal, `${this.group.self} did not get a complete and settled copy in time`);
       if (own !== undefined) await this.calls.reach(own, signal);
@@ -274,21 +279,25 @@ export class PrimaryData<T> implements DataSource<T> {
         continue;
       }
       const due = found.entries.flatMap((entry) =>
-        entry !== undefined && isDue(expiryOf(entry), beganMs) && !alive.has(entry.hash) ? [entry] : [],
+        entry !== undefined && isDue(expiryOf(entry), beganMs) && !decided.has(entry.hash) ? [entry] : [],
       );
       if (due.length > 0) {
-        await Promise.all(due.map((entry) => this.#decide(entry, level === 'eventual', alive, limit)));
+        await Promise.all(due.map((entry) => this.#decide(entry, level === 'eventual', decided, limit)));
       } else if (level !== 'newest' || (await this.#commits(found.end, signal))) {
-        return { entries: found.entries, last: found.last, token: this.node.tokenOf(found.end) };
+        const entries = found.entries.map((one) =>
+          one && decided.get(one.hash) === 'gone' ? undefined : one,
+        );
+        return { entries, last: found.last, token: this.node.tokenOf(found.end) };
       }
     }
   }
 
   /** Asks the primary about an entry that is due, and waits until this copy has what the primary made of it. */
-  async #decide(entry: Entry, isEventual: boolean, alive: Set<string>, limit: Deadline): Promise<void> {
+  async #decide(entry: Entry, isEventual: boolean, decided: Decisions, limit: Deadline): Promise<void> {
     const found = await this.askPrimary(entry.key, isEventual, limit);
-    if (found.entry?.hash === entry.hash) alive.add(entry.hash);
-    else await this.#reaches(found.position, limit.signal);
+    if (found.entry?.hash === entry.hash) decided.set(entry.hash, 'alive');
+    else if ((await this.#reaches(found.position, limit.signal)) && found.entry?.value === undefined)
+      decided.set(entry.hash, 'gone');
   }
 
   /** Waits until this copy has a place. False if a fail-over took it back. */

@@ -1,4 +1,6 @@
 /** The {@link RemovalStore} in SQL. The start of a message is its `last_error`, until the verdict replaces that. */
+import { systemRuntime } from '@quorate/runtime';
+import { yieldIfDue } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { ours, transactionOption, withSchema } from '@quorate/sql/internal';
 import { byNumbers, deleteRows } from '../../database/numbered-rows.js';
@@ -42,6 +44,7 @@ export function sqlRemovals(db: SqlDatabase<Dialect>, given?: Tx): RemovalStore 
         const { found, removed } = await atomically((tx) => removeSome(tx, table, choice));
         total += removed;
         if (found < AT_ONCE || removed === 0) return total;
+        await yieldIfDue(systemRuntime);
       }
     },
   };

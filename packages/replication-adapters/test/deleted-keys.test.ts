@@ -1,0 +1,94 @@
+// @tier slow
+import { memoryStore } from '@quorate/replication-adapters';
+import { deferred } from '@quorate/runtime';
+import { describe, expect, it } from 'vitest';
+import { compactIfDue } from '../src/primary/compaction.js';
+import { ChangingDisk } from './changing-disk.js';
+import { append, contentOf, deletedKeysStayDeleted, openLog } from './deleted-keys.js';
+import { virtualGroup } from './virtual-group.js';
+
+const times = <T>(length: number, make: (at: number) => T): T[] =>
+  Array.from({ length }, (_, at) => make(at));
+
+describe('in memory', () => {
+  deletedKeysStayDeleted(() => Promise.resolve(memoryStore()));
+});
+
+it('with default options, a replica that has missed 25,000 writes keeps no deleted key', async () => {
+  const group = await virtualGroup({ mode: 'primary' });
+  const primary = await group.primary();
+  const away = primary === 'a' ? 'b' : 'a';
+  const visit = async (): Promise<void> => {
+    for (let round = 0; round < 50; round++)
+      await group.settled(Promise.all(times(500, (at) => group.at(primary).write(`visits/${at}`, round))));
+    await group.runtime.advance(1_000);
+  };
+  await group.write(primary, 'login', 1);
+  await group.runtime.advance(1_000);
+  await group.stop(away);
+  await group.settled(group.at(primary).delete('login'));
+  await visit();
+  await group.start(away);
+  await group.runtime.advance(3_000);
+  await visit();
+  await visit();
+  expect((await contentOf(group.disk(away))).filter((key) => key.endsWith('login'))).toEqual([]);
+  await group.stop(...group.members);
+});
+
+it('a scan leaves out an expired value that an earlier release has brought back, as a read does', async () => {
+  const group = await virtualGroup({ mode: 'primary' });
+  const primary = await group.primary();
+  const replica = primary === 'a' ? 'b' : 'a';
+  await group.settled(group.at(primary).write('login', 1, { ttlMs: 1_000 }));
+  await group.runtime.advance(3_000);
+  await group.write(primary, 'visits', 1);
+  await group.runtime.advance(100);
+  const seq = (await group.disk(replica).get('login'))?.seq ?? 0;
+  await group.disk(replica).compact(seq, seq, { to: seq, reap: 0 });
+  expect((await group.disk(replica).get('login'))?.value).toBeDefined();
+  expect((await group.settled(group.at(replica).scan())).items).toMatchObject([{ key: 'visits' }]);
+  await group.stop(...group.members);
+});
+
+it('an absent member makes no compaction longer, and its backlog is cleared in bounded steps', async () => {
+  const store = new ChangingDisk();
+  const log = await openLog(store);
+  const compactAfterWrites = async (reapable: number): Promise<number[]> => {
+    const spans: number[] = [];
+    store.compact = (to, reap, done) => {
+      spans.push(to - done.to);
+      return store.content.compact(to, reap, done);
+    };
+    await append(
+      log,
+      times(15_000, () => 'a'),
+    );
+    await log.extend(1, [], { commit: log.last.seq });
+    await compactIfDue(log, 5_000, reapable);
+    return spans;
+  };
+  await compactAfterWrites(0);
+  for (let round = 0; round < 7; round++) expect(await compactAfterWrites(0)).toEqual([15_000]);
+  expect(Math.max(...(await compactAfterWrites(Infinity)))).toBe(20_000);
+  expect(log.notes).toMatchObject({ compacted: 130_000, reaped: 115_000 });
+  await compactAfterWrites(Infinity);
+  expect(log.notes).toMatchObject({ compacted: 145_000, reaped: 145_000 });
+});
+
+it('a causal node gives a new disk no entries that a running compaction is about to remove', async () => {
+  const group = await virtualGroup({ mode: 'causal', keepEntries: 5 }, ['a', 'b']);
+  const [disk, slow] = [group.disk('a'), deferred()];
+  disk.compact = (...call) => slow.promise.then(() => disk.content.compact(...call));
+  await group.write('a', 'login', 1);
+  await group.settled(group.at('a').delete('login'));
+  await group.runtime.advance(100);
+  for (let count = 0; count < 12; count++) await group.write('a', 'visits', count);
+  await group.runtime.advance(2_000);
+  await group.start('b', memoryStore());
+  await group.runtime.advance(2_000);
+  expect(await contentOf(group.disk('b'))).not.toContain('login');
+  slow.resolve();
+  expect([await group.read('b', 'login'), await group.read('b', 'visits')]).toEqual([undefined, 11]);
+  await group.stop('a', 'b');
+});
