@@ -66,7 +66,8 @@ describe.each(['primary', 'causal'] as const)('in the mode %s', (mode) => {
 
   it('a node is never healthy while even the longest deadline is too short', async () => {
     const group = await returning(mode, [500_000], 0.1);
-    await group.runtime.advance(60_000);
+    // A whole pull with the longest deadline follows the first copy of the value, which takes 40 seconds.
+    await group.runtime.advance(90_000);
     for (let second = 0; second < 60; second++) {
       await group.runtime.advance(1_000);
       expect(group.at(group.far).health().status).not.toBe('working');

@@ -45,7 +45,6 @@ const { returnedKeys } = (await import(snippet)) as {
   returnedKeys: (stores: readonly ReplicaStore[]) => Promise<string[][]>;
 };
 
-const LONG = { timeout: 60_000 };
 let count = 0;
 
 describe.each<[string, (name: string) => Promise<ReplicaStore>]>([
@@ -59,12 +58,12 @@ describe.each<[string, (name: string) => Promise<ReplicaStore>]>([
 
   it(
     'the steps of the manual find a copy with a returned key, and refill it',
-    { timeout: 180_000 },
+    
     async () => {
       const network = createMemoryNetwork();
       const start = async (id: string) => {
         const [transport, store] = [createTransport(network.link(id)), await newStore()];
-        const options = { members: ['a', 'b', 'c'], timeoutMs: LONG.timeout, onError: () => undefined };
+        const options = { members: ['a', 'b', 'c'], timeoutMs: 60_000, onError: () => undefined };
         const node = await replicate({ mode: 'primary', transport, store, ...options });
         const stop = () => node.close().then(() => transport.close());
         onTestFinished(stop);
@@ -73,9 +72,9 @@ describe.each<[string, (name: string) => Promise<ReplicaStore>]>([
       const [a, b, c] = [await start('a'), await start('b'), await start('c')];
       await a.node.write('login', 1);
       await a.node.delete('login');
-      const { token } = await a.node.write('visits', 1);
-      for (const { node } of [a, b, c]) await node.read('visits', { level: { atLeast: token } });
-      await expect.poll(() => [a, b, c].every(({ node }) => node.status().complete), LONG).toBe(true);
+      await a.node.write('visits', 1);
+      for (const { store } of [a, b, c]) await expect.poll(() => store.get('visits')).toBeDefined();
+      await expect.poll(() => [a, b, c].every(({ node }) => node.status().complete)).toBe(true);
       expect(await returnedKeys([a.store, b.store, c.store])).toEqual([[], [], []]);
 
       // Version 1.3.0 made this call on a replica that had copied across compacted entries.
@@ -85,8 +84,8 @@ describe.each<[string, (name: string) => Promise<ReplicaStore>]>([
 
       await b.stop();
       const refilled = await start('b');
-      await refilled.node.read('visits', { level: { atLeast: token } });
-      await expect.poll(() => refilled.node.status().complete, LONG).toBe(true);
+      await expect.poll(() => refilled.store.get('visits')).toBeDefined();
+      await expect.poll(() => refilled.node.status().complete).toBe(true);
       expect(await returnedKeys([a.store, refilled.store, c.store])).toEqual([[], [], []]);
 
       await refilled.stop();
