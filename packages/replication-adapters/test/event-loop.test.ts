@@ -46,7 +46,7 @@ it.each(['primary', 'multi-primary', 'causal'] as const)(
     };
 
     const scanning = await mostEntriesPerTurn(async () => {
-      for await (const _ of node.items({ limit: 10 })) entries++;
+      for await (const { value } of node.items({ limit: 10 })) if (value !== undefined) entries++;
     });
     const watching = await mostEntriesPerTurn(async () => {
       for await (const event of watch) if (event.type === 'write' && event.value === KEYS - 1) break;

@@ -56,42 +56,38 @@ describe.each<[string, (name: string) => Promise<ReplicaStore>]>([
   const newStore = () => open(`node-${++count}`);
   deletedKeysStayDeleted(newStore);
 
-  it(
-    'the steps of the manual find a copy with a returned key, and refill it',
-    
-    async () => {
-      const network = createMemoryNetwork();
-      const start = async (id: string) => {
-        const [transport, store] = [createTransport(network.link(id)), await newStore()];
-        const options = { members: ['a', 'b', 'c'], timeoutMs: 60_000, onError: () => undefined };
-        const node = await replicate({ mode: 'primary', transport, store, ...options });
-        const stop = () => node.close().then(() => transport.close());
-        onTestFinished(stop);
-        return { node, store, stop };
-      };
-      const [a, b, c] = [await start('a'), await start('b'), await start('c')];
-      await a.node.write('login', 1);
-      await a.node.delete('login');
-      await a.node.write('visits', 1);
-      for (const { store } of [a, b, c]) await expect.poll(() => store.get('visits')).toBeDefined();
-      await expect.poll(() => [a, b, c].every(({ node }) => node.status().complete)).toBe(true);
-      expect(await returnedKeys([a.store, b.store, c.store])).toEqual([[], [], []]);
+  it('the steps of the manual find a copy with a returned key, and refill it', async () => {
+    const network = createMemoryNetwork();
+    const start = async (id: string) => {
+      const [transport, store] = [createTransport(network.link(id)), await newStore()];
+      const options = { members: ['a', 'b', 'c'], timeoutMs: 60_000, onError: () => undefined };
+      const node = await replicate({ mode: 'primary', transport, store, ...options });
+      const stop = () => node.close().then(() => transport.close());
+      onTestFinished(stop);
+      return { node, store, stop };
+    };
+    const [a, b, c] = [await start('a'), await start('b'), await start('c')];
+    await a.node.write('login', 1);
+    await a.node.delete('login');
+    await a.node.write('visits', 1);
+    for (const { store } of [a, b, c]) await expect.poll(() => store.get('visits')).toBeDefined();
+    await expect.poll(() => [a, b, c].every(({ node }) => node.status().complete)).toBe(true);
+    expect(await returnedKeys([a.store, b.store, c.store])).toEqual([[], [], []]);
 
-      // Version 1.3.0 made this call on a replica that had copied across compacted entries.
-      const seq = (await b.store.get('login'))?.seq ?? 0;
-      await b.store.compact(seq, seq, { to: seq, reap: 0 });
-      expect(await returnedKeys([a.store, b.store, c.store])).toEqual([[], ['login'], []]);
+    // Version 1.3.0 made this call on a replica that had copied across compacted entries.
+    const seq = (await b.store.get('login'))?.seq ?? 0;
+    await b.store.compact(seq, seq, { to: seq, reap: 0 });
+    expect(await returnedKeys([a.store, b.store, c.store])).toEqual([[], ['login'], []]);
 
-      await b.stop();
-      const refilled = await start('b');
-      await expect.poll(() => refilled.store.get('visits')).toBeDefined();
-      await expect.poll(() => refilled.node.status().complete).toBe(true);
-      expect(await returnedKeys([a.store, refilled.store, c.store])).toEqual([[], [], []]);
+    await b.stop();
+    const refilled = await start('b');
+    await expect.poll(() => refilled.store.get('visits')).toBeDefined();
+    await expect.poll(() => refilled.node.status().complete).toBe(true);
+    expect(await returnedKeys([a.store, refilled.store, c.store])).toEqual([[], [], []]);
 
-      await refilled.stop();
-      await (await openLog(refilled.store)).compact(seq, seq);
-      expect((await contentOf(refilled.store)).filter((key) => key !== '-')).toEqual(['visits']);
-      expect(await returnedKeys([refilled.store, b.store])).toEqual([[], ['login']]);
-    },
-  );
+    await refilled.stop();
+    await (await openLog(refilled.store)).compact(seq, seq);
+    expect((await contentOf(refilled.store)).filter((key) => key !== '-')).toEqual(['visits']);
+    expect(await returnedKeys([refilled.store, b.store])).toEqual([[], ['login']]);
+  });
 });
