@@ -38,8 +38,6 @@ const QUIET: CliOption = { help: 'prints no progress' };
 const KEEP_NEEDS_FULL =
   '--keep counts full backups, and a backup without --full adds to the last one. Pass --full regularly, or nothing is ever deleted';
 
-const isVerbose = ({ quiet, json }: Flags): boolean => quiet === undefined && json === undefined;
-
 /** Runs the command, and resolves with its exit code. Progress goes to standard error. */
 export function main(
   args: readonly string[],
@@ -113,8 +111,8 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         return withBackups(flags, async (storage) => {
           const point = await withStore(flags, (store) => backup(store, storage, options));
           if (keep !== undefined) await pruneBackups(storage, { keep });
-          if (keep !== undefined && !options.full && isVerbose(flags)) error(KEEP_NEEDS_FULL);
-          return { ...point, at: point.at.toISOString() };
+          const needsFull = keep !== undefined && !options.full;
+          return { ...point, at: point.at.toISOString(), ...(needsFull && { note: KEEP_NEEDS_FULL }) };
         });
       },
     },
@@ -150,7 +148,10 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         };
         return withBackups(flags, async (storage) => {
           if (flags['name'] === undefined)
-            await checkDefaultName(storage, isVerbose(flags) ? error : undefined);
+            await checkDefaultName(
+              storage,
+              flags['quiet'] === undefined && flags['json'] === undefined ? error : undefined,
+            );
           const restored = await withStore(flags, (store) => restore(storage, store, options), {
             mayBeNew: true,
           });

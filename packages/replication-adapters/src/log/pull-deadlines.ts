@@ -22,10 +22,10 @@ export class PullDeadlines {
     request: (timeoutMs: number) => Promise<A>,
     pageOf: (answer: A) => PullAnswer | undefined,
   ): Promise<A> {
-    const misses = Math.min(MAX_DOUBLINGS, this.#misses.get(member) ?? 0);
+    const misses = this.#misses.get(member) ?? 0;
     const beganMs = this.runtime.monotonic();
     try {
-      const answer = await request(this.usualMs * 2 ** misses);
+      const answer = await request(this.usualMs * 2 ** Math.min(MAX_DOUBLINGS, misses));
       const { entries = [], last = 0 } = pageOf(answer) ?? {};
       const hasMore = (entries.at(-1)?.seq ?? last) < last;
       this.#misses.set(member, hasMore || this.runtime.monotonic() - beganMs > this.usualMs ? misses : 0);
@@ -36,7 +36,7 @@ export class PullDeadlines {
     }
   }
 
-  /** An error if the last pull from one of these members missed even the longest deadline. */
+  /** An error if a pull from one of these members missed even the longest deadline, and the node has not caught up since. */
   shortfall(members: readonly string[]): ReplicationError | undefined {
     const slow = members.filter((id) => (this.#misses.get(id) ?? 0) > MAX_DOUBLINGS);
     if (slow.length === 0) return undefined;

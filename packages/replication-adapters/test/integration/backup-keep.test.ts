@@ -19,7 +19,7 @@ const page = readFileSync(
 it.each([
   { flags: /s3:\/\/backups\/stock (.*--keep 4)/.exec(page)?.[1] ?? '', backups: 4, reminders: 0 },
   { flags: '--keep 4', backups: 6, reminders: 6 },
-  { flags: '--keep 4 --quiet', backups: 6, reminders: 0 },
+  { flags: '--keep 4 --quiet --json', backups: 6, reminders: 6 },
 ])('six nights of $flags leave $backups backups', async ({ flags, backups, reminders }) => {
   const folder = mkdtempSync(join(tmpdir(), 'quorate-keep-'));
   const file = new Database(join(folder, 'live.db'));
@@ -41,7 +41,7 @@ it.each([
   const lines: string[] = [];
   for (let night = 0; night < 6; night++) {
     await node.write('night', night);
-    expect(await main(args, { out: () => undefined, error: (line) => lines.push(line) })).toBe(0);
+    expect(await main(args, { out: (line) => lines.push(line), error: () => undefined })).toBe(0);
   }
   expect(await listBackups(folderStorage(place))).toHaveLength(backups);
   expect(lines.filter((line) => line.includes('Pass --full'))).toHaveLength(reminders);
