@@ -35,6 +35,8 @@ const STORE: Readonly<Record<string, CliOption>> = {
   database: { help: '', ...STORE_FLAGS['database'], required: true, env: 'DATABASE_URL' },
 };
 const QUIET: CliOption = { help: 'prints no progress' };
+const KEEP_NEEDS_FULL =
+  '--keep counts full backups, and a backup without --full adds to the last one. Pass --full regularly, or nothing is ever deleted';
 
 /** Runs the command, and resolves with its exit code. Progress goes to standard error. */
 export function main(
@@ -92,7 +94,7 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         keep: {
           value: 'COUNT',
           kind: 'number',
-          help: 'afterwards deletes all but this many full backups with their additions',
+          help: 'afterwards deletes all but this many full backups with their additions; only --full begins another',
         },
         quiet: QUIET,
       },
@@ -109,7 +111,8 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         return withBackups(flags, async (storage) => {
           const point = await withStore(flags, (store) => backup(store, storage, options));
           if (keep !== undefined) await pruneBackups(storage, { keep });
-          return { ...point, at: point.at.toISOString() };
+          const needsFull = keep !== undefined && !options.full;
+          return { ...point, at: point.at.toISOString(), ...(needsFull && { note: KEEP_NEEDS_FULL }) };
         });
       },
     },

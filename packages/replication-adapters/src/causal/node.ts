@@ -40,7 +40,8 @@ import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
 import { membersMissing } from '../history/service-health.js';
 import type { CausalNotes } from '../log/notes.js';
-import { readEntryRange } from '../log/entry-range.js';
+import { PageSender } from '../log/page-sender.js';
+import { PullDeadlines } from '../log/pull-deadlines.js';
 import { appliedByAll, tellApplied } from './all-applied.js';
 import { Compaction } from './compaction.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
@@ -58,7 +59,6 @@ interface QueuedChange {
 /** How long a node holds back its answer while it has nothing new. */
 const POLL_MS = 1_000;
 const ANSWER_MS = 2_000;
-const PAGE_BYTES = 1024 * 1024;
 
 /**
  * A node of a causal group. It takes writes at once, and pulls the logs of all other members. core/causal.ts explains
@@ -76,6 +76,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   readonly #highest = new Map<string, number>();
   readonly #compaction: Compaction;
   readonly #refill: CausalRefill;
+  readonly #pages: PageSender;
+  readonly #deadlines: PullDeadlines;
   /** While this disk is new: the member that it copies, and the members that are new as well. */
   #source: string | undefined;
   readonly #alsoNew = new Set<string>();
@@ -94,6 +96,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
     this.#refill = new CausalRefill(parts);
+    this.#pages = new PageSender(parts.log, parts.runtime, ANSWER_MS);
+    this.#deadlines = new PullDeadlines(parts.runtime, POLL_MS + ANSWER_MS);
     this.#compaction = new Compaction(parts, {
       applied: () => this.#applied,
       notes: () => this.#notes,
@@ -114,7 +118,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const { log, runtime, transport } = parts;
     const node = new CausalNode<T>(parts, await nameDisk(log, transport.self, runtime));
     for (let after = 0; after < log.last.seq;) {
-      const page = await log.read(after, PAGE_BYTES);
+      const page = await log.pageAfter(after);
       for (const { key, value } of page) {
         if (key === '') continue;
         const change = value && decodeChange(value);
@@ -182,7 +186,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   shortfall(away: readonly string[]): Error | undefined {
-    return membersMissing(away, 'it exchanges no writes with them');
+    return (
+      membersMissing(away, 'it exchanges no writes with them') ?? this.#deadlines.shortfall(this.#others)
+    );
   }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
@@ -325,12 +331,10 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const known = this.#notes.pulled[member] ?? { disk: '', after: 0 };
     const { roster } = this.parts.membership;
     const question = causalPull.encode({ ...known, applied: this.#applied });
-    const answer = causalRange.decode(
-      await this.parts.transport.request(member, 'pull', question, {
-        timeoutMs: POLL_MS + ANSWER_MS,
-        signal: this.#closing.signal,
-      }),
-    );
+    const { signal } = this.#closing;
+    const request = async (timeoutMs: number): Promise<CausalRange> =>
+      causalRange.decode(await this.parts.transport.request(member, 'pull', question, { timeoutMs, signal }));
+    const answer = await this.#deadlines.pull(member, request, ({ range }) => range);
     if (answer.range === undefined) {
       this.#alsoNew.add(member);
       this.#refill.note(member, 'new');
@@ -403,11 +407,12 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       return causalRange.encode({ disk, applied: VersionVector.empty, range: undefined });
     const after = pull.disk === disk ? pull.after : 0;
     this.#compaction.reached(from, after, pull.applied);
+    await this.#compaction.finishBeyond(after);
     if (after >= log.last.seq) await this.#changed.wait(POLL_MS, signal);
     // Taken before the entries are read: it must not cover more than they do.
     const applied = this.#applied;
     const room = transport.capabilities.maxPayload - applied.encode().length - 2 * disk.length;
-    const range = await readEntryRange(log, after, room);
+    const range = await this.#pages.read(from, after, room);
     return causalRange.encode({ disk, applied, range: { ...range, commit: 0 } });
   }
 
