@@ -1,7 +1,7 @@
 // Takes uploads, and serves the admin page. It begins tasks, and runs none.
 import { once } from 'node:events';
 import express from 'express';
-import { quorate } from 'quorate';
+import { quorate, QuorateError, type SqlTransaction } from 'quorate';
 import { db } from './database.js';
 import { idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
 
@@ -34,6 +34,8 @@ app.post('/users/:user/assets', async (request, response) => {
         input: { assetId: id },
         priority,
         labels: { user },
+        // A deleted file with the same id may have left a task behind.
+        replace: true,
       })),
       { tx },
     );
@@ -55,15 +57,31 @@ app.post('/assets/:id/thumbnail', async (request, response) => {
   );
 });
 
+/** Removes a waiting task, cancels a running one, and deletes one that has ended. Returns the outcome of `remove`. */
+async function discardTask(
+  tx: SqlTransaction,
+  queue: (typeof queues)[number],
+  assetId: string,
+): Promise<string> {
+  const tasks = q.task<unknown, unknown, unknown>(queue);
+  const id = idOf(queue, assetId);
+  const outcome = await tasks.remove(id, { tx });
+  try {
+    if (outcome === 'running') await tasks.cancel(id, { tx });
+  } catch (error) {
+    const hasEnded = error instanceof QuorateError && error.code === 'SAGA_NOT_FOUND';
+    if (!hasEnded) throw error;
+  }
+  await tasks.delete({ ids: [id] }, { tx });
+  return outcome;
+}
+
 app.delete('/assets/:id', async (request, response) => {
   const assetId = request.params.id;
   const answers = await q.db.transaction(async (tx) => {
     await tx.query('delete from assets where id = $1', [assetId]);
     const byQueue: Record<string, string> = {};
-    for (const queue of queues)
-      byQueue[queue.name] = await q
-        .task<unknown, unknown, unknown>(queue)
-        .remove(idOf(queue, assetId), { tx });
+    for (const queue of queues) byQueue[queue.name] = await discardTask(tx, queue, assetId);
     return byQueue;
   });
   response.json(answers);

@@ -1,6 +1,13 @@
 // Runs the tasks. A task may run again after a crash, so each write is either idempotent, or in a hook that commits with the task's end.
 import { debuglog } from 'node:util';
-import { defineTask, NonRetryableError, type Quorate, quorate, type TaskContext } from 'quorate';
+import {
+  defineTask,
+  idempotencyKey,
+  NonRetryableError,
+  type Quorate,
+  quorate,
+  type TaskContext,
+} from 'quorate';
 import { sleep, systemRuntime } from 'quorate/runtime';
 import type { SqlTransaction } from 'quorate/sql';
 import { db } from './database.js';
@@ -8,7 +15,8 @@ import { idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js'
 
 /** Release 1 cannot read HEIC. */
 const release = Number(process.env['RELEASE'] ?? 2);
-const retry = { attempts: Number(process.env['ATTEMPTS'] ?? 5) };
+/** 25 attempts last about half an hour. */
+const maxAttempts = Number(process.env['ATTEMPTS'] ?? 25);
 /** Prints with `NODE_DEBUG=media`. */
 const log = debuglog('media');
 
@@ -40,7 +48,7 @@ const readMetadata = defineTask(
     };
   },
   {
-    retry,
+    maxAttempts,
     onFailed: (tx, { input, error }) =>
       tx.query('update assets set problem = $2 where id = $1', [input.assetId, error]),
     async onCompleted(tx, { input, result }) {
@@ -50,7 +58,7 @@ const readMetadata = defineTask(
         input.assetId,
         result?.kind,
       ]);
-      const next = { input, labels: { user: asset.owner }, tx };
+      const next = { input, labels: { user: asset.owner }, replace: true, tx };
       await q.task(thumbnail).begin({ ...next, id: idOf(thumbnail, input.assetId) });
       if (result?.kind === 'video')
         await q.task(transcode).begin({ ...next, id: idOf(transcode, input.assetId) });
@@ -60,12 +68,12 @@ const readMetadata = defineTask(
 
 const makeThumbnail = defineTask(
   thumbnail,
-  async (_, { id }) => {
+  async (_, { id, signal }) => {
     log('running %s', id);
-    await sleep(systemRuntime, 50);
+    await sleep(systemRuntime, 50, { signal });
   },
   {
-    retry,
+    maxAttempts,
     localConcurrency: 4,
     onCompleted: (tx, { input }) => addRendition(tx, input.assetId, 'thumbnail'),
   },
@@ -81,13 +89,15 @@ const transcodeVideo = defineTask(
     }
   },
   {
-    retry,
+    maxAttempts,
     async onCompleted(tx, { input: { assetId } }) {
       const asset = await assetOf(assetId, tx);
       if (asset === undefined) return;
       await addRendition(tx, assetId, 'stream');
       const input = { assetId, to: asset.address };
-      await q.task(mail).begin({ id: idOf(mail, assetId), input, labels: { user: asset.owner }, tx });
+      await q
+        .task(mail)
+        .begin({ id: idOf(mail, assetId), input, labels: { user: asset.owner }, replace: true, tx });
     },
   },
 );
@@ -95,11 +105,14 @@ const transcodeVideo = defineTask(
 // The table stands in for a mail provider that takes an idempotency key.
 const sendMail = defineTask(
   mail,
-  async ({ assetId }, { id }) => {
-    log('running %s', id);
-    await q.db.query('insert into mails values ($1, $2) on conflict do nothing', [id, assetId]);
+  async ({ assetId }, task) => {
+    log('running %s', task.id);
+    await q.db.query('insert into mails values ($1, $2) on conflict do nothing', [
+      idempotencyKey(task),
+      assetId,
+    ]);
   },
-  { retry, rateLimit: { name: 'mail provider', limit: 10, perMs: 1_000 } },
+  { maxAttempts, rateLimit: { name: 'mail provider', limit: 10, perMs: 1_000 } },
 );
 
 const q: Quorate = await quorate({
