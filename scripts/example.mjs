@@ -107,7 +107,7 @@ function readme() {
           `Each script first runs \`npm run generate\`, which writes Prisma's client from [its schema](src/${prismaSchema}).`,
         ]
       : []),
-    text,
+    text.replace(/ \(in the clone, [^)]*\)/, ''),
   ].join('\n\n');
 }
 

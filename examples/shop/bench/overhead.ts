@@ -140,9 +140,9 @@ reportTable(
       name,
       {
         'orders per second': readable((1_000 * BATCH) / mean(ms)),
-        'of the first': compared(bare.ms, ms),
+        'relative to the first row': compared(bare.ms, ms),
         "services' CPU µs an order": (mean(cpuUs) / BATCH).toFixed(0),
-        'CPU, of the first': compared(cpuUs, bare.cpuUs),
+        'CPU relative to the first row': compared(cpuUs, bare.cpuUs),
       },
     ]),
   ),

@@ -14,15 +14,21 @@ const shared = {
   ...process.env,
 };
 
-for (const [at, name] of SERVICES.entries()) {
-  const env = { ...shared, SHOP_DATABASE_URL: await databaseOf(name), SHOP_HTTP_PORT: String(port + at) };
+// The order service calls the others, so it starts last.
+await Promise.all(SERVICES.filter((name) => name !== 'order').map(start));
+await start('order');
+for (const [at, name] of SERVICES.entries()) console.log(`${name}: http://127.0.0.1:${port + at}/docs`);
+console.log('The shop is ready. Try the pages above: add stock, deposit money, and place an order.');
+
+/** Resolves when the service listens. */
+async function start(name: ServiceName): Promise<void> {
+  const httpPort = port + SERVICES.indexOf(name);
+  const env = { ...shared, SHOP_DATABASE_URL: await databaseOf(name), SHOP_HTTP_PORT: String(httpPort) };
   const service = fork(join(import.meta.dirname, 'services', `${name}.ts`), { env });
   // The other services stop with this process.
   service.once('exit', (code) => process.exit(code ?? 1));
   await once(service, 'message');
-  console.log(`${name}: http://127.0.0.1:${port + at}/docs`);
 }
-console.log('The shop is ready. Try the pages above: add stock, deposit money, and place an order.');
 
 /** A database on the server of DATABASE_URL, which is created on the first start. Without a server, the data is kept in memory. */
 async function databaseOf(service: ServiceName): Promise<string> {

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { Pool } from 'pg';
-import { integerOption, randomId, systemRuntime } from 'quorate/runtime';
+import { integerOption, randomId, sleep, systemRuntime } from 'quorate/runtime';
 import { TABLES } from './tables.js';
 
 const { DATABASE_URL, REDIS_URL, PORT = '3000', CALL_SECRET = randomId(systemRuntime) } = process.env;
@@ -39,6 +39,15 @@ for (const [name, tables] of Object.entries(TABLES)) {
 }
 await server.end();
 
-console.log(`The services are starting. Try:
+for (const name of Object.keys(TABLES)) while (!(await isListening(name))) await sleep(systemRuntime, 200);
+
+console.log(`The services are ready. Try:
   curl ${urlOf('orders')} -H 'content-type: application/json' -d '{"id":"order-1","item":"lamp","cents":4900}'
   curl ${urlOf('orders')}`);
+
+function isListening(name: string): Promise<boolean> {
+  return fetch(urlOf(name), { method: 'HEAD' }).then(
+    () => true,
+    () => false,
+  );
+}
