@@ -35,7 +35,7 @@ async function counted(dialect: Dialect) {
 }
 
 describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
-  it('no view of the sagas reads more when ten times as many have ended, and the search reaches all', async () => {
+  it('no view of the sagas reads more when many more have ended, and the search reaches all', async () => {
     const { db, readsOf } = await counted(dialect);
     await migrate(db, tccSagaSchema);
     await using coordinator = createCoordinator({ db });

@@ -10,7 +10,7 @@ type Task = Omit<BriefTask, 'position'>;
 const ADVICE: Readonly<Partial<Record<TaskState, string>>> = {
   scheduled: 'It is not due yet.',
   ready: 'It starts as soon as a worker has a free slot.',
-  blocked: 'It waits for a limit of its queue.',
+  blocked: 'It waits for a limit of its queue: the option concurrency, rateLimit or limit.',
   paused: 'It waits until its queue is resumed.',
   retrying: 'It is tried again by itself. A retry ends the wait, and gives it all of its attempts again.',
   stuck: 'Nothing more happens until somebody acts. Fix the cause and retry it, or cancel it.',

@@ -97,7 +97,7 @@ const WORDS: Readonly<Record<QueueReason, Words>> = {
     'behind a dead letter with the same key',
     'Fix the cause. Then retry or delete the dead letter in the inspector, or with the command quorate outbox.',
   ],
-  failing: ['failing, or behind work that fails', 'Fix the error that onError and the inspector show.'],
+  failing: ['failing, or behind work that fails', 'Fix the cause of the last error.'],
   'no-progress': [
     'due, and nothing has begun for a minute',
     'Look for work that hangs or runs long. Raise localConcurrency, or add a process.',
@@ -296,7 +296,7 @@ function explainFailures(kind: QueueStatus['kind']): Pick<QueueStatus, 'reason' 
   return {
     reason: 'failing',
     detail: `only failures among its latest ${NOUNS[kind]}s`,
-    cure: 'Fix the error that onError and the inspector show. Then retry them.',
+    cure: 'Fix the cause of the last error. Then retry them.',
   };
 }
 
