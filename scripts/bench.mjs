@@ -53,6 +53,7 @@ function runOf(folder, reported) {
   const versions = (kind) => reported.filter((one) => kind in one).map((one) => [one[kind], one.version]);
   return {
     date: new Intl.DateTimeFormat('sv', { timeZone: 'UTC' }).format(),
+    version: measuredVersion(),
     commit: existsSync(join(root, '.git'))
       ? execFileSync('git', ['rev-parse', '--short', 'HEAD'], { encoding: 'utf8' }).trim()
       : 'unknown',
@@ -64,6 +65,14 @@ function runOf(folder, reported) {
     libraries: Object.fromEntries([...librariesOf(folder), ...versions('library')]),
     findings: reported.filter((one) => 'rows' in one || 'note' in one),
   };
+}
+
+/** The version of `quorate`, and whether changesets are waiting for the next one. */
+function measuredVersion() {
+  const manifest = readJson('packages/quorate/package.json');
+  if (manifest === undefined) return 'unknown';
+  const hasChanges = readdirSync(join(root, '.changeset')).some((file) => file.endsWith('.md'));
+  return hasChanges ? `${manifest.version} with unreleased changes` : manifest.version;
 }
 
 /** The libraries that the benchmarks in `folder` import, each with the version that is installed for them. */

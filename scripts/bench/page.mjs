@@ -18,7 +18,7 @@ Each benchmark compares a package with other libraries, or with a physical limit
 take turns in rounds. A ratio is the median of the rounds' ratios, so it can differ from the ratio of the two rates that are shown.
 Servers and clients share one machine, so trust the ratios more than the rates.
 
-Each benchmark describes its method, and names the command and the commit that produced its figures. A peer that was not installed for
+Each benchmark describes its method, and names the command, the commit and the version that produced its figures. A peer that was not installed for
 that run has no row, and a server's version is given only if the run recorded it. Some methods mention further scripts, such as
 \`bench:gossip\`. Run those with \`npm run SCRIPT -w @quorate/NAME\`.`;
 /** Separates the method of a page from its figures. */
@@ -61,7 +61,7 @@ function methodOf(name) {
 
 /** The last run: its command, commit and machine, and then its tables. */
 function figuresOf(name) {
-  const { date, commit, node, machine, options, servers, libraries, findings } = readJson(
+  const { date, version, commit, node, machine, options, servers, libraries, findings } = readJson(
     `benchmarks/${name}.json`,
   );
   const listed = (what, versions) => {
@@ -70,7 +70,7 @@ function figuresOf(name) {
   };
   const ran = `Node ${node}.${listed('Servers', servers)}${listed('npm packages', libraries)}`;
   return [
-    `\`${`npm run bench -- ${name} ${options}`.trim()}\` on ${date}, commit ${commit}; ${machine}; ${ran}`,
+    `\`${`npm run bench -- ${name} ${options}`.trim()}\` on ${date}, commit ${commit} (version ${version}); ${machine}; ${ran}`,
     ...findings.flatMap((finding) => paragraphsOf(name, finding)),
   ].join('\n\n');
 }
@@ -86,7 +86,7 @@ await writeGenerated(
     INTRODUCTION,
     ...sections.flatMap((name) => [`## ${name}`, methodOf(name).replaceAll('](../', ']('), figuresOf(name)]),
     '## Single packages',
-    'These benchmarks are not repeated for each release, so check the commit that a page names.',
+    'These benchmarks are not repeated for each release, so check the version that a page names.',
     ownPages.map((name) => `[${name}](benchmarks/${name}.md)`).join(' · '),
   ].join('\n\n'),
 );
@@ -118,9 +118,11 @@ function defaultFigures() {
     );
   });
   return [
-    'This is [`quorate()` with default options](BENCHMARKS.md#quorate) beside other libraries, on PostgreSQL that syncs each ' +
+    'This is [`quorate()` with default options](BENCHMARKS.md#quorate) compared with other libraries, on PostgreSQL that syncs each ' +
       'commit.\nFor the tasks, BullMQ runs on a Redis that syncs once a second. The best figure of each row is bold.',
     markdownTable(['', 'Quorate', 'Others'], [...lines, ...limitLines(), ...serviceLines()]),
+    'In the rows about events and the idle service, graphile-worker and pg-boss are tuned, because their defaults are slower: both fetch 500 jobs at a time.\n' +
+      'For the backlog of tasks, BullMQ and graphile-worker are set to run 64 at a time, as Quorate does. DBOS has its defaults.',
   ];
 }
 
@@ -144,7 +146,7 @@ function serviceLines() {
   const rateOf = (name) => rows[name]['1,000 keys'].split(' ')[0];
   const [what, peer] = [
     'single events per second between services, 1,000 keys',
-    'BullMQ by hand, in no order',
+    'BullMQ with a hand-written outbox, unordered',
   ];
   return [comparison(what, rateOf('Quorate, `handle`'), [[peer, rateOf(peer)]], Math.max)];
 }

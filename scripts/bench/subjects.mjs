@@ -59,7 +59,7 @@ export const HEADLINES = [
     against: 'the two raw commands',
     table: /^acquire and release, in sequence/,
     row: 'quorate /redis',
-    column: 'of the first',
+    column: 'relative to the first row',
   },
   {
     subject: 'postgres-locks',
@@ -67,7 +67,7 @@ export const HEADLINES = [
     against: 'the two raw statements',
     table: /^postgres: locks, in sequence/,
     row: 'session locks',
-    column: 'of the first',
+    column: 'relative to the first row',
   },
   {
     subject: 'outbox-and-event-sync',
@@ -75,7 +75,7 @@ export const HEADLINES = [
     against: 'one that inserts a plain row',
     table: /^Transactions, 1 at/,
     row: 'table',
-    column: 'of the first',
+    column: 'relative to the first row',
   },
   {
     subject: 'tcc-saga',
@@ -83,7 +83,7 @@ export const HEADLINES = [
     against: 'four bare commits',
     table: /^Sagas of three/,
     row: '@quorate/tcc-saga',
-    column: 'of the first',
+    column: 'relative to the first row',
   },
   {
     subject: 'durable-puts',

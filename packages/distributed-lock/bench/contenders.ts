@@ -87,7 +87,7 @@ export function showRates(title: string, contenders: readonly Contender[], all: 
         name,
         {
           'per second': readable(median(perSecond(index))),
-          'of the first': ratio(perSecond(index), perSecond(0)).toFixed(2),
+          'relative to the first row': ratio(perSecond(index), perSecond(0)).toFixed(2),
           'CPU µs': median((all[index] ?? []).map(({ cpuUs }) => cpuUs)).toFixed(0),
         },
       ]),

@@ -117,7 +117,10 @@ async function compare(
   const [first = []] = rates.values();
   const rows = [...rates].map(
     ([name, all]) =>
-      [name, { 'per second': readable(median(all)), 'of the first': ratio(all, first).toFixed(2) }] as const,
+      [
+        name,
+        { 'per second': readable(median(all)), 'relative to the first row': ratio(all, first).toFixed(2) },
+      ] as const,
   );
   reportTable(title, Object.fromEntries(rows));
 }

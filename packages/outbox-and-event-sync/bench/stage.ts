@@ -148,7 +148,10 @@ export function printRates(title: string, results: Record<string, readonly numbe
     Object.fromEntries(
       Object.entries(results).map(([name, rates]) => [
         name,
-        { 'per second': readable(median(rates)), 'of the first': (median(rates) / median(first)).toFixed(2) },
+        {
+          'per second': readable(median(rates)),
+          'relative to the first row': (median(rates) / median(first)).toFixed(2),
+        },
       ]),
     ),
   );

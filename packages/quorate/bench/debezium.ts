@@ -119,7 +119,7 @@ for (const { title, name, contender } of runs) {
   firstRate ??= rate;
   rows[title] = {
     'backlog, per second': readable(rate),
-    'of the first': (rate / firstRate).toFixed(2),
+    'relative to the first row': (rate / firstRate).toFixed(2),
     'p50 ms': readable(median(latenciesMs)),
     'p99 ms': readable(quantile(latenciesMs, 0.99)),
     'peak memory, MiB': readable(peakMiB),

@@ -108,7 +108,7 @@ async function measureServices(): Promise<void> {
   const dbos = await startAlone('DBOS');
   await measureIdle([...queues, dbos]);
 
-  const plain = await startAlone('a plain row that nobody reads');
+  const plain = await startAlone('a plain INSERT (baseline)');
   await measureRates('Orders with an event, 8 at a time', [...queues, plain], (one) =>
     one.run('orders', 8, roundMs),
   );
@@ -226,7 +226,7 @@ async function measureRates(
       'per second': readable(median(rates)),
       'slowest round': readable(Math.min(...rates)),
       'fastest round': readable(Math.max(...rates)),
-      'Quorate’s rate over this': ratio(all[0]?.rates ?? [], rates).toFixed(2),
+      'Quorate ÷ this': ratio(all[0]?.rates ?? [], rates).toFixed(2),
     };
     return [service.library, cells] as const;
   });

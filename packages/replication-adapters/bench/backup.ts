@@ -55,7 +55,7 @@ reportTable(
       name,
       {
         'entries per second': readable(median(rate)),
-        'of the first': readable(ratio(rate, rates.get('pg_dump') ?? [])),
+        'relative to the first row': readable(ratio(rate, rates.get('pg_dump') ?? [])),
       },
     ]),
   ),

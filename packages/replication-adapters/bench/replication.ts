@@ -124,7 +124,7 @@ async function compare(title: string, subjects: readonly Subject[]): Promise<voi
         name,
         {
           'writes per second': readable(median(rate)),
-          'of the first': readable(ratio(rate, limit)),
+          'relative to the first row': readable(ratio(rate, limit)),
           'p50 ms': median(latencies.get(name) ?? []).toFixed(1),
         },
       ]),

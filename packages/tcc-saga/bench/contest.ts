@@ -37,7 +37,7 @@ export async function contest(title: string, contenders: Record<string, Contende
         name,
         {
           'per second': Math.round(median(rates)),
-          'of the first': ratio(rates, all[0]?.rates ?? []).toFixed(2),
+          'relative to the first row': ratio(rates, all[0]?.rates ?? []).toFixed(2),
         },
       ]),
     ),

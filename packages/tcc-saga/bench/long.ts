@@ -75,9 +75,9 @@ const rows = SIZES.map((steps, at): [string, Record<string, number | string>] =>
   `${String(steps)} steps`,
   {
     ms: Math.round(of(at, 'ms')),
-    'time of the first': (of(at, 'ms') / of(0, 'ms')).toFixed(1),
+    'time relative to the first row': (of(at, 'ms') / of(0, 'ms')).toFixed(1),
     'kB sent': Math.round(of(at, 'bytes') / 1000),
-    'bytes of the first': (of(at, 'bytes') / of(0, 'bytes')).toFixed(1),
+    'bytes relative to the first row': (of(at, 'bytes') / of(0, 'bytes')).toFixed(1),
     'ms from a claim to the next step': Math.round(of(at, 'resumeMs')),
   },
 ]);

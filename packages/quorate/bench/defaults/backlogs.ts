@@ -67,7 +67,7 @@ function report(title: string, all: readonly Rounds[], what: keyof BacklogRates)
   const rows = all.map((one) => {
     const cells = {
       'per second': readable(median(one[what])),
-      'the tasks’ rate over this': ratio(tasks?.[what] ?? [], one[what]).toFixed(2),
+      'Quorate ÷ this': ratio(tasks?.[what] ?? [], one[what]).toFixed(2),
     };
     return [one.library, cells] as const;
   });

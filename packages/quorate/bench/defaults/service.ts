@@ -17,7 +17,7 @@ const LIBRARIES = {
   'graphile-worker': startGraphileWorker,
   'pg-boss': startPgBoss,
   DBOS: startDbos,
-  'a plain row that nobody reads': startPlainRows,
+  'a plain INSERT (baseline)': startPlainRows,
   'two advisory lock calls': startAdvisoryLocks,
   'two updates of a row': startRowLocks,
 };

@@ -62,7 +62,7 @@ export async function measureTasks({
   const cellsOf = (times: readonly number[]): Record<string, string> => ({
     'p50 ms': readable(median(times.slice(warmUp))),
     'p90 ms': readable(quantile(times.slice(warmUp), 0.9)),
-    'times an event': (median(times.slice(warmUp)) / eventMs).toFixed(1),
+    'relative to an event': (median(times.slice(warmUp)) / eventMs).toFixed(1),
   });
   for (const [title, times] of [
     ['Between two processes: from the begin of an empty task to its result', 'results'],

@@ -211,7 +211,7 @@ const bareLoop: Contender = {
 export const CONTENDERS: Readonly<
   Record<string, Contender & { readonly scale: number; readonly retries: boolean }>
 > = {
-  'BullMQ by hand, in no order': { ...bullMq, scale: 1, retries: true },
+  'BullMQ with a hand-written outbox, unordered': { ...bullMq, scale: 1, retries: true },
   'Quorate, `handle`': { ...ours((tx, event) => reserve(tx, [event])), scale: 1, retries: true },
   'Quorate, `handleBatch`': { ...ours({ handleBatch: reserve }), scale: 4, retries: true },
   'a bare loop of batches': { ...bareLoop, scale: 4, retries: false },
