@@ -24,18 +24,14 @@ const ON_CLUSTERS = docs(
 const ON_CHANGES = docs('sql/change-streams', 'sql/checkpoints');
 /** Pages that apply to every kind of work. */
 const HOW_TO = docs('quorate/retries', 'quorate/duplicates', 'quorate/testing', 'quorate/logging');
+const TASKS = docs('tcc-saga/tasks', 'tcc-saga/task-ids', 'tcc-saga/task-queues');
 /** Pages that are listed by name below, and so are left out of their package's manual. */
 const PLACED = [
   ...ON_CLUSTERS,
   ...ON_CHANGES,
   ...HOW_TO,
-  ...docs(
-    'quorate/coming-from',
-    'quorate/glossary',
-    'quorate/troubleshooting',
-    'quorate/uninstall',
-    'tcc-saga/tasks',
-  ),
+  ...TASKS,
+  ...docs('quorate/coming-from', 'quorate/glossary', 'quorate/troubleshooting', 'quorate/uninstall'),
 ];
 const manuals = (...names) => names.flatMap(manualOf).filter((page) => !PLACED.includes(page));
 
@@ -54,7 +50,7 @@ export const books = {
     'Retry, test and log': HOW_TO,
     'Send events and run jobs': manuals('outbox'),
     'Reach other services': manuals('brokers', 'outbox-and-event-sync'),
-    'Run tasks and sagas': [...docs('tcc-saga/tasks'), ...manuals('tcc-saga')],
+    'Run tasks and sagas': [...TASKS, ...manuals('tcc-saga')],
     'Handle requests and webhooks': manuals('http'),
     'Take locks': manuals('distributed-lock'),
     'Work with SQL': manuals('sql'),
@@ -87,6 +83,7 @@ export const books = {
     'Operate and upgrade': docs('guides/cluster-operations', 'guides/cluster-upgrades'),
     'Test and debug': manuals('simulator', 'runtime', 'flight-recorder'),
   },
+  'Write an adapter': { 'Write an adapter': below('docs/extending/') },
   Examples: { Examples: below('examples/') },
   'Error codes': { 'Error codes': docs('reference/errors') },
   'Release notes': { 'Release notes': docs('reference/release-notes', 'reference/early-releases') },
@@ -96,7 +93,6 @@ export const books = {
       ...below('docs/internals/').filter((page) => !CONTRIBUTING.includes(page)),
     ],
     'Stored data': docs('reference/tables', 'reference/formats', 'reference/positions'),
-    'Write an adapter': below('docs/extending/'),
     Contribute: ['CONTRIBUTING.md', ...CONTRIBUTING, ...manuals('testing', 'consensus-simulation')],
     Benchmarks: ['BENCHMARKS.md', ...below('benchmarks/')],
   },

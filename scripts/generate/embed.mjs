@@ -99,6 +99,7 @@ for (const table of [
   'replication-modes.mjs',
   'transport-links.mjs',
   'config-backends.mjs',
+  'bundle-sizes.mjs',
   '../bench/page.mjs',
 ]) {
   const script = join(import.meta.dirname, table);

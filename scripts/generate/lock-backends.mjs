@@ -22,7 +22,7 @@ for (const [subpath, target] of Object.entries(exports)) {
 }
 
 /** The guarantees of a backend, in the words of the README. */
-function cells({ fencing, fifo, waiting, releasedOnCrash, safety, modes, upgrade, downgrade, leaseMs }) {
+function cells({ fencing, fifo, waiting, releasedOnCrash, safety, modes, upgrade, downgrade }) {
   const kinds = { exclusive: 'mutex', shared: 'read-write', permits: 'semaphore' };
   const conversions = [upgrade && 'upgrade', downgrade && 'downgrade'].filter(Boolean);
   return [
@@ -32,16 +32,8 @@ function cells({ fencing, fifo, waiting, releasedOnCrash, safety, modes, upgrade
     waiting,
     `by ${releasedOnCrash}`,
     [...modes.map((mode) => kinds[mode]), ...conversions].join(', '),
-    `${leaseMs.min} ms to ${shown(leaseMs.max)}`,
   ];
 }
 
-function shown(ms) {
-  const [day, hour] = [86_400_000, 3_600_000];
-  if (ms >= 365 * day) return `${Math.floor(ms / (365 * day))} years`;
-  if (ms >= day) return `${Math.floor(ms / day)} days`;
-  return ms >= hour ? `${Math.floor(ms / hour)} h` : `${Math.floor(ms / 1000)} s`;
-}
-
-const heads = ['backend', 'safety', 'fence', 'order', 'waiting', 'after a crash', 'locks', 'lease'];
+const heads = ['backend', 'safety', 'fence', 'order', 'waiting', 'after a crash', 'locks'];
 await writeTable(join(folder, 'README.md'), 'backends', heads, rows);

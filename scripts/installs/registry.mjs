@@ -164,7 +164,7 @@ async function mixVersions() {
 async function upgradeAlone(manager, upgrade) {
   const { folder, add } = registry.project(manager);
   const all = [...MAIN, ...SHARED];
-  await add(PG, ...all.map(specOf));
+  await add(PG, `ioredis@${manifestOf('distributed-lock').devDependencies.ioredis}`, ...all.map(specOf));
   await add(registry.specOf(upgrade));
   if (manager === 'npm') await inProject(folder, ['npm', 'ls', '--all']);
   for (const name of all) {

@@ -15,7 +15,7 @@ const MAJORITY_GOES_ON = 'the side with the majority goes on; the other answers 
 const CATCHES_UP = 'as soon as a replica reaches the primary';
 
 /**
- * The guarantees of each mode, by its name and that of its acknowledgement. The table in the README is generated from
+ * The guarantees of each mode, by its name and that of its acknowledgement. The table in the manual is generated from
  * this.
  */
 export const modes = Object.freeze({
