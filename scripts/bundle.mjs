@@ -60,8 +60,8 @@ async function packFolders(names, destination, write) {
  */
 export function bundleInto(folder) {
   const inside = published().filter((name) => name !== 'quorate');
-  copy('quorate', folder);
-  for (const name of inside) copy(name, join(folder, 'dist/node_modules/@quorate', name), '../../../..');
+  copy('quorate', folder, { bundled: true });
+  for (const name of inside) copy(name, join(folder, 'dist/node_modules/@quorate', name), { bundled: true });
 
   // Of a git URL npm reads `bin` and `dependencies` before anything is built, so the root manifest has those of the bundle.
   const { bin, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -113,13 +113,13 @@ function writeManifest(folder, manifest) {
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(forUsers, undefined, 2)}\n`);
 }
 
-/** Copies what is published of a package. `quorate` is the path from `to` to that package, if this one lies inside it. */
-function copy(name, to, quorate) {
+/** Copies what is published of a package. The options are those of `writePages`. */
+function copy(name, to, options) {
   for (const file of ['package.json', 'LICENSE', ...manifestOf(name).files]) {
     const path = join(root, 'packages', name, file);
     if (existsSync(path)) cpSync(path, join(to, file), { recursive: true });
   }
-  writePages(name, to, quorate);
+  writePages(name, to, options);
 }
 
 /** What the published packages name in a field of their manifests, other than each other, as pairs of name and range. */

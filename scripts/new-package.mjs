@@ -34,7 +34,7 @@ const manifest = {
     },
     './package.json': './package.json',
   },
-  files: ['dist', 'README.md', 'CHANGELOG.md'],
+  files: ['dist', 'docs', 'README.md', 'CHANGELOG.md'],
   publishConfig: { access: 'public' },
   quorate: { floor: Number(floor) },
   scripts: {
@@ -47,7 +47,7 @@ const manifest = {
 const files = {
   'package.json': `${JSON.stringify(manifest, null, 2)}\n`,
   'tsconfig.json': `{\n  "extends": "../../tsconfig.base.json",\n  "include": ["src", "test", "bench"]\n}\n`,
-  'README.md': `# @quorate/${name}\n\n${description}\n\n\`\`\`sh\n# In a clone. Then run the command that it prints in your service.\nnpm run pack -- ${name}\n\`\`\`\n\nThe manual has more on [how to install it](../../docs/start.md#one-package-alone).\n`,
+  'README.md': `# @quorate/${name}\n\n${description}\n\n\`\`\`sh\n# Run this in a clone of Quorate. It prints the install command for your service.\nnpm run pack -- ${name}\n\`\`\`\n\nThe manual has more on [how to install it](../../docs/start.md#one-package-alone).\n`,
   LICENSE: readFileSync(join(root, 'LICENSE'), 'utf8'),
   'src/index.ts': `export {};\n`,
 };

@@ -1,41 +1,53 @@
-// The pages in the tarballs: each package has its README, and `quorate` also has the users' manual in `docs`.
+// The pages in the tarballs. An install holds each page once:
+// - A small package has its README and its own pages, and links to those of its dependencies, which are installed next to it.
+// - `quorate` on a registry has all pages that none of its dependencies has.
+// - The bundle, which is `quorate` with all packages inside, has the whole manual in `docs`.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { books } from '../../docs/.vitepress/books.mjs';
-import { REPOSITORY } from '../../docs/.vitepress/pages.mjs';
-import { published, root } from '../packed.mjs';
+import { pages, REPOSITORY } from '../../docs/.vitepress/pages.mjs';
+import { manifestOf, published, root } from '../packed.mjs';
+import { withCodeFor } from './packed-code.mjs';
 import { relinked } from './relink.mjs';
 
 const USERS_PAGES = [
-  ...['Book 1: Services', 'Book 2: Clusters', 'Error codes', 'Release notes'].flatMap((book) =>
-    Object.values(books[book]).flat(),
+  ...['Book 1: Services', 'Book 2: Clusters', 'Write an adapter', 'Error codes', 'Release notes'].flatMap(
+    (book) => Object.values(books[book]).flat(),
   ),
-  ...books['For contributors']['Write an adapter'],
   'docs/reference/tables.md',
 ];
 
-/** The place of each shipped page within the package `quorate`, by its path in the repository. */
-const PLACES = new Map(
-  USERS_PAGES.map((page) => [page, `docs/${page.replace(/^docs\//, '').replace('/README.md', '.md')}`]),
-);
+/** Pages outside docs/<package>/ that belong to one package. */
+const OWNERS = {
+  'docs/extending/broker.md': 'brokers',
+  'docs/extending/consensus-core.md': 'replicated-log',
+  'docs/extending/driver.md': 'sql',
+  'docs/extending/link.md': 'transport',
+  'docs/extending/lock-backend.md': 'distributed-lock',
+  'docs/extending/panel.md': 'inspector',
+  'docs/extending/participant.md': 'tcc-saga',
+  'docs/extending/store.md': 'durable-log',
+  'docs/guides/choosing-a-placement.md': 'hash-ring',
+};
 
-/** The link to a page, for a reader from whom the path `quorate` leads to that package. Undefined if the page is not shipped. */
+/** The link to a page of the bundle, for a reader from whom the path `quorate` leads there. Undefined if the page is not shipped. */
 export function manualLink(quorate, page) {
-  return PLACES.has(page) ? posix.join(quorate, PLACES.get(page)) : undefined;
+  return USERS_PAGES.includes(page) ? posix.join(quorate, placeIn('quorate', page)) : undefined;
 }
 
-/** Writes the pages of a package into its folder. `quorate` is the path from there to that package, if both are in one tarball. */
-export function writePages(name, folder, quorate = name === 'quorate' ? '.' : undefined) {
-  if (name === 'quorate') writeManual(folder);
-  // A registry resolves the relative links of a README against the repository, where the pages are in other places.
-  const hasManual = quorate !== undefined && !REPOSITORY;
-  const text = relinked(`packages/${name}/README.md`, (page) =>
-    hasManual ? manualLink(quorate, page) : undefined,
-  );
-  const lead = hasManual
-    ? `[The whole manual](${manualLink(quorate, 'README.md')}) is installed with this package.`
-    : 'The whole manual is in the folder `docs`, both of the repository and of the package `quorate`.';
-  writeFileSync(join(folder, 'README.md'), `${withoutPadding(text)}\n${lead}\n`);
+/** Writes the pages of a package into its folder. `bundled` says that it is the bundle, or lies inside it. */
+export function writePages(name, folder, { bundled = false } = {}) {
+  if (bundled && name !== 'quorate') {
+    const link = manualLink('../../../..', `packages/${name}/README.md`);
+    writeFileSync(join(folder, 'README.md'), `See [the manual of @quorate/${name}](${link}).\n`);
+    return;
+  }
+  const places = placesFrom(name, bundled);
+  for (const [page, place] of places) {
+    if (place.startsWith('..')) continue;
+    mkdirSync(dirname(join(folder, place)), { recursive: true });
+    writeFileSync(join(folder, place), withoutPadding(textOf(name, page, places)));
+  }
 }
 
 /** Writes the pages into the packages of the workspace, and restores those when the process ends. */
@@ -46,20 +58,56 @@ export function writePagesUntilExit() {
     .map((file) => [file, readFileSync(file)]);
   process.once('exit', () => {
     for (const [file, text] of readmes) writeFileSync(file, text);
-    rmSync(join(folderOf('quorate'), 'docs'), { recursive: true, force: true });
+    for (const name of published()) rmSync(join(folderOf(name), 'docs'), { recursive: true, force: true });
   });
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(1));
   // `quorate` comes first, because its manual is made from the original READMEs.
   for (const name of new Set(['quorate', ...published()])) writePages(name, folderOf(name));
 }
 
-function writeManual(folder) {
-  for (const [page, place] of PLACES) {
-    const hrefOf = (target) =>
-      PLACES.has(target) ? posix.relative(posix.dirname(place), PLACES.get(target)) : undefined;
-    mkdirSync(dirname(join(folder, place)), { recursive: true });
-    writeFileSync(join(folder, place), withoutPadding(relinked(page, hrefOf)));
+/** The path from a package's folder to each page that is installed with it. */
+function placesFrom(name, bundled) {
+  const manifest = manifestOf(name);
+  const places = new Map();
+  for (const page of USERS_PAGES) {
+    const owner = OWNERS[page] ?? page.split('/')[1];
+    if (!bundled && manifest.dependencies?.[`@quorate/${owner}`])
+      places.set(page, posix.relative(manifest.name, `@quorate/${owner}/${placeIn(owner, page)}`));
+    else if (name === owner || name === 'quorate') places.set(page, placeIn(name, page));
   }
+  return places;
+}
+
+function placeIn(name, page) {
+  if (page === `packages/${name}/README.md`) return 'README.md';
+  return `docs/${page.replace(/^docs\//, '').replace('/README.md', '.md')}`;
+}
+
+function textOf(name, page, places) {
+  const place = places.get(page);
+  const isReadme = place === 'README.md';
+  // A registry resolves the relative links of a README against the repository, where the pages are in other places.
+  const hasLinks = !(isReadme && REPOSITORY);
+  const from = (path) => posix.join('/node_modules', manifestOf(name).name, path);
+  const text = relinked(
+    page,
+    (target) =>
+      hasLinks && places.has(target)
+        ? posix.relative(from(posix.dirname(place)), from(places.get(target)))
+        : undefined,
+    (label, target) =>
+      pages.includes(target) ? `${label} (\`${target.replace('/README.md', '')}\` in the repository)` : label,
+  );
+  if (isReadme)
+    return name === 'quorate' && hasLinks
+      ? `${text}\n[The whole manual](docs/README.md) is installed with this package.\n`
+      : `${text}\nThe whole manual is in the repository's folder \`docs\`, and is installed with the package \`quorate\`.\n`;
+
+  const rewritten = withCodeFor(name, text);
+  if (name === 'quorate' || !/\bq\.\w/.test(rewritten)) return rewritten;
+  const note =
+    '_On this page, `q` is the result of `quorate()`, from the package `quorate`. The [README](../../README.md) shows the setup without it._';
+  return rewritten.replace('\n\n', `\n\n${note}\n\n`);
 }
 
 /** Removes the padding from tables that are too wide to look aligned in an editor. It is a fifth of the manual's size. */

@@ -9,9 +9,9 @@ const CODE_OR_LINK =
 
 /**
  * The text of a page with other links. `hrefOf` gets the target of each relative link, as a path from the root, and returns the new link.
- * If it returns nothing, the link leads to the public repository, or becomes plain text while there is none.
+ * If it returns nothing, the link leads to the public repository, or while there is none, becomes what `plainText` makes of its text and target.
  */
-export function relinked(page, hrefOf) {
+export function relinked(page, hrefOf, plainText = (text) => text) {
   const source = readFileSync(root + page, 'utf8').replaceAll('\r\n', '\n');
   return source.replaceAll(CODE_OR_LINK, (code, _fence, image, text, link) => {
     if (link === undefined) return code;
@@ -20,6 +20,6 @@ export function relinked(page, hrefOf) {
     const target = pages.find((one) => one === posix.join(path, 'README.md')) ?? path;
     const href = hrefOf(target) ?? (REPOSITORY && `${REPOSITORY}/${image ? 'raw' : 'blob'}/main/${target}`);
     if (href) return `${image}[${text}](${href}${hash})`;
-    return image ? '' : text;
+    return image ? '' : plainText(text, target);
   });
 }

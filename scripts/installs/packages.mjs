@@ -8,10 +8,11 @@ import { join } from 'node:path';
 import { checkPackage, createPackageFromTarballData } from '@arethetypeswrong/core';
 import { publint } from 'publint';
 import { formatMessage } from 'publint/utils';
+import { pages } from '../../docs/.vitepress/pages.mjs';
 import { build, bundleInto, pack, packAsPublished } from '../bundle.mjs';
-import { published, root, run } from '../packed.mjs';
+import { folderOf, manifestOf, published, root, run, withDependencies } from '../packed.mjs';
 import { snippetsOf } from '../snippets.mjs';
-import { checkLinks } from './dead-links.mjs';
+import { checkEachOnce, checkLinks, pagesIn } from './dead-links.mjs';
 import { check } from './matrix.mjs';
 import { compileEntries, freshFolder, newProject, runSnippet } from './project.mjs';
 import { checkSizes } from './sizes.mjs';
@@ -38,7 +39,8 @@ for (const [at, one] of packages.entries()) {
   await check(`${one.name}: the tarball holds what is published`, () => {
     const paths = new Set(files.map(({ path }) => path));
     const wanted = ['LICENSE', 'README.md', 'package.json', ...targets(one.manifest.exports)];
-    if (one.name === 'quorate') wanted.push('docs/README.md', 'docs/start.md', 'docs/extending/broker.md');
+    if (one.name === 'quorate') wanted.push('docs/README.md', 'docs/start.md');
+    wanted.push(...pages.filter((page) => page.startsWith(`docs/${folderOf(one.name)}/`)));
     const missing = wanted.filter((path) => !path.includes('*') && !paths.has(path));
     if (missing.length > 0) throw new Error(`missing: ${missing.join(', ')}`);
   });
@@ -72,12 +74,21 @@ await check('single tarballs install without our optional peers, which no regist
 await check('all tarballs install into an empty project', () =>
   install(...packages.map(({ tarball }) => tarball)),
 );
-await check('the pages in the one tarball with all packages have no dead link', () => {
+await check('the one tarball with all packages has each page once, and no dead link', () => {
   bundleInto(join(work, 'bundle'));
   checkLinks(join(work, 'bundle'));
+  checkEachOnce(join(work, 'bundle'));
 });
+const modules = join(project, 'node_modules');
+const pagesOf = (name) => pagesIn(join(modules, name)).map((page) => join(name, page));
+await check('quorate and its dependencies have each page once', () =>
+  checkEachOnce(
+    modules,
+    withDependencies(['quorate']).flatMap((folder) => pagesOf(manifestOf(folder).name)),
+  ),
+);
 for (const { name } of packages) {
-  await check(`${name}: its pages have no dead link`, () => checkLinks(join(project, 'node_modules', name)));
+  await check(`${name}: its pages have no dead link`, () => checkLinks(modules, pagesOf(name)));
   await check(`${name}: its root entry loads with nothing else installed`, async () => {
     await node(['--input-type=module', '--eval', `await import('${name}')`]);
     await node(['--input-type=commonjs', '--eval', `require('${name}')`]);

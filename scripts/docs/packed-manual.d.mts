@@ -1,0 +1,1 @@
+export declare function writePages(name: string, folder: string, options?: { bundled?: boolean }): void;
