@@ -1,7 +1,8 @@
 // Takes uploads, and serves the admin page. It begins tasks, and runs none.
 import { once } from 'node:events';
 import express from 'express';
-import { quorate, QuorateError, type SqlTransaction } from 'quorate';
+import { quorate, QuorateError } from 'quorate';
+import type { Dialect, SqlTransaction } from 'quorate/sql';
 import { db } from './database.js';
 import { idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
 
@@ -59,7 +60,7 @@ app.post('/assets/:id/thumbnail', async (request, response) => {
 
 /** Removes a waiting task, cancels a running one, and deletes one that has ended. Returns the outcome of `remove`. */
 async function discardTask(
-  tx: SqlTransaction,
+  tx: SqlTransaction<Dialect>,
   queue: (typeof queues)[number],
   assetId: string,
 ): Promise<string> {
