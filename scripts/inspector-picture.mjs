@@ -81,6 +81,11 @@ try {
   const page = await browser.newPage({ viewport: { width: 1280, height: 860 }, reducedMotion: 'reduce' });
   await page.goto(`http://127.0.0.1:${server.address().port}/?token=${TOKEN}`);
   await page.getByText('the bank refuses the refund').first().waitFor();
+  // The sidebar is as high as the window.
+  await page.setViewportSize({
+    width: 1280,
+    height: await page.evaluate('document.documentElement.scrollHeight'),
+  });
   await page.screenshot({ path: PICTURE, fullPage: true });
 } finally {
   await browser.close();
