@@ -1,5 +1,5 @@
-import { integerOption, numberOption } from '@quorate/runtime';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
+import { integerOption, numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
+import { reportUnknownOptions, yieldIfDue } from '@quorate/runtime/internal';
 
 /** Which old rows go, and how. */
 export interface PruneOptions {
@@ -26,6 +26,7 @@ const MAX_AGE_MS = 100 * 365 * 86_400_000;
 export async function pruneInBatches(
   options: PruneOptions,
   deleteBatch: (olderThanMs: number, batchSize: number) => Promise<number>,
+  runtime: Runtime = systemRuntime,
 ): Promise<number> {
   reportUnknownOptions('pruning', options, ['olderThanMs', 'batchSize', 'signal', 'limit']);
   const olderThanMs = numberOption('olderThanMs', options.olderThanMs, { max: MAX_AGE_MS });
@@ -38,5 +39,6 @@ export async function pruneInBatches(
     const deleted = await deleteBatch(olderThanMs, Math.min(batchSize, limit - pruned));
     pruned += deleted;
     if (deleted < batchSize || pruned >= limit) return pruned;
+    await yieldIfDue(runtime);
   }
 }

@@ -407,11 +407,11 @@ class TccCoordinator implements Coordinator<Transaction> {
   }
 
   erase(choice: EraseChoice): Promise<ErasedInstances> {
-    return eraseInstances(this.#store, choice);
+    return eraseInstances(this.#store, this.#runtime, choice);
   }
 
   async prune(options: CoordinatorPruneOptions): Promise<number> {
-    return pruneInstances(this.#store, options);
+    return pruneInstances(this.#store, this.#runtime, options);
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {

@@ -6,8 +6,9 @@ import {
   InvalidOptionError,
   numberOption,
   optionNames,
+  type Runtime,
 } from '@quorate/runtime';
-import { compareUtf8 } from '@quorate/runtime/internal';
+import { compareUtf8, yieldIfDue } from '@quorate/runtime/internal';
 import type { PruneOptions } from '@quorate/sql';
 import { noteDeleted } from '../coordinator/rows/incarnation.js';
 import { labelsOption } from '../stores/sql/labels.js';
@@ -75,6 +76,7 @@ export function queryOfEnded(name: string, filter: EndedTaskFilter): TaskQuery {
 /** Deletes ended tasks in batches, and returns how many. */
 export async function deleteEnded(
   store: AnyStore,
+  runtime: Runtime,
   query: TaskQuery,
   {
     tx,
@@ -94,6 +96,8 @@ export async function deleteEnded(
     if (page.length > 0)
       count += await within(store, tx, (own) => deletePage(store, own, query.definition, page));
     after = page[limit - 1]?.position;
+    // On SQLite, other requests would run inside the caller's transaction.
+    if (after !== undefined && tx === undefined) await yieldIfDue(runtime);
   } while (after !== undefined);
   return count;
 }

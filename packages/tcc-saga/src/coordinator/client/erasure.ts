@@ -1,5 +1,6 @@
 /** `Coordinator.erase`: strips ended instances of the user's values, and keeps their rows for duplicates to meet. */
-import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { identifierOption, InvalidOptionError, optionNames, type Runtime } from '@quorate/runtime';
+import { yieldIfDue } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import type { TccRecord } from '../../core/tcc.js';
 import { type Instance, instanceOf } from '../../operations/instance.js';
@@ -27,7 +28,11 @@ const ALL = 2 ** 31 - 1;
 const IDS_AT_ONCE = 500;
 
 /** Erases the chosen instances, together with their children, later runs and reruns. */
-export async function eraseInstances(store: AnyStore, choice: EraseChoice): Promise<ErasedInstances> {
+export async function eraseInstances(
+  store: AnyStore,
+  runtime: Runtime,
+  choice: EraseChoice,
+): Promise<ErasedInstances> {
   const seen = new Set<string>();
   const living: ErasedInstances['living'][number][] = [];
   let erased = 0;
@@ -36,6 +41,7 @@ export async function eraseInstances(store: AnyStore, choice: EraseChoice): Prom
     const related: string[] = [];
     for (const found of await store.find({ ...filter, limit: ALL, omit: 'input' })) {
       if (seen.has(found.id)) continue;
+      if (seen.size > 0) await yieldIfDue(runtime);
       seen.add(found.id);
       const whole = await withSteps(store, found);
       related.push(...relatedTo(whole));

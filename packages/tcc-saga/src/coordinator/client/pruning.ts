@@ -1,4 +1,6 @@
 /** Pruning that spares what a living saga needs: the earlier runs of a loop that goes on, and the children of a parent that does. */
+import type { Runtime } from '@quorate/runtime';
+import { yieldIfDue } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import type { OldInstance, OldPosition, AnyStore } from '../../stores/store.js';
 import { latestRuns } from '../messages/children.js';
@@ -6,6 +8,7 @@ import { latestRuns } from '../messages/children.js';
 /** Makes the function that deletes the next batch, for one call of `prune`. */
 export function pruner(
   store: AnyStore,
+  runtime: Runtime,
   spares?: (old: OldInstance) => boolean,
 ): (olderThanMs: number, batchSize: number) => Promise<number> {
   let position: OldPosition = { endedMs: 0, skip: 0 };
@@ -38,6 +41,7 @@ export function pruner(
           skip: (endedMs === position.endedMs ? position.skip : 0) + (gone.has(id) ? 0 : 1),
         };
       if (old.length < batchSize) break;
+      await yieldIfDue(runtime);
     }
     return deleted;
   };

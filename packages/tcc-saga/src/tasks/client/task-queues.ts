@@ -5,6 +5,7 @@
  * it starts, or it starts and gets the cancellation as a message, but never both.
  */
 import { identifierOption, optionNames, randomId } from '@quorate/runtime';
+import { yieldIfDue } from '@quorate/runtime/internal';
 import { type BeginHost, noteBegun } from '../../coordinator/client/begins.js';
 import type { BeginResult, MessageOptions } from '../../coordinator/contract.js';
 import type { Task, TaskDeclaration } from '../core/define.js';
@@ -63,7 +64,7 @@ export class TaskQueues {
   }
 
   async delete(name: string, filter: EndedTaskFilter, options: InTransaction = {}): Promise<number> {
-    return deleteEnded(this.#host.store, queryOfEnded(name, filter), {
+    return deleteEnded(this.#host.store, this.#host.runtime, queryOfEnded(name, filter), {
       tx: transactionOf(this.#host, options),
     });
   }
@@ -101,6 +102,7 @@ export class TaskQueues {
         return [await deleteLocked(store, tx, name, chosen), waiting[BATCH_ROWS - 1]?.id] as const;
       });
       [count, after] = [count + removed, last];
+      if (after !== undefined && callers === undefined) await yieldIfDue(this.#host.runtime);
     }
     return count;
   }

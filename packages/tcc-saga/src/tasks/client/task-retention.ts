@@ -1,5 +1,11 @@
 /** `Coordinator.prune`: the queues that have a retention of their own, then all other instances. */
-import { identifierOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
+import {
+  identifierOption,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+  type Runtime,
+} from '@quorate/runtime';
 import { isPlainObject } from '@quorate/runtime/internal';
 import { pruneInBatches } from '@quorate/sql/internal';
 import { pruner } from '../../coordinator/client/pruning.js';
@@ -37,20 +43,22 @@ export function retentionRules(option: string, tasks: Readonly<Record<string, Ta
 /** Deletes the instances that are older than their retention, and returns how many. */
 export async function pruneInstances(
   store: AnyStore,
+  runtime: Runtime,
   { tasks = {}, ...options }: CoordinatorPruneOptions,
 ): Promise<number> {
   const rules = retentionRules('tasks', tasks);
   const [first] = rules;
-  if (first === undefined) return pruneInBatches(options, pruner(store));
+  if (first === undefined) return pruneInBatches(options, pruner(store, runtime), runtime);
   if ('limit' in options)
     throw new InvalidOptionError('tasks', tasks, 'left out beside the deprecated limit');
   // A store of 1.1.0 refuses this. It does not say whose its old instances are, so none could be spared.
   await queuesOf(store).table.count({ ...first, olderThanMs: undefined, ids: [] });
-  const others = pruner(store, ({ definition, record }) => {
+  const others = pruner(store, runtime, ({ definition, record }) => {
     const status = record.status === 'completed' ? 'completed' : 'failed';
     return rules.some((rule) => rule.definition === definition && rule.statuses.includes(status));
   });
-  let count = options.olderThanMs === Infinity ? 0 : await pruneInBatches(options, others);
-  for (const rule of rules) if (rule.olderThanMs < Infinity) count += await deleteEnded(store, rule, options);
+  let count = options.olderThanMs === Infinity ? 0 : await pruneInBatches(options, others, runtime);
+  for (const rule of rules)
+    if (rule.olderThanMs < Infinity) count += await deleteEnded(store, runtime, rule, options);
   return count;
 }
