@@ -27,7 +27,8 @@ const INSTALLS = {
 const ON_SERVERS = {
   examples: 'TEST_TIER=night npm test -- --maxWorkers=2 examples/',
   'statement-texts': 'npm test -- test/integration/statement-texts.test.ts',
-  behaviour: 'npm run check:behaviour -- --workers 2 examples brokers test/integration/snippets.test.ts',
+  behaviour:
+    'npm run check:behaviour -- --workers 2 examples brokers test/integration/snippets.test.ts test/integration/statement-texts.test.ts',
   'kafka/tests': 'npm run test:kafka',
   'installs/examples': 'npm run test:installs -- examples',
   'mongodb/clusters': 'TEST_TIER=night npm test -- --maxWorkers=1 packages/mongodb/test/clusters/',
