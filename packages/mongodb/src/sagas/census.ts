@@ -27,12 +27,8 @@ const WAITS_FOR = {
   },
 };
 
-/** These follow the indexes `trouble`, `turn` and `aside`. A union takes no hint. */
-const OWED_BUT_NOT_DUE = [
-  [{ $match: { status: 'stuck' } }],
-  [{ $match: { open: true, queued: 1 } }, { $sort: { definition: 1, priority: 1, limitKey: 1 } }],
-  [{ $match: { asideKey: { $gt: '' } } }],
-];
+/** These follow the indexes `trouble` and `aside`. A union takes no hint. */
+const OWED_BUT_NOT_DUE = [[{ $match: { status: 'stuck' } }], [{ $match: { asideKey: { $gt: '' } } }]];
 
 /** The census of one coordinator. */
 export function census(access: Access): Census {

@@ -29,7 +29,10 @@ export const TROUBLES = ['stuck', 'compensated', 'cancelled'] as const;
 /** Counts instances. No call reads more than `QUEUE_CAP` rows from one range of an index. */
 export interface Census {
   readonly reports: WorkerReports;
-  /** Whether any instance is due or stuck, or may be waiting for a limit. One statement. */
+  /**
+   * Whether any instance is due or stuck, or may be parked under a full key. One statement. Those queued under `limit` do not count,
+   * because the holder of their place may sleep for hours and needs no worker meanwhile.
+   */
   hasWork(): Promise<boolean>;
   /** The instances that have not ended, without those of the status `stuck`. */
   open(): Promise<InstanceGroup[]>;

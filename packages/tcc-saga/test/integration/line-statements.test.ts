@@ -39,7 +39,7 @@ describe.each(Object.entries(stores).filter(([kind]) => kind !== 'memory'))('on 
   it.each([
     [{}, false],
     [rate(1), true],
-    [{ limit: { total: 1 } }, true],
+    [{ limit: { total: 1 } }, false],
   ])('tells health whether tasks are owed under %j, although none is due', async (options, isOwed) => {
     const { db, work } = await site();
     await work(options, 3, () => Promise.reject(new RetryAfterError(HOUR_MS)));

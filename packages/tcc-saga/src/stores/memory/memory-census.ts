@@ -16,7 +16,7 @@ export function memoryCensus(rows: ReadonlyMap<string, Row>, runtime: Runtime): 
   reportsOf.set(rows, reports);
   const open = (): Row[] => [...rows.values()].filter(({ endedMs }) => endedMs === undefined);
   const isDue = ({ nextRunMs }: Row): boolean => nextRunMs <= runtime.now();
-  const waitsForLimit = ({ queued, aside, fence }: Row): boolean => queued === true || aside?.fence === fence;
+  const isParked = ({ aside, fence }: Row): boolean => aside?.fence === fence;
   return {
     reports: {
       write: (owner, report) =>
@@ -31,9 +31,7 @@ export function memoryCensus(rows: ReadonlyMap<string, Row>, runtime: Runtime): 
     },
     hasWork: () =>
       Promise.resolve(
-        open().some(
-          (row) => isDue(row) || waitsForLimit(row) || shownStatus(row.status, row.error) === 'stuck',
-        ),
+        open().some((row) => isDue(row) || isParked(row) || shownStatus(row.status, row.error) === 'stuck'),
       ),
     open: () =>
       Promise.resolve(

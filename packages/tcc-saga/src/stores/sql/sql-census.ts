@@ -159,7 +159,6 @@ export function sqlCensus(db: SqlDatabase<Dialect>): Census {
         const probes = [
           `${open} and ${due} <= ${now} order by ${due}`,
           `status = 'stuck' order by definition`,
-          `queued = 1 and ${open} order by definition, limit_key`,
           ...(hasLines ? [`${inLine} order by aside_key`] : []),
         ].map((probe) => `(select 1 from saga_instance where ${probe} limit 1)`);
         return select<{ has_work: unknown }>(`select coalesce(${probes.join(', ')}, 0) as has_work`);
