@@ -6,9 +6,15 @@ import { types } from 'node:util';
  * Remember state by the result, but send statements through `client`, which may log or change them.
  */
 export function realClient<Client extends object>(client: Client, method: string): Client {
-  if (!types.isProxy(client) || typeof client.valueOf !== 'function') return client;
-  const real = Object(client.valueOf()) as Client;
-  return !types.isProxy(real) && method in real ? real : client;
+  if (!types.isProxy(client)) return client;
+  // A proxy that logs or times every method may take `valueOf` for a statement, and throw or reject.
+  try {
+    const real = Object(client.valueOf()) as Client;
+    if (types.isPromise(real)) real.catch(() => undefined);
+    return !types.isProxy(real) && method in real ? real : client;
+  } catch {
+    return client;
+  }
 }
 
 /** Returns `part`, which only one transaction has. If a proxy wraps that too, it may be new at each use, so `handle` has to do. */
