@@ -21,8 +21,10 @@ const COMPARING = `with timeline as (select ${PRESENT} as present, (select fence
  * The number spells `QLTL`.
  */
 const MAY_RECORD = `pg_try_advisory_xact_lock(1363956812, 'quorate_lock'::regclass::oid::integer)`;
-const RECORDING = `${COMPARING}, sighting as (insert into quorate_lock (key, fence, state)
-  select '', present, '' from timeline where case when recorded is null and present is not null then ${MAY_RECORD} end
+const recording = (
+  condition: string,
+): string => `${COMPARING}, sighting as (insert into quorate_lock (key, fence, state)
+  select '', present, '' from timeline where case when recorded is null and present is not null then ${condition} end
   on conflict do nothing)`;
 const UNKNOWN = 'with timeline as (select null::bigint as present, null::bigint as recorded)';
 
@@ -53,6 +55,7 @@ export function timelineOf({ present, recorded }: TimelineColumns): number | und
 export class TimelineReader {
   readonly #db: SqlConnection;
   #isRecorded = false;
+  #mayRecord = MAY_RECORD;
   #readsWithout = 0;
   #lifting: Promise<unknown> | undefined;
 
@@ -72,8 +75,9 @@ export class TimelineReader {
     const run = async (head: string): Promise<readonly Row[]> =>
       (await this.#db.query<Row>(`${head} ${select}`, values)).rows;
     if (this.#readsWithout-- > 0) return run(UNKNOWN);
+    const head = purpose === 'claim' && !this.#isRecorded ? recording(this.#mayRecord) : COMPARING;
     try {
-      const rows = await run(purpose === 'claim' && !this.#isRecorded ? RECORDING : COMPARING);
+      const rows = await run(head);
       const { present = null, recorded = null } = rows[0] ?? {};
       this.#isRecorded = recorded !== null;
       if (present === null || recorded === null || Number(present) === Number(recorded)) return rows;
@@ -83,6 +87,11 @@ export class TimelineReader {
       return await run(COMPARING);
     } catch (error) {
       if (!DECLINED.has(sqlStateOf(error))) throw error;
+      // A role without advisory locks still needs the timeline. The message names the function in every language.
+      if (head.includes(MAY_RECORD) && String(error).includes('pg_try_advisory_xact_lock')) {
+        this.#mayRecord = 'true';
+        return this.read(purpose, select, values);
+      }
       // If this fails too, the timeline was not the reason.
       const rows = await run(UNKNOWN);
       this.#readsWithout = READS_WITHOUT;

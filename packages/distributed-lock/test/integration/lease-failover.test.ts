@@ -123,6 +123,16 @@ describe('on the second timeline', () => {
     await promoted.query('grant execute on function quorate_lock_take to public');
   });
 
+  it('a role that may not take advisory locks records the timeline, and lifts', async () => {
+    await reset();
+    await promoted.query('revoke execute on function pg_try_advisory_xact_lock(int, int) from public');
+    const app = connect(standby.url, { username: 'app' }).db;
+    expect([await fenceOn(app, 'a'), await recorded()]).toEqual([1, [{ fence: 2 }]]);
+    await reset(1);
+    expect(await fenceOn(app, 'a')).toBe(LIFT + 1);
+    await promoted.query('grant execute on function pg_try_advisory_xact_lock(int, int) to public');
+  });
+
   it('a role that may not read the timeline still gets locks, and does not ask each time', async () => {
     await reset(1);
     await promoted.query('revoke execute on function pg_walfile_name from public');
