@@ -16,7 +16,7 @@ const sell = (client: LogTransactions) =>
   });
 
 /** Three nodes in virtual time, with a client each. `delays` has the timers that the clients have set. */
-async function shop(latencyMs: number) {
+async function shop(latencyMs: number, { timersFire = true } = {}) {
   const runtime = createVirtualRuntime();
   const network = createMemoryNetwork({ runtime, latencyMs });
   const delays: number[] = [];
@@ -27,7 +27,7 @@ async function shop(latencyMs: number) {
     randomBytes: (size) => runtime.randomBytes(size),
     setTimer(delayMs, run) {
       delays.push(delayMs);
-      return runtime.setTimer(delayMs, run);
+      return runtime.setTimer(delayMs, timersFire ? run : () => undefined);
     },
   };
   const finish = async <T>(work: Promise<T>): Promise<T> => {
@@ -75,4 +75,9 @@ it('a transaction never waits unless another on its node is retrying, also after
   expect(delays.splice(0)).not.toEqual([]);
   await burst(1);
   expect(delays).toEqual([]);
+});
+
+it('conflicting transactions finish although the timers of their clients stand still', async () => {
+  const { burst } = await shop(1, { timersFire: false });
+  expect(new Set((await burst(5)).map(({ result }) => result)).size).toBe(15);
 });

@@ -11,12 +11,16 @@ const contendersByLog = new WeakMap<object, Set<ConflictBackoff>>();
  * write about n²/2 entries.
  *
  * The delay doubles with each conflict, up to the time that the node's other contenders need for one attempt each. It must not grow
- * further: a caller on a follower loses most races against a busy leader, and needs many attempts. A lone contender retries at once.
+ * further: a caller on a follower loses most races against a busy leader, and needs many attempts.
+ *
+ * One contender of a node is always awake, so all of them finish even in a test whose timers stand still.
  */
 export class ConflictBackoff {
   readonly #runtime: Runtime;
   readonly #contenders: Set<ConflictBackoff>;
   #conflicts = 0;
+  /** Set while it waits. */
+  #pause: AbortController | undefined;
 
   constructor(runtime: Runtime, log: object) {
     this.#runtime = runtime;
@@ -31,11 +35,20 @@ export class ConflictBackoff {
       minMs: Math.min(attemptMs, maxMs),
       maxMs,
     });
-    if (delayMs > 0) await sleep(this.#runtime, delayMs);
+    if (delayMs === 0 || !this.#isAnotherAwake()) return;
+    this.#pause = new AbortController();
+    await sleep(this.#runtime, delayMs, { signal: this.#pause.signal }).catch(() => undefined);
+    this.#pause = undefined;
   }
 
   /** The transaction has ended, and no longer contends. */
   end(): void {
     this.#contenders.delete(this);
+    const [oldest] = this.#contenders;
+    if (oldest !== undefined && !this.#isAnotherAwake()) oldest.#pause?.abort();
+  }
+
+  #isAnotherAwake(): boolean {
+    return [...this.#contenders].some((one) => one !== this && one.#pause === undefined);
   }
 }
