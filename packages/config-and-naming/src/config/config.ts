@@ -335,7 +335,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   async preview(values: ConfigInput<S>): Promise<Preview> {
     const published = await this.#reader.toPublished(values);
     const release = (await this.#history.newest()) ?? this.#follower.release;
-    const changes = this.#reader.changes(rolloutOf(release).stable, published);
+    const changes = this.#reader.changes(release, published);
     await this.#warnOfValues(published, 'a preview');
     return { changes, ifVersion: release.version, ifAt: release.at };
   }

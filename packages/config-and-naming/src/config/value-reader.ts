@@ -3,7 +3,7 @@ import { InvalidOptionError, type Runtime } from '@quorate/runtime';
 import { nearestName, validate } from '@quorate/runtime/internal';
 import { isJson, isTooDeep, MAX_DEPTH, throughJson } from '../core/json-values.js';
 import type { Release, ValueChange } from '../core/releases.js';
-import { isObject, rolloutOf, valueOf } from '../core/rollout.js';
+import { isObject, rolloutOf, trialsOf, valueOf } from '../core/rollout.js';
 import { isSealed, type Secrets } from '../core/secrets.js';
 import { ConfigError } from '../errors.js';
 import { describeIgnored, type IgnoredMember, ignoredMembers } from './ignored-members.js';
@@ -125,13 +125,16 @@ export class ValueReader {
   }
 
   /** The changes that values of `toPublished` would make. A secret also changes if the first key has yet to encrypt it. */
-  changes(stored: Release['values'], published: Release['values']): readonly ValueChange[] {
+  changes(release: Release, published: Release['values']): readonly ValueChange[] {
+    const { stable, trials } = rolloutOf(release);
     const secrets = this.#secrets;
     const textOf = (key: string, value: unknown): string | undefined =>
       JSON.stringify(this.canOpen(key, value) ? secrets.open(key, value) : value);
     return Object.entries(published).flatMap(([key, to]) => {
-      const from = valueOf(stored, key);
-      if (textOf(key, from) === textOf(key, to) && !secrets.needsSealing(key, from)) return [];
+      const from = valueOf(stable, key);
+      // Publishing the same value again would end its trial.
+      const needsSealing = secrets.needsSealing(key, from) && trialsOf(trials, [key]).length === 0;
+      if (textOf(key, from) === textOf(key, to) && !needsSealing) return [];
       // The stored value may date from before its key became secret.
       return [
         { key, from: isSealed(from) ? from : secrets.seal(key, from, this.#runtime.randomBytes(12)), to },

@@ -201,3 +201,12 @@ describe('a release from which no instance can start', () => {
     expect(await command('rollback', '--version', '1')).toMatch(/vault is encrypted.*will not start/);
   });
 });
+
+it('an unchanged file does not end the trial of a secret after a change of keys', async () => {
+  const { backend, config } = await serve(withKeys(OLD));
+  await config.publish({ vault: { host: 'one' } });
+  await config.publish({ vault: { host: 'two' } }, { to: { share: 0.5 } });
+  const { ways } = await serve({ backend, ...withKeys(NEW, OLD) });
+  expect(await ways.apply('vault', { host: 'one' })).toContain('vault is on trial');
+  expect(await config.trials()).toHaveLength(1);
+});
