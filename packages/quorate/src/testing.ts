@@ -1,10 +1,17 @@
 import { memoryBackend } from '@quorate/distributed-lock/memory';
 import type { Scheduler, Schedules, Topics } from '@quorate/outbox';
-import { InvalidOptionError, numberOption, systemRuntime } from '@quorate/runtime';
+import {
+  type DrainOptions,
+  type DrainResult,
+  InvalidOptionError,
+  numberOption,
+  systemRuntime,
+} from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { type Dialect, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { type PgliteClient, pgliteDatabase } from '@quorate/sql/pglite';
 import { type SqliteClient, sqliteDatabase } from '@quorate/sql/sqlite';
+import type { Coordinator } from '@quorate/tcc-saga';
 import { type Quorate, quorate, type QuorateOptions } from 'quorate';
 import { describeClient, hasMember } from './client-kinds.js';
 import { RETENTION_JOB } from './retention.js';
@@ -57,6 +64,7 @@ export async function testQuorate<Events extends object = Topics>(
   const { db, followClock } = await withClock(options.db, runtime);
   const lockBackend = memoryBackend({ runtime });
   const q = await quorate<Events>({ ...options, db, runtime, lockBackend, start: false });
+  if (db.dialect === 'postgres') drainWholeBatches(q.coordinator, db, options.schema);
   const jobs = q.jobs as Scheduler;
   const schedules = options.schedules === true ? (q.schedules as Schedules<Events>) : undefined;
   // Only `prune` deletes, so that a month of virtual time does not take 720 steps.
@@ -81,6 +89,38 @@ export async function testQuorate<Events extends object = Topics>(
         await runtime.advance(stepMs);
         await followClock();
         await q.drain();
+      }
+    },
+  });
+}
+
+/** A row that is due, or has no delay, or whose first delay ends within this millisecond. */
+const IS_NEARLY_DUE = `ended_at is null and lease_owner is null
+  and (next_run_at <= greatest(now(), created_at) or fence = 0 and next_run_at < now() + interval '1 millisecond')`;
+
+/**
+ * On PostgreSQL, the tasks of a `beginMany` are due microseconds apart, which keeps them in order. A clock that stands still never
+ * reaches those times, so a drain moves them back. Work that is already due moves with them, and stays in front.
+ */
+function drainWholeBatches(
+  coordinator: Coordinator,
+  db: SqlDatabase<Dialect>,
+  schema: string | undefined,
+): void {
+  const table = `${schema === undefined ? '' : `${quoteIdentifier('postgres', schema)}.`}saga_instance`;
+  const moveBack = `update ${table} set next_run_at = next_run_at - ahead
+    from (select max(next_run_at) - now() as ahead from ${table} where ${IS_NEARLY_DUE}) latest
+    where ahead > interval '0' and ${IS_NEARLY_DUE}`;
+  const drain = coordinator.drain.bind(coordinator) as (
+    limits?: DrainOptions,
+  ) => Promise<DrainResult | undefined>;
+  Object.assign(coordinator, {
+    async drain(limits?: DrainOptions): Promise<DrainResult | undefined> {
+      await db.query(moveBack);
+      for (;;) {
+        const result = await drain(limits);
+        // A task may have begun another batch.
+        if ((await db.query(moveBack)).rowCount === 0) return result;
       }
     },
   });

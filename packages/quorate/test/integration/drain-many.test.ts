@@ -40,3 +40,20 @@ it.each(
     expect(ran.splice(0)).toEqual(inputs);
   }
 });
+
+it('keeps the order of a large batch with inputs of many sizes, and runs a batch that a task begins', async () => {
+  const ran: number[] = [];
+  const batch = (from: number, length: number) =>
+    Array.from({ length }, (_, at) => ({ input: { n: from + at, text: 'x'.repeat((at * 617) % 1_400) } }));
+  const page = defineTask('page', ({ n }: { n: number }) => void ran.push(n));
+  const book = defineTask('book', async (from: number): Promise<void> => {
+    await q.task(page).beginMany(batch(from, 3));
+  });
+  await using q = await testQuorate({ db, schema: 'print', tasks: [page, book] });
+  await q.task(page).begin({ input: { n: 0 } });
+  await q.task(page).beginMany(batch(1, 600));
+  await q.drain();
+  await q.task(book).begin({ input: 601 });
+  await q.drain();
+  expect(ran).toEqual(Array.from({ length: 604 }, (_, n) => n));
+});

@@ -70,17 +70,10 @@ export interface TaskTable<Tx> {
   readonly ignoresTransactions?: true;
 }
 
-/** The database's clock. */
-export interface ClockReading {
-  /** With its microseconds. */
-  readonly nowMs: number;
-  /** Whether no time has passed since the transaction began. That happens in PGlite, whose clock is coarse or set by a test. */
-  readonly isFrozen: boolean;
-}
-
 /** The calls with which begins avoid deadlocks in PostgreSQL and MySQL. */
 export interface RowLocks<Tx> {
-  readClock(tx: Tx): Promise<ClockReading>;
+  /** The database's time, with its microseconds. */
+  nowMs(tx: Tx): Promise<number>;
   /** `Queues.beginAll`. Where an insert locks the row that it meets, it takes the lock for a change if `willChange` is set. */
   insert(tx: Tx, rows: readonly BeginRow[], willChange: boolean): Promise<readonly string[]>;
   /** Set where an insert locks the row that it meets. Reads the latest commits without a lock; undefined if that fails. */

@@ -25,7 +25,7 @@ import {
   type StoredInstance,
   type Transaction,
 } from '../stores/store.js';
-import { type ClockReading, idsOf, inBatches, type LockMode, type RowLocks } from '../stores/task-table.js';
+import { idsOf, inBatches, type LockMode, type RowLocks } from '../stores/task-table.js';
 import { checkName, checkTask } from './task-errors.js';
 import { parentOf, refuseChild, rowAfter } from './task-rows.js';
 import { stepOf, type TaskRecord } from './core/task-state.js';
@@ -46,7 +46,7 @@ interface Group {
   isDone?: true;
 }
 
-/** The distance between the times of two rows of one call. No row is inserted faster, so no time lies ahead of a clock that runs. */
+/** The distance between the times of two rows of one call. No row is inserted faster, so no time lies in the future. */
 const STEP_MS = 0.002;
 
 /** Whether a begin takes the id from this twin. */
@@ -69,14 +69,11 @@ export async function beginBesideTwins(
 ): Promise<Map<Begin, boolean>> {
   const { rowLocks } = queuesOf(store).table;
   const groups = groupsOf(begins);
-  const clock = begins.length > 1 ? await rowLocks?.readClock(tx) : undefined;
-  const rowOf = timedRows(begins, clock);
+  const rowOf = timedRows(begins, begins.length > 1 ? await rowLocks?.nowMs(tx) : undefined);
   const named = groups
     .filter((group) => mayBeTaken(group.begins[0].row))
     .sort((a, b) => compareUtf8(a.id, b.id));
-  // Rows with one due time are claimed in the order of their inserts. PGlite has one connection, so it cannot deadlock.
-  const inserted =
-    rowLocks === undefined || clock?.isFrozen === true ? [] : await insertFreeIds(rowLocks, tx, named, rowOf);
+  const inserted = rowLocks === undefined ? [] : await insertFreeIds(rowLocks, tx, named, rowOf);
 
   /** A caller may catch a refusal and commit. A savepoint would forbid its other statements beside this call. */
   async function lockTwins(some: readonly Group[], mode: LockMode): Promise<void> {
@@ -192,20 +189,13 @@ function groupsOf(begins: readonly Begin[]): Group[] {
 }
 
 /** Gives the rows times in the caller's order, since they are inserted in another. Equal dates rise within their millisecond. */
-function timedRows(begins: readonly Begin[], clock: ClockReading | undefined): (begin: Begin) => BeginRow {
-  if (clock === undefined) return ({ row }) => row;
-  const { nowMs, isFrozen } = clock;
+function timedRows(begins: readonly Begin[], nowMs: number | undefined): (begin: Begin) => BeginRow {
+  if (nowMs === undefined) return ({ row }) => row;
   const places = new Map(begins.map((begin, at) => [begin, at]));
   return (begin) => {
     const [{ row }, at] = [begin, places.get(begin) ?? 0];
-    const begunMs = nowMs + at * STEP_MS;
-    if (isFrozen) {
-      // The clock will not reach `begunMs`, so the delay makes up for the difference.
-      const { dueMs = nowMs + row.delayMs, ...undated } = row;
-      return { ...undated, begunMs, delayMs: Math.max(0, dueMs - nowMs) - at * STEP_MS };
-    }
     const due = row.dueMs !== undefined && { dueMs: row.dueMs + (0.99 * at) / begins.length };
-    return { ...row, begunMs, ...due };
+    return { ...row, begunMs: nowMs + at * STEP_MS, ...due };
   };
 }
 

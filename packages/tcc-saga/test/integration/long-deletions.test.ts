@@ -3,7 +3,7 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
-import { createCoordinator, defineTask, tccSagaSchema } from '@quorate/tcc-saga';
+import { createCoordinator, defineTask, taskClient, tccSagaSchema } from '@quorate/tcc-saga';
 import Sqlite from 'better-sqlite3';
 import { expect, it } from 'vitest';
 
@@ -26,8 +26,8 @@ it.each(['clear', 'delete', 'prune', 'erase'] as const)(
       randomBytes: (size) => systemRuntime.randomBytes(size),
     };
     const task = defineTask('mail', (to: number) => to);
-    await using coordinator = createCoordinator({ db, runtime });
-    const mails = coordinator.task(task);
+    await using coordinator = createCoordinator({ db, runtime, definitions: [task] });
+    const mails = taskClient(coordinator, task);
     const labels = { customer: '7' };
     await mails.beginMany(Array.from({ length: TASKS }, (_, input) => ({ input, labels })));
     if (call !== 'clear')

@@ -123,14 +123,11 @@ export function sqlTaskTable(
   const rowLocks: RowLocks<Connection> = {
     peek: dialect === 'mysql' ? peek : undefined,
     unheld: dialect === 'mysql' ? unheld : undefined,
-    async readClock(tx) {
-      const text =
-        dialect === 'mysql'
-          ? `select ${NOW_MICROS} as micros, 0 as frozen`
-          : `select (extract(epoch from clock_timestamp()) * 1000000)::float8 as micros,
-               (clock_timestamp() = transaction_timestamp())::integer as frozen`;
-      const [row] = await run<Record<'micros' | 'frozen', unknown>>(ours(tx, db), text);
-      return { nowMs: Number(row?.micros) / 1000, isFrozen: Number(row?.frozen) === 1 };
+    async nowMs(tx) {
+      const micros =
+        dialect === 'mysql' ? NOW_MICROS : '(extract(epoch from clock_timestamp()) * 1000000)::float8';
+      const [row] = await run<{ micros: unknown }>(ours(tx, db), `select ${micros} as micros`);
+      return Number(row?.micros) / 1000;
     },
     async insert(tx, rows, willChange) {
       const ids = await insertTasks(ours(tx, db), rows, willChange ? 'lock' : 'keep');
