@@ -18,16 +18,26 @@ const root = join(import.meta.dirname, '../..');
 /** The replica's programs. Each is made when it is first needed, and serves any number of runs. */
 export class Programs implements Disposable {
   readonly #folder = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
-  readonly #current = new Map<string, Promise<string>>();
+  readonly #bundles = new Map<string, Promise<string>>();
   #lastRelease: Promise<string> | undefined;
   #firstMajor: Promise<string> | undefined;
 
   current(database: Database): Promise<string> {
     const name = database === 'mongodb' ? 'mongodb-replica' : 'sql-replica';
-    const entry = join(import.meta.dirname, 'bank', `${name}.ts`);
-    const program = this.#current.get(name) ?? bundle(entry, join(this.#folder, `${name}.mjs`));
-    this.#current.set(name, program);
-    return program;
+    return this.#once(name, () => join(import.meta.dirname, 'bank', `${name}.ts`));
+  }
+
+  /** A node of a replicated store. */
+  storeNode(): Promise<string> {
+    return this.#once('store-node', () => join(import.meta.dirname, 'replicas/node/main.ts'));
+  }
+
+  storeNodeOfLastRelease(): Promise<string> {
+    return this.#once('old-store-node', () => {
+      const tree = unpack(LAST_RELEASE, join(this.#folder, 'old-store'));
+      cpSync(join(import.meta.dirname, 'replicas/node'), join(tree, 'node'), { recursive: true });
+      return join(tree, 'node/main.ts');
+    });
   }
 
   lastRelease(): Promise<string> {
@@ -55,6 +65,12 @@ export class Programs implements Disposable {
 
   [Symbol.dispose](): void {
     rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  #once(name: string, entry: () => string): Promise<string> {
+    const program = this.#bundles.get(name) ?? bundle(entry(), join(this.#folder, `${name}.mjs`));
+    this.#bundles.set(name, program);
+    return program;
   }
 }
 

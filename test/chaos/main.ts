@@ -5,14 +5,17 @@ import { describeError, systemRuntime } from '@quorate/runtime';
 import { ORDERS_PER_SECOND } from './bank/protocol.js';
 import { Programs } from './bundle.js';
 import { type FaultName, faultsOn } from './plan.js';
+import { FAULT_NAMES, REPLICAS_USAGE, replicasCommand } from './replicas/command.js';
 import { runChaos } from './run.js';
 import { type BrokerName, BROKERS } from './services/brokers.js';
 import { runServices } from './services/run.js';
 
 const USAGE = `usage: npm run chaos -- [--database postgres|mysql|mongodb] [--seed N] [--runs N] [--minutes N] [--orders N] [--faults a,b] [--warnings] [--keep]
        npm run chaos -- --services [--broker ${Object.keys(BROKERS).join('|')}] [--only faults|changes|neighbours] [--seed N] [--runs N] [--minutes N] [--orders N] [--warnings]
+       npm run chaos -- ${REPLICAS_USAGE}
 faults: ${faultsOn('postgres').join(', ')}
-on MongoDB: ${faultsOn('mongodb').join(', ')}`;
+on MongoDB: ${faultsOn('mongodb').join(', ')}
+with --replicas: ${FAULT_NAMES.join(', ')}`;
 
 function refuse(problem: string): never {
   console.error(`${problem}\n${USAGE}`);
@@ -22,9 +25,14 @@ function refuse(problem: string): never {
 function readFlags() {
   try {
     return parseArgs({
+      tokens: true,
       options: {
         database: { type: 'string', default: 'postgres' },
         services: { type: 'boolean', default: false },
+        replicas: { type: 'boolean', default: false },
+        mode: { type: 'string' },
+        store: { type: 'string' },
+        mixed: { type: 'boolean', default: false },
         broker: { type: 'string' },
         only: { type: 'string' },
         seed: { type: 'string', default: String(Math.floor(systemRuntime.random() * 1e9)) },
@@ -35,7 +43,7 @@ function readFlags() {
         warnings: { type: 'boolean', default: false },
         keep: { type: 'boolean', default: false },
       },
-    }).values;
+    });
   } catch (error) {
     return refuse((error as Error).message);
   }
@@ -46,7 +54,13 @@ async function keepOpen(url: string, findings: readonly string[]): Promise<void>
   await once(process, 'SIGINT');
 }
 
-const flags = readFlags();
+const { values: flags, tokens } = readFlags();
+const misplaced = flags.replicas
+  ? ['database', 'services', 'broker', 'only', 'minutes', 'orders', 'keep']
+  : ['mode', 'store', 'mixed'];
+for (const token of tokens)
+  if (token.kind === 'option' && misplaced.includes(token.name))
+    refuse(flags.replicas ? `--replicas takes no --${token.name}` : `--${token.name} needs --replicas`);
 const { database } = flags;
 const [firstSeed, runs, minutes] = [Number(flags.seed), Number(flags.runs), Number(flags.minutes)];
 const orders = Number(flags.orders);
@@ -58,7 +72,7 @@ if (!/^[1-9]\d{0,3}$/.test(flags.runs)) refuse(`--runs ${flags.runs} is not a wh
 if (!(minutes > 0 && minutes <= 60)) refuse(`--minutes ${flags.minutes} is not above 0 and at most 60`);
 if (!(orders >= 0.1 && orders <= 100)) refuse(`--orders ${flags.orders} is not a number from 0.1 to 100`);
 for (const name of faults ?? [])
-  if (!faultsOn(database).includes(name)) refuse(`the fault ${name} is unknown on ${database}`);
+  if (!flags.replicas && !faultsOn(database).includes(name)) refuse(`the fault ${name} is unknown on ${database}`);
 const brokers = Object.keys(BROKERS) as BrokerName[];
 const chosenBroker = brokers.find((name) => name === flags.broker);
 if (flags.broker !== chosenBroker) refuse(`--broker ${String(flags.broker)} is unknown`);
@@ -71,9 +85,7 @@ if (only === 'neighbours' && flags.broker !== 'kafka') refuse('--only neighbours
 if (flags.services && (database !== 'postgres' || faults !== undefined || flags.keep))
   refuse('--services takes no --database, --faults or --keep');
 
-using programs = new Programs();
-const failed: number[] = [];
-for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
+function startBankOrServices(programs: Programs, seed: number) {
   // Without --broker, the seeds take the brokers in turns.
   const broker = flags.services ? (chosenBroker ?? brokers[seed % brokers.length]) : undefined;
   const place =
@@ -85,6 +97,14 @@ for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
   const onFailure = flags.keep ? keepOpen : undefined;
   const options = { programs, database, seed, minutes, orders, faults, log: console.log, onFailure } as const;
   const run = broker === undefined ? runChaos(options) : runServices({ ...options, broker, only });
+  return { subject: broker ?? database, run };
+}
+
+const start = flags.replicas ? replicasCommand(flags, refuse) : startBankOrServices;
+using programs = new Programs();
+const failed: number[] = [];
+for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
+  const { subject, run } = start(programs, seed);
   // A server that does not start must not keep the other seeds from running.
   const { findings, counts, warnings } = await run.catch((error: unknown) => ({
     findings: [`the run broke off: ${describeError(error)}`],
@@ -95,7 +115,7 @@ for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
   if (flags.warnings || findings.length > 0) console.log(warnings.join('\n'));
   console.log('witnessed:', JSON.stringify(counts));
   for (const finding of findings) console.log(`WRONG: ${finding}`);
-  console.log(`seed ${seed} on ${broker ?? database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
+  console.log(`seed ${seed} on ${subject} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
   if (findings.length > 0) failed.push(seed);
 }
 if (runs > 1)

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 
 /** A TCP proxy on loopback: the one address of a managed database, whichever server is its primary. */
 export interface Proxy extends AsyncDisposable {
@@ -8,12 +9,14 @@ export interface Proxy extends AsyncDisposable {
   leadTo(port: number | undefined): void;
 }
 
-export async function startProxy(firstPort: number): Promise<Proxy> {
+/** With `line`, each direction of a connection passes through a stream that it returns. */
+export async function startProxy(firstPort: number, line?: () => Duplex): Promise<Proxy> {
   let target: number | undefined = firstPort;
   const sockets = new Set<Socket>();
   const forward = (from: Socket, to: Socket): void => {
     sockets.add(from);
-    from.on('error', () => undefined).pipe(to);
+    from.on('error', () => undefined);
+    (line === undefined ? from : from.pipe(line())).pipe(to);
     from.on('close', () => {
       sockets.delete(from);
       to.destroySoon();

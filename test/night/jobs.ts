@@ -43,6 +43,15 @@ const ONLY_FOR_A_RELEASE = {
   'installs/orms': 'npm run test:installs -- orms',
   'other-runtimes': 'npm run test:other-runtimes',
   newest: 'npm run test:newest',
+  'replicas/primary': 'npm run chaos -- --replicas --mode primary --seed 1',
+  'replicas/quorum': 'npm run chaos -- --replicas --mode quorum --seed 2',
+  'replicas/multi-primary': 'npm run chaos -- --replicas --mode multi-primary --seed 3',
+  'replicas/causal': 'npm run chaos -- --replicas --mode causal --seed 4',
+  'replicas/consensus': 'npm run chaos -- --replicas --mode consensus --seed 5',
+  'replicas/postgres': 'npm run chaos -- --replicas --store postgres --seed 6',
+  'replicas/mysql': 'npm run chaos -- --replicas --store mysql --seed 7',
+  'replicas/redis': 'npm run chaos -- --replicas --store redis --seed 8',
+  'replicas/mixed': 'npm run chaos -- --replicas --mixed --seed 9',
 };
 
 /** The jobs that the night and a release share. */
