@@ -53,11 +53,12 @@ async function onStore(settings: Settings, { transport, backups, onError }: Part
 async function overLog(settings: Settings, { transport, backups, onError }: Parts): Promise<Replica> {
   const { self, founders, folder, disk, restores } = settings;
   const membership = founders.includes(self) ? founding(founders) : joining();
+  const storage = createFileLog({ directory: join(folder, disk) });
   const log = await startNode({
     core: (recovered, seed) => createRaft({ id: self, seed, recovered, membership }),
     codec: raftCodec({ group: 'chaos' }),
     transport,
-    storage: createFileLog({ directory: join(folder, disk) }),
+    storage,
     stateMachine: new KvMachine(),
     onError,
   });
@@ -66,7 +67,8 @@ async function overLog(settings: Settings, { transport, backups, onError }: Part
   return {
     node: await replicate<string>({ mode: 'consensus', log, onError }),
     leads: () => log.status().leader === self,
-    compacted: async () => log.status().first,
+    // A leader that has sent a snapshot keeps its entries for a while, so its first entry would not tell.
+    compacted: async () => (await storage.openSnapshot())?.meta.index ?? 0,
     closeStore: () => log.close(),
   };
 }
