@@ -4,7 +4,7 @@ import { Ledger, type Scan } from './chaos/replicas/ledger.js';
 
 /** A ledger in which all nodes have had the value 1. */
 function agreed(): Ledger {
-  const ledger = new Ledger({ expiresOnTime: true });
+  const ledger = new Ledger();
   ledger.agree([['k', 1, false]]);
   return ledger;
 }
@@ -61,7 +61,8 @@ test('a lost disk excuses only the writes of its own node', () => {
 
 test('a restored group has the writes before its backup, and none after it', () => {
   const ledger = agreed();
-  for (const value of [2, 3, 4]) ledger.begin({ key: 'k', value }, 'a', 10 * value).acknowledge(10 * value + 5);
+  for (const value of [2, 3, 4])
+    ledger.begin({ key: 'k', value }, 'a', 10 * value).acknowledge(10 * value + 5);
   ledger.restore({ beganMs: 28, endedMs: 38 });
   expect(allowed(ledger)).toEqual([2, 3]);
 });

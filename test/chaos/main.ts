@@ -72,7 +72,8 @@ if (!/^[1-9]\d{0,3}$/.test(flags.runs)) refuse(`--runs ${flags.runs} is not a wh
 if (!(minutes > 0 && minutes <= 60)) refuse(`--minutes ${flags.minutes} is not above 0 and at most 60`);
 if (!(orders >= 0.1 && orders <= 100)) refuse(`--orders ${flags.orders} is not a number from 0.1 to 100`);
 for (const name of faults ?? [])
-  if (!flags.replicas && !faultsOn(database).includes(name)) refuse(`the fault ${name} is unknown on ${database}`);
+  if (!flags.replicas && !faultsOn(database).includes(name))
+    refuse(`the fault ${name} is unknown on ${database}`);
 const brokers = Object.keys(BROKERS) as BrokerName[];
 const chosenBroker = brokers.find((name) => name === flags.broker);
 if (flags.broker !== chosenBroker) refuse(`--broker ${String(flags.broker)} is unknown`);
@@ -85,7 +86,7 @@ if (only === 'neighbours' && flags.broker !== 'kafka') refuse('--only neighbours
 if (flags.services && (database !== 'postgres' || faults !== undefined || flags.keep))
   refuse('--services takes no --database, --faults or --keep');
 
-function startBankOrServices(programs: Programs, seed: number) {
+const startBankOrServices = (programs: Programs, seed: number) => {
   // Without --broker, the seeds take the brokers in turns.
   const broker = flags.services ? (chosenBroker ?? brokers[seed % brokers.length]) : undefined;
   const place =
@@ -98,7 +99,7 @@ function startBankOrServices(programs: Programs, seed: number) {
   const options = { programs, database, seed, minutes, orders, faults, log: console.log, onFailure } as const;
   const run = broker === undefined ? runChaos(options) : runServices({ ...options, broker, only });
   return { subject: broker ?? database, run };
-}
+};
 
 const start = flags.replicas ? replicasCommand(flags, refuse) : startBankOrServices;
 using programs = new Programs();

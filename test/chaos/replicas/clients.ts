@@ -5,7 +5,7 @@ import { pause } from '../waiting.js';
 import type { Changes } from './changes.js';
 import type { Group } from './group.js';
 import type { Ledger, Scan } from './ledger.js';
-import type { Change, Failure, Mode } from './node/protocol.js';
+import type { Change, Failure, Mode, Outcome } from './node/protocol.js';
 import type { Report } from './report.js';
 
 /** Calls at the same time share commits and messages, which makes a run cheap. */
@@ -117,7 +117,8 @@ export class Clients {
         const { level, ...promise } = this.#levelFor(node, turn);
         const scan = await this.scan(node, changes.prefix(), level);
         const problems = scan === undefined ? [] : ledger.judge({ ...scan, ...promise });
-        if (problems.length > 0) report.wrong(`a scan (${JSON.stringify(level)}) on ${node} is wrong`, problems);
+        if (problems.length > 0)
+          report.wrong(`a scan (${JSON.stringify(level)}) on ${node} is wrong`, problems);
         if (scan !== undefined) report.count('scans');
       }
       await pause(SCAN_PAUSE_MS);
@@ -141,7 +142,7 @@ export class Clients {
     const endedMs = systemRuntime.now();
     const failed: Change[] = [];
     for (const [at, { change, entry }] of calls.entries()) {
-      const outcome = 'failure' in answer ? answer : answer.result[at]!;
+      const outcome = 'failure' in answer ? answer : (answer.result[at] as Outcome<string>);
       if ('failure' in outcome) {
         if (outcome.failure.definite) entry.refuse();
         this.#failed('change', node, outcome.failure);

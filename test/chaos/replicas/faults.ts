@@ -23,7 +23,7 @@ export const REPLICA_FAULTS = {
 } satisfies Record<string, (world: World, fault: Fault) => Promise<void>>;
 export type ReplicaFaultName = keyof typeof REPLICA_FAULTS;
 
-const SOME = 1_000;
+const SOME = 500;
 const LARGE_BYTES = 100_000;
 const LARGE_AT_ONCE = 10;
 

@@ -40,6 +40,7 @@ export class Group implements AsyncDisposable {
   #members: readonly string[] = [];
   #founders: readonly string[] = [];
   #requests = 0;
+  #skippedMs = 0;
 
   constructor(options: GroupOptions) {
     this.#options = options;
@@ -160,6 +161,12 @@ export class Group implements AsyncDisposable {
     return Promise.all(this.#members.map((name) => this.call(name, 'status')));
   }
 
+  /** Advances the clocks of all members, and of the nodes that start later. */
+  async skipTime(ms: number): Promise<void> {
+    this.#skippedMs += ms;
+    await Promise.all(this.#members.map((name) => this.call(name, 'skipTime', this.#skippedMs)));
+  }
+
   async leader(): Promise<string | undefined> {
     return this.#members[(await this.statuses()).findIndex(({ leads }) => leads)];
   }
@@ -195,6 +202,7 @@ export class Group implements AsyncDisposable {
       peers: Object.fromEntries([self, ...this.#members].map((name) => [name, addressOf(name)])),
       members: this.#members,
       founders: this.#founders,
+      skippedMs: this.#skippedMs,
       driversFrom: import.meta.filename,
     };
   }

@@ -31,12 +31,6 @@ const AGREED = { node: 'all nodes', beganMs: 0, endedMs: 0, effect: 'certain' } 
 
 export class Ledger {
   readonly #calls = new Map<string, Call[]>();
-  readonly #expiresOnTime: boolean;
-
-  /** Over a log, keys expire by the log's time, which stops while there is no leader. */
-  constructor({ expiresOnTime }: { readonly expiresOnTime: boolean }) {
-    this.#expiresOnTime = expiresOnTime;
-  }
 
   /** Notes a call. Its outcome is unknown until one of the returned functions is called. */
   begin(change: Change, node: string, beganMs: number): { acknowledge(atMs: number): void; refuse(): void } {
@@ -102,7 +96,7 @@ export class Ledger {
 
   #explains({ value, ttlMs, beganMs, endedMs }: Call, row: Row | undefined, scan: Scan): boolean {
     if (row === undefined) return value === undefined || beganMs + (ttlMs ?? Infinity) <= scan.endedMs;
-    const hasExpired = this.#expiresOnTime && endedMs + (ttlMs ?? Infinity) < scan.beganMs;
+    const hasExpired = endedMs + (ttlMs ?? Infinity) < scan.beganMs;
     return row[1] === value && row[2] === (ttlMs !== undefined) && !hasExpired;
   }
 

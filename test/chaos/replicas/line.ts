@@ -17,7 +17,10 @@ export class Line {
     let delivered = Promise.resolve();
     const stream = new Transform({
       transform: (chunk: Buffer, _encoding, next) => {
-        if (!this.isSlow && inFlight === 0) return next(null, chunk);
+        if (!this.isSlow && inFlight === 0) {
+          next(null, chunk);
+          return;
+        }
         const nowMs = systemRuntime.monotonic();
         freeAtMs = Math.max(freeAtMs, nowMs) + chunk.length / BYTES_PER_MS;
         const dueMs = freeAtMs + DELAY_MS;

@@ -29,7 +29,7 @@ export async function runReplicas(options: ReplicasOptions): Promise<ChaosResult
   const oldProgram = mixed ? await programs.storeNodeOfLastRelease() : undefined;
   await using server = store === 'sqlite' ? undefined : await isolated(store, {});
   await using group = new Group({ mode, store, url: server?.url ?? '', report, program, oldProgram });
-  const ledger = new Ledger({ expiresOnTime: mode !== 'consensus' });
+  const ledger = new Ledger();
   const parts = { mode, group, ledger, report, changes: new Changes(seed) };
   try {
     await play({ ...parts, clients: new Clients(parts) }, options);

@@ -24,7 +24,7 @@ export async function compactTwice({ group, clients, report }: World): Promise<v
   for (const { size } of positions) report.count('compactions', size - 1);
 }
 
-/** Lets more than an hour pass on the monotonic clocks of a group at rest, until it has forgotten its deletions. */
+/** Lets more than an hour pass on the clocks of a group at rest, until it has forgotten its deletions. */
 export async function outlastDeletions({ mode, group, report }: World): Promise<void> {
   // These modes keep a deletion for a number of entries, not for a time.
   if (mode === 'primary' || mode === 'causal') return;
@@ -33,7 +33,7 @@ export async function outlastDeletions({ mode, group, report }: World): Promise<
   const before = await kept();
   let skips = 0;
   await report.until('all deletions are forgotten', async () => {
-    await Promise.all(group.members.map((node) => group.call(node, 'skipTime', SKIPPED_MS)));
+    await group.skipTime(SKIPPED_MS);
     await pause(SKIP_PAUSE_MS);
     return ++skips >= 2 && (await kept()) === 0;
   });

@@ -32,6 +32,14 @@ function valueOf(text: string): number {
 process.on('disconnect', () => process.exit(1));
 const settings = JSON.parse(process.argv[2] ?? '') as Settings;
 const { self, peers, port, folder } = settings;
+
+let { skippedMs } = settings;
+// A log's time follows the wall clock. The other modes age their deletions by the monotonic one.
+for (const clock of settings.mode === 'consensus' ? [performance, Date] : [performance]) {
+  const now = clock.now.bind(clock);
+  Object.assign(clock, { now: () => now() + skippedMs });
+}
+
 const onError = (error: unknown): void => tell({ kind: 'warning', message: describeError(error) });
 const auth = { secret: 'the secret of the chaos test' };
 const transport = createTransport(
@@ -63,10 +71,7 @@ const calls: Calls = {
   }),
   changeMembers: (change) => node.changeMembers(change),
   backup: () => backup(node, backups),
-  async skipTime(ms) {
-    const now = performance.now.bind(performance);
-    Object.assign(performance, { now: () => now() + ms });
-  },
+  skipTime: (totalMs) => Promise.resolve((skippedMs = totalMs)),
 };
 
 process.on('message', ({ id, name, args }: Request) => {

@@ -23,6 +23,8 @@ export interface Settings {
   readonly founders: readonly string[];
   /** Whether the node restores the latest backup before it is ready. */
   readonly restores: boolean;
+  /** The time by which the group's clocks have been advanced. */
+  readonly skippedMs: number;
   /** A file of the repository, from which the node finds the drivers. */
   readonly driversFrom: string;
 }
@@ -66,8 +68,8 @@ export interface Calls {
   status(): Promise<Status>;
   changeMembers(change: MemberChange): Promise<unknown>;
   backup(): Promise<unknown>;
-  /** Advances the monotonic clock. */
-  skipTime(ms: number): Promise<unknown>;
+  /** Raises `skippedMs`. */
+  skipTime(totalMs: number): Promise<unknown>;
 }
 
 export interface Request {
