@@ -5,7 +5,7 @@ import { pause } from '../waiting.js';
 import type { Changes } from './changes.js';
 import type { Group } from './group.js';
 import type { Ledger, Scan } from './ledger.js';
-import type { Change, Failure, Mode, Outcome } from './node/protocol.js';
+import type { Change, Failure, Mode } from './node/protocol.js';
 import type { Report } from './report.js';
 
 /** Calls at the same time share commits and messages, which makes a run cheap. */
@@ -142,7 +142,8 @@ export class Clients {
     const endedMs = systemRuntime.now();
     const failed: Change[] = [];
     for (const [at, { change, entry }] of calls.entries()) {
-      const outcome = 'failure' in answer ? answer : (answer.result[at] as Outcome<string>);
+      const outcome = 'failure' in answer ? answer : answer.result[at];
+      if (outcome === undefined) throw new Error(`${node} did not answer for ${change.key}`);
       if ('failure' in outcome) {
         if (outcome.failure.definite) entry.refuse();
         this.#failed('change', node, outcome.failure);
