@@ -6,9 +6,8 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 import type { quorate } from 'quorate';
+import { LAST_RELEASE } from '../../scripts/releases.js';
 import type { Database } from './bank/protocol.js';
-
-export const LAST_RELEASE = 'efd88356';
 
 /** Release 1.0.0, the first with events between services. */
 const FIRST_MAJOR = 'cfa8f814';

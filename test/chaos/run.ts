@@ -1,7 +1,8 @@
 // One run: start the bank, upgrade it, inflict the faults, wait for it to recover, close it, and audit the books.
 import { describeError, systemRuntime } from '@quorate/runtime';
+import { LAST_RELEASE } from '../../scripts/releases.js';
 import { type Database, LOCKS, ORDERS_PER_SECOND, trueTimeUs } from './bank/protocol.js';
-import { LAST_RELEASE, type Programs } from './bundle.js';
+import type { Programs } from './bundle.js';
 import { inflict, superviseImporter, type World } from './faults.js';
 import { Fleet, ROLES } from './fleet.js';
 import { mongoVenue } from './mongodb.js';
