@@ -1,13 +1,7 @@
 /** The copy's side of a comparison: a snapshot at a known position, which is scanned while later batches are stored. */
 import { abortable, deferred, errorCode, systemRuntime } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
-import {
-  isLockTimeout,
-  type SqlConnection,
-  type SqlDatabase,
-  type SqlRow,
-  type SqlTransaction,
-} from '@quorate/sql';
+import { isLockTimeout, type SqlDatabase, type SqlRow, type SqlTransaction } from '@quorate/sql';
 import { SCAN_SETTINGS, sumRows } from '@quorate/sql/internal';
 import type { SourceTable, TargetCall } from '../contract.js';
 import { useExactText, verb } from '../tables/statements.js';
@@ -21,7 +15,7 @@ import type { COMPARE, Comparable, CompareAnswer, CompareRequest } from './reque
 export interface CopyCatalog {
   /** As the last batch found them. */
   definitions(): Required<CompareAnswer>['definitions'];
-  read(tx: SqlConnection, source: SourceTable): Promise<Table | undefined>;
+  read(tx: SqlTransaction, source: SourceTable): Promise<Table | undefined>;
 }
 
 /** A run's rows in `sync_position`. */

@@ -17,6 +17,10 @@ import { type CopyNames, keepsPositions } from './prepare.js';
 /** Writes a line for people. */
 export type Show = (line: string) => void;
 
+interface Following extends CopyNames, Pick<PgTablesSourceOptions, 'compare'> {
+  readonly timeoutMs: number;
+}
+
 const BAR_WIDTH = 30;
 const REDRAW_MS = 1_000;
 /** More tables in one state are counted instead of named. */
@@ -30,7 +34,7 @@ const REFUSALS = /^(?:TABLE_(?!LEFT)|COLUMN_|KEY_|VALUE_|UNIQUE_|FOREIGN_KEY_|WR
 export async function followLog(
   url: string,
   copy: SqlDatabase,
-  { name, slot, publication, tables, compare }: CopyNames & Pick<PgTablesSourceOptions, 'compare'>,
+  { name, slot, publication, tables, compare, timeoutMs }: Following,
   show: Show,
   warn: Show = (line) => console.error(`\r${line}`),
 ): Promise<Record<string, unknown>> {
@@ -66,6 +70,7 @@ export async function followLog(
       onError,
     }),
     to,
+    timeoutMs,
     onError,
     onProgress(progress) {
       ({ received } = progress);

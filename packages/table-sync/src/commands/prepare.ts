@@ -4,6 +4,8 @@ import { describeError, errorCode } from '@quorate/runtime';
 import { quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
 import type { SourceTable } from '../contract.js';
+import { foreignKeysTo, indexAdvice } from '../tables/foreign-keys.js';
+import { isOwnName } from '../targets/own-tables.js';
 import { idOf } from '../tables/log-table.js';
 import { sameName } from '../targets/sql-tables.js';
 import { readLayout, tablePath } from '../tables/table-layout.js';
@@ -32,6 +34,8 @@ export interface Preparation {
   /** To run in the copy, in this order. */
   readonly statements: string[];
   readonly obstacles: string[];
+  /** Advice that does not stop the copy, if there is any. */
+  readonly notes?: string[];
 }
 
 const SERVER = `
@@ -76,6 +80,7 @@ export async function prepareCopy(
 
   const isNew = !(await hasPosition(copy, names.name));
   const [statements, added, schemas] = [[] as string[], [] as SourceColumn[], new Set<string>()];
+  const notes: string[] = [];
   for (const table of tables) {
     const id = idOf(table);
     if (!table.isReadable)
@@ -88,6 +93,10 @@ export async function prepareCopy(
       );
     const described = describe(table);
     const naming = { ...sameName(copy.dialect, described), only: true };
+    if (await copy.transaction((tx) => isOwnName(tx, copy, naming))) {
+      notes.push(`${id} is not copied, because the copy needs a table of that name for itself`);
+      continue;
+    }
     const path = tablePath(dialect, naming.table, naming.schema);
     const columns = table.columns.filter(({ isSent }) => isSent || dialect === 'postgres');
     const existing = await copy
@@ -106,13 +115,16 @@ export async function prepareCopy(
       );
       const present = described.columns.filter((name) => !lacking.some((column) => column.name === name));
       obstacles.push(...(await obstaclesOf(copy, existing, { ...described, columns: present }, isNew)));
+      for (const key of await copy.transaction((tx) => foreignKeysTo(tx, existing)))
+        if (key.scannedPages !== null) notes.push(indexAdvice(existing, key));
     } else if (existing.code === 'TABLE_MISSING') {
       added.push(...columns);
       if (naming.schema !== undefined) schemas.add(naming.schema);
       statements.push(createTable(dialect, path, table, columns));
     } else obstacles.push(existing.message);
   }
-  if (dialect !== 'postgres') return { statements, obstacles };
+  const findings = { obstacles, ...(notes.length > 0 && { notes }) };
+  if (dialect !== 'postgres') return { statements, ...findings };
 
   const types = new Set<string>();
   const alterations: string[] = [];
@@ -146,7 +158,7 @@ export async function prepareCopy(
   const createSchemas = [...schemas].map(
     (schema) => `create schema if not exists ${quoteIdentifier('postgres', schema)}`,
   );
-  return { statements: [...createSchemas, ...types, ...alterations, ...statements], obstacles };
+  return { statements: [...createSchemas, ...types, ...alterations, ...statements], ...findings };
 }
 
 function describe(table: PublishedTable): SourceTable {

@@ -1,23 +1,16 @@
 /** The command `sync`. */
-import {
-  OutboxError,
-  type PgTablesSourceOptions,
-  reconcile,
-  type ReconcileOptions,
-  sqlTable,
-  synchronize,
-  syncSchema,
-} from '@quorate/table-sync';
-import { choiceOption, InvalidOptionError, randomId, systemRuntime } from '@quorate/runtime';
+import { OutboxError, type PgTablesSourceOptions } from '@quorate/table-sync';
+import { choiceOption, InvalidOptionError, numberOption } from '@quorate/runtime';
 import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
-import { isForeignKeyViolation, migrate, type SqlDatabase } from '@quorate/sql';
-import { databaseOption, withPlaceholders } from '@quorate/sql/internal';
+import { databaseOption } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { Table } from '../tables/table.js';
-import { endCopy, followLog, progressBar, type Show } from './follow.js';
+import { TIMEOUT_MS } from '../targets/sql-target.js';
+import { CopyOnce } from './copy-once.js';
+import { endCopy, followLog, type Show } from './follow.js';
 import { type Preparation, prepareCopy } from './prepare.js';
 
-type Values = Readonly<Record<string, string>>;
+/** A day. Twenty times as much still fits PostgreSQL's own time limits. */
+const MAX_TIMEOUT_MS = 86_400_000;
 
 /** The command. Its progress goes to `output`, or without one to standard error if that is a terminal. */
 export function syncCommand(output: CliOutput | undefined): CliCommand {
@@ -36,13 +29,18 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       tables: {
         value: 'NAMES',
         kind: 'list',
-        help: 'such as customer,shop.order, parents first; with --follow all published ones by default',
+        help: 'such as customer,shop.order; with --follow all published ones by default',
       },
       compare: { help: 'changes nothing, and fails if the tables differ' },
       'max-removed-share': {
         value: 'NUMBER',
         kind: 'number',
         help: "the share of a copy's rows that may be removed, 0.5 by default",
+      },
+      'timeout-ms': {
+        value: 'NUMBER',
+        kind: 'number',
+        help: 'the milliseconds that the copy has for one batch, 30000 by default',
       },
       follow: {
         value: 'SLOT',
@@ -75,6 +73,14 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       else refuse(['compare', 'max-removed-share'], 'used without --follow');
       if ('end' in values) refuse(['prepare'], 'used without --end');
       else if (to === undefined) throw new InvalidOptionError('--to', to, 'the address of the copy');
+      if ('end' in values || 'prepare' in values) refuse(['timeout-ms'], 'used without --prepare and --end');
+      const timeoutMs = numberOption('--timeout-ms', Number(values['timeout-ms'] ?? TIMEOUT_MS), {
+        min: 1,
+        max: MAX_TIMEOUT_MS,
+      });
+      const share = values['max-removed-share'];
+      const maxRemovedShare =
+        share === undefined ? undefined : numberOption('maxRemovedShare', Number(share), { min: 0, max: 1 });
       const comparing = comparingFor(values['on-difference']);
       await using source = await openDatabase(from, { option: '--from' });
       await using copy = to === undefined ? undefined : await openDatabase(to, { option: '--to' });
@@ -96,10 +102,16 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         return present(await prepareCopy(original, target, names), 'json' in values, output);
       try {
         if (follow !== undefined)
-          return await followLog(from, target, { ...names, ...comparing }, show, output?.error);
+          return await followLog(from, target, { ...names, ...comparing, timeoutMs }, show, output?.error);
         if (tables === undefined)
           throw new InvalidOptionError('--tables', tables, 'names separated by commas');
-        return await copyTables(original, target, values, show);
+        const request = {
+          tables: tables.split(','),
+          dryRun: 'compare' in values,
+          maxRemovedShare,
+          timeoutMs,
+        };
+        return await new CopyOnce(original, target, request, show).run();
       } finally {
         if (output === undefined) redraw('');
       }
@@ -125,93 +137,21 @@ function withoutRepeats(show: Show): Show {
 
 /** The statements go to standard output, also if there are obstacles. Those make the command fail. */
 function present(
-  { statements, obstacles }: Preparation,
+  preparation: Preparation,
   isJson: boolean,
   output: CliOutput | undefined,
 ): string | Record<string, unknown> {
-  const script =
-    statements.length === 0
-      ? '-- The copy has all tables and columns.'
-      : statements.map((one) => `${one};`).join('\n\n');
-  if (obstacles.length === 0) return isJson ? { statements, obstacles } : script;
-  (output?.out ?? console.log)(isJson ? JSON.stringify({ statements, obstacles }) : script);
+  const { statements, obstacles, notes = [] } = preparation;
+  const script = [
+    ...(statements.length === 0
+      ? ['-- The copy has all tables and columns.']
+      : statements.map((one) => `${one};`)),
+    ...notes.map((note) => `Note: ${note}.`.replace(/^/gm, '-- ')),
+  ].join('\n\n');
+  if (obstacles.length === 0) return isJson ? { ...preparation } : script;
+  (output?.out ?? console.log)(isJson ? JSON.stringify(preparation) : script);
   throw new OutboxError(
     'COPY_NOT_READY',
     `the copy cannot run yet:${obstacles.map((one) => `\n- ${one}`).join('')}`,
   );
-}
-
-async function copyTables(
-  source: SqlDatabase,
-  copy: SqlDatabase,
-  values: Values,
-  show: Show,
-): Promise<Record<string, unknown>> {
-  const dryRun = values['compare'] !== undefined;
-  const share = values['max-removed-share'];
-  const results: Record<string, Record<string, number>> = {};
-  /** Removals that had to wait for the tables that refer to their rows, children first. */
-  const postponed: (() => Promise<void>)[] = [];
-  for (const id of values['tables']?.split(',') ?? []) {
-    const [table = '', schema] = id.split('.').reverse();
-    const names = (db: SqlDatabase): { table: string; schema?: string } =>
-      schema !== undefined && (db === source || db.dialect === 'postgres') ? { table, schema } : { table };
-    const read = (db: SqlDatabase, only: boolean): Promise<Table> =>
-      db.transaction((tx) => Table.read(tx, { ...names(db), only }));
-    show(`${id}: comparing`);
-    // Where both have tables that inherit, their rows would arrive twice: in the parent, and in their own table.
-    const only =
-      (await read(source, false)).layout.isInherited && (await read(copy, false)).layout.isInherited;
-    const [original, target] = [await read(source, only), await read(copy, only)];
-    const from = sqlTable({ db: source, ...names(source), only, batchSize: 2_000 });
-    const to = sqlTable({ db: copy, ...names(copy), only });
-    if (!dryRun) target.checkNoTriggers();
-    let copied = 0;
-    if (!dryRun && (await copy.query(`select 1 from ${target.scope} limit 1`)).rowCount === 0) {
-      const total = Number(
-        (await source.query(`select count(*) as total from ${original.scope}`)).rows[0]?.['total'],
-      );
-      // An interrupted load needs no position: the next comparison finds what is missing.
-      const name = `quorate-outbox sync ${randomId(systemRuntime)}`;
-      await migrate(copy, syncSchema);
-      ({ received: copied } = await synchronize({
-        name,
-        from: { collect: (after, signal) => withoutHistory(from.collect(after, signal)) },
-        to,
-        onProgress: ({ received, perSecond }) =>
-          show(`${id}: ${progressBar(received, total)} ${Math.round(perSecond)} rows/s`),
-      }));
-      await copy.query(withPlaceholders(copy.dialect, 'delete from sync_position where name = ?'), [name]);
-    }
-    const options: ReconcileOptions = {
-      from,
-      to,
-      dryRun,
-      ...(share !== undefined && { maxRemovedShare: Number(share) }),
-    };
-    const { repaired, removed } = await reconcile(options).catch(async (error: unknown) => {
-      if (!isForeignKeyViolation(error)) throw error;
-      const first = await reconcile({ ...options, keepExtra: true });
-      postponed.unshift(async () => {
-        const rest = await reconcile(options);
-        results[id] = { copied, repaired: first.repaired + rest.repaired, removed: rest.removed };
-      });
-      return first;
-    });
-    results[id] = dryRun ? { different: repaired, extra: removed } : { copied, repaired, removed };
-  }
-  for (const remove of postponed) await remove();
-  const differing = Object.entries(results).filter(
-    ([, { different = 0, extra = 0 }]) => different + extra > 0,
-  );
-  if (differing.length === 0) return results;
-  const lines = differing.map(
-    ([id, { different, extra }]) => `${id} has ${different} missing or different rows, and ${extra} extra`,
-  );
-  throw new OutboxError('TABLES_DIFFER', lines.join('; '));
-}
-
-/** A load that is never resumed saves no history. */
-async function* withoutHistory<Batch extends object>(batches: AsyncIterable<Batch>): AsyncGenerator<Batch> {
-  for await (const batch of batches) yield { ...batch, history: undefined };
 }

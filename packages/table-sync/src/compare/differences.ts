@@ -2,7 +2,14 @@
 import type { SqlRow } from '@quorate/sql';
 import { type Column, sameValue } from '../tables/columns.js';
 import { CONTENTS, type Contents, type SqlTable } from '../targets/sql-table.js';
-import { ALL_KEYS, KEY_BITS, type Ranges, readDigests, readHashes } from '../tables/table-hashes.js';
+import {
+  ALL_KEYS,
+  KEY_BITS,
+  type Ranges,
+  readDigests,
+  readHashes,
+  seekHashes,
+} from '../tables/table-hashes.js';
 import type { Table } from '../tables/table.js';
 
 /** The keys that may differ. Rows that changed meanwhile, or that two servers spell differently, are among them. */
@@ -31,6 +38,9 @@ const LEAF_ROWS = 16;
 /** Bounds the memory of one answer. */
 const RANGES_AT_A_TIME = 4_096;
 const KEYS_AT_A_TIME = 65_536;
+/** If this share of the rows differs, one pass along the keys is cheaper than a scan for each few thousand ranges. */
+const DENSE_SHARE = 0.01;
+const PAGE_ROWS = 8_192;
 
 /** The insides of a table of `sqlTable`; undefined for one of the user's own. */
 export const contentsOf = (table: SqlTable): Contents | undefined =>
@@ -42,7 +52,10 @@ interface Side {
   readonly columns: readonly Column[];
 }
 
-/** Compares digests of ranges of keys, and splits those that differ. Each step scans both tables. */
+/**
+ * Compares digests of ranges of keys, and splits those that differ. Each step scans both tables. Where many rows differ, it
+ * compares all rows in the order of their keys instead.
+ */
 export async function findDifferences({
   from,
   to,
@@ -74,16 +87,45 @@ export async function findDifferences({
     note(found, await hashes(copy), await hashes(source));
   }
 
-  async function compareRanges(within: Ranges, bits: number): Promise<void> {
+  /** The keys of `one` that `other` lacks, or has with other values in the sides' columns. */
+  async function unmatchedKeys(one: Side, other: Side): Promise<string[]> {
+    const seek = (
+      { contents, table, columns }: Side,
+      wanted: Parameters<typeof seekHashes>[3],
+    ): Promise<Map<string, string>> =>
+      contents.scan((tx) => seekHashes(tx, table, columns, wanted), timeoutMs, signal);
+    const unmatched: string[] = [];
+    for (let afterKey: string | undefined; ;) {
+      const page = await seek(one, { afterKey, limit: PAGE_ROWS });
+      const keys = [...page.keys()];
+      const matches = await seek(other, { keys });
+      unmatched.push(...keys.filter((key) => page.get(key) !== matches.get(key)));
+      if (keys.length < PAGE_ROWS) return unmatched;
+      afterKey = keys.at(-1);
+    }
+  }
+
+  const isIndexed = [original, copied].every(
+    (table) => table.describe().key.toSorted().join() === table.layout.primaryKey.toSorted().join(),
+  );
+
+  /** `sample` is the share of all differences that is expected `within`. Resolves with false, and gives up, if they are dense. */
+  async function compareRanges(within: Ranges, bits: number, sample: number): Promise<boolean> {
     const digests = ({ contents, table, columns }: Side): ReturnType<typeof readDigests> =>
       contents.scan((tx) => readDigests(tx, table, columns, within, bits), timeoutMs, signal);
     const [wanted, present] = await Promise.all([digests(source), digests(copy)]);
     if (within === ALL_KEYS) for (const { count } of present.values()) found.size += count;
+    const differing = [...new Set([...wanted.keys(), ...present.keys()])]
+      .map((range) => [range, wanted.get(range), present.get(range)] as const)
+      .filter(([, a, b]) => a?.count !== b?.count || a?.sum !== b?.sum);
+    const atLeast = differing.reduce(
+      (sum, [, a, b]) => sum + Math.max(1, Math.abs((a?.count ?? 0) - (b?.count ?? 0))),
+      0,
+    );
+    if (isIndexed && atLeast > RANGES_AT_A_TIME && atLeast / sample > DENSE_SHARE * found.size) return false;
     const large: number[] = [];
     let [small, keys] = [[] as number[], 0];
-    for (const range of new Set([...wanted.keys(), ...present.keys()])) {
-      const [a, b] = [wanted.get(range), present.get(range)];
-      if (a?.count === b?.count && a?.sum === b?.sum) continue;
+    for (const [range, a, b] of differing) {
       const rows = Math.max(a?.count ?? 0, b?.count ?? 0);
       if (a !== undefined && b !== undefined && rows > LEAF_ROWS && bits < KEY_BITS) large.push(range);
       else if (small.push(range) === RANGES_AT_A_TIME || (keys += rows) >= KEYS_AT_A_TIME) {
@@ -93,11 +135,16 @@ export async function findDifferences({
     }
     await compareKeys({ bits, ranges: small });
     for (const ranges of parts(large, RANGES_AT_A_TIME, signal))
-      await compareRanges({ bits, ranges }, bits + SPLIT_BITS);
+      if (
+        !(await compareRanges({ bits, ranges }, bits + SPLIT_BITS, (sample * ranges.length) / large.length))
+      )
+        return false;
+    return true;
   }
 
-  await compareRanges(ALL_KEYS, 8);
-  return found;
+  if (await compareRanges(ALL_KEYS, 8, 1)) return found;
+  const extra = await unmatchedKeys({ ...copy, columns: [] }, { ...source, columns: [] });
+  return { ...found, extra, stale: await unmatchedKeys(source, copy) };
 }
 
 /** The version, and the columns of the source that the copy has too. */

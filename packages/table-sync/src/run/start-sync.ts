@@ -1,5 +1,7 @@
 /** A synchronisation in the background of a service. */
 import {
+  type Deferred,
+  deferred,
   describeError,
   errorReporter,
   type ErrorReportOptions,
@@ -52,6 +54,8 @@ export interface Sync extends HealthSource, AsyncDisposable {
 
 /** The source and the target have deadlines of their own, and a source may wait for ever. */
 const NO_DEADLINE_MS = 2 ** 31 - 1;
+/** Work that the target expects to be slow shows in `health()` once it has taken this long. */
+const SLOW_MS = 2_000;
 
 /**
  * Runs `synchronize` again and again. Each failure goes to `onError` and shows in `health()`, and the next run goes on behind
@@ -82,7 +86,10 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
       // A load of all tables was refused.
       if (refused.pauseMs > 0 && refused.held().size === 0)
         await sleep(runtime, refused.pauseMs, { signal: stopping });
-      run = new Run({ ...watched(steps, watch), signal: stopping, onProgress: stored }, signal, refused);
+      run = new Run(
+        { ...watched(steps, watch), signal: stopping, onProgress: stored },
+        { abandon: signal, waiting: refused, onSlow: slownessWatcher(watch) },
+      );
       try {
         await run.run();
       } catch (error) {
@@ -139,5 +146,17 @@ function watched<Row>(steps: SynchronizeOptions<Row>, watch: Turn['watch']): Syn
     ...(validate && { validate: (change) => timed('validate', validate(change)) }),
     ...(quarantine && { quarantine: (change, reason) => timed('quarantine', quarantine(change, reason)) }),
     ...(onConflict && { onConflict: (conflict) => timed('onConflict', onConflict(conflict)) }),
+  };
+}
+
+/** Shows the target's reason in `health()` for as long as its slow transaction lasts. */
+function slownessWatcher(watch: Turn['watch']): (reason: Error | undefined) => void {
+  let ended: Deferred<void> | undefined;
+  return (reason) => {
+    ended?.resolve();
+    if (reason === undefined) return;
+    ended = deferred();
+    // The wait is only rejected when the run is abandoned.
+    watch(ended.promise, SLOW_MS, () => reason).catch(() => undefined);
   };
 }

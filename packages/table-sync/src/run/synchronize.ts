@@ -104,6 +104,25 @@ export interface LogRun extends SyncRun {
   readonly waiting?: Pick<WaitingTables, 'held' | 'pauseMs'> | undefined;
 }
 
+/** A symbol, because a target may pass its call on as the options of a query. */
+export const ON_SLOW: unique symbol = Symbol.for('quorate.sync.onSlow');
+
+/** A call as our own targets see it. */
+export interface RunCall extends TargetCall {
+  /** Tells the run why the present transaction will be slow. */
+  readonly [ON_SLOW]?: (reason: Error) => void;
+}
+
+/** The parts of `startSync` that a run reports to. */
+interface Background {
+  /** Ends the run, and also the batch in flight. */
+  readonly abandon?: AbortSignal;
+  /** Without it, a table that is refused ends the run. */
+  readonly waiting?: WaitingTables;
+  /** Gets the reason why the target is slow, and undefined when its transaction has ended. */
+  readonly onSlow?: (reason: Error | undefined) => void;
+}
+
 /** Adds the cure for a copy that is not repaired. */
 function withAdvice({ refusal, cause }: WriteRefusedError): WriteRefusedError {
   const reason = `${refusal.reason}. If the source's present rows fit, ${REPAIR_REQUEST}`;
@@ -137,8 +156,11 @@ export class Run<Row> {
   /** The tables that the target found wrong since the last batch that it stored. */
   readonly #differing = new Map<string, string>();
 
-  /** `abandon` also ends the batch under way. Without `waiting`, a table that is refused ends the run. */
-  constructor(options: SynchronizeOptions<Row>, abandon?: AbortSignal, waiting?: WaitingTables) {
+  /** The reason that the target has given for a slow transaction, until that ends. */
+  #slowness: Error | undefined;
+  readonly #onSlow: (reason: Error | undefined) => void;
+
+  constructor(options: SynchronizeOptions<Row>, { abandon, waiting, onSlow }: Background = {}) {
     optionNames('options', options, OPTIONS);
     identifierOption('name', options.name);
     functionOption('from.collect', options.from.collect);
@@ -148,6 +170,10 @@ export class Run<Row> {
     this.#valid = validator(options);
     this.#abandon = abandon;
     this.#waiting = waiting;
+    this.#onSlow = (reason) => {
+      this.#slowness = reason;
+      onSlow?.(reason);
+    };
     this.#isFiltered = (options.schema ?? options.validate) !== undefined;
     this.#began = this.#runtime.monotonic();
   }
@@ -227,7 +253,10 @@ export class Run<Row> {
     try {
       for (let next = await batches.next(); next.done !== true; next = await batches.next()) {
         signal?.throwIfAborted();
-        const conflicts = await this.#store(await this.#validated((this.#batch = next.value)));
+        const batch = await this.#validated((this.#batch = next.value));
+        const conflicts = await this.#store(batch).catch((error: unknown) => {
+          throw this.#withDeadlineAdvice(error, batch);
+        });
         for (const conflict of conflicts) await onConflict?.(conflict);
         this.#counts.conflicts += conflicts.length;
         this.#options.onProgress?.(this.#progress());
@@ -269,6 +298,7 @@ export class Run<Row> {
     this.#position = batch.position;
     if (more) return conflicts;
     this.#differing.clear();
+    this.#onSlow(undefined);
     this.#waiting?.stored(batch);
     if (batch.log === 'rows') crowded.delete(to);
     return conflicts;
@@ -280,13 +310,15 @@ export class Run<Row> {
     return new WholeCall(
       this.#runtime,
       this.#abandon,
-      async (batches, signal) => (await to.receiveWhole?.(name, batches, after, { signal, timeoutMs })) ?? [],
+      async (batches, signal) =>
+        (await to.receiveWhole?.(name, batches, after, this.#call(signal, timeoutMs))) ?? [],
     );
   }
 
   #cancel(): void {
     for (const call of [this.#parts, this.#reload]) call?.cancel();
     [this.#parts, this.#reload] = [undefined, undefined];
+    this.#onSlow(undefined);
   }
 
   async #validated(batch: ChangeBatch<Row>): Promise<ChangeBatch<Row>> {
@@ -306,7 +338,20 @@ export class Run<Row> {
     isCleanUp = false,
   ): Promise<T> {
     const limits = { timeoutMs, what: 'a call of the target', signal: isCleanUp ? undefined : this.#abandon };
-    return withDeadline(this.#runtime, limits, (signal) => work({ signal, timeoutMs }));
+    return withDeadline(this.#runtime, limits, (signal) => work(this.#call(signal, timeoutMs)));
+  }
+
+  #call(signal: AbortSignal, timeoutMs: number): RunCall {
+    return { signal, timeoutMs, [ON_SLOW]: this.#onSlow };
+  }
+
+  /** The same batch comes again after a deadline, so the error has to say how to get past it. */
+  #withDeadlineAdvice(error: unknown, batch: ChangeBatch<Row>): unknown {
+    if (!(error instanceof DeadlineError) || error.timeoutMs !== this.#timeFor(batch)) return error;
+    const advice =
+      'if the target works but needs longer for one batch, raise timeoutMs (--timeout-ms of the command)';
+    const reason = this.#slowness === undefined ? '' : `. ${this.#slowness.message}`;
+    return new DeadlineError(error.timeoutMs, 'a call of the target', advice + reason);
   }
 
   #timeFor({ reset, truncated = [], reload, log, more }: ChangeBatch<Row>): number {

@@ -22,7 +22,10 @@ interface RowIssue {
 
 /** The checks that a change has to pass. */
 export interface ValidationOptions<Row> {
-  /** Checks each row as it was collected, by any library that follows Standard Schema. The row stays as it is. */
+  /**
+   * Checks each row as it was collected, by any library that follows Standard Schema. The row stays as it is. An update from
+   * PostgreSQL's log lacks the large values that did not change, unless the table has `replica identity full`.
+   */
   readonly schema?: RowSchema;
   /** Returns the reason why a change must not reach the target, or undefined if it may. An error ends the run. */
   readonly validate?: (change: Change<Row>) => string | undefined | Promise<string | undefined>;

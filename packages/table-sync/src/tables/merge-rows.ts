@@ -1,14 +1,17 @@
 /** Merges changes into a table whose rows may be newer, or written by others. */
 import { describeError } from '@quorate/runtime';
-import { isUniqueViolation, type SqlRow, type SqlTransaction } from '@quorate/sql';
+import { isForeignKeyViolation, isUniqueViolation, type SqlRow, type SqlTransaction } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
 import type { Change, Conflict } from '../contract.js';
+import { FEW_CHANGES, halves } from '../core/halves.js';
 import { type Merge, type Merged, mergeInto } from '../core/merge.js';
 import { deleteRows, insertRows, readRows, updateRows } from './table-rows.js';
 import type { Table } from './table.js';
+import { treeLevels } from './tree-levels.js';
 
 type Changes = readonly Change<SqlRow>[];
 type Conflicts = readonly Conflict<SqlRow>[];
+type Write = (tx: SqlTransaction, changes: Changes) => Promise<Conflicts>;
 
 /** `repair` writes every change unless the stored version is higher. */
 export type Rule = Merge<SqlRow> | 'repair';
@@ -17,8 +20,8 @@ export type Rule = Merge<SqlRow> | 'repair';
 const ATTEMPTS = 3;
 
 /**
- * Stores changes with few statements. If that breaks a unique constraint, as when two rows swap a value, they are stored one
- * by one in their order. If that fails too, the rows are deleted and inserted again, where no foreign key refers to them.
+ * Stores changes with few statements. If that breaks a unique constraint, as when two rows swap a value, they are stored in
+ * ever smaller parts. If that fails too, the rows are deleted and inserted again, where no foreign key refers to them.
  */
 export async function mergeRows(
   tx: SqlTransaction,
@@ -28,20 +31,24 @@ export async function mergeRows(
 ): Promise<Conflicts> {
   if (given.length === 0) return [];
   const changes = given.map((change) => withNormalKeys(table, change));
-  const together = (inner: SqlTransaction): Promise<Conflicts> => store(inner, table, changes, rule);
-  const ways = Array.from({ length: ATTEMPTS }, () => together);
-  if (rule !== 'repair') ways.push((inner) => oneByOne(inner, table, changes, rule));
+  const ways: ((inner: SqlTransaction) => Promise<Conflicts>)[] = [];
+  // In a tree, a deletion could cascade to a row that gets another parent. Elsewhere it frees unique values.
+  for (const how of table.isTree ? (['delete last', 'delete first'] as const) : (['delete first'] as const)) {
+    const write: Write = (inner, part) => store(inner, table, part, rule, how);
+    for (let attempt = 0; attempt < ATTEMPTS; attempt++) ways.push((inner) => write(inner, changes));
+    if (rule !== 'repair') ways.push((inner) => inParts(inner, changes, write));
+  }
   if (table.layout.children.length === 0) ways.push((inner) => store(inner, table, changes, rule, 'rewrite'));
   let cause: unknown;
   for (const way of ways) {
     try {
       return await tx.savepoint(way);
     } catch (error) {
-      if (!isUniqueViolation(error)) throw error;
+      if (!isUniqueViolation(error) && !(table.isTree && isForeignKeyViolation(error))) throw error;
       cause = error;
     }
   }
-  throw uniqueConflict(table.path, cause);
+  throw isUniqueViolation(cause) ? uniqueConflict(table.path, cause) : cause;
 }
 
 /** The error for changes that no order gets past a unique constraint. */
@@ -63,11 +70,26 @@ function withNormalKeys(table: Table, change: Change<SqlRow>): Change<SqlRow> {
     : { ...change, key, ...(base !== undefined && { base }) };
 }
 
-async function oneByOne(tx: SqlTransaction, table: Table, changes: Changes, rule: Rule): Promise<Conflicts> {
+/** Stores changes in their order: each half together if the constraints allow it, and the last few one by one. */
+async function inParts(tx: SqlTransaction, changes: Changes, write: Write): Promise<Conflicts> {
+  if (changes.length <= FEW_CHANGES) return oneByOne(tx, changes, write);
+  const conflicts: Conflicts[] = [];
+  for (const half of halves(changes)) {
+    try {
+      conflicts.push(await tx.savepoint((inner) => write(inner, half)));
+    } catch (error) {
+      if (!isUniqueViolation(error) && !isForeignKeyViolation(error)) throw error;
+      conflicts.push(await inParts(tx, half, write));
+    }
+  }
+  return conflicts.flat();
+}
+
+async function oneByOne(tx: SqlTransaction, changes: Changes, write: Write): Promise<Conflicts> {
   const conflicts: Conflict<SqlRow>[] = [];
   for (let at = 0; at < changes.length;) {
     const step = changes.slice(at, (at += changes[at]?.formerKey === undefined ? 1 : 2));
-    conflicts.push(...(await store(tx, table, step, rule)));
+    conflicts.push(...(await write(tx, step)));
   }
   return conflicts;
 }
@@ -77,7 +99,7 @@ async function store(
   table: Table,
   changes: Changes,
   rule: Rule,
-  how?: 'rewrite',
+  how: 'delete first' | 'delete last' | 'rewrite',
 ): Promise<Conflicts> {
   const keys = [...new Set(changes.flatMap(({ key, base = key }) => [key, base]))].sort();
   const records = await readRows(tx, table, keys, 'for update');
@@ -86,17 +108,30 @@ async function store(
   const locked = new Set(records.map(({ key }) => key));
   const present = writes.filter(({ key }) => locked.has(key));
   const kept = present.filter(({ row }) => row !== undefined);
-  const deleted = present.filter(({ row }) => row === undefined).map(({ key }) => key);
-  if (how === 'rewrite') await rewrite(tx, table, kept, deleted);
-  else {
-    await deleteRows(tx, table, deleted);
-    await updateRows(tx, table, kept);
-  }
-  await insertRows(
-    tx,
-    table,
-    writes.filter(({ key, row }) => !locked.has(key) && row !== undefined),
-  );
+  const deleted = new Set(present.filter(({ row }) => row === undefined).map(({ key }) => key));
+  const added = writes.filter(({ key, row }) => !locked.has(key) && row !== undefined);
+  const update = (): Promise<unknown> => updateRows(tx, table, kept);
+  const insert = async (): Promise<void> =>
+    insertRows(tx, table, (await treeLevels(tx, table, added)).flat());
+  const remove = async (): Promise<void> => {
+    const levels = await treeLevels(
+      tx,
+      table,
+      records.filter(({ key }) => deleted.has(key)),
+    );
+    for (const level of levels.toReversed())
+      await deleteRows(
+        tx,
+        table,
+        level.map(({ key }) => key),
+      );
+  };
+  const steps = {
+    'delete first': [remove, update, insert],
+    'delete last': [insert, update, remove],
+    rewrite: [() => rewrite(tx, table, kept, [...deleted]), insert],
+  };
+  for (const step of steps[how]) await step();
   return conflicts;
 }
 

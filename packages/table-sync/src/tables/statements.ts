@@ -59,24 +59,33 @@ export function bind(table: Table, column: Column, value: unknown, values: unkno
   return table.dialect === 'postgres' ? `$${values.length}::text::${column.type}` : mysqlParameter(column);
 }
 
-/** MySQL may compare a number with a string as floats. */
-function mysqlParameter({ kind, type }: Column): string {
+/** SQL for a parameter that compares as the column's own values do. MySQL would compare a bare one as a text or a double. */
+export function mysqlParameter({ kind, type }: Column): string {
+  if (kind === 'bits') return 'cast(conv(hex(?), 16, 10) as unsigned)';
+  if (kind === 'float4') return 'cast(? as float)';
+  if (kind === 'time') return 'cast(? as time(6))';
+  if (type.startsWith('year')) return 'cast(? as signed)';
+  if (/^(?:char|enum)\(/.test(type)) return 'rtrim(?)';
   if (kind === 'integer' && type.startsWith('bigint')) return 'cast(? as decimal(65))';
   return kind === 'decimal' ? `cast(? as decimal(65, ${/,(\d+)/.exec(type)?.[1] ?? 0}))` : '?';
 }
 
+/** Rows of values for a statement. */
+interface Rows {
+  readonly columns: readonly Column[];
+  readonly rows: readonly (readonly unknown[])[];
+  /** The SQL of one row, with a parameter for each column, and the text between two rows. */
+  readonly forMysql?: { readonly row: string; readonly separator: string };
+}
+
 /**
  * Runs a statement over rows of values. `statement` gets SQL for them: in PostgreSQL a query with the columns `c0`, `c1`, …, and
- * in MySQL a list of tuples.
+ * in MySQL by default a list of tuples.
  */
 export async function overRows(
   tx: SqlConnection,
   table: Table,
-  {
-    columns,
-    rows,
-    compared = false,
-  }: { columns: readonly Column[]; rows: readonly (readonly unknown[])[]; compared?: boolean },
+  { columns, rows, forMysql }: Rows,
   statement: (rows: string) => string,
 ): Promise<{ rows: SqlRow[]; rowCount: number }> {
   const result = { rows: [] as SqlRow[], rowCount: 0 };
@@ -100,10 +109,10 @@ export async function overRows(
   const tuples = rows.map((row) =>
     columns.map((column, index) => toParameter(column, row[index], table.path)),
   );
-  const tuple = `(${columns.map((column) => (compared ? mysqlParameter(column) : '?')).join(', ')})`;
+  const { row, separator } = forMysql ?? { row: columns.map(() => '?').join(', '), separator: ', ' };
   for (let from = 0; from < tuples.length;) {
     const part = tuples.slice(from, (from += partSize(tuples, from)));
-    await run(part.map(() => tuple).join(', '), part.flat());
+    await run(part.map(() => `(${row})`).join(separator), part.flat());
   }
   return result;
 }

@@ -1,8 +1,9 @@
 /** Hashes of rows, and sums of them over ranges of hashed keys. Both servers compute them alike. */
-import type { ServerDialect, SqlConnection } from '@quorate/sql';
+import type { ServerDialect, SqlConnection, SqlRow } from '@quorate/sql';
 import { type Column, comparableSql } from './columns.js';
 import { verb } from './statements.js';
-import { keyOf, keySql } from './table-rows.js';
+import { selectPage } from './table-pages.js';
+import { keyOf, keySql, overKeys } from './table-rows.js';
 import type { Table } from './table.js';
 
 /** The keys whose hash begins with one of `ranges`, which have `bits` bits each. */
@@ -74,5 +75,22 @@ export async function readHashes(
   const { rows } = await db.query(
     `${verb(table.dialect, 'select')} ${keySql(table)}, ${value} as sync_hash ${fromSql(table, within)}`,
   );
-  return new Map(rows.map((row) => [keyOf(table, row), String(row['sync_hash'])]));
+  return byKey(table, rows);
 }
+
+/** The hashes of the rows with some keys, or of one page of rows in their order. Uses the key's index. */
+export async function seekHashes(
+  db: SqlConnection,
+  table: Table,
+  columns: readonly Column[],
+  wanted:
+    { readonly keys: readonly string[] } | { readonly afterKey: string | undefined; readonly limit: number },
+): Promise<Map<string, string>> {
+  const list = `${keySql(table)}, concat(${rowSql(table, columns)}) as sync_hash`;
+  if ('limit' in wanted) return byKey(table, await selectPage(db, table, { ...wanted, select: () => list }));
+  const select = `${verb(table.dialect, 'select')} ${list} from ${table.scope}`;
+  return byKey(table, (await overKeys(db, table, wanted.keys, (where) => `${select} where ${where}`)).rows);
+}
+
+const byKey = (table: Table, rows: readonly SqlRow[]): Map<string, string> =>
+  new Map(rows.map((row) => [keyOf(table, row), String(row['sync_hash'])]));

@@ -16,9 +16,11 @@ export interface TableNames {
    */
   readonly columns: readonly string[];
   /**
-   * A column without nulls that rises over the whole table, such as `updated_at`; index it together with the key. Each run then
-   * collects the rows that changed since the last. It misses deletions, and transactions that commit after a higher value was
-   * read; `reconcile` repairs both.
+   * A column that rises over the whole table, such as `updated_at`; index it together with the key. Each run then collects the
+   * rows that changed since the last. For a timestamp of whole seconds, a run that finds such rows first waits a second.
+   *
+   * It misses deletions, and writes whose mark is null or not higher than one that was read before, as after a late commit.
+   * `reconcile` repairs those. The first load includes the rows with a null, and `onError` gets `WATERMARK_NULL` once.
    * @defaultValue rows are collected once, in the order of their keys
    */
   readonly watermark?: string;
@@ -49,6 +51,8 @@ export interface Layout {
   }[];
   /** The names of the columns that may be null. */
   readonly nullable: readonly string[];
+  /** In PostgreSQL: the names of the columns that a B-tree index compares with `=`. */
+  readonly indexed: readonly string[];
   /** In PostgreSQL: changes with its columns and keys. See {@link readStamp}. */
   readonly stamp: string;
   /** Whether row-level security hides rows from this role. */
@@ -101,7 +105,8 @@ function lengthOf(type: string): number | undefined {
   return length === undefined ? undefined : Number(length);
 }
 
-const columnNames = (table: string, numbers: string): string => `array(select a.attname
+/** SQL for the names of a PostgreSQL table's columns, from an array of their numbers. */
+export const columnNames = (table: string, numbers: string): string => `array(select a.attname
   from unnest(${numbers}) with ordinality as u (number, place) join pg_attribute a on a.attrelid = ${table} and a.attnum = u.number order by u.place)`;
 
 /** Of table `c`. Every change of the catalog gives its row another `xmin`. */
@@ -117,6 +122,10 @@ const POSTGRES = `
         'columns', ${columnNames('c.oid', 'k.confkey')}, 'ownColumns', ${columnNames('k.conrelid', 'k.conkey')})
       from pg_constraint k where k.confrelid = c.oid and k.conparentid = 0),
     'nullable', array(select attname from pg_attribute where attrelid = c.oid and attnum > 0 and not attnotnull and not attisdropped),
+    'indexed', array(select a.attname from pg_index i, unnest(i.indkey::int2[], i.indclass::oid[]) as u (number, class), pg_attribute a
+      where i.indrelid = any (c.oid || case when c.relkind = 'p' then array(select relid::oid from pg_partition_tree(c.oid)) end)
+        and a.attrelid = i.indrelid and a.attnum = u.number and (select opcdefault and pg_opclass_is_visible(oid)
+          and opcmethod = (select oid from pg_am where amname = 'btree') from pg_opclass where oid = u.class)),
     'stamp', ${STAMP},
     'takesCopy', c.relkind in ('r', 'p') and not c.relhasrules and not row_security_active(c.oid),
     'isInherited', c.relkind = 'r' and exists (select from pg_inherits where inhparent = c.oid),
@@ -254,6 +263,7 @@ async function mysqlLayout(
       parent === table ? [{ id: child, name: child }] : [],
     ),
     nullable: columns.flatMap(([name = '', , , nullable]) => (nullable === 'YES' ? [name] : [])),
+    indexed: [],
     stamp: '',
     isFiltered: false,
     isInherited: false,

@@ -4,8 +4,8 @@ import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { type Column, comparableSql, textSql, toParameter } from './columns.js';
 import type { Change } from '../contract.js';
 import { carried, carriedJson } from '../core/exact-values.js';
-import { bind, listOf, overRows, verb } from './statements.js';
-import { joinKey, type Table, unsuitableKey } from './table.js';
+import { bind, listOf, mysqlParameter, overRows, verb } from './statements.js';
+import { joinKey, type Table } from './table.js';
 import { versionOf } from '../core/version.js';
 
 type Changes = readonly Change<SqlRow>[];
@@ -23,15 +23,17 @@ export function keyOf({ key }: Table, found: SqlRow): string {
   return joinKey(key.map((_, index) => found[`sync_k${index}`]));
 }
 
-function selectSql(table: Table, more = ''): string {
+/** SQL for the key and the values, which {@link toChange} reads. */
+export function rowSql(table: Table): string {
   const values = table.columns.flatMap((column, index) => [
     `${textSql(column)} as sync_t${index}`,
     ...(FROM_TEXT.includes(column.kind) ? [] : [`${column.quoted} as sync_v${index}`]),
   ]);
-  return `${verb(table.dialect, 'select')} ${keySql(table)}, ${values.join(', ')}${more} from ${table.scope}`;
+  return `${keySql(table)}, ${values.join(', ')}`;
 }
 
-function toChange(table: Table, found: SqlRow): Change<SqlRow> {
+/** The change for a row that was selected with {@link rowSql}. */
+export function toChange(table: Table, found: SqlRow): Change<SqlRow> {
   const row: SqlRow = {};
   let version: Change<SqlRow>['version'];
   for (const [index, column] of table.columns.entries()) {
@@ -52,55 +54,25 @@ function valueOf({ kind, dialect }: Column, text: string, parsed: unknown): unkn
   return carried(parsed, text, kind === 'float4' || kind === 'float8');
 }
 
-/** The rows after a position, and the position after them; undefined at the end. */
-export async function readPage(
+/** Runs a statement over the rows of some keys. `statement` gets a condition for which the server can use the key's index. */
+export function overKeys(
   db: SqlConnection,
   table: Table,
-  { after, limit, watermark }: { after: string | undefined; limit: number; watermark: string | undefined },
-): Promise<{ changes: Changes; position: string } | undefined> {
-  const { primaryKey } = table.layout;
-  const mark = watermark === undefined ? undefined : table.column(watermark);
-  const byIndex = table.key.toSorted((a, b) => primaryKey.indexOf(a.name) - primaryKey.indexOf(b.name));
-  const order = mark === undefined ? byIndex : [mark, ...byIndex];
-  const values: unknown[] = [];
-  let where = 'true';
-  if (after !== undefined) {
-    const [last, key = ''] = mark === undefined ? [undefined, after] : (JSON.parse(after) as string[]);
-    const parts = table.splitKey(key);
-    const from = (column: Column): string =>
-      bind(table, column, column === mark ? last : parts[table.key.indexOf(column)], values);
-    // MySQL uses no index for the second condition.
-    const start = order.slice(0, 1).map((column) => `${column.quoted} >= ${from(column)}`);
-    where = `${start.join()} and (${listOf(order)}) > (${order.map(from).join(', ')})`;
+  keys: readonly string[],
+  statement: (where: string) => string,
+): ReturnType<typeof overRows> {
+  const { key: columns, dialect } = table;
+  const rows = keys.map((key) => table.splitKey(key));
+  if (dialect === 'mysql' && columns.length > 1) {
+    // For `(a, b) in (…)`, MariaDB and MySQL often scan the table.
+    const row = columns.map((column) => `${column.quoted} = ${mysqlParameter(column)}`).join(' and ');
+    return overRows(db, table, { columns, rows, forMysql: { row, separator: ' or ' } }, statement);
   }
-  const select = selectSql(table, mark === undefined ? '' : `, ${textSql(mark)} as sync_mark`);
-  // One more row shows a key that occurs twice at the end of the page.
-  const { rows } = await db.query(
-    `${select} where ${where} order by ${listOf(order)} limit ${limit + 1}`,
-    values,
+  const forMysql = { row: columns.map(mysqlParameter).join(), separator: ', ' };
+  return overRows(db, table, { columns, rows, forMysql }, (wanted) =>
+    statement(`(${listOf(columns)}) in (${wanted})`),
   );
-  const changes = rows.map((row) => toChange(table, row));
-  const hasNull = rows.some((row) => table.key.some((_, index) => row[`sync_k${index}`] === null));
-  if (hasNull || new Set(changes.map(({ key }) => key)).size < changes.length)
-    throw unsuitableKey(
-      table.naming.table,
-      table.key.map(({ name }) => name),
-      primaryKey,
-    );
-  const last = rows.slice(0, limit).at(-1);
-  if (last === undefined) return undefined;
-  const key = keyOf(table, last);
-  return {
-    changes: changes.slice(0, limit),
-    position: mark === undefined ? key : JSON.stringify([last['sync_mark'], key]),
-  };
 }
-
-const keysOf = (table: Table, keys: readonly string[]): Parameters<typeof overRows>[2] => ({
-  columns: table.key,
-  rows: keys.map((key) => table.splitKey(key)),
-  compared: true,
-});
 
 /** The present rows of some keys. */
 export async function readRows(
@@ -109,46 +81,20 @@ export async function readRows(
   keys: readonly string[],
   lock: '' | 'for update' = '',
 ): Promise<Change<SqlRow>[]> {
-  const key = listOf(table.key);
-  const { rows } = await overRows(
+  const select = `${verb(table.dialect, 'select')} ${rowSql(table)} from ${table.scope}`;
+  const { rows } = await overKeys(
     db,
     table,
-    keysOf(table, keys),
-    (wanted) => `${selectSql(table)} where (${key}) in (${wanted}) order by ${key} ${lock}`,
+    keys,
+    (where) => `${select} where ${where} order by ${listOf(table.key)} ${lock}`,
   );
   return rows.map((row) => toChange(table, row));
 }
 
 /** Deletes the rows of some keys, and resolves with their number. */
 export async function deleteRows(tx: SqlConnection, table: Table, keys: readonly string[]): Promise<number> {
-  const start = `${table.verb('delete')} from ${table.scope} where (${listOf(table.key)})`;
-  return (await overRows(tx, table, keysOf(table, keys), (wanted) => `${start} in (${wanted})`)).rowCount;
-}
-
-/** Deletes one row of a table without a key, by all of its values. Resolves with whether there was one. */
-export async function deleteOne(tx: SqlConnection, table: Table, row: SqlRow): Promise<boolean> {
-  const values: unknown[] = [];
-  const conditions = table.writable
-    .filter(({ name }) => row[name] !== undefined)
-    .map((column) => {
-      const { kind, quoted, scale, type } = column;
-      const value = bind(table, column, row[column.name], values);
-      if (table.dialect === 'postgres')
-        return kind === 'decimal' && scale !== undefined
-          ? `${quoted} is not distinct from ${value}`
-          : `${quoted}::text is not distinct from ${value}::text`;
-      // Even the binary collation ignores spaces at the end. Only the other types of text drop them.
-      if (/^(?:varchar|\w*text)\b/.test(type))
-        return `cast(${textSql(column)} as binary) <=> cast(convert(${value} using utf8mb4) as binary)`;
-      if (kind === 'text') return `${textSql(column)} collate utf8mb4_bin <=> ${value}`;
-      return kind === 'float4' ? `${quoted} <=> cast(${value} as float)` : `${quoted} <=> ${value}`;
-    });
-  const one = `from ${table.scope} where ${conditions.join(' and ')} limit 1`;
-  const statement =
-    table.dialect === 'postgres'
-      ? `delete from ${table.scope} where (tableoid, ctid) = (select tableoid, ctid ${one})`
-      : `${table.verb('delete')} ${one}`;
-  return (await tx.query(statement, values)).rowCount === 1;
+  const start = `${table.verb('delete')} from ${table.scope}`;
+  return (await overKeys(tx, table, keys, (where) => `${start} where ${where}`)).rowCount;
 }
 
 /** Rows with the same columns. A column that a change lacks is not written. */
@@ -211,12 +157,11 @@ export async function updateRows(tx: SqlConnection, table: Table, changes: Chang
     else if (table.dialect === 'postgres') count += await updateInPostgres(tx, table, group, others);
     else if (columns.length === table.layout.columns.filter(({ generated }) => !generated).length) {
       // For a missing row, `on duplicate key` could change another one that has one of its unique values.
-      const found = await overRows(
+      const found = await overKeys(
         tx,
         table,
-        keysOf(table, group.keys),
-        (wanted) =>
-          `${verb('mysql', 'select')} 1 from ${table.path} where (${listOf(table.key)}) in (${wanted}) for update`,
+        group.keys,
+        (where) => `${verb('mysql', 'select')} 1 from ${table.path} where ${where} for update`,
       );
       if (found.rowCount < group.rows.length) return false;
       const overwrite = others.map(({ quoted }) => `${quoted} = values(${quoted})`).join(', ');

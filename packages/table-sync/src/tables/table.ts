@@ -92,6 +92,15 @@ export class Table {
     return new Table(db.dialect, naming, await readLayout(db, naming.table, naming.schema));
   }
 
+  /** Whether it has a foreign key to itself. */
+  get isTree(): boolean {
+    return this.layout.parents.includes(this.layout.id);
+  }
+
+  isNullable(column: Column): boolean {
+    return this.layout.nullable.some((name) => this.#isNamed(column, name));
+  }
+
   /** The same table with the columns that are not synchronised, too. */
   withAllColumns(): Table {
     return new Table(this.dialect, { ...this.naming, columns: undefined }, this.layout);
@@ -227,6 +236,14 @@ export class Table {
         const text = comparableText(kind, parts[index] ?? '');
         return /^(?:bpchar|char\()/.test(type) ? text.replace(/ +$/, '') : text;
       }),
+    );
+  }
+
+  /** Whether a key that the server has found for `wanted` is that very key. A log spells floats and addresses in its own way. */
+  isSameKey(found: string, wanted: string): boolean {
+    const [a, b] = [this.splitKey(found), this.splitKey(this.normalKey(wanted))];
+    return this.key.every(
+      ({ kind, type }, at) => a[at] === b[at] || kind.startsWith('float') || type === 'inet',
     );
   }
 

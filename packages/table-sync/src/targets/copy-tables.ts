@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { parentsFirst } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
-import type { Change, SourceTable } from '../contract.js';
+import type { Change, ChangeBatch, SourceTable } from '../contract.js';
 import type { Copy } from './replay-log.js';
 import { readStamp } from '../tables/table-layout.js';
 import type { Table } from '../tables/table.js';
@@ -11,10 +11,15 @@ import type { Table } from '../tables/table.js';
 /** For each table by its `id`, the types of the columns whose type is not the source's. */
 type Conversions = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;
 
+const IDLE_TABLES_CHECKED = 8;
+
 /** One reading of the catalog. */
 export class CopyTables implements Copy {
   readonly tables: readonly Table[];
+  /** The `id`s of the source's tables that have no copy. */
+  readonly leftOut: readonly string[];
   readonly #ids: ReadonlyMap<Table, string>;
+  #turn = 0;
 
   constructor(
     readonly sources: readonly SourceTable[],
@@ -23,6 +28,7 @@ export class CopyTables implements Copy {
     this.tables = parentsFirst([...byId.values()], (child, parent) =>
       child.layout.parents.includes(parent.layout.id),
     );
+    this.leftOut = sources.map(({ id }) => id).filter((id) => !byId.has(id));
     this.#ids = new Map([...byId].map(([id, table]) => [table, id]));
   }
 
@@ -79,14 +85,29 @@ export class CopyTables implements Copy {
     );
   }
 
-  /** Whether no table was altered since. MySQL cannot tell cheaply; there no statement casts to a remembered type. */
-  async isCurrent(tx: SqlConnection): Promise<boolean> {
+  /** Whether the tables are as they were read. MySQL cannot tell cheaply; there no statement casts to a remembered type. */
+  async isCurrent(tx: SqlConnection, batch: ChangeBatch<SqlRow>): Promise<boolean> {
     if (tx.dialect !== 'postgres') return true;
+    const tables = this.#nextToCheck(batch);
     const stamp = await readStamp(
       tx,
-      this.tables.map(({ path }) => path),
+      tables.map(({ path }) => path),
     );
-    return stamp === this.tables.map(({ layout }) => layout.stamp).join();
+    return stamp === tables.map(({ layout }) => layout.stamp).join();
+  }
+
+  /** A plain transaction checks the tables that it writes, and a few of the others in turn. Any other batch checks all. */
+  #nextToCheck(batch: ChangeBatch<SqlRow>): readonly Table[] {
+    const { log, more = false, reload, truncated = [], outdated = [] } = batch;
+    const isPlain =
+      log === 'changes' && !more && reload === undefined && truncated.length + outdated.length === 0;
+    if (!isPlain || batch.changes.length === 0) return this.tables;
+    const written = new Set(batch.changes.map(({ table }) => table));
+    this.#turn = (this.#turn + 1) % Math.ceil(this.tables.length / IDLE_TABLES_CHECKED);
+    return this.tables.filter(
+      (table, index) =>
+        written.has(this.idOf(table)) || Math.floor(index / IDLE_TABLES_CHECKED) === this.#turn,
+    );
   }
 
   /** The columns that convert their values, as a text to keep. */

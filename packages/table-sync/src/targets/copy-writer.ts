@@ -6,17 +6,13 @@
  */
 import { describeError, InvalidOptionError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import {
-  isForeignKeyViolation,
-  isUniqueViolation,
-  type SqlConnection,
-  type SqlRow,
-  type SqlTransaction,
-} from '@quorate/sql';
+import { isForeignKeyViolation, isUniqueViolation, type SqlRow, type SqlTransaction } from '@quorate/sql';
 import { CopyDiffersError, OutboxError, WriteRefusedError } from '../errors.js';
 import { findReferenced, clearTables } from '../tables/clear-tables.js';
 import type { Change, ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { CopyTables } from './copy-tables.js';
+import { foreignKeysTo } from '../tables/foreign-keys.js';
+import { withoutTables } from './own-tables.js';
 import { loadRows, replayChanges } from './replay-log.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
@@ -28,7 +24,7 @@ type Batch = ChangeBatch<SqlRow>;
 type Conflicts = readonly Conflict<SqlRow>[];
 
 /** Reads the copy of each table from the catalog. The keys are the `id`s. */
-type Describe = (tx: SqlConnection, sources: readonly SourceTable[]) => Promise<ReadonlyMap<string, Table>>;
+type Describe = (tx: SqlTransaction, sources: readonly SourceTable[]) => Promise<ReadonlyMap<string, Table>>;
 
 interface Hooks {
   /** Refuses a batch that does not fit a table. */
@@ -41,6 +37,9 @@ interface Hooks {
 interface Memory {
   known?: { readonly key: string; readonly copy: CopyTables } | undefined;
 }
+
+/** Bounds the memory, and the work of the batch that has to store them. */
+const MAX_POSTPONED_CHANGES = 100_000;
 
 /** Makes the writers of one target, and shows their tables to comparisons. */
 export function copyWriter(
@@ -61,6 +60,9 @@ class CopyWriter implements Writer {
   #known: Memory['known'];
   #last: Batch | undefined;
   #staging: Staging | undefined;
+  /** Changes that wait for the next batch of this transaction, and the error that they met alone. */
+  #postponed:
+    { readonly copy: CopyTables; readonly changes: Batch['changes']; readonly error: unknown } | undefined;
   /** The `id`s in the catalog of the tables that this transaction changes, and of those that it deletes from. */
   readonly #touched = new Set<string>();
   readonly #deleting = new Set<string>();
@@ -72,11 +74,11 @@ class CopyWriter implements Writer {
     private readonly memory: Memory,
   ) {}
 
-  async write(batch: Batch): Promise<Conflicts> {
+  async write(given: Batch): Promise<Conflicts> {
     const { tx, isWhole } = this.writing;
-    const { log, reload, reset = false, more = false, provisional = false } = batch;
-    const copy = await this.#read(batch);
-    this.#last = batch;
+    const { log, reload, reset = false, more = false, provisional = false } = given;
+    const copy = await this.#read(given);
+    const batch = (this.#last = withoutTables(given, copy.leftOut));
     for (const table of copy.tables) this.hooks.check?.(table, batch);
 
     if (reload !== undefined) this.#staging ??= await Staging.create(tx, copy, copy.named(reload.tables));
@@ -103,8 +105,8 @@ class CopyWriter implements Writer {
       if (!more && !provisional) await this.#merge(this.#staging, batch);
       return [];
     }
-    if (log === 'changes') return this.#change(copy, batch);
-    await clearTables(tx, copy.tables, batch);
+    if (log === 'changes') return this.#changeOrPostpone(copy, batch);
+    await this.#clearForLoad(copy, batch);
     const [table] = copy.tables;
     if (this.hooks.merge !== undefined && table !== undefined)
       return this.hooks.merge(tx, table, batch.changes);
@@ -181,7 +183,7 @@ class CopyWriter implements Writer {
     if (!isFresh && !isLoad) {
       if (this.#known?.key === key) return this.#known.copy;
       const { known } = this.memory;
-      if (known?.key === key && (await known.copy.isCurrent(tx))) return (this.#known = known).copy;
+      if (known?.key === key && (await known.copy.isCurrent(tx, batch))) return (this.#known = known).copy;
     }
     const copy = new CopyTables(sources, await this.describe(tx, sources));
     this.#known = { key, copy };
@@ -229,9 +231,47 @@ class CopyWriter implements Writer {
     this.#staging = undefined;
   }
 
+  /** Removes the rows of an earlier load. If that would be slow, the new load is merged into them instead. */
+  #clearForLoad(copy: CopyTables, batch: Batch): Promise<void> {
+    const { tx, onSlow } = this.writing;
+    return clearTables(tx, copy.tables, batch, {
+      isIncomplete: batch.more !== true,
+      async onSlow(reason) {
+        const mayMerge = `select 1 where has_database_privilege(current_database(), 'temporary')`;
+        if (batch.repairable === true && (await tx.query(mayMerge)).rowCount > 0)
+          throw differs(copy, copy.tables, reason.message);
+        onSlow?.(reason);
+      },
+    });
+  }
+
+  /** A batch may end within a statement that deletes rows of a tree. If the key objects, the batch is stored with the next one. */
+  async #changeOrPostpone(copy: CopyTables, batch: Batch): Promise<Conflicts> {
+    const [{ tx, isWhole }, earlier] = [this.writing, this.#postponed];
+    const empties = batch.reset === true || (batch.truncated ?? []).length > 0;
+    if (earlier !== undefined && (empties || earlier.copy !== copy)) throw earlier.error;
+    this.#postponed = undefined;
+    const changes = earlier?.changes.concat(batch.changes) ?? batch.changes;
+    const store = (on: SqlTransaction): Promise<Conflicts> => this.#change(on, copy, { ...batch, changes });
+
+    const last = changes.at(-1);
+    const mayWait = isWhole && batch.more === true && !empties && changes.length <= MAX_POSTPONED_CHANGES;
+    if (!mayWait || last === undefined || last.row !== undefined || !copy.tableOf(last).isTree)
+      return store(tx);
+    try {
+      return await tx.savepoint(store);
+    } catch (error) {
+      if (!isForeignKeyViolation(error)) throw error;
+      // Without an index, the deletions need the longer deadline of a reload.
+      const keys = await foreignKeysTo(tx, copy.tableOf(last));
+      if (keys.some(({ scannedPages }) => (scannedPages ?? 0) > 0)) throw error;
+      this.#postponed = { copy, changes, error };
+      return [];
+    }
+  }
+
   /** Applies changes. Those of outdated tables are tried, so that rows can refer to their new rows, and skipped if they fail. */
-  async #change(copy: CopyTables, batch: Batch): Promise<Conflicts> {
-    const { tx } = this.writing;
+  async #change(tx: SqlTransaction, copy: CopyTables, batch: Batch): Promise<Conflicts> {
     const truncated = batch.reset === true ? copy.tables : copy.named(batch.truncated);
     const outdated = copy.named(batch.outdated);
     const changed = new Set(truncated);
@@ -249,7 +289,10 @@ class CopyWriter implements Writer {
         on,
         copy.tables,
         {},
-        (table) => truncated.includes(table) && !skipped.includes(table),
+        {
+          isTruncated: (table) => truncated.includes(table) && !skipped.includes(table),
+          onSlow: this.writing.onSlow,
+        },
       );
       const changes =
         skipped.length === 0

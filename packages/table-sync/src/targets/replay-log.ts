@@ -2,7 +2,8 @@
  * Repeats the changes of a log in tables that nothing else writes to.
  *
  * The fast way writes only the last state of each row, with a few statements a table. Where a constraint objects, or the copy
- * is not as the log expects, the changes are made one by one in the order that the source accepted.
+ * is not as the log expects, each half of the changes is tried that way, in the same transaction. The last few are made one by
+ * one, in the order that the source accepted.
  */
 import {
   isForeignKeyViolation,
@@ -14,13 +15,16 @@ import {
 import { unreadText } from '@quorate/sql/internal';
 import { bulkInsert, passText } from '../tables/bulk-insert.js';
 import type { Change, ChangeBatch, Conflict } from '../contract.js';
+import { FEW_CHANGES, halves } from '../core/halves.js';
+import { deleteByValues } from '../tables/keyless-rows.js';
 import { idOf } from '../tables/log-table.js';
 import { uniqueConflict } from '../tables/merge-rows.js';
-import { deleteOne, deleteRows, insertRows, moveRow, readRows, updateRows } from '../tables/table-rows.js';
+import { deleteRows, insertRows, moveRow, readRows, updateRows } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
 import { blaming } from './refusals.js';
 
 type Changes = readonly Change<SqlRow>[];
+type Conflicts = readonly Conflict<SqlRow>[];
 
 /** The tables of a copy, parents first, and the way from a change to its table. */
 export interface Copy {
@@ -93,26 +97,118 @@ export async function replayChanges(
   deleting: ReadonlySet<string> = new Set(),
 ): Promise<readonly Conflict<SqlRow>[]> {
   const mayBeGone: MayBeGone = ({ layout }) => layout.cascadingParents.some((id) => deleting.has(id));
-  const needsOrder = (change: Change<SqlRow>): boolean =>
-    change.formerKey !== undefined || (change.row === undefined && copy.tableOf(change).key.length === 0);
   if (changes.length === 0) return [];
-  if (!changes.some(needsOrder)) {
-    try {
-      await tx.savepoint((inner) => together(inner, copy, changes, mayBeGone));
-      return [];
-    } catch (error) {
-      if (!(error instanceof RowMissing) && sqlStateOf(error)?.startsWith(VIOLATED_CONSTRAINT) !== true)
-        throw error;
-    }
-  }
-  if (tx.dialect === 'postgres') return inOrder(tx, copy.tableOf, changes, mayBeGone);
+  const conflicts = await attempt(tx, copy, changes, mayBeGone);
+  if (conflicts !== undefined) return conflicts;
+  if (tx.dialect === 'postgres') return inParts(tx, copy, changes, mayBeGone);
   try {
-    return await tx.savepoint((inner) => inOrder(inner, copy.tableOf, changes, mayBeGone));
+    return await tx.savepoint((inner) => inParts(inner, copy, changes, mayBeGone));
   } catch (error) {
     // MySQL checks foreign keys after each row; the source has checked them after a statement or at its commit.
     if (!isForeignKeyViolation(error) || !isClosed(copy)) throw error;
-    return inOrder(tx, (change) => copy.tableOf(change).unchecked(), changes, mayBeGone);
+    return inParts(tx, unchecked(copy), changes, mayBeGone);
   }
+}
+
+function unchecked({ tables, tableOf }: Copy): Copy {
+  const twins = new Map(tables.map((table) => [table, table.unchecked()]));
+  return { tables: [...twins.values()], tableOf: (change) => twins.get(tableOf(change)) ?? tableOf(change) };
+}
+
+async function inParts(
+  tx: SqlTransaction,
+  copy: Copy,
+  changes: Changes,
+  mayBeGone: MayBeGone,
+): Promise<Conflicts> {
+  // The rows that one statement wrote to a tree may need each other, and `halves` keeps them together.
+  const few = changes.some((change) => copy.tableOf(change).isTree) ? 2 : FEW_CHANGES;
+  if (changes.length <= few) return inOrder(tx, copy.tableOf, changes, mayBeGone);
+  const conflicts: Conflicts[] = [];
+  for (const half of halves(changes))
+    conflicts.push((await attempt(tx, copy, half, mayBeGone)) ?? (await inParts(tx, copy, half, mayBeGone)));
+  return conflicts.flat();
+}
+
+/** Tries the fast way. Resolves with undefined, and changes nothing, if the order of the changes matters. */
+async function attempt(
+  tx: SqlTransaction,
+  copy: Copy,
+  changes: Changes,
+  mayBeGone: MayBeGone,
+): Promise<Conflicts | undefined> {
+  const deletesByValues = (change: Change<SqlRow>): boolean =>
+    change.row === undefined && copy.tableOf(change).key.length === 0;
+  const keyless = new Set(changes.filter(deletesByValues).map(copy.tableOf));
+  const needsOrder =
+    keyless.size > 0 ? ![...keyless].every(isLeaf) : changes.some(({ formerKey }) => formerKey !== undefined);
+  if (needsOrder) return undefined;
+  try {
+    return await tx.savepoint((inner) =>
+      keyless.size > 0
+        ? aroundOthers(inner, copy, keyless, changes, mayBeGone)
+        : together(inner, copy, changes, mayBeGone).then(() => []),
+    );
+  } catch (error) {
+    if (error instanceof RowMissing || sqlStateOf(error)?.startsWith(VIOLATED_CONSTRAINT) === true)
+      return undefined;
+    throw error;
+  }
+}
+
+/** Whether no foreign key refers to a table, so that its deletions reach no other row. */
+const isLeaf = ({ layout }: Table): boolean => layout.children.length === 0;
+
+/**
+ * Deletes the rows of tables without a key before all other changes, and inserts their new rows afterwards. A foreign key of the
+ * copy could otherwise change the values by which such a row is found.
+ */
+async function aroundOthers(
+  tx: SqlTransaction,
+  copy: Copy,
+  keyless: ReadonlySet<Table>,
+  changes: Changes,
+  mayBeGone: MayBeGone,
+): Promise<Conflicts> {
+  const nets = [...keyless].map((table) => ({
+    table,
+    ...netRows(changes.filter((change) => copy.tableOf(change) === table)),
+  }));
+  for (const { table, deleted, followsInsert } of nets)
+    if (
+      (await blaming(table, deleteByValues(tx, table, deleted))) < deleted.length &&
+      (followsInsert || !mayBeGone(table))
+    )
+      throw new RowMissing();
+  const others = changes.filter((change) => !keyless.has(copy.tableOf(change)));
+  const conflicts =
+    others.length === 0
+      ? []
+      : ((await attempt(tx, copy, others, mayBeGone)) ?? (await inParts(tx, copy, others, mayBeGone)));
+  for (const { table, inserted } of nets) await blaming(table, insertRows(tx, table, inserted));
+  return conflicts;
+}
+
+/**
+ * The changes of a table without a key, less the rows that come and go. A row that was parsed or changed on the way is not
+ * recognised, so with `followsInsert` a deletion may still mean one of `inserted`.
+ */
+function netRows(changes: Changes): { deleted: string[]; inserted: Changes; followsInsert: boolean } {
+  const [deleted, inserted] = [[] as string[], new Map<string, Change<SqlRow>[]>()];
+  let followsInsert = false;
+  for (const change of changes) {
+    if (change.row !== undefined) {
+      const isText = Object.values(change.row).every((value) => value === null || typeof value === 'string');
+      const key = isText ? JSON.stringify(change.row) : '';
+      const same = inserted.get(key) ?? [];
+      same.push(change);
+      inserted.set(key, same);
+    } else if (inserted.get(change.key)?.pop() === undefined) {
+      deleted.push(change.key);
+      followsInsert ||= inserted.size > 0;
+    }
+  }
+  return { deleted, inserted: [...inserted.values()].flat(), followsInsert };
 }
 
 /** Whether all foreign keys stay among the tables of the copy, so that the log has every change that they cause. */
@@ -140,7 +236,7 @@ async function inOrder(
   return conflicts;
 }
 
-/** Deletions come last, so that none cascades to a row that got another parent. */
+/** Deletions come last where they could cascade to a row that got another parent. Elsewhere they come first, and free unique values. */
 async function together(
   tx: SqlTransaction,
   { tables, tableOf }: Copy,
@@ -163,15 +259,18 @@ async function together(
     [...(nets.get(table)?.values() ?? [])]
       .filter((net) => net.existed === existed && (net.change.row !== undefined) === exists)
       .map(({ change }) => change);
-  for (const table of tables) {
-    await blaming(table, insertRows(tx, table, pick(table, false, true)));
-    if (!(await blaming(table, updateRows(tx, table, pick(table, true, true))))) throw new RowMissing();
-  }
-  for (const table of tables.toReversed()) {
+  const remove = async (table: Table): Promise<void> => {
     const keys = pick(table, true, false).map(({ key }) => key);
     if ((await blaming(table, deleteRows(tx, table, keys))) !== keys.length && !mayBeGone(table))
       throw new RowMissing();
+  };
+  const changed = tables.filter((table) => nets.get(table)?.size !== 0);
+  for (const table of changed) if (isLeaf(table)) await remove(table);
+  for (const table of changed) {
+    await blaming(table, insertRows(tx, table, pick(table, false, true)));
+    if (!(await blaming(table, updateRows(tx, table, pick(table, true, true))))) throw new RowMissing();
   }
+  for (const table of changed.toReversed()) if (!isLeaf(table)) await remove(table);
 }
 
 async function alone(
@@ -182,14 +281,14 @@ async function alone(
   const { key, row, formerKey, base, inserted } = incoming;
   const missing = { stored: undefined, incoming, kept: undefined };
   if (table.key.length === 0 && row === undefined)
-    return (await deleteOne(tx, table, JSON.parse(key) as SqlRow)) ? undefined : missing;
+    return (await deleteByValues(tx, table, [key])) === 1 ? undefined : missing;
   if (table.key.length === 0) await insertRows(tx, table, [incoming]);
   else if (row === undefined) return (await deleteRows(tx, table, [key])) === 1 ? undefined : missing;
   else {
     if (formerKey !== undefined) await moveRow(tx, table, formerKey, key, row);
     // A collation may find the row of another key.
-    const stored = (await readRows(tx, table, [key], 'for update')).filter(
-      (one) => one.key === table.normalKey(key),
+    const stored = (await readRows(tx, table, [key], 'for update')).filter((one) =>
+      table.isSameKey(one.key, key),
     );
     const exists = stored.length > 0;
     if (!exists && base !== undefined) return missing;

@@ -20,6 +20,7 @@ import {
 import { callIn, databaseOption, transactionOption } from '@quorate/sql/internal';
 import { clearTables } from '../tables/clear-tables.js';
 import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from '../contract.js';
+import { OutboxError } from '../errors.js';
 import { copyWriter } from './copy-writer.js';
 import { mergeRows, type Rule } from '../tables/merge-rows.js';
 import type { Merge } from '../core/merge.js';
@@ -28,7 +29,8 @@ import { borrowingSettings, useExactText } from '../tables/statements.js';
 import { ALL_KEYS, readDigests, readHashes } from '../tables/table-hashes.js';
 import { checkHistory } from '../tables/table-history.js';
 import { readStamp, type TableNames } from '../tables/table-layout.js';
-import { readPage, readRows } from '../tables/table-rows.js';
+import { pagesByKey, pagesByMark, type Reading } from '../tables/table-reader.js';
+import { readRows } from '../tables/table-rows.js';
 import { Table } from '../tables/table.js';
 import { versionOf } from '../core/version.js';
 
@@ -167,6 +169,17 @@ export function sqlTable(options: TableOptions): SqlTable {
     isWarned = true;
     report(table.triggerError(), `writing to ${table.path} fires triggers`);
   }
+  let areNullsReported = false;
+  function onNulls({ path }: Table): void {
+    if (areNullsReported) return;
+    areNullsReported = true;
+    const error = new OutboxError(
+      'WATERMARK_NULL',
+      `column ${String(watermark)} of ${path} has nulls. The first load copies those rows, but later runs miss a write that leaves a null. ` +
+        'Set the column in every write, or run reconcile on a schedule',
+    );
+    report(error, `following ${path} may miss rows`);
+  }
   function mergeInto(
     tx: SqlTransaction,
     table: Table,
@@ -249,7 +262,10 @@ export function sqlTable(options: TableOptions): SqlTable {
         if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];
         return toWrite(tx, async (table) => {
           checkSources(table, batch);
-          await clearTables(tx, [table], batch, () => (batch.truncated ?? []).length > 0);
+          await clearTables(tx, [table], batch, {
+            isTruncated: () => (batch.truncated ?? []).length > 0,
+            onSlow: writing.onSlow,
+          });
           return mergeInto(tx, table, batch.changes, merge);
         });
       },
@@ -267,20 +283,20 @@ export function sqlTable(options: TableOptions): SqlTable {
     async *collect(start, signal, run) {
       let history = start === undefined ? undefined : await run?.history();
       known = undefined;
-      for (let after = start; ;) {
-        const page = await inTable(
+      const read: Reading['read'] = (work) =>
+        inTable(
           async (tx, source) => {
             history = await checkHistory(tx, history);
-            const found = await readPage(tx, source.checkReadable(), { after, limit, watermark });
-            return found && { ...found, history, tables: [source.describe()] };
+            return work(tx, source.checkReadable());
           },
           timeoutMs,
           signal,
         );
-        if (page === undefined) return;
-        yield page;
-        after = page.position;
-      }
+      const reading = { read, limit, signal, onNulls };
+      const pages =
+        watermark === undefined ? pagesByKey(reading, start) : pagesByMark(reading, start, watermark);
+      for await (const { table: source, ...page } of pages)
+        yield { ...page, ...(history !== undefined && { history }), tables: [source.describe()] };
     },
     apply(changes, outer) {
       if (outer === undefined) return write(changes, merge);

@@ -1,12 +1,13 @@
 /** Several tables as the target of one log. */
 import { booleanOption, functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
-import type { ServerDialect, SqlConnection, SqlDatabase, SqlRow } from '@quorate/sql';
+import type { ServerDialect, SqlDatabase, SqlRow, SqlTransaction } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
 import type { SourceTable, SyncTarget } from '../contract.js';
 import { copyWriter } from './copy-writer.js';
 import { sqlTarget, TIMEOUT_MS } from './sql-target.js';
 import { Table } from '../tables/table.js';
 import { OutboxError } from '../errors.js';
+import { isOwnTable } from './own-tables.js';
 import { refused } from './refusals.js';
 
 /** Options of {@link sqlTables}. */
@@ -32,7 +33,8 @@ export interface SqlTablesOptions {
 
 /**
  * The target for `pgTablesSource`. Each transaction of the source is stored whole and in order, so foreign keys hold. The
- * tables must exist with the source's primary keys, be empty at first, and be written by nobody else.
+ * tables must exist with the source's primary keys, be empty at first, and be written by nobody else. A table whose copy would be
+ * the target's own `sync_position` or `quorate_migration` is left out.
  *
  * A table that is loaded again is merged into its rows, so a row that the source still has is never deleted. That needs the right
  * to create temporary tables, and a second connection of `db` for the other tables to go on meanwhile.
@@ -46,9 +48,11 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
   );
   const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
 
-  async function describe(tx: SqlConnection, source: SourceTable): Promise<Table | undefined> {
+  async function describe(tx: SqlTransaction, source: SourceTable): Promise<Table | undefined> {
     try {
-      const table = await Table.read(tx, { ...copyOf(source), only: true });
+      const naming = { ...copyOf(source), only: true };
+      if (await isOwnTable(tx, db, naming)) return undefined;
+      const table = await Table.read(tx, naming);
       // A table that waits is not written. Only its foreign keys matter.
       if (source.waiting === true) return table;
       table.checkSource(source);

@@ -14,6 +14,7 @@ import {
 import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from '../contract.js';
+import { ON_SLOW, type RunCall } from '../run/synchronize.js';
 import { uniqueConflict } from '../tables/merge-rows.js';
 import { useExactText } from '../tables/statements.js';
 import { historyToSave, savedHistory } from '../tables/table-history.js';
@@ -31,6 +32,7 @@ export interface Writing {
   readonly tx: SqlTransaction;
   /** Whether it goes on until a batch without `more`. */
   readonly isWhole: boolean;
+  readonly onSlow: RunCall[typeof ON_SLOW];
   /** A text that is kept beside the run's position. */
   readonly note: { read(): Promise<string | undefined>; save(text: string): Promise<void> };
 }
@@ -139,8 +141,10 @@ export function sqlTarget(
     name: string,
     batches: Parameters<typeof storeAll>[2],
     after: string | undefined,
-    options: TransactionOptions,
+    call: RunCall | undefined,
   ): Promise<Conflicts> {
+    const isWhole = !Array.isArray(batches);
+    const options = { ...limits(call), ...(isWhole && { retry: 0 }) };
     let writer: Writer | undefined;
     try {
       return await db.transaction((tx) => {
@@ -153,7 +157,7 @@ export function sqlTarget(
           name,
           batches,
           after,
-          (writer = begin({ tx, isWhole: !Array.isArray(batches), note })),
+          (writer = begin({ tx, isWhole, note, onSlow: call?.[ON_SLOW] })),
         );
       }, options);
     } catch (error) {
@@ -165,9 +169,8 @@ export function sqlTarget(
     position: (name, call) => read(db, name, '', call ?? { timeoutMs }),
     history: (name, call) =>
       db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
-    receive: (name, batch, after, call) => receive(name, [batch], after, limits(call)),
-    receiveWhole: (name, batches, after, call) =>
-      receive(name, batches, after, { ...limits(call), retry: 0 }),
+    receive: (name, batch, after, call) => receive(name, [batch], after, call),
+    receiveWhole: receive,
     [COMPARE]: copyChecksums(db, catalog, {
       position: (tx, name) => read(tx, name, ''),
       read: (name, call) => read(db, comparisonsName(name), '', call),

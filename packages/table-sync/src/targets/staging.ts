@@ -83,8 +83,13 @@ export class Staging {
       tableOf: (change) => stagedOf(change).scratch,
     };
     if (log === 'rows') return loadRows(tx, copy, batch);
-    await clearTables(tx, copy.tables, { reset: reset === true }, (table) =>
-      truncated.some((id) => this.staged.get(id)?.scratch === table),
+    await clearTables(
+      tx,
+      copy.tables,
+      { reset: reset === true },
+      {
+        isTruncated: (table) => truncated.some((id) => this.staged.get(id)?.scratch === table),
+      },
     );
     await replayChanges(tx, copy, batch.changes);
   }
