@@ -83,6 +83,7 @@ class CopyWriter implements Writer {
 
     if (reload !== undefined) this.#staging ??= await Staging.create(tx, copy, copy.named(reload.tables));
     else if (log === 'rows' && reset) {
+      this.#postponed = undefined;
       await this.#staging?.drop(tx);
       const endsHere = more ? isWhole : !provisional;
       this.#staging = endsHere
@@ -112,6 +113,10 @@ class CopyWriter implements Writer {
       return this.hooks.merge(tx, table, batch.changes);
     await loadRows(tx, copy, batch);
     return [];
+  }
+
+  end(): void {
+    if (this.#postponed !== undefined) throw this.#postponed.error;
   }
 
   failed(error: unknown): Error | undefined {

@@ -121,8 +121,10 @@ async function inParts(
   changes: Changes,
   mayBeGone: MayBeGone,
 ): Promise<Conflicts> {
-  // The rows that one statement wrote to a tree may need each other, and `halves` keeps them together.
-  const few = changes.some((change) => copy.tableOf(change).isTree) ? 2 : FEW_CHANGES;
+  // The rows that one statement deleted from a tree may refer to each other, and `halves` keeps them together.
+  const few = changes.some((change) => change.row === undefined && copy.tableOf(change).isTree)
+    ? 2
+    : FEW_CHANGES;
   if (changes.length <= few) return inOrder(tx, copy.tableOf, changes, mayBeGone);
   const conflicts: Conflicts[] = [];
   for (const half of halves(changes))

@@ -253,6 +253,7 @@ export function sqlTable(options: TableOptions): SqlTable {
     const { tx } = writing;
     const ofLog = logWriter.begin(writing);
     return {
+      end: () => ofLog.end(),
       failed: (error) => ofLog.failed?.(error),
       write(batch) {
         if (batch.log !== undefined)

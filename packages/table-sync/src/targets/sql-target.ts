@@ -40,6 +40,8 @@ export interface Writing {
 /** Writes the batches of one transaction. */
 export interface Writer {
   write(batch: ChangeBatch<SqlRow>): Promise<Conflicts>;
+  /** Called after the last batch. Throws if changes are still unwritten. */
+  end(): void;
   /** Gets the error that ended the transaction, also at its commit, and may return a better one. */
   failed?(error: unknown): Error | undefined;
 }
@@ -102,6 +104,7 @@ export function sqlTarget(
       last = batch;
     }
     if (last === undefined) return conflicts;
+    writer.end();
     // The last commit of the load waits for the disk, and with that for all before it.
     if (last.provisional === true && db.dialect === 'postgres')
       await tx.query('set local synchronous_commit = off');
