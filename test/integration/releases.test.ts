@@ -66,6 +66,7 @@ test.for([
       'replica-pruned-origin',
       'saga-state-mongodb',
       'schedules-mongodb',
+      'copy-null-marks',
       'call-incarnations-mongodb',
       'deleted-tasks-mongodb',
       'task-queues-mongodb',

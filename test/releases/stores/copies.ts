@@ -185,4 +185,27 @@ const reportedComparisons: Store<number> = {
   },
 };
 
-export const copyStores: Store[] = [checkpoints, comparisons, reportedComparisons];
+/** Runs a statement, and resolves with the number of rows that a watermark collects afterwards. */
+async function collectedAfter(site: Site, statement: string): Promise<number> {
+  const { sqlTable, synchronize, syncSchema } = await import('@quorate/outbox-and-event-sync/sync');
+  const own = {
+    name: 'app',
+    migrations: [{ id: 1, name: 'tables', sql: { postgres: ['marked', 'copied'].map(table) } }],
+  };
+  const db = await site.database('postgres', syncSchema, own);
+  await db.query(statement);
+  const from = sqlTable({ db, table: 'marked', watermark: 'name', onError: () => undefined });
+  return (await synchronize({ name: 'marked', from, to: sqlTable({ db, table: 'copied' }) })).collected;
+}
+
+/** The position of a watermark that has met only nulls. */
+const nullMarks: Store<number> = {
+  name: 'copy-null-marks',
+  since: 9,
+  write: (site) => collectedAfter(site, 'insert into marked values (1, null), (2, null)'),
+  async read(site) {
+    assert.equal(await collectedAfter(site, `update marked set name = 'one' where id = 1`), 1);
+  },
+};
+
+export const copyStores: Store[] = [checkpoints, comparisons, reportedComparisons, nullMarks];

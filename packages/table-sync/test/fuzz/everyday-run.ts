@@ -71,9 +71,11 @@ async function followLog(world: World): Promise<void> {
   };
   await using sync = startSync({ name: 'log', from, to: sqlTables({ db: copy.db }), onError });
   async function until(what: string, holds: () => boolean): Promise<void> {
-    for (const endsAt = systemRuntime.monotonic() + patienceMs; !holds(); await sleep(systemRuntime, 10)) {
+    const endsAt = systemRuntime.monotonic() + patienceMs;
+    while (!holds()) {
       assert(reports.length === 0, `${what}: ${reports[0]?.message}`);
       assert(systemRuntime.monotonic() < endsAt, `${what}: nothing arrives`);
+      await sleep(systemRuntime, 10);
     }
   }
   await until(

@@ -42,7 +42,7 @@ export const WIDE_TYPES: readonly ColumnType[] = [
   },
   { postgres: 'text', mysql: 'varchar(40)', value: word },
   { postgres: 'text collate "und-x-icu"', mysql: 'varchar(40) character set latin1', value: word },
-  { postgres: 'char(9)', mysql: 'char(9)', value: word },
+  { postgres: 'char(9)', mysql: 'char(9) character set latin1', value: word },
   { postgres: 'uuid', mysql: 'char(36)', value: uuid },
   {
     postgres: 'bytea',
