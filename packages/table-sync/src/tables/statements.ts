@@ -63,7 +63,8 @@ export function bind(table: Table, column: Column, value: unknown, values: unkno
 export function mysqlParameter({ kind, type }: Column): string {
   if (kind === 'bits') return 'cast(conv(hex(?), 16, 10) as unsigned)';
   if (kind === 'float4') return 'cast(? as float)';
-  if (kind === 'time') return 'cast(? as time(6))';
+  // MySQL 8 misreads some texts when the parameter itself is cast to a time.
+  if (kind === 'time') return 'cast(concat(?) as time(6))';
   if (type.startsWith('year')) return 'cast(? as signed)';
   if (/^(?:char|enum)\(/.test(type)) return 'rtrim(?)';
   if (kind === 'integer' && type.startsWith('bigint')) return 'cast(? as decimal(65))';

@@ -75,6 +75,7 @@ it.each([
   [`enum('z', '😀', 'a\\\\b', 'it''s', '1') character set utf8mb4`, ['1', '2', '3', '4', '5']],
   [`set('k','j','i','h','g','f','e','d','c','b','a')`, ['0', '1', '6', '1024', '1025']],
   ['varchar(700) character set utf8mb4', ['c', 'a', 'b'].map((end) => `concat(repeat('x', 690), '${end}')`)],
+  ['time(6)', [`'-100:00:00.25'`, `'00:00:05'`, `'00:00:05.5'`, `'100:00:00'`]],
   ['year', ['0', '1999', '2000']],
   ['bit(64)', ['1', '18446744073709551614', '18446744073709551615']],
 ])('MySQL pages through a mark, and a descending key, of %s', async (type, values) => {
