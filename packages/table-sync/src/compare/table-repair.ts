@@ -65,8 +65,17 @@ export class TableRepair {
     return !this.options.dryRun && (this.table?.layout.children.length ?? 0) > 0;
   }
 
+  #portable(key: string): string {
+    return this.table?.portableKey(key) ?? key;
+  }
+
   async compare(): Promise<void> {
-    [this.#found, this.#refused, this.#halvings] = [await findDifferences(this.options), [], 0];
+    const found = await findDifferences(this.options);
+    // A key that the two servers spell differently looks both extra and missing.
+    const unmatched = new Map(found.extra.map((key) => [this.#portable(key), key]));
+    for (const key of found.stale) unmatched.delete(this.#portable(key));
+    const extra = [...unmatched.values()];
+    [this.#found, this.#refused, this.#halvings] = [{ ...found, extra }, [], 0];
   }
 
   /** Throws `TOO_MANY_REMOVALS`. The rows of `cascaded` do not count, because they go with parents whose removal was allowed. */
@@ -158,12 +167,13 @@ export class TableRepair {
   /** Reads rows of both tables, and returns the valid changes that make them equal. Adds keys that are ahead to `conflicts`. */
   async #changesOf(keys: Keys, conflicts?: Set<string>): Promise<Changes> {
     const { from, to, keepExtra } = this.options;
-    const byKey = (rows: Changes): Map<string, Change<SqlRow>> => new Map(rows.map((row) => [row.key, row]));
+    const byKey = (rows: Changes): Map<string, Change<SqlRow>> =>
+      new Map(rows.map((row) => [this.#portable(row.key), row]));
     // The target first: a change that arrives in between is then newer in the source, and is only copied once more.
     const copies = byKey(await to.read(keys));
     const originals = byKey(await from.read(keys));
     const changes = [...new Set(keys)].flatMap((key): Changes => {
-      const [original, copy] = [originals.get(key), copies.get(key)];
+      const [original, copy] = [originals, copies].map((rows) => rows.get(this.#portable(key)));
       if (this.#quarantined.has(key)) return [];
       if (original === undefined) {
         if (copy === undefined || keepExtra) return [];

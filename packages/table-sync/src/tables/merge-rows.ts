@@ -70,6 +70,18 @@ function withNormalKeys(table: Table, change: Change<SqlRow>): Change<SqlRow> {
     : { ...change, key, ...(base !== undefined && { base }) };
 }
 
+/** Reads rows under the keys that were asked for, even if this server spells a float in them differently. */
+async function readAsSpelled(
+  tx: SqlTransaction,
+  table: Table,
+  keys: readonly string[],
+  lock: '' | 'for update',
+): Promise<Changes> {
+  const asked = new Map(keys.map((key) => [table.portableKey(key), key]));
+  const rows = await readRows(tx, table, keys, lock);
+  return rows.map((row) => ({ ...row, key: asked.get(table.portableKey(row.key)) ?? row.key }));
+}
+
 /** Stores changes in their order: each half together if the constraints allow it, and the last few one by one. */
 async function inParts(tx: SqlTransaction, changes: Changes, write: Write): Promise<Conflicts> {
   if (changes.length <= FEW_CHANGES) return oneByOne(tx, changes, write);
@@ -102,7 +114,7 @@ async function store(
   how: 'delete first' | 'delete last' | 'rewrite',
 ): Promise<Conflicts> {
   const keys = [...new Set(changes.flatMap(({ key, base = key }) => [key, base]))].sort();
-  const records = await readRows(tx, table, keys, 'for update');
+  const records = await readAsSpelled(tx, table, keys, 'for update');
   const { writes, conflicts } =
     rule === 'repair' ? unlessNewer(records, changes) : mergeInto(records, changes, rule, 'keep');
   const locked = new Set(records.map(({ key }) => key));
@@ -144,7 +156,7 @@ async function rewrite(
 ): Promise<void> {
   const whole = table.withAllColumns();
   const keys = changes.map(({ key }) => key);
-  const stored = new Map((await readRows(tx, whole, keys)).map(({ key, row }) => [key, row]));
+  const stored = new Map((await readAsSpelled(tx, whole, keys, '')).map(({ key, row }) => [key, row]));
   await deleteRows(tx, table, [...deleted, ...keys]);
   const rows = changes.map((change) => {
     const given = table.columns

@@ -1,7 +1,7 @@
 /** Reads a table in the order of an index, one page at a time. */
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import type { Column } from './columns.js';
-import { bind, listOf, verb } from './statements.js';
+import { bind, listOf, useExactText, verb } from './statements.js';
 import type { Table } from './table.js';
 
 /** A column of the order, and the text of its value in the row after which a page begins. */
@@ -46,7 +46,12 @@ export async function selectPage(
   const conditions = [nullIn === undefined ? 'true' : `${nullIn.quoted} is null`];
   if (afterKey !== undefined) conditions.push(await afterSql(db, table, bounds, values));
   else if (mark !== undefined) conditions.push(`${mark.column.quoted} is not null`);
-  const order = [...(nullIn ? [nullIn] : []), ...bounds.map(([column]) => column)];
+  const order = bounds.map(([column]) => column);
+  if (nullIn !== undefined && table.dialect === 'postgres') {
+    // PostgreSQL needs both to follow the mark's index. With this order, MariaDB would sort all nulls for each page.
+    order.unshift(nullIn);
+    await useExactText(db, { enable_sort: 'off', jit: 'off' });
+  }
   const { rows } = await db.query(
     `${verb(table.dialect, 'select', SORT_SETTINGS)} ${list} from ${table.scope} where ${conditions.join(' and ')}
      order by ${order.map(({ quoted }) => (isReversed ? `${quoted} desc` : quoted)).join(', ')} limit ${limit}`,

@@ -20,6 +20,9 @@ export interface Naming {
   readonly unchecked?: boolean;
 }
 
+/** A very small or large number, with no more digits than a double has. */
+const EXTREME_FLOAT = /^-?(?:\d(?:\.\d{1,16})?e[+-]?\d+|0\.0{4,}[1-9]\d{0,16})$/;
+
 /** The columns of a key in the order of its text. Those of a primary key are sorted, so that two servers agree. */
 export function keyColumns(key: Naming['key'], primaryKey: readonly string[]): readonly string[] {
   return key === undefined ? primaryKey.toSorted() : [key].flat();
@@ -237,6 +240,16 @@ export class Table {
         return /^(?:bpchar|char\()/.test(type) ? text.replace(/ +$/, '') : text;
       }),
     );
+  }
+
+  /** A key whose floats are spelled alike for both servers, which switch to an exponent at different sizes. */
+  portableKey(key: string): string {
+    if (!this.key.some(({ kind }) => kind.startsWith('float'))) return key;
+    const respelled = (text: string, at: number): string =>
+      this.key[at]?.kind.startsWith('float') === true && EXTREME_FLOAT.test(text)
+        ? String(Number(text))
+        : text;
+    return joinKey(this.splitKey(key).map(respelled));
   }
 
   /** Whether a key that the server has found for `wanted` is that very key. A log spells floats and addresses in its own way. */

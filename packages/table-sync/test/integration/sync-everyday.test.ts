@@ -64,9 +64,12 @@ async function hold({ url }: Place, statement: string) {
   return () => client.query('commit');
 }
 
-it.each([1, 2, 4, 8, 14, 15, 20, 26, 28, 31])('everyday seed %i, which version 1.3.0 fails', async (seed) => {
-  expect(await playEveryday({ postgres, mysql }, everydayPlanOf(seed), 60_000)).toBeUndefined();
-});
+it.each([1, 2, 4, 8, 14, 15, 20, 26, 28, 31, 70130, 70187])(
+  'everyday seed %i, which once failed',
+  async (seed) => {
+    expect(await playEveryday({ postgres, mysql }, everydayPlanOf(seed), 60_000)).toBeUndefined();
+  },
+);
 
 describe('a repair', () => {
   it('restores the rows that a cascade takes when a unique value forces an early removal', async () => {
