@@ -43,15 +43,12 @@ export async function selectPage(
 
   const values: unknown[] = [];
   const list = select(values);
-  const conditions = [nullIn === undefined ? 'true' : `${nullIn.quoted} is null`];
+  const conditions = [nullIn === undefined ? 'true' : isNullSql(nullIn)];
   if (afterKey !== undefined) conditions.push(await afterSql(db, table, bounds, values));
   else if (mark !== undefined) conditions.push(`${mark.column.quoted} is not null`);
-  const order = bounds.map(([column]) => column);
-  if (nullIn !== undefined && table.dialect === 'postgres') {
-    // PostgreSQL needs both to follow the mark's index. With this order, MariaDB would sort all nulls for each page.
-    order.unshift(nullIn);
-    await useExactText(db, { enable_sort: 'off', jit: 'off' });
-  }
+  const order = [...(nullIn ? [nullIn] : []), ...bounds.map(([column]) => column)];
+  // PostgreSQL may underestimate the rows after a key of several columns, and would then sort them all for each page.
+  if (nullIn !== undefined) await useExactText(db, { enable_sort: 'off', jit: 'off' });
   const { rows } = await db.query(
     `${verb(table.dialect, 'select', SORT_SETTINGS)} ${list} from ${table.scope} where ${conditions.join(' and ')}
      order by ${order.map(({ quoted }) => (isReversed ? `${quoted} desc` : quoted)).join(', ')} limit ${limit}`,
@@ -59,6 +56,10 @@ export async function selectPage(
   );
   return rows;
 }
+
+/** The second test is never true. Without it, MariaDB begins each page at the first null of the index. */
+const isNullSql = ({ dialect, quoted }: Column): string =>
+  dialect === 'postgres' ? `${quoted} is null` : `(${quoted} is null or ${quoted} < null)`;
 
 /** PostgreSQL seeks in an index only for a comparison of rows, and MySQL only for its expanded form. */
 async function afterSql(

@@ -64,7 +64,7 @@ async function hold({ url }: Place, statement: string) {
   return () => client.query('commit');
 }
 
-it.each([1, 2, 4, 8, 14, 15, 20, 26, 28, 31, 70130, 70187])(
+it.each([1, 2, 4, 8, 14, 15, 20, 26, 28, 31, 70074, 70130, 70187])(
   'everyday seed %i, which once failed',
   async (seed) => {
     expect(await playEveryday({ postgres, mysql }, everydayPlanOf(seed), 60_000)).toBeUndefined();
