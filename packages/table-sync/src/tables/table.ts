@@ -20,6 +20,9 @@ export interface Naming {
   readonly unchecked?: boolean;
 }
 
+/** A very small or large number, with no more digits than a double has. */
+const EXTREME_FLOAT = /^-?(?:\d(?:\.\d{1,16})?e[+-]?\d+|0\.0{4,}[1-9]\d{0,16})$/;
+
 /** The columns of a key in the order of its text. Those of a primary key are sorted, so that two servers agree. */
 export function keyColumns(key: Naming['key'], primaryKey: readonly string[]): readonly string[] {
   return key === undefined ? primaryKey.toSorted() : [key].flat();
@@ -90,6 +93,15 @@ export class Table {
   /** Reads the catalog. Throws `TABLE_MISSING`, `COLUMN_MISSING` or `KEY_UNSUITABLE`. */
   static async read(db: SqlConnection, naming: Naming): Promise<Table> {
     return new Table(db.dialect, naming, await readLayout(db, naming.table, naming.schema));
+  }
+
+  /** Whether it has a foreign key to itself. */
+  get isTree(): boolean {
+    return this.layout.parents.includes(this.layout.id);
+  }
+
+  isNullable(column: Column): boolean {
+    return this.layout.nullable.some((name) => this.#isNamed(column, name));
   }
 
   /** The same table with the columns that are not synchronised, too. */
@@ -227,6 +239,24 @@ export class Table {
         const text = comparableText(kind, parts[index] ?? '');
         return /^(?:bpchar|char\()/.test(type) ? text.replace(/ +$/, '') : text;
       }),
+    );
+  }
+
+  /** A key whose floats are spelled alike for both servers, which switch to an exponent at different sizes. */
+  portableKey(key: string): string {
+    if (!this.key.some(({ kind }) => kind.startsWith('float'))) return key;
+    const respelled = (text: string, at: number): string =>
+      this.key[at]?.kind.startsWith('float') === true && EXTREME_FLOAT.test(text)
+        ? String(Number(text))
+        : text;
+    return joinKey(this.splitKey(key).map(respelled));
+  }
+
+  /** Whether a key that the server has found for `wanted` is that very key. A log spells floats and addresses in its own way. */
+  isSameKey(found: string, wanted: string): boolean {
+    const [a, b] = [this.splitKey(found), this.splitKey(this.normalKey(wanted))];
+    return this.key.every(
+      ({ kind, type }, at) => a[at] === b[at] || kind.startsWith('float') || type === 'inet',
     );
   }
 

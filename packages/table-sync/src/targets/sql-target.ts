@@ -14,6 +14,7 @@ import {
 import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from '../contract.js';
+import { ON_SLOW, type RunCall } from '../run/synchronize.js';
 import { uniqueConflict } from '../tables/merge-rows.js';
 import { useExactText } from '../tables/statements.js';
 import { historyToSave, savedHistory } from '../tables/table-history.js';
@@ -31,6 +32,7 @@ export interface Writing {
   readonly tx: SqlTransaction;
   /** Whether it goes on until a batch without `more`. */
   readonly isWhole: boolean;
+  readonly onSlow: RunCall[typeof ON_SLOW];
   /** A text that is kept beside the run's position. */
   readonly note: { read(): Promise<string | undefined>; save(text: string): Promise<void> };
 }
@@ -38,6 +40,8 @@ export interface Writing {
 /** Writes the batches of one transaction. */
 export interface Writer {
   write(batch: ChangeBatch<SqlRow>): Promise<Conflicts>;
+  /** Called after the last batch. Throws if changes are still unwritten. */
+  end(): void;
   /** Gets the error that ended the transaction, also at its commit, and may return a better one. */
   failed?(error: unknown): Error | undefined;
 }
@@ -100,6 +104,7 @@ export function sqlTarget(
       last = batch;
     }
     if (last === undefined) return conflicts;
+    writer.end();
     // The last commit of the load waits for the disk, and with that for all before it.
     if (last.provisional === true && db.dialect === 'postgres')
       await tx.query('set local synchronous_commit = off');
@@ -139,8 +144,10 @@ export function sqlTarget(
     name: string,
     batches: Parameters<typeof storeAll>[2],
     after: string | undefined,
-    options: TransactionOptions,
+    call: RunCall | undefined,
   ): Promise<Conflicts> {
+    const isWhole = !Array.isArray(batches);
+    const options = { ...limits(call), ...(isWhole && { retry: 0 }) };
     let writer: Writer | undefined;
     try {
       return await db.transaction((tx) => {
@@ -153,7 +160,7 @@ export function sqlTarget(
           name,
           batches,
           after,
-          (writer = begin({ tx, isWhole: !Array.isArray(batches), note })),
+          (writer = begin({ tx, isWhole, note, onSlow: call?.[ON_SLOW] })),
         );
       }, options);
     } catch (error) {
@@ -165,9 +172,8 @@ export function sqlTarget(
     position: (name, call) => read(db, name, '', call ?? { timeoutMs }),
     history: (name, call) =>
       db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
-    receive: (name, batch, after, call) => receive(name, [batch], after, limits(call)),
-    receiveWhole: (name, batches, after, call) =>
-      receive(name, batches, after, { ...limits(call), retry: 0 }),
+    receive: (name, batch, after, call) => receive(name, [batch], after, call),
+    receiveWhole: receive,
     [COMPARE]: copyChecksums(db, catalog, {
       position: (tx, name) => read(tx, name, ''),
       read: (name, call) => read(db, comparisonsName(name), '', call),
