@@ -25,8 +25,9 @@ export interface PgTable {
 }
 
 /**
- * The value of a large column that an update did not touch: the server does not send it. It is sent with
- * `alter table … replica identity full`. Every copy of this package has the same symbol.
+ * The value of a large column that an update did not touch: the server does not send it. Keep the value that you have stored.
+ * With `alter table … replica identity full`, `row` still has this symbol, and `old` has the value. Every copy of this package
+ * has the same symbol.
  */
 export const UNCHANGED: unique symbol = Symbol.for('quorate.sql.unchanged');
 
