@@ -4,6 +4,7 @@ import type { SqlRow } from '@quorate/sql';
 import type { Change } from '../contract.js';
 import { OutboxError } from '../errors.js';
 import { type ValidationOptions, validator } from '../run/validation.js';
+import { isExclusionViolation } from '../tables/merge-rows.js';
 import type { Table } from '../tables/table.js';
 import { type Comparison, contentsOf, type Differences, findDifferences, parts } from './differences.js';
 
@@ -24,9 +25,9 @@ const RECHECKS = 3;
 /** Bounds the search for the rows that a constraint accepts. Each refusal costs a transaction. */
 const MAX_HALVINGS = 128;
 
-/** Whether a unique or foreign key of the copy has refused a write. */
+/** Whether a unique key, a foreign key or an exclusion constraint of the copy has refused a write. */
 export const isKeyConflict = (error: unknown): boolean =>
-  ['UNIQUE_CONFLICT', 'FOREIGN_KEY_CONFLICT'].includes(errorCode(error) ?? '');
+  ['UNIQUE_CONFLICT', 'FOREIGN_KEY_CONFLICT'].includes(errorCode(error) ?? '') || isExclusionViolation(error);
 
 /** The repair of one table. Its counts add up over all comparisons. */
 export class TableRepair {
@@ -106,7 +107,10 @@ export class TableRepair {
   /** Removes the {@link postponed} rows. Throws if a foreign key refuses that. */
   async remove(): Promise<void> {
     this.#mayRemove = true;
-    if ((await this.#settle(this.postponed, false)).length > 0) throw this.#refusal;
+    const refused = await this.#settle(this.postponed, this.isBlocked);
+    if (refused.length === 0) return;
+    // A deferred foreign key accepts a removal that commits together with the rows that replace it.
+    if (!this.isBlocked || !(await this.#attempt([...refused, ...this.#refused]))) throw this.#refusal;
   }
 
   /** The error that names the constraint, if the table {@link isBlocked}. */

@@ -1,6 +1,12 @@
 /** Merges changes into a table whose rows may be newer, or written by others. */
 import { describeError } from '@quorate/runtime';
-import { isForeignKeyViolation, isUniqueViolation, type SqlRow, type SqlTransaction } from '@quorate/sql';
+import {
+  isForeignKeyViolation,
+  isUniqueViolation,
+  type SqlRow,
+  sqlStateOf,
+  type SqlTransaction,
+} from '@quorate/sql';
 import { OutboxError } from '../errors.js';
 import type { Change, Conflict } from '../contract.js';
 import { FEW_CHANGES, halves } from '../core/halves.js';
@@ -18,6 +24,9 @@ export type Rule = Merge<SqlRow> | 'repair';
 
 /** A missing row cannot be locked. When somebody else inserts it first, the next attempt merges with that row. */
 const ATTEMPTS = 3;
+
+/** Whether an exclusion constraint of PostgreSQL has refused a row. As with a unique value, a deletion may make room for it. */
+export const isExclusionViolation = (error: unknown): boolean => sqlStateOf(error) === '23P01';
 
 /**
  * Stores changes with few statements. If that breaks a unique constraint, as when two rows swap a value, they are stored in
@@ -44,7 +53,8 @@ export async function mergeRows(
     try {
       return await tx.savepoint(way);
     } catch (error) {
-      if (!isUniqueViolation(error) && !(table.isTree && isForeignKeyViolation(error))) throw error;
+      const needsOtherOrder = table.isTree && (isForeignKeyViolation(error) || isExclusionViolation(error));
+      if (!isUniqueViolation(error) && !needsOtherOrder) throw error;
       cause = error;
     }
   }

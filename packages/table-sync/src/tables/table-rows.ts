@@ -63,8 +63,8 @@ export function overKeys(
 ): ReturnType<typeof overRows> {
   const { key: columns, dialect } = table;
   const rows = keys.map((key) => table.splitKey(key));
-  if (dialect === 'mysql' && columns.length > 1) {
-    // For `(a, b) in (…)`, MariaDB and MySQL often scan the table.
+  if (dialect === 'mysql' && (columns.length > 1 || columns[0]?.kind === 'time')) {
+    // For `(a, b) in (…)`, MariaDB and MySQL often scan the table. MySQL 8 can miss times in a list.
     const row = columns.map((column) => `${column.quoted} = ${mysqlParameter(column)}`).join(' and ');
     return overRows(db, table, { columns, rows, forMysql: { row, separator: ' or ' } }, statement);
   }

@@ -143,7 +143,9 @@ async function attempt(
     change.row === undefined && copy.tableOf(change).key.length === 0;
   const keyless = new Set(changes.filter(deletesByValues).map(copy.tableOf));
   const needsOrder =
-    keyless.size > 0 ? ![...keyless].every(isLeaf) : changes.some(({ formerKey }) => formerKey !== undefined);
+    keyless.size > 0
+      ? ![...keyless].every(mayReorder)
+      : changes.some(({ formerKey }) => formerKey !== undefined);
   if (needsOrder) return undefined;
   try {
     return await tx.savepoint((inner) =>
@@ -160,6 +162,9 @@ async function attempt(
 
 /** Whether no foreign key refers to a table, so that its deletions reach no other row. */
 const isLeaf = ({ layout }: Table): boolean => layout.children.length === 0;
+
+/** The triggers of a table without a key see each of its changes, in the source's order. */
+const mayReorder = (table: Table): boolean => isLeaf(table) && table.layout.triggers.length === 0;
 
 /**
  * Deletes the rows of tables without a key before all other changes, and inserts their new rows afterwards. A foreign key of the
