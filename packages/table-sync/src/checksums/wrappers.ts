@@ -15,3 +15,15 @@ export function markOwn<Row>({ collect, receive, receiveWhole }: End<Row>): void
 export function isAnyWrapped(...methods: readonly (object | undefined)[]): boolean {
   return methods.some((method) => method !== undefined && !ownMethods.has(method));
 }
+
+const overwriting = /* @__PURE__ */ processWide('table-sync#overwriting', () => new WeakSet<object>());
+
+/** Notes that this target overwrites rows by key, so a row that it gets twice does no harm. */
+export function markOverwriting<Row>({ receive }: SyncTarget<Row>): void {
+  overwriting.add(receive);
+}
+
+/** False for a user's own target or wrapper, which may append or count. */
+export function isOverwriting<Row>({ receive }: SyncTarget<Row>): boolean {
+  return overwriting.has(receive);
+}

@@ -28,7 +28,7 @@ import { WholeCall } from './whole-call.js';
 import type { WaitingTables } from './waiting-tables.js';
 import { COMPARE, type Comparable, type CompareAnswer, type CompareRequest } from '../checksums/requests.js';
 import { REPAIR_REQUEST } from '../checksums/comparisons.js';
-import { isAnyWrapped } from '../checksums/wrappers.js';
+import { isAnyWrapped, isOverwriting } from '../checksums/wrappers.js';
 
 /** The progress of {@link synchronize}. */
 export interface SyncProgress {
@@ -99,6 +99,8 @@ export interface LogRun extends SyncRun {
   readonly isFiltered?: boolean;
   /** Whether the source or the target is a user's wrapper. */
   readonly isWrapped?: boolean;
+  /** Whether the target may get a row twice. */
+  readonly mayRepeat?: boolean;
   /** Tells the run whether it may load a table again to get past a refused write. */
   readonly setRepairs?: (repairs: boolean) => void;
   readonly waiting?: Pick<WaitingTables, 'held' | 'pauseMs'> | undefined;
@@ -236,6 +238,7 @@ export class Run<Row> {
           this.#ask((call) => compare(name, request, call), this.#timeoutMs, request.step === 'cancel')),
       isFiltered: this.#isFiltered,
       isWrapped: isAnyWrapped(from.collect, to.receive, to.receiveWhole),
+      mayRepeat: isOverwriting(to),
       setRepairs: (repairs) => (this.#repairs = repairs),
       waiting: this.#waiting,
       ...(to.batchSize !== undefined && { batchSize: to.batchSize }),

@@ -7,8 +7,8 @@
  *
  * A timestamp of whole seconds is shared by all writes of that second, also by later ones with lower keys. So a position must
  * not enter a second before that second is over. The run notes the highest mark and waits a second; marks up to that one are then
- * settled. Rows with later marks are collected too, or a row that changes every second would never arrive. They do not move
- * the position, so the next run reads them again.
+ * settled. With `mayRepeat`, rows with later marks are collected too, so that a row which changes every second arrives.
+ * They do not move the position, so the next run reads them again.
  */
 import { once } from 'node:events';
 import { abortable, systemRuntime } from '@quorate/runtime';
@@ -33,6 +33,8 @@ export interface Reading {
   readonly read: <T>(work: (tx: SqlConnection, table: Table) => Promise<T>) => Promise<T>;
   readonly limit: number;
   readonly signal: AbortSignal | undefined;
+  /** Whether the target may get a row twice. */
+  readonly mayRepeat: boolean;
   /** Called when a first load finds rows without a mark. */
   readonly onNulls: (table: Table) => void;
 }
@@ -81,7 +83,7 @@ export async function* pagesByMark(
 }
 
 async function* markedPages(
-  { read, limit, signal }: Reading,
+  { read, limit, signal, mayRepeat }: Reading,
   start: Marked | undefined,
   watermark: string,
 ): AsyncGenerator<Page> {
@@ -113,8 +115,11 @@ async function* markedPages(
       continue;
     }
     after = placeOf(rows.at(-1));
-    settled = placeOf(rows.findLast((row) => row['sync_settled'] !== null)) ?? settled;
-    yield { table, changes: page.changes, position: JSON.stringify(settled) };
+    const lastSettled = rows.findLastIndex((row) => row['sync_settled'] !== null);
+    settled = placeOf(rows[lastSettled]) ?? settled;
+    const changes = mayRepeat ? page.changes : page.changes.slice(0, lastSettled + 1);
+    if (changes.length > 0) yield { table, changes, position: JSON.stringify(settled) };
+    if (changes.length < rows.length) return;
     // Under steady writes no page is ever empty, and only a new run settles further seconds.
     if (highest !== undefined && page.isLast) return;
   }

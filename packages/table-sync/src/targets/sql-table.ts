@@ -23,6 +23,8 @@ import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } f
 import { OutboxError } from '../errors.js';
 import { copyWriter } from './copy-writer.js';
 import { mergeRows, type Rule } from '../tables/merge-rows.js';
+import { markOverwriting } from '../checksums/wrappers.js';
+import type { LogRun } from '../run/synchronize.js';
 import type { Merge } from '../core/merge.js';
 import { explainConstraint, sqlTarget, TIMEOUT_MS, type Writer, type Writing } from './sql-target.js';
 import { borrowingSettings, useExactText } from '../tables/statements.js';
@@ -281,7 +283,7 @@ export function sqlTable(options: TableOptions): SqlTable {
   };
   const table: SqlTable = {
     ...sqlTarget(db, timeoutMs, begin, logWriter.catalog),
-    async *collect(start, signal, run) {
+    async *collect(start, signal, run?: LogRun) {
       let history = start === undefined ? undefined : await run?.history();
       known = undefined;
       const read: Reading['read'] = (work) =>
@@ -293,7 +295,7 @@ export function sqlTable(options: TableOptions): SqlTable {
           timeoutMs,
           signal,
         );
-      const reading = { read, limit, signal, onNulls };
+      const reading = { read, limit, signal, onNulls, mayRepeat: run?.mayRepeat === true };
       const pages =
         watermark === undefined ? pagesByKey(reading, start) : pagesByMark(reading, start, watermark);
       for await (const { table: source, ...page } of pages)
@@ -330,5 +332,6 @@ export function sqlTable(options: TableOptions): SqlTable {
       }, SCAN_TIMEOUT_MS),
     read: (keys) => inTable((tx, source) => readRows(tx, source, keys)),
   };
+  if (!contents.isMerged) markOverwriting(table);
   return Object.assign(table, { [CONTENTS]: contents });
 }

@@ -1,6 +1,6 @@
 // @tier slow
 import { readFileSync } from 'node:fs';
-import { sqlTable, synchronize, type SyncSource } from '@quorate/table-sync';
+import { sqlTable, synchronize, type SyncSource, type SyncTarget } from '@quorate/table-sync';
 import { errorCode } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import { isolated } from '@quorate/testing';
@@ -58,6 +58,34 @@ describe.each([
     await source.sql(`update item set n = 1, at = '2020-01-02' where id = 1`);
     await run();
     expect(await itemsOf(copy)).toEqual(await itemsOf(source));
+  });
+
+  it("gives a user's own target each row once, although rows arrive during the run", async () => {
+    const rows = [1, 2, 3].map((id) => `(${id}, 0, '2020-01-01')`).join();
+    const { source, table } = await setUp('timestamp(0)', rows);
+    const keys: string[] = [];
+    let position: string | undefined;
+    const from: SyncSource<SqlRow> = {
+      async *collect(...args) {
+        let isFirst = position === undefined;
+        for await (const batch of table.collect(...args)) {
+          if (isFirst) await source.sql(`insert into item values (4, 0, '2020-01-02')`);
+          isFirst = false;
+          yield batch;
+        }
+      },
+    };
+    const to: SyncTarget<SqlRow> = {
+      position: () => Promise.resolve(position),
+      receive(_, batch) {
+        keys.push(...batch.changes.map(({ key }) => key));
+        position = batch.position;
+        return Promise.resolve([]);
+      },
+    };
+    await synchronize({ name: 'n', from, to });
+    await synchronize({ name: 'n', from, to });
+    expect(keys).toEqual(['1', '2', '3', '4']);
   });
 
   it('loads and reports nulls once, and starts again from a null that version 1.3.0 has stored', async () => {
