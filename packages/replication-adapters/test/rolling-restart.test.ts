@@ -53,3 +53,15 @@ it.each([
     expect(await writing).toBe('UNKNOWN_OUTCOME');
   },
 );
+
+it('closes a primary, and a replica with a write in flight, while the clock stands still', async () => {
+  const group = await lineGroup('primary', MEMBERS);
+  const primary = group.at(group.primary() ?? '');
+  const replica = group.at(group.primary() === 'a' ? 'b' : 'a');
+  await group.settled(replica.write('apples', 1));
+  await group.runtime.advance(2_000);
+  const writing = replica.write('apples', 2).catch(errorCode);
+  await group.runtime.advance(1);
+  await Promise.all([primary.close(), replica.close()]);
+  expect(await group.settled(writing)).toBe('UNKNOWN_OUTCOME');
+});

@@ -1,6 +1,7 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
 export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, STOP_WORKERS, withDeadline } from './scheduling/bounded-waits.js';
+export { unstoppableDeadline } from './scheduling/unstoppable-deadline.js';
 export { reasonOf } from './scheduling/abort.js';
 export { type HeldSlot, localConcurrencyOption, Slots } from './scheduling/slots.js';
 export { Quarantine } from './scheduling/quarantine.js';

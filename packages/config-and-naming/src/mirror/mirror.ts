@@ -13,9 +13,9 @@ import {
   settleWithin,
   startLoop,
   type Turn,
+  unstoppableDeadline,
 } from '@quorate/runtime/internal';
 import { silenceMs, timeoutOption } from './bounded-backend.js';
-import { unstoppableDeadline } from './unstoppable-deadline.js';
 import type { Backend, Entry, WatchEvent } from '../contract.js';
 import { ConfigError } from '../errors.js';
 import { Bell, type Position } from '../backends/watch-changes.js';

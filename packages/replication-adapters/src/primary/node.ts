@@ -1,4 +1,5 @@
 import { deadline } from '@quorate/runtime';
+import { unstoppableDeadline } from '@quorate/runtime/internal';
 import { campaignQuorum } from '../core/election.js';
 import { announcement, surveyRequest } from '../core/messages.js';
 import type { Position } from '../core/position.js';
@@ -161,12 +162,14 @@ export class PrimaryNode<T> {
       this.resign(leadership);
     }
     this.#candidate.withdraw();
-    await this.#awaitForwarders(limit.signal);
+    // A test may close its nodes without advancing its clock.
+    using answers = unstoppableDeadline(runtime, limit.remainingMs(), limit.signal);
+    await this.#awaitForwarders(answers.signal);
     // A primary that has just resigned still answers, and a silent one is not worth the whole time to drain.
     const graceEndsMs = runtime.monotonic() + suspectMs / 2;
     const mayAnswer = (): boolean => this.hasPrimary || runtime.monotonic() < graceEndsMs;
-    while (this.#forwarded > 0 && mayAnswer() && !limit.signal.aborted)
-      await this.news(heartbeatMs, limit.signal);
+    while (this.#forwarded > 0 && mayAnswer() && !answers.signal.aborted)
+      await this.news(heartbeatMs, answers.signal);
   }
 
   /**
