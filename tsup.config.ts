@@ -76,6 +76,23 @@ const splitCommonJs: Plugin = {
   },
 };
 
+/** Empties the lines of doc comments, which editors read from the declarations. Line numbers stay, so the maps still fit. */
+const dropDocComments: Plugin = {
+  name: 'drop-doc-comments',
+  setup(build) {
+    const tokensOf = (code: string): string => transformSync(code, { minifyWhitespace: true }).code;
+    build.onEnd(({ outputFiles = [] }) => {
+      for (const file of outputFiles.filter(({ path }) => /\.c?js$/.test(path))) {
+        const code = file.text.replaceAll(/^ *\/\*\*(?:(?!\*\/)[^])*\*\/$/gm, (comment) =>
+          comment.replaceAll(/./g, ''),
+        );
+        // A template literal may have lines that look like a comment.
+        if (code !== file.text && tokensOf(code) === tokensOf(file.text)) file.contents = Buffer.from(code);
+      }
+    });
+  },
+};
+
 /**
  * Keeps one mapping for each stretch of output that comes from one source line, and none for indentation and closing brackets.
  * Stack traces and breakpoints find their file and line as before, and the maps take a fraction of the space.
@@ -117,7 +134,7 @@ export default defineConfig({
     options.sourcesContent = false;
   },
   sourcemap: true,
-  esbuildPlugins: [splitCommonJs, lineMaps],
+  esbuildPlugins: [splitCommonJs, dropDocComments, lineMaps],
   // The declarations in `dist` are those of scripts/declarations.mjs.
   clean: ['!**/*.d.{ts,cts}'],
   removeNodeProtocol: false,
