@@ -172,7 +172,7 @@ it('tables that refer to each other are refused with the grant that lets them lo
   expect([await rowsOf(copy, 'a'), await rowsOf(copy, 'b')]).toEqual([[[1, 1]], [[1, 1]]]);
 });
 
-it('a row that refers to a later one reaches MySQL over the log, and the command says what to do', async () => {
+it('a row that refers to a later one reaches MySQL, and the command says what to do about a cycle', async () => {
   const [source, copy] = await Promise.all([postgresOn(server), mysql()]);
   for (const { sql } of [source, copy])
     await sql('create table t (id int primary key, parent int, foreign key (parent) references t (id))');
@@ -181,7 +181,15 @@ it('a row that refers to a later one reaches MySQL over the log, and the command
   const add = (line: string) => void lines.push(line);
   const args = ['sync', '--from', source.url, '--to', copy.url, '--tables', 't'];
   // An empty copy is loaded, and any other is repaired.
-  for (const before of ['select 1', 'insert into t values (9, null)']) {
+  const starts = ['select 1', 'insert into t values (9, null)'];
+  for (const before of starts) {
+    await copy.sql(before);
+    expect(await main(args, { out: add, error: add })).toBe(0);
+    expect(await rowsOf(copy)).toEqual(await rowsOf(source));
+    await copy.sql('delete from t order by id');
+  }
+  await source.sql('update t set parent = 1 where id = 2');
+  for (const before of starts) {
     await copy.sql(before);
     expect(await main(args, { out: add, error: add })).toBe(1);
     expect(lines.splice(0).join('\n')).toMatch(/FOREIGN_KEY_CONFLICT.*drop the key/s);
