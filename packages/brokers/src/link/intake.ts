@@ -54,6 +54,8 @@ export class Intake {
   #subscription: Promise<Subscription> | undefined;
   /** The messages that may be stored before the next count. */
   #room = 0;
+  /** The writes to the database that are not answered yet. */
+  #writes = 0;
   #storeFailure: { readonly error: unknown } | undefined;
 
   constructor(settings: LinkSettings, arrivals: Arrivals, relay: Pick<TableRelay, 'topics'> & TakesStored) {
@@ -118,7 +120,7 @@ export class Intake {
       const isIdle = subscription.inFlight === 0;
       // RabbitMQ does not count the messages that are on their way here, so it is asked twice.
       if (isIdle && ((lag === 0 && wasEmpty) || systemRuntime.monotonic() >= quietAt)) return (lag ?? 0) > 0;
-      if (!isIdle && this.#room <= 0 && (await this.#countRoom(this.#closing.signal)) <= 0) return false;
+      if (!isIdle && (await this.#isFull())) return false;
       wasEmpty = isIdle && lag === 0;
       await sleep(systemRuntime, pauseMs, { signal: this.#closing.signal });
     }
@@ -186,8 +188,7 @@ export class Intake {
         .slice(0, this.#room)
         .filter(({ payload }) => (bytes += Buffer.byteLength(payload)) <= MAX_BYTES);
       this.#room -= some.length;
-      await this.#arrivals.store(some, signal, this.#relay);
-      this.stored += some.length;
+      await this.#write(some, signal);
       this.#storeFailure = undefined;
       this.#health.regains('database');
       return some.length;
@@ -197,6 +198,21 @@ export class Intake {
       if (!signal.aborted) this.#health.lacks('database', error, { lapsesAfterMs: FULL_FOR_MS });
       throw error;
     }
+  }
+
+  async #write(events: readonly Arrival[], signal: AbortSignal): Promise<void> {
+    this.#writes++;
+    try {
+      await this.#arrivals.store(events, signal, this.#relay);
+      this.stored += events.length;
+    } finally {
+      this.#writes--;
+    }
+  }
+
+  /** A count can see the rows of an unanswered write. A drain must not end because of those, since it has yet to handle them. */
+  async #isFull(): Promise<boolean> {
+    return this.#room <= 0 && (await this.#countRoom(this.#closing.signal)) <= 0 && this.#writes === 0;
   }
 
   async #waitForRoom(signal: AbortSignal): Promise<void> {
