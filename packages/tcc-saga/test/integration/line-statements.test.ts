@@ -55,6 +55,15 @@ describe.each(Object.entries(stores).filter(([kind]) => kind !== 'memory'))('on 
     expect(ran).toEqual([0, 1, 2]);
   });
 
+  it('tells health that nothing is owed in tables without lines', async () => {
+    const { db } = await site();
+    for (const index of ['line', 'aside'])
+      await db.query(`drop index saga_instance_${index} ${kind === 'mysql' ? 'on saga_instance' : ''}`);
+    for (const column of ['key', 'fence'])
+      await db.query(`alter table saga_instance drop column aside_${column}`);
+    expect(await sqlCensus(db).hasWork()).toBe(false);
+  });
+
   const counter = ROWS_READ[kind];
   if (counter === undefined) return;
   it('reads only the front of a long line for a wake', async () => {

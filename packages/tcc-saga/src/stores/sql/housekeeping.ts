@@ -1,5 +1,5 @@
 /** Rare statements on rows that no run holds. They are the same in all databases, up to the names of the columns for times. */
-import { errorCode } from '@quorate/runtime';
+import { describeError, errorCode } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
 import { NOW_MS, textOf, unprepared, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { stateWithoutResult } from '../omissions.js';
@@ -121,7 +121,9 @@ export async function withQueues<T>(run: (isMigrated: boolean) => Promise<T>): P
   try {
     return await withSchema('tccSagaSchema', () => run(true));
   } catch (error) {
-    if (errorCode(error) !== 'SCHEMA_MISSING') throw error;
+    // SQLite has no code for a missing column.
+    const lacksLines = describeError(error).includes('no such column: aside_');
+    if (errorCode(error) !== 'SCHEMA_MISSING' && !lacksLines) throw error;
     return run(false);
   }
 }
