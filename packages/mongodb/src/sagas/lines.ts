@@ -66,7 +66,12 @@ export function lines(access: Access): Lines {
             { $set: { mail: '' } },
           ])),
         );
-      return found.map((task) => ({ ...instanceOf(task), fence: task.fence, characters: task.input.length }));
+      return found.map((task) => ({
+        ...instanceOf(task),
+        fence: task.fence,
+        createdMs: task.createdMs,
+        characters: task.input.length,
+      }));
     },
     join: (tasks, owner) =>
       access.skippingLocked(tasks, (session, some) => join(access, session, some, owner)),

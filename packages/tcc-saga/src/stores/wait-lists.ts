@@ -21,6 +21,8 @@ export interface DueTask {
   readonly input: unknown;
   readonly record: InstanceRecord;
   readonly queued?: boolean | undefined;
+  /** The time of its begin, by the database's clock. A store of 1.3.0 may not tell. */
+  readonly createdMs?: number;
 }
 
 /** A task as it was read, and its line. */

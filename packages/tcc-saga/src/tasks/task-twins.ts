@@ -160,7 +160,10 @@ async function needsWorker(store: AnyStore, tx: Transaction, twin: StoredInstanc
 /** Puts a row into the mail of a locked task. It takes the place of an earlier one, so that the mail does not grow. */
 async function follow(store: AnyStore, tx: Transaction, twin: StoredInstance, row: BeginRow): Promise<void> {
   const { id, mailCount, nowMs = twin.createdMs } = twin;
-  const again = { ...row, deferred: true, dueMs: row.dueMs ?? Math.floor(nowMs + row.delayMs) };
+  const dueMs = row.dueMs ?? Math.floor(nowMs + row.delayMs);
+  // Its delay counts from now, and not from the time at which it gets the row.
+  const record = { ...row.record, ...(row.delayMs > 0 && { dueMs }) };
+  const again = { ...row, record, deferred: true, dueMs };
   const last = readMail(twin.mail).at(-1);
   const message: StoredMessage = { atMs: Math.floor(nowMs), again, like: 'cancel' };
   // The worker knows its last message by the time.

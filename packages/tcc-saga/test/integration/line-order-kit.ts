@@ -1,5 +1,5 @@
 // The order of a line and its limits after a take-over, which every store keeps alike.
-import { deferred, RetryAfterError, sleep, systemRuntime } from '@quorate/runtime';
+import { deferred, RetryAfterError, type Runtime, sleep, systemRuntime } from '@quorate/runtime';
 import { type AnyDefinition, type Coordinator, defineTask, taskClient } from '@quorate/tcc-saga';
 import { expect, it, onTestFinished } from 'vitest';
 
@@ -15,10 +15,11 @@ export function testLineOrder(
     definitions: AnyDefinition[];
     pollMs: number;
     onError: () => void;
+    runtime: Runtime;
   }) => Coordinator<never>,
 ): void {
-  function workerWith(definition: AnyDefinition): Coordinator<never> {
-    const worker = open({ definitions: [definition], pollMs: 50, onError: () => undefined });
+  function workerWith(definition: AnyDefinition, runtime: Runtime = systemRuntime): Coordinator<never> {
+    const worker = open({ definitions: [definition], pollMs: 50, onError: () => undefined, runtime });
     onTestFinished(() => worker.close({ drainMs: 0 }));
     return worker;
   }
@@ -79,6 +80,25 @@ export function testLineOrder(
     await worker.drain();
     for (const limit of [2, 3]) await drainWith(limit);
     expect(ran).toEqual(['first', 'second', 'delayed']);
+  });
+
+  it("orders delayed tasks by the database's clock, whatever their producers' clocks say", async () => {
+    const ran: string[] = [];
+    // With one slot, a claim sets the second task aside, and a scan the others.
+    const taskWith = (limit: number) =>
+      defineTask('wrong clocks', (input: string) => void ran.push(input), {
+        rateLimit: { limit, perMs: HOUR_MS, key: () => 'tenant' },
+        localConcurrency: 1,
+      });
+    const task = taskWith(1);
+    const producer = (aheadMs: number) =>
+      taskClient(workerWith(task, { ...systemRuntime, now: () => systemRuntime.now() + aheadMs }), task);
+    await producer(HOUR_MS).beginMany([{ input: 'first' }, { input: 'ahead', delayMs: 1 }]);
+    await letTimesDiffer();
+    await producer(-HOUR_MS).beginMany([{ input: 'at once' }, { input: 'behind', delayMs: 1 }]);
+    await letTimesDiffer();
+    for (const limit of [1, 2, 3, 4]) await workerWith(taskWith(limit)).drain();
+    expect(ran).toEqual(['first', 'ahead', 'at once', 'behind']);
   });
 
   it('wakes the first tasks of short and long lines together', async () => {

@@ -56,7 +56,6 @@ export async function rowOf(
   const isNamed = options.id !== undefined;
   const id = isNamed ? identifierOption('id', options.id) : randomId(runtime);
   const labels = labelsOption(options.labels);
-  const dueMs = runtime.now() + delayMs;
   const first = await firstRow(runtime, definition, {
     id,
     input,
@@ -65,7 +64,7 @@ export async function rowOf(
     paged,
     ...(scope && { scope }),
   });
-  const record = first.record.task === true && delayMs > 0 ? { ...first.record, dueMs } : first.record;
+  const record = first.record.task === true && delayMs > 0 ? { ...first.record, delayMs } : first.record;
   return {
     ...first,
     record: isNamed ? withReusableId(record) : record,

@@ -20,7 +20,12 @@ export function memoryLines(rows: ReadonlyMap<string, Row>, runtime: Runtime): L
         due.filter(({ priority }) => priority === lane).slice(0, limit),
       );
       return Promise.resolve(
-        chosen.map((row) => ({ ...read(row), fence: row.fence, characters: row.input.length })),
+        chosen.map((row) => ({
+          ...read(row),
+          fence: row.fence,
+          createdMs: row.createdMs,
+          characters: row.input.length,
+        })),
       );
     },
     join(tasks, owner) {

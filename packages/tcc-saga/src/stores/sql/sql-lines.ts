@@ -70,6 +70,8 @@ export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
       ifMigrated(async () => (await run<{ name: Text }>(urgent, names)).map(({ name }) => textOf(name))),
     async due({ name, version }, end, limit) {
       const [asText, deadline] = dialect === 'postgres' ? ['::text', 'deadline_at'] : ['', 'deadline_ms'];
+      const created =
+        dialect === 'postgres' ? '(extract(epoch from created_at) * 1000)::float8' : 'created_ms';
       const order = [due, seqColumn(dialect, true) ?? []]
         .flat()
         .map((key) => (end === 'newest' ? `${key} desc` : key));
@@ -77,15 +79,23 @@ export function sqlLines(db: SqlDatabase<Dialect>, runtime: Runtime): Lines {
       const lanes = PRIORITIES.map(
         (priority) => `select * from (
           select id, definition, version, shape, status, reason, input${asText} as input, state${asText} as state, attempts, '' as mail,
-            mail_count, queued, fence, lease_owner is null and coalesce(${deadline} > ${now}, true) as waits
+            mail_count, queued, fence, ${created} as created_ms, lease_owner is null and coalesce(${deadline} > ${now}, true) as waits
           from saga_instance ${dialect === 'mysql' ? 'force index (saga_instance_ready)' : ''}
           where ${isOpen} and definition = ? and version = ? and priority = ${String(priority)} and ${due} <= ${now}
           order by ${order.join()} limit ${String(limit)}) as lane where waits`,
       );
       const values = lanes.flatMap(() => [name, pagedVersion(version)]);
-      const rows = await run<InstanceRow & { fence: unknown }>(urgent, lanes.join(' union all '), ...values);
+      const rows = await run<InstanceRow & Record<'fence' | 'created_ms', unknown>>(
+        urgent,
+        lanes.join(' union all '),
+        ...values,
+      );
       return rows.map((row) =>
-        Object.assign(instanceOf(row), { fence: Number(row.fence), characters: row.input?.length ?? 0 }),
+        Object.assign(instanceOf(row), {
+          fence: Number(row.fence),
+          createdMs: Number(row.created_ms),
+          characters: row.input?.length ?? 0,
+        }),
       );
     },
     join: (tasks, owner) =>

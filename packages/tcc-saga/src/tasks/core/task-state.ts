@@ -56,6 +56,8 @@ export interface TaskRecord extends SagaRecord {
   readonly tries?: number;
   /** The end of its latest delay, which gives it its position in the line of a full key. A claim overwrites the row's time. */
   readonly dueMs?: number;
+  /** The delay of its begin, which counts while it has no `dueMs`. The producer does not know the database's time. */
+  readonly delayMs?: number;
   /** In a row that only runs the hook of a cancelled task: the id of that task. */
   readonly formerId?: string;
 }
@@ -111,10 +113,10 @@ export function asAttempted(task: TaskRecord, orders: readonly SagaOrder[], read
 }
 
 /** A task that goes back without an attempt, because a limit has refused it. */
-export function afterRefusal(task: TaskRecord, nowMs: number): TaskRecord {
+export function afterRefusal(task: TaskRecord, createdMs: number | undefined, nowMs: number): TaskRecord {
   const step = stepOf(task);
   // A `retry` may have cut its delay short.
-  const due = (task.dueMs ?? 0) > nowMs ? { ...task, dueMs: nowMs } : task;
+  const due = (dueMsOf(task, createdMs) ?? 0) > Math.ceil(nowMs) ? { ...task, dueMs: nowMs } : task;
   return withStep(due, { ...step, throttled: (step.throttled ?? 0) + 1 });
 }
 
@@ -189,8 +191,10 @@ export function lastErrorOf(task: TaskRecord): string | undefined {
 }
 
 /** The end of the task's latest delay, if it had one. A worker of 1.3.0 stores it only in the step. */
-export function dueMsOf(task: TaskRecord): number | undefined {
-  const dueMs = stepOf(task).dueMs ?? task.dueMs;
+export function dueMsOf(task: TaskRecord, createdMs: number | undefined): number | undefined {
+  const { delayMs } = task;
+  const firstMs = createdMs === undefined || delayMs === undefined ? undefined : createdMs + delayMs;
+  const dueMs = stepOf(task).dueMs ?? task.dueMs ?? firstMs;
   return dueMs === undefined ? undefined : Math.ceil(dueMs);
 }
 

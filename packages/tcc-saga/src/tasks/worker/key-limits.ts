@@ -292,7 +292,7 @@ export class KeyLimits {
         fence: task.fence,
         mailCount: task.mailCount,
         line: line.name,
-        dueMs: dueMsOf(joinPages(task.record) as TaskRecord),
+        dueMs: dueMsOf(joinPages(task.record) as TaskRecord, task.createdMs),
       }),
     );
     const aside = new Set(requests.length === 0 ? [] : await store.backlog?.lines?.join(requests, owner));

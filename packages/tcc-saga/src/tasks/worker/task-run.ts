@@ -73,8 +73,10 @@ export class TaskRun implements SagaDriver {
     // The worker first takes up the rest of its claim.
     await Promise.resolve();
     while (this.#wantsAttempt()) {
-      if (clearance.retryMs !== undefined)
-        return this.#putBack(state.afterRefusal(this.#task, run.nowMs()), run.nowMs() + clearance.retryMs);
+      if (clearance.retryMs !== undefined) {
+        const refused = state.afterRefusal(this.#task, run.instance.createdMs, run.nowMs());
+        return this.#putBack(refused, run.nowMs() + clearance.retryMs);
+      }
       const pause = run.pauseBeforeStart();
       if (pause === undefined) {
         await this.#attempt();
