@@ -98,10 +98,9 @@ async function join(
     const task = byId.get(id);
     return task?.fence === fence && task.mailCount === mailCount && task.state.includes(mark);
   });
-  if (same.length > 0) {
-    const at = { $indexOfArray: [literal(idsOf(same)), '$_id'] };
+  if (same.length > 0)
     await access.updateAll(session, several(idsOf(same)), {
-      asideKey: { $arrayElemAt: [literal(same.map(({ line }) => line)), at] },
+      asideKey: lineOf(same),
       asideFence: '$fence',
       asidePriority: { $ifNull: ['$priority', 0] },
       asideDueMs: dueTimeOf(same),
@@ -110,13 +109,20 @@ async function join(
       nextRunMs: { $min: [STARTED_DEADLINE, nowPlus(ASIDE_MS)] },
       ...(owner !== undefined && { owner: '$$REMOVE', attempts: { $subtract: ['$attempts', 1] } }),
     });
-  }
   return idsOf(same);
 }
 
+/** The expression for the line of each of these tasks. The server searches the ids once for each task, which one long line can avoid. */
+function lineOf(tasks: readonly ParkRequest[]): unknown {
+  const names = tasks.map(({ line }) => line);
+  if (new Set(names).size === 1) return literal(names[0]);
+  return { $arrayElemAt: [literal(names), { $indexOfArray: [literal(idsOf(tasks)), '$_id'] }] };
+}
+
 /** The expression for the due time of each of these tasks. One without a delay gets none. */
-function dueTimeOf(tasks: readonly ParkRequest[]): Document {
+function dueTimeOf(tasks: readonly ParkRequest[]): Document | string {
   const delayed = tasks.filter(({ dueMs }) => dueMs !== undefined);
+  if (delayed.length === 0) return '$$REMOVE';
   const given = { $arrayElemAt: [delayed.map(({ dueMs }) => dueMs), '$$at'] };
   return {
     $let: {
