@@ -66,6 +66,7 @@ export const platform: Platform = {
   },
   // Timers keep no page alive, and a page has no asynchronous context.
   unref: () => undefined,
+  keepAlive: () => () => undefined,
   detached: (run) => run(),
   nextTurn: (run) => setTimeout(run),
   allocate: (size) => new WebBytes(size),

@@ -25,6 +25,8 @@ export interface Platform {
   readonly randomBytes: (size: number) => Uint8Array;
   /** Lets the process end although this timer is set. */
   readonly unref: (timer: NodeJS.Timeout) => void;
+  /** Keeps the process alive until the returned function is called, also if timers were faked after this module was loaded. */
+  readonly keepAlive: () => () => void;
   /** Runs a function in a later turn of the event loop. */
   readonly nextTurn: (run: () => void) => void;
   /** Runs a function in an empty asynchronous context. */

@@ -4,8 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { channel, subscribe, unsubscribe } from 'node:diagnostics_channel';
 // The global `performance` is a getter, which is too slow for a clock that is read for every message.
 import { performance } from 'node:perf_hooks';
-// Not the global one, which test runners fake.
-import { setImmediate } from 'node:timers';
+// Not the global ones, which test runners fake.
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { inspect, types } from 'node:util';
 import type { Platform } from './contract.js';
 
@@ -30,11 +30,18 @@ const root = /* @__PURE__ */ rootContext();
 
 /** Some fake timers also replace the exports of `node:timers`, which CommonJS would look up for each call. */
 const realSetImmediate = setImmediate;
+const realSetTimeout = setTimeout;
+const realClearTimeout = clearTimeout;
+const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 export const platform: Platform = {
   clock: performance,
   randomBytes: (size) => new Uint8Array(randomBytes(size)),
   unref: (timer) => timer.unref(),
+  keepAlive() {
+    const timer = realSetTimeout(() => undefined, LONGEST_TIMER_MS);
+    return () => realClearTimeout(timer);
+  },
   nextTurn: (run) => realSetImmediate(run),
   // Each call has a resource of its own, because `enterWith` writes to the current one.
   detached: (run) => root.runInAsyncScope(() => new AsyncResource('quorate')).runInAsyncScope(run),

@@ -13,7 +13,7 @@ import { DeadlineError, QuorateError } from '../errors/errors.js';
 import type { Health, HealthSource } from '../health/health.js';
 import { HealthTracker, type HealthTrackerOptions } from '../health/health-tracker.js';
 import type { Runtime, Timer } from '../runtime.js';
-import { TimeSlice } from './time-slice.js';
+import { endSharedSlice, TimeSlice } from './time-slice.js';
 
 /** One turn of a loop. */
 export interface Turn {
@@ -155,6 +155,7 @@ class BackgroundLoop implements Loop {
       }
     }
     this.#slice.end();
+    endSharedSlice(this.#options.runtime);
     this.#health.stopped();
   }
 

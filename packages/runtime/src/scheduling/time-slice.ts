@@ -61,6 +61,11 @@ export function yieldIfDue(runtime: Runtime): Promise<void> {
   return slice.pause();
 }
 
+/** Cancels the timer of {@link yieldIfDue}, so that a part that closes leaves none behind. Work that goes on begins a new slice. */
+export function endSharedSlice(runtime: Runtime): void {
+  sharedSlices.get(runtime)?.end();
+}
+
 /** The same items. The event loop gets a turn between two of them whenever making and using them has taken a time slice. */
 export async function* paced<T>(
   runtime: Runtime,

@@ -1,3 +1,4 @@
+import { platform } from '#platform';
 import { deadline, type LinkedSignal, onAbort } from './abort.js';
 import type { Runtime } from '../runtime.js';
 
@@ -10,6 +11,9 @@ const STILL_MS = 1_000;
  */
 export function unstoppableDeadline(runtime: Runtime, timeoutMs: number, signal: AbortSignal): LinkedSignal {
   const limit = deadline(runtime, timeoutMs, { signal });
+  // Neither a virtual timer nor `AbortSignal.timeout` keeps the process alive.
+  const release = platform.keepAlive();
+  onAbort(limit.signal, release);
   let stopChecking: () => void;
   const checkLater = (): void => {
     const remainingMs = limit.remainingMs();
@@ -24,6 +28,7 @@ export function unstoppableDeadline(runtime: Runtime, timeoutMs: number, signal:
     ...limit,
     [Symbol.dispose]() {
       stopChecking();
+      release();
       limit[Symbol.dispose]();
     },
   };
