@@ -7,8 +7,11 @@
  *
  * A timestamp of whole seconds is shared by all writes of that second, also by later ones with lower keys. So a position must
  * not enter a second before that second is over. The run notes the highest mark and waits a second; marks up to that one are then
- * settled. With `mayRepeat`, rows with later marks are collected too, so that a row which changes every second arrives.
- * They do not move the position, so the next run reads them again.
+ * settled.
+ *
+ * A row that changes every second is never settled. With `mayRepeat`, rows with later marks are collected too. They do not move
+ * the position, so the next run reads them again. Otherwise the run keeps the newest page from before the wait, and collects those
+ * of its rows that have moved on as they were then. No later run can read those values again.
  */
 import { once } from 'node:events';
 import { abortable, systemRuntime } from '@quorate/runtime';
@@ -17,7 +20,7 @@ import type { Change } from '../contract.js';
 import { type Column, textSql } from './columns.js';
 import { bind } from './statements.js';
 import { type PageQuery, selectPage } from './table-pages.js';
-import { keyOf, keySql, rowSql, toChange } from './table-rows.js';
+import { keyOf, readRows, rowSql, toChange } from './table-rows.js';
 import { type Table, unsuitableKey } from './table.js';
 
 /** Rows of a table, and the position from which a later run continues. */
@@ -90,14 +93,17 @@ async function* markedPages(
   let after = start;
   /** For whole seconds: the highest row before the wait, and the last row that is not in a later second. */
   let [highest, settled]: (Marked | undefined)[] = [];
+  /** The newest rows before the wait, by their keys, until they are read again. */
+  const earlier = new Map<string, () => Change<SqlRow>>();
   for (;;) {
     const page = await read(async (tx, table) => {
       const column = table.column(watermark);
       const query = { limit, afterKey: after?.[1], mark: { column, after: after?.[0] } };
       const markSql = `${textSql(column)} as sync_mark`;
       if (highest === undefined && hasWholeSeconds(column)) {
-        const select = (): string => `${keySql(table)}, ${markSql}`;
-        return { table, rows: await selectPage(tx, table, { ...query, select, limit: 1, isReversed: true }) };
+        const select = (): string => `${rowSql(table)}, ${markSql}`;
+        const newest = { ...query, select, limit: mayRepeat ? 1 : limit, isReversed: true };
+        return { table, rows: await selectPage(tx, table, newest) };
       }
       const isSettled = (values: unknown[]): string =>
         highest === undefined ? 'true' : `${column.quoted} <= ${bind(table, column, highest[0], values)}`;
@@ -111,18 +117,33 @@ async function* markedPages(
     if (rows.length === 0) return;
     if (!('changes' in page)) {
       highest = settled = placeOf(rows[0]);
+      for (const row of mayRepeat ? [] : rows) earlier.set(keyOf(table, row), () => toChange(table, row));
       await realSecond(signal);
       continue;
     }
     after = placeOf(rows.at(-1));
     const lastSettled = rows.findLastIndex((row) => row['sync_settled'] !== null);
     settled = placeOf(rows[lastSettled]) ?? settled;
-    const changes = mayRepeat ? page.changes : page.changes.slice(0, lastSettled + 1);
-    if (changes.length > 0) yield { table, changes, position: JSON.stringify(settled) };
-    if (changes.length < rows.length) return;
+    const changes = page.changes.slice(0, mayRepeat ? limit : lastSettled + 1);
+    const endsSettled = changes.length < rows.length;
+    for (const { key } of changes) earlier.delete(key);
+    if (endsSettled) changes.push(...(await stillPresent(read, earlier)));
+    for (let at = 0; at < changes.length; at += limit)
+      yield { table, changes: changes.slice(at, at + limit), position: JSON.stringify(settled) };
+    if (endsSettled) return;
     // Under steady writes no page is ever empty, and only a new run settles further seconds.
     if (highest !== undefined && page.isLast) return;
   }
+}
+
+/** Leaves out the rows that have been deleted since they were read. */
+async function stillPresent(
+  read: Reading['read'],
+  earlier: ReadonlyMap<string, () => Change<SqlRow>>,
+): Promise<Change<SqlRow>[]> {
+  if (earlier.size === 0) return [];
+  const present = await read((tx, table) => readRows(tx, table, [...earlier.keys()]));
+  return present.flatMap(({ key }) => earlier.get(key)?.() ?? []);
 }
 
 const hasWholeSeconds = ({ kind, scale }: Column): boolean =>

@@ -332,6 +332,6 @@ export function sqlTable(options: TableOptions): SqlTable {
       }, SCAN_TIMEOUT_MS),
     read: (keys) => inTable((tx, source) => readRows(tx, source, keys)),
   };
-  if (!contents.isMerged) markOverwriting(table);
+  if (!contents.isMerged && !allowTriggers) markOverwriting(table);
   return Object.assign(table, { [CONTENTS]: contents });
 }

@@ -88,6 +88,34 @@ describe.each([
     expect(keys).toEqual(['1', '2', '3', '4']);
   });
 
+  it('brings rows that change during the run as they were before it, unless they are deleted', async () => {
+    const rows = [1, 2, 3, 4, 5].map((id) => `(${id}, 0, '2020-01-01')`).join();
+    const { source, table } = await setUp('timestamp(0)', rows);
+    const seen: string[] = [];
+    for await (const { changes } of table.collect(undefined)) {
+      seen.push(...changes.map(({ key, row }) => `${key}: ${String(row?.['n'])}`));
+      await source.sql(
+        `update item set n = 1, at = '2020-01-02' where id = 4; delete from item where id = 5`,
+      );
+    }
+    expect(seen).toEqual(['1: 0', '2: 0', '3: 0', '4: 0']);
+  });
+
+  it('leaves a row of an open second to the next run if the copy may have triggers', async () => {
+    const rows = [1, 2, 3].map((id) => `(${id}, 0, '2020-01-01')`).join();
+    const { source, copy, table } = await setUp('timestamp(0)', rows);
+    const from: SyncSource<SqlRow> = {
+      async *collect(...args) {
+        for await (const batch of table.collect(...args)) {
+          yield batch;
+          await source.sql(`update item set n = 1, at = '2020-01-02' where id = 1`);
+        }
+      },
+    };
+    const to = sqlTable({ db: copy.db, table: 'item', allowTriggers: true });
+    expect(await synchronize({ name: 'n', from, to })).toMatchObject({ received: 3 });
+  });
+
   it('loads and reports nulls once, and starts again from a null that version 1.3.0 has stored', async () => {
     const { source, copy, codes, run } = await setUp('int', '(1, 0, null), (2, 0, null), (3, 0, null)');
     await copy.sql(`insert into sync_position values ('n', '[null,"2"]'); insert into item values (7, 0, 0)`);
