@@ -98,3 +98,47 @@ it('does not wait for a release that it refuses, but does for one that ends a re
   await atOnce(config.publish({ limit: 3 }));
   expect(config.status).toMatchObject({ version: 3, source: 'live' });
 });
+
+type Shop = Awaited<ReturnType<typeof world>>['config'];
+const nextChange = (config: Shop) => config.watch()[Symbol.asyncIterator]().next();
+
+it.each(['no', 'a quick', 'a busy'])(
+  'a watch directly after a publish yields that release, beside %s listener',
+  async (listener) => {
+    const { config } = await world();
+    const listen = async () => {
+      for await (const { changed } of config.watch()) {
+        for (const key of changed) config.get(key);
+        if (listener === 'a busy') await setImmediate();
+      }
+    };
+    if (listener !== 'no') void listen();
+    if (listener === 'a busy') await setImmediate();
+    for (const call of [
+      () => config.publish({ limit: 1 }),
+      () => config.unset(['limit']),
+      () => config.rollback(1),
+    ]) {
+      const { version } = await call();
+      expect((await atOnce(nextChange(config))).value).toEqual({ version, changed: ['limit'] });
+    }
+  },
+);
+
+it.each<[string, (config: Shop) => Promise<unknown>]>([
+  ['waited for something else', (config) => config.publish({ limit: 1 }).then(() => setImmediate())],
+  ['read the value', (config) => config.publish({ limit: 1 }).then(() => config.get('limit'))],
+  ['read the status', (config) => config.publish({ limit: 1 }).then(() => config.status)],
+  ['watched before', (config) => Promise.all([nextChange(config), config.publish({ limit: 1 })])],
+  ['watched afterwards', (config) => config.publish({ limit: 1 }).then(() => atOnce(nextChange(config)))],
+  [
+    'read the releases',
+    (config) => config.publish({ limit: 1 }).then(() => config.releases(0)[Symbol.asyncIterator]().next()),
+  ],
+])('a watch yields no earlier release to a publisher that has %s', async (_, publish) => {
+  const { config } = await world();
+  await publish(config);
+  const change = nextChange(config);
+  await config.publish({ limit: 2 });
+  expect((await change).value).toEqual({ version: 2, changed: ['limit'] });
+});

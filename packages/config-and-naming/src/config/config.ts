@@ -38,6 +38,7 @@ import {
   type TrialOptions,
 } from './release-history.js';
 import type { InputOf, OutputOf, Schema } from '../standard-schema.js';
+import { UnseenRelease } from './unseen-release.js';
 import { ValueReader } from './value-reader.js';
 
 /** A schema for each key of a namespace. */
@@ -89,7 +90,7 @@ export interface ConfigStatus extends MirrorStatus {
 
 /** The effect that a publish would have. Pass `ifVersion` and `ifAt` to it, so that it has exactly this one. */
 export interface Preview {
-  /** Against the values for everybody. Secrets stay encrypted, and count as changed until the first key encrypts them. */
+  /** Against the values for everybody. Secrets stay encrypted. */
   readonly changes: readonly ValueChange[];
   readonly ifVersion: number;
   readonly ifAt: number;
@@ -113,7 +114,7 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
   get<Key extends keyof S & string>(key: Key): OutputOf<S[Key]>;
   /**
    * Yields each new release from now on, in order. A slow reader gets only the latest one. Ends when the signal aborts or
-   * the configuration is closed.
+   * the configuration is closed. Called directly after `await publish()`, it begins with that release, unless you have read it already.
    */
   watch(options?: { readonly signal?: AbortSignal }): AsyncIterable<ConfigChange<S>>;
   /**
@@ -196,6 +197,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   readonly [PUBLISHER_HOOKS]: PublisherHooks = {
     release: (store) => this.#release(store),
     valueWarnings: (values) => this.#reader.valueWarnings(values),
+    sealingWarnings: async (values) => this.#reader.sealingWarnings(await this.#newest(), values),
     releaseWarnings: (release) => this.#reader.releaseWarnings(release),
   };
   readonly #report: ErrorReporter;
@@ -204,6 +206,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   readonly #mirror: Mirror;
   readonly #history: ReleaseHistory;
   readonly #lent = new LentValues();
+  readonly #unseen = new UnseenRelease();
   readonly #stop = new AbortController();
 
   constructor(options: ConfigOptions<S>) {
@@ -260,6 +263,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   }
 
   get status(): ConfigStatus {
+    this.#unseen.forget();
     return { version: this.#follower.release.version, ...this.#mirror.status };
   }
 
@@ -270,13 +274,14 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   get<Key extends keyof S & string>(key: Key): OutputOf<S[Key]> {
     const found = this.#follower.values.get(key);
     if (found === undefined) this.#reader.checkKey(key);
+    this.#unseen.noteGet(key, found);
     return this.#lent.lend(found?.value) as OutputOf<S[Key]>;
   }
 
   watch(options: { readonly signal?: AbortSignal } = {}): AsyncGenerator<ConfigChange<S>, void, undefined> {
     reportUnknownOptions('Config.watch', options, ['signal']);
     // A generator starts at its first `next`, and would miss a release that arrives before.
-    return this.#changesAfter(this.#follower.values, options);
+    return this.#changesAfter(this.#unseen.startOfWatch(this.#follower.values), options);
   }
 
   async *#changesAfter(
@@ -285,6 +290,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   ): AsyncGenerator<ConfigChange<S>, void, undefined> {
     const stop = AbortSignal.any([this.#stop.signal, ...(options.signal ? [options.signal] : [])]);
     const follower = this.#follower;
+    let askedIn = this.#unseen.markTurn();
     while (!stop.aborted) {
       const next = follower.bell.next(stop);
       if (values === follower.values) {
@@ -293,7 +299,10 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
       }
       const changed = this.keys.filter((key) => values.get(key)?.json !== follower.values.get(key)?.json);
       ({ values } = follower);
+      const askedForMore = this.#unseen.noteYield(values, askedIn);
       yield { version: follower.release.version, changed };
+      askedForMore();
+      askedIn = this.#unseen.markTurn();
     }
   }
 
@@ -307,6 +316,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     let last: Partial<Release> | undefined = at === undefined ? undefined : { at };
     const stop = AbortSignal.any([this.#stop.signal, ...(signal ? [signal] : [])]);
     const follower = this.#follower;
+    this.#unseen.forget();
     let seenGaps: number | undefined;
     while (!stop.aborted) {
       const next = follower.bell.next(stop);
@@ -327,16 +337,21 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   async publish(values: ConfigInput<S>, options: PublishOptions = {}): Promise<Release> {
     const checked = publishOptions(options);
     const published = await this.#reader.toPublished(values);
-    const release = await this.#release(() => this.#history.publish(published, checked));
-    await this.#warnOfValues(published, `version ${String(release.version)}`);
-    return release;
+    return this.#release(
+      () => this.#history.publish(published, checked),
+      ({ version }) => this.#warnOfValues(published, `version ${String(version)}`),
+    );
   }
 
   async preview(values: ConfigInput<S>): Promise<Preview> {
     const published = await this.#reader.toPublished(values);
-    const release = (await this.#history.newest()) ?? this.#follower.release;
+    const release = await this.#newest();
     const changes = this.#reader.changes(release, published);
     await this.#warnOfValues(published, 'a preview');
+    this.#warn(
+      this.#reader.sealingWarnings(release, published),
+      `a preview of ${this.namespace} leaves out a secret`,
+    );
     return { changes, ifVersion: release.version, ifAt: release.at };
   }
 
@@ -344,7 +359,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     const given: unknown = keys;
     if (!Array.isArray(given) || keys.length === 0 || keys.some((key) => typeof key !== 'string'))
       throw new InvalidOptionError('keys', keys, 'a list of at least one key');
-    const published = newestValues((await this.#history.newest()) ?? this.#follower.release);
+    const published = newestValues(await this.#newest());
     const unset = (some: readonly string[]) => Object.fromEntries(some.map((key) => [key, undefined]));
     // A key that was published and has lost its schema needs no check.
     await this.#reader.toPublished(
@@ -416,10 +431,18 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     return this.close();
   }
 
+  async #newest(): Promise<Release> {
+    return (await this.#history.newest()) ?? this.#follower.release;
+  }
+
   /** Runs `store`, then waits for the watch to bring that release or a later one. Only the watch puts releases into force. */
-  async #release(store: () => Promise<Release>): Promise<Release> {
+  async #release(
+    store: () => Promise<Release>,
+    warn?: (release: Release) => Promise<void>,
+  ): Promise<Release> {
     const follower = this.#follower;
     const { held, refusal } = follower;
+    const start = this.#unseen.callStarted(follower.values);
     const release = await store();
     await this.#mirror.catchUp(() => {
       // An earlier refusal may end with this release.
@@ -427,21 +450,25 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
       // After a restore of the store, the release that was in force before may have the higher version.
       return follower.held !== held && follower.release.version >= release.version;
     });
+    await warn?.(release);
+    this.#unseen.callResolved(start);
     return release;
   }
 
   /** Releases values that were stored earlier, which today's schemas and encryption keys may no longer read. */
-  async #releaseStored(store: () => Promise<Release>): Promise<Release> {
-    const release = await this.#release(store);
-    const what = `version ${String(release.version)} of ${this.namespace} was published with a warning`;
-    for (const warning of await this.#reader.releaseWarnings(release))
-      this.#report(new ConfigError('CONFIG_INVALID', warning), what);
-    return release;
+  #releaseStored(store: () => Promise<Release>): Promise<Release> {
+    return this.#release(store, async (release) => {
+      const what = `version ${String(release.version)} of ${this.namespace} was published with a warning`;
+      this.#warn(await this.#reader.releaseWarnings(release), what);
+    });
   }
 
   async #warnOfValues(published: Release['values'], place: string): Promise<void> {
     const what = `${place} of ${this.namespace} has a member that this service ignores`;
-    for (const warning of await this.#reader.valueWarnings(published))
-      this.#report(new ConfigError('CONFIG_INVALID', warning), what);
+    this.#warn(await this.#reader.valueWarnings(published), what);
+  }
+
+  #warn(warnings: readonly string[], what: string): void {
+    for (const warning of warnings) this.#report(new ConfigError('CONFIG_INVALID', warning), what);
   }
 }

@@ -9,6 +9,8 @@ export interface PublisherHooks {
   readonly release: (store: () => Promise<Release>) => Promise<Release>;
   /** Describes the members that the schemas drop from new values. */
   readonly valueWarnings: (values: Release['values']) => Promise<readonly string[]>;
+  /** Describes the secrets that these values leave unchanged, and that the first key has yet to encrypt. */
+  readonly sealingWarnings: (values: Release['values']) => Promise<readonly string[]>;
   /** Describes the keys that an instance could not read from a release. */
   readonly releaseWarnings: (release: Release) => Promise<readonly string[]>;
 }

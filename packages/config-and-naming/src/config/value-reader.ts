@@ -3,7 +3,7 @@ import { InvalidOptionError, type Runtime } from '@quorate/runtime';
 import { nearestName, validate } from '@quorate/runtime/internal';
 import { isJson, isTooDeep, MAX_DEPTH, throughJson } from '../core/json-values.js';
 import type { Release, ValueChange } from '../core/releases.js';
-import { isObject, rolloutOf, trialsOf, valueOf } from '../core/rollout.js';
+import { isObject, rolloutOf, valueOf } from '../core/rollout.js';
 import { isSealed, type Secrets } from '../core/secrets.js';
 import { ConfigError } from '../errors.js';
 import { describeIgnored, type IgnoredMember, ignoredMembers } from './ignored-members.js';
@@ -124,17 +124,29 @@ export class ValueReader {
     return [...warnings];
   }
 
-  /** The changes that values of `toPublished` would make. A secret also changes if the first key has yet to encrypt it. */
+  /**
+   * A warning for each secret that these values leave unchanged, and that the first key has yet to encrypt. It is no change,
+   * because some instances may still lack that key.
+   */
+  sealingWarnings(release: Release, values: Release['values']): readonly string[] {
+    const { stable } = rolloutOf(release);
+    return Object.entries(values).flatMap(([key, to]) => {
+      const from = valueOf(stable, key);
+      if (!this.#secrets.needsSealing(key, from) || !this.#isSame(key, from, to)) return [];
+      const state = isSealed(from) ? 'encrypted with another key than the first' : 'in plain text';
+      return [
+        `${key} is unchanged, so it stays ${state}; once every instance has the first key, encrypt it with set or publish`,
+      ];
+    });
+  }
+
+  /** The changes that values of `toPublished` would make. */
   changes(release: Release, published: Release['values']): readonly ValueChange[] {
-    const { stable, trials } = rolloutOf(release);
+    const { stable } = rolloutOf(release);
     const secrets = this.#secrets;
-    const textOf = (key: string, value: unknown): string | undefined =>
-      JSON.stringify(this.canOpen(key, value) ? secrets.open(key, value) : value);
     return Object.entries(published).flatMap(([key, to]) => {
       const from = valueOf(stable, key);
-      // Publishing the same value again would end its trial.
-      const needsSealing = secrets.needsSealing(key, from) && trialsOf(trials, [key]).length === 0;
-      if (textOf(key, from) === textOf(key, to) && !needsSealing) return [];
+      if (this.#isSame(key, from, to)) return [];
       // The stored value may date from before its key became secret.
       return [
         { key, from: isSealed(from) ? from : secrets.seal(key, from, this.#runtime.randomBytes(12)), to },
@@ -162,6 +174,13 @@ export class ValueReader {
       const place = placeOf(key, ...member.path.filter((name) => typeof name === 'string'));
       return invalid(`${place}: ${describeIgnored(key, member)}`);
     });
+  }
+
+  /** Compares two values of a key, of which either may be encrypted. */
+  #isSame(key: string, one: unknown, other: unknown): boolean {
+    const textOf = (value: unknown): string | undefined =>
+      JSON.stringify(this.canOpen(key, value) ? this.#secrets.open(key, value) : value);
+    return textOf(one) === textOf(other);
   }
 
   async #ignoredMembers(key: string, given: unknown): Promise<readonly IgnoredMember[]> {

@@ -133,9 +133,13 @@ const ROUTES: Readonly<Record<string, Route>> = {
     async answer(call) {
       const values = call.body.values ?? {};
       const preview = await methodOf(call, 'preview')(values);
+      const hooks = hooksOf(call);
       // Only on request: callers pass all but `changes` on to a publish, which refuses unknown fields.
-      if (!call.query.has('warnings')) return preview;
-      return withWarnings(preview, await hooksOf(call)?.valueWarnings(values));
+      if (hooks === undefined || !call.query.has('warnings')) return preview;
+      return withWarnings(preview, [
+        ...(await hooks.valueWarnings(values)),
+        ...(await hooks.sealingWarnings(values)),
+      ]);
     },
   },
   'POST config/*/unset': {

@@ -95,21 +95,6 @@ describe.each(WAYS)('publishing by %s', (way) => {
     expect([warned, refused, errors].join()).not.toContain('sesame');
   });
 
-  it.each([
-    ['has an old key', withKeys(OLD)],
-    ['is in plain text', {}],
-  ])('encrypts an unchanged secret that %s', async (_, before) => {
-    const value = { host: 'sesame', port: 1 };
-    const { backend, config } = await serve(before);
-    await config.publish({ vault: value });
-    const { ways } = await serve({ backend, ...withKeys(NEW, OLD) });
-    expect(await ways[way]('vault', value)).not.toContain('sesame');
-    const after = await serve({ backend, ...withKeys(NEW) });
-    expect(after.config.get('vault')).toEqual(value);
-    expect(await after.ways.apply('vault', value)).toContain('nothing: the file changes no value');
-    expect(await config.history()).toHaveLength(2);
-  });
-
   it('begins a trial of flags and ends it, without a warning', async () => {
     const { ways, config, errors } = await serve();
     const file = { flags: { sale: { state: 'ENABLED', variants: { on: true }, defaultVariant: 'on' } } };
@@ -117,6 +102,42 @@ describe.each(WAYS)('publishing by %s', (way) => {
     expect(await config.trials()).toMatchObject([{ values: { flags: file }, to: { share: 0.1 } }]);
     expect(await ways[way]('flags', file)).not.toContain('warning');
     expect([await config.trials(), errors]).toEqual([[], []]);
+  });
+});
+
+describe.each([
+  ['encrypted with another key', withKeys(OLD)],
+  ['in plain text', {}],
+])('an unchanged secret that is %s', (state, before) => {
+  const value = { host: 'sesame', port: 1 };
+
+  async function withNewKey() {
+    const { backend, config } = await serve(before);
+    await config.publish({ vault: value });
+    return serve({ backend, ...withKeys(NEW, OLD) });
+  }
+
+  it.each(WAYS.filter((way) => way !== 'apply'))('gets the first key by %s', async (way) => {
+    const { backend, config, ways } = await withNewKey();
+    expect(await ways[way]('vault', value)).not.toContain('sesame');
+    const after = await serve({ backend, ...withKeys(NEW) });
+    expect(after.config.get('vault')).toEqual(value);
+    const text = await after.ways.apply('vault', value);
+    expect(text).toContain('nothing: the file changes no value');
+    expect(text).not.toContain('warning');
+    expect(await config.history()).toHaveLength(2);
+  });
+
+  it('stays readable without the new key after an apply, which warns as a preview does', async () => {
+    const { backend, config, errors, ways } = await withNewKey();
+    expect((await config.preview({ vault: value })).changes).toEqual([]);
+    for (const text of [errors.join(), await ways.apply('vault', value)]) {
+      expect(text).toMatch(new RegExp(`vault is unchanged, so it stays ${state}.*set or publish`));
+      expect(text).not.toContain('sesame');
+    }
+    expect(await config.history()).toHaveLength(1);
+    expect((await serve({ backend, ...before })).config.get('vault')).toEqual(value);
+    expect(await ways.apply('vault', { host: 'sesame', port: 2 })).not.toMatch(/warning|sesame/);
   });
 });
 
