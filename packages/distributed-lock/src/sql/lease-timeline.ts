@@ -19,8 +19,14 @@ const COMPARING = `with timeline as (select ${PRESENT} as present, (select fence
 /**
  * Only one session inserts the row. Others would wait for its transaction, which stays open in a test that is rolled back.
  * The number spells `QLTL`.
+ *
+ * A role without advisory locks inserts it regardless. PostgreSQL checks the right to every function of a statement, even in a branch
+ * that is not taken, and a refusal would abort an open transaction. So the call is in a text, which `ts_stat` runs as a query.
  */
-const MAY_RECORD = `pg_try_advisory_xact_lock(1363956812, 'quorate_lock'::regclass::oid::integer)`;
+const MAY_RECORD = `case when has_function_privilege(to_regprocedure('pg_try_advisory_xact_lock(integer, integer)'), 'execute')
+  then exists (select from ts_stat('select ''locked''::tsvector where pg_try_advisory_xact_lock(1363956812, '
+    || 'quorate_lock'::regclass::oid::integer || ')'))
+  else true end`;
 const recording = (
   condition: string,
 ): string => `${COMPARING}, sighting as (insert into quorate_lock (key, fence, state)
@@ -87,8 +93,11 @@ export class TimelineReader {
       return await run(COMPARING);
     } catch (error) {
       if (!DECLINED.has(sqlStateOf(error))) throw error;
-      // A role without advisory locks still needs the timeline. The message names the function in every language.
-      if (head.includes(MAY_RECORD) && String(error).includes('pg_try_advisory_xact_lock')) {
+      // A server that declines one of these functions still needs the timeline. The message names the function in every language.
+      if (
+        head.includes(MAY_RECORD) &&
+        /advisory|ts_stat|has_function_privilege|to_regprocedure/.test(String(error))
+      ) {
         this.#mayRecord = 'true';
         return this.read(purpose, select, values);
       }

@@ -1,4 +1,4 @@
-import { choiceOption, functionOption, integerOption, InvalidOptionError } from '@quorate/runtime';
+import { choiceOption, errorCode, functionOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import {
   type Dialect,
@@ -55,11 +55,22 @@ export function withRowLock<T, Row extends object = SqlRow>(
   options: RowLockOptions,
   work: (rows: readonly Row[]) => T | PromiseLike<T>,
 ): Promise<T> {
-  return workIn(tx, async (own) => {
+  const locked = workIn(tx, async (own) => {
     reportUnknownOptions('withRowLock', options, ['wait', 'mode', 'orderBy', 'limit']);
     functionOption('work', work);
-    return work(await lockRows<Row>(own, table, where, options));
+    return lockRows<Row>(own, table, where, options);
   });
+  const result: Promise<T> = locked.then(work, (error: unknown) => {
+    // The caller has left with the error that caused the rollback. Only our refusal needs no handler; an error of `work` does.
+    if (isRefusalAfterRollback(error)) result.catch(() => undefined);
+    throw error;
+  });
+  return result;
+}
+
+/** A call that comes after a commit has the same code. */
+function isRefusalAfterRollback(error: unknown): boolean {
+  return errorCode(error) === 'TRANSACTION_ENDED' && String(error).includes('rolled back');
 }
 
 /** Locks rows, and resolves with them. */

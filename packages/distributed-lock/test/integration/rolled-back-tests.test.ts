@@ -43,3 +43,18 @@ it.each([undefined, 'shop'])(
     expect(rows).toEqual([{ key: '' }, { key: 'c' }]);
   },
 );
+
+it('a role without advisory locks makes its first claim in an open transaction', async () => {
+  const database = await freshDatabase('postgres');
+  onTestFinished(() => database.drop());
+  const { client, db, claim } = await connect(database.url, undefined);
+  await migrateLocks(db);
+  // The role ends with the transaction.
+  await client.query(`begin;
+    create role without_advisory_locks;
+    grant select, insert, update on quorate_lock, quorate_lock_floor to without_advisory_locks;
+    revoke execute on function pg_try_advisory_xact_lock(int, int) from public;
+    set local role without_advisory_locks`);
+  expect(await claim('a')).toMatchObject({ state: 'granted' });
+  expect((await client.query(`select from quorate_lock where key = ''`)).rowCount).toBe(1);
+});
