@@ -1,13 +1,23 @@
 /** The place at which each driver takes a statement. Each function returns the connection that it watches: see `client-watch.ts`. */
 import type { ServerDialect } from '../contract.js';
 import { findWatch, intercept, watchOf } from './client-watch.js';
-import { isRollingBack, notingAnswer, trackRollback } from './pending-rollbacks.js';
+import {
+  hasQueuedRollback,
+  isRollingBack,
+  notingAnswer,
+  type RollbackCheck,
+  trackRollback,
+} from './pending-rollbacks.js';
 import { realClient } from './real-client.js';
 
 type Callback = (error: unknown, ...results: unknown[]) => void;
 
 /** Watches a client of `pg`, or another object whose `query` looks the same. */
-export function watchQuery(given: object, dialect: ServerDialect): object {
+export function watchQuery(
+  given: object,
+  dialect: ServerDialect,
+  isFull: RollbackCheck = hasQueuedRollback,
+): object {
   const client = realClient(given, 'query');
   const watch = watchOf(client, dialect);
   intercept(client, 'query', (proceed, parameters) => {
@@ -15,7 +25,7 @@ export function watchQuery(given: object, dialect: ServerDialect): object {
     const [first, last] = [parameters[0], parameters.at(-1)];
     const config = (typeof first === 'string' ? { text: first } : Object(first)) as Record<string, unknown>;
     const text = config['text'] ?? config['sql'];
-    const onAnswer = dialect === 'postgres' ? trackRollback(client, text) : undefined;
+    const onAnswer = dialect === 'postgres' ? trackRollback(client, text, isFull) : undefined;
     const isSubmittable = 'submit' in config;
     const callback = typeof last === 'function' || isSubmittable ? last : config['callback'];
     const hasCallback = typeof callback === 'function';

@@ -44,12 +44,14 @@ export function typeormTransaction(manager: TypeormManager): SqlTransaction {
   }
   const mysql = /mysql|mariadb/.test(manager.connection.options.type);
   const dialect = mysql ? 'mysql' : 'postgres';
+  // A runner's rollback ends its transaction, whatever the driver sends for it.
+  const watch = (): object => watchQuery(runner, dialect, () => true);
   // The rollback may come before the first call.
-  if (!mysql) watchQuery(runner, dialect);
+  if (!mysql) watch();
   return adoptWatched(runner, {
     dialect,
     enterCall(call) {
-      const watched = watchQuery(runner, dialect);
+      const watched = watch();
       joinTransaction(watched, call);
       intercept(watched, 'release', (proceed) => {
         watchOf(watched, dialect).keepOrder();

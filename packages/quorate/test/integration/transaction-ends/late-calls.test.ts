@@ -174,3 +174,51 @@ test('a statement that we refuse after a rollback needs no handler', async () =>
   await expect(nested).rejects.toThrow('TRANSACTION_ENDED');
   await expect(refused).rejects.toThrow('TRANSACTION_ENDED');
 });
+
+test('an error of the work of withRowLock needs a handler, also after its own rollback', async () => {
+  const { client, tx } = await begin();
+  const listeners = process.listeners('unhandledRejection');
+  const unhandled: unknown[] = [];
+  process.removeAllListeners('unhandledRejection').on('unhandledRejection', (error) => unhandled.push(error));
+  onTestFinished(() => {
+    process.removeAllListeners('unhandledRejection');
+    for (const listener of listeners) process.on('unhandledRejection', listener);
+  });
+  const rolledBack = deferred();
+  void withRowLock(tx, 'outbox_message', { topic: 'placed' }, {}, async () => {
+    await client.query('rollback');
+    rolledBack.resolve();
+    throw new Error('sold out');
+  });
+  await rolledBack.promise;
+  await letRejectionsSurface(client);
+  expect(unhandled).toEqual([new Error('sold out')]);
+});
+
+test.each(['patches the client', 'patches it and waits', 'stands in for the client'])(
+  'a call behind a rollback stays in the transaction of a harness that %s',
+  async (kind) => {
+    const client = new pg.Client(url);
+    await client.connect();
+    onTestFinished(() => client.end());
+    const send = client.query.bind(client);
+    const nested = new Map([
+      ['begin', 'savepoint test'],
+      ['rollback', 'rollback to test'],
+    ]);
+    const harness = Object.assign(kind === 'stands in for the client' ? {} : client, {
+      async query(text: string, values?: unknown[]) {
+        if (kind === 'patches it and waits') await Promise.resolve();
+        return send(nested.get(text) ?? text, values);
+      },
+    });
+    await send('begin');
+    const tx = pgTransaction(harness as unknown as pg.Client);
+    await harness.query('begin');
+    await publish(tx, 'undone');
+    await Promise.all([harness.query('rollback'), publish(tx, 'kept')]);
+    expect(await takeTopics()).toEqual([]);
+    await send('commit');
+    expect(await takeTopics()).toEqual(['kept']);
+  },
+);
