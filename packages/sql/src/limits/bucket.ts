@@ -141,6 +141,12 @@ export class BucketVisit {
     else own.until = until;
   }
 
+  /** The time for which the visitor keeps its place in line, or 0 if it has none. */
+  placeMs(): number {
+    const { owner, now } = this.#visitor;
+    return (this.state.waiters.find((waiter) => waiter.owner === owner)?.until ?? now) - now;
+  }
+
   /** Takes the visitor out of the line. */
   stopWaiting(): void {
     this.state.waiters = this.state.waiters.filter(({ owner }) => owner !== this.#visitor.owner);

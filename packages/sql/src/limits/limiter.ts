@@ -47,6 +47,8 @@ const REVISIT_MS = 250;
 /** On a slow line, spares and their terms last longer by the time of two exchanges, up to this. */
 const MAX_SLACK_MS = 1_000;
 const PRUNE_EVERY_MS = 60_000;
+/** A close gives up its place among the waiters of this many buckets, in one transaction. Other places expire. */
+const MAX_PLACES = 256;
 
 /** Grants permits. It costs nothing until the first request. */
 export class Limiter {
@@ -58,6 +60,8 @@ export class Limiter {
   readonly #spares = new SpareSlots();
   /** The buckets of which a slot was passed on since their last visit. */
   readonly #passed = new Set<string>();
+  /** For each bucket that lists this process as a waiter, the monotonic time at which that entry expires. The latest visit is last. */
+  readonly #places = new Map<string, number>();
   /** The buckets of the exchange in flight. */
   #visiting: ReadonlyMap<string, Change> | undefined;
   #changes = new Map<string, Change>();
@@ -97,11 +101,33 @@ export class Limiter {
     return this.#loop?.health();
   }
 
-  /** Ends the renewals. The slots of work that still runs are free when their leases end. */
+  /** Ends the renewals, and stops waiting for slots. The slots of work that still runs are free when their leases end. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#loop?.stop(Infinity);
     await Promise.all([this.flush(), this.#pruning]);
+    // If this fails, the places expire by themselves.
+    await this.#exchanges.run(() => this.#giveUpPlaces()).catch(() => undefined);
+  }
+
+  /** Slots are kept for a waiter. Short-lived processes would each be refused because of those before, and then hold up the next. */
+  async #giveUpPlaces(): Promise<void> {
+    const { store, runtime } = this.#options;
+    const clock = (): number => runtime.monotonic();
+    const ids = [...this.#places].filter(([, until]) => until > clock()).map(([id]) => id);
+    this.#places.clear();
+    if (ids.length === 0) return;
+    await store.change(ids, clock, ({ states }) => {
+      for (const [id, state] of states)
+        states.set(id, { ...state, waiters: state.waiters.filter(({ owner }) => owner !== this.#owner) });
+    });
+  }
+
+  #notePlace(id: string, placeMs: number): void {
+    this.#places.delete(id);
+    if (placeMs > 0) this.#places.set(id, this.#options.runtime.monotonic() + placeMs);
+    const [oldest] = this.#places.keys();
+    if (oldest !== undefined && this.#places.size > MAX_PLACES) this.#places.delete(oldest);
   }
 
   #startLoop(): Loop {
@@ -225,6 +251,7 @@ export class Limiter {
     for (const [id, visit] of visits) {
       this.#spares.setTerms(id, this.#termsAfter(visit, sentAt));
       this.#passed.delete(id);
+      this.#notePlace(id, visit.placeMs());
     }
     for (const [, entry] of due) {
       // After a pause, this may come before the timer of an expired lease, whose slots another process may have.
