@@ -8,7 +8,7 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
-import { type Dialect, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
+import { type Dialect, isUndefinedTable, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { type PgliteClient, pgliteDatabase } from '@quorate/sql/pglite';
 import { type SqliteClient, sqliteDatabase } from '@quorate/sql/sqlite';
 import type { Coordinator } from '@quorate/tcc-saga';
@@ -108,19 +108,28 @@ function drainWholeBatches(
   schema: string | undefined,
 ): void {
   const table = `${schema === undefined ? '' : `${quoteIdentifier('postgres', schema)}.`}saga_instance`;
-  const moveBack = `update ${table} set next_run_at = next_run_at - ahead
+  const update = `update ${table} set next_run_at = next_run_at - ahead
     from (select max(next_run_at) - now() as ahead from ${table} where ${IS_NEARLY_DUE}) latest
     where ahead > interval '0' and ${IS_NEARLY_DUE}`;
+  async function moveBack(): Promise<number> {
+    try {
+      return (await db.query(update)).rowCount;
+    } catch (error) {
+      // The drain reports a missing table if it needs one.
+      if (isUndefinedTable(error)) return 0;
+      throw error;
+    }
+  }
   const drain = coordinator.drain.bind(coordinator) as (
     limits?: DrainOptions,
   ) => Promise<DrainResult | undefined>;
   Object.assign(coordinator, {
     async drain(limits?: DrainOptions): Promise<DrainResult | undefined> {
-      await db.query(moveBack);
+      await moveBack();
       for (;;) {
         const result = await drain(limits);
         // A task may have begun another batch.
-        if ((await db.query(moveBack)).rowCount === 0) return result;
+        if ((await moveBack()) === 0) return result;
       }
     },
   });

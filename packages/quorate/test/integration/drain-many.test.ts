@@ -1,6 +1,7 @@
 // @tier slow
 // The clock of a test stands still, so no task of a batch may be due a moment after the others.
 import { PGlite } from '@electric-sql/pglite';
+import { MissingSchemaError } from '@quorate/sql';
 import { defineTask } from 'quorate';
 import { testQuorate } from 'quorate/testing';
 import { afterAll, expect, it } from 'vitest';
@@ -56,4 +57,12 @@ it('keeps the order of a large batch with inputs of many sizes, and runs a batch
   await q.task(book).begin({ input: 601 });
   await q.drain();
   expect(ran).toEqual(Array.from({ length: 604 }, (_, n) => n));
+});
+
+it('needs the table of sagas only for a drain that has tasks', async () => {
+  await using without = await testQuorate({ db, schema: 'dropped' });
+  await using q = await testQuorate({ db, schema: 'dropped', tasks: [defineTask('page', () => undefined)] });
+  await db.exec('drop table dropped.saga_instance cascade');
+  await without.drain();
+  await expect(q.drain()).rejects.toBeInstanceOf(MissingSchemaError);
 });
