@@ -2,7 +2,14 @@
 // costs nothing. Ended instances are searched in windows, the newest first; a page ends with its window.
 import { describeError, integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, NOW_MS, textOf, withPlaceholders, withSchema } from '@quorate/sql/internal';
+import {
+  boundedDatabase,
+  fillSlots,
+  NOW_MS,
+  textOf,
+  withPlaceholders,
+  withSchema,
+} from '@quorate/sql/internal';
 import { type Instance, instanceOf } from './instance.js';
 import { type Omission, omissionOf } from '../stores/omissions.js';
 import { withListedSteps } from '../stores/pages.js';
@@ -98,7 +105,8 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
   const newestFirst = `${ended} desc, ${dialect === 'mysql' ? 'next_run_ms desc, ' : ''}id desc`;
 
   async function query<Row>(text: string, conditions: readonly Condition[] = []): Promise<readonly Row[]> {
-    const whole = text.replace('{where}', () => conditions.map(([one]) => `(${one})`).join(' and '));
+    const where = conditions.map(([one]) => `(${one})`).join(' and ');
+    const whole = fillSlots(text, conditions.length === 0 ? {} : { where });
     const values = conditions.flatMap(([, ...bound]) => bound);
     return (await withSchema('tccSagaSchema', () => db.query<Row>(withPlaceholders(dialect, whole), values)))
       .rows;

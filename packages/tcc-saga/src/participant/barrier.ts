@@ -3,6 +3,7 @@ import {
   awaitStandbys,
   connectionOption,
   DIALECTS,
+  fillSlots,
   ours,
   pruneInBatches,
   type Rights,
@@ -82,7 +83,7 @@ export async function pruneBarrier(
   if (isSagaDatabase(db)) return pruneInBatches(options, storesOf(db).barrier.prune);
   const { dialect } = connectionOption('db', db, ...DIALECTS);
   return pruneInBatches(options, async (olderThanMs, batchSize) => {
-    const text = sql[`barrier-prune.${dialect}`].replace('{limit}', String(batchSize));
+    const text = fillSlots(sql[`barrier-prune.${dialect}`], { limit: String(batchSize) });
     return (await ours(db).query(text, [olderThanMs])).rowCount;
   });
 }
