@@ -2,7 +2,7 @@
 import { type ErasedMessages, eraseMessages, type ScheduleStatus } from '@quorate/outbox';
 import { schedulesOn } from '@quorate/outbox/internal';
 import { systemRuntime } from '@quorate/runtime';
-import { yieldIfDue } from '@quorate/runtime/internal';
+import { TimeSlice } from '@quorate/runtime/internal';
 import type { Coordinator, EraseChoice, ErasedInstances } from '@quorate/tcc-saga';
 import type { AnyDatabase } from './any-database.js';
 
@@ -39,10 +39,11 @@ export async function erase(
 
 async function schedulesOf(db: AnyDatabase, key: string): Promise<string[]> {
   await using schedules = schedulesOn({ db });
+  using slice = new TimeSlice(systemRuntime);
   const ids: string[] = [];
   let page: ScheduleStatus[] = [];
   do {
-    if (page.length > 0) await yieldIfDue(systemRuntime);
+    if (page.length > 0) await slice.pause();
     page = await schedules.list({ after: page.at(-1)?.id, limit: PAGE });
     ids.push(...page.flatMap(({ id, event }) => (id === key || event?.key === key ? id : [])));
   } while (page.length === PAGE);

@@ -1,5 +1,5 @@
 import { integerOption, numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
-import { reportUnknownOptions, yieldIfDue } from '@quorate/runtime/internal';
+import { reportUnknownOptions, TimeSlice } from '@quorate/runtime/internal';
 
 /** Which old rows go, and how. */
 export interface PruneOptions {
@@ -33,12 +33,13 @@ export async function pruneInBatches(
   const batchSize = integerOption('batchSize', options.batchSize ?? 1_000, { min: 1, max: 100_000 });
   // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it
   const limit = integerOption('limit', options.limit ?? Number.MAX_SAFE_INTEGER, { min: 1 });
+  using slice = new TimeSlice(runtime);
   let pruned = 0;
   for (;;) {
     options.signal?.throwIfAborted();
     const deleted = await deleteBatch(olderThanMs, Math.min(batchSize, limit - pruned));
     pruned += deleted;
     if (deleted < batchSize || pruned >= limit) return pruned;
-    await yieldIfDue(runtime);
+    await slice.pause();
   }
 }

@@ -8,7 +8,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { reportUnknownOptions, wakeSleepers, yieldIfDue } from '@quorate/runtime/internal';
+import { reportUnknownOptions, TimeSlice, wakeSleepers } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { SEQUENCE_HEADER } from '../messages/key-gaps.js';
 import { hashKey, timeOption, uuid7 } from '../messages/message.js';
@@ -105,6 +105,7 @@ export async function replayPublished(
   const { archive } = storesOf(db);
 
   async function replay(topic: string | undefined, keepsIds: boolean): Promise<number> {
+    using slice = new TimeSlice(runtime);
     let replayed = 0;
     for await (const page of archive.publishedPages({ ...choice, topic }, REPLAY_PAGE)) {
       const chosen = page
@@ -116,7 +117,7 @@ export async function replayPublished(
       await archive.replay(copies);
       replayed += chosen.length;
       wakeSleepers();
-      if (page.length === REPLAY_PAGE) await yieldIfDue(runtime);
+      if (page.length === REPLAY_PAGE) await slice.pause();
     }
     return replayed;
   }

@@ -1,6 +1,6 @@
 /** Reads pages until nothing is due, for `drain()`. */
 import { sleep, systemRuntime } from '@quorate/runtime';
-import { settleWithin, yieldIfDue } from '@quorate/runtime/internal';
+import { settleWithin, TimeSlice } from '@quorate/runtime/internal';
 import { RelayStateError } from '../errors.js';
 import type { NextPage } from './delivery/courier.js';
 import { HANDOVER_MS } from './leases/leases.js';
@@ -50,10 +50,11 @@ export async function finishVisit<T extends object>(
     verdicts.throwIfUnwritable();
     await settleWithin(settings.runtime, HANDOVER_MS, pipeline.nextChange());
   }
+  using slice = new TimeSlice(settings.runtime);
   let mayPrune = settings.keepPublishedMs > 0;
   while (mayPrune && stop?.aborted !== true) {
     mayPrune = await stores.prunePublished();
-    if (mayPrune) await yieldIfDue(settings.runtime);
+    if (mayPrune) await slice.pause();
   }
 }
 

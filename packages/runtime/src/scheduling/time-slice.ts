@@ -50,11 +50,18 @@ export class TimeSlice {
     this.#current?.ended.resolve();
     this.#current = undefined;
   };
+
+  [Symbol.dispose](): void {
+    this.end();
+  }
 }
 
 const sharedSlices = new WeakMap<Runtime, TimeSlice>();
 
-/** Call it between two pages of a store that may answer without I/O. All loops of a runtime share one {@link TimeSlice}. */
+/**
+ * Call it between two pages of a store that may answer without I/O. All loops of a runtime share one {@link TimeSlice}, whose timer
+ * outlasts the work. A call that must leave no timer behind declares a slice of its own with `using`.
+ */
 export function yieldIfDue(runtime: Runtime): Promise<void> {
   const slice = sharedSlices.get(runtime) ?? new TimeSlice(runtime, { keepAlive: false });
   sharedSlices.set(runtime, slice);

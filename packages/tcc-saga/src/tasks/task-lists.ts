@@ -8,7 +8,7 @@ import {
   optionNames,
   type Runtime,
 } from '@quorate/runtime';
-import { compareUtf8, yieldIfDue } from '@quorate/runtime/internal';
+import { compareUtf8, TimeSlice } from '@quorate/runtime/internal';
 import type { PruneOptions } from '@quorate/sql';
 import { noteDeleted } from '../coordinator/rows/incarnation.js';
 import { labelsOption } from '../stores/sql/labels.js';
@@ -85,6 +85,7 @@ export async function deleteEnded(
   }: { readonly tx?: Transaction | undefined } & Omit<PruneOptions, 'olderThanMs'>,
 ): Promise<number> {
   const limit = Math.min(integerOption('batchSize', batchSize, { min: 1 }), BATCH_ROWS);
+  using slice = new TimeSlice(runtime);
   let count = 0;
   let after: TaskPosition | undefined;
   do {
@@ -97,7 +98,7 @@ export async function deleteEnded(
       count += await within(store, tx, (own) => deletePage(store, own, query.definition, page));
     after = page[limit - 1]?.position;
     // On SQLite, other requests would run inside the caller's transaction.
-    if (after !== undefined && tx === undefined) await yieldIfDue(runtime);
+    if (after !== undefined && tx === undefined) await slice.pause();
   } while (after !== undefined);
   return count;
 }

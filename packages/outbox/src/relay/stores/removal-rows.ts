@@ -1,6 +1,6 @@
 /** The {@link RemovalStore} in SQL. The start of a message is its `last_error`, until the verdict replaces that. */
 import { systemRuntime } from '@quorate/runtime';
-import { yieldIfDue } from '@quorate/runtime/internal';
+import { TimeSlice } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { ours, transactionOption, withSchema } from '@quorate/sql/internal';
 import { byNumbers, deleteRows } from '../../database/numbered-rows.js';
@@ -40,11 +40,12 @@ export function sqlRemovals(db: SqlDatabase<Dialect>, given?: Tx): RemovalStore 
     hasDue: (choice) => atomically(async (tx) => (await find(tx, 'outbox_message', choice, 1)).length > 0),
     async remove(choice, state) {
       const table = state === 'due' ? 'outbox_message' : 'outbox_scheduled';
+      using slice = new TimeSlice(systemRuntime);
       for (let total = 0; ;) {
         const { found, removed } = await atomically((tx) => removeSome(tx, table, choice));
         total += removed;
         if (found < AT_ONCE || removed === 0) return total;
-        await yieldIfDue(systemRuntime);
+        await slice.pause();
       }
     },
   };

@@ -1,6 +1,6 @@
 /** Pruning that spares what a living saga needs: the earlier runs of a loop that goes on, and the children of a parent that does. */
 import type { Runtime } from '@quorate/runtime';
-import { yieldIfDue } from '@quorate/runtime/internal';
+import { TimeSlice } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import type { OldInstance, OldPosition, AnyStore } from '../../stores/store.js';
 import { latestRuns } from '../messages/children.js';
@@ -15,6 +15,7 @@ export function pruner(
   /** For the runs that were seen, and the next of each: whether their loop goes on. So each loop is followed once. */
   const goesOn = new Map<string, boolean>();
   return async (olderThanMs, batchSize) => {
+    using slice = new TimeSlice(runtime);
     let deleted = 0;
     while (deleted < batchSize) {
       const old = await store.oldest(olderThanMs, position, batchSize);
@@ -41,7 +42,7 @@ export function pruner(
           skip: (endedMs === position.endedMs ? position.skip : 0) + (gone.has(id) ? 0 : 1),
         };
       if (old.length < batchSize) break;
-      await yieldIfDue(runtime);
+      await slice.pause();
     }
     return deleted;
   };

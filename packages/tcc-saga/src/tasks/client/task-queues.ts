@@ -5,7 +5,7 @@
  * it starts, or it starts and gets the cancellation as a message, but never both.
  */
 import { identifierOption, optionNames, randomId } from '@quorate/runtime';
-import { yieldIfDue } from '@quorate/runtime/internal';
+import { TimeSlice } from '@quorate/runtime/internal';
 import { type BeginHost, noteBegun } from '../../coordinator/client/begins.js';
 import type { BeginResult, MessageOptions } from '../../coordinator/contract.js';
 import type { Task, TaskDeclaration } from '../core/define.js';
@@ -88,6 +88,7 @@ export class TaskQueues {
     const isWaiting = ({ definition, endedMs, owner }: StoredInstance): boolean =>
       definition === name && (endedMs ?? owner) === undefined;
     let count = 0;
+    using slice = new TimeSlice(this.#host.runtime);
     for (let after: string | undefined = ''; after !== undefined;) {
       const from: string = after;
       const [removed, last] = await within(store, callers, async (tx) => {
@@ -102,7 +103,7 @@ export class TaskQueues {
         return [await deleteLocked(store, tx, name, chosen), waiting[BATCH_ROWS - 1]?.id] as const;
       });
       [count, after] = [count + removed, last];
-      if (after !== undefined && callers === undefined) await yieldIfDue(this.#host.runtime);
+      if (after !== undefined && callers === undefined) await slice.pause();
     }
     return count;
   }
