@@ -35,6 +35,7 @@ export {
   TIE_MARKS,
   waitMark,
 } from './stores/state-text.js';
+export { identityOf } from './stores/identity.js';
 export * from './stores/store.js';
 export * from './stores/task-table.js';
 export { retentionRules } from './tasks/client/task-retention.js';

@@ -1,9 +1,16 @@
 // The saga store on MongoDB.
 import { describeValue } from '@quorate/runtime/internal';
 import { TccSagaError } from '@quorate/tcc-saga';
-import { type BeginRow, MAX_MESSAGES, Starvation, stateOf, type Store } from '@quorate/tcc-saga/internal';
+import {
+  type BeginRow,
+  identityOf,
+  MAX_MESSAGES,
+  Starvation,
+  stateOf,
+  type Store,
+} from '@quorate/tcc-saga/internal';
 import type { ClientSession } from 'mongodb';
-import { literal, literals, NOW_MS } from '../expressions.js';
+import { contains, literal, literals, NOW_MS } from '../expressions.js';
 import type { Access } from './access.js';
 import { admit } from './admission.js';
 import { backlog } from './backlog.js';
@@ -105,7 +112,11 @@ export function sagaStore(access: Access): Store<ClientSession, ClientSession> {
         };
         const isEnded = await access.update(
           session,
-          { ...one(id), open: { $exists: false } },
+          {
+            ...one(id),
+            open: { $exists: false },
+            $expr: contains('$state', identityOf({ id, record }).mark),
+          },
           literals(bare),
         );
         // The progress lies before the pages.

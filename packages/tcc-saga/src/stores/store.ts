@@ -366,7 +366,10 @@ export interface Store<Connection = SqlConnection<Dialect>, Tx = SqlTransaction>
   nextDueMs(definitions: readonly Versioned[]): Promise<number>;
   /** Replaces the state of an instance that has ended. */
   amendEnded(id: string, record: InstanceRecord): Promise<void>;
-  /** Replaces the state and mail of an instance, and drops its input, error, pages and progress. False unless it has ended. */
+  /**
+   * Replaces the state and mail of an instance, and drops its input, error, pages and progress. False unless it has ended, and has
+   * the seed of `record`: see `identity.ts`.
+   */
   erase(id: string, record: InstanceRecord, mail: string): Promise<boolean>;
   /** Ends an instance as it stands; false if it has ended already. */
   endByForce(end: ForcedEnd): Promise<boolean>;

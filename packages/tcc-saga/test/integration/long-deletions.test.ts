@@ -1,6 +1,7 @@
 // @tier slow
 // SQLite answers without I/O, so a loop over its pages would keep the event loop to itself.
 import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { createCoordinator, defineTask, taskClient, tccSagaSchema } from '@quorate/tcc-saga';
@@ -10,18 +11,19 @@ import { expect, it } from 'vitest';
 const TASKS = 2_000;
 
 it.each(['clear', 'delete', 'prune', 'erase'] as const)(
-  '%s lets the event loop turn half way',
+  '%s lets the event loop turn half way, and leaves no timer',
   async (call) => {
     const sqlite = new Sqlite(':memory:');
     const db = sqliteDatabase(sqlite);
     await migrate(db, tccSagaSchema);
     const changes = sqlite.prepare<[], number>('select total_changes()').pluck();
     const changedRows = (): number => changes.get() ?? 0;
+    const timers = createVirtualRuntime();
     const runtime: Runtime = {
       now: () => systemRuntime.now(),
       // Writes take time, however fast the machine is.
       monotonic: () => changedRows() / 10,
-      setTimer: (...timer) => systemRuntime.setTimer(...timer),
+      setTimer: (...timer) => timers.setTimer(...timer),
       random: () => systemRuntime.random(),
       randomBytes: (size) => systemRuntime.randomBytes(size),
     };
@@ -49,5 +51,7 @@ it.each(['clear', 'delete', 'prune', 'erase'] as const)(
     });
     expect(await work().finally(() => clearImmediate(next))).toBe(TASKS);
     expect(atTurns.filter((rows) => rows > before && rows < changedRows())).not.toEqual([]);
+    await coordinator.close();
+    expect(timers.pendingTimers).toBe(0);
   },
 );

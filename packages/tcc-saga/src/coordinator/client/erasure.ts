@@ -1,12 +1,13 @@
 /** `Coordinator.erase`: strips ended instances of the user's values, and keeps their rows for duplicates to meet. */
 import { identifierOption, InvalidOptionError, optionNames, type Runtime } from '@quorate/runtime';
-import { yieldIfDue } from '@quorate/runtime/internal';
+import { TimeSlice } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import type { TccRecord } from '../../core/tcc.js';
 import { type Instance, instanceOf } from '../../operations/instance.js';
+import { identityOf } from '../../stores/identity.js';
 import { labelsOption } from '../../stores/sql/labels.js';
 import { readMail } from '../../stores/mail.js';
-import { pagedRecord, withSteps } from '../../stores/pages.js';
+import { joinPages, pagedRecord, withSteps } from '../../stores/pages.js';
 import {
   type InstanceFilter,
   type InstanceRecord,
@@ -33,16 +34,22 @@ export async function eraseInstances(
   runtime: Runtime,
   choice: EraseChoice,
 ): Promise<ErasedInstances> {
+  using slice = new TimeSlice(runtime);
   const seen = new Set<string>();
   const living: ErasedInstances['living'][number][] = [];
   let erased = 0;
   const filters = filtersOf(choice);
   for (const filter of filters) {
     const related: string[] = [];
-    for (const found of await store.find({ ...filter, limit: ALL, omit: 'input' })) {
-      if (seen.has(found.id)) continue;
-      if (seen.size > 0) await yieldIfDue(runtime);
-      seen.add(found.id);
+    for (const listed of await store.find({ ...filter, limit: ALL, omit: 'input' })) {
+      if (seen.has(listed.id)) continue;
+      seen.add(listed.id);
+      await slice.pause();
+      const found = await readAgain(store, filter, listed);
+      if (found === undefined) {
+        related.push(...relatedTo({ ...listed, record: joinPages(listed.record) }));
+        continue;
+      }
       const whole = await withSteps(store, found);
       related.push(...relatedTo(whole));
       if (found.record.erased) continue;
@@ -54,6 +61,22 @@ export async function eraseInstances(
   for (const hook of await hookRowsOf(store, new Set([...seen, choice.key])))
     if (!seen.has(hook.id)) living.push(briefOf(instanceOf(await withSteps(store, hook))));
   return { erased, living };
+}
+
+/** A long list is out of date before its end. Returns undefined if the instance is gone, unless another chosen one has taken its id. */
+async function readAgain(
+  store: AnyStore,
+  filter: Omit<InstanceFilter, 'limit'>,
+  listed: StoredInstance,
+): Promise<StoredInstance | undefined> {
+  if (listed.record.erased) return listed;
+  const byId = { ids: [listed.id], limit: 1, omit: 'input' } as const;
+  // With the labels, a server might read all of their instances for each one.
+  const [found] = await store.find(byId);
+  if (found === undefined) return undefined;
+  if (found.createdMs === listed.createdMs && identityOf(found).mark === identityOf(listed).mark)
+    return found;
+  return (await store.find({ ...filter, ...byId }))[0];
 }
 
 /** The rows that keep the inputs of these cancelled tasks until their hooks have run. */

@@ -4,6 +4,7 @@ import { reportUnknownOptions, shareIdentity } from '@quorate/runtime/internal';
 import type { LimitStore } from '@quorate/sql/internal';
 import { HOOK_PRIORITY } from '../backlog.js';
 import type { Census } from '../census.js';
+import { identityOf } from '../identity.js';
 import { memoryCensus } from './memory-census.js';
 import { deletedIn, memoryQueues, pausedIn } from './memory-queues.js';
 import { memoryBacklog, memoryBuckets } from './memory-limits.js';
@@ -378,7 +379,7 @@ export class MemoryStore implements Store {
   }
 
   erase(id: string, record: InstanceRecord, mail: string): Promise<boolean> {
-    const row = this.#rows.get(id);
+    const row = rowOf(this.#rows, id, identityOf({ id, record }).mark);
     if (row?.endedMs === undefined) return Promise.resolve(false);
     Object.assign(row, {
       input: 'null',

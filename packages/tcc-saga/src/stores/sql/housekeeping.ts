@@ -2,6 +2,7 @@
 import { describeError, errorCode } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
 import { NOW_MS, textOf, unprepared, withPlaceholders, withSchema } from '@quorate/sql/internal';
+import { hasMark, identityOf } from '../identity.js';
 import { stateWithoutResult } from '../omissions.js';
 import { tableById } from './portable-dialects.js';
 import {
@@ -160,14 +161,15 @@ export function erase(
   record: InstanceRecord,
   mail: string,
 ): Promise<boolean> {
+  const same = hasMark(db.dialect, [identityOf({ id, record })]);
   const textWith = (
     more: string,
   ): string => `update saga_instance set input = 'null', state = ${db.dialect === 'postgres' ? '?::text::json' : '?'}, mail = ?,
-    error = null, limit_key = null ${more} where id = ? and ${DIALECTS[db.dialect].ended} is not null`;
+    error = null, limit_key = null ${more} where id = ? and ${DIALECTS[db.dialect].ended} is not null and ${same.text}`;
   return withQueues((hasLines) =>
     db.transaction(async (tx) => {
       const text = textWith(hasLines ? ', aside_key = null' : '');
-      if ((await ask(tx, text, stateOf(record), mail, id)).rowCount === 0) return false;
+      if ((await ask(tx, text, stateOf(record), mail, id, ...same.values)).rowCount === 0) return false;
       await ask(tx, 'delete from saga_instance_page where id = ?', id);
       await ask(tx, 'delete from saga_instance_progress where id = ?', id);
       return true;
