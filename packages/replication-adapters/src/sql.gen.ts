@@ -14,29 +14,43 @@ with head as (
 )
 select count(*)::integer as count from head`,
   'compact.postgres': `-- Parameters: name, up to where, up to where tombstones may go, the same of the call before.
+-- The statistics may be from before this copy was filled, and a join that is planned for one row takes minutes. So the subquery
+-- hides the name from the planner, and each key is looked up as an ordered range, which only the index on keys can deliver.
 with written as (
-  select key, max(seq) as seq
-  from quorate_entry
-  where name = $1 and seq > $4 and seq <= $2 and key <> ''
-  group by key
-), superseded as (
-  delete from quorate_entry as entry using written
-  where entry.name = $1 and entry.key = written.key and entry.seq < written.seq
+  select array_agg(key) as keys, array_agg(seq) as seqs
+  from (
+    select key, max(seq) as seq
+    from quorate_entry
+    where name = (select $1::text) and seq > $4 and seq <= $2 and key <> ''
+    group by key
+  ) as newest
 )
-delete from quorate_entry as entry
-where entry.name = $1 and entry.value is null and entry.key <> '' and entry.seq > $5 and entry.seq <= $3
-  and not exists (select from written where written.key = entry.key and written.seq > entry.seq)`,
+delete from quorate_entry
+where ctid = any (array(
+  select entry.ctid
+  from written, unnest(keys, seqs) as newest (key, seq), lateral (
+    select ctid, seq from quorate_entry
+    where name = (select $1::text) and key between newest.key and newest.key
+    order by key offset 0
+  ) as entry
+  where entry.seq < newest.seq
+  union all
+  select ctid from quorate_entry
+  where name = (select $1::text) and value is null and key <> '' and seq > $5 and seq <= $3
+))`,
   'get.postgres': `-- Parameters: name, keys. The newest entry of each key that has one.
+-- The subquery hides the name from the planner, whose statistics may say that this copy is empty.
 select entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.key, encode(entry.value, 'hex') as value
 from unnest($2::text[]) as wanted (key), lateral (
-  select * from quorate_entry where name = $1 and key = wanted.key collate "C" order by seq desc limit 1
+  select * from quorate_entry where name = (select $1::text) and key = wanted.key collate "C" order by seq desc limit 1
 ) as entry`,
   'keys.postgres': `-- Parameters: name, the lowest key, the key before which to end (null: none), the most keys.
 -- One step in the index for each key, however many entries it has.
+-- The subqueries hide the name from the planner, whose statistics may say that this copy is empty.
 with recursive found (key, number) as (
-  select (select min(key) from quorate_entry where name = $1 and key >= $2), 1
+  select (select min(key) from quorate_entry where name = (select $1::text) and key >= $2), 1
   union all
-  select (select min(entry.key) from quorate_entry as entry where entry.name = $1 and entry.key > found.key), number + 1
+  select (select min(entry.key) from quorate_entry as entry where entry.name = (select $1::text) and entry.key > found.key), number + 1
   from found
   where found.key is not null and number < $4 and ($3::text is null or found.key < $3)
 )
@@ -47,15 +61,17 @@ from quorate_replica as head
 left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
 where head.name = ?`,
   'load.postgres': `-- Parameters: name.
+-- The subquery hides the name from the planner, whose statistics may say that this copy is empty.
 select head.epoch as head_epoch, head.notes, entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.key,
   encode(entry.value, 'hex') as value
 from quorate_replica as head
 left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
-where head.name = $1`,
+where head.name = (select $1::text)`,
   'peek': `-- Parameters: name.
-select head.notes, coalesce(entry.seq, 0) as last_seq
+-- For a join, PostgreSQL reads the whole log if its statistics say that this copy is empty.
+select head.notes,
+  coalesce((select entry.seq from quorate_entry as entry where entry.name = head.name and entry.seq = head.last_seq), 0) as last_seq
 from quorate_replica as head
-left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
 where head.name = ?`,
   'read.plain': `-- Parameters: name, behind which entry, the most rows, name, how many bytes. The first in any case.
 -- The end of the page is found from the lengths alone, so values beyond it are not copied.
