@@ -1,6 +1,6 @@
 // @tier slow
 import { errorCode, sleep } from '@quorate/runtime';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { lineGroup } from './line-group.js';
 
 const MEMBERS = ['a', 'b', 'c'];
@@ -64,4 +64,16 @@ it('closes a primary, and a replica with a write in flight, while the clock stan
   await group.runtime.advance(1);
   await Promise.all([primary.close(), replica.close()]);
   expect(await group.settled(writing)).toBe('UNKNOWN_OUTCOME');
+});
+
+it('a primary asks for at most 50 ms of real time to find that the clock stands still', async () => {
+  const group = await lineGroup('primary', MEMBERS);
+  await group.settled(group.at(group.primary() === 'a' ? 'b' : 'a').write('apples', 1));
+  await group.runtime.advance(2_000);
+  const timeout = vi.spyOn(AbortSignal, 'timeout');
+  onTestFinished(() => {
+    timeout.mockRestore();
+  });
+  await group.at(group.primary() ?? '').close();
+  expect(timeout.mock.calls.map(([ms]) => ms).reduce((sum, ms) => sum + ms)).toBeLessThanOrEqual(50);
 });

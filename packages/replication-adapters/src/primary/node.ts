@@ -14,6 +14,8 @@ import { type NodeParts, NodeState, tokenOf } from './state.js';
 
 /** How long `close` waits for replicas to copy writes that only this node has. */
 const DRAIN_MS = 25_000;
+/** Many short checks find a test's still clock soon, and do not mistake one pause of the process for it. */
+const STILL_CLOCK = { checks: 50, everyMs: 1 };
 
 /**
  * A node of a group with one primary. Its three parts share one {@link NodeState}, and run until the node is closed.
@@ -163,7 +165,7 @@ export class PrimaryNode<T> {
     }
     this.#candidate.withdraw();
     // A test may close its nodes without advancing its clock.
-    using answers = unstoppableDeadline(runtime, limit.remainingMs(), limit.signal);
+    using answers = unstoppableDeadline(runtime, limit.remainingMs(), limit.signal, STILL_CLOCK);
     await this.#awaitForwarders(answers.signal);
     // A primary that has just resigned still answers, and a silent one is not worth the whole time to drain.
     const graceEndsMs = runtime.monotonic() + suspectMs / 2;
