@@ -76,19 +76,57 @@ it('an absent member makes no compaction longer, and its backlog is cleared in b
   expect(log.notes).toMatchObject({ compacted: 145_000, reaped: 145_000 });
 });
 
-it('a causal node gives a new disk no entries that a running compaction is about to remove', async () => {
-  const group = await virtualGroup({ mode: 'causal', keepEntries: 5 }, ['a', 'b']);
-  const [disk, slow] = [group.disk('a'), deferred()];
-  disk.compact = (...call) => slow.promise.then(() => disk.content.compact(...call));
-  await group.write('a', 'login', 1);
-  await group.settled(group.at('a').delete('login'));
-  await group.runtime.advance(100);
-  for (let count = 0; count < 12; count++) await group.write('a', 'visits', count);
-  await group.runtime.advance(2_000);
-  await group.start('b', memoryStore());
-  await group.runtime.advance(2_000);
-  expect(await contentOf(group.disk('b'))).not.toContain('login');
-  slow.resolve();
-  expect([await group.read('b', 'login'), await group.read('b', 'visits')]).toEqual([undefined, 11]);
-  await group.stop('a', 'b');
+describe.each(['hangs', 'fails'])('while the compaction of a causal node %s', (fault) => {
+  /** The log of `a` has a value, its deletion, and the tombstone that forgets both. The compaction covers all three. */
+  async function unfinishedCompaction() {
+    const group = await virtualGroup({ mode: 'causal', keepEntries: 5 }, ['a', 'b']);
+    const [disk, slow] = [group.disk('a'), deferred()];
+    disk.compact = async (to) => {
+      const newest = await disk.get('login');
+      const isCovered = newest !== undefined && newest.value === undefined && newest.seq <= to;
+      if (fault === 'hangs' && isCovered) await slow.promise;
+      throw new Error('no space for a compaction');
+    };
+    await group.write('a', 'login', 1);
+    await group.write('a', 'name', 'Ada');
+    await group.settled(group.at('a').delete('login'));
+    for (let count = 0; count < 40; count++) {
+      await group.write('a', 'visits', count);
+      await group.runtime.advance(400);
+    }
+    const tombstone = (await disk.get('login')) ?? expect.unreachable();
+    expect(tombstone.value).toBeUndefined();
+    const refill = async () => {
+      await group.start('b', memoryStore());
+      const values = [];
+      for (const key of ['login', 'name', 'visits']) values.push(await group.read('b', key));
+      slow.resolve();
+      await group.stop('a', 'b');
+      return values;
+    };
+    const takeEffect = () => disk.content.compact(tombstone.seq, tombstone.seq, { to: 0, reap: 0 });
+    return { disk, refill, takeEffect };
+  }
+
+  it('a new disk is filled', async () => {
+    const { refill } = await unfinishedCompaction();
+    expect(await refill()).toEqual([undefined, 'Ada', 39]);
+  });
+
+  it.each(['during', 'after'])(
+    'a new disk gets no deleted key if the compaction takes effect %s the read of its value',
+    async (when) => {
+      const { disk, refill, takeEffect } = await unfinishedCompaction();
+      let hasReadValue = false;
+      disk.read = async (after) => {
+        if (hasReadValue) await takeEffect();
+        const page = (await disk.content.read(after, 1)).slice(0, 1);
+        hasReadValue ||= page[0]?.key === 'login';
+        if (hasReadValue && when === 'during') await takeEffect();
+        return page;
+      };
+      expect(await refill()).toEqual([undefined, 'Ada', 39]);
+      expect(hasReadValue).toBe(true);
+    },
+  );
 });

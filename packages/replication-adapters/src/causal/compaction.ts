@@ -4,6 +4,7 @@ import { forgetting } from '../data/own-log.js';
 import { EPOCH } from '../log/disk.js';
 import type { Life } from '../history/supervisor.js';
 import type { CausalNotes } from '../log/notes.js';
+import type { Entry } from '../store.js';
 
 /** The state of the node whose log is compacted. */
 export interface CompactedNode {
@@ -59,13 +60,28 @@ export class Compaction {
   }
 
   /**
-   * Finishes a running or interrupted compaction that reaches beyond `after`. A member with a new disk could otherwise copy a
-   * value from there, and miss its deletion. Later compactions stop at the member's position.
+   * Reads a page for a member, and empties the entries of keys that a running or interrupted compaction may remove altogether.
+   * A new disk could otherwise copy such a value, and miss its deletion. Later compactions stop at the member's position.
    */
-  async finishBeyond(after: number): Promise<void> {
+  async withoutForgotten<Page extends { readonly entries: readonly Entry[] }>(
+    read: () => Promise<Page>,
+  ): Promise<Page> {
     const { log } = this.parts;
-    const to = Math.min(log.last.seq - 1, Math.max(this.#target, log.notes.compacted));
-    if (after < to) await log.compact(to, to);
+    const to = Math.max(this.#target, log.notes.compacted);
+    if (log.notes.reaped >= to) return read();
+    const page = await read();
+    const keys = new Set(page.entries.flatMap(({ key, seq }) => (key !== '' && seq <= to ? key : [])));
+    const forgotten = new Set<string>();
+    await Promise.all(
+      [...keys].map(async (key) => {
+        const newest = await log.get(key);
+        if (newest === undefined || (newest.value === undefined && newest.seq <= to)) forgotten.add(key);
+      }),
+    );
+    const entries = page.entries.map((entry) =>
+      forgotten.has(entry.key) ? { ...entry, value: undefined } : entry,
+    );
+    return { ...page, entries };
   }
 
   /** Compacts the log if it is due. */

@@ -8,6 +8,7 @@ import {
 } from '@quorate/runtime';
 import { SerialQueue } from '@quorate/runtime/internal';
 import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
+import type { RequestOptions } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
 import type { OwnCopy } from '../backup/group-source.js';
 import { encodeValue, limited } from '../support/call.js';
@@ -42,7 +43,7 @@ import { membersMissing } from '../history/service-health.js';
 import type { CausalNotes } from '../log/notes.js';
 import { PageSender } from '../log/page-sender.js';
 import { PullDeadlines } from '../log/pull-deadlines.js';
-import { appliedByAll, tellApplied } from './all-applied.js';
+import { appliedByAll, askApplied, tellApplied } from './all-applied.js';
 import { Compaction } from './compaction.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
 import { followMembers } from './followers.js';
@@ -97,7 +98,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#applied = parseApplied(this.#notes.applied);
     this.#refill = new CausalRefill(parts);
     this.#pages = new PageSender(parts.log, parts.runtime, ANSWER_MS);
-    this.#deadlines = new PullDeadlines(parts.runtime, POLL_MS + ANSWER_MS);
+    this.#deadlines = new PullDeadlines(parts.runtime, POLL_MS + ANSWER_MS, (id, options) =>
+      askApplied(parts.transport, id, options),
+    );
     this.#compaction = new Compaction(parts, {
       applied: () => this.#applied,
       notes: () => this.#notes,
@@ -331,10 +334,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const known = this.#notes.pulled[member] ?? { disk: '', after: 0 };
     const { roster } = this.parts.membership;
     const question = causalPull.encode({ ...known, applied: this.#applied });
-    const { signal } = this.#closing;
-    const request = async (timeoutMs: number): Promise<CausalRange> =>
-      causalRange.decode(await this.parts.transport.request(member, 'pull', question, { timeoutMs, signal }));
-    const answer = await this.#deadlines.pull(member, request, ({ range }) => range);
+    const request = async (options: RequestOptions): Promise<CausalRange> =>
+      causalRange.decode(await this.parts.transport.request(member, 'pull', question, options));
+    const answer = await this.#deadlines.pull(member, request, ({ range }) => range, this.#closing.signal);
     if (answer.range === undefined) {
       this.#alsoNew.add(member);
       this.#refill.note(member, 'new');
@@ -407,12 +409,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       return causalRange.encode({ disk, applied: VersionVector.empty, range: undefined });
     const after = pull.disk === disk ? pull.after : 0;
     this.#compaction.reached(from, after, pull.applied);
-    await this.#compaction.finishBeyond(after);
     if (after >= log.last.seq) await this.#changed.wait(POLL_MS, signal);
     // Taken before the entries are read: it must not cover more than they do.
     const applied = this.#applied;
     const room = transport.capabilities.maxPayload - applied.encode().length - 2 * disk.length;
-    const range = await this.#pages.read(from, after, room);
+    const range = await this.#compaction.withoutForgotten(() => this.#pages.read(from, after, room));
     return causalRange.encode({ disk, applied, range: { ...range, commit: 0 } });
   }
 

@@ -1,7 +1,7 @@
 import { linkSignals } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal';
-import { TransportError } from '@quorate/transport';
-import { announcement, type PullAnswer, pullAnswer, pullRequest } from '../core/messages.js';
+import { type RequestOptions, TransportError } from '@quorate/transport';
+import { announcement, type PullAnswer, pullAnswer, pullRequest, surveyRequest } from '../core/messages.js';
 import { ReplicationError } from '../errors.js';
 import { PullDeadlines } from '../log/pull-deadlines.js';
 import { inBackground } from '../support/background.js';
@@ -30,8 +30,10 @@ export class PrimaryFollower<T> {
     private readonly state: NodeState,
     private readonly onAnswer: () => void,
   ) {
-    const { runtime, heartbeatMs, suspectMs } = parts.group;
-    this.#deadlines = new PullDeadlines(runtime, heartbeatMs + suspectMs);
+    const { runtime, transport, heartbeatMs, suspectMs } = parts.group;
+    this.#deadlines = new PullDeadlines(runtime, heartbeatMs + suspectMs, (id, options) =>
+      transport.request(id, 'survey', surveyRequest.encode({ epoch: 0, leased: false }), options),
+    );
     this.#storeStall = new StoreStall(parts.group, parts.log);
     this.#loop = inBackground(parts.group, {
       what: 'following the primary',
@@ -116,9 +118,9 @@ export class PrimaryFollower<T> {
       }
       const question = pullRequest.encode({ epoch, after: agreed, complete: log.complete });
       this.#storeStall.pulling();
-      const request = async (timeoutMs: number): Promise<PullAnswer | undefined> =>
-        pullAnswer.decode(await transport.request(primary.id, 'pull', question, { timeoutMs, signal }));
-      const answer = await this.#deadlines.pull(primary.id, request, (page) => page);
+      const request = async (options: RequestOptions): Promise<PullAnswer | undefined> =>
+        pullAnswer.decode(await transport.request(primary.id, 'pull', question, options));
+      const answer = await this.#deadlines.pull(primary.id, request, (page) => page, signal);
       if (state.primary !== primary) return;
       if (answer === undefined) {
         state.primary = undefined;
