@@ -35,10 +35,34 @@ it('an example says which further packages it needs', () => {
 });
 
 it.each([
+  ['tcc-saga', []],
+  ['http', []],
+  ['sql', []],
+  ['outbox', ['outbox/batches.md', 'outbox/schedules.md']],
+  ['mongodb', ['mongodb/events.md']],
+])('the pages of %s import quorate only to show quorate() or testQuorate()', (name, expected) => {
+  const pages = [...pagesOf(name)].filter(([, text]) => text.includes("from 'quorate"));
+  expect(pages.map(([page]) => page).sort()).toEqual(expected);
+});
+
+it.each([
+  ['outbox', ['topics', 'jobs']],
+  ['sql', ['transactions']],
+  ['mongodb', ['locks', 'sagas']],
   ['distributed-lock', ['redis', 'locks', 'scheduled-jobs']],
   [
     'tcc-saga',
-    ['tcc', 'sagas', 'functions', 'state', 'two-phase-message', 'tasks', 'task-ids', 'task-queues'],
+    [
+      'tcc',
+      'sagas',
+      'functions',
+      'state',
+      'two-phase-message',
+      'tasks',
+      'task-ids',
+      'task-queues',
+      'participants',
+    ],
   ],
 ])(
   'the pages of %s open with programs that run without quorate',
