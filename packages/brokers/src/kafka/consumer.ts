@@ -121,6 +121,7 @@ class Session {
   #reading: Promise<unknown> | undefined;
   #checking: Promise<unknown> | undefined;
   #tellsPosition = false;
+  #failedAtMs = -Infinity;
 
   constructor(readonly shared: Shared) {
     const { client, request, runtime, sessionTimeoutMs } = shared;
@@ -180,8 +181,14 @@ class Session {
     if (isRefusal(error)) this.#end(error);
     if (this.#ended.signal.aborted) return;
     const failure = clientFailure(this.shared.client, what, error);
+    this.#failedAtMs = this.shared.runtime.monotonic();
     this.shared.health.failed(failure);
     this.shared.request.failed(failure);
+  }
+
+  /** A client may report a lost connection before the last answer that came over it. That answer shows no recovery. */
+  #succeeded(sentAtMs: number): void {
+    if (sentAtMs >= this.#failedAtMs) this.shared.health.succeeded();
   }
 
   #expectAssignment(): void {
@@ -354,7 +361,7 @@ class Session {
 
   /** Ends the member if the group's offsets are missing. With nothing to commit, the server's answer is the sign of life. */
   async #checkOffsets(): Promise<void> {
-    const { request, runtime, losses, health } = this.shared;
+    const { request, runtime, losses } = this.shared;
     const sentAtMs = runtime.monotonic();
     const own = [...this.#partitions.values()].map(({ place }) => place);
     const asked = own.length > 0 ? own : request.topics.map((topic) => ({ topic, partition: 0 }));
@@ -364,7 +371,7 @@ class Session {
       if (this.#ended.signal.aborted || this.#due(true).size > 0) return;
       // The answer does not show a membership, so it revives no lease: the first record then makes the member join again.
       if (this.lease?.isHeld() === true) this.lease.renewed(sentAtMs);
-      health.succeeded();
+      this.#succeeded(sentAtMs);
     } catch (error) {
       if (isRefusal(error) || this.lease?.isHeld() === false) this.#failed('reading the offsets', error);
     }
@@ -373,7 +380,7 @@ class Session {
   /** The server had this member at `sentAtMs` or later. */
   #confirmed(sentAtMs: number): void {
     const { request, runtime, sessionTimeoutMs, health } = this.shared;
-    health.succeeded();
+    this.#succeeded(sentAtMs);
     if (this.lease?.isHeld() === true) {
       this.lease.renewed(sentAtMs);
       return;
