@@ -45,7 +45,8 @@ export function sqlRemovals(db: SqlDatabase<Dialect>, given?: Tx): RemovalStore 
         const { found, removed } = await atomically((tx) => removeSome(tx, table, choice));
         total += removed;
         if (found < AT_ONCE || removed === 0) return total;
-        await slice.pause();
+        // On SQLite, other requests would run inside the caller's transaction.
+        if (given === undefined) await slice.pause();
       }
     },
   };
