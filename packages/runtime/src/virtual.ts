@@ -2,6 +2,7 @@ import { platform } from '#platform';
 import { numberOption, type Runtime, seededRandom, type Timer } from '@quorate/runtime';
 import { reportUnknownOptions } from './errors/ignored-options.js';
 import { popHeap, pushHeap } from './collections/heap.js';
+import { type CountsTimers, TIMERS_RUN } from './scheduling/timers-run.js';
 
 /** The starting point of a {@link VirtualRuntime}. */
 export interface VirtualRuntimeOptions {
@@ -52,6 +53,7 @@ export function createVirtualRuntime(options: VirtualRuntimeOptions = {}): Virtu
   });
   let time = 0;
   let orders = 0;
+  let timersRun = 0;
   let cancelledInHeap = 0;
   const heap: PendingTimer[] = [];
 
@@ -70,11 +72,13 @@ export function createVirtualRuntime(options: VirtualRuntimeOptions = {}): Virtu
     popHeap(heap, before);
     time = Math.max(time, next.at);
     next.cancelled = true;
+    timersRun++;
     next.run();
     return true;
   };
 
-  return {
+  const runtime: VirtualRuntime & CountsTimers = {
+    [TIMERS_RUN]: () => timersRun,
     now: () => Math.floor(wallOffset + time),
     monotonic: () => time,
     random,
@@ -116,6 +120,7 @@ export function createVirtualRuntime(options: VirtualRuntimeOptions = {}): Virtu
       return heap.length - cancelledInHeap;
     },
   };
+  return runtime;
 }
 
 /** Resolves when every promise callback that was ready has run, and all callbacks that these made ready. */

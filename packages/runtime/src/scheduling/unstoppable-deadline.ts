@@ -1,6 +1,7 @@
 import { platform } from '#platform';
 import { deadline, type LinkedSignal, onAbort } from './abort.js';
 import type { Runtime } from '../runtime.js';
+import { type CountsTimers, TIMERS_RUN } from './timers-run.js';
 
 /** A clock stands still if it has not moved at this many checks in a row, which are `everyMs` of real time apart. */
 interface Stillness {
@@ -13,7 +14,7 @@ interface Stillness {
  * While a virtual clock advances, that clock alone decides, so that simulations can be replayed.
  */
 export function unstoppableDeadline(
-  runtime: Runtime,
+  runtime: Runtime & CountsTimers,
   timeoutMs: number,
   signal: AbortSignal,
   { checks, everyMs }: Stillness = { checks: 1, everyMs: 1_000 },
@@ -25,9 +26,11 @@ export function unstoppableDeadline(
   let stopChecking: () => void;
   const checkLater = (checksLeft: number): void => {
     const remainingMs = limit.remainingMs();
+    const timersRun = runtime[TIMERS_RUN]?.();
     // eslint-disable-next-line no-restricted-properties -- this timer must run when those of the runtime do not
     stopChecking = onAbort(AbortSignal.timeout(everyMs), () => {
-      const left = limit.remainingMs() === remainingMs ? checksLeft - 1 : checks;
+      const isStill = limit.remainingMs() === remainingMs && runtime[TIMERS_RUN]?.() === timersRun;
+      const left = isStill ? checksLeft - 1 : checks;
       if (left === 0 || limit.remainingMs() === 0) limit.abort(undefined);
       else checkLater(left);
     });
