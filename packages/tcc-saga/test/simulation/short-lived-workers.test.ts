@@ -10,7 +10,7 @@ it.each([
   const runtime = createVirtualRuntime();
   const db = memoryStore({ runtime });
   let runs = 0;
-  const task = defineTask('call', () => void runs++, { rateLimit: { limit: 4, perMs: 3_000, ...keyed } });
+  const task = defineTask('call', () => runs++, { rateLimit: { limit: 4, perMs: 3_000, ...keyed } });
   const totals: number[] = [];
   for (let call = 0; call < 40 && runs < 12; call++) {
     const worker = createCoordinator({ db, runtime, definitions: [task] });
