@@ -31,7 +31,10 @@ export class Losses {
   /** Whether the answer to a request that was just sent has all offsets that the group had. */
   async keepsOffsets(answer: Promise<readonly KafkaOffset[]>): Promise<boolean> {
     const known = new Map(this.#committed);
+    // A miss ends its member, so this request follows a join. The commit after it would hide that the offsets were gone.
+    const followsMiss = this.missed.size > 0;
     const offsets = await answer;
+    if (followsMiss) this.confirmMissed(offsets);
     this.noteCommitted(offsets);
     const gone = offsets.flatMap((one) => (one.offset === -1n ? (known.get(partitionName(one)) ?? []) : []));
     for (const one of gone) this.missed.set(partitionName(one), one);
@@ -42,7 +45,7 @@ export class Losses {
   /** A coordinator that has just started may answer from an old state. After a join, which it has to store, it cannot. */
   confirmMissed(afterJoin: readonly KafkaOffset[]): void {
     const gone = afterJoin.filter((one) => one.offset < (this.missed.get(partitionName(one))?.offset ?? -2n));
-    this.missed.clear();
+    for (const one of afterJoin) this.missed.delete(partitionName(one));
     for (const topic of new Set(gone.map((one) => one.topic))) this.#replaced(topic);
   }
 
