@@ -367,7 +367,8 @@ class Session {
     const asked = own.length > 0 ? own : request.topics.map((topic) => ({ topic, partition: 0 }));
     try {
       const answer = this.#member.committed?.(asked);
-      if (answer !== undefined && !(await losses.keepsOffsets(answer))) this.#end(OFFSETS_MISSED);
+      if (answer !== undefined && !(await losses.keepsOffsets(answer, own.length > 0)))
+        this.#end(OFFSETS_MISSED);
       if (this.#ended.signal.aborted || this.#due(true).size > 0) return;
       // The answer does not show a membership, so it revives no lease: the first record then makes the member join again.
       if (this.lease?.isHeld() === true) this.lease.renewed(sentAtMs);

@@ -29,10 +29,10 @@ export class Losses {
   }
 
   /** Whether the answer to a request that was just sent has all offsets that the group had. */
-  async keepsOffsets(answer: Promise<readonly KafkaOffset[]>): Promise<boolean> {
+  async keepsOffsets(answer: Promise<readonly KafkaOffset[]>, hasJoined: boolean): Promise<boolean> {
     const known = new Map(this.#committed);
-    // A miss ends its member, so this request follows a join. The commit after it would hide that the offsets were gone.
-    const followsMiss = this.missed.size > 0;
+    // The commit that follows this request would hide that the offsets were gone.
+    const followsMiss = hasJoined && this.missed.size > 0;
     const offsets = await answer;
     if (followsMiss) this.confirmMissed(offsets);
     this.noteCommitted(offsets);
@@ -56,6 +56,7 @@ export class Losses {
   }
 
   #replaced(topic: string): void {
+    for (const [name, one] of this.missed) if (one.topic === topic) this.missed.delete(name);
     for (const name of this.#reported.keys()) if (name.startsWith(`${topic}:`)) this.#reported.delete(name);
     const message =
       `Kafka has forgotten the offsets of ${this.#group} in ${JSON.stringify(topic)}, and the group starts at the oldest ` +
