@@ -9,7 +9,7 @@ import {
   type SagaContext,
   tccSagaEvents,
 } from '@quorate/tcc-saga';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { backendOf } from '../../src/coordinator/backend.js';
 import { readMail } from '../../src/stores/mail.js';
 import { expectLargeResultsToLast } from './large-results.js';
@@ -64,11 +64,15 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (kind) => {
     const { rows } = await db.query<{ fence: unknown }>(
       `select fence from saga_instance where id = 'renewed'`,
     );
-    const held = { id: 'renewed', fence: Number(rows[0]?.fence), mailCount: 0 };
     const options = { runtime: systemRuntime, hooksPerCommit: 1, timeoutMs: 600_000, idleTimeoutMs: 600_000 };
-    const renewals = backendOf(db).store(options).renew([held], 600_000);
-    held.mailCount = 1;
-    const mail = readMail((await renewals)[0]?.mail ?? '');
+    const renew = async () => {
+      const held = { id: 'renewed', fence: Number(rows[0]?.fence), mailCount: 0 };
+      const renewals = backendOf(db).store(options).renew([held], 600_000);
+      held.mailCount = 1;
+      return (await renewals).find(({ renewed }) => renewed);
+    };
+    // A renewal skips a locked row, and after a stall the worker renews this one itself.
+    const mail = readMail((await vi.waitUntil(renew, { timeout: 60_000 })).mail ?? '');
     expect(mail.slice(1).map(({ signal }) => signal?.payload)).toEqual(['second']);
     ending.resolve();
     await outcome;
