@@ -106,7 +106,7 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
 }
 
 function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boolean): KafkaMember {
-  const { topics, sessionTimeoutMs, failed, ended } = request;
+  const { topics, sessionTimeoutMs, heartbeatMs, failed, ended } = request;
   const held = new Map<string, KafkaPartition>();
   /** By partition, the offset after the last record that was fetched, and whether that one is still owed: a pause drops it. */
   const cached = new Map<string, { readonly next: number; isOwed: boolean }>();
@@ -124,6 +124,9 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
       autoCommit: false,
     },
     ...(isClassic ? { 'partition.assignment.strategy': 'roundrobin' } : { 'group.protocol': 'consumer' }),
+    // By default the pauses grow to 30 seconds, so a short outage would cost the lease. The first may not exceed the longest.
+    'reconnect.backoff.ms': Math.ceil(heartbeatMs / 10),
+    'reconnect.backoff.max.ms': heartbeatMs,
     async rebalance_cb(
       { code }: { code: number },
       partitions: KafkaPartition[],
@@ -205,6 +208,14 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
       throw new Error('a topic is gone, or this client may not read it any more');
     return answer.map((one) => ({ ...one, offset: BigInt(one.offset ?? -1) }));
   };
+  /** The client resolves a commit as soon as it has queued it. Only the group's offsets show what the server did. */
+  const commit: KafkaMember['commit'] = async (offsets) => {
+    await member.commit(offsets);
+    const stored = new Map((await committed(offsets)).map((one) => [partitionName(one), one.offset]));
+    const missing = offsets.find((one) => stored.get(partitionName(one)) !== one.offset);
+    if (missing !== undefined)
+      throw new Error(`the server has not stored offset ${missing.offset} of ${partitionName(missing)}`);
+  };
   return {
     committed,
     async join() {
@@ -215,7 +226,7 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
       if (!hasJoined) announce();
     },
     commit: (offsets) =>
-      track(member.commit(offsets)).catch((error: unknown) => {
+      track(commit(offsets)).catch((error: unknown) => {
         if (isFatal(error)) ended(error);
         throw error;
       }),
