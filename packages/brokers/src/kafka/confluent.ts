@@ -7,6 +7,7 @@ import {
   type KafkaClient,
   type KafkaJoin,
   type KafkaMember,
+  type KafkaOffset,
   type KafkaPartition,
   type KafkaPosition,
   MAX_BYTES,
@@ -106,7 +107,7 @@ export function confluentClient(kafka: KafkaFactory, options: ConfluentOptions =
 }
 
 function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boolean): KafkaMember {
-  const { topics, sessionTimeoutMs, heartbeatMs, failed, ended } = request;
+  const { topics, sessionTimeoutMs, failed, ended } = request;
   const held = new Map<string, KafkaPartition>();
   /** By partition, the offset after the last record that was fetched, and whether that one is still owed: a pause drops it. */
   const cached = new Map<string, { readonly next: number; isOwed: boolean }>();
@@ -125,8 +126,8 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
     },
     ...(isClassic ? { 'partition.assignment.strategy': 'roundrobin' } : { 'group.protocol': 'consumer' }),
     // By default the pauses grow to 30 seconds, so a short outage would cost the lease. The first may not exceed the longest.
-    'reconnect.backoff.ms': Math.ceil(heartbeatMs / 10),
-    'reconnect.backoff.max.ms': heartbeatMs,
+    'reconnect.backoff.ms': 100,
+    'reconnect.backoff.max.ms': 1_000,
     async rebalance_cb(
       { code }: { code: number },
       partitions: KafkaPartition[],
@@ -208,11 +209,16 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
       throw new Error('a topic is gone, or this client may not read it any more');
     return answer.map((one) => ({ ...one, offset: BigInt(one.offset ?? -1) }));
   };
-  /** The client resolves a commit as soon as it has queued it. Only the group's offsets show what the server did. */
-  const commit: KafkaMember['commit'] = async (offsets) => {
+  /** The client resolves a commit as soon as it has queued it. This returns an offset that the server lacks afterwards. */
+  const tryCommit = async (offsets: readonly KafkaOffset[]): Promise<KafkaOffset | undefined> => {
     await member.commit(offsets);
     const stored = new Map((await committed(offsets)).map((one) => [partitionName(one), one.offset]));
-    const missing = offsets.find((one) => stored.get(partitionName(one)) !== one.offset);
+    // The client reads a stored 0 as no offset.
+    return offsets.find((one) => one.offset > 0n && stored.get(partitionName(one)) !== one.offset);
+  };
+  const commit: KafkaMember['commit'] = async (offsets) => {
+    // In the new protocol, the server refuses a commit that crosses a rebalance, and the client does not repeat it.
+    const missing = (await tryCommit(offsets)) && (await tryCommit(offsets));
     if (missing !== undefined)
       throw new Error(`the server has not stored offset ${missing.offset} of ${partitionName(missing)}`);
   };

@@ -1,7 +1,7 @@
 // @tier night
 // A commit renews the member's lease, so only one that Kafka has stored may count.
 import { kafkaBroker } from '@quorate/brokers/kafka';
-import { describeError } from '@quorate/runtime';
+import { describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { once } from 'node:events';
 import { afterAll, describe, it, type TestContext, vi } from 'vitest';
 import { newName } from '../integration/broker-messages.js';
@@ -9,7 +9,7 @@ import { operatorOf, variantOf, VARIANTS } from '../integration/kafka-variants.j
 import { kafkaFront } from './kafka-front.js';
 import { realKafka } from './real-kafka.js';
 
-vi.setConfig({ maxConcurrency: 10 });
+vi.setConfig({ maxConcurrency: 20 });
 
 const OFFSET_COMMIT = 8;
 const cluster = await realKafka();
@@ -34,7 +34,38 @@ async function topicWithRecord(): Promise<string> {
   return topic;
 }
 
+/** Handles one record, and returns the errors that were reported until its offset was stored. */
+async function refuseCommits(
+  variant: string,
+  context: TestContext,
+  isRefused: (errors: string[]) => boolean,
+) {
+  const [topic, groupId] = [await topicWithRecord(), newName()];
+  const { broker, errors } = await brokerOf(variant, context, (request) => {
+    // Kafka refuses the offset of a topic that it does not know.
+    if (request.readInt16BE(4) === OFFSET_COMMIT && isRefused(errors))
+      request.write('_', request.indexOf(topic));
+  });
+  await broker.subscribe([topic], groupId, () => undefined);
+  await context.expect
+    .poll(() => operator.admin.fetchOffsets({ groupId, topics: [topic] }), { interval: 250 })
+    .toMatchObject([{ partitions: [{ offset: '1' }] }]);
+  return errors;
+}
+
 describe.concurrent.each(VARIANTS)('%s', (variant) => {
+  it("lets the handler of a partition's first record outlast a session", async (context) => {
+    const topic = await topicWithRecord();
+    const { broker, errors } = await brokerOf(variant, context);
+    const aborts: boolean[] = [];
+    await broker.subscribe([topic], topic, async (_, signal) => {
+      await sleep(systemRuntime, 12_000);
+      aborts.push(signal.aborted);
+    });
+    await context.expect.poll(() => aborts).not.toEqual([]);
+    context.expect([aborts, errors]).toEqual([[false], []]);
+  });
+
   it('aborts the handler of a member that is cut off before another gets its key', async (context) => {
     const topic = await topicWithRecord();
     const seen: string[] = [];
@@ -57,18 +88,16 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
   });
 
   it('reports a refused commit, repeats it, and reports no loss', async (context) => {
-    const [topic, groupId] = [await topicWithRecord(), newName()];
-    let isRefused = true;
-    const { broker, errors } = await brokerOf(variant, context, (request) => {
-      // Kafka refuses the offset of a topic that it does not know.
-      if (isRefused && request.readInt16BE(4) === OFFSET_COMMIT) request.write('_', request.indexOf(topic));
-    });
-    await broker.subscribe([topic], groupId, () => undefined);
-    await context.expect.poll(() => errors.join()).toMatch(/a commit failed|MESSAGES_LOST/);
-    isRefused = false;
-    await context.expect
-      .poll(() => operator.admin.fetchOffsets({ groupId, topics: [topic] }), { interval: 250 })
-      .toMatchObject([{ partitions: [{ offset: '1' }] }]);
+    const errors = await refuseCommits(variant, context, (reports) => reports.length === 0);
+    context.expect(errors.join()).toContain('a commit failed');
     context.expect(errors.join()).not.toContain('MESSAGES_LOST');
+  });
+
+  if (!variant.startsWith('confluent')) return;
+
+  it('does not report a single refusal, as a rebalance causes', async (context) => {
+    let commits = 0;
+    context.expect(await refuseCommits(variant, context, () => ++commits === 1)).toEqual([]);
+    context.expect(commits).toBeGreaterThan(1);
   });
 });
