@@ -198,7 +198,8 @@ export async function logs(site: Site, answers: Answers): Promise<void> {
     stateMachine: new KvMachine(),
     tickMs: 5,
   });
-  await until('a leader', () => node.status().applied > 0);
+  // The leader names its cluster at a later tick, and `inspect` shows that name.
+  await until('a named cluster', () => node.status().applied > 0 && node.status().cluster !== undefined);
   await node.snapshot();
   for (const part of [node, transport, recorder]) await part.close();
   const recording = answers.placeholder('recording', file);
