@@ -2,7 +2,7 @@
 import { systemRuntime } from '@quorate/runtime';
 import { TimeSlice } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { ours, transactionOption, withSchema } from '@quorate/sql/internal';
+import { fillSlots, ours, transactionOption, withSchema } from '@quorate/sql/internal';
 import { byNumbers, deleteRows } from '../../database/numbered-rows.js';
 import { listOf, NEVER, runQuoted, textOf, timeIn } from '../../database/plain-sql.js';
 import { deleteDedupeKey } from '../../publish/dedupe-keys.js';
@@ -79,7 +79,7 @@ async function start<T extends object>(
   const [reason, skip] = [KEY_LEASE_REASON + owner, waits || tx.dialect === 'sqlite' ? '' : 'skip locked'];
   if (tx.dialect === 'postgres') {
     const names = ['partition', 'priority', 'seq', 'attempts'] as const;
-    const { rows } = await tx.query(sql['start.postgres'].replace('{skip}', skip), [
+    const { rows } = await tx.query(fillSlots(sql['start.postgres'], { skip }), [
       ...names.map((name) => messages.map((fetched) => fetched[name])),
       messages.map(({ message }) => message.id),
       reason,
