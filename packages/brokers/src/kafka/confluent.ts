@@ -44,6 +44,7 @@ interface NativeClient extends EventEmitter {
   getWatermarkOffsets(topic: string, partition: number): { lowOffset: number };
   consume: (count: number, done: (error: unknown, records?: Place[]) => void) => void;
   assignmentLost: () => boolean;
+  commit(offsets: readonly Place[]): void;
   position(): (KafkaPartition & { offset?: number })[];
 }
 
@@ -69,6 +70,8 @@ const FATAL: readonly unknown[] = [-150, -151, -152];
 const WARNING = 4;
 /** The client tells why it cannot connect only after its last attempt. Our callers repeat by themselves. */
 const CONNECT_ONCE = { retry: { retries: 0 } };
+/** The delay between a member's attempts to connect. By default it may grow to 30 seconds, and a short outage would cost the lease. */
+const RECONNECT_MS = 1_000;
 
 const isFatal = (error: unknown): boolean => FATAL.includes((error as { code?: unknown }).code);
 
@@ -125,9 +128,8 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
       autoCommit: false,
     },
     ...(isClassic ? { 'partition.assignment.strategy': 'roundrobin' } : { 'group.protocol': 'consumer' }),
-    // By default the pauses grow to 30 seconds, so a short outage would cost the lease. The first may not exceed the longest.
-    'reconnect.backoff.ms': 100,
-    'reconnect.backoff.max.ms': 1_000,
+    'reconnect.backoff.ms': RECONNECT_MS,
+    'reconnect.backoff.max.ms': RECONNECT_MS,
     async rebalance_cb(
       { code }: { code: number },
       partitions: KafkaPartition[],
@@ -209,9 +211,12 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
       throw new Error('a topic is gone, or this client may not read it any more');
     return answer.map((one) => ({ ...one, offset: BigInt(one.offset ?? -1) }));
   };
-  /** The client resolves a commit as soon as it has queued it. This returns an offset that the server lacks afterwards. */
+  /** The client only queues a commit. This returns an offset that the server lacks afterwards. */
   const tryCommit = async (offsets: readonly KafkaOffset[]): Promise<KafkaOffset | undefined> => {
-    await member.commit(offsets);
+    const native = consumer._getInternalClient?.();
+    // The public call first waits for the thread pool, which handlers can fill, and that wait would count against the lease.
+    if (native === undefined) await member.commit(offsets);
+    else native.commit(offsets.map((one) => ({ ...one, offset: Number(one.offset) })));
     const stored = new Map((await committed(offsets)).map((one) => [partitionName(one), one.offset]));
     // The client reads a stored 0 as no offset.
     return offsets.find((one) => one.offset > 0n && stored.get(partitionName(one)) !== one.offset);

@@ -1,8 +1,13 @@
 // @tier night
 // A commit renews the member's lease, so only one that Kafka has stored may count.
 import { kafkaBroker } from '@quorate/brokers/kafka';
-import { describeError, sleep, systemRuntime } from '@quorate/runtime';
+import { deferred, describeError, sleep, systemRuntime } from '@quorate/runtime';
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
+import { closeSync, openSync, rmSync } from 'node:fs';
+import { open } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterAll, describe, it, type TestContext, vi } from 'vitest';
 import { newName } from '../integration/broker-messages.js';
 import { operatorOf, variantOf, VARIANTS } from '../integration/kafka-variants.js';
@@ -34,6 +39,26 @@ async function topicWithRecord(): Promise<string> {
   return topic;
 }
 
+/** Resolves when Kafka has the offset after the first record. */
+async function untilCommitted({ expect }: TestContext, groupId: string, topic: string): Promise<void> {
+  await expect
+    .poll(() => operator.admin.fetchOffsets({ groupId, topics: [topic] }), { interval: 250 })
+    .toMatchObject([{ partitions: [{ offset: '1' }] }]);
+}
+
+/** Blocks every thread of Node's pool in opening a pipe that has no writer. Call the result to free them. */
+function fillThreadPool(): () => Promise<void> {
+  const pipe = join(tmpdir(), newName());
+  execFileSync('mkfifo', [pipe]);
+  const readers = Array.from({ length: Number(process.env['UV_THREADPOOL_SIZE'] ?? 4) }, () => open(pipe));
+  return async () => {
+    const writer = openSync(pipe, 'r+');
+    for (const reader of await Promise.all(readers)) await reader.close();
+    closeSync(writer);
+    rmSync(pipe);
+  };
+}
+
 /** Handles one record, and returns the errors that were reported until its offset was stored. */
 async function refuseCommits(
   variant: string,
@@ -47,9 +72,7 @@ async function refuseCommits(
       request.write('_', request.indexOf(topic));
   });
   await broker.subscribe([topic], groupId, () => undefined);
-  await context.expect
-    .poll(() => operator.admin.fetchOffsets({ groupId, topics: [topic] }), { interval: 250 })
-    .toMatchObject([{ partitions: [{ offset: '1' }] }]);
+  await untilCommitted(context, groupId, topic);
   return errors;
 }
 
@@ -100,4 +123,25 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
     context.expect(await refuseCommits(variant, context, () => ++commits === 1)).toEqual([]);
     context.expect(commits).toBeGreaterThan(1);
   });
+});
+
+// Each further wait in the pool would count against the lease.
+it.for(VARIANTS)('%s sends a commit while handlers fill the thread pool', async (variant, context) => {
+  const [topic, group, assigned] = [await topicWithRecord(), newName(), deferred()];
+  const member = variantOf(variant, cluster.brokers).member({
+    group,
+    topics: [topic],
+    sessionTimeoutMs: 30_000,
+    heartbeatMs: 3_000,
+    assigned: (partitions) => partitions.length > 0 && assigned.resolve(),
+    receive: () => Promise.resolve(),
+    ended: assigned.reject,
+  });
+  context.onTestFinished(() => member.leave());
+  await Promise.all([member.join(), assigned.promise]);
+  const freeThreads = fillThreadPool();
+  await Promise.all([
+    member.commit([{ topic, partition: 0, offset: 1n }]),
+    untilCommitted(context, group, topic).finally(freeThreads),
+  ]);
 });
