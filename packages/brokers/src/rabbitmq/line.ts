@@ -88,13 +88,22 @@ export async function openLine(
   };
   /** A server that is short of memory or disk says so, and then reads nothing. Another connection would fare no better. */
   let isBlocked = false;
+  let alarmsEnded = 0;
   const answer = async <T>(waiting: Promise<T>): Promise<T> => {
-    const timer = deadlines.setTimer(timeoutMs, () => {
+    let alarmsBefore = alarmsEnded;
+    const expire = (): void => {
       if (isBlocked) return;
+      if (alarmsEnded > alarmsBefore) {
+        // The server may only just have begun to read again, so its time starts over.
+        alarmsBefore = alarmsEnded;
+        timer = deadlines.setTimer(timeoutMs, expire);
+        return;
+      }
       const error = new DeadlineError(timeoutMs, 'a request');
       end(error);
       silent.abort(unavailable('RabbitMQ does not answer', error));
-    });
+    };
+    let timer = deadlines.setTimer(timeoutMs, expire);
     return await abortable(waiting, silent.signal).finally(() => {
       timer.cancel();
     });
@@ -107,7 +116,10 @@ export async function openLine(
     connection.on('error', () => undefined); // `close` follows
     connection.on('close', end);
     connection.on('blocked', () => (isBlocked = true));
-    connection.on('unblocked', () => (isBlocked = false));
+    connection.on('unblocked', () => {
+      isBlocked = false;
+      alarmsEnded++;
+    });
     // RabbitMQ can end a channel and leave its connection open.
     onAbort(ended.signal, () => {
       disconnected = answer(Promise.resolve().then(() => connection.close())).catch(() => undefined);

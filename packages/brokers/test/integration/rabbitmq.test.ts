@@ -1,6 +1,7 @@
 // @tier slow
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
 import { promisify } from 'node:util';
 import type { Broker } from '@quorate/brokers';
 import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/brokers/rabbitmq';
@@ -74,14 +75,23 @@ it('keeps the id when one full queue makes it repeat a message for all queues', 
   await expect.poll(() => ids).toEqual([sent.id, sent.id]);
 });
 
+/** Sets the share of the memory above which a server of the test's own raises its alarm. */
+function allowMemory({ pid }: { readonly pid: number }, share: string): Promise<unknown> {
+  // The server's environment has its name, its programs, its port mapper and the folder of its cookie.
+  const variables = readFileSync(`/proc/${pid}/environ`, 'utf8').split('\0').slice(0, -1);
+  // Erlang's busy waiting makes the command many times slower on a busy machine.
+  const calm = 'RABBITMQ_CTL_ERL_ARGS=+S 1 +sbwt none +sbwtdcpu none +sbwtdio none';
+  const command = ['rabbitmqctl', 'set_vm_memory_high_watermark', share];
+  return promisify(execFile)('env', [...variables, calm, ...command]);
+}
+
 it('goes on consuming while a memory alarm holds its publishing up', async () => {
   await using server = await isolated('rabbitmq');
-  // The server's environment has its name, its programs, its port mapper and the folder of its cookie.
-  const variables = readFileSync(`/proc/${server.pid}/environ`, 'utf8').split('\0').slice(0, -1);
-  const allowMemory = (share: string) =>
-    promisify(execFile)('env', [...variables, 'rabbitmqctl', 'set_vm_memory_high_watermark', share]);
   const blocked = deferred<unknown>();
-  await using broker = rabbitmqBroker(async () => (await connect(server.url)).on('blocked', blocked.resolve));
+  await using broker = rabbitmqBroker(
+    async () => (await connect(server.url)).on('blocked', blocked.resolve),
+    { timeoutMs: 3_600_000 },
+  );
   const seen: unknown[] = [];
   await broker.subscribe(
     ['placed'],
@@ -94,7 +104,7 @@ it('goes on consuming while a memory alarm holds its publishing up', async () =>
     NEVER,
   );
 
-  await allowMemory('0');
+  await allowMemory(server, '0');
   // A connection is blocked by the first message that it publishes after it has heard of the alarm.
   const held: Promise<unknown>[] = [];
   await expect
@@ -103,8 +113,47 @@ it('goes on consuming while a memory alarm holds its publishing up', async () =>
       return seen.slice(0, 3);
     })
     .toEqual([1, 2, 3]);
-  await allowMemory('0.4');
+  await allowMemory(server, '0.4');
   expect(new Set((await Promise.all(held)).flat())).toEqual(new Set(['published']));
+});
+
+it('gives the server its whole time to confirm after a memory alarm', async () => {
+  await using server = await isolated('rabbitmq');
+  for (const [alarmMs, silenceMs, outcome] of [
+    [9_999, 9_999, 'published'],
+    [60_000, 9_999, 'published'],
+    [9_999, 10_001, UNKNOWN],
+  ] as const) {
+    const runtime = createVirtualRuntime({ seed: 1 });
+    const publishing = await connect(server.url);
+    let isBlocked = false;
+    publishing.on('blocked', () => (isBlocked = true)).on('unblocked', () => (isBlocked = false));
+    await using broker = rabbitmqBroker(() => Promise.resolve(publishing), {
+      runtime,
+      withoutSubscriber: 'drop',
+    });
+    const publish = (): Promise<unknown> => broker.publish([message('placed', 'a', 0)], NEVER);
+    await publish();
+
+    await allowMemory(server, '0');
+    await expect
+      .poll(() => {
+        void publish();
+        return isBlocked;
+      })
+      .toBe(true);
+    // The next message stays in the socket, as it does behind a backlog.
+    const { stream } = publishing.connection as unknown as { stream: Socket };
+    stream.cork();
+    const held = publish();
+    await expect.poll(() => stream.writableLength).toBeGreaterThan(0);
+    await runtime.advance(alarmMs);
+    await allowMemory(server, '0.4');
+    await expect.poll(() => isBlocked).toBe(false);
+    await runtime.advance(silenceMs);
+    stream.uncork();
+    expect({ alarmMs, silenceMs, held: await held }).toMatchObject({ held: [outcome] });
+  }
 });
 
 it('passes expired messages to a dead-letter exchange, with their ids', async () => {
