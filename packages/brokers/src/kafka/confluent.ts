@@ -115,6 +115,8 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
   /** By partition, the offset after the last record that was fetched, and whether that one is still owed: a pause drops it. */
   const cached = new Map<string, { readonly next: number; isOwed: boolean }>();
   let [hasJoined, isLeaving] = [false, false];
+  /** How often this member has given partitions up. */
+  let handovers = 0;
   const announce = (): void => {
     hasJoined = true;
     request.assigned([...held.values()]);
@@ -140,6 +142,7 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
       if (isGain) for (const one of partitions) held.set(partitionName(one), one);
       else if (calls.assignmentLost()) ended(new Error('the group has taken the partitions away'));
       else await request.revoke?.(partitions);
+      if (!isGain) handovers++;
       // The classic protocol revokes all partitions first, also those that come back.
       if (isGain || !isClassic) announce();
     },
@@ -222,8 +225,13 @@ function confluentMember(kafka: KafkaFactory, request: KafkaJoin, isClassic: boo
     return offsets.find((one) => one.offset > 0n && stored.get(partitionName(one)) !== one.offset);
   };
   const commit: KafkaMember['commit'] = async (offsets) => {
+    const handoversBefore = handovers;
+    if ((await tryCommit(offsets)) === undefined) return;
+    // The server would let a second commit set the offset of the next owner back.
+    if (handovers > handoversBefore)
+      throw new Error('partitions changed hands before their offsets were confirmed; raise sessionTimeoutMs');
     // In the new protocol, the server refuses a commit that crosses a rebalance, and the client does not repeat it.
-    const missing = (await tryCommit(offsets)) && (await tryCommit(offsets));
+    const missing = await tryCommit(offsets);
     if (missing !== undefined)
       throw new Error(`the server has not stored offset ${missing.offset} of ${partitionName(missing)}`);
   };

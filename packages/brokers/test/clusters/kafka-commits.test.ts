@@ -1,6 +1,6 @@
 // @tier night
 // A commit renews the member's lease, so only one that Kafka has stored may count.
-import { kafkaBroker } from '@quorate/brokers/kafka';
+import { kafkaBroker, type KafkaClient, type KafkaPartition } from '@quorate/brokers/kafka';
 import { deferred, describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -44,6 +44,26 @@ async function untilCommitted({ expect }: TestContext, groupId: string, topic: s
   await expect
     .poll(() => operator.admin.fetchOffsets({ groupId, topics: [topic] }), { interval: 250 })
     .toMatchObject([{ partitions: [{ offset: '1' }] }]);
+}
+
+/** A member of the group that has the topic's name. It commits one offset to all of its partitions. */
+async function memberOf(client: KafkaClient, topic: string, context: TestContext) {
+  const state = {
+    partitions: [] as readonly KafkaPartition[],
+    commit: (offset: bigint) => member.commit(state.partitions.map((one) => ({ ...one, offset }))),
+  };
+  const member = client.member({
+    group: topic,
+    topics: [topic],
+    sessionTimeoutMs: 30_000,
+    heartbeatMs: 3_000,
+    assigned: (partitions) => (state.partitions = partitions),
+    receive: () => Promise.resolve(),
+    ended: () => (state.partitions = []),
+  });
+  context.onTestFinished(() => member.leave());
+  await member.join();
+  return state;
 }
 
 /** Blocks every thread of Node's pool in opening a pipe that has no writer. Call the result to free them. */
@@ -123,25 +143,42 @@ describe.concurrent.each(VARIANTS)('%s', (variant) => {
     context.expect(await refuseCommits(variant, context, () => ++commits === 1)).toEqual([]);
     context.expect(commits).toBeGreaterThan(1);
   });
+
+  it("does not repeat a commit over that of a partition's next owner", async (context) => {
+    const [topic, mayRead] = [newName(), deferred()];
+    await operator.create(topic, 2);
+    let reading: Promise<unknown> = Promise.resolve();
+    const first = await memberOf(
+      variantOf(variant, cluster.brokers, { beforeReading: () => reading }),
+      topic,
+      context,
+    );
+    await context.expect.poll(() => first.partitions).toHaveLength(2);
+    reading = mayRead.promise;
+    const late = first.commit(1n).catch(describeError);
+    const stored = async (): Promise<string[]> => {
+      const found = await operator.admin.fetchOffsets({ groupId: topic, topics: [topic] });
+      return found.flatMap(({ partitions }) => partitions.map(({ offset }) => offset)).sort();
+    };
+    try {
+      await context.expect.poll(stored).toEqual(['1', '1']);
+      const second = await memberOf(variantOf(variant, cluster.brokers), topic, context);
+      await context.expect.poll(() => [first.partitions.length, second.partitions.length]).toEqual([1, 1]);
+      await second.commit(5n);
+    } finally {
+      mayRead.resolve();
+    }
+    const outcome = await late;
+    context.expect(await stored()).toEqual(['1', '5']);
+    context.expect(outcome).toContain('changed hands');
+  });
 });
 
 // Each further wait in the pool would count against the lease.
 it.for(VARIANTS)('%s sends a commit while handlers fill the thread pool', async (variant, context) => {
-  const [topic, group, assigned] = [await topicWithRecord(), newName(), deferred()];
-  const member = variantOf(variant, cluster.brokers).member({
-    group,
-    topics: [topic],
-    sessionTimeoutMs: 30_000,
-    heartbeatMs: 3_000,
-    assigned: (partitions) => partitions.length > 0 && assigned.resolve(),
-    receive: () => Promise.resolve(),
-    ended: assigned.reject,
-  });
-  context.onTestFinished(() => member.leave());
-  await Promise.all([member.join(), assigned.promise]);
+  const topic = await topicWithRecord();
+  const member = await memberOf(variantOf(variant, cluster.brokers), topic, context);
+  await context.expect.poll(() => member.partitions).toHaveLength(1);
   const freeThreads = fillThreadPool();
-  await Promise.all([
-    member.commit([{ topic, partition: 0, offset: 1n }]),
-    untilCommitted(context, group, topic).finally(freeThreads),
-  ]);
+  await Promise.all([member.commit(1n), untilCommitted(context, topic, topic).finally(freeThreads)]);
 });

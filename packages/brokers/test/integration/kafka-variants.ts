@@ -11,6 +11,8 @@ interface Settings {
   readonly requestTimeout?: number;
   /** For `@platformatic/kafka`, which by default gives a busy server three seconds to create a topic. */
   readonly retries?: number;
+  /** For Confluent's client: its members read no committed offsets until this resolves. */
+  readonly beforeReading?: () => Promise<unknown>;
 }
 
 const folder = process.env['KAFKA_CLIENTS'];
@@ -27,6 +29,16 @@ export const VARIANTS = [
 ]
   .filter((name) => folder !== undefined || name === 'kafkajs')
   .filter((name) => new RegExp(process.env['KAFKA_VARIANT'] ?? '').test(name));
+
+function delayReading(kafka, wait: () => Promise<unknown>): void {
+  const create = kafka.consumer.bind(kafka);
+  kafka.consumer = (settings: unknown) => {
+    const consumer = create(settings);
+    const read = consumer.committed.bind(consumer);
+    consumer.committed = (...args: unknown[]) => wait().then(() => read(...args));
+    return consumer;
+  };
+}
 
 /** Loaded late, because the chaos run imports this file with every broker. */
 function plainKafka(brokers: string[], more: Partial<KafkaConfig>): Kafka {
@@ -80,15 +92,15 @@ export async function operatorOf(brokers: string[]) {
 export function variantOf(
   variant: string,
   brokers: string[],
-  { account, retries, ...limit }: Settings = {},
+  { account, retries, beforeReading, ...limit }: Settings = {},
 ): KafkaClient {
   const [client, groupProtocol] = variant.split('-') as [string, 'classic' | 'consumer'];
   const login = account && { sasl: { mechanism: 'plain' as const, ...account } };
   if (client === 'confluent') {
     const { Kafka } = load('@confluentinc/kafka-javascript').KafkaJS;
-    return confluentClient(new Kafka({ kafkaJS: { brokers, logger: QUIET, ...login, ...limit } }), {
-      groupProtocol,
-    });
+    const kafka = new Kafka({ kafkaJS: { brokers, logger: QUIET, ...login, ...limit } });
+    if (beforeReading !== undefined) delayReading(kafka, beforeReading);
+    return confluentClient(kafka, { groupProtocol });
   }
   if (client === 'platformatic') {
     return platformaticClient(load('@platformatic/kafka'), {
