@@ -11,6 +11,7 @@ const RELEASES = [
   { format: 6, version: '1.1.0', commit: 'f59c0806' },
   { format: 7, version: '1.2.0', commit: 'd0b7f6f8' },
   { format: 8, version: '1.3.0', commit: 'efd88356' },
+  { format: 9, version: '1.4.0', commit: '6f7dcdcf' },
 ];
 
 /** The commit of the version that users have. */
