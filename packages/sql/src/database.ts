@@ -13,6 +13,7 @@ import type {
   StatementOptions,
   TransactionOptions,
 } from './contract.js';
+import { isMissingSavepoint } from './core/classify.js';
 import { withOwnNames } from './core/column-names.js';
 import { driverCallOf } from './drivers/driver-call.js';
 import { type HandleInternals, INTERNALS } from './handle-internals.js';
@@ -212,16 +213,23 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
         abandoned.reject(rolledBackError());
         return new Promise(() => undefined);
       };
+      let failure: unknown;
       try {
         const nested = this.#adapter.nest(outer, async (inner) => {
           this.#client = inner;
           try {
             return await work();
+          } catch (error) {
+            failure = error;
+            throw error;
           } finally {
             await unlessAbandoned();
           }
         });
         return await Promise.race([nested, abandoned.promise]);
+      } catch (error) {
+        // A deadlock takes the savepoint along, and Drizzle then throws the error of its rollback in place of the deadlock.
+        throw isMissingSavepoint(error) ? (failure ?? error) : error;
       } finally {
         this.#client = outer;
       }

@@ -191,7 +191,7 @@ class Transaction implements TransactionBody {
     }
     const result: Promise<SqlResult<unknown>> = answer.catch((error: unknown) => {
       // The work has left with the error that caused the rollback. A second one must not end the process as unhandled.
-      if (this.#isCancelled) result.catch(() => undefined);
+      if (this.#isCancelled || error instanceof TransactionAbortedError) result.catch(() => undefined);
       return this.#failed(this.limit.traced(error));
     });
     return result as Promise<SqlResult<Row>>;
@@ -221,7 +221,8 @@ class Transaction implements TransactionBody {
       command = await this.limit.race(this.session.commit(), 'COMMIT');
     } catch (error) {
       this.#drop(this.limit.traced(error));
-      throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
+      const isRefused = error instanceof TransactionAbortedError || isDefiniteCommitFailure(error);
+      throw isRefused ? error : new UnknownOutcomeError(error);
     }
     if (this.hints && this.#unsent && this.#unusable === undefined && command !== 'ROLLBACK')
       this.hints.sendAfterCommit(this.#unsent, this.session);

@@ -102,6 +102,11 @@ export function isUndefinedColumn(error: unknown): boolean {
   return sqlStateOf(error) === '42703' || mysqlErrorNumber(error) === 1054;
 }
 
+/** A savepoint that MySQL or MariaDB does not know (1305), because its transaction has ended or never began. */
+export function isMissingSavepoint(error: unknown): boolean {
+  return mysqlErrorNumber(error) === 1305;
+}
+
 /** The whole transaction may be run again: a serialization failure or a deadlock. */
 export function isRetryable(error: unknown): boolean {
   return isSerializationFailure(error) || isDeadlock(error) || hasPrismaCode(error, 'P2034');

@@ -2,12 +2,11 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import { type Call, sendingCall } from '../calls/open-calls.js';
 import type { Dialect, SqlConnection, SqlTransaction } from '../contract.js';
-import { mysqlErrorNumber, sqlStateOf } from '../core/classify.js';
+import { isMissingSavepoint, sqlStateOf } from '../core/classify.js';
 import { adoptWatched, sqlConnection, type RunStatement } from '../database.js';
 import { INTERNALS, type WithInternals } from '../handle-internals.js';
 
 const NO_ACTIVE_TRANSACTION = '25P01';
-const NO_SUCH_SAVEPOINT = 1305;
 
 type Send = <T>(statement: () => Promise<T>) => Promise<T>;
 
@@ -65,8 +64,7 @@ async function checkInTransaction(connection: SqlConnection<Dialect>, send: Send
     await connection.query('savepoint quorate_check');
     await send(() => connection.query('release savepoint quorate_check'));
   } catch (error) {
-    const isOutside =
-      sqlStateOf(error) === NO_ACTIVE_TRANSACTION || mysqlErrorNumber(error) === NO_SUCH_SAVEPOINT;
+    const isOutside = sqlStateOf(error) === NO_ACTIVE_TRANSACTION || isMissingSavepoint(error);
     throw isOutside ? refusal() : error;
   }
 }

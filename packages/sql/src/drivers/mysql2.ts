@@ -48,6 +48,7 @@ import {
   type MysqlCallbackQueryable,
   type Statement,
 } from './mysql2-statements.js';
+import { TransactionQueue } from './mysql2-transaction-queue.js';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
@@ -336,10 +337,12 @@ function session(client: MysqlConnection, lender?: Lender): Session {
   };
   const unanswered = new Set<(error: unknown) => void>();
   const send = runOn(client, unanswered);
-  const connection = sqlConnection('mysql', (text, values) =>
+  const run: RunStatement = (text, values) =>
     // The driver would only say that the connection is closed.
-    lost === undefined ? send(text, values).catch(failed) : Promise.reject(lost),
-  );
+    lost === undefined ? send(text, values).catch(failed) : Promise.reject(lost);
+  const direct = sqlConnection('mysql', run);
+  let transaction: TransactionQueue | undefined;
+  const connection = sqlConnection('mysql', (text, values) => (transaction?.run ?? run)(text, values));
   let restore: string | undefined;
   return {
     query: (text, values) => connection.query(text, values),
@@ -350,6 +353,7 @@ function session(client: MysqlConnection, lender?: Lender): Session {
         restore = limits.restore;
       }
       for (const statement of beginStatements('mysql', options)) await connection.query(statement);
+      transaction = new TransactionQueue(run, (error) => endsTransaction(direct, error));
     },
     async commit() {
       await connection.query('commit');
@@ -359,11 +363,7 @@ function session(client: MysqlConnection, lender?: Lender): Session {
       await connection.query('rollback');
     },
     canChain: true,
-    async undoneBy(error) {
-      const number = mysqlErrorNumber(error);
-      if (number === ER_LOCK_WAIT_TIMEOUT) return rollsBackOnTimeout(connection);
-      return isDeadlock(error) || isSerializationFailure(error) || number === ER_LOCK_TABLE_FULL;
-    },
+    undoneBy: () => transaction?.isUndone === true,
     cancel() {
       // Closing the socket ends the statement only once the server looks at it again.
       lender?.kill().catch(() => undefined);
@@ -453,6 +453,13 @@ async function killStatement(pool: MysqlPool, client: MysqlConnection, runtime: 
   } catch (error) {
     other.release(asError(error));
   }
+}
+
+/** Whether the server has rolled back the whole transaction with this error. */
+async function endsTransaction(connection: SqlConnection, error: unknown): Promise<boolean> {
+  const number = mysqlErrorNumber(error);
+  if (number === ER_LOCK_WAIT_TIMEOUT) return rollsBackOnTimeout(connection);
+  return isDeadlock(error) || isSerializationFailure(error) || number === ER_LOCK_TABLE_FULL;
 }
 
 async function rollsBackOnTimeout(connection: SqlConnection): Promise<boolean> {

@@ -38,7 +38,7 @@ import {
 import { sizeBesideListeners } from './pg-listener-pool.js';
 import { connectProven, copyPool, isCopyable } from './pg-second-pool.js';
 import { sharedListener } from './pg-shared-listener.js';
-import { StatementQueue } from './pg-statement-queue.js';
+import { StatementQueue } from './statement-queue.js';
 
 /** Options of {@link pgDatabase}. */
 export interface PgDatabaseOptions extends DatabaseOptions {

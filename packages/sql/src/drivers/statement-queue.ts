@@ -1,4 +1,4 @@
-/** One statement at a time on a client of `pg`, which deprecates its own queue. */
+/** One statement at a time, in place of the driver's own queue. `pg` deprecates its queue, and that of `mysql2` cannot be stopped. */
 import type { RunStatement } from '@quorate/sql';
 
 /**
