@@ -87,6 +87,12 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
     },
     {
+      name: 'deadlocks',
+      lane: 'servers',
+      round: (seed, runs) => `npm run fuzz -- deadlocks --seed ${seed} --runs ${runs}`,
+      ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
+    },
+    {
       name: 'kafka/chaos',
       lane: 'servers',
       round: (seed, runs) => `npm run chaos -- --services --broker kafka --seed ${seed} --runs ${runs}`,

@@ -100,7 +100,7 @@ order by o.position
 on conflict do nothing
 returning current_setting('role') as role, current_setting('search_path') as path`,
   'barrier-enter.sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason, stamp) values (?, ?, ?, ?, ?, ?)`,
-  'barrier-keep.mysql': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-keep.mysql': `update tx_barrier set result = ? where locate(?, stamp) > 0 and gid = ? and branch = ? and op = ? and seq = ?`,
   'barrier-keep.postgres': `update tx_barrier set result = $1::text::json where gid = $2 and branch = $3 and op = $4 and seq = $5`,
   'barrier-keep.sqlite': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
   'barrier-leave.mysql': `delete from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
@@ -153,6 +153,7 @@ where gid = $3 and branch = $4 and seq = $5`,
   'barrier-restamp.sqlite': `update tx_barrier
 set stamp = case when op = ? then ? else stamp end, created_at = cast(round(unixepoch('subsec') * 1000) as integer)
 where gid = ? and branch = ? and seq = ?`,
+  'barrier-withdraw.mysql': `delete from tx_barrier where locate(?, stamp) > 0 and gid = ? and branch = ? and op = ? and seq = ?`,
   'begin-tasks': `insert into saga_instance
   (id, definition, version, shape, status, reason, input, state, dedupe_key, deadline_ms, created_at, next_run_at, fence, attempts,
    queued, limit_key, priority, deadline_at)

@@ -60,7 +60,8 @@ const READ: Record<Dialect, string> = {
   mysql: 'select fingerprint, response from quorate_idempotency_key where id = ? lock in share mode',
   sqlite: 'select fingerprint, response from quorate_idempotency_key where id = ?',
 };
-const KEEP = 'update quorate_idempotency_key set response = ? where id = ?';
+/** After a deadlock that the handler has caught, MySQL runs this outside of the transaction, and the row may be that of a repeat. */
+const KEEP = 'update quorate_idempotency_key set response = ? where id = ? and response is null';
 /**
  * An insert that waits for a row which is then rolled back inherits a lock on the whole gap around it. That lock would stop the
  * keys of strangers until the request ends. InnoDB does not tell whether an insert has waited, so a slow claim fails with an

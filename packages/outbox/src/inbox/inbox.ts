@@ -124,6 +124,18 @@ const SQL = {
   },
 } as const;
 
+/** A message that is marked, and whose work has run now or before. */
+interface Taken<R> {
+  readonly answer: OnceResult<R>;
+  /** Stores the result for duplicates, if there is a new one. */
+  readonly keepResult?: () => Promise<unknown>;
+}
+
+async function finish<R>({ answer, keepResult }: Taken<R>): Promise<OnceResult<R>> {
+  await keepResult?.();
+  return answer;
+}
+
 /** An inbox for one consumer on MongoDB. */
 export function createSessionInbox<Tx extends Session>(options: SessionInboxOptions<Tx>): SessionInbox<Tx> {
   const names = { consumer: true, onGap: true, onError: true, logger: true, db: true } as const;
@@ -172,7 +184,7 @@ export function createInbox(options: InboxOptions): Inbox {
     identity: ReturnType<typeof identify>,
     history: ServerHistory | undefined,
     work: () => R | PromiseLike<R>,
-  ): Promise<OnceResult<R>> {
+  ): Promise<Taken<R>> {
     const { dialect } = tx;
     const { id, sequence } = identity;
     const { keep, recall, last, advance } = SQL[dialect];
@@ -186,7 +198,8 @@ export function createInbox(options: InboxOptions): Inbox {
       }
       await awaitStandbys(tx);
       const stored = rows[0]?.result ?? null;
-      return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
+      const result = (stored === null ? undefined : resultCodec.parse(stored)) as R;
+      return { answer: { outcome: 'duplicate', result } };
     }
     if (sequence !== undefined) {
       const rows = rowsWith(
@@ -196,12 +209,13 @@ export function createInbox(options: InboxOptions): Inbox {
       await checkGap(sequence, Number(rows[0]?.['last_number'] ?? 0));
       await tx.query(advance, [consumer, sequence.series, sequence.number]);
     }
-    const result = await work();
-    if (result !== undefined) {
-      const text = resultCodec.stringify('result', result, Infinity, consumer);
-      await withRights(tx, mark.rights, () => tx.query(keep, [text, consumer, id]));
-    }
-    return { outcome: 'executed', result };
+    const answer: OnceResult<R> = { outcome: 'executed', result: await work() };
+    if (answer.result === undefined) return { answer };
+    const text = resultCodec.stringify('result', answer.result, Infinity, consumer);
+    return {
+      answer,
+      keepResult: () => withRights(tx, mark.rights, () => tx.query(keep, [text, consumer, id])),
+    };
   }
   const inbox: Inbox = {
     once<R>(
@@ -212,14 +226,17 @@ export function createInbox(options: InboxOptions): Inbox {
       return workIn(given, async (tx) => {
         transactionOption('tx', tx, ...DIALECTS);
         const identity = identify(message);
-        return undoable(tx, () => take(own(tx), identity, historyOf(message), work));
+        const run = (): Promise<Taken<R>> => take(own(tx), identity, historyOf(message), work);
+        // If `work` has caught a deadlock, the mark may be that of a duplicate by now. The release of the savepoint then fails.
+        if (tx.dialect === 'mysql') return finish(await undoable(tx, run));
+        return undoable(tx, async () => finish(await run()));
       });
     },
     async transaction(db, message, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
       const identity = identify(message);
-      return await inboxTransaction(db, transactionOptions, (tx) =>
-        take(own(tx), identity, historyOf(message), () => work(tx)),
+      return await inboxTransaction(db, transactionOptions, async (tx) =>
+        finish(await take(own(tx), identity, historyOf(message), () => work(tx))),
       );
     },
     async has(db, messageId) {

@@ -1,4 +1,12 @@
-import type { Dialect, PruneOptions, SqlConnection, SqlTransaction } from '@quorate/sql';
+import { randomId, systemRuntime } from '@quorate/runtime';
+import {
+  type Dialect,
+  type PruneOptions,
+  type SqlConnection,
+  type SqlResult,
+  type SqlTransaction,
+  TransactionAbortedError,
+} from '@quorate/sql';
 import {
   awaitStandbys,
   connectionOption,
@@ -44,6 +52,9 @@ import { storesOf } from '../stores/saga-stores.js';
  * errors of this function end the transaction. Under REPEATABLE READ and SERIALIZABLE a race may fail with 40001,
  * in MySQL with a deadlock: run the transaction again, as `SqlDatabase.transaction` does by itself.
  *
+ * On MySQL and MariaDB, `work` must let a deadlock pass, because the server has then rolled back the call's row too. If `work`
+ * catches it and returns a result, this throws `TransactionAbortedError`. If `work` returns nothing, the loss may go unnoticed.
+ *
  * It guards writes in the participant's database. An effect elsewhere, such as a mail or a request to a bank, is neither
  * undone with `tx` nor kept from happening twice: give it `idempotencyKey(call)`.
  *
@@ -73,8 +84,8 @@ export function barrier<T>(
 
 /**
  * Deletes the rows of the barrier that are older than `olderThanMs`, and returns how many. A call that arrives after its
- * rows are gone runs as if it were the first: choose the deadline of your sagas, plus how long they may be retried, plus the
- * longest time in which a late call can still arrive. A week is a safe start.
+ * rows are gone counts as the first: a run takes effect again, and a compensation does nothing. So choose more than your longest
+ * saga takes: see "Retention" in the README of `quorate`.
  */
 export async function pruneBarrier(
   db: SqlConnection<Dialect> | SagaDatabase,
@@ -93,30 +104,55 @@ type Key = Required<BarrierCall>;
 /** The rights with which each call has entered its rows. Its work may take a role that cannot write to them. */
 const rightsOf = new WeakMap<Key, Rights | undefined>();
 
+/**
+ * On MySQL, the random token in the stamp of the rows that each call has inserted. After a deadlock the connection still takes
+ * statements and commits each alone, while a call that was waiting takes the key. So a statement after the work names the token.
+ */
+const tokenOf = new WeakMap<Key, string>();
+
 /** The barrier's rows in the table `tx_barrier`. */
 export const SQL_BARRIER: BarrierRows<SqlConnection<Dialect>> = {
   enter,
   readFirst,
   readOpposite,
-  keep: (tx, key, text) => changeRow(tx, key, sql[`barrier-keep.${tx.dialect}`], [text]),
+  keep,
   restamp: (tx, { gid, branch, op, seq }, stamp) =>
     ours(tx).query(sql[`barrier-restamp.${tx.dialect}`], [op, stamp, gid, branch, seq]),
   leave: (tx, key) => changeRow(tx, key, sql[`barrier-leave.${tx.dialect}`], []),
+  withdraw: (tx, key) =>
+    tx.dialect === 'mysql'
+      ? changeRow(tx, key, sql['barrier-withdraw.mysql'], [tokenOf.get(key)])
+      : SQL_BARRIER.leave(tx, key),
 };
+
+async function keep(tx: SqlConnection<Dialect>, key: Key, result: string): Promise<void> {
+  const isMysql = tx.dialect === 'mysql';
+  const values = isMysql ? [result, tokenOf.get(key)] : [result];
+  const kept = await changeRow(tx, key, sql[`barrier-keep.${tx.dialect}`], values);
+  if (isMysql && kept.rowCount === 0) throw new TransactionAbortedError(undefined);
+}
 
 /** Runs a statement on the call's own row, after its work. */
 function changeRow(
   tx: SqlConnection<Dialect>,
   key: Key,
   text: string,
-  values: readonly string[],
-): Promise<unknown> {
+  values: readonly unknown[],
+): Promise<SqlResult<unknown>> {
   const { gid, branch, op, seq } = key;
   return withRights(tx, rightsOf.get(key), () => ours(tx).query(text, [...values, gid, branch, op, seq]));
 }
 
+/** Draws the token of a call, and adds it to the stamp. */
+function withToken(key: Key, stamp: string | null): string {
+  const token = randomId(systemRuntime);
+  tokenOf.set(key, token);
+  return JSON.stringify({ ...(JSON.parse(stamp ?? '{}') as object), token });
+}
+
 /** Inserts those rows of the call that are missing, and returns how many. */
-async function enter(tx: SqlConnection<Dialect>, key: Key, stamp: string | null): Promise<number> {
+async function enter(tx: SqlConnection<Dialect>, key: Key, given: string | null): Promise<number> {
+  const stamp = tx.dialect === 'mysql' ? withToken(key, given) : given;
   const { gid, branch, op, seq } = key;
   const rows = barrierRows(op);
   const values =

@@ -67,6 +67,11 @@ export interface BarrierRows<Tx> {
   restamp?(tx: Tx, call: Required<BarrierCall>, stamp: string): Promise<unknown>;
   /** Removes the call's own row. */
   leave(tx: Tx, call: Required<BarrierCall>): Promise<unknown>;
+  /**
+   * Removes the row that `enter` has inserted, after the work has failed. The server may have rolled that row back, and another
+   * call may have its key by now. Without it, `leave` has to fail in such a transaction.
+   */
+  withdraw?(tx: Tx, call: Required<BarrierCall>): Promise<unknown>;
 }
 
 /** The terms on which a participant uses the barrier. */
@@ -128,7 +133,7 @@ export async function guard<Tx, T>(
     return { outcome: 'executed', result };
   } catch (error) {
     // A caller that catches this and commits all the same must not leave a row that says the work was done.
-    await rows.leave(tx, key).catch(() => undefined);
+    await (rows.withdraw?.(tx, key) ?? rows.leave(tx, key)).catch(() => undefined);
     throw error;
   }
 }

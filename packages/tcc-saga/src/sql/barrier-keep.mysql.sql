@@ -1,1 +1,1 @@
-update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?
+update tx_barrier set result = ? where locate(?, stamp) > 0 and gid = ? and branch = ? and op = ? and seq = ?
