@@ -119,7 +119,11 @@ export interface TransactionManager extends AsyncDisposable, HealthSource {
     work: (transactions: TransactionsOf<Participants>, context: AtomicContext) => Promise<T>,
     options?: AtomicOptions,
   ): Promise<T>;
-  /** The stored outcome of a transaction; undefined if there is none, which means that it did not commit, or not yet. */
+  /**
+   * The stored decision on a transaction, or undefined if there is none. With several writers, that means that it did not commit,
+   * or not yet. A transaction with one writer commits without a decision, so this is undefined even after its commit: settle an
+   * `UnknownOutcomeError` by the data of that writer.
+   */
   outcome(id: string): Promise<Outcome | undefined>;
   /** Looks now for transactions that were left prepared, and ends them. It does so by itself every `recoverEveryMs`. */
   recover(): Promise<RecoveryReport>;

@@ -2,6 +2,7 @@
 
 import { AtomicCommitError, type BranchOptions, type Outcome } from '@quorate/atomic-commit';
 import { boundedBatches, describeValue } from '@quorate/runtime/internal';
+import type { SentError } from './remote-errors.js';
 
 /** A request of a coordinator. */
 export type Request =
@@ -14,9 +15,7 @@ export type Request =
   | { readonly do: 'outcome-of'; readonly receipt: string };
 
 /** The answer. `undone` says of a failed call that nothing of it remains in the branch. */
-export type Answer =
-  | { readonly value?: unknown }
-  | { readonly error: { readonly code: string; readonly message: string }; readonly undone?: boolean };
+export type Answer = { readonly value?: unknown } | { readonly error: SentError; readonly undone?: boolean };
 
 /** Names of transactions, in order. */
 export interface Page {

@@ -1,15 +1,10 @@
 /** The coordinator's side of a participant in another service. */
 
-import {
-  AtomicCommitError,
-  type Branch,
-  type BranchEnd,
-  type Outcome,
-  type Participant,
-} from '@quorate/atomic-commit';
+import type { Branch, BranchEnd, Outcome, Participant } from '@quorate/atomic-commit';
 import { identifierOption, numberOption, optionNames } from '@quorate/runtime';
 import { TransactionAbortedError, UnknownOutcomeError } from '@quorate/sql';
 import type { NodeId, Transport } from '@quorate/transport';
+import { decodeError } from './remote-errors.js';
 import { type Answer, channelOf, type Page, type Request } from './remote-messages.js';
 import type { Operations } from './served-participant.js';
 
@@ -97,7 +92,7 @@ function remoteBranch<Offered extends Operations<never>>(
   const call = async (operation: string, input: unknown): Promise<unknown> => {
     const asking = send({ do: 'call', id, operation, input }, signal).then(
       (answer) => {
-        if ('error' in answer && answer.undone !== true) failure ??= errorOf(answer.error);
+        if ('error' in answer && answer.undone !== true) failure ??= decodeError(answer.error);
         return answer;
       },
       (error: unknown) => {
@@ -128,7 +123,7 @@ function remoteBranch<Offered extends Operations<never>>(
         throw new UnknownOutcomeError(error);
       });
       if ('error' in answer && answer.error.code === 'UNKNOWN_OUTCOME')
-        throw new UnknownOutcomeError(errorOf(answer.error));
+        throw new UnknownOutcomeError(decodeError(answer.error));
       valueOf(answer);
     },
     finish: async (outcome, options) =>
@@ -140,10 +135,6 @@ function remoteBranch<Offered extends Operations<never>>(
 }
 
 function valueOf(answer: Answer): unknown {
-  if ('error' in answer) throw errorOf(answer.error);
+  if ('error' in answer) throw decodeError(answer.error);
   return answer.value;
-}
-
-function errorOf({ code, message }: { readonly code: string; readonly message: string }): AtomicCommitError {
-  return new AtomicCommitError(code, message);
 }

@@ -12,8 +12,6 @@ import {
   DeadlineError,
   type Deferred,
   deferred,
-  describeError,
-  errorCode,
   functionOption,
   type Health,
   type HealthSource,
@@ -35,6 +33,7 @@ import {
 import { TransactionAbortedError, UnknownOutcomeError } from '@quorate/sql';
 import type { Transport } from '@quorate/transport';
 import { CommitHealth } from '../manager/commit-health.js';
+import { encodeError } from './remote-errors.js';
 import { type Answer, channelOf, pageOf, parseRequest, type Request } from './remote-messages.js';
 
 /** An operation that a service offers inside of a transaction. Input and output travel as JSON. */
@@ -132,7 +131,7 @@ class ParticipantServer<Tx> {
         request = parseRequest(body);
         return Buffer.from(JSON.stringify({ value: await this.#answer(request) } satisfies Answer));
       } catch (thrown) {
-        const error = { code: errorCode(thrown) ?? 'FAILED', message: describeError(thrown) };
+        const error = encodeError(thrown);
         const undone = request?.do === 'call' && this.#open.get(request.id)?.failure === undefined;
         return Buffer.from(JSON.stringify({ error, ...(undone && { undone }) } satisfies Answer));
       }
