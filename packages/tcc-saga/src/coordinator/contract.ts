@@ -335,7 +335,7 @@ export interface Coordinator<Tx = SqlTransaction<Dialect>> extends AsyncDisposab
   wake(): void;
   /**
    * Deletes the instances that ended longer ago, and returns how many. Their dedupe keys are free again afterwards. It keeps the
-   * earlier runs of a loop and the children of a saga until that loop or saga has ended.
+   * children of a saga until that saga has ended. The age of all runs of a loop counts from the end of the last one.
    */
   prune(options: CoordinatorPruneOptions): Promise<number>;
   /**

@@ -1,5 +1,7 @@
 /** The errors that decide how a call is repeated. Each is found anywhere in the chain of causes, because users wrap errors. */
 import { describeError, errorCode, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
+import { isError } from '@quorate/runtime/internal';
+import { isReadOnlyServer } from '@quorate/sql';
 import type { CallList, Conflict } from '../core/call.js';
 import { BranchRefused, CallConflictError, SuspendedError } from '../errors.js';
 
@@ -81,21 +83,40 @@ const UNREACHABLE_CODES = new Set(
     // PostgreSQL, MySQL and Prisma, when the server restarts or has no connection left
     '08000 08001 08003 08006 53300 57P01 57P02 57P03 CONNECTION_CLOSED CONNECT_TIMEOUT',
     'PROTOCOL_CONNECTION_LOST ER_CON_COUNT_ERROR ER_SERVER_SHUTDOWN P1001 P1017',
+    // A participant of two-phase commit that is closing, or whose database is a replica
+    'PARTICIPANT_CLOSED PARTICIPANT_READ_ONLY',
   ].flatMap((line) => line.split(' ')),
 );
 /** The drivers have no codes for these. A pool is closed while its service shuts down. */
 const UNREACHABLE_TEXTS =
   /^(?:Connection terminated|Client has encountered a connection error|Cannot use a pool after calling end|Pool is closed|Mongo(?:Network|ServerSelection)Error)/;
+/** MySQL has one error number for all options that prevent a statement, such as `--secure-file-priv`. */
+const OTHER_MYSQL_OPTION = /running with the --(?!(?:super-)?read-only)/;
+const REDIS_REPLICA = /\bREADONLY You can't write/;
+const MONGODB_SECONDARY =
+  /^(?:Not(?:Writable)?Primary\w*|PrimarySteppedDown|InterruptedDueToReplStateChange)$/;
 const MAX_CAUSES = 32;
 
-/** Whether another process could not be reached. */
+/** Whether another process could not be reached, or takes no writes at the moment. */
 export function isUnreachable(error: unknown): boolean {
   return causesOf(error).some(
     (cause) =>
       cause instanceof UnreachableError ||
       UNREACHABLE_CODES.has(errorCode(cause) ?? '') ||
-      UNREACHABLE_TEXTS.test(describeError(cause)),
+      UNREACHABLE_TEXTS.test(describeError(cause)) ||
+      isReadOnly(cause),
   );
+}
+
+/** Whether a server has refused a write because it is not the primary, as during a switch-over. */
+function isReadOnly(error: unknown): boolean {
+  const text = describeError(error);
+  if (isReadOnlyServer(error)) return !OTHER_MYSQL_OPTION.test(text);
+  return REDIS_REPLICA.test(text) || (isError(error) && MONGODB_SECONDARY.test(codeNameOf(error)));
+}
+
+function codeNameOf(error: Error): string {
+  return String(Object.getOwnPropertyDescriptor(error, 'codeName')?.value);
 }
 
 /** Whether the error of a try or run is a definite no. After an earlier attempt a mismatch is none: another replica may accept that attempt. */

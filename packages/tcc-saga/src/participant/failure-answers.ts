@@ -8,6 +8,7 @@ import {
 } from '@quorate/runtime';
 import { stackTraceOf } from '@quorate/runtime/internal';
 import { isUnreachable, UnreachableError } from './error-kinds.js';
+import { isUnanswered } from './unanswered.js';
 
 /** An answer with any status. */
 export interface Answer {
@@ -28,6 +29,11 @@ const UNREACHABLE_STATUSES = [429, 502, 503, 504];
 const DEPLOYMENT_STATUSES = [401, 404, 405];
 const HIDDEN = 'the work failed; see the onError of the participant, or give it the option exposeErrors';
 
+/** Whether a step would wait, without using an attempt, if its own process had met this error. */
+function isOutage(error: unknown): boolean {
+  return isUnreachable(error) || isUnanswered(error);
+}
+
 /** The answer to a call whose work has thrown. The caller always learns whether and when to try again. */
 export function failureAnswer(error: unknown, isExposed: boolean): Answer {
   const told = isExposed
@@ -39,13 +45,13 @@ export function failureAnswer(error: unknown, isExposed: boolean): Answer {
       status: 503,
       body: { ...told, retryAfterMs: error.retryAfterMs, usesAttempt: error.usesAttempt },
     };
-  return { status: isUnreachable(error) ? 503 : 500, body: told };
+  return { status: isOutage(error) ? 503 : 500, body: told };
 }
 
 /** Answers the errors that say when to try again, without their messages. All others are left to the web framework. */
 export function answerOrThrow(error: unknown): Answer {
   const isChosen = error instanceof NonRetryableError || error instanceof RetryAfterError;
-  if (!isChosen && !isUnreachable(error)) throw error;
+  if (!isChosen && !isOutage(error)) throw error;
   const { status, body } = failureAnswer(error, false);
   const failure = isChosen ? `its work threw ${error.name}` : 'it cannot reach a server that it needs';
   return { status, body: { ...body, failure } };

@@ -1,8 +1,8 @@
-/** Pruning that spares what a living saga needs: the earlier runs of a loop that goes on, and the children of a parent that does. */
+/** Pruning that spares what a living saga needs: the children of a parent that goes on, and all runs of a loop until its last one is old. */
 import type { Runtime } from '@quorate/runtime';
 import { TimeSlice } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
-import type { OldInstance, OldPosition, AnyStore } from '../../stores/store.js';
+import type { OldInstance, OldPosition, AnyStore, StoredInstance } from '../../stores/store.js';
 import { latestRuns } from '../messages/children.js';
 
 /** Makes the function that deletes the next batch, for one call of `prune`. */
@@ -12,19 +12,24 @@ export function pruner(
   spares?: (old: OldInstance) => boolean,
 ): (olderThanMs: number, batchSize: number) => Promise<number> {
   let position: OldPosition = { endedMs: 0, skip: 0 };
-  /** For the runs that were seen, and the next of each: whether their loop goes on. So each loop is followed once. */
-  const goesOn = new Map<string, boolean>();
+  /** For the runs that were seen, and the next of each: whether their loop is kept. So each loop is followed once. */
+  const isKept = new Map<string, boolean>();
   return async (olderThanMs, batchSize) => {
     using slice = new TimeSlice(runtime);
     let deleted = 0;
     while (deleted < batchSize) {
       const old = await store.oldest(olderThanMs, position, batchSize);
       const living = await livingParents(store, old);
-      await followLoops(store, old, goesOn);
+      await followLoops(
+        store,
+        old,
+        isKept,
+        ({ endedMs, nowMs = runtime.now() }) => endedMs === undefined || nowMs - endedMs < olderThanMs,
+      );
       const free = old
         .filter((one) => spares?.(one) !== true)
         .filter(
-          ({ id, record }) => goesOn.get(id) !== true && !living.has((record as SagaRecord).parent ?? ''),
+          ({ id, record }) => isKept.get(id) !== true && !living.has((record as SagaRecord).parent ?? ''),
         );
       const batch = free.slice(0, batchSize - deleted);
       const ids = batch.map(({ id }) => id);
@@ -60,11 +65,12 @@ async function livingParents(store: AnyStore, old: readonly OldInstance[]): Prom
   return new Set((parents.length === 0 ? [] : await store.find(filter)).map(({ id }) => id));
 }
 
-/** Enters the runs among `old` into `goesOn`. */
+/** Enters the runs among `old` into `isKept`. `keepsLoop` decides by the latest run. */
 async function followLoops(
   store: AnyStore,
   old: readonly OldInstance[],
-  goesOn: Map<string, boolean>,
+  isKept: Map<string, boolean>,
+  keepsLoop: (latest: StoredInstance) => boolean,
 ): Promise<void> {
   const nextOf = new Map(
     old.flatMap(({ id, record }) => {
@@ -74,11 +80,11 @@ async function followLoops(
   );
   const later = new Set(nextOf.values());
   const earliest = [...nextOf].filter(([id]) => !later.has(id));
-  const unknown = earliest.flatMap(([id, next]) => (goesOn.has(id) ? [] : [next]));
+  const unknown = earliest.flatMap(([id, next]) => (isKept.has(id) ? [] : [next]));
   const latest = await latestRuns(store, unknown, { mailIf: false, omit: 'values' });
   for (const [first, next] of earliest) {
     const run = latest.get(next);
-    const isLiving = goesOn.get(first) ?? (run !== undefined && run.endedMs === undefined);
-    for (let id: string | undefined = first; id !== undefined; id = nextOf.get(id)) goesOn.set(id, isLiving);
+    const keeps = isKept.get(first) ?? (run !== undefined && keepsLoop(run));
+    for (let id: string | undefined = first; id !== undefined; id = nextOf.get(id)) isKept.set(id, keeps);
   }
 }
