@@ -17,7 +17,7 @@ import { barrierSchema } from 'quorate/tcc-saga';
 import { DataSource } from 'typeorm';
 
 /** Commits when `work` resolves, and rolls back when it throws. It never repeats. */
-export type Client = <T>(work: (tx: SqlTransaction) => Promise<T>) => Promise<T>;
+type Client = <T>(work: (tx: SqlTransaction) => Promise<T>) => Promise<T>;
 export const CLIENTS = ['Kysely', 'Knex', 'Drizzle', 'TypeORM', 'mysql2', 'db.transaction'] as const;
 export type Site = Awaited<ReturnType<typeof openSite>>;
 
