@@ -79,7 +79,7 @@ describe.each(CLIENTS)('in a transaction of %s', (name) => {
       const [id, inbox] = [newName(), createInbox({ consumer: 'stock' })];
       const take = (work: (tx: SqlTransaction) => Promise<unknown>) =>
         client((tx) => inbox.once(tx, id, () => work(tx)));
-      const duplicate = () => take(async (tx) => void (await site.write(tx, id, 'taken')));
+      const duplicate = () => take((tx) => site.write(tx, id, 'taken').then(() => undefined));
       await expect(take(losing(id, duplicate))).rejects.toThrow();
       expect(await duplicate()).toEqual({ outcome: 'duplicate', result: undefined });
       expect(await site.effectsOf(id)).toEqual(['taken']);
@@ -130,8 +130,9 @@ describe('in a transaction that Quorate begins', () => {
   /** Work that runs `first` at its first attempt, and then writes. */
   function firstThen(name: string, first: (tx: SqlTransaction) => Promise<unknown>) {
     let runs = 0;
-    return async (tx: SqlTransaction) =>
-      void (await (runs++ === 0 ? first(tx) : site.write(tx, name, 'done')));
+    return async (tx: SqlTransaction) => {
+      await (runs++ === 0 ? first(tx) : site.write(tx, name, 'done'));
+    };
   }
 
   /** Ends while the statement that will lose a deadlock is still on its way. */

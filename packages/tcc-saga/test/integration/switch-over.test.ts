@@ -139,7 +139,10 @@ it("resumes more than a hundred stuck sagas with the README's command", async ()
   isDown = false;
   const command = 'retry --status stuck --limit 100000'.split(' ');
   expect(
-    await main([...command, '--database', fresh.url], { out: () => undefined, error: expect.fail }),
+    await main([...command, '--database', fresh.url], {
+      out: () => undefined,
+      error: (line) => expect.fail(line),
+    }),
   ).toBe(0);
   await expect.poll(() => count('compensated'), SLOWLY).toBe(110);
 });
