@@ -13,6 +13,8 @@ export interface HandleInternals {
   readonly expectTransaction?: (() => void) | undefined;
   /** Registers a call that begins. Returns false if the handle refuses late statements by itself, so that no view is needed. */
   readonly enter?: ((call: Call) => boolean) | undefined;
+  /** Set for a transaction of ours, which sees each error and refuses all statements once the server has ended it. */
+  readonly isOwn?: boolean | undefined;
   /** The handle under a view of `ours`. */
   readonly theirs?: SqlConnection<Dialect> | undefined;
 }
@@ -36,4 +38,8 @@ export function hintsOf(db: object): Hints | undefined {
 
 export function hintAfterCommitOf(tx: object): SendHint | undefined {
   return internalsOf(tx).hintAfterCommit;
+}
+
+export function isOwnTransaction(tx: object): boolean {
+  return internalsOf(tx).isOwn === true;
 }

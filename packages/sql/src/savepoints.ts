@@ -7,7 +7,8 @@ import { rolledBackError, TransactionMisuseError } from './errors.js';
 import { type HandleInternals, INTERNALS } from './handle-internals.js';
 
 /** The statements of an open transaction, ours or the caller's own. */
-export interface TransactionBody extends SqlConnection<Dialect>, Pick<HandleInternals, 'hintAfterCommit'> {
+export interface TransactionBody
+  extends SqlConnection<Dialect>, Pick<HandleInternals, 'hintAfterCommit' | 'isOwn'> {
   readonly runtime: Runtime;
   /** The key of the transaction's savepoints, if that is not this body. */
   readonly identity?: (() => object) | undefined;
@@ -69,7 +70,8 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
   }
 
   get [INTERNALS](): HandleInternals {
-    return { hintAfterCommit: this.#body.hintAfterCommit, enter: (call) => this.#enter(call) };
+    const { hintAfterCommit, isOwn } = this.#body;
+    return { hintAfterCommit, isOwn, enter: (call) => this.#enter(call) };
   }
 
   query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {

@@ -12,6 +12,7 @@ import {
   connectionOption,
   databaseOption,
   DIALECTS,
+  isOwnTransaction,
   ours,
   pruneInBatches,
   rowsWith,
@@ -227,8 +228,8 @@ export function createInbox(options: InboxOptions): Inbox {
         transactionOption('tx', tx, ...DIALECTS);
         const identity = identify(message);
         const run = (): Promise<Taken<R>> => take(own(tx), identity, historyOf(message), work);
-        // If `work` has caught a deadlock, the mark may be that of a duplicate by now. The release of the savepoint then fails.
-        if (tx.dialect === 'mysql') return finish(await undoable(tx, run));
+        // If `work` has caught a deadlock that we did not see, the mark may be that of a duplicate by now. The release then fails.
+        if (tx.dialect === 'mysql' && !isOwnTransaction(tx)) return finish(await undoable(tx, run));
         return undoable(tx, async () => finish(await run()));
       });
     },

@@ -146,6 +146,23 @@ describe('in a transaction that Quorate begins', () => {
     expect(await site.effectsOf(gid)).toEqual(['done']);
   });
 
+  it('the inbox leaves nothing if only its result is refused, and the caller commits', async () => {
+    const [id, inbox] = [newName(), createInbox({ consumer: 'refused' })];
+    await db.query(
+      `create trigger refuse_result before update on inbox_seen for each row
+       if new.consumer = 'refused' then signal sqlstate '45000'; end if`,
+    );
+    for (const isFirstStep of [true, false]) {
+      await db.transaction(async (tx) => {
+        if (!isFirstStep) await site.write(tx, id, 'before');
+        const taking = inbox.once(tx, id, () => site.write(tx, id, 'taken'));
+        await expect(taking).rejects.toMatchObject({ sqlState: '45000' });
+      });
+    }
+    expect(await inbox.has(db, id)).toBe(false);
+    expect(await site.effectsOf(id)).toEqual(['before']);
+  });
+
   it('a commit that is queued behind the deadlock is no success', async () => {
     const name = newName();
     await db.transaction(firstThen(name, leaveBehind));

@@ -2,6 +2,7 @@
 import { describeError, errorCode, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
 import { isError } from '@quorate/runtime/internal';
 import { isReadOnlyServer } from '@quorate/sql';
+import { isForbiddenWrite } from '@quorate/sql/internal';
 import type { CallList, Conflict } from '../core/call.js';
 import { BranchRefused, CallConflictError, SuspendedError } from '../errors.js';
 
@@ -110,9 +111,15 @@ export function isUnreachable(error: unknown): boolean {
 
 /** Whether a server has refused a write because it is not the primary, as during a switch-over. */
 function isReadOnly(error: unknown): boolean {
-  const text = describeError(error);
-  if (isReadOnlyServer(error)) return !OTHER_MYSQL_OPTION.test(text);
-  return REDIS_REPLICA.test(text) || (isError(error) && MONGODB_SECONDARY.test(codeNameOf(error)));
+  if (isReadOnlyServer(error)) return !causesOf(error).some(isRefusedForGood);
+  return (
+    REDIS_REPLICA.test(describeError(error)) || (isError(error) && MONGODB_SECONDARY.test(codeNameOf(error)))
+  );
+}
+
+/** Whether an error only has the code of a read-only server. */
+function isRefusedForGood(error: unknown): boolean {
+  return isForbiddenWrite(error) || OTHER_MYSQL_OPTION.test(describeError(error));
 }
 
 function codeNameOf(error: Error): string {

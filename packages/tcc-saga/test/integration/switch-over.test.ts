@@ -21,6 +21,7 @@ import { main } from '@quorate/tcc-saga/cli';
 import { redisBarrier } from '@quorate/tcc-saga/redis';
 import { freshDatabase, isolated } from '@quorate/testing';
 import { Redis } from 'ioredis';
+import { MongoServerError } from 'mongodb';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 const quiet = { onError: () => undefined };
@@ -89,6 +90,12 @@ describe('a step uses no attempt', () => {
       run: (tx) => tx.query(`select 1 into outfile '${folder}-beside/stock.txt'`),
     });
     expect(await usesAttempt(exporting)).toEqual([true, true]);
+    // Drizzle puts the whole statement before the server's words.
+    const wrapping: Participant = (call) =>
+      exporting(call).catch((cause: unknown) => {
+        throw new Error(`Failed query: select ${'sku, '.repeat(400)}`, { cause });
+      });
+    expect(await usesAttempt(wrapping)).toEqual([true, true]);
 
     await admin.query("create user shop@'127.0.0.1'");
     await admin.query("grant select, insert, update, delete on stock.* to shop@'127.0.0.1'");
@@ -110,6 +117,18 @@ describe('a step uses no attempt', () => {
     expect(await usesAttempt(run)).toEqual([false, false]);
   });
 
+  it.each([
+    [10_107, 'NotWritablePrimary', false],
+    [13_435, 'NotPrimaryNoSecondaryOk', false],
+    [189, 'PrimarySteppedDown', false],
+    [11_602, 'InterruptedDueToReplStateChange', false],
+    [121, 'DocumentValidationFailure', true],
+  ])('while MongoDB has no primary: error %i, %s, uses one: %s', async (code, codeName, uses) => {
+    const cause = new MongoServerError({ ok: 0, errmsg: 'refused', code, codeName });
+    const run = () => Promise.reject(new Error('the stock could not be changed', { cause }));
+    expect(await usesAttempt(run)).toEqual([uses, uses]);
+  });
+
   it('while a further participant does not answer', async () => {
     const request = () => Promise.reject(new QuorateError('TIMEOUT', 'no answer came'));
     expect(await usesAttempt(transportParticipant({ request }, { to: 'bank', channel: 'pay' }))).toEqual([
@@ -118,6 +137,18 @@ describe('a step uses no attempt', () => {
     ]);
   });
 });
+
+it.each(['postgres', 'mysql'] as const)(
+  'a write in a read-only transaction on %s is no outage',
+  async (kind) => {
+    const fresh = await freshDatabase(kind);
+    onTestFinished(() => fresh.drop());
+    const db = await open(fresh.url);
+    await db.query('create table item (sku int)');
+    const run = () => db.transaction((tx) => tx.query('insert into item values (1)'), { readOnly: true });
+    expect(await usesAttempt(run)).toEqual([true, true]);
+  },
+);
 
 it("resumes more than a hundred stuck sagas with the README's command", async () => {
   const fresh = await freshDatabase('postgres');
