@@ -117,6 +117,12 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
     },
     {
+      name: 'drains',
+      lane: 'servers',
+      round: (seed, runs) => `npm run fuzz -- drains --seed ${seed} --runs ${runs}`,
+      ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
+    },
+    {
       name: 'calls',
       lane: 'virtual',
       round: (seed, runs) => `npm run fuzz -- calls --seed ${seed} --runs ${runs}`,

@@ -1,12 +1,18 @@
 // The documents in which running workers say which queues they take.
 import { REPORT_MS, type WorkerReports } from '@quorate/runtime/internal';
+import type { Document } from 'mongodb';
 import type { CollectionSet } from './collections.js';
-import { literal, NOW_MS, nowPlus } from './expressions.js';
+import { contains, literal, NOW_MS, nowPlus } from './expressions.js';
 import type { DriverOptions, Handle, StatementLimits } from './handle.js';
 
 /** No identifier has a control character, so these ids are apart from all others of a collection. */
 export const REPORT_PREFIX = '\u0001worker ';
 const ALL = { _id: { $gt: REPORT_PREFIX, $lt: '\u0001worker!' } };
+
+/** The filter for the reports that contain `text` and have not expired. */
+export function reportsWith(text: string): Document {
+  return { ...ALL, $expr: { $and: [{ $gt: ['$expiresAt', NOW_MS] }, contains('$report', text)] } };
+}
 
 /** The reports in a collection of `set`. */
 export function workerReports(

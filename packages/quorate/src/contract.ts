@@ -172,7 +172,10 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   start(events?: TopicHandlers<Events>): Promise<void>;
   /** The drain within limits, for a function that its platform ends at a deadline. It says whether work is left, and when the next is due. */
   drain(options: DrainOptions): Promise<DrainResult>;
-  /** Runs the ticks that are due, then works on the sagas and events that are due or that these cause, until none is left. */
+  /**
+   * Runs the ticks that are due, then works on the sagas and events that are due or that these cause, until none is left.
+   * While a job, a handler or a step awaits a task or a saga, sagas and events go on beside it.
+   */
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */
   prune(): Promise<Pruned>;

@@ -1,45 +1,48 @@
 /** The drain of all parts together. */
-import type { Scheduler, Schedules, TableRelay } from '@quorate/outbox';
+import type { Scheduler, Schedules } from '@quorate/outbox';
 import type { DrainOptions, DrainResult, Runtime } from '@quorate/runtime';
 import { type DrainLimit, limitedDrain } from '@quorate/runtime/internal';
-import type { Coordinator } from '@quorate/tcc-saga';
+import { workOf } from '@quorate/tcc-saga/internal';
+import { type Drainable, drainStep, type StepParts } from './drain-step.js';
+import type { HandlerCalls } from './events.js';
 
 /** The parts that have work. */
-export interface DrainedParts {
+export interface DrainedParts extends StepParts {
   readonly jobs: Scheduler | undefined;
   readonly schedules: Pick<Schedules, 'drain' | 'nextDueMs'> | undefined;
-  readonly coordinator: Coordinator;
-  readonly relay: TableRelay | undefined;
-  /** The number of events that were handled so far. */
-  readonly handled: () => number;
+  readonly calls: Readonly<HandlerCalls>;
 }
 
 /** See `Quorate.drain`. */
 export function drainAll(
   runtime: Runtime,
-  { jobs, schedules, coordinator, relay, handled }: DrainedParts,
+  parts: DrainedParts,
   options: DrainOptions | undefined,
 ): Promise<DrainResult | undefined> {
-  let results: readonly (DrainResult | undefined)[] = [];
+  const { jobs, schedules, coordinator, relay, calls } = parts;
+  const results = new Map<Drainable | undefined, DrainResult | undefined>();
   let schedulesDueAt = Infinity;
 
+  // A handler may begin or signal a saga before it fails, and a saga may publish an event. A failure alone does not drain the relay
+  // again, because a short backoff would then keep the drain going.
+  const causes = [
+    { part: coordinator, count: () => calls.begun + calls.succeeded },
+    { part: relay, count: () => workOf(coordinator).runCounts().drained + calls.succeeded },
+  ];
+
   async function work(limit: DrainLimit | undefined): Promise<void> {
-    const drain = async (
-      part: Pick<Scheduler, 'drain'> | Coordinator | TableRelay | undefined,
-    ): Promise<DrainResult | undefined> =>
-      limit === undefined
-        ? part?.drain().then(() => undefined)
-        : part?.drain({ signal: limit.stop, drainMs: limit.drainMs });
+    const step = (...drained: (Drainable | undefined)[]): Promise<(DrainResult | undefined)[]> =>
+      drainStep(runtime, parts, drained, limit);
     // With a limit the parts begin side by side, or the backlog of one would use up the time of the others in every call.
-    const first = await Promise.allSettled(
-      (limit === undefined ? [jobs, schedules] : [jobs, schedules, coordinator, relay]).map(drain),
-    );
-    for (const one of first) if (one.status === 'rejected') throw one.reason;
-    // A saga may publish an event, whose handler may begin or signal a saga.
-    for (let before = -1; before !== handled();) {
-      before = handled();
-      results = [await drain(coordinator), await drain(relay)];
-    }
+    await (limit === undefined ? step(jobs, schedules) : step(jobs, schedules, coordinator, relay));
+    const seen = new Map<Drainable | undefined, number>();
+    const mayHaveWork = ({ part, count }: (typeof causes)[number]): boolean => seen.get(part) !== count();
+    while (causes.some(mayHaveWork))
+      for (const cause of causes) {
+        if (!mayHaveWork(cause)) continue;
+        seen.set(cause.part, cause.count());
+        results.set(cause.part, (await step(cause.part))[0]);
+      }
     // Any of them may have set a schedule.
     schedulesDueAt = runtime.now() + ((await schedules?.nextDueMs()) ?? Infinity);
   }
@@ -47,6 +50,10 @@ export function drainAll(
   const msUntil = (result: DrainResult | undefined): number =>
     result?.workLeft === true ? 0 : (result?.nextDueAt?.getTime() ?? Infinity) - runtime.now();
   const nextDueMs = (): number =>
-    Math.min(jobs?.nextDueMs() ?? Infinity, schedulesDueAt - runtime.now(), ...results.map(msUntil));
+    Math.min(
+      jobs?.nextDueMs() ?? Infinity,
+      schedulesDueAt - runtime.now(),
+      ...[...results.values()].map(msUntil),
+    );
   return limitedDrain(runtime, options, { work, nextDueMs });
 }

@@ -39,8 +39,14 @@ export interface EventContext {
   };
   readonly inbox: (consumer: string) => AnyInbox;
   readonly onPublish: () => void;
-  /** Called when a handler or a subscriber has succeeded. */
-  readonly onHandled: () => unknown;
+  readonly calls: HandlerCalls;
+}
+
+/** Counts the calls of handlers and subscribers. */
+export interface HandlerCalls {
+  /** Includes the calls of `onFailed`. */
+  begun: number;
+  succeeded: number;
 }
 
 /** The parts for events. */
@@ -55,7 +61,7 @@ export function eventParts<Events extends object>(
   options: QuorateOptions<Events>,
   context: EventContext,
 ): EventParts<Events> {
-  const { stores, shared, defaults, onPublish, onHandled } = context;
+  const { stores, shared, defaults, onPublish, calls } = context;
   const schemas = schemasOption(options.schemas);
   if (schemas !== undefined && options.outbox?.schemas !== undefined)
     throw new InvalidOptionError(
@@ -77,7 +83,7 @@ export function eventParts<Events extends object>(
       return link?.createOutbox(all) ?? createOutbox<Events>(all);
     }),
     relayOf(events = {}) {
-      const publish = observed<TopicHandlers<Events>>('events', sharingLimits(events, context), onHandled);
+      const publish = observed<TopicHandlers<Events>>('events', sharingLimits(events, context), calls);
       if (link === undefined && Object.keys(publish).length === 0) return undefined;
       return part('relay', options.relay, (own) => {
         const all = { ...defaults.relay, ...own, ...shared, publish };
@@ -106,7 +112,7 @@ type AnyLinkOptions<Events extends object> = Omit<BrokerLinkOptions<Events>, 'db
 
 function linkOf<Events extends object>(
   options: QuorateOptions<Events>,
-  { stores, shared, inbox, onHandled }: EventContext,
+  { stores, shared, inbox, calls }: EventContext,
 ): BrokerLink<Events> | undefined {
   const { service, broker, schemas, publishes, subscribes, maxBacklog, format } = options;
   if (broker === undefined) {
@@ -137,7 +143,7 @@ function linkOf<Events extends object>(
     publishes,
     maxBacklog,
     format,
-    subscribes: observedSubscribers(subscribes ?? {}, onHandled),
+    subscribes: observedSubscribers(subscribes ?? {}, calls),
     inbox: () => inbox(service),
   });
 }
@@ -153,17 +159,27 @@ function sharingLimits<Handlers>(handlers: Handlers, { stores }: EventContext): 
   return Object.fromEntries(entries) as Handlers;
 }
 
-/** The handlers, each of which also calls `onHandled` when it has succeeded. */
-function observed<Handlers>(option: string, handlers: Handlers, onHandled: () => unknown): Handlers {
+/** The handlers, each of which also counts its calls. */
+function observed<Handlers>(option: string, handlers: Handlers, calls: HandlerCalls): Handlers {
   const entries = handlerEntries<AnyHandler>(option, handlers).map(([topic, given]) => {
     const [name, handler] =
       'handleBatch' in given ? ['handleBatch', given.handleBatch] : ['handle', given.handle];
     const observe = async (...args: never[]): Promise<unknown> => {
+      calls.begun++;
       const result = await handler(...args);
-      onHandled();
+      calls.succeeded++;
       return result;
     };
-    return [topic, { ...given, [name]: observe }];
+    // The hook can run without the handler, as for a payload that its schema refuses.
+    const { onFailed } = given as { readonly onFailed?: unknown };
+    function observeHook(this: unknown, ...args: unknown[]): unknown {
+      calls.begun++;
+      return (onFailed as (...args: unknown[]) => unknown).apply(this, args);
+    }
+    return [
+      topic,
+      { ...given, [name]: observe, ...(typeof onFailed === 'function' && { onFailed: observeHook }) },
+    ];
   });
   return Object.fromEntries(entries) as Handlers;
 }
@@ -171,15 +187,15 @@ function observed<Handlers>(option: string, handlers: Handlers, onHandled: () =>
 /** The same for subscribers, of which a topic may have a list. */
 function observedSubscribers<Events extends object>(
   subscribes: Subscribers<Events>,
-  onHandled: () => unknown,
+  calls: HandlerCalls,
 ): Subscribers<Events> {
   // The link refuses it.
   if (typeof subscribes !== 'object' || Array.isArray(subscribes)) return subscribes;
   const entries = Object.entries(subscribes as Record<string, unknown>).flatMap(
     ([topic, given]): [string, unknown][] => {
       const own = typeof given === 'function' ? (given.bind(subscribes) as unknown) : given;
-      if (!Array.isArray(own)) return Object.entries(observed('subscribes', { [topic]: own }, onHandled));
-      const list = observed(`subscribes.${topic}`, Object.fromEntries<unknown>(own.entries()), onHandled);
+      if (!Array.isArray(own)) return Object.entries(observed('subscribes', { [topic]: own }, calls));
+      const list = observed(`subscribes.${topic}`, Object.fromEntries<unknown>(own.entries()), calls);
       return [[topic, Object.values(list)]];
     },
   );

@@ -33,11 +33,17 @@ export class JobLocks {
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
   readonly #lingering = new Map<string, Lease>();
+  #running = 0;
 
   constructor(locks: Locks, runtime: Runtime, report: ErrorReporter) {
     this.#report = report;
     this.#locks = locks;
     this.#runtime = runtime;
+  }
+
+  /** Whether the code of a job runs. */
+  get hasRuns(): boolean {
+    return this.#running > 0;
   }
 
   /** The jobs as a scheduler takes them. An invalid job is passed on, for the scheduler to refuse. */
@@ -54,6 +60,7 @@ export class JobLocks {
     using stop = linkSignals(signal, lease.signal);
     // A job that ignores its signal may never end. The scheduler decides how long the next run waits for it.
     const ignore = onAbort(signal, () => void lease[Symbol.asyncDispose]());
+    this.#running++;
     try {
       await this.#locks.lend(lease, async () => {
         try {
@@ -67,6 +74,7 @@ export class JobLocks {
         }
       });
     } finally {
+      this.#running--;
       ignore();
       if (!signal.aborted) await this.#release(lease, job, tick);
     }

@@ -268,7 +268,7 @@ function join<Events extends object>(
     report,
   );
 
-  let handled = 0;
+  const calls = { begun: 0, succeeded: 0 };
   const { outbox, relayOf } = eventParts(options, {
     stores,
     shared,
@@ -278,7 +278,7 @@ function join<Events extends object>(
     },
     inbox: (consumer) => inboxes.use(consumer),
     onPublish: () => relay?.expect(),
-    onHandled: () => handled++,
+    calls,
   });
   const schedules = booleanOption('schedules', options.schedules ?? false)
     ? schedulesWithSagas(coordinator, { ...shared, ...(sleeps && { pollMs: LONGEST_SLEEP_MS }), db, outbox })
@@ -458,7 +458,11 @@ function join<Events extends object>(
       if (stopped && !closed) await stopped;
       refuseWhenClosed();
       reminder?.cancel();
-      const drained = drainAll(runtime, { ...tickers, coordinator, relay, handled: () => handled }, limits);
+      const stoppedBefore = stopped;
+      const hasWorkers = (): boolean => hasStarted && tickers.jobs !== undefined;
+      const isOnlyWorker = (): boolean => !hasWorkers() && !closed && stopped === stoppedBefore;
+      const parts = { ...tickers, coordinator, relay, calls, jobLocks, report, isOnlyWorker };
+      const drained = drainAll(runtime, parts, limits);
       return stopped ? drained : drained.catch(explainStop);
     }) as Quorate['drain'],
     prune: () => prune(tables, ages),

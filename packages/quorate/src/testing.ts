@@ -123,7 +123,10 @@ function drainWholeBatches(
   const drain = coordinator.drain.bind(coordinator) as (
     limits?: DrainOptions,
   ) => Promise<DrainResult | undefined>;
+  const wake = coordinator.wake.bind(coordinator);
   Object.assign(coordinator, {
+    // A running task may await a batch that it has begun. The drain reports a failure of this statement.
+    wake: () => void moveBack().then(wake, wake),
     async drain(limits?: DrainOptions): Promise<DrainResult | undefined> {
       await moveBack();
       for (;;) {

@@ -1,5 +1,5 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
-export { briefStatus, laterBeginsOf, stopClaiming } from './coordinator/client/internals.js';
+export { briefStatus, laterBeginsOf, stopClaiming, workOf } from './coordinator/client/internals.js';
 export { barrierRows } from './core/barrier.js';
 export { instancesOf, placeOf, SURVEY } from './operations/survey.js';
 export { type FirstCall, guard } from './participant/guard.js';
@@ -12,7 +12,7 @@ export {
   QUEUED_MS,
   type WaitingChange,
 } from './stores/backlog.js';
-export { type Census, type InstanceGroup } from './stores/census.js';
+export { type Census, type InstanceGroup, SILENT_MARK } from './stores/census.js';
 export {
   ASIDE_MS,
   firstInLine,

@@ -5,12 +5,13 @@ import {
   inBothFormats,
   type InstanceGroup,
   PRIORITIES,
+  SILENT_MARK,
   waitMark,
 } from '@quorate/tcc-saga/internal';
 import type { Document } from 'mongodb';
 import { contains, NOW_MS } from '../expressions.js';
 import { nameBatches, type NameCount } from '../name-batches.js';
-import { workerReports } from '../worker-reports.js';
+import { reportsWith, workerReports } from '../worker-reports.js';
 import type { Access } from './access.js';
 import { GATES, SAGA_COLLECTIONS, type SagaDocument, SAGAS, several, SHOWN_STATUS } from './documents.js';
 
@@ -108,6 +109,7 @@ export function census(access: Access): Census {
       const found = await access.read(undefined, 'due', [
         ...[{ $match: { open: true, nextRunMs: { $lte: handle.runtime.now() } } }, ...any],
         ...OWED_BUT_NOT_DUE.map((stages) => ({ $unionWith: { coll: SAGAS, pipeline: [...stages, ...any] } })),
+        { $unionWith: { coll: GATES, pipeline: [{ $match: reportsWith(SILENT_MARK) }, ...any] } },
       ]);
       return found.length > 0;
     },

@@ -181,7 +181,7 @@ export class Pipeline<T extends object> {
     return this.#change.promise;
   }
 
-  /** Says that messages were settled, partitions were acquired, or the relay closes. */
+  /** Says that messages were settled, partitions were acquired, a drain was woken, or the relay closes. */
   noteChange(): void {
     this.#change.resolve();
   }

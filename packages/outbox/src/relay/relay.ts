@@ -187,8 +187,9 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored {
   }
 
   wake(): void {
-    const { poller } = this.#parts;
+    const { poller, pipeline } = this.#parts;
     poller.wake();
+    if (this.#state === 'visiting') pipeline.noteChange();
   }
 
   expect(): void {
@@ -297,7 +298,7 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored {
 
   async #visit(limit: DrainLimit | undefined): Promise<void> {
     const { signal } = this.#abandon;
-    const { courier } = this.#parts;
+    const { courier, limited } = this.#parts;
     const resume = limit && courier.windDownAt(limit);
     this.#move('new', 'visiting');
     try {
@@ -309,6 +310,8 @@ class OutboxRelay<T extends object> implements TableRelay, TakesStored {
         throw error;
       });
       await this.#windDown(finishVisit(this.#parts, limit?.stop));
+      // Nothing here would come back for the slots that are kept for a waiter.
+      if (this.#state === 'visiting') await limited.stopWaiting();
     } finally {
       if (!this.#isEnding()) await this.#leave();
       this.#move('visiting', 'new');

@@ -47,7 +47,7 @@ const REVISIT_MS = 250;
 /** On a slow line, spares and their terms last longer by the time of two exchanges, up to this. */
 const MAX_SLACK_MS = 1_000;
 const PRUNE_EVERY_MS = 60_000;
-/** A close gives up its place among the waiters of this many buckets, in one transaction. Other places expire. */
+/** A process gives up its place among the waiters of this many buckets, in one transaction. Other places expire. */
 const MAX_PLACES = 256;
 
 /** Grants permits. It costs nothing until the first request. */
@@ -106,7 +106,11 @@ export class Limiter {
     this.#isClosed = true;
     await this.#loop?.stop(Infinity);
     await Promise.all([this.flush(), this.#pruning]);
-    // If this fails, the places expire by themselves.
+    await this.stopWaiting();
+  }
+
+  /** Leaves the lines of waiters. Its permits stay valid. Never rejects: if this fails, the places expire by themselves. */
+  async stopWaiting(): Promise<void> {
     await this.#exchanges.run(() => this.#giveUpPlaces()).catch(() => undefined);
   }
 

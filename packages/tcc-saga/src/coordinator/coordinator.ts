@@ -237,11 +237,14 @@ class TccCoordinator implements Coordinator<Transaction> {
     this.#worker.shutdown.checkDrain();
     if (this.#observers.posts.size > 0) await Promise.allSettled(this.#observers.posts);
     return limitedDrain(this.#runtime, options, {
-      work: (limit) =>
-        this.#worker
-          .drain(limit)
-          .then(() => this.#rateLimits.flush())
-          .then(() => this.#taskLimits.flush()),
+      work: async (limit) => {
+        await this.#worker.drain(limit);
+        for (const limits of [this.#rateLimits, this.#taskLimits]) {
+          await limits.flush();
+          // Nothing here would come back for the slots that are kept for a waiter.
+          if (!this.#worker.isWorking()) await limits.stopWaiting();
+        }
+      },
       nextDueMs: () => this.#worker.nextDueMs(),
     });
   }

@@ -26,12 +26,16 @@ export interface InstanceGroup {
 /** The statuses that are counted apart from the open instances. */
 export const TROUBLES = ['stuck', 'compensated', 'cancelled'] as const;
 
+/** The text in the report of a worker whose limits or slots are held by work that shows no progress. */
+export const SILENT_MARK = '"silent":true';
+
 /** Counts instances. No call reads more than `QUEUE_CAP` rows from one range of an index. */
 export interface Census {
   readonly reports: WorkerReports;
   /**
    * Whether any instance is due or stuck, or may be parked under a full key. One statement. Those queued under `limit` do not count,
-   * because the holder of their place may sleep for hours and needs no worker meanwhile.
+   * because the holder of their place may sleep for hours and needs no worker meanwhile. A report with {@link SILENT_MARK} does,
+   * because they may wait behind that work.
    */
   hasWork(): Promise<boolean>;
   /** The instances that have not ended, without those of the status `stuck`. */

@@ -208,6 +208,11 @@ export class LimitedTopics<T extends object> {
     return this.#limiter.flush();
   }
 
+  /** See {@link Limiter.stopWaiting}. */
+  stopWaiting(): Promise<void> {
+    return this.#limiter.stopWaiting();
+  }
+
   health(): Health | undefined {
     return this.#loop && worstHealth(this.#loop.health(), this.#limiter.health());
   }

@@ -21,7 +21,7 @@ export interface Internals {
   readonly taskQueues: TaskQueues;
   readonly pin: Backend['pin'];
   readonly laterBegins: LaterBegins;
-  readonly worker: Pick<Worker, 'stopClaiming' | 'shutdown'>;
+  readonly worker: Pick<Worker, 'stopClaiming' | 'shutdown' | 'runCounts'>;
   /** Undefined if the store has no survey. */
   readonly survey: () => SagaSurvey | undefined;
 }
@@ -54,6 +54,11 @@ export async function briefStatus(
 /** The begins of schedules. */
 export function laterBeginsOf(coordinator: object): LaterBegins {
   return internalsOf(coordinator).laterBegins;
+}
+
+/** The runs and waits of a coordinator, for the drain of all parts. */
+export function workOf(coordinator: object): Pick<Worker, 'runCounts' | 'shutdown'> {
+  return internalsOf(coordinator).worker;
 }
 
 /** The first phase of a close: see `worker/shutdown.ts`. Returns the way to the second, unless this is no coordinator of this release. */

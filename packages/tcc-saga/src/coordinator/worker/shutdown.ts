@@ -45,6 +45,7 @@ export class Shutdown {
   #phase: 'open' | 'finishing' | 'closed' = 'open';
   #mayReopen = false;
   readonly #waits = new Set<{ readonly id: string }>();
+  readonly #waitListeners = new Set<() => void>();
   /** The latest tasks that were begun here, and not claimed here. Other workers may have run them. */
   readonly #begun = new Set<string>();
   /** The awaited instances and their children, as the last poll found them. */
@@ -57,6 +58,11 @@ export class Shutdown {
 
   get phase(): 'open' | 'finishing' | 'closed' {
     return this.#phase;
+  }
+
+  /** Whether a caller in this process waits for an instance. */
+  get hasWaits(): boolean {
+    return this.#waits.size > 0;
   }
 
   refuseUnlessOpen(what: string): void {
@@ -88,8 +94,15 @@ export class Shutdown {
   noteWait(id: string): Disposable {
     const wait = { id };
     this.#waits.add(wait);
+    for (const listener of this.#waitListeners) listener();
     if (this.#phase === 'finishing') this.#host.wake();
     return { [Symbol.dispose]: () => void this.#waits.delete(wait) };
+  }
+
+  /** Calls `listener` when a caller begins to wait, until the result is disposed of. */
+  onWait(listener: () => void): Disposable {
+    this.#waitListeners.add(listener);
+    return { [Symbol.dispose]: () => void this.#waitListeners.delete(listener) };
   }
 
   /** This process has inserted the row. */

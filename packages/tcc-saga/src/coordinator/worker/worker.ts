@@ -67,6 +67,7 @@ export class Worker {
   readonly #firstPoll = new FirstPoll();
   #draining = false;
   readonly #drains = new SerialQueue();
+  #drainedRuns = 0;
   #polls: Loop | undefined;
   #removeSleeper: (() => void) | undefined;
   readonly #burst: BurstRamp;
@@ -182,6 +183,8 @@ export class Worker {
 
   async #drain(limit: DrainLimit | undefined): Promise<void> {
     using _open = this.shutdown.openForDrain();
+    using _waits = this.shutdown.onWait(() => this.#changed());
+    const { runtime, pollMs } = this.#options;
     this.#runs.startRenewals();
     this.#options.store.rescan?.();
     const { keys } = this.#options.limits;
@@ -202,8 +205,10 @@ export class Worker {
         if (asksLines) keys.recheckLines();
         if (asksLines || keys.hasWork) continue;
         if (isDone && !(await this.#lacksSlots())) return;
-        if (isDone || !this.#isIdle() || !this.#options.quarantine.isOpen)
-          await abortable(freed, limit?.stop).catch(() => undefined);
+        if (!isDone && this.#isIdle() && this.#options.quarantine.isOpen) continue;
+        const paused = abortable(freed, limit?.stop).catch(() => undefined);
+        // A run may await an instance that becomes due later.
+        await (this.shutdown.hasWaits ? settleWithin(runtime, pollMs, paused) : paused);
       }
       // A worker that was started keeps its runs.
       if (this.#polls === undefined) await this.#windDown(limit.cutOff);
@@ -253,6 +258,11 @@ export class Worker {
     return this.shutdown.phase !== 'closed' && (this.#polls !== undefined || this.#draining);
   }
 
+  /** The number of runs at present, and of all that have begun during drains. */
+  runCounts(): { readonly held: number; readonly drained: number } {
+    return { held: this.#runs.size, drained: this.#drainedRuns };
+  }
+
   /** Whether this process works on the instance. */
   holds(id: string): boolean {
     return this.#runs.has(id);
@@ -300,6 +310,7 @@ export class Worker {
     // Under a total, the next free slot may belong to a queue that was idle.
     if (this.#options.concurrency !== undefined) this.#idleQueues.includeAll();
     this.#pollNow();
+    if (this.#draining && this.shutdown.hasWaits) this.#changed();
   }
 
   #pollNow(): void {
@@ -437,6 +448,7 @@ export class Worker {
       (names) => new Lender(instance.id, names, this.#lenders, () => this.unblock()),
     );
     this.#runs.add(run, sentAt);
+    if (this.#draining) this.#drainedRuns++;
     this.#claims.served(definition.name);
     this.#idleQueues.markActive(definition.name);
     void run.finished.then((end) => this.#afterRun(run, end, clearance, slot));

@@ -1,7 +1,7 @@
 /** The census of the store in memory. */
 import type { Runtime } from '@quorate/runtime';
 import { REPORT_MS } from '@quorate/runtime/internal';
-import { type Census } from '../census.js';
+import { type Census, SILENT_MARK } from '../census.js';
 import type { Row } from './memory-rows.js';
 import { PRIORITIES } from '../queues.js';
 import { shownStatus } from '../store.js';
@@ -31,7 +31,10 @@ export function memoryCensus(rows: ReadonlyMap<string, Row>, runtime: Runtime): 
     },
     hasWork: () =>
       Promise.resolve(
-        open().some((row) => isDue(row) || isParked(row) || shownStatus(row.status, row.error) === 'stuck'),
+        open().some((row) => isDue(row) || isParked(row) || shownStatus(row.status, row.error) === 'stuck') ||
+          [...reports.values()].some(
+            ({ report, untilMs }) => untilMs > runtime.now() && report.includes(SILENT_MARK),
+          ),
       ),
     open: () =>
       Promise.resolve(

@@ -10,7 +10,7 @@ import {
   unprepared,
   withSchema,
 } from '@quorate/sql/internal';
-import { type Census, type InstanceGroup } from '../census.js';
+import { type Census, type InstanceGroup, SILENT_MARK } from '../census.js';
 import { ask, withQueues } from './housekeeping.js';
 import { stateWithoutResult } from '../omissions.js';
 import { PRIORITIES } from '../queues.js';
@@ -161,6 +161,11 @@ export function sqlCensus(db: SqlDatabase<Dialect>): Census {
           `status = 'stuck' order by definition`,
           ...(hasLines ? [`${inLine} order by aside_key`] : []),
         ].map((probe) => `(select 1 from saga_instance where ${probe} limit 1)`);
+        // The table of reports is older than the lines.
+        if (hasLines)
+          probes.push(
+            `(select 1 from saga_instance_worker where expires_at > ${NOW_MS[db.dialect]} and report like '%${SILENT_MARK}%' limit 1)`,
+          );
         return select<{ has_work: unknown }>(`select coalesce(${probes.join(', ')}, 0) as has_work`);
       });
       return Number(row?.has_work) === 1;

@@ -136,6 +136,11 @@ export class TaskLimits {
     await this.#limiter?.flush().catch(this.#failed);
   }
 
+  /** See {@link Limiter.stopWaiting}. */
+  async stopWaiting(): Promise<void> {
+    await this.#limiter?.stopWaiting();
+  }
+
   /** Like `flush`, and ends the background work. */
   async close(): Promise<void> {
     await this.#limiter?.close().catch(this.#failed);

@@ -1,0 +1,102 @@
+// A drain runs the due ticks once, and then works on all that is due or that this causes. Otherwise it says that work is left.
+import { deferred } from '@quorate/runtime';
+import { defineSaga, defineTask, sagaClient } from 'quorate';
+import { describe, expect, it } from 'vitest';
+import { CODE, drainProgram, HOOKS, inTest, mayFail, type Piece } from './fuzz/drain-trial.js';
+
+describe.each(CODE)(
+  'one drain does the work that code of the kind %s causes',
+  { timeout: 120_000 },
+  (code) => {
+    const outcomes = mayFail(code) ? [false, true] : [false];
+    // One cause in each program, because a second could drain the first one's part by chance.
+    it.each(outcomes)('a task or an event (the code fails: %s)', async (fails) => {
+      const task: Piece = { code: 'task', causes: [{ code: 'handler', fails }] };
+      await drainProgram(inTest, [{ code, fails, causes: [task] }], {});
+      await drainProgram(inTest, [{ code, fails, causes: [{ code: 'handler', fails }] }]);
+    });
+
+    if (HOOKS.some((hook) => hook === code)) return;
+    it.each(outcomes)('a task and a saga that it awaits (the code fails: %s)', async (fails) => {
+      const causes = (['task', 'answer'] as const).map((one) => ({ code: one, isAwaited: true, fails }));
+      await drainProgram(inTest, [{ code, fails, ms: 1, causes }], fails ? {} : undefined);
+    });
+  },
+);
+
+it('finishes the work of a compensation that has failed, and plans the repeat of a failed hook', async () => {
+  const ran: string[] = [];
+  const note = defineTask('note', (from: string) => void ran.push(from));
+  const beginAndFail = async (input: string, tx?: any): Promise<never> => {
+    await q.task(note).begin({ input, ...(tx && { tx }) });
+    throw new Error('down');
+  };
+  const undone = defineSaga('undone', async (s) => {
+    await s.step('one', { run: () => 1, compensate: () => beginAndFail('compensation') });
+    await s.step('two', { run: () => Promise.reject(new Error('no')), attempts: 1 });
+  });
+  const hooked = defineSaga('hooked', () => Promise.resolve(), {
+    onCompleted: (tx) => beginAndFail('hook', tx),
+  });
+  await using q = await inTest({ tasks: [note], sagas: [undone, hooked], retention: false, onError() {} });
+  await q.coordinator.begin(hooked, { input: undefined });
+  expect(await q.drain({})).toEqual({ workLeft: false, nextDueAt: expect.any(Date) });
+  await q.coordinator.begin(undone, { input: undefined });
+  await q.drain();
+  expect(ran).toEqual(['compensation']);
+});
+
+it('says that work is left when a task asks for a job', async () => {
+  let runs = 0;
+  const ask = defineTask('ask', (): Promise<void> => q.jobs.runNow('report'));
+  await using q = await inTest({ tasks: [ask], jobs: { report: { cron: '0 0 29 2 *', run: () => runs++ } } });
+  await q.task(ask).begin({ input: undefined });
+  expect([(await q.drain({})).workLeft, runs]).toEqual([true, 0]);
+  expect([(await q.drain({})).workLeft, runs]).toEqual([false, 1]);
+});
+
+it('keeps its order if nothing awaits: jobs, then sagas, then events', async () => {
+  const slow = (code: Piece['code'], ...causes: Piece[]): Piece => ({ code, causes, ms: 20 });
+  const program = [slow('handler', { code: 'task' }), slow('task', { code: 'handler' }), slow('job')];
+  expect(await drainProgram(inTest, program)).toEqual([
+    'job-4',
+    'task-2',
+    'handler-3',
+    'handler-0',
+    'task-1',
+  ]);
+});
+
+it('answers a request of a job to a saga', async () => {
+  const replies: unknown[] = [];
+  const desk = defineSaga('desk', async (s) => (await s.receive('ask')).reply('yes'));
+  async function run() {
+    const { id } = await q.coordinator.begin(desk, { input: undefined });
+    replies.push(await sagaClient(q.coordinator, desk).request(id, 'ask', undefined));
+  }
+  await using q = await inTest({ sagas: [desk], jobs: { asking: { cron: '0 0 29 2 *', run } } });
+  await q.jobs.runNow('asking');
+  await q.drain();
+  expect(replies).toEqual(['yes']);
+});
+
+it('returns only when the work beside a job has ended, and begins nothing afterwards', async () => {
+  const [slowBegun, jobEnded, ran] = [deferred(), deferred(), [] as string[]];
+  const task = defineTask('task', async (name: string) => {
+    if (name === 'slow') slowBegun.resolve();
+    await (name === 'slow' ? jobEnded : slowBegun).promise;
+    ran.push(name);
+  });
+  async function run() {
+    await q.task(task).begin({ input: 'slow' });
+    await q.task(task).result((await q.task(task).begin({ input: 'awaited' })).id);
+    jobEnded.resolve();
+  }
+  await using q = await inTest({ tasks: [task], jobs: { both: { cron: '0 0 29 2 *', run } } });
+  await q.jobs.runNow('both');
+  await q.drain();
+  expect(ran).toEqual(['awaited', 'slow']);
+  const { id } = await q.task(task).begin({ input: 'late' });
+  await expect(q.task(task).result(id, { signal: AbortSignal.timeout(50) })).rejects.toThrow();
+  expect(ran).toHaveLength(2);
+});
