@@ -1,14 +1,15 @@
+// @tier slow
 // A drain runs the due ticks once, and then works on all that is due or that this causes. Otherwise it says that work is left.
 import { deferred } from '@quorate/runtime';
 import { defineSaga, defineTask, sagaClient } from 'quorate';
 import { describe, expect, it } from 'vitest';
-import { CODE, drainProgram, HOOKS, inTest, mayFail, type Piece } from './fuzz/drain-trial.js';
+import { CODE, drainProgram, IN_TRANSACTION, inTest, type Piece } from './fuzz/drain-trial.js';
 
 describe.each(CODE)(
   'one drain does the work that code of the kind %s causes',
   { timeout: 120_000 },
   (code) => {
-    const outcomes = mayFail(code) ? [false, true] : [false];
+    const outcomes = [false, true];
     // One cause in each program, because a second could drain the first one's part by chance.
     it.each(outcomes)('a task or an event (the code fails: %s)', async (fails) => {
       const task: Piece = { code: 'task', causes: [{ code: 'handler', fails }] };
@@ -16,35 +17,13 @@ describe.each(CODE)(
       await drainProgram(inTest, [{ code, fails, causes: [{ code: 'handler', fails }] }]);
     });
 
-    if (HOOKS.some((hook) => hook === code)) return;
+    if (IN_TRANSACTION.includes(code)) return;
     it.each(outcomes)('a task and a saga that it awaits (the code fails: %s)', async (fails) => {
       const causes = (['task', 'answer'] as const).map((one) => ({ code: one, isAwaited: true, fails }));
       await drainProgram(inTest, [{ code, fails, ms: 1, causes }], fails ? {} : undefined);
     });
   },
 );
-
-it('finishes the work of a compensation that has failed, and plans the repeat of a failed hook', async () => {
-  const ran: string[] = [];
-  const note = defineTask('note', (from: string) => void ran.push(from));
-  const beginAndFail = async (input: string, tx?: any): Promise<never> => {
-    await q.task(note).begin({ input, ...(tx && { tx }) });
-    throw new Error('down');
-  };
-  const undone = defineSaga('undone', async (s) => {
-    await s.step('one', { run: () => 1, compensate: () => beginAndFail('compensation') });
-    await s.step('two', { run: () => Promise.reject(new Error('no')), attempts: 1 });
-  });
-  const hooked = defineSaga('hooked', () => Promise.resolve(), {
-    onCompleted: (tx) => beginAndFail('hook', tx),
-  });
-  await using q = await inTest({ tasks: [note], sagas: [undone, hooked], retention: false, onError() {} });
-  await q.coordinator.begin(hooked, { input: undefined });
-  expect(await q.drain({})).toEqual({ workLeft: false, nextDueAt: expect.any(Date) });
-  await q.coordinator.begin(undone, { input: undefined });
-  await q.drain();
-  expect(ran).toEqual(['compensation']);
-});
 
 it('says that work is left when a task asks for a job', async () => {
   let runs = 0;

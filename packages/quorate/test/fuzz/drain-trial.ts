@@ -17,13 +17,14 @@ import { memoryBroker } from 'quorate/brokers';
 import { testQuorate } from 'quorate/testing';
 import { KINDS, openDatabase } from './databases.js';
 
-/** Code that runs in a transaction, and so can await no other work. */
-export const HOOKS = ['onFailed of a task', 'onCompleted', 'onCompensated'] as const;
+const HOOKS = ['onFailed of a task', 'onCompleted', 'onCompensated'] as const;
+/** This code can await no other work, and its failure takes back what it has caused. */
+export const IN_TRANSACTION: readonly Code[] = [...HOOKS, 'subscriber'];
 /** An `answer` is a handler whose event a saga publishes, and then waits for its signal. */
-export const OF_SAGAS = ['task', 'step', 'declared step', 'compensation', 'answer', ...HOOKS] as const;
-export const OF_EVENTS = ['handler', 'batch handler', 'subscriber', 'onFailed of an event'] as const;
+const OF_SAGAS = ['task', 'step', 'declared step', 'compensation', 'answer', ...HOOKS] as const;
+const OF_EVENTS = ['handler', 'batch handler', 'subscriber', 'onFailed of an event'] as const;
 export const CODE = ['job', ...OF_SAGAS, ...OF_EVENTS] as const;
-export type Code = (typeof CODE)[number];
+type Code = (typeof CODE)[number];
 export const PLACES = ['testQuorate', ...KINDS] as const;
 
 /** A piece of user code, and the work that it causes before it returns or fails. */
@@ -37,7 +38,7 @@ export interface Piece {
   readonly ms?: number;
 }
 
-export type Open = (options: Omit<QuorateOptions, 'db'>) => Promise<Quorate>;
+type Open = (options: Omit<QuorateOptions, 'db'>) => Promise<Quorate>;
 export const inTest: Open = (options) => testQuorate({ ...options, db: new Sqlite(':memory:') });
 
 /** A drain in which no piece begins or ends for this long hangs. */
@@ -83,17 +84,18 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
       if (piece.fails) await fail();
     };
     const plain = () => run();
-    const refused = (s: any) => s.step('refused', { run: fail, attempts: 1 });
+    const refused = (s: any) => s.step('refused', { run: fail, retry: { attempts: 1 } });
     const define = (definition: unknown) => definitions.set(piece, definition);
     const makers: Record<Code, () => unknown> = {
       job: () => (parts.jobs[name] = { cron: '0 0 29 2 *', maxAttempts: 1, run: plain }),
       handler: () => (parts.events[name] = plain),
       'batch handler': () => (parts.events[name] = { handleBatch: plain, maxAttempts: 1 }),
-      subscriber: () => (parts.subscribes[name] = plain),
+      subscriber: () => (parts.subscribes[name] = (tx: unknown) => run(tx)),
       'onFailed of an event': () => (parts.events[name] = { handle: fail, onFailed: plain }),
       task: () => define(defineTask(name, plain)),
-      step: () => define(defineSaga(name, (s) => s.step('one', { run: plain, attempts: 1 }))),
-      'declared step': () => define(saga(name).step('one', { run: plain, compensate: 'none', attempts: 1 })),
+      step: () => define(defineSaga(name, (s) => s.step('one', { run: plain, retry: { attempts: 1 } }))),
+      'declared step': () =>
+        define(saga(name).step('one', { run: plain, compensate: 'none', retry: { attempts: 1 } })),
       compensation: () =>
         define(
           defineSaga(name, async (s) => {
@@ -136,7 +138,12 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
     const late = new Promise<boolean>((resolve) => onAbort(watch.signal, () => resolve(false)));
     isDone = await Promise.race([drained.then(() => true), late]);
   }
-  const all = pieces.map(nameOf).sort();
+  const undone = pieces.filter(({ code, fails }) => fails && isAmong(IN_TRANSACTION, code));
+  const never = flat(undone.flatMap(({ causes = [] }) => causes));
+  const all = pieces
+    .filter((one) => !never.includes(one))
+    .map(nameOf)
+    .sort();
   assert.deepEqual(
     { begun: begun.toSorted(), ended: ended.toSorted(), faults },
     { begun: all, ended: all, faults: [] },
@@ -145,15 +152,15 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
   return ended;
 }
 
-/** A hook that fails takes its work back with its transaction, and a compensation is repeated, so the programs let those succeed. */
-export const mayFail = (code: Code) => !isAmong([...HOOKS, 'compensation'], code);
+/** A hook or a compensation that fails is repeated as real time passes, so random programs let those succeed. */
+const mayFail = (code: Code) => !isAmong([...HOOKS, 'compensation'], code);
 
 function randomProgram(random: () => number): Piece[] {
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)] as T;
   const some = (most: number, make: () => Piece) =>
     Array.from({ length: Math.floor(random() * (most + 1)) }, make);
   function piece(code: Code, depth: number, parent?: Code): Piece {
-    const mayBeAwaited = parent !== undefined && !isAmong(HOOKS, parent) && isAmong(OF_SAGAS, code);
+    const mayBeAwaited = parent !== undefined && !isAmong(IN_TRANSACTION, parent) && isAmong(OF_SAGAS, code);
     return {
       code,
       isAwaited: mayBeAwaited && random() < 0.6,

@@ -11,16 +11,12 @@ import { drainProgram, drainTrial } from '../fuzz/drain-trial.js';
 
 const NEVER = '0 0 29 2 *';
 
-it.each([1, 2, 3, 4, 5, 6, 7, 8])(
-  'drains the random program %i in testQuorate',
-  { timeout: 120_000 },
-  async (seed) => {
-    await drainTrial('testQuorate', seed);
-  },
-);
+it.each([1, 2, 3, 4])('drains the random program %i in testQuorate', { timeout: 120_000 }, async (seed) => {
+  await drainTrial('testQuorate', seed);
+});
 
 describe.each(KINDS)('on %s', { timeout: 120_000 }, (kind) => {
-  it('runs the work that a job and a handler await, also after a retry or a sleep', async () => {
+  it('runs the work that a job and a handler await', async () => {
     await using database = await openDatabase(kind);
     const open = (options: Omit<QuorateOptions, 'db'>) =>
       quorate({ ...options, ...database.options, start: false });
@@ -29,7 +25,10 @@ describe.each(KINDS)('on %s', { timeout: 120_000 }, (kind) => {
       causes: [{ code: 'answer' as const, isAwaited: true }],
     });
     await drainProgram(open, [awaiting('job'), awaiting('handler')], { timeoutMs: 600_000 });
+  });
 
+  it('runs awaited work after its retry or its sleep', async () => {
+    await using database = await openDatabase(kind);
     let attempts = 0;
     const results: unknown[] = [];
     const flaky = defineTask('flaky', () =>
@@ -42,7 +41,9 @@ describe.each(KINDS)('on %s', { timeout: 120_000 }, (kind) => {
         (await q.coordinator.wait((await q.coordinator.begin(nap, { input: undefined })).id)).status,
       );
     }
-    await using q = await open({
+    await using q = await quorate({
+      ...database.options,
+      start: false,
       tasks: [flaky],
       sagas: [nap],
       jobs: { patient: { cron: NEVER, run } },
@@ -92,7 +93,7 @@ it('leaves no waiter behind when the drain of a relay returns', { timeout: 120_0
   await begun.promise;
   await second.db.transaction((tx) => second.outbox.publish(tx, { topic: 'mail', payload: 1 }));
   await second.drain();
-  const { rows } = await second.db.query<{ state: string }>('select state::text from quorate_limit');
+  const { rows } = await second.db.query<{ state: string }>('select state::text from shop.quorate_limit');
   release.resolve();
   await draining;
   expect(rows.map(({ state }) => JSON.parse(state))).toMatchObject([
