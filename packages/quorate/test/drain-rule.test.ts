@@ -1,6 +1,6 @@
 // @tier slow
 // A drain runs the due ticks once, and then works on all that is due or that this causes. Otherwise it says that work is left.
-import { deferred } from '@quorate/runtime';
+import { deadline, deferred, systemRuntime } from '@quorate/runtime';
 import { defineSaga, defineTask, sagaClient } from 'quorate';
 import { describe, expect, it } from 'vitest';
 import { CODE, drainProgram, IN_TRANSACTION, inTest, type Piece } from './fuzz/drain-trial.js';
@@ -76,6 +76,7 @@ it('returns only when the work beside a job has ended, and begins nothing afterw
   await q.drain();
   expect(ran).toEqual(['awaited', 'slow']);
   const { id } = await q.task(task).begin({ input: 'late' });
-  await expect(q.task(task).result(id, { signal: AbortSignal.timeout(50) })).rejects.toThrow();
+  using limit = deadline(systemRuntime, 50);
+  await expect(q.task(task).result(id, { signal: limit.signal })).rejects.toThrow();
   expect(ran).toHaveLength(2);
 });

@@ -53,18 +53,18 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
   const pieces = flat(roots);
   const nameOf = (piece: Piece) => `${piece.code.replaceAll(' ', '-')}-${pieces.indexOf(piece)}`;
   const [begun, ended, faults] = [[] as string[], [] as string[], [] as unknown[]];
-  const parts = { jobs: {}, events: {}, subscribes: {} } as Record<'jobs' | 'events' | 'subscribes', any>;
-  const definitions = new Map<Piece, any>();
+  const parts = { jobs: {}, events: {}, subscribes: {} };
+  const definitions = new Map();
   const fail = () => Promise.reject(new NonRetryableError(FAILURE));
-  const publish = (topic: string, tx?: any): Promise<unknown> =>
+  const publish = (topic: string, tx?): Promise<unknown> =>
     tx === undefined
       ? q.db.transaction((own) => publish(topic, own))
       : q.outbox.publish(tx, { topic, payload: 1 });
 
-  async function cause(piece: Piece, tx?: any): Promise<void> {
+  async function cause(piece: Piece, tx?): Promise<unknown> {
     const id = nameOf(piece);
     if (piece.code === 'job') return q.jobs.runNow(id);
-    if (isAmong(OF_EVENTS, piece.code)) return void (await publish(id, tx));
+    if (isAmong(OF_EVENTS, piece.code)) return publish(id, tx);
     const definition = definitions.get(piece);
     const options = { id, input: null, ...(tx && { tx }) };
     await (definition.isTask ? q.task(definition).begin(options) : q.coordinator.begin(definition, options));
@@ -78,13 +78,14 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
     const run = async (tx?: unknown): Promise<void> => {
       begun.push(name);
       if (piece.ms) await sleep(systemRuntime, piece.ms);
-      for (const next of piece.causes ?? []) await cause(next, tx).catch((error) => faults.push(error));
+      for (const next of piece.causes ?? [])
+        await cause(next, tx).catch((error: unknown) => faults.push(error));
       if (piece.code === 'answer') await q.coordinator.signal(name, 'answered');
       ended.push(name);
       if (piece.fails) await fail();
     };
     const plain = () => run();
-    const refused = (s: any) => s.step('refused', { run: fail, retry: { attempts: 1 } });
+    const refused = (s) => s.step('refused', { run: fail, retry: { attempts: 1 } });
     const define = (definition: unknown) => definitions.set(piece, definition);
     const makers: Record<Code, () => unknown> = {
       job: () => (parts.jobs[name] = { cron: '0 0 29 2 *', maxAttempts: 1, run: plain }),
@@ -106,7 +107,7 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
       answer() {
         parts.events[name] = plain;
         define(defineSaga(name, async (s) => {
-          await s.step('ask', { run: async () => void (await publish(name)) });
+          await s.step('ask', { run: () => publish(name).then(() => 'asked') });
           await s.waitFor('answered');
         }));
       },

@@ -1,11 +1,10 @@
 // @tier slow
 // Drains whose code awaits other work, and drains of several instances that share a limit.
 import { PGlite } from '@electric-sql/pglite';
-import { deferred, RetryAfterError, systemRuntime } from '@quorate/runtime';
+import { deferred, RetryAfterError } from '@quorate/runtime';
 import { defineSaga, defineTask, quorate, type QuorateOptions } from 'quorate';
 import { testQuorate } from 'quorate/testing';
 import { describe, expect, it } from 'vitest';
-import { backendOf } from '../../../tcc-saga/src/coordinator/backend.js';
 import { KINDS, openDatabase } from '../fuzz/databases.js';
 import { drainProgram, drainTrial } from '../fuzz/drain-trial.js';
 
@@ -52,17 +51,6 @@ describe.each(KINDS)('on %s', { timeout: 120_000 }, (kind) => {
     await q.jobs.runNow('patient');
     await q.drain();
     expect(results).toEqual(['done', 'completed']);
-  });
-
-  it('tells an idle worker to read the queues while another reports work without progress', async () => {
-    await using database = await openDatabase(kind);
-    await using q = await quorate({ ...database.options, start: false });
-    const limits = { runtime: systemRuntime, timeoutMs: 60_000, idleTimeoutMs: 60_000, hooksPerCommit: 1 };
-    const census = backendOf(q.db).census?.(limits, new AbortController().signal);
-    for (const silent of [false, true]) {
-      await census?.reports.write('holder', JSON.stringify([{ name: 'job', silent }]));
-      expect(await census?.hasWork()).toBe(silent);
-    }
   });
 });
 

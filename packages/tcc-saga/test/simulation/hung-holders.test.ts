@@ -1,7 +1,13 @@
 // Work that waits under `limit` is not due, so an idle worker must learn in another way that its holder hangs.
 import { deferred, RetryAfterError } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { createCoordinator, defineSaga, defineTask, memoryStore } from '@quorate/tcc-saga';
+import {
+  type AnyDefinition,
+  createCoordinator,
+  defineSaga,
+  defineTask,
+  memoryStore,
+} from '@quorate/tcc-saga';
 import { expect, it } from 'vitest';
 
 const HOUR_MS = 3_600_000;
@@ -9,7 +15,7 @@ const total = { limit: { total: 1 } };
 const perKey = { limit: { perKey: 1, key: () => 'tenant' } };
 const nap = defineSaga('nap', (s) => s.sleep('nap', HOUR_MS));
 
-const HOLDERS: [string, string, (hang: () => Promise<void>) => any][] = [
+const HOLDERS: [string, string, (hang: () => Promise<void>) => AnyDefinition][] = [
   ['degraded', 'hangs under a total', (hang) => defineTask('job', hang, total)],
   ['degraded', 'hangs under a key', (hang) => defineTask('job', hang, perKey)],
   [
