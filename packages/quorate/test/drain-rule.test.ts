@@ -13,7 +13,7 @@ describe.each(CODE)(
     // One cause in each program, because a second could drain the first one's part by chance.
     it.each(outcomes)('a task or an event (the code fails: %s)', async (fails) => {
       const task: Piece = { code: 'task', causes: [{ code: 'handler', fails }] };
-      await drainProgram(inTest, [{ code, fails, causes: [task] }], {});
+      await drainProgram(inTest, [{ code, fails, causes: [task] }], fails ? undefined : {});
       await drainProgram(inTest, [{ code, fails, causes: [{ code: 'handler', fails }] }]);
     });
 

@@ -1,7 +1,7 @@
 // Programs whose pieces of code begin, publish and await each other, and one drain for each program. The oracle is the program
 // itself: when the drain returns, each of its pieces has run once, and none still runs.
 import assert from 'node:assert/strict';
-import { deadline, onAbort, seededRandom, sleep, systemRuntime } from '@quorate/runtime';
+import { deferred, seededRandom, sleep, systemRuntime } from '@quorate/runtime';
 import Sqlite from 'better-sqlite3';
 import {
   defineSaga,
@@ -135,9 +135,9 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
     const open = begun.filter((one) => !ended.includes(one));
     assert.ok(begun.length + ended.length > seen, `the drain hangs in ${open.join()}`);
     seen = begun.length + ended.length;
-    using watch = deadline(systemRuntime, HANGS_MS);
-    const late = new Promise<boolean>((resolve) => onAbort(watch.signal, () => resolve(false)));
-    isDone = await Promise.race([drained.then(() => true), late]);
+    const late = deferred<boolean>();
+    const timer = systemRuntime.setTimer(HANGS_MS, () => late.resolve(false), { keepAlive: true });
+    isDone = await Promise.race([drained.then(() => true), late.promise]).finally(() => timer.cancel());
   }
   const undone = pieces.filter(({ code, fails }) => fails && isAmong(IN_TRANSACTION, code));
   const never = flat(undone.flatMap(({ causes = [] }) => causes));

@@ -28,12 +28,13 @@ const HOLDERS: [string, string, (hang: () => Promise<void>) => AnyDefinition][] 
   [
     'working',
     'waits for a child',
-    () => defineSaga('job', (s) => s.child('nap', nap, { input: undefined }), total),
+    () => defineSaga('job', (s) => s.child('nap', nap, { input: undefined, compensate: 'none' }), total),
   ],
   [
     'working',
     'waits for a retry',
-    () => defineTask('job', () => Promise.reject(new RetryAfterError(HOUR_MS)), total),
+    () =>
+      defineTask('job', () => Promise.reject(new RetryAfterError(HOUR_MS, { usesAttempt: false })), total),
   ],
 ];
 
@@ -42,7 +43,7 @@ it.each(HOLDERS)('every worker is %s behind a holder that %s', async (status, _,
   const db = memoryStore({ runtime });
   const released = deferred();
   const job = define(() => released.promise);
-  const workers = [[job], [nap]].map((definitions) =>
+  const workers = [[job, nap], [nap]].map((definitions) =>
     createCoordinator({ db, runtime, definitions, onError() {} }),
   );
   const statuses = () => workers.map((worker) => worker.health().status);
