@@ -41,10 +41,27 @@ export interface Piece {
 type Open = (options: Omit<QuorateOptions, 'db'>) => Promise<Quorate>;
 export const inTest: Open = (options) => testQuorate({ ...options, db: new Sqlite(':memory:') });
 
-/** A drain in which no piece begins or ends for this long hangs. */
-const HANGS_MS = 45_000;
+/** A drain hangs if this many checks in a row, a second apart, find that no piece has begun or ended. */
+const STILL_CHECKS = 45;
+const CLOSE_CHECKS = 15;
 const FAILURE = 'as the program says';
 const isAmong = (codes: readonly Code[], code: Code) => codes.includes(code);
+
+async function hangs(
+  work: Promise<unknown>,
+  progress: () => number,
+  checks = STILL_CHECKS,
+): Promise<boolean> {
+  for (let still = 0; still < checks;) {
+    const [before, checked] = [progress(), deferred<boolean>()];
+    // A drain that hangs may leave nothing else that keeps the process alive.
+    const timer = systemRuntime.setTimer(1_000, () => checked.resolve(false), { keepAlive: true });
+    if (await Promise.race([work.then(() => true), checked.promise]).finally(() => timer.cancel()))
+      return false;
+    still = progress() === before ? still + 1 : 0;
+  }
+  return true;
+}
 
 /** Runs a program with one drain, and throws unless the drain did all of it. Returns the pieces in the order of their ends. */
 export async function drainProgram(open: Open, roots: readonly Piece[], limits?: DrainOptions) {
@@ -120,7 +137,7 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
 
   const topics = Object.keys(parts.subscribes);
   await using broker = topics.length === 0 ? undefined : memoryBroker();
-  await using q: Quorate = await open({
+  const q: Quorate = await open({
     jobs: parts.jobs,
     events: parts.events,
     sagas: [...definitions.values()].filter((one) => !one.isTask),
@@ -129,16 +146,14 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
     retention: false,
     onError: () => undefined,
   });
+  // The close of an instance whose drain hangs may hang too, and must not hold back the verdict.
+  await using _closing = {
+    [Symbol.asyncDispose]: async () => void (await hangs(q.close(), () => 0, CLOSE_CHECKS)),
+  };
   for (const root of roots) await cause(root);
   const drained = limits === undefined ? q.drain() : q.drain(limits);
-  for (let seen = -1, isDone = false; !isDone;) {
-    const open = begun.filter((one) => !ended.includes(one));
-    assert.ok(begun.length + ended.length > seen, `the drain hangs in ${open.join()}`);
-    seen = begun.length + ended.length;
-    const late = deferred<boolean>();
-    const timer = systemRuntime.setTimer(HANGS_MS, () => late.resolve(false), { keepAlive: true });
-    isDone = await Promise.race([drained.then(() => true), late.promise]).finally(() => timer.cancel());
-  }
+  if (await hangs(drained, () => begun.length + ended.length))
+    assert.fail(`the drain hangs in ${begun.filter((one) => !ended.includes(one)).join()}`);
   const undone = pieces.filter(({ code, fails }) => fails && isAmong(IN_TRANSACTION, code));
   const never = flat(undone.flatMap(({ causes = [] }) => causes));
   const all = pieces

@@ -15,6 +15,13 @@ for (let seed = Number(values.seed); seed < Number(values.seed) + Number(values.
   const place = places[seed % places.length];
   if (place === undefined) throw new Error(`--database must be one of ${PLACES.join(', ')}`);
   console.log(`seed ${seed} on ${place}`);
-  pieces += await drainTrial(place, seed);
+  try {
+    pieces += await drainTrial(place, seed);
+  } catch (error) {
+    console.error(error);
+    console.error(`failed: npm run fuzz -- drains --seed ${seed} --runs 1 --database ${place}`);
+    // Code that hangs may keep the process alive.
+    process.exit(1);
+  }
 }
 console.log(`${values.runs} seeds from ${values.seed} have passed, with ${pieces} pieces of code`);
