@@ -1,6 +1,6 @@
 /**
  * One step of a drain. Its code may await a task or a saga, which may in turn need an event, and a later step would come too late
- * for those. So while code runs and somebody in this process waits, the coordinator and the relay are drained beside it.
+ * for those. So while code runs and a wait that it may have begun is open, the coordinator and the relay are drained beside it.
  */
 import type { Scheduler, TableRelay } from '@quorate/outbox';
 import { deferred, type DrainResult, type ErrorReporter, onAbort, type Runtime } from '@quorate/runtime';
@@ -37,6 +37,7 @@ export async function drainStep(
   let changed = deferred();
   let pauseMs = PAUSE_MS.most;
   let isPollDue = false;
+  let waits = 0;
 
   async function drain(part: Drainable | undefined): Promise<DrainResult | undefined> {
     if (part === undefined) return undefined;
@@ -51,15 +52,18 @@ export async function drainStep(
     }
   }
 
-  const mayPoll = (): boolean => work.shutdown.hasWaits && limit?.stop.aborted !== true && isOnlyWorker();
+  const mayPoll = (): boolean => waits > 0 && limit?.stop.aborted !== true && isOnlyWorker();
   const runsCode = (): boolean =>
     jobLocks.hasRuns || work.runCounts().held > 0 || (relay?.status().inFlight ?? 0) > 0;
   const failed = (error: unknown): void => {
     if (isOnlyWorker()) report(error, 'draining awaited work failed, and will be repeated');
   };
-  using _waits = work.shutdown.onWait(() => {
-    // A wait that begins while no code runs is not the drain's. Code may still share it later, which the slow polls cover.
-    if (runsCode()) [isPollDue, pauseMs] = [true, PAUSE_MS.first];
+  using _waits = work.shutdown.onWait((ended) => {
+    // A wait that begins while no code runs is not the drain's, and must not change its order.
+    if (!runsCode()) return;
+    waits++;
+    void ended.then(() => waits--);
+    [isPollDue, pauseMs] = [true, PAUSE_MS.first];
     changed.resolve();
   });
 

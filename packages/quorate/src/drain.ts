@@ -11,6 +11,14 @@ export interface DrainedParts extends StepParts {
   readonly jobs: Scheduler | undefined;
   readonly schedules: Pick<Schedules, 'drain' | 'nextDueMs'> | undefined;
   readonly calls: Readonly<HandlerCalls>;
+  /** The number of calls that have published events so far. */
+  readonly published: () => number;
+}
+
+/** The counts of all that may cause work. */
+interface Counts extends Readonly<HandlerCalls> {
+  readonly runs: number;
+  readonly published: number;
 }
 
 /** See `Quorate.drain`. */
@@ -19,15 +27,27 @@ export function drainAll(
   parts: DrainedParts,
   options: DrainOptions | undefined,
 ): Promise<DrainResult | undefined> {
-  const { jobs, schedules, coordinator, relay, calls } = parts;
+  const { jobs, schedules, coordinator, relay, calls, published } = parts;
   const results = new Map<Drainable | undefined, DrainResult | undefined>();
   let schedulesDueAt = Infinity;
 
-  // A handler may begin or signal a saga before it fails, and a saga may publish an event. A failure alone does not drain the relay
-  // again, because a short backoff would then keep the drain going.
+  const count = (): Counts => ({
+    ...calls,
+    runs: workOf(coordinator).runCounts().drained,
+    published: published(),
+  });
+  // A handler may begin or signal a saga before it fails, and a saga may publish an event. Neither a failure nor a run alone drains
+  // the relay again, or the retries of a handler and of a task would keep each other going.
   const causes = [
-    { part: coordinator, count: () => calls.begun + calls.succeeded },
-    { part: relay, count: () => workOf(coordinator).runCounts().drained + calls.succeeded },
+    {
+      part: coordinator,
+      isCaused: (then: Counts, now: Counts) => now.begun > then.begun || now.succeeded > then.succeeded,
+    },
+    {
+      part: relay,
+      isCaused: (then: Counts, now: Counts) =>
+        now.succeeded > then.succeeded || (now.runs > then.runs && now.published > then.published),
+    },
   ];
 
   async function work(limit: DrainLimit | undefined): Promise<void> {
@@ -35,12 +55,15 @@ export function drainAll(
       drainStep(runtime, parts, drained, limit);
     // With a limit the parts begin side by side, or the backlog of one would use up the time of the others in every call.
     await (limit === undefined ? step(jobs, schedules) : step(jobs, schedules, coordinator, relay));
-    const seen = new Map<Drainable | undefined, number>();
-    const mayHaveWork = ({ part, count }: (typeof causes)[number]): boolean => seen.get(part) !== count();
+    const seen = new Map<Drainable | undefined, Counts>();
+    const mayHaveWork = ({ part, isCaused }: (typeof causes)[number]): boolean => {
+      const then = seen.get(part);
+      return then === undefined || isCaused(then, count());
+    };
     while (causes.some(mayHaveWork))
       for (const cause of causes) {
         if (!mayHaveWork(cause)) continue;
-        seen.set(cause.part, cause.count());
+        seen.set(cause.part, count());
         results.set(cause.part, (await step(cause.part))[0]);
       }
     // Any of them may have set a schedule.

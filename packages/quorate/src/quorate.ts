@@ -269,6 +269,7 @@ function join<Events extends object>(
   );
 
   const calls = { begun: 0, succeeded: 0 };
+  let publishes = 0;
   const { outbox, relayOf } = eventParts(options, {
     stores,
     shared,
@@ -277,7 +278,10 @@ function join<Events extends object>(
       relay: { ...restores, ...sleeps },
     },
     inbox: (consumer) => inboxes.use(consumer),
-    onPublish: () => relay?.expect(),
+    onPublish() {
+      publishes++;
+      relay?.expect();
+    },
     calls,
   });
   const schedules = booleanOption('schedules', options.schedules ?? false)
@@ -461,7 +465,8 @@ function join<Events extends object>(
       const stoppedBefore = stopped;
       const hasWorkers = (): boolean => hasStarted && tickers.jobs !== undefined;
       const isOnlyWorker = (): boolean => !hasWorkers() && !closed && stopped === stoppedBefore;
-      const parts = { ...tickers, coordinator, relay, calls, jobLocks, report, isOnlyWorker };
+      const published = (): number => publishes;
+      const parts = { ...tickers, coordinator, relay, calls, published, jobLocks, report, isOnlyWorker };
       const drained = drainAll(runtime, parts, limits);
       return stopped ? drained : drained.catch(explainStop);
     }) as Quorate['drain'],

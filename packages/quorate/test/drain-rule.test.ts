@@ -1,7 +1,9 @@
 // @tier slow
 // A drain runs the due ticks once, and then works on all that is due or that this causes. Otherwise it says that work is left.
-import { deadline, deferred, systemRuntime } from '@quorate/runtime';
+import { deadline, deferred, RetryAfterError, sleep, systemRuntime } from '@quorate/runtime';
+import Sqlite from 'better-sqlite3';
 import { defineSaga, defineTask, sagaClient } from 'quorate';
+import { testQuorate } from 'quorate/testing';
 import { describe, expect, it } from 'vitest';
 import { CODE, drainProgram, IN_TRANSACTION, inTest, type Piece } from './fuzz/drain-trial.js';
 
@@ -34,6 +36,24 @@ it('says that work is left when a task asks for a job', async () => {
   expect([(await q.drain({})).workLeft, runs]).toEqual([false, 1]);
 });
 
+it('ends although the retries of a handler and of a task each become due while the other runs', async () => {
+  const [db, ran] = [new Sqlite(':memory:'), [] as string[]];
+  // Each call takes two seconds on the clock of the database. The outage ends at last, so that a drain which goes on returns too.
+  const call = (name: string) => () => {
+    if (ran.push(name) < 10) throw new RetryAfterError(1_000, { usesAttempt: false });
+  };
+  const task = defineTask('task', call('task'));
+  await using q = await testQuorate({ db, tasks: [task], events: { mail: call('handler') }, onError() {} });
+  db.function('unixepoch', { varargs: true }, (...args) => {
+    const seconds = q.now() / 1_000 + 2 * ran.length;
+    return args.includes('subsec') ? seconds : Math.floor(seconds);
+  });
+  await q.task(task).begin({ input: undefined });
+  await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'mail', payload: 1 }));
+  await q.drain();
+  expect(ran).toEqual(['task', 'handler', 'task']);
+});
+
 it('keeps its order if nothing awaits: jobs, then sagas, then events', async () => {
   const slow = (code: Piece['code'], ...causes: Piece[]): Piece => ({ code, causes, ms: 20 });
   const program = [slow('handler', { code: 'task' }), slow('task', { code: 'handler' }), slow('job')];
@@ -44,6 +64,17 @@ it('keeps its order if nothing awaits: jobs, then sagas, then events', async () 
     'handler-0',
     'task-1',
   ]);
+});
+
+it('keeps its order for a long job while a wait from before the drain is open', async () => {
+  const ran: string[] = [];
+  const task = defineTask('task', () => ran.push('task'));
+  const run = () => sleep(systemRuntime, 1_500).then(() => ran.push('job'));
+  await using q = await inTest({ tasks: [task], jobs: { long: { cron: '0 0 29 2 *', run } } });
+  const { id } = await q.task(task).begin({ input: undefined });
+  await q.jobs.runNow('long');
+  await Promise.all([q.coordinator.wait(id), q.drain()]);
+  expect(ran).toEqual(['job', 'task']);
 });
 
 it('answers a request of a job to a saga', async () => {

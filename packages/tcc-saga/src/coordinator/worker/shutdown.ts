@@ -1,3 +1,4 @@
+import { deferred } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, SerialQueue, settleWithin, type Slots } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import { CoordinatorClosedError } from '../../errors.js';
@@ -45,7 +46,7 @@ export class Shutdown {
   #phase: 'open' | 'finishing' | 'closed' = 'open';
   #mayReopen = false;
   readonly #waits = new Set<{ readonly id: string }>();
-  readonly #waitListeners = new Set<() => void>();
+  readonly #waitListeners = new Set<(ended: Promise<void>) => void>();
   /** The latest tasks that were begun here, and not claimed here. Other workers may have run them. */
   readonly #begun = new Set<string>();
   /** The awaited instances and their children, as the last poll found them. */
@@ -94,13 +95,19 @@ export class Shutdown {
   noteWait(id: string): Disposable {
     const wait = { id };
     this.#waits.add(wait);
-    for (const listener of this.#waitListeners) listener();
+    const ended = deferred();
+    for (const listener of this.#waitListeners) listener(ended.promise);
     if (this.#phase === 'finishing') this.#host.wake();
-    return { [Symbol.dispose]: () => void this.#waits.delete(wait) };
+    return {
+      [Symbol.dispose]: () => {
+        this.#waits.delete(wait);
+        ended.resolve();
+      },
+    };
   }
 
   /** Calls `listener` when a caller begins to wait, until the result is disposed of. */
-  onWait(listener: () => void): Disposable {
+  onWait(listener: (ended: Promise<void>) => void): Disposable {
     this.#waitListeners.add(listener);
     return { [Symbol.dispose]: () => void this.#waitListeners.delete(listener) };
   }
