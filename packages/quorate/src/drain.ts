@@ -1,45 +1,71 @@
 /** The drain of all parts together. */
-import type { Scheduler, Schedules, TableRelay } from '@quorate/outbox';
+import type { Scheduler, Schedules } from '@quorate/outbox';
 import type { DrainOptions, DrainResult, Runtime } from '@quorate/runtime';
 import { type DrainLimit, limitedDrain } from '@quorate/runtime/internal';
-import type { Coordinator } from '@quorate/tcc-saga';
+import { workOf } from '@quorate/tcc-saga/internal';
+import { type Drainable, drainStep, type StepParts } from './drain-step.js';
+import type { HandlerCalls } from './events.js';
 
 /** The parts that have work. */
-export interface DrainedParts {
+export interface DrainedParts extends StepParts {
   readonly jobs: Scheduler | undefined;
   readonly schedules: Pick<Schedules, 'drain' | 'nextDueMs'> | undefined;
-  readonly coordinator: Coordinator;
-  readonly relay: TableRelay | undefined;
-  /** The number of events that were handled so far. */
-  readonly handled: () => number;
+  readonly calls: Readonly<HandlerCalls>;
+  /** The number of calls that have published events so far. */
+  readonly published: () => number;
+}
+
+/** The counts of all that may cause work. */
+interface Counts extends Readonly<HandlerCalls> {
+  readonly runs: number;
+  readonly published: number;
 }
 
 /** See `Quorate.drain`. */
 export function drainAll(
   runtime: Runtime,
-  { jobs, schedules, coordinator, relay, handled }: DrainedParts,
+  parts: DrainedParts,
   options: DrainOptions | undefined,
 ): Promise<DrainResult | undefined> {
-  let results: readonly (DrainResult | undefined)[] = [];
+  const { jobs, schedules, coordinator, relay, calls, published } = parts;
+  const results = new Map<Drainable | undefined, DrainResult | undefined>();
   let schedulesDueAt = Infinity;
 
+  const count = (): Counts => ({
+    ...calls,
+    runs: workOf(coordinator).runCounts().drained,
+    published: published(),
+  });
+  // A handler may begin or signal a saga before it fails, and a saga may publish an event. Neither a failure nor a run alone drains
+  // the relay again, or the retries of a handler and of a task would keep each other going.
+  const causes = [
+    {
+      part: coordinator,
+      isCaused: (then: Counts, now: Counts) => now.begun > then.begun || now.succeeded > then.succeeded,
+    },
+    {
+      part: relay,
+      isCaused: (then: Counts, now: Counts) =>
+        now.succeeded > then.succeeded || (now.runs > then.runs && now.published > then.published),
+    },
+  ];
+
   async function work(limit: DrainLimit | undefined): Promise<void> {
-    const drain = async (
-      part: Pick<Scheduler, 'drain'> | Coordinator | TableRelay | undefined,
-    ): Promise<DrainResult | undefined> =>
-      limit === undefined
-        ? part?.drain().then(() => undefined)
-        : part?.drain({ signal: limit.stop, drainMs: limit.drainMs });
+    const step = (...drained: (Drainable | undefined)[]): Promise<(DrainResult | undefined)[]> =>
+      drainStep(runtime, parts, drained, limit);
     // With a limit the parts begin side by side, or the backlog of one would use up the time of the others in every call.
-    const first = await Promise.allSettled(
-      (limit === undefined ? [jobs, schedules] : [jobs, schedules, coordinator, relay]).map(drain),
-    );
-    for (const one of first) if (one.status === 'rejected') throw one.reason;
-    // A saga may publish an event, whose handler may begin or signal a saga.
-    for (let before = -1; before !== handled();) {
-      before = handled();
-      results = [await drain(coordinator), await drain(relay)];
-    }
+    await (limit === undefined ? step(jobs, schedules) : step(jobs, schedules, coordinator, relay));
+    const seen = new Map<Drainable | undefined, Counts>();
+    const mayHaveWork = ({ part, isCaused }: (typeof causes)[number]): boolean => {
+      const then = seen.get(part);
+      return then === undefined || isCaused(then, count());
+    };
+    while (causes.some(mayHaveWork))
+      for (const cause of causes) {
+        if (!mayHaveWork(cause)) continue;
+        seen.set(cause.part, count());
+        results.set(cause.part, (await step(cause.part))[0]);
+      }
     // Any of them may have set a schedule.
     schedulesDueAt = runtime.now() + ((await schedules?.nextDueMs()) ?? Infinity);
   }
@@ -47,6 +73,10 @@ export function drainAll(
   const msUntil = (result: DrainResult | undefined): number =>
     result?.workLeft === true ? 0 : (result?.nextDueAt?.getTime() ?? Infinity) - runtime.now();
   const nextDueMs = (): number =>
-    Math.min(jobs?.nextDueMs() ?? Infinity, schedulesDueAt - runtime.now(), ...results.map(msUntil));
+    Math.min(
+      jobs?.nextDueMs() ?? Infinity,
+      schedulesDueAt - runtime.now(),
+      ...[...results.values()].map(msUntil),
+    );
   return limitedDrain(runtime, options, { work, nextDueMs });
 }

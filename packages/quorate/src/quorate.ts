@@ -268,7 +268,8 @@ function join<Events extends object>(
     report,
   );
 
-  let handled = 0;
+  const calls = { begun: 0, succeeded: 0 };
+  let publishes = 0;
   const { outbox, relayOf } = eventParts(options, {
     stores,
     shared,
@@ -277,8 +278,11 @@ function join<Events extends object>(
       relay: { ...restores, ...sleeps },
     },
     inbox: (consumer) => inboxes.use(consumer),
-    onPublish: () => relay?.expect(),
-    onHandled: () => handled++,
+    onPublish() {
+      publishes++;
+      relay?.expect();
+    },
+    calls,
   });
   const schedules = booleanOption('schedules', options.schedules ?? false)
     ? schedulesWithSagas(coordinator, { ...shared, ...(sleeps && { pollMs: LONGEST_SLEEP_MS }), db, outbox })
@@ -458,7 +462,12 @@ function join<Events extends object>(
       if (stopped && !closed) await stopped;
       refuseWhenClosed();
       reminder?.cancel();
-      const drained = drainAll(runtime, { ...tickers, coordinator, relay, handled: () => handled }, limits);
+      const stoppedBefore = stopped;
+      const hasWorkers = (): boolean => hasStarted && tickers.jobs !== undefined;
+      const isOnlyWorker = (): boolean => !hasWorkers() && !closed && stopped === stoppedBefore;
+      const published = (): number => publishes;
+      const parts = { ...tickers, coordinator, relay, calls, published, jobLocks, report, isOnlyWorker };
+      const drained = drainAll(runtime, parts, limits);
       return stopped ? drained : drained.catch(explainStop);
     }) as Quorate['drain'],
     prune: () => prune(tables, ages),

@@ -1,3 +1,4 @@
+import { deferred } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, SerialQueue, settleWithin, type Slots } from '@quorate/runtime/internal';
 import type { SagaRecord } from '../../core/saga.js';
 import { CoordinatorClosedError } from '../../errors.js';
@@ -45,6 +46,7 @@ export class Shutdown {
   #phase: 'open' | 'finishing' | 'closed' = 'open';
   #mayReopen = false;
   readonly #waits = new Set<{ readonly id: string }>();
+  readonly #waitListeners = new Set<(ended: Promise<void>) => void>();
   /** The latest tasks that were begun here, and not claimed here. Other workers may have run them. */
   readonly #begun = new Set<string>();
   /** The awaited instances and their children, as the last poll found them. */
@@ -57,6 +59,11 @@ export class Shutdown {
 
   get phase(): 'open' | 'finishing' | 'closed' {
     return this.#phase;
+  }
+
+  /** Whether a caller in this process waits for an instance. */
+  get hasWaits(): boolean {
+    return this.#waits.size > 0;
   }
 
   refuseUnlessOpen(what: string): void {
@@ -88,8 +95,21 @@ export class Shutdown {
   noteWait(id: string): Disposable {
     const wait = { id };
     this.#waits.add(wait);
+    const ended = deferred();
+    for (const listener of this.#waitListeners) listener(ended.promise);
     if (this.#phase === 'finishing') this.#host.wake();
-    return { [Symbol.dispose]: () => void this.#waits.delete(wait) };
+    return {
+      [Symbol.dispose]: () => {
+        this.#waits.delete(wait);
+        ended.resolve();
+      },
+    };
+  }
+
+  /** Calls `listener` when a caller begins to wait, until the result is disposed of. */
+  onWait(listener: (ended: Promise<void>) => void): Disposable {
+    this.#waitListeners.add(listener);
+    return { [Symbol.dispose]: () => void this.#waitListeners.delete(listener) };
   }
 
   /** This process has inserted the row. */

@@ -1,0 +1,113 @@
+// @tier slow
+// A drain runs the due ticks once, and then works on all that is due or that this causes. Otherwise it says that work is left.
+import { deadline, deferred, RetryAfterError, sleep, systemRuntime } from '@quorate/runtime';
+import Sqlite from 'better-sqlite3';
+import { defineSaga, defineTask, sagaClient } from 'quorate';
+import { testQuorate } from 'quorate/testing';
+import { describe, expect, it } from 'vitest';
+import { CODE, drainProgram, IN_TRANSACTION, inTest, type Piece } from './fuzz/drain-trial.js';
+
+describe.each(CODE)(
+  'one drain does the work that code of the kind %s causes',
+  { timeout: 120_000 },
+  (code) => {
+    const outcomes = [false, true];
+    // One cause in each program, because a second could drain the first one's part by chance.
+    it.each(outcomes)('a task or an event (the code fails: %s)', async (fails) => {
+      const task: Piece = { code: 'task', causes: [{ code: 'handler', fails }] };
+      await drainProgram(inTest, [{ code, fails, causes: [task] }], fails ? undefined : {});
+      await drainProgram(inTest, [{ code, fails, causes: [{ code: 'handler', fails }] }]);
+    });
+
+    if (IN_TRANSACTION.includes(code)) return;
+    it.each(outcomes)('a task and a saga that it awaits (the code fails: %s)', async (fails) => {
+      const causes = (['task', 'answer'] as const).map((one) => ({ code: one, isAwaited: true, fails }));
+      await drainProgram(inTest, [{ code, fails, ms: 1, causes }], fails ? {} : undefined);
+    });
+  },
+);
+
+it('says that work is left when a task asks for a job', async () => {
+  let runs = 0;
+  const ask = defineTask('ask', (): Promise<void> => q.jobs.runNow('report'));
+  await using q = await inTest({ tasks: [ask], jobs: { report: { cron: '0 0 29 2 *', run: () => runs++ } } });
+  await q.task(ask).begin({ input: undefined });
+  expect([(await q.drain({})).workLeft, runs]).toEqual([true, 0]);
+  expect([(await q.drain({})).workLeft, runs]).toEqual([false, 1]);
+});
+
+it('ends although the retries of a handler and of a task each become due while the other runs', async () => {
+  const [db, ran] = [new Sqlite(':memory:'), [] as string[]];
+  // Each call takes two seconds on the clock of the database. The outage ends at last, so that a drain which goes on returns too.
+  const call = (name: string) => () => {
+    if (ran.push(name) < 10) throw new RetryAfterError(1_000, { usesAttempt: false });
+  };
+  const task = defineTask('task', call('task'));
+  await using q = await testQuorate({ db, tasks: [task], events: { mail: call('handler') }, onError() {} });
+  db.function('unixepoch', { varargs: true }, (...args) => {
+    const seconds = q.now() / 1_000 + 2 * ran.length;
+    return args.includes('subsec') ? seconds : Math.floor(seconds);
+  });
+  await q.task(task).begin({ input: undefined });
+  await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'mail', payload: 1 }));
+  await q.drain();
+  expect(ran).toEqual(['task', 'handler', 'task']);
+});
+
+it('keeps its order if nothing awaits: jobs, then sagas, then events', async () => {
+  const slow = (code: Piece['code'], ...causes: Piece[]): Piece => ({ code, causes, ms: 20 });
+  const program = [slow('handler', { code: 'task' }), slow('task', { code: 'handler' }), slow('job')];
+  expect(await drainProgram(inTest, program)).toEqual([
+    'job-4',
+    'task-2',
+    'handler-3',
+    'handler-0',
+    'task-1',
+  ]);
+});
+
+it('keeps its order for a long job while a wait from before the drain is open', async () => {
+  const ran: string[] = [];
+  const task = defineTask('task', () => ran.push('task'));
+  const run = () => sleep(systemRuntime, 1_500).then(() => ran.push('job'));
+  await using q = await inTest({ tasks: [task], jobs: { long: { cron: '0 0 29 2 *', run } } });
+  const { id } = await q.task(task).begin({ input: undefined });
+  await q.jobs.runNow('long');
+  await Promise.all([q.coordinator.wait(id), q.drain()]);
+  expect(ran).toEqual(['job', 'task']);
+});
+
+it('answers a request of a job to a saga', async () => {
+  const replies: unknown[] = [];
+  const desk = defineSaga('desk', async (s) => (await s.receive('ask')).reply('yes'));
+  async function run() {
+    const { id } = await q.coordinator.begin(desk, { input: undefined });
+    replies.push(await sagaClient(q.coordinator, desk).request(id, 'ask', undefined));
+  }
+  await using q = await inTest({ sagas: [desk], jobs: { asking: { cron: '0 0 29 2 *', run } } });
+  await q.jobs.runNow('asking');
+  await q.drain();
+  expect(replies).toEqual(['yes']);
+});
+
+it('returns only when the work beside a job has ended, and begins nothing afterwards', async () => {
+  const [slowBegun, jobEnded, ran] = [deferred(), deferred(), [] as string[]];
+  const task = defineTask('task', async (name: string) => {
+    if (name === 'slow') slowBegun.resolve();
+    await (name === 'slow' ? jobEnded : slowBegun).promise;
+    ran.push(name);
+  });
+  async function run() {
+    await q.task(task).begin({ input: 'slow' });
+    await q.task(task).result((await q.task(task).begin({ input: 'awaited' })).id);
+    jobEnded.resolve();
+  }
+  await using q = await inTest({ tasks: [task], jobs: { both: { cron: '0 0 29 2 *', run } } });
+  await q.jobs.runNow('both');
+  await q.drain();
+  expect(ran).toEqual(['awaited', 'slow']);
+  const { id } = await q.task(task).begin({ input: 'late' });
+  using limit = deadline(systemRuntime, 50);
+  await expect(q.task(task).result(id, { signal: limit.signal })).rejects.toThrow();
+  expect(ran).toHaveLength(2);
+});
