@@ -1,4 +1,4 @@
-/** The foreign keys that refer to a table, with their columns and indexes. */
+/** The foreign keys to and from a table, with their columns and indexes. */
 import { quoteIdentifier, type SqlConnection } from '@quorate/sql';
 import { columnNames, tablePath } from './table-layout.js';
 import type { Table } from './table.js';
@@ -32,36 +32,85 @@ const POSTGRES = `
     union select relid::oid from pg_partition_tree($1::text::oid) union select relid::oid from pg_partition_ancestors($1::text::oid))
   order by k.oid`;
 
-const mysqlSql = (columns: readonly string[], view: string, order: string): string =>
-  `select ${columns.map((name, at) => `convert(${name} using utf8mb4) as c${at}`).join(', ')} from information_schema.${view}
-   where ${view === 'key_column_usage' ? 'table' : 'constraint'}_schema = coalesce(?, database()) and referenced_table_name = ? order by ${order}`;
+/** A foreign key of a table, with the writes to its parent that change the table's rows. */
+export interface ChangingKey extends Pick<ForeignKey, 'ownColumns' | 'columns'> {
+  /** The `id` of the table that it refers to. */
+  readonly parent: string;
+  readonly onDelete: boolean;
+  readonly onUpdate: boolean;
+}
+
+const POSTGRES_CHANGING = `
+  select json_build_object('parent', k.confrelid::text, 'onDelete', k.confdeltype in ('n', 'd'), 'onUpdate', k.confupdtype in ('c', 'n', 'd'),
+    'ownColumns', ${columnNames('k.conrelid', 'k.conkey')}, 'columns', ${columnNames('k.confrelid', 'k.confkey')})::text as found
+  from pg_constraint k where k.conrelid = $1::text::oid and k.contype = 'f'`;
+
+interface MysqlKey extends Pick<ForeignKey, 'table' | 'ownColumns' | 'columns'> {
+  readonly parent: string;
+  readonly deleteRule: string;
+  readonly updateRule: string;
+}
+
+/** Reads the keys that a table has (`table_name`), or those that refer to it. */
+async function mysqlKeys(
+  tx: SqlConnection,
+  { naming }: Table,
+  side: 'table_name' | 'referenced_table_name',
+): Promise<MysqlKey[]> {
+  const select = async (view: string, columns: readonly string[], order: string): Promise<string[][]> => {
+    const list = ['table_name', 'constraint_name', ...columns].map(
+      (name, at) => `convert(${name} using utf8mb4) as c${at}`,
+    );
+    const sql = `select ${list.join(', ')} from information_schema.${view}
+      where ${view === 'key_column_usage' ? 'table' : 'constraint'}_schema = coalesce(?, database()) and ${side} = ? order by ${order}`;
+    const { rows } = await tx.query(sql, [naming.schema ?? null, naming.table]);
+    return rows.map((row) => Object.values(row).map(String));
+  };
+  const rules = ['referenced_table_name', 'delete_rule', 'update_rule'];
+  const keys = await select('referential_constraints', rules, 'constraint_name');
+  const all = await select('key_column_usage', ['column_name', 'referenced_column_name'], 'ordinal_position');
+  return keys.map(([table = '', name, parent = '', deleteRule = '', updateRule = '']) => {
+    const pairs = all.filter((pair) => pair[0] === table && pair[1] === name);
+    const ownColumns = pairs.map(([, , own = '']) => own);
+    const columns = pairs.map(([, , , referred = '']) => referred);
+    return { table, parent, ownColumns, columns, deleteRule, updateRule };
+  });
+}
 
 /** Reads the keys that refer to a table. In MySQL, those of other databases are left out. */
-export async function foreignKeysTo(tx: SqlConnection, { layout, naming }: Table): Promise<ForeignKey[]> {
+export async function foreignKeysTo(tx: SqlConnection, parent: Table): Promise<ForeignKey[]> {
+  const { layout, naming } = parent;
   if (layout.children.length === 0) return [];
   if (tx.dialect === 'postgres') {
     const { rows } = await tx.query<{ found: string }>(POSTGRES, [layout.id]);
     return rows.map(({ found }) => JSON.parse(found) as ForeignKey);
   }
-  const schema = naming.schema ?? null;
-  const select = async (view: string, columns: readonly string[], order: string): Promise<string[][]> => {
-    const sql = mysqlSql(['table_name', 'constraint_name', ...columns], view, order);
-    return (await tx.query(sql, [schema, naming.table])).rows.map((row) => Object.values(row).map(String));
-  };
-  const keys = await select('referential_constraints', ['delete_rule'], 'constraint_name');
-  const all = await select('key_column_usage', ['column_name', 'referenced_column_name'], 'ordinal_position');
-  return keys.map(([table = '', name, rule]) => {
-    const pairs = all.filter((pair) => pair[0] === table && pair[1] === name);
-    return {
-      id: table,
-      table,
-      schema,
-      ownColumns: pairs.map(([, , own = '']) => own),
-      columns: pairs.map(([, , , referred = '']) => referred),
-      cascades: rule === 'CASCADE',
-      scannedPages: null,
-    };
-  });
+  const keys = await mysqlKeys(tx, parent, 'referenced_table_name');
+  return keys.map(({ table, ownColumns, columns, deleteRule }) => ({
+    id: table,
+    table,
+    schema: naming.schema ?? null,
+    ownColumns,
+    columns,
+    cascades: deleteRule === 'CASCADE',
+    scannedPages: null,
+  }));
+}
+
+/** Reads the keys that a table has. */
+export async function changingKeysOf(tx: SqlConnection, table: Table): Promise<ChangingKey[]> {
+  if (tx.dialect === 'postgres') {
+    const { rows } = await tx.query<{ found: string }>(POSTGRES_CHANGING, [table.layout.id]);
+    return rows.map(({ found }) => JSON.parse(found) as ChangingKey);
+  }
+  const keys = await mysqlKeys(tx, table, 'table_name');
+  return keys.map(({ parent, ownColumns, columns, deleteRule, updateRule }) => ({
+    parent,
+    ownColumns,
+    columns,
+    onDelete: deleteRule.startsWith('SET'),
+    onUpdate: updateRule.startsWith('SET') || updateRule === 'CASCADE',
+  }));
 }
 
 /** Says what a key without an index costs, and gives the statement that creates one. */

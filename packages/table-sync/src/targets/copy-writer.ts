@@ -12,6 +12,7 @@ import { findReferenced, clearTables } from '../tables/clear-tables.js';
 import type { Change, ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { CopyTables } from './copy-tables.js';
 import { foreignKeysTo } from '../tables/foreign-keys.js';
+import { OwnCascades } from './own-cascades.js';
 import { withoutTables } from './own-tables.js';
 import { loadRows, replayChanges } from './replay-log.js';
 import type { Writer, Writing } from './sql-target.js';
@@ -63,9 +64,9 @@ class CopyWriter implements Writer {
   /** Changes that wait for the next batch of this transaction, and the error that they met alone. */
   #postponed:
     { readonly copy: CopyTables; readonly changes: Batch['changes']; readonly error: unknown } | undefined;
-  /** The `id`s in the catalog of the tables that this transaction changes, and of those that it deletes from. */
+  /** The `id`s in the catalog of the tables that this transaction changes. */
   readonly #touched = new Set<string>();
-  readonly #deleting = new Set<string>();
+  readonly #cascades = new OwnCascades();
 
   constructor(
     private readonly writing: Writing,
@@ -279,14 +280,8 @@ class CopyWriter implements Writer {
   async #change(tx: SqlTransaction, copy: CopyTables, batch: Batch): Promise<Conflicts> {
     const truncated = batch.reset === true ? copy.tables : copy.named(batch.truncated);
     const outdated = copy.named(batch.outdated);
-    const changed = new Set(truncated);
-    for (const { layout } of truncated) this.#deleting.add(layout.id);
-    for (const [index, change] of batch.changes.entries()) {
-      const table = copy.tableOf(change);
-      changed.add(table);
-      const endsMove = batch.changes[index - 1]?.formerKey !== undefined;
-      if (change.row === undefined && !endsMove) this.#deleting.add(table.layout.id);
-    }
+    const changed = new Set([...truncated, ...batch.changes.map(copy.tableOf)]);
+    this.#cascades.note(truncated, batch.changes, copy.tableOf);
     for (const { layout } of changed) this.#touched.add(layout.id);
 
     const apply = async (on: SqlTransaction, skipped: readonly Table[]): Promise<Conflicts> => {
@@ -305,7 +300,7 @@ class CopyWriter implements Writer {
           : batch.changes.filter((change) => !skipped.includes(copy.tableOf(change)));
       const [table] = copy.tables;
       if (this.hooks.merge !== undefined && table !== undefined) return this.hooks.merge(on, table, changes);
-      return replayChanges(on, copy, changes, this.#deleting);
+      return replayChanges(on, copy, changes, this.#cascades);
     };
     const unsafe = this.#cascadingToOutdated(copy, outdated);
     const current = unsafe.filter((table) => !outdated.includes(table));
@@ -338,7 +333,7 @@ class CopyWriter implements Writer {
     const parents = outdated.flatMap(({ layout }) =>
       layout.children.length > 0 ? layout.cascadingParents : [],
     );
-    return copy.tables.filter(({ layout: { id } }) => parents.includes(id) && this.#deleting.has(id));
+    return copy.tables.filter(({ layout: { id } }) => parents.includes(id) && this.#cascades.deletesFrom(id));
   }
 }
 

@@ -21,6 +21,7 @@ import { idOf } from '../tables/log-table.js';
 import { uniqueConflict } from '../tables/merge-rows.js';
 import { deleteRows, insertRows, moveRow, readRows, updateRows } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
+import type { OwnCascades } from './own-cascades.js';
 import { blaming } from './refusals.js';
 
 type Changes = readonly Change<SqlRow>[];
@@ -40,8 +41,6 @@ interface Net {
 
 const VIOLATED_CONSTRAINT = '23';
 const INSUFFICIENT_PRIVILEGE = '42501';
-
-type MayBeGone = (table: Table) => boolean;
 
 class RowMissing extends Error {}
 
@@ -87,26 +86,25 @@ export async function loadRows(
 }
 
 /**
- * Stores changes. A change of a row that the copy lacks is a conflict, and so is an insert of one that it has. `deleting` has the
- * `id`s of the tables with deletions in this transaction: those may have cascaded to rows whose own deletions follow.
+ * Stores changes. A change of a row that the copy lacks is a conflict, and so is an insert of one that it has. The
+ * exception is the deletion of a row that one of the transaction's `cascades` may have taken.
  */
 export async function replayChanges(
   tx: SqlTransaction,
   copy: Copy,
   changes: Changes,
-  deleting: ReadonlySet<string> = new Set(),
+  cascades: OwnCascades,
 ): Promise<readonly Conflict<SqlRow>[]> {
-  const mayBeGone: MayBeGone = ({ layout }) => layout.cascadingParents.some((id) => deleting.has(id));
   if (changes.length === 0) return [];
-  const conflicts = await attempt(tx, copy, changes, mayBeGone);
+  const conflicts = await attempt(tx, copy, changes, cascades);
   if (conflicts !== undefined) return conflicts;
-  if (tx.dialect === 'postgres') return inParts(tx, copy, changes, mayBeGone);
+  if (tx.dialect === 'postgres') return inParts(tx, copy, changes, cascades);
   try {
-    return await tx.savepoint((inner) => inParts(inner, copy, changes, mayBeGone));
+    return await tx.savepoint((inner) => inParts(inner, copy, changes, cascades));
   } catch (error) {
     // MySQL checks foreign keys after each row; the source has checked them after a statement or at its commit.
     if (!isForeignKeyViolation(error) || !isClosed(copy)) throw error;
-    return inParts(tx, unchecked(copy), changes, mayBeGone);
+    return inParts(tx, unchecked(copy), changes, cascades);
   }
 }
 
@@ -119,16 +117,16 @@ async function inParts(
   tx: SqlTransaction,
   copy: Copy,
   changes: Changes,
-  mayBeGone: MayBeGone,
+  cascades: OwnCascades,
 ): Promise<Conflicts> {
   // The rows that one statement deleted from a tree may refer to each other, and `halves` keeps them together.
   const few = changes.some((change) => change.row === undefined && copy.tableOf(change).isTree)
     ? 2
     : FEW_CHANGES;
-  if (changes.length <= few) return inOrder(tx, copy.tableOf, changes, mayBeGone);
+  if (changes.length <= few) return inOrder(tx, copy.tableOf, changes, cascades);
   const conflicts: Conflicts[] = [];
   for (const half of halves(changes))
-    conflicts.push((await attempt(tx, copy, half, mayBeGone)) ?? (await inParts(tx, copy, half, mayBeGone)));
+    conflicts.push((await attempt(tx, copy, half, cascades)) ?? (await inParts(tx, copy, half, cascades)));
   return conflicts.flat();
 }
 
@@ -137,7 +135,7 @@ async function attempt(
   tx: SqlTransaction,
   copy: Copy,
   changes: Changes,
-  mayBeGone: MayBeGone,
+  cascades: OwnCascades,
 ): Promise<Conflicts | undefined> {
   const deletesByValues = (change: Change<SqlRow>): boolean =>
     change.row === undefined && copy.tableOf(change).key.length === 0;
@@ -150,8 +148,8 @@ async function attempt(
   try {
     return await tx.savepoint((inner) =>
       keyless.size > 0
-        ? aroundOthers(inner, copy, keyless, changes, mayBeGone)
-        : together(inner, copy, changes, mayBeGone).then(() => []),
+        ? aroundOthers(inner, copy, keyless, changes, cascades)
+        : together(inner, copy, changes, cascades).then(() => []),
     );
   } catch (error) {
     if (error instanceof RowMissing || sqlStateOf(error)?.startsWith(VIOLATED_CONSTRAINT) === true)
@@ -175,7 +173,7 @@ async function aroundOthers(
   copy: Copy,
   keyless: ReadonlySet<Table>,
   changes: Changes,
-  mayBeGone: MayBeGone,
+  cascades: OwnCascades,
 ): Promise<Conflicts> {
   const nets = [...keyless].map((table) => ({
     table,
@@ -184,14 +182,14 @@ async function aroundOthers(
   for (const { table, deleted, followsInsert } of nets)
     if (
       (await blaming(table, deleteByValues(tx, table, deleted))) < deleted.length &&
-      (followsInsert || !mayBeGone(table))
+      (followsInsert || !(await cascades.mayHaveTaken(tx, table, deleted)))
     )
       throw new RowMissing();
   const others = changes.filter((change) => !keyless.has(copy.tableOf(change)));
   const conflicts =
     others.length === 0
       ? []
-      : ((await attempt(tx, copy, others, mayBeGone)) ?? (await inParts(tx, copy, others, mayBeGone)));
+      : ((await attempt(tx, copy, others, cascades)) ?? (await inParts(tx, copy, others, cascades)));
   for (const { table, inserted } of nets) await blaming(table, insertRows(tx, table, inserted));
   return conflicts;
 }
@@ -228,7 +226,7 @@ async function inOrder(
   tx: SqlTransaction,
   tableOf: Copy['tableOf'],
   changes: Changes,
-  mayBeGone: MayBeGone,
+  cascades: OwnCascades,
 ): Promise<readonly Conflict<SqlRow>[]> {
   const conflicts: Conflict<SqlRow>[] = [];
   let moved: string | undefined;
@@ -238,7 +236,9 @@ async function inOrder(
     moved = change.formerKey;
     if (isDone) continue;
     const conflict = await explained(table, alone(tx, table, change));
-    if (conflict !== undefined && !(change.row === undefined && mayBeGone(table))) conflicts.push(conflict);
+    if (conflict === undefined) continue;
+    if (change.row !== undefined || !(await cascades.mayHaveTaken(tx, table, [change.key])))
+      conflicts.push(conflict);
   }
   return conflicts;
 }
@@ -248,7 +248,7 @@ async function together(
   tx: SqlTransaction,
   { tables, tableOf }: Copy,
   changes: Changes,
-  mayBeGone: MayBeGone,
+  cascades: OwnCascades,
 ): Promise<void> {
   const nets = new Map(tables.map((table) => [table, new Map<unknown, Net>()]));
   for (const change of changes) {
@@ -268,7 +268,10 @@ async function together(
       .map(({ change }) => change);
   const remove = async (table: Table): Promise<void> => {
     const keys = pick(table, true, false).map(({ key }) => key);
-    if ((await blaming(table, deleteRows(tx, table, keys))) !== keys.length && !mayBeGone(table))
+    if (
+      (await blaming(table, deleteRows(tx, table, keys))) !== keys.length &&
+      !(await cascades.mayHaveTaken(tx, table, keys))
+    )
       throw new RowMissing();
   };
   const changed = tables.filter((table) => nets.get(table)?.size !== 0);

@@ -6,6 +6,7 @@ import type { ChangeBatch } from '../contract.js';
 import type { CopyTables } from './copy-tables.js';
 import { idOf } from '../tables/log-table.js';
 import { mergeLoad } from './merge-load.js';
+import { OwnCascades } from './own-cascades.js';
 import { type Copy, loadRows, replayChanges } from './replay-log.js';
 import { listOf } from '../tables/statements.js';
 import type { Table } from '../tables/table.js';
@@ -91,7 +92,7 @@ export class Staging {
         isTruncated: (table) => truncated.some((id) => this.staged.get(id)?.scratch === table),
       },
     );
-    await replayChanges(tx, copy, batch.changes);
+    await replayChanges(tx, copy, batch.changes, new OwnCascades());
   }
 
   /** Whether the copy's tables still have the keys and types that the rows were converted to. */
