@@ -42,6 +42,8 @@ describe.each(['postgres', 'mysql'])('a table without a key, in a copy on %s', (
     await source.sql(change);
     await run.caughtUp();
     const rows = await source.sql(MEMBERS);
+    // A later comparison would repair doubled rows, so they are counted at once.
+    expect(await copy.sql(MEMBERS)).toHaveLength(rows.length);
     await expect.poll(async () => (await copy.sql(MEMBERS)).flat().sort()).toEqual(rows.flat().sort());
     if (reloads === 'never reloads') expect(reports).toEqual([]);
   });
