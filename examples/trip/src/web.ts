@@ -11,6 +11,8 @@ export function tripServer(coordinator: Coordinator, trip: TripSaga): Server {
     const closed = new AbortController();
     response.on('close', () => closed.abort());
     response.setHeader('content-type', 'text/event-stream');
+    // Otherwise nginx holds the events back until its buffer is full.
+    response.setHeader('x-accel-buffering', 'no');
     // A browser that connects again, to any replica, sends the id of the last event that it got.
     const after = request.headers['last-event-id']?.toString();
     for await (const { cursor, status, state, ended } of trips.watch(id, { after, signal: closed.signal }))

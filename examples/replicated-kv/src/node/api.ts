@@ -127,7 +127,11 @@ export function createApi(log: Store, machine: KvMachine, timeoutMs: number) {
     { schema: { querystring: Type.Object({ prefix: Type.String({ default: '' }) }) } },
     async ({ query: { prefix }, raw }, reply) => {
       reply.hijack();
-      reply.raw.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' });
+      reply.raw.writeHead(200, {
+        'content-type': 'text/event-stream',
+        'cache-control': 'no-store',
+        'x-accel-buffering': 'no',
+      });
       reply.raw.flushHeaders();
       const events = machine.watch(prefix)[Symbol.asyncIterator]();
       const end = (): void => void events.return?.();

@@ -246,7 +246,12 @@ async function answer(host: Host, request: IncomingMessage, response: ServerResp
     stop.abort();
   });
   if (response.destroyed) return;
-  response.writeHead(200, { 'content-type': 'application/x-ndjson' });
+  response.writeHead(200, {
+    'content-type': 'application/x-ndjson',
+    // Otherwise nginx, or a middleware that compresses, holds the lines back.
+    'x-accel-buffering': 'no',
+    'cache-control': 'no-store, no-transform',
+  });
   const events = host.backend.watch(route.watches(namespace), -1, { signal })[Symbol.asyncIterator]();
   const limit = {
     timeoutMs: silenceMs(host.backend, host.timeoutMs),

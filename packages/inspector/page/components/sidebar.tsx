@@ -15,7 +15,8 @@ export function Sidebar({ panels, frame, route }: Props): JSX.Element {
   const followed = route.query['follow'];
   useEffect(() => {
     const onKey = (event: KeyboardEvent): void => {
-      if (event.key !== '/' || event.target instanceof HTMLInputElement || field.current === null) return;
+      const isTyped = event.target instanceof Element && event.target.closest('input, dialog') !== null;
+      if (event.key !== '/' || isTyped || field.current === null) return;
       event.preventDefault();
       field.current.focus();
     };

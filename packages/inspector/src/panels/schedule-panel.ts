@@ -2,6 +2,9 @@ import type { PageRequest, Panel, PanelPage, PanelRow, TimelineSpan } from '@quo
 import type { ScheduleAdmin, ScheduleStatus, TickRecord, Topics } from '@quorate/outbox';
 import { isIdentifier } from '@quorate/runtime/internal';
 
+/** The most schedules that one call of `list` returns. */
+const MAX_LISTED = 1_000;
+
 /**
  * A panel of the schedules that are set at run time. Its search finds the beginning of an id. Its actions take the rights
  * `schedules.pause` and `schedules.remove`.
@@ -9,7 +12,14 @@ import { isIdentifier } from '@quorate/runtime/internal';
 export function schedulePanel(schedules: Omit<ScheduleAdmin<Topics, never>, 'set'>): Panel {
   async function find(prefix: string, { after, limit }: PageRequest): Promise<PanelPage> {
     if (prefix !== '' && !isIdentifier(prefix)) return { rows: [] };
-    const found = await schedules.list({ prefix, after, limit: limit + 1 });
+    // One more is read, to learn whether there is a next page.
+    const found: ScheduleStatus[] = [];
+    while (found.length <= limit) {
+      const wanted = Math.min(limit + 1 - found.length, MAX_LISTED);
+      const listed = await schedules.list({ prefix, after: found.at(-1)?.id ?? after, limit: wanted });
+      found.push(...listed);
+      if (listed.length < wanted) break;
+    }
     return {
       rows: found.slice(0, limit).map(rowOf),
       next: found.length > limit ? found[limit - 1]?.id : undefined,

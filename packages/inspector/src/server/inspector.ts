@@ -219,7 +219,8 @@ export function createInspector(options: InspectorOptions): Inspector {
     if (closing.signal.aborted || response.closed) leave();
     const { signal } = left;
     void serverClosed(response, signal).then(leave, () => undefined);
-    response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream' });
+    // nginx holds a response back until its buffer is full, unless this header is set.
+    response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' });
     try {
       let sent = '';
       let tookBeforeMs = 0;
