@@ -5,7 +5,7 @@ import { inspect, parseArgs } from 'node:util';
 import { replay, type ReplayStep } from '@quorate/flight-recorder';
 import { describeError, integerOption } from '@quorate/runtime';
 import { isMap } from '@quorate/runtime/internal';
-import { optionValue } from '@quorate/runtime/internal/cli';
+import { oneLine, optionValue, printable, usageError } from '@quorate/runtime/internal/cli';
 
 const USAGE = `usage: quorate-replay FILE [options]
 
@@ -26,7 +26,7 @@ export async function main(args: readonly string[]): Promise<number> {
     else await show(options);
     return 0;
   } catch (error) {
-    console.error(describeError(error));
+    console.error(usageError(describeError(error), args));
     if (options !== undefined) return 1;
     console.error(`\n${USAGE}`);
     return 2;
@@ -86,7 +86,7 @@ async function show({ file, from, to, step: waits = false, json = false }: Optio
     throw new Error(`${file} has no whole checkpoint: it is cut off, or nothing was recorded`);
   if (json)
     console.log(JSON.stringify(last.status, (_, value: unknown) => (isMap(value) ? [...value] : value)));
-  else console.log(`\nAfter step ${last.number}: ${inspect(last.status, { depth: 4 })}`);
+  else console.log(printable(`\nAfter step ${last.number}: ${inspect(last.status, { depth: 4 })}`));
 }
 
 function standing({ status: { role, term, leader = 'none' } }: ReplayStep): string {
@@ -102,5 +102,7 @@ function describe(step: ReplayStep): string {
     ...(result === undefined ? [] : [`returned ${brief(result)}`]),
     ...(error === undefined ? [] : [`threw ${describeError(error)}`]),
     `→ ${standing(step)}, commit ${status.commit} of ${status.last}`,
-  ].join('\n         ');
+  ]
+    .map(oneLine)
+    .join('\n         ');
 }

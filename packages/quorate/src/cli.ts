@@ -1,4 +1,4 @@
-import { type CliOutput, runCli } from '@quorate/runtime/internal/cli';
+import { type CliOutput, runCli, usageError } from '@quorate/runtime/internal/cli';
 import { provideMongo } from '@quorate/sql/internal/open-database';
 
 /** Options of {@link main}. */
@@ -110,7 +110,9 @@ export async function main(args: readonly string[], options: ProgramOptions): Pr
   const isHelp = name === '--help' || name === 'help';
   const lines = Object.entries(COMMANDS).map(([one, { summary }]) => `  ${one.padEnd(10)} ${summary}`);
   const help = ['usage: quorate COMMAND [options]', '', ...lines, '', 'quorate COMMAND --help says more'];
-  if (!isHelp && name !== '') output.error(`there is no command ${JSON.stringify(name)}\n`);
+  // An option before the command may have a secret for its value.
+  const shown = JSON.stringify(name.replace(/=.*/s, '=…'));
+  if (!isHelp && name !== '') output.error(`there is no command ${usageError(shown, [name])}\n`);
   (isHelp ? output.out : output.error)(help.join('\n'));
   return isHelp ? 0 : 2;
 }

@@ -1,6 +1,7 @@
 import { createFileLog } from '@quorate/durable-log/file';
 import type { LogStorage } from '@quorate/durable-log';
 import { describeError, InvalidOptionError } from '@quorate/runtime';
+import { checkAddress } from '@quorate/runtime/internal/cli';
 import type { SqlDatabase } from '@quorate/sql';
 import type { mysqlDatabase } from '@quorate/sql/mysql2';
 import type { pgDatabase } from '@quorate/sql/pg';
@@ -61,6 +62,7 @@ type MysqlPool = Parameters<typeof mysqlDatabase>[0] & { end(): Promise<void> };
 
 async function connect(url: string): Promise<Connected> {
   const protocol = URL.canParse(url) ? new URL(url).protocol : '';
+  if (/^(?:postgres|mysql|mariadb)/i.test(url)) checkAddress('--url', url);
   // A log keeps one connection for its lock.
   const connections = 6;
   if (protocol === 'postgres:' || protocol === 'postgresql:') {

@@ -29,6 +29,7 @@ import type {
 } from './contract.js';
 import { compareBallots } from './core/roster.js';
 import { CallSettings } from './data/call-settings.js';
+import { json } from './support/call.js';
 import { failureReporter } from './support/failures.js';
 import { MultiPrimaryMember, PrimaryMember, QuorumMember, Replica } from './history/replicas.js';
 import { type Life, Supervisor, type SupervisorParts } from './history/supervisor.js';
@@ -42,16 +43,6 @@ import { Layout, quorumRules, type QuorumSettings } from './quorum/layout.js';
 import { MultiPrimaryNode } from './quorum/multi-primary.js';
 import { QuorumNode } from './quorum/node.js';
 import type { ReplicaStore } from './store.js';
-
-const json: Codec<unknown> = {
-  encode(value) {
-    const text = JSON.stringify(value) as string | undefined;
-    if (text === undefined)
-      throw new InvalidOptionError('value', value, 'a value of JSON; or delete the key');
-    return Buffer.from(text);
-  },
-  decode: (bytes) => JSON.parse(Buffer.from(bytes).toString()) as unknown,
-};
 
 const GROUP = {
   mode: true,

@@ -49,6 +49,22 @@ export function addressOf(text: string): string {
   return text.trim().replace(/^(["'])([^"']*)\1$/, '$2');
 }
 
+/**
+ * Refuses an address that a client would misread, and then print or send elsewhere with its password. Clients differ in what else
+ * they take, so all else passes. Throws `InvalidOptionError`.
+ */
+export function checkAddress(flag: string, url: string): void {
+  const [, scheme = '', slashes = '', rest = ''] = /^([^:]*:)(\/*)(.*)$/s.exec(url) ?? [];
+  const refuse = (expected: string): never => {
+    throw new InvalidOptionError(flag, `${scheme}…`, expected);
+  };
+  if (scheme.includes('=')) refuse('an address without the name of its variable');
+  if (slashes !== '//' && /^[^/?]*:[^?]*@/.test(rest)) refuse('an address with two slashes after its scheme');
+  const host = /^(?:[^/?#]*@)?([^/?#]*)/.exec(rest)?.[1] ?? '';
+  if (!/^(?:\[.*\]|[^:]*)(?::\d*)?$/.test(host) && !URL.canParse(url))
+    refuse('an address whose port is a number; in a password, write / as %2F, ? as %3F and # as %23');
+}
+
 /** Whether a time begins with a day of the calendar. `Date.parse` alone makes a date of "1", and of February 30. */
 export function beginsWithDate(text: string): boolean {
   const day = new Date(text.slice(0, 10));

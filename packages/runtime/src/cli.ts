@@ -2,10 +2,13 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { optionValue, type ValueRules } from './cli-values.js';
+import { withoutPasswordsOf } from './errors/passwords.js';
 import { describeError, errorCode } from './errors/thrown-values.js';
 import { addRedaction, type Redact, redacted } from './telemetry/redaction.js';
+import { oneLine, printable } from './values/terminal-text.js';
 
-export { addressOf, beginsWithDate, optionValue } from './cli-values.js';
+export { addressOf, beginsWithDate, checkAddress, optionValue } from './cli-values.js';
+export { oneLine, printable };
 
 /** One option of a command. */
 export interface CliOption extends ValueRules {
@@ -25,7 +28,14 @@ export interface CliCommand {
   /** The help. Its first line is also in the list of commands. */
   readonly summary: string;
   readonly options: Readonly<Record<string, CliOption>>;
-  /** Does the work. Resolves with the output: a text, or a line for each member; either can be had as JSON. */
+  /** Whether a text that it resolves with is for another program, and so is printed without escapes. */
+  readonly printsVerbatim?: boolean;
+  /** The codes of its errors that have an item on each line. All other errors are printed on one line. */
+  readonly multilineErrors?: readonly string[];
+  /**
+   * Does the work. Resolves with the output: a text, or a line for each member; either can be had as JSON. A text keeps its line
+   * feeds, so users' text within it must have passed `oneLine`.
+   */
   run(values: Readonly<Record<string, string>>): Promise<string | Readonly<Record<string, unknown>>>;
 }
 
@@ -66,7 +76,8 @@ const CONSOLE: CliOutput = { out: (line) => console.log(line), error: (line) => 
 /**
  * Runs one command of a program and resolves with its exit code: 0 if it succeeded, 1 if it failed, 2 for arguments
  * that it does not take. Every command has `--help`, and `--json` for output that programs read; a failure is then an
- * object with `code` and `message` on standard error. A switch has the value `'true'`.
+ * object with `code` and `message` on standard error. A switch has the value `'true'`. No failure shows the password of an address,
+ * and without `--json` control characters are printed as escapes.
  */
 export async function runCli(
   ownName: string,
@@ -85,7 +96,7 @@ export async function runCli(
   try {
     given = readOptions(command, rest);
   } catch (thrown) {
-    error(`${describeError(thrown)}\n\n${commandHelp(program, name, command)}`);
+    error(`${usageError(describeError(thrown), args)}\n\n${commandHelp(program, name, command)}`);
     return 2;
   }
   if (given['help'] !== undefined) {
@@ -99,16 +110,36 @@ export async function runCli(
     stopRedacting = await loadRedaction(process.env['QUORATE_REDACT']);
     const result = redacted(await command.run(valuesOf(command, given)));
     if (isJson) out(JSON.stringify(result));
-    else if (typeof result === 'string') out(result);
-    else for (const [key, value] of Object.entries(result)) out(`${key}: ${describe(value)}`);
+    else if (typeof result === 'string') out(command.printsVerbatim === true ? result : printable(result));
+    else for (const [key, value] of Object.entries(result)) out(oneLine(`${key}: ${describe(value)}`));
     return 0;
   } catch (thrown) {
-    const message = redacted(describeError(thrown));
-    error(isJson ? JSON.stringify({ code: errorCode(thrown) ?? 'FAILED', message }) : message);
+    const code = errorCode(thrown) ?? 'FAILED';
+    const message = redacted(withoutPasswords(describeError(thrown), args));
+    if (isJson) error(JSON.stringify({ code, message }));
+    else error(command.multilineErrors?.includes(code) === true ? printable(message) : oneLine(message));
     return 1;
   } finally {
     stopRedacting?.();
   }
+}
+
+/** The options whose values only look like a login, as `user:ann@example.com` does. */
+const NAMING = /^--(?:id|key|labels|topic)(?:=|$)/;
+
+/** A message without the passwords of addresses, above all of those among `args` and in variables such as `DATABASE_URL`. */
+export function withoutPasswords(message: string, args: readonly string[]): string {
+  const inherited = Object.entries(process.env).flatMap(([name, url = '']) =>
+    name.endsWith('_URL') ? [url] : [],
+  );
+  const given = args.filter((arg, at) => !NAMING.test(arg.startsWith('--') ? arg : (args[at - 1] ?? '')));
+  return withoutPasswordsOf([...given, ...inherited], message);
+}
+
+/** A message that may quote `args`, as it can be printed. It keeps its own lines. */
+export function usageError(message: string, args: readonly string[]): string {
+  const masked = withoutPasswords(message, args);
+  return args.some((one) => one.includes('\n')) ? oneLine(masked) : printable(masked);
 }
 
 /** Applies the export `redact` of a module, until the result is called. */
@@ -152,7 +183,7 @@ function readOptions(command: CliCommand, args: readonly string[]): Given {
       { type: value === undefined ? ('boolean' as const) : ('string' as const), multiple: true as const },
     ]),
   );
-  const { values } = parseArgs({ args: [...args], options, strict: true });
+  const values = parsed(args, options);
   const read: Given = Object.fromEntries(
     Object.entries(values).map(([name, all = []]) => [name, all.map(String)]),
   );
@@ -170,6 +201,23 @@ function readOptions(command: CliCommand, args: readonly string[]): Given {
   }
   if (missing.length > 0) throw new Error(`missing: ${missing.join(', ')}`);
   return read;
+}
+
+/** A stray argument is named by its position, because it may be a token, or the rest of a password that has a space. */
+function parsed(
+  args: readonly string[],
+  options: Record<string, { type: 'boolean' | 'string'; multiple: true }>,
+): Record<string, (string | boolean)[] | undefined> {
+  try {
+    return parseArgs({ args: [...args], options, strict: true }).values;
+  } catch (thrown) {
+    if (errorCode(thrown) !== 'ERR_PARSE_ARGS_UNEXPECTED_POSITIONAL') throw thrown;
+  }
+  const { tokens } = parseArgs({ args: [...args], options, strict: false, tokens: true });
+  const position = 1 + (tokens.find(({ kind }) => kind === 'positional')?.index ?? 0);
+  throw new Error(
+    `Unexpected argument in position ${String(position)} after the command. Each value follows its option, and needs quotes if it has spaces`,
+  );
 }
 
 function programHelp(program: string, commands: Readonly<Record<string, CliCommand>>): string {

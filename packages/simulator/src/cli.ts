@@ -1,3 +1,4 @@
+import { usageError } from '@quorate/runtime/internal/cli';
 import { HELP, parseArguments, UsageError } from './cli/arguments.js';
 import { findScenarios } from './cli/find.js';
 import { simulateAll } from './cli/pool.js';
@@ -40,7 +41,7 @@ export async function main(args: readonly string[], { program }: ProgramOptions)
     return (await simulateAll(chosen, options, program)) ? 0 : 1;
   } catch (error) {
     if (!(error instanceof UsageError)) throw error;
-    console.error(error.message);
+    console.error(usageError(error.message, args));
     return 2;
   }
 }

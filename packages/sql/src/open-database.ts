@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
+import { checkAddress } from '@quorate/runtime/internal/cli';
 import { type Dialect, isUndefinedTable, type SqlDatabase } from '@quorate/sql';
 import { whereTablesAre } from '@quorate/sql/internal';
 
@@ -39,6 +40,7 @@ export async function openDatabase(url: string, options: OpenOptions = {}): Prom
   const scheme = /^([a-z][a-z\d+.-]+):/i.exec(url)?.[1]?.toLowerCase();
   const rest = url.slice(scheme === undefined ? 0 : scheme.length + 1);
   if (scheme === 'postgres' || scheme === 'postgresql') {
+    checkAddress(option, url);
     const { default: pg } = await driver('pg', import('pg'));
     const { pgDatabase } = await import('@quorate/sql/pg');
     const pool = new pg.Pool({
@@ -49,6 +51,7 @@ export async function openDatabase(url: string, options: OpenOptions = {}): Prom
     return opened(pgDatabase(pool, { schema }), () => pool.end());
   }
   if (scheme === 'mysql' || scheme === 'mariadb') {
+    checkAddress(option, url);
     const { createPool } = await driver('mysql2', import('mysql2/promise'));
     const { mysqlDatabase } = await import('@quorate/sql/mysql2');
     const pool = createPool({ uri: `mysql:${rest}`, connectionLimit: connections });

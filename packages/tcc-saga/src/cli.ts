@@ -9,6 +9,7 @@ import {
   type CliOutput,
   DATABASE_OPTIONS,
   FIELDS_OPTION,
+  oneLine,
   runCli,
 } from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
@@ -18,7 +19,6 @@ import {
   barrierSchema,
   type CheckedInstance,
   type Coordinator,
-  describeInstance,
   drawInstance,
   type Instance,
   type ListFilter,
@@ -29,6 +29,7 @@ import {
   tccSagaSchema,
 } from '@quorate/tcc-saga';
 import { readHistories } from './history-file.js';
+import { linesOfInstance } from './operations/timeline.js';
 import { withoutValues } from './stores/omissions.js';
 import { taskCommands, withCoordinator } from './task-commands.js';
 import { codec, encodeFields } from './values.js';
@@ -96,9 +97,10 @@ const show: CliCommand = {
         ([name, value]) => `  progress of ${name}: ${codec.encode('progress', redacted(value) ?? null).text}`,
       );
       // Encoded as by `export`, so that no value is lost in JSON.
-      return values['fields'] === undefined
-        ? [describeInstance(found), ...lines].join('\n')
-        : encodeFields(`saga ${found.id}`, { ...found, ...(lines.length > 0 && { progress }) });
+      if (values['fields'] !== undefined)
+        return encodeFields(`saga ${found.id}`, { ...found, ...(lines.length > 0 && { progress }) });
+      const all = [...linesOfInstance(found), ...lines];
+      return (values['json'] === undefined ? all.map(oneLine) : all).join('\n');
     }),
 };
 
@@ -194,6 +196,7 @@ const check: CliCommand = {
     },
     histories: { value: 'FILE', kind: 'filter', help: 'instead of --database: the output of export' },
   },
+  multilineErrors: ['DEFINITIONS_CHANGED'],
   async run(values) {
     const definitions = await loadDefinitions(values['definitions'] ?? '');
     const instances = await loadHistories(values);
@@ -204,7 +207,7 @@ const check: CliCommand = {
       'DEFINITIONS_CHANGED',
       [
         `${String(problems.length)} of ${String(instances.length)} sagas would not go on as they began`,
-        ...shown,
+        ...(values['json'] === undefined ? shown.map(oneLine) : shown),
       ].join('\n'),
     );
   },
@@ -213,6 +216,7 @@ const check: CliCommand = {
 const exportHistories: CliCommand = {
   summary: 'Prints the histories of all sagas that have not ended, as JSON, for check --histories.',
   options: { ...DATABASE_OPTIONS },
+  printsVerbatim: true,
   run: (values) =>
     withCoordinator(values, async (coordinator) =>
       JSON.stringify(

@@ -18,6 +18,7 @@ import {
 import {
   CLOSE_GRACE_MS,
   drainOption,
+  exceedsAsJson,
   reportUnknownOptions,
   withDeadline,
   worstHealth,
@@ -228,7 +229,7 @@ export function createBroker<T extends object = Topics>(
     capabilities: driver.capabilities,
     async publish(messages, signal) {
       checkConnected();
-      const records = messages.map(toRecord);
+      const records = messages.map((message) => toRecord(message, driver.capabilities.maxBytes));
       const outcomes = await publishRecords(driver, records, signal).catch((error: unknown) => {
         publishes.failed(error);
         throw error;
@@ -300,7 +301,9 @@ async function publishRecords(
   signal: AbortSignal,
 ): Promise<readonly PublishOutcome[]> {
   const { maxBytes } = driver.capabilities;
-  const tooLarge = new Set(records.filter((record) => sizeOf(record) > maxBytes));
+  const tooLarge = new Set(
+    records.filter((record) => record.payload === UNWRITTEN || sizeOf(record) > maxBytes),
+  );
   if (tooLarge.size === 0) return driver.publish(records, signal);
   // Later messages of its key have to wait for what the relay decides about a refused one.
   const blocked = new Set<string>();
@@ -317,7 +320,7 @@ async function publishRecords(
         ? {
             failed: new InvalidMessageError(
               'MESSAGE_TOO_LARGE',
-              `${driver.name} takes at most ${maxBytes} bytes, and this message has ${sizeOf(record)}`,
+              `${driver.name} takes at most ${maxBytes} bytes, and this message has ${record.payload === UNWRITTEN ? 'more' : sizeOf(record)}`,
             ),
             retryAfterMs: Number.POSITIVE_INFINITY,
           }
@@ -330,9 +333,14 @@ export function orderOf(record: Pick<BrokerRecord, 'topic' | 'key'>): string {
   return `${record.topic}\u0000${record.key}`;
 }
 
-function toRecord(message: Message): BrokerRecord {
+/** Stands for a payload that is too large to be worth writing. No JSON is empty. */
+const UNWRITTEN = '';
+
+function toRecord(message: Message, maxBytes: number): BrokerRecord {
   const { id, topic, key, headers, createdAt } = message;
-  return { id, topic, key, payload: stringifyPayload(message), headers, createdAt };
+  // A payload that has come as JSON was within a limit already.
+  const isTooLarge = message.payloadJson === undefined && exceedsAsJson(message.payload, maxBytes);
+  return { id, topic, key, payload: isTooLarge ? UNWRITTEN : stringifyPayload(message), headers, createdAt };
 }
 
 /**

@@ -7,7 +7,7 @@ import type { JetStream } from '@quorate/brokers/nats';
 import type { AmqpBrokerConnection } from '@quorate/brokers/rabbitmq';
 import type { StreamsRedis } from '@quorate/brokers/redis';
 import { InvalidOptionError } from '@quorate/runtime';
-import { type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
+import { checkAddress, type CliOption, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
 import type { SqlDatabase } from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 
@@ -54,6 +54,7 @@ export async function openBroker({
   schema,
 }: Readonly<Record<string, string>>): Promise<Opened> {
   const scheme = /^([a-z][\w+.-]*):\/\//i.exec(url)?.[1]?.toLowerCase();
+  if (scheme !== undefined) checkAddress('--broker', url);
   switch (scheme) {
     case undefined:
       if (namespace !== undefined)

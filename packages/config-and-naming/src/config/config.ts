@@ -12,6 +12,7 @@ import {
 } from '@quorate/runtime';
 import { reportUnknownOptions, worstHealth } from '@quorate/runtime/internal';
 import { boundedBackend, timeoutOption } from '../mirror/bounded-backend.js';
+import { MAX_VALUE_BYTES } from '../core/checked-writes.js';
 import {
   type Draft,
   eventsAfter,
@@ -336,7 +337,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
 
   async publish(values: ConfigInput<S>, options: PublishOptions = {}): Promise<Release> {
     const checked = publishOptions(options);
-    const published = await this.#reader.toPublished(values);
+    const published = await this.#reader.toPublished(values, MAX_VALUE_BYTES);
     return this.#release(
       () => this.#history.publish(published, checked),
       ({ version }) => this.#warnOfValues(published, `version ${String(version)}`),
@@ -392,7 +393,11 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
 
   async saveDraft(name: string, values: ConfigInput<S>, options: DraftOptions = {}): Promise<Draft> {
     optionNames('options', options, { author: true, note: true });
-    const draft = await this.#history.saveDraft(name, await this.#reader.toPublished(values), options);
+    const draft = await this.#history.saveDraft(
+      name,
+      await this.#reader.toPublished(values, MAX_VALUE_BYTES),
+      options,
+    );
     await this.#warnOfValues(draft.values, `the draft ${name}`);
     return draft;
   }

@@ -53,7 +53,9 @@ export async function fileLayer(path: string, parse: (text: string) => unknown =
       .filter((name) => !used.includes(name) && !name.startsWith('$'))
       .map((name) => {
         const meant = nearestName(name, keys);
-        return `${file.placeOf(name)}: ${name} is no key${meant === undefined ? '' : `; did you mean ${meant}?`}`;
+        // In YAML, `{ password:hunter2 }` is one name without a value.
+        const shown = file.values[name] === null ? name.replace(/([:=]).+/s, '$1…') : name;
+        return `${file.placeOf(name)}: ${shown} is no key${meant === undefined ? '' : `; did you mean ${meant}?`}`;
       });
     return [...file.duplicates, ...unknown];
   };

@@ -30,6 +30,7 @@ import {
   type Trial,
   trialsOf,
 } from '../core/rollout.js';
+import { parseDiscreetly } from '../core/json-values.js';
 import { ConfigError } from '../errors.js';
 import { type HeldRelease, Lineage } from './lineage.js';
 
@@ -174,7 +175,7 @@ export class ReleaseHistory {
 
   async drafts(): Promise<readonly Draft[]> {
     const { entries } = await this.#backend.get(draftsPrefix(this.#namespace));
-    return entries.map(({ value }) => JSON.parse(value) as Draft);
+    return entries.map(({ key, value }) => parseDiscreetly(key, value) as Draft);
   }
 
   async discardDraft(name: string): Promise<void> {
@@ -190,7 +191,7 @@ export class ReleaseHistory {
         'CONFIG_NO_DRAFT',
         `${this.#namespace} has no draft ${name}; drafts() lists them`,
       );
-    const draft = JSON.parse(entry.value) as Draft;
+    const draft = parseDiscreetly(key, entry.value) as Draft;
     const { author = draft.author, note = draft.note, ifVersion = draft.basedOn } = options;
     return this.#release(
       (last, sample) => withValues(last, draft.values, options.to, sample),

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { InvalidOptionError, type Runtime } from '@quorate/runtime';
-import { nearestName, validate } from '@quorate/runtime/internal';
+import { exceedsAsJson, nearestName, validate } from '@quorate/runtime/internal';
 import { isJson, isTooDeep, MAX_DEPTH, throughJson } from '../core/json-values.js';
 import type { Release, ValueChange } from '../core/releases.js';
 import { isObject, rolloutOf, valueOf } from '../core/rollout.js';
@@ -45,7 +45,7 @@ export class ValueReader {
     const value = this.#secrets.open(key, published) ?? undefined;
     return value === undefined
       ? this.#readUnpublished(key)
-      : { ...(await this.#parse(key, [value])), published };
+      : { ...(await this.#parse(key, [value], { wasSealed: isSealed(published) })), published };
   }
 
   /** Whether this service can decrypt a published value. */
@@ -65,22 +65,36 @@ export class ValueReader {
       .flatMap((layer) => layer.unread?.(this.keys) ?? [])
       .map((text) => new ConfigError('CONFIG_INVALID', text));
     for (const key of this.keys)
-      if (valueOf(defaults, key) !== undefined || layers.some((layer) => (layer(key) ?? '') !== ''))
+      if (
+        valueOf(defaults, key) !== undefined ||
+        layers.some((layer) => (this.#readLayer(layer, key) ?? '') !== '')
+      )
         await this.#readUnpublished(key).catch((error: unknown) => mistakes.push(error));
     for (const key of this.keys) mistakes.push(...(await this.#ignoredIn(key)));
     return mistakes;
   }
 
   /** Checks that services will read these values as they are given. Resolves with them as they are stored. */
-  async toPublished(values: Release['values']): Promise<Release['values']> {
+  async toPublished(values: Release['values'], maxBytes = Infinity): Promise<Release['values']> {
     if (!isObject(values))
-      throw new InvalidOptionError('values', values, 'an object with a value for each key');
+      throw new InvalidOptionError(
+        'values',
+        typeof values === 'string' ? '…' : values,
+        'an object with a value for each key',
+      );
     // Copied before the first wait, so that the caller may change them.
     const copies = Object.entries(values).map(([key, value]) => {
       this.checkKey(key);
-      if (isTooDeep(value))
+      if (exceedsAsJson(value, maxBytes))
+        throw new InvalidOptionError(
+          `the size of ${key}`,
+          'more',
+          `at most ${String(maxBytes)} bytes of JSON`,
+        );
+      if (this.#discreetly(key, 'its value', () => isTooDeep(value)))
         throw invalid(`${key} has more than ${String(MAX_DEPTH)} levels, or contains itself`);
-      return { key, value, copy: throughJson(value), isPlain: isJson(value) };
+      const isPlain = this.#discreetly(key, 'its value', () => isJson(value));
+      return { key, value, copy: throughJson(value), isPlain };
     });
     const published = new Map<string, unknown>();
     for (const { key, value, copy, isPlain } of copies) {
@@ -100,7 +114,7 @@ export class ValueReader {
     for (const [key, value] of Object.entries(values)) {
       if (!this.canOpen(key, value)) continue;
       const ignored = await this.#ignoredMembers(key, this.#secrets.open(key, value));
-      if (!this.#secrets.isSecret(key))
+      if (!this.#secrets.isSecret(key) && !isSealed(value))
         warnings.push(...ignored.map((member) => describeIgnored(key, member)));
       else if (ignored.length > 0)
         warnings.push(
@@ -166,8 +180,9 @@ export class ValueReader {
 
   /** An error for each member that the schema drops from the value of the last layer that has this key. */
   async #ignoredIn(key: string): Promise<readonly ConfigError[]> {
+    if (this.#secrets.isSecret(key)) return [];
     const layer = this.#sources.layers?.findLast((one) => (one(key) ?? '') !== '');
-    if (layer?.placeOf === undefined || this.#secrets.isSecret(key)) return [];
+    if (layer?.placeOf === undefined) return [];
     const { placeOf } = layer;
     const given = readingsOf(layer(key)).find((reading) => typeof reading === 'object');
     return (await this.#ignoredMembers(key, given)).map((member) => {
@@ -227,9 +242,9 @@ export class ValueReader {
   async #readUnpublished(key: string): Promise<Parsed> {
     const { layers = [], defaults = {} } = this.#sources;
     for (const layer of layers.toReversed()) {
-      const value = layer(key) ?? undefined;
+      const value = this.#readLayer(layer, key) ?? undefined;
       if (value === undefined) continue;
-      const parsing = this.#parse(key, readingsOf(value), layer.placeOf?.(key));
+      const parsing = this.#parse(key, readingsOf(value), { place: layer.placeOf?.(key) });
       if (typeof value !== 'string' || value.trim() !== '') return parsing;
       const empty = await parsing.catch(() => undefined);
       if (typeof empty?.value === 'string' || (typeof empty?.value === 'object' && empty.value !== null))
@@ -243,19 +258,46 @@ export class ValueReader {
     });
   }
 
-  /** The first reading that fits. The error says nothing about a secret value, which a schema may quote. */
-  async #parse(key: string, readings: readonly unknown[], place?: string): Promise<Parsed> {
+  #readLayer(layer: Layer, key: string): unknown {
+    return this.#discreetly(key, 'a layer', () => layer(key));
+  }
+
+  /** Runs the user's code on the value of a key. If the key is secret, its error is replaced, because it may quote the value. */
+  #discreetly<T>(key: string, source: string, run: () => T): T {
+    try {
+      return run();
+    } catch (error) {
+      throw this.#secrets.isSecret(key) ? invalid(`${key}: ${threw(source, key)}`) : error;
+    }
+  }
+
+  /**
+   * The first reading that fits. The error says nothing about a secret value, which a schema may quote. A value that another service
+   * has encrypted is secret too.
+   */
+  async #parse(
+    key: string,
+    readings: readonly unknown[],
+    { place, wasSealed = false }: { readonly place?: string | undefined; readonly wasSealed?: boolean } = {},
+  ): Promise<Parsed> {
     const schema = this.checkKey(key);
+    const isSecret = wasSealed || this.#secrets.isSecret(key);
+    const refusal = (why: string): ConfigError => invalid(place === undefined ? why : `${place}: ${why}`);
     const problems = new Set<string>();
     for (const given of readings) {
-      const result = await validate(schema, given, key);
+      const result = await validate(schema, given, key).catch((error: unknown) => {
+        throw isSecret ? refusal(`${key}: ${threw('its schema', key)}`) : error;
+      });
       if (result.problem === undefined)
         return { value: result.value, json: JSON.stringify(throughJson(given)) };
-      problems.add(this.#secrets.isSecret(key) ? `${key}: does not fit its schema` : result.problem);
+      problems.add(isSecret ? `${key}: does not fit its schema` : result.problem);
     }
-    const why = [...problems].join('; or ');
-    throw invalid(place === undefined ? why : `${place}: ${why}`);
+    throw refusal([...problems].join('; or '));
   }
+}
+
+function threw(source: string, key: string): string {
+  return `${source} threw an error, which is not shown because ${key} is secret`;
 }
 
 function invalid(message: string, cause?: unknown): ConfigError {

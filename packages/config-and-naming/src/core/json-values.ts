@@ -18,6 +18,15 @@ export function throughJson(value: unknown): unknown {
   }
 }
 
+/** Parses a text that may hold secrets. The parser's own error quotes the text, so it is dropped. */
+export function parseDiscreetly(what: string, text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new SyntaxError(`${what} is not valid JSON`);
+  }
+}
+
 /** Whether JSON gives a value back as it is. A member that is `undefined` counts as absent. */
 export function isJson(value: unknown): boolean {
   if (typeof value === 'number') return Number.isFinite(value);

@@ -32,6 +32,8 @@ export class Secrets {
   readonly #keys: readonly Buffer[];
 
   constructor(namespace: string, options: SecretOptions = { names: [], keys: [] }) {
+    // A text may be a key.
+    if (typeof options === 'string') throw new InvalidOptionError('secrets', '…', '{ names, keys }');
     const { names, keys } = optionNames('secrets', options, { names: true, keys: true });
     this.#namespace = namespace;
     this.#names = new Set(names);

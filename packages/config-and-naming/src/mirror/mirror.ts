@@ -17,6 +17,7 @@ import {
 } from '@quorate/runtime/internal';
 import { silenceMs, timeoutOption } from './bounded-backend.js';
 import type { Backend, Entry, WatchEvent } from '../contract.js';
+import { parseDiscreetly } from '../core/json-values.js';
 import { ConfigError } from '../errors.js';
 import { Bell, type Position } from '../backends/watch-changes.js';
 
@@ -247,7 +248,9 @@ export class Mirror {
     try {
       const text = await this.#options.copy?.load();
       if (text === undefined) return false;
-      const saved = JSON.parse(text) as Omit<SavedCopy, 'version'> & { readonly version: number };
+      const saved = parseDiscreetly('the copy', text) as Omit<SavedCopy, 'version'> & {
+        readonly version: number;
+      };
       if (saved.version !== 1 || saved.prefix !== this.#prefix) return false;
       await this.#follower.load(saved);
       this.#confirmedAt = saved.confirmedAt;

@@ -38,6 +38,12 @@ async function request(given: Given, where: string, signal: AbortSignal, body?: 
       url,
       'an address with http:// or https://, or else QUORATE_CONFIG_URL set',
     );
+  // `fetch` refuses these too, with errors that quote them.
+  const { username, password } = new URL(url);
+  if (username + password !== '')
+    throw new InvalidOptionError('--url', url, 'free of user and password; give a token with --token');
+  if (/[\0\n\r\u0100-\uFFFF]/.test(token))
+    throw new InvalidOptionError('--token', '…', 'one line, as grantAccess made it');
   const response = await fetch(`${url.replace(/\/$/, '')}/${where}`, {
     headers: { authorization: `Bearer ${token}` },
     signal,

@@ -1,6 +1,6 @@
 // The warnings of commands that publish. They change neither the exit code nor the other output.
 import { redacted } from '@quorate/runtime/internal';
-import type { CliCommand } from '@quorate/runtime/internal/cli';
+import { type CliCommand, oneLine } from '@quorate/runtime/internal/cli';
 import type { Given } from './cli-client.js';
 
 /** Adds a warning to a command's output. */
@@ -27,7 +27,7 @@ export function showingWarnings(
       // A key of the configuration may be named `warnings` too.
       if (warnings.size > 0 && 'json' in given && !('warnings' in result))
         return { ...result, warnings: [...warnings] };
-      for (const warning of warnings) printError(`warning: ${redacted(warning)}`);
+      for (const warning of warnings) printError(`warning: ${oneLine(redacted(warning))}`);
       return result;
     },
   });

@@ -13,6 +13,7 @@ import {
   type CliOption,
   type CliOutput,
   FIELDS_OPTION,
+  oneLine,
   runCli,
 } from '@quorate/runtime/internal/cli';
 import { byKey, readAppliedFile } from './applied-file.js';
@@ -292,16 +293,17 @@ function namingCommands(print: (line: string) => void): Readonly<Record<string, 
 
 /** The command `quorate-config`. Resolves with the exit code. */
 export function configMain(args: readonly string[], output?: CliOutput): Promise<number> {
-  const commands = showingWarnings(
-    configCommands(output?.out ?? console.log),
-    output?.error ?? console.error,
-  );
+  const commands = showingWarnings(configCommands(printerOf(output)), output?.error ?? console.error);
   return runCli('quorate-config', commands, args, output);
 }
 
 /** The command `quorate-naming`. Resolves with the exit code. */
 export function namingMain(args: readonly string[], output?: CliOutput): Promise<number> {
-  return runCli('quorate-naming', namingCommands(output?.out ?? console.log), args, output);
+  return runCli('quorate-naming', namingCommands(printerOf(output)), args, output);
+}
+
+function printerOf(output: CliOutput | undefined): (line: string) => void {
+  return (line) => (output?.out ?? console.log)(oneLine(line));
 }
 
 function path({ namespace: name = '' }: Given, detail = ''): string {

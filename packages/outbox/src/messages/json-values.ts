@@ -74,23 +74,22 @@ export interface Loss {
  * The payload must have no cycle.
  */
 export function findLoss(given: unknown, changes?: ValueChanges): Loss | undefined {
-  if (typeof given !== 'object' && typeof given !== 'number') return undefined;
-  if (types.isDate(given) && Number.isNaN(given.getTime()))
-    return lost('an invalid Date', 'null', 'null or a valid one');
-  const { toJSON } = (given ?? {}) as { readonly toJSON?: unknown };
-  // Its author has chosen how it is written.
-  if (typeof toJSON === 'function') return undefined;
   if (typeof given === 'number')
     return Number.isFinite(given) ? undefined : lost(String(given), 'null', 'null or text');
-  if (given === null) return undefined;
+  if (typeof given !== 'object' || given === null) return undefined;
   const isArray = Array.isArray(given);
-  const loss =
-    isArray || Object.getPrototypeOf(given) === Object.prototype ? undefined : lossOfInstance(given);
+  const isInstance = !isArray && Object.getPrototypeOf(given) !== Object.prototype;
+  if (isInstance && types.isDate(given) && Number.isNaN(given.getTime()))
+    return lost('an invalid Date', 'null', 'null or a valid one');
+  const { toJSON } = given as { readonly toJSON?: unknown };
+  // Its author has chosen how it is written.
+  if (typeof toJSON === 'function') return undefined;
+  const loss = isInstance ? lossOfInstance(given) : undefined;
   if (loss !== undefined) return loss;
   changes?.note(given, 'fields');
-  for (const [name, member] of isArray ? given.entries() : Object.entries(given)) {
+  for (const name of isArray ? given.keys() : Object.keys(given)) {
     changes?.path.push(name);
-    const below = findLoss(member, changes);
+    const below = findLoss((given as Readonly<Record<string | number, unknown>>)[name], changes);
     changes?.path.pop();
     if (below !== undefined)
       return { ...below, path: `${isArray ? `[${String(name)}]` : `.${String(name)}`}${below.path}` };

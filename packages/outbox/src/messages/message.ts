@@ -8,7 +8,7 @@ import {
   numberOption,
   type Runtime,
 } from '@quorate/runtime';
-import { describeValue, isDate, type ValueChanges } from '@quorate/runtime/internal';
+import { describeValue, exceedsAsJson, isDate, type ValueChanges } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
 import { type AsJson, findLoss, pathOfBigint } from './json-values.js';
 import { KEYED_HEADER } from './keyed.js';
@@ -268,6 +268,7 @@ function checkHeaders(option: string, headers: unknown): Readonly<Record<string,
 const encode: (value: unknown) => string | undefined = JSON.stringify;
 
 function toJson(at: string, value: unknown, maxBytes: number): string {
+  if (exceedsAsJson(value, maxBytes)) throw tooLarge(at, `more than ${String(maxBytes)}`, maxBytes);
   let json: string | undefined;
   try {
     json = encode(value);
@@ -284,13 +285,16 @@ function toJson(at: string, value: unknown, maxBytes: number): string {
       `${at} cannot be written as JSON, got ${describeValue(value)}; null stands for nothing`,
     );
   const bytes = Buffer.byteLength(json);
-  if (bytes > maxBytes)
-    throw new InvalidMessageError(
-      'MESSAGE_TOO_LARGE',
-      `${at} takes ${String(bytes)} bytes of JSON, at most ${String(maxBytes)} are allowed; ` +
-        'store it elsewhere and publish where it is',
-    );
+  if (bytes > maxBytes) throw tooLarge(at, String(bytes), maxBytes);
   return json;
+}
+
+function tooLarge(at: string, bytes: string, maxBytes: number): InvalidMessageError {
+  return new InvalidMessageError(
+    'MESSAGE_TOO_LARGE',
+    `${at} takes ${bytes} bytes of JSON, at most ${String(maxBytes)} are allowed; ` +
+      'store it elsewhere and publish where it is',
+  );
 }
 
 /** Time and chance for ids. Draws the bytes of 256 ids at a time, because a draw costs more than the rest of a message. */

@@ -1,5 +1,6 @@
 /** The events and sagas that ticks start, and their form in the column `target`. */
 import { InvalidOptionError, optionNames } from '@quorate/runtime';
+import { UnstorableValueError } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
 import { resultCodec } from '../inbox/inbox-result.js';
 import { hashKey } from '../messages/message.js';
@@ -79,8 +80,7 @@ export class Targets {
           'left out, because only the schedules of quorate() begin sagas and tasks',
         );
       const { name, headers } = this.#sagas.check(saga);
-      // As a member, a function would be left out instead of refused.
-      resultCodec.encode('schedule.input', input, Infinity, name);
+      checkInput(input, name);
       return { saga: name, target: encode('schedule.input', { input, headers }) };
     }
     const at = 'schedule.event';
@@ -142,11 +142,25 @@ export class Targets {
   }
 }
 
+/** Checks an input alone, because as a member of its target a function would be left out instead of refused. */
+function checkInput(input: unknown, saga: string): void {
+  try {
+    resultCodec.encode('schedule.input', input, MAX_BYTES, saga);
+  } catch (error) {
+    const isTooLarge = error instanceof UnstorableValueError && error.maxBytes !== undefined;
+    throw isTooLarge ? tooLarge('schedule.input', `more than ${MAX_BYTES}`) : error;
+  }
+}
+
 function encode(at: string, target: SagaTarget | EventTarget): string {
   const text = resultCodec.stringify(at, target);
   const bytes = Buffer.byteLength(text);
   if (bytes <= MAX_BYTES) return text;
-  throw new InvalidMessageError(
+  throw tooLarge(at, String(bytes));
+}
+
+function tooLarge(at: string, bytes: string): InvalidMessageError {
+  return new InvalidMessageError(
     'MESSAGE_TOO_LARGE',
     `${at} takes ${bytes} bytes with its headers, and a schedule has room for ${MAX_BYTES}; store it elsewhere and pass its id`,
   );

@@ -1,6 +1,13 @@
 import { describeError, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import { settleWithin, withDeadline } from '@quorate/runtime/internal';
-import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
+import {
+  type CliCommand,
+  type CliOutput,
+  DATABASE_OPTIONS,
+  oneLine,
+  runCli,
+  withoutPasswords,
+} from '@quorate/runtime/internal/cli';
 import type { Dialect } from '@quorate/sql';
 import { isMongoUrl, openDatabase } from '@quorate/sql/internal/open-database';
 import { type Check, databaseChecks, type Finding } from './checks.js';
@@ -41,7 +48,7 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
           ? uncheckedClients(opened.kind)
           : clientTimeouts((exported = await exportedClients(clients)));
       if (clients !== undefined) checks['client settings'] = () => clientSettings(exported);
-      for (const [name, check] of Object.entries(checks)) findings[name] = await attempt(name, check);
+      for (const [name, check] of Object.entries(checks)) findings[name] = await attempt(name, check, args);
       await settleWithin(systemRuntime, CHECK_TIMEOUT_MS, closeClients(exported));
       return json === undefined ? Object.entries(findings).map(lineOf).join('\n') : findings;
     },
@@ -77,7 +84,7 @@ async function checksOfMongo(url: string, schema?: string, part?: string): Promi
   return { ...opened, kind: 'mongodb', checks: mongoChecks(opened.database) };
 }
 
-async function attempt(name: string, check: Check): Promise<Finding> {
+async function attempt(name: string, check: Check, args: readonly string[]): Promise<Finding> {
   try {
     return await withDeadline(
       systemRuntime,
@@ -85,10 +92,10 @@ async function attempt(name: string, check: Check): Promise<Finding> {
       check,
     );
   } catch (error) {
-    return { status: 'fail', found: describeError(error) };
+    return { status: 'fail', found: withoutPasswords(describeError(error), args) };
   }
 }
 
 function lineOf([name, { status, found, mend }]: [string, Finding]): string {
-  return `${status.padEnd(5)} ${name.padEnd(22)} ${found}${mend === undefined ? '' : `\n${' '.repeat(29)}→ ${mend}`}`;
+  return `${status.padEnd(5)} ${name.padEnd(22)} ${oneLine(found)}${mend === undefined ? '' : `\n${' '.repeat(29)}→ ${oneLine(mend)}`}`;
 }

@@ -43,6 +43,7 @@ export const migrateCommand: CliCommand = {
       help: 'for printing: postgres, mysql or sqlite; by default that of the database',
     },
   },
+  printsVerbatim: true,
   async run(values) {
     const { database, schema, part, print, 'print-grants': role } = values;
     if (print === undefined)

@@ -1,6 +1,12 @@
 import { columns } from '@quorate/outbox/internal';
 import { QuorateError, type QueueStatus } from '@quorate/runtime';
-import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
+import {
+  type CliCommand,
+  type CliOutput,
+  DATABASE_OPTIONS,
+  oneLine,
+  runCli,
+} from '@quorate/runtime/internal/cli';
 import { createCoordinator } from '@quorate/tcc-saga';
 import { openSource, queuesOf } from './source.js';
 
@@ -39,5 +45,8 @@ function tableOf(rows: readonly QueueStatus[]): string {
     ...(status === 'degraded' ? [`The ${kind} ${JSON.stringify(name)} has ${detail}. ${cure}`] : []),
     ...(atLeast ? [`Counting the ${kind} ${JSON.stringify(name)} stopped early, so it may have more.`] : []),
   ]);
-  return [columns(cells, ['kind', 'name', ...STATES, 'oldest', 'status', 'reason']), ...notes].join('\n');
+  return [
+    columns(cells, ['kind', 'name', ...STATES, 'oldest', 'status', 'reason']),
+    ...notes.map(oneLine),
+  ].join('\n');
 }

@@ -1,5 +1,6 @@
 /** The checks of a Redis server. They change nothing. */
 import { errorCode, QuorateError } from '@quorate/runtime';
+import { checkAddress } from '@quorate/runtime/internal/cli';
 import { type Check, type Finding, finding } from './checks.js';
 
 /** The checks of the Redis at `url`, by name. */
@@ -28,6 +29,9 @@ function eviction(memory: string): Finding {
 }
 
 async function info(url: string, section: string, timeoutMs: number): Promise<string> {
+  // The client also takes the path of a socket, and an address without its scheme.
+  if (!url.startsWith('/'))
+    checkAddress('--redis', /^(?:rediss?:\/|[^:]*:\/\/)/i.test(url) ? url : `redis://${url}`);
   const ioredis = await import('ioredis').catch((cause: unknown) => {
     if (errorCode(cause)?.endsWith('MODULE_NOT_FOUND') !== true) throw cause;
     throw new QuorateError('DRIVER_MISSING', 'this check needs a driver: npm install ioredis', { cause });

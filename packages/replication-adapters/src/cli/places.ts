@@ -3,7 +3,7 @@ import { closeSync, openSync } from 'node:fs';
 import type { ReplicaStore } from '@quorate/replication-adapters';
 import { type BackupStorage, folderStorage } from '@quorate/replication-adapters/backup';
 import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
-import type { CliOption } from '@quorate/runtime/internal/cli';
+import { checkAddress, type CliOption } from '@quorate/runtime/internal/cli';
 import { boundedDatabase, textOf } from '@quorate/sql/internal';
 import { withDatabase } from '@quorate/sql/internal/open-database';
 import { STORE_TIMEOUT_MS } from '../stores/bounded-store.js';
@@ -49,6 +49,7 @@ export async function withStore<T>(
 ): Promise<T> {
   const { database: url = '', name = 'default', prefix } = flags;
   if (/^rediss?:/i.test(url)) {
+    checkAddress('--database', url);
     // Early versions of ioredis 5 have no export named `Redis`.
     const Redis = (await library('ioredis', import('ioredis'))).default.default;
     const { redisStore } = await import('@quorate/replication-adapters/redis');

@@ -3,9 +3,11 @@ import {
   deadline,
   type Deadline,
   DeadlineError,
+  InvalidOptionError,
   linkSignals,
   type Runtime,
 } from '@quorate/runtime';
+import { exceedsAsJson } from '@quorate/runtime/internal';
 import type { CallOptions, Codec } from '../contract.js';
 import { ReplicationError } from '../errors.js';
 import type { Membership } from '../history/membership.js';
@@ -41,13 +43,24 @@ export async function fromStore<R>(read: Promise<R>, signal: AbortSignal): Promi
   }
 }
 
+/** The codec of a group that is given none. */
+export const json: Codec<unknown> = {
+  encode(value) {
+    const text = JSON.stringify(value) as string | undefined;
+    if (text === undefined)
+      throw new InvalidOptionError('value', value, 'a value of JSON; or delete the key');
+    return Buffer.from(text);
+  },
+  decode: (bytes) => JSON.parse(Buffer.from(bytes).toString()) as unknown,
+};
+
 /** The bytes of a value. Throws `TOO_LARGE`. */
 export function encodeValue<T>(codec: Codec<T>, key: string, value: T, maxValueBytes: number): Uint8Array {
-  const bytes = codec.encode(value);
-  if (bytes.length <= maxValueBytes) return bytes;
+  const bytes = codec === json && exceedsAsJson(value, maxValueBytes) ? undefined : codec.encode(value);
+  if (bytes !== undefined && bytes.length <= maxValueBytes) return bytes;
   throw new ReplicationError(
     'TOO_LARGE',
-    `the value of ${JSON.stringify(key)} has ${String(bytes.length)} bytes, and maxValueBytes is ${String(maxValueBytes)}`,
+    `the value of ${JSON.stringify(key)} has ${String(bytes?.length ?? 'too many')} bytes, and maxValueBytes is ${String(maxValueBytes)}`,
   );
 }
 

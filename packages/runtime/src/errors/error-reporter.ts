@@ -2,6 +2,7 @@ import { platform } from '#platform';
 import { detached } from '../context.js';
 import { InvalidOptionError, QuorateError } from './errors.js';
 import { functionOption } from '../values/options.js';
+import { oneLine } from '../values/terminal-text.js';
 import { isOutage } from './outage.js';
 import { floodGate, withoutRepeats } from './repeats.js';
 import type { Runtime } from '../runtime.js';
@@ -42,7 +43,7 @@ export function errorReporter(
     throw new InvalidOptionError('logger', logger, 'a logger with a method error, such as console');
 
   const admits = floodGate(runtime);
-  const warn = withoutRepeats(runtime, platform.warn);
+  const warn = withoutRepeats(runtime, warnOnOneLine);
   const log = withoutRepeats(runtime, (error) => void call(() => logger?.error(error)));
   /** An async function catches what a handler throws and what its promise rejects with. */
   const call = async (handle: () => unknown): Promise<void> => {
@@ -58,6 +59,12 @@ export function errorReporter(
     void call(() => (!isOutage(cause) || admits(error.message) ? onError?.(error) : undefined));
     if (logger !== undefined) log(error);
   };
+}
+
+/** Node prints the message as it is, and it may quote users' text. */
+function warnOnOneLine(error: QuorateError): void {
+  error.message = oneLine(error.message);
+  platform.warn(error);
 }
 
 function failure(cause: unknown, what: string): QuorateError {

@@ -1,4 +1,5 @@
 import { isDate } from '../values/built-ins.js';
+import { maskClientError, valueWithoutPassword } from './passwords.js';
 
 /** Options of every error of the toolkit. */
 export interface QuorateErrorOptions {
@@ -24,6 +25,7 @@ export class QuorateError extends Error {
     super(`${code}: ${message}`, 'cause' in options ? { cause: options.cause } : undefined);
     this.name = new.target.name;
     this.code = code;
+    maskClientError(options.cause);
   }
 
   /** Compares brands, so that an instance of another copy of the class counts too. */
@@ -58,8 +60,6 @@ function ownBrand(constructor: unknown): string | undefined {
     : undefined;
 }
 
-const PASSWORD_IN_ADDRESS = /(?<=:\/\/[^\s/:]*:)\S{1,1024}(?=@)/g;
-
 /** Begins the `expected` of an unknown option. Its name is at fault, so the message does not end with its value. */
 export const NO_SUCH_OPTION = 'left out: there is no such option';
 
@@ -69,13 +69,13 @@ export class InvalidOptionError extends QuorateError {
 
   /** The option's name, such as `timeoutMs`. */
   readonly option: string;
-  /** The value that was given. Logs leave it out if it is an object, such as a pool, or an address with a password. */
+  /** The value that was given. Logs leave out an object, an address with a password, and the text of an unknown option. */
   readonly value: unknown;
   /** The values that are allowed, as in the message: `an integer from 1 to 10`. */
   readonly expected: string;
 
   constructor(option: string, value: unknown, expected: string) {
-    const shown = typeof value === 'string' ? value.replaceAll(PASSWORD_IN_ADDRESS, '***') : value;
+    const shown = typeof value === 'string' ? valueWithoutPassword(value) : value;
     const demand = `${option} must be ${expected}`;
     super(
       'INVALID_OPTION',
@@ -84,7 +84,8 @@ export class InvalidOptionError extends QuorateError {
     this.option = option;
     this.value = value;
     this.expected = expected;
-    const mayHoldPassword = Object(value) === value || !Object.is(shown, value);
+    const isMisplaced = typeof value === 'string' && demand.includes(NO_SUCH_OPTION);
+    const mayHoldPassword = isMisplaced || Object(value) === value || !Object.is(shown, value);
     if (mayHoldPassword) Object.defineProperty(this, 'value', { enumerable: false });
   }
 }

@@ -14,6 +14,7 @@ import { Deadlines } from '../scheduling/deadlines.js';
 import type { Health, HealthSource } from './health.js';
 import { numberOption } from '../values/options.js';
 import type { Runtime, Timer } from '../runtime.js';
+import { maskClientError } from '../errors/passwords.js';
 import { asError } from '../errors/thrown-values.js';
 
 /** The default time after which work without a time limit of its own counts as overdue, in milliseconds. */
@@ -203,6 +204,7 @@ export class HealthTracker implements HealthSource {
   /** Opens a problem, or gives an open one its newest error. A part that does not run has none. */
   #open(key: string | symbol, thrown: unknown): Problem | undefined {
     const error = (this.#lastError = asError(thrown));
+    maskClientError(error);
     if (this.#isStopped) return undefined;
     const problem = this.#problems.get(key) ?? {
       error,

@@ -11,12 +11,16 @@
 import { InvalidOptionError } from '../errors/errors.js';
 import { describeError } from '../errors/thrown-values.js';
 import { bsonRules, bsonTypeOf, bsonVersions, fromStoredNotes, toStoredNotes } from './bson-values.js';
-import { isBytes, isDate, isUrl } from './built-ins.js';
+import { isArrayBuffer, isBytes, isDate, isObject, isPlainObject, isUrl } from './built-ins.js';
+import { hasCustomJson } from './json-size.js';
 import { ValueChanges } from './value-changes.js';
 
 /** A value that cannot be stored, now or at a later attempt. Code `INVALID_OPTION`. */
 export class UnstorableValueError extends InvalidOptionError {
   static override readonly brand: string = '@quorate/runtime#UnstorableValueError';
+
+  /** The limit, if the value was refused for its size. */
+  declare readonly maxBytes?: number;
 }
 
 /** A value as it is stored. */
@@ -56,18 +60,21 @@ export class ValueCodec {
    */
   encode(what: string, value: unknown, maxBytes = Infinity, owner?: string | ValueChanges): EncodedValue {
     const changes = typeof owner === 'string' ? new ValueChanges() : owner;
+    const tooLarge = (size = ''): Error => {
+      const expected = `at most ${maxBytes} bytes of JSON${size}: store a reference to it instead`;
+      return Object.assign(new UnstorableValueError(what, value, expected), { maxBytes });
+    };
+    const copier = new Copier(undefined, changes, maxBytes);
     let encoded: EncodedValue;
     try {
-      encoded = this.#encode(value, changes);
+      encoded = this.#encode(value, copier);
     } catch (error) {
+      if (copier.room < 0) throw tooLarge();
       throw new UnstorableValueError(what, value, `data that JSON can hold (${describeError(error)})`);
     }
     // A character takes at most three bytes.
     const bytes = encoded.text.length * 3 > maxBytes ? new TextEncoder().encode(encoded.text).length : 0;
-    if (bytes > maxBytes) {
-      const expected = `at most ${maxBytes} bytes of JSON, not ${bytes}: store a reference to it instead`;
-      throw new UnstorableValueError(what, value, expected);
-    }
+    if (bytes > maxBytes) throw tooLarge(`, not ${bytes}`);
     if (typeof owner === 'string') changes?.warn(owner, what);
     return encoded;
   }
@@ -106,9 +113,8 @@ export class ValueCodec {
     return this.decode(json, JSON.parse(new TextDecoder().decode(bytes)));
   }
 
-  #encode(value: unknown, changes: ValueChanges | undefined): EncodedValue {
+  #encode(value: unknown, copier: Copier): EncodedValue {
     if (isLeftOut(value)) throw new TypeError(`a ${typeof value} is no data`);
-    const copier = new Copier(undefined, changes);
     const data = copier.copy(value);
     if (copier.isPlain) return { text: JSON.stringify(data), types: undefined };
     this.#registerDrivers();
@@ -133,15 +139,21 @@ export class ValueCodec {
 
 const BLANKS = ' \t\n\r';
 
-/** Copies a value into a tree of the types that are kept, and renames its keys. */
+/**
+ * Copies a value into a tree of the types that are kept, and renames its keys. It counts the least that each part takes as JSON, and
+ * throws once there is no room: encoding all of a Buffer of 10 MiB would take seconds, and forty times its memory.
+ */
 class Copier {
   /** Whether all that it copied was JSON. */
   isPlain = true;
+  /** The bytes that are left. */
+  room: number;
   readonly #rename: (key: string) => string;
   readonly #ancestors: object[] = [];
   readonly #changes: ValueChanges | undefined;
 
-  constructor(rename = (key: string) => key, changes?: ValueChanges) {
+  constructor(rename = (key: string) => key, changes?: ValueChanges, room = Infinity) {
+    this.room = room;
     this.#changes = changes;
     this.#rename = rename;
   }
@@ -150,11 +162,13 @@ class Copier {
     if (isLeftOut(value)) return null;
     if (typeof value !== 'object' || value === null) {
       if (value === undefined || typeof value === 'bigint' || isOddNumber(value)) this.isPlain = false;
+      if (typeof value === 'string') this.#take(value.length);
       return value;
     }
     const leaf = leafOf(value);
     if (leaf !== undefined) {
       this.isPlain = false;
+      this.#take(2 * elementsOf(leaf));
       return leaf;
     }
     if (callsToJson && 'toJSON' in value && typeof value.toJSON === 'function') {
@@ -170,17 +184,44 @@ class Copier {
   }
 
   #copyMembers(value: object): unknown {
-    const copyAll = (members: object): unknown[] =>
-      Array.from(members as Iterable<unknown>, (member, at) => this.#copyAt(at, member));
-    if (Array.isArray(value)) return copyAll(value);
+    if (Array.isArray(value)) return this.#copyAll(value, value.length);
     const tag = tagOf(value);
     if (tag === 'Number' || tag === 'String' || tag === 'Boolean') return this.copy(value.valueOf());
     if (tag === 'Map' || tag === 'Set') {
       this.isPlain = false;
-      return tag === 'Set' ? new Set(copyAll(value)) : new Map(copyAll(value) as [unknown, unknown][]);
+      const members = this.#copyCollection(value as Collection);
+      return tag === 'Set' ? new Set(members) : new Map(members as [unknown, unknown][]);
     }
-    const fields = Object.entries(value).filter(([, field]) => !isLeftOut(field));
-    return Object.fromEntries(fields.map(([key, field]) => [this.#rename(key), this.#copyAt(key, field)]));
+    const fields: [string, unknown][] = [];
+    for (const [key, field] of Object.entries(value)) {
+      if (isLeftOut(field)) continue;
+      const copied = this.#copyAt(key, field);
+      if (copied !== undefined) this.#take(key.length + 4);
+      fields.push([this.#rename(key), copied]);
+    }
+    return Object.fromEntries(fields);
+  }
+
+  /** Members that become equal in the copy are stored once, so they are not counted. */
+  #copyCollection(collection: Collection): unknown[] {
+    const { room } = this;
+    if (room === Infinity || !mayMerge(collection)) return this.#copyAll(collection, collection.size);
+    this.room = Infinity;
+    const members = this.#copyAll(collection, 0);
+    this.room = room;
+    return members;
+  }
+
+  #copyAll(members: Iterable<unknown>, count: number): unknown[] {
+    this.#take(2 * count);
+    const copies: unknown[] = [];
+    for (const member of members) copies.push(this.#copyAt(copies.length, member));
+    return copies;
+  }
+
+  #take(bytes: number): void {
+    this.room -= bytes;
+    if (this.room < 0) throw new RangeError('it is too large');
   }
 
   #copyAt(key: string | number, member: unknown): unknown {
@@ -189,6 +230,21 @@ class Copier {
     this.#changes?.path.pop();
     return copied;
   }
+}
+
+type Collection = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>;
+
+/** Whether two keys may have the same copy. */
+function mayMerge(collection: Collection): boolean {
+  for (const key of collection.keys())
+    if (isObject(key) ? !isPlainObject(key) || 'toJSON' in key : isLeftOut(key)) return true;
+  return false;
+}
+
+/** The length of the list as which a leaf is stored. */
+function elementsOf(leaf: object): number {
+  if (ArrayBuffer.isView(leaf)) return hasCustomJson(leaf as Uint8Array) ? 0 : (leaf as Uint8Array).length;
+  return isArrayBuffer(leaf) ? leaf.byteLength : 0;
 }
 
 /** An object that is kept and has no members to walk through, as an instance of this realm; otherwise undefined. */

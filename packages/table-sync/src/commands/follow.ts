@@ -36,7 +36,7 @@ export async function followLog(
   copy: SqlDatabase,
   { name, slot, publication, tables, compare, timeoutMs }: Following,
   show: Show,
-  warn: Show = (line) => console.error(`\r${line}`),
+  warn: Show,
 ): Promise<Record<string, unknown>> {
   const { default: pg } = await import('pg');
   await migrate(copy, syncSchema);

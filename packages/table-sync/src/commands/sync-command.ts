@@ -1,7 +1,7 @@
 /** The command `sync`. */
 import { OutboxError, type PgTablesSourceOptions } from '@quorate/table-sync';
 import { choiceOption, InvalidOptionError, numberOption } from '@quorate/runtime';
-import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
+import { type CliCommand, type CliOutput, oneLine, withoutPasswords } from '@quorate/runtime/internal/cli';
 import { databaseOption } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { TIMEOUT_MS } from '../targets/sql-target.js';
@@ -16,9 +16,9 @@ const MAX_TIMEOUT_MS = 86_400_000;
 export function syncCommand(output: CliOutput | undefined): CliCommand {
   const redraw: Show = (line) => {
     if (process.stderr.isTTY)
-      process.stderr.write(`\r\u001b[K${line.slice(0, (process.stderr.columns || Infinity) - 1)}`);
+      process.stderr.write(`\r\u001b[K${oneLine(line).slice(0, (process.stderr.columns || Infinity) - 1)}`);
   };
-  const show = output === undefined ? redraw : withoutRepeats(output.error);
+  const show = output === undefined ? redraw : withoutRepeats((line) => output.error(oneLine(line)));
   return {
     summary:
       'Makes tables of one database equal to those of another, or compares them.\n' +
@@ -62,6 +62,8 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       },
       end: { help: 'with --follow: ends a stopped copy for good by dropping its slot; the rows stay' },
     },
+    printsVerbatim: true,
+    multilineErrors: ['COPY_NOT_READY'],
     async run(values) {
       const { from = '', to, follow, tables } = values;
       const refuse = (names: readonly string[], rule: string): void => {
@@ -100,9 +102,14 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       const target = databaseOption('--to', copy?.database);
       if ('prepare' in values)
         return present(await prepareCopy(original, target, names), 'json' in values, output);
+      const warn: Show = (report) => {
+        const line = oneLine(withoutPasswords(report, Object.values(values)));
+        if (output === undefined) console.error(`\r${line}`);
+        else output.error(line);
+      };
       try {
         if (follow !== undefined)
-          return await followLog(from, target, { ...names, ...comparing, timeoutMs }, show, output?.error);
+          return await followLog(from, target, { ...names, ...comparing, timeoutMs }, show, warn);
         if (tables === undefined)
           throw new InvalidOptionError('--tables', tables, 'names separated by commas');
         const request = {
@@ -152,6 +159,6 @@ function present(
   (output?.out ?? console.log)(isJson ? JSON.stringify(preparation) : script);
   throw new OutboxError(
     'COPY_NOT_READY',
-    `the copy cannot run yet:${obstacles.map((one) => `\n- ${one}`).join('')}`,
+    `the copy cannot run yet:${obstacles.map((one) => `\n- ${oneLine(one)}`).join('')}`,
   );
 }

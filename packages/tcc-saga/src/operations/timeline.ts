@@ -12,6 +12,11 @@ interface Moment {
 
 /** The life of a saga or TCC, one line for each moment that is known, with the seconds since its beginning. */
 export function describeInstance(instance: Instance): string {
+  return linesOfInstance(instance).join('\n');
+}
+
+/** The lines of {@link describeInstance}. An error within one may have line feeds of its own. */
+export function linesOfInstance(instance: Instance): string[] {
   const { id, definition, version, status, reason, error, createdAt, endedAt, nextRunAt, dedupeKey, rerun } =
     instance;
   const startMs = createdAt.getTime();
@@ -62,7 +67,7 @@ export function describeInstance(instance: Instance): string {
     ...(nextRunAt === undefined || status === 'stuck' || instance.queued === true
       ? []
       : [`  goes on at ${nextRunAt.toISOString()}`]),
-  ].join('\n');
+  ];
 }
 
 function momentsOf(name: string, step: StepRecord, startMs: number): Moment[] {

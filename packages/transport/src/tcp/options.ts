@@ -323,7 +323,12 @@ export function authSettings(auth: TcpAuth): TcpAuthSettings {
     if (secrets.length === 0) throw new InvalidOptionError('auth.secret', secrets, 'at least one secret');
     return { mode: 'secret', secrets: secrets.map(secretBytes) };
   }
-  throw new InvalidOptionError('auth', auth, "{ tls: { ca, cert, key } }, { secret } or 'none'");
+  // A text may be the secret itself.
+  throw new InvalidOptionError(
+    'auth',
+    typeof given === 'string' ? '…' : auth,
+    "{ tls: { ca, cert, key } }, { secret } or 'none'",
+  );
 }
 
 /** Checks a shared secret. Throws `InvalidOptionError`, which does not show it. */
