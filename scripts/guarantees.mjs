@@ -1,6 +1,6 @@
 // Lists every row of the guarantee tables in the READMEs and in docs/<package>/ with the tests that fail if it becomes false:
 // `npm run check:guarantees`. Fails if a row has no test. A package lists its tests in `test/guarantees.json`, by the first
-// cell of the row, as "file below packages: a part of the title".
+// cell of the row, as "file below packages: a part of the title". A row of SECURITY.md links to its tests in its last cell.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -43,6 +43,17 @@ for (const name of readdirSync(join(root, 'packages'))) {
   }
   for (const row of Object.keys(named)) {
     if (!rows.includes(row)) fail(`no page has the row ${JSON.stringify(row)} any more`);
+  }
+}
+console.log('\nSECURITY.md');
+const defences = read(join(root, 'SECURITY.md')).match(/^\|.*/gm) ?? [];
+for (const cells of defences.slice(2).map(cellsOf)) {
+  console.log(`  ${cells[0]}`);
+  const links = [...cells.at(-1).matchAll(/\[([^\]]+)\]\((\S+\.test\.ts)\)/g)];
+  if (links.length === 0) fail('no test is named for it');
+  for (const [link, title, file] of links) {
+    if (read(join(root, file)).includes(title)) console.log(`    ${file}: ${title}`);
+    else fail(`there is no test ${link}`);
   }
 }
 console.log(failures === 0 ? '\nEvery guarantee has a test.' : `\n${failures} failures`);
