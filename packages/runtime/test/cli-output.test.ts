@@ -1,5 +1,6 @@
 import { inspect } from 'node:util';
 import { errorReporter, InvalidOptionError, optionNames, QuorateError } from '@quorate/runtime';
+import * as deprecated from '@quorate/runtime/cli';
 import { checkAddress, type CliCommand, runCli } from '@quorate/runtime/internal/cli';
 import { describe, expect, it, vi } from 'vitest';
 
@@ -40,6 +41,13 @@ describe('the text of users', () => {
     expect(await run(answering({ id: ordinary }))).toBe(`id: ${ordinary}`);
   });
 
+  it('keeps its colours in the commands of the deprecated runCli', async () => {
+    const out = vi.fn();
+    const go = { summary: '', options: {}, ...answering('\u001b[1mbold') };
+    await deprecated.runCli('test', { go }, ['go'], { out, error: out });
+    expect(out.mock.calls).toEqual([['\u001b[1mbold']]);
+  });
+
   it('stays on its line in a warning of the process', () => {
     using warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
     errorReporter({ monotonic: () => 0 }, {})(new Error(HOSTILE), 'a task failed');
@@ -78,7 +86,7 @@ describe('a password', () => {
     expect(await run({}, '--to', 'pg://app:x', 'CANARY@host')).toMatch(
       /^Unexpected argument in position 3 (?![^]*CANARY)/,
     );
-    const misspelt = () => optionNames('options', { secrte: 'CANARY' } as object, {});
+    const misspelt = () => optionNames('options', { secrte: 'CANARY' }, {} as never);
     expect(
       inspect(
         await Promise.resolve()

@@ -6,6 +6,7 @@ async function run(rules: Partial<CliOption>, values: readonly string[]): Promis
   const print = (line: string): void => void (printed = line);
   const echo = {
     summary: '',
+    printsVerbatim: true,
     options: { flag: { value: 'TEXT', help: '', ...rules } },
     run: ({ flag = 'absent' }) => Promise.resolve(flag),
   };

@@ -19,7 +19,12 @@ async function center() {
     await config.close();
   });
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  return { backend, server, url, token: await grantAccess(backend, { name: 'ada', role: 'reader' }) };
+  return {
+    backend,
+    server,
+    url,
+    token: await grantAccess(backend, { name: 'ada', role: 'reader', namespaces: ['shop'] }),
+  };
 }
 
 it('a watch asks nginx not to buffer it', async () => {

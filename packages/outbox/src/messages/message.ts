@@ -156,7 +156,10 @@ export function toRow(
   const newId = (): string => nextId?.(topic) ?? uuid7(runtime);
   const id = message.id === undefined ? newId() : identifierOption(`${at}.id`, message.id);
   const key = message.key === undefined ? id : identifierOption(`${at}.key`, message.key);
-  const payload = toJson(`${at}.payload`, message.payload, bounds.maxPayloadBytes);
+  const { maxPayloadBytes } = bounds;
+  if (exceedsAsJson(message.payload, maxPayloadBytes))
+    throw tooLarge(`${at}.payload`, `more than ${String(maxPayloadBytes)}`, maxPayloadBytes);
+  const payload = toJson(`${at}.payload`, message.payload, maxPayloadBytes);
   const loss = findLoss(message.payload, changes);
   if (loss !== undefined)
     throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at}.payload${loss.path} ${loss.problem}`);
@@ -268,7 +271,6 @@ function checkHeaders(option: string, headers: unknown): Readonly<Record<string,
 const encode: (value: unknown) => string | undefined = JSON.stringify;
 
 function toJson(at: string, value: unknown, maxBytes: number): string {
-  if (exceedsAsJson(value, maxBytes)) throw tooLarge(at, `more than ${String(maxBytes)}`, maxBytes);
   let json: string | undefined;
   try {
     json = encode(value);

@@ -13,7 +13,9 @@ it('no report or health has a password that Redis has refused', async () => {
   const broker = redisBroker(client, { onError: (error) => reports.push(error) });
   onTestFinished(() => broker.close());
   const message = { id: 'a', topic: 'a', key: 'a', payload: 1, headers: {}, createdAt: 0 };
-  reports.push(await broker.publish([message], AbortSignal.timeout(60_000)).catch((error: unknown) => error));
+  reports.push(
+    await broker.publish([message], new AbortController().signal).catch((error: unknown) => error),
+  );
   const text = inspect([reports, broker.health()], { depth: 12 });
   expect(text).toContain('WRONGPASS');
   expect(text).not.toContain('CANARY');

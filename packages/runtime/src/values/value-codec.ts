@@ -60,21 +60,17 @@ export class ValueCodec {
    */
   encode(what: string, value: unknown, maxBytes = Infinity, owner?: string | ValueChanges): EncodedValue {
     const changes = typeof owner === 'string' ? new ValueChanges() : owner;
-    const tooLarge = (size = ''): Error => {
-      const expected = `at most ${maxBytes} bytes of JSON${size}: store a reference to it instead`;
-      return Object.assign(new UnstorableValueError(what, value, expected), { maxBytes });
-    };
     const copier = new Copier(undefined, changes, maxBytes);
     let encoded: EncodedValue;
     try {
       encoded = this.#encode(value, copier);
     } catch (error) {
-      if (copier.room < 0) throw tooLarge();
+      if (copier.room < 0) throw tooLarge(what, value, maxBytes);
       throw new UnstorableValueError(what, value, `data that JSON can hold (${describeError(error)})`);
     }
     // A character takes at most three bytes.
     const bytes = encoded.text.length * 3 > maxBytes ? new TextEncoder().encode(encoded.text).length : 0;
-    if (bytes > maxBytes) throw tooLarge(`, not ${bytes}`);
+    if (bytes > maxBytes) throw tooLarge(what, value, maxBytes, bytes);
     if (typeof owner === 'string') changes?.warn(owner, what);
     return encoded;
   }
@@ -135,6 +131,12 @@ export class ValueCodec {
   #register(named: Record<string, Rule>): void {
     for (const [name, rule] of Object.entries(named)) this.#superjson.registerCustom(rule as never, name);
   }
+}
+
+function tooLarge(what: string, value: unknown, maxBytes: number, bytes?: number): UnstorableValueError {
+  const size = bytes === undefined ? '' : `, not ${bytes}`;
+  const expected = `at most ${maxBytes} bytes of JSON${size}: store a reference to it instead`;
+  return Object.assign(new UnstorableValueError(what, value, expected), { maxBytes });
 }
 
 const BLANKS = ' \t\n\r';
