@@ -23,7 +23,7 @@ async function center() {
     backend,
     server,
     url,
-    token: await grantAccess(backend, { name: 'ada', role: 'reader', namespaces: ['shop'] }),
+    token: await grantAccess(backend, { name: 'ada', role: 'reader', namespaces: ['*'] }),
   };
 }
 
