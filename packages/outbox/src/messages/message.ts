@@ -8,7 +8,7 @@ import {
   numberOption,
   type Runtime,
 } from '@quorate/runtime';
-import { describeValue, isDate, type ValueChanges } from '@quorate/runtime/internal';
+import { describeValue, exceedsAsJson, isDate, type ValueChanges } from '@quorate/runtime/internal';
 import { InvalidMessageError } from '../errors.js';
 import { type AsJson, findLoss, pathOfBigint } from './json-values.js';
 import { KEYED_HEADER } from './keyed.js';
@@ -156,7 +156,10 @@ export function toRow(
   const newId = (): string => nextId?.(topic) ?? uuid7(runtime);
   const id = message.id === undefined ? newId() : identifierOption(`${at}.id`, message.id);
   const key = message.key === undefined ? id : identifierOption(`${at}.key`, message.key);
-  const payload = toJson(`${at}.payload`, message.payload, bounds.maxPayloadBytes);
+  const { maxPayloadBytes } = bounds;
+  if (exceedsAsJson(message.payload, maxPayloadBytes))
+    throw tooLarge(`${at}.payload`, `more than ${String(maxPayloadBytes)}`, maxPayloadBytes);
+  const payload = toJson(`${at}.payload`, message.payload, maxPayloadBytes);
   const loss = findLoss(message.payload, changes);
   if (loss !== undefined)
     throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at}.payload${loss.path} ${loss.problem}`);
@@ -284,13 +287,16 @@ function toJson(at: string, value: unknown, maxBytes: number): string {
       `${at} cannot be written as JSON, got ${describeValue(value)}; null stands for nothing`,
     );
   const bytes = Buffer.byteLength(json);
-  if (bytes > maxBytes)
-    throw new InvalidMessageError(
-      'MESSAGE_TOO_LARGE',
-      `${at} takes ${String(bytes)} bytes of JSON, at most ${String(maxBytes)} are allowed; ` +
-        'store it elsewhere and publish where it is',
-    );
+  if (bytes > maxBytes) throw tooLarge(at, String(bytes), maxBytes);
   return json;
+}
+
+function tooLarge(at: string, bytes: string, maxBytes: number): InvalidMessageError {
+  return new InvalidMessageError(
+    'MESSAGE_TOO_LARGE',
+    `${at} takes ${bytes} bytes of JSON, at most ${String(maxBytes)} are allowed; ` +
+      'store it elsewhere and publish where it is',
+  );
 }
 
 /** Time and chance for ids. Draws the bytes of 256 ids at a time, because a draw costs more than the rest of a message. */
