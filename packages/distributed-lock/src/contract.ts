@@ -30,6 +30,11 @@ export interface ClaimRequest extends ClaimId {
   readonly leaseMs: number;
   /** Whether to take a place in the queue. False: granted at once, or `busy` with nothing left behind. */
   readonly wait: boolean;
+  /**
+   * Set for a claim that is asked for only once and then keeps the lock for this many milliseconds, as a tick of `once` does. A
+   * backend whose votes can be tied may vote again within that time. Others ignore it.
+   */
+  readonly atLeastMs?: number | undefined;
 }
 
 /** A grant. */

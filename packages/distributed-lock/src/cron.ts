@@ -36,7 +36,8 @@ const DEFAULT_AT_LEAST_MS = 5_000;
  * Each tick runs once while the replicas reach it within `atLeastMs` of each other, as far as the backend's `safety` goes.
  * A tick that comes while the last one is still at work is left out. If the process that runs is killed, its tick is not
  * repeated, and the next tick after the end of its lease runs elsewhere. So the lease has to be shorter than the time
- * between two ticks. With `/redlock` a tied vote may leave a tick to nobody.
+ * between two ticks. With `/redlock` a tied vote is repeated; if nobody wins in time, `onError` of the locks is told, and
+ * this resolves with `undefined`.
  *
  * Rejects with the error of `work`, with `LockLostError` if the lock was lost meanwhile, and with `LockBackendError` when
  * the backend fails: nobody may have run then.

@@ -447,6 +447,7 @@ class LocksOverBackend implements Locks {
       total,
       leaseMs: wait.leaseMs,
       wait: wait.fair && wait.waitMs > 0,
+      ...(wait.waitMs === 0 && wait.atLeastMs > 0 && { atLeastMs: wait.atLeastMs }),
     };
     const news = new ClaimNews(runtime);
     const claim = {

@@ -25,8 +25,12 @@ do
 end`,
   'redis-claim': `-- ARGV: owner, channel ('-': do not wait; '': wait, but nobody listens yet), leaseMs, mode; for semaphores also permits and total.
 -- Returns the fence of the grant, 0 for busy, -1 for waiting.
+-- The channel '?' is like '-', but busy is then the first holder: { its owner (empty for a reader), the age of its grant in ms }.
 local owner, inbox, leaseMs, mode = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local permits, total = tonumber(ARGV[5] or 1), tonumber(ARGV[6] or 1)
+
+local namesHolder = inbox == '?'
+if namesHolder then inbox = '-' end
 
 local free = #holders == 0 and not changed
 if not free then
@@ -46,7 +50,10 @@ if not free then
   if not free then
     if not waiter and inbox == '-' then
       if changed then save() end
-      return 0
+      local first = holders[1]
+      if not namesHolder or not first then return 0 end
+      -- A fence is the time of its grant.
+      return { first[2] == 's' and '' or first[1], math.max(0, math.floor((now - first[4]) / 1000)) }
     end
     if not waiter then
       tail = tail + 1
@@ -285,6 +292,15 @@ for i = #holders, 1, -1 do
     changed = true
   end
 end`,
+  'redis-regain': `-- Gives a holder of Redlock a vote that it lacks, unless the request is late or the vote is taken.
+-- ARGV: owner, leaseMs, mode, the deadline in milliseconds on this server's clock. Returns 1 if the owner has the vote now, else 0.
+local owner, leaseMs, mode = ARGV[1], tonumber(ARGV[2]), ARGV[3]
+if now > tonumber(ARGV[4]) * 1000 then return 0 end
+if find(owner) then return 1 end
+if head <= tail or upgradeWaits() or not fits(mode, 1, 1) then return 0 end
+grant(owner, mode, 1, leaseMs, now + leaseMs * 1000)
+save()
+return 1`,
   'redis-release-alone': `-- The fast path of a release: while nobody waits, the holder is a field of its own.
 if redis.call('HDEL', KEYS[1], ARGV[1]) == 1 then return 1 end`,
   'redis-release': `-- ARGV: owner. Returns 1 if it had the lock or a place until now, else 0.
@@ -306,6 +322,15 @@ end
 handOver()
 if changed then save() end
 return had and 1 or 0`,
+  'redis-renew-vote': `-- Renews a vote of Redlock. ARGV: owner, leaseMs.
+-- Returns the mode of the vote; without a vote, the server's time in milliseconds, from which the deadline of a regain counts.
+-- A full server (maxmemory) refuses a script whose first write needs memory. This HDEL needs none.
+redis.call('HDEL', lock, '\\n')
+if changed then handOver() end
+local own = find(ARGV[1])
+if own then keep(own, tonumber(ARGV[2])) end
+if own or changed then save() end
+return own and own[2] or math.floor(now / 1000)`,
   'redis-renew': `-- ARGV: owner, leaseMs. Returns 1 if it is held, 0 if it is lost.
 -- A full server (maxmemory) refuses a script whose first write needs memory. This HDEL needs none, and the writes after it
 -- are then allowed. So holders can still renew and release their locks.

@@ -58,7 +58,13 @@ export {
   wakeSleepers,
 } from './scheduling/idle-clock.js';
 export { detached, inRestoredContext } from './context.js';
-export { reportExtraArgument, reportIgnoredOption, reportUnknownOptions } from './errors/ignored-options.js';
+export {
+  reportExtraArgument,
+  reportIgnoredNamespace,
+  reportIgnoredOption,
+  reportIgnoredPrefix,
+  reportUnknownOptions,
+} from './errors/ignored-options.js';
 export { redacted } from './telemetry/redaction.js';
 export { AbortWatch } from './health/abort-watch.js';
 export { RecentOutcomes } from './health/recent-outcomes.js';

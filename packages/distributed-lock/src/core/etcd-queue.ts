@@ -34,3 +34,22 @@ export function predecessorOf(claims: readonly QueuedClaim[], at: number): Queue
   if (mode === 'exclusive') return before[0];
   return before.find((claim) => claim.mode !== mode);
 }
+
+/**
+ * Counts deletions for a claim that waits for permits behind other claims of permits. The returned function takes the owner of each
+ * deleted claim, and tells whether the waiting claim should read the queue again: when enough permits are gone, or the claim itself.
+ * If all waiters read at each release, n of them would read n³ claims in all. A deletion that is told twice counts once.
+ */
+export function permitCountdown(claims: readonly QueuedClaim[], at: number): (deleted: string) => boolean {
+  const own = claims[at];
+  const ahead = new Map(claims.slice(0, at).map(({ owner, permits }) => [owner, permits]));
+  let lacking = (own?.permits ?? 0) - (own?.total ?? 0);
+  for (const permits of ahead.values()) lacking += permits;
+  return (deleted) => {
+    const permits = ahead.get(deleted);
+    if (permits === undefined) return deleted === own?.owner;
+    ahead.delete(deleted);
+    lacking -= permits;
+    return lacking <= 0;
+  };
+}

@@ -6,7 +6,8 @@ export interface EtcdBackendOptions {
   /** A client of the cluster, of the package `etcd3`. It stays yours: close it after the locks. */
   readonly client: Pick<Etcd3, 'kv' | 'leaseClient' | 'watch'>;
   /**
-   * The prefix of all keys in etcd. Clients with the same prefix exclude each other.
+   * The prefix of all keys in etcd. Clients with the same prefix exclude each other, so change it only while all replicas
+   * are stopped. A namespace of the client is not added to it.
    * @defaultValue 'quorate/locks/'
    */
   readonly prefix?: string;

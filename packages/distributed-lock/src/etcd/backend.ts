@@ -20,13 +20,14 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import type { Etcd3, IKeyValue, ITxnRequest, ITxnResponse } from 'etcd3';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { holdersOf, predecessorOf, type QueuedClaim } from '../core/etcd-queue.js';
+import { reportIgnoredNamespace, reportUnknownOptions } from '@quorate/runtime/internal';
+import { holdersOf, type QueuedClaim } from '../core/etcd-queue.js';
 import type { EtcdBackendOptions } from './backend-options.js';
 import { KeepAlives } from './keep-alives.js';
 import { claimValue, KeyLayout } from './key-layout.js';
 import { Requests } from './requests.js';
 import { deletionWatches, type WatchDeletions } from './streams.js';
+import { Waits } from './waits.js';
 
 /** Capabilities of locks in etcd. */
 export const etcdCapabilities: LockCapabilities = Object.freeze({
@@ -72,8 +73,6 @@ const NOT_FOUND = /lease not found/i;
 
 /** A lock that is released sooner is not worth a watch: a watch takes two messages, and the next renewal is far off. */
 const WATCH_HELD_AFTER_MS = 1_000;
-/** After etcd has ended a watch, the claim asks again after this delay. */
-const WATCH_AGAIN_MS = 100;
 const ADVICE =
   'if its connections have gone silent and stay so, let gRPC notice it: ' +
   "grpcOptions: { 'grpc.keepalive_time_ms': 10_000, 'grpc.keepalive_timeout_ms': 5_000 }";
@@ -88,8 +87,7 @@ class EtcdBackend implements LockBackend {
   readonly #keepAlives: KeepAlives;
   readonly #watchDeletions: WatchDeletions;
   readonly #runtime: Runtime;
-  /** Watches of waiting claims, by their own keys. */
-  readonly #watchers = new Map<string, { readonly on: string; readonly stop: () => void }>();
+  readonly #waits: Waits;
   /** Ends the watch of each held lock, by its own key. */
   readonly #guards = new Map<string, () => void>();
   /**
@@ -115,11 +113,13 @@ class EtcdBackend implements LockBackend {
     this.#requests = new Requests(runtime, timeoutMs);
     this.#keepAlives = new KeepAlives(client.leaseClient, this.#requests, runtime);
     this.#watchDeletions = deletionWatches(client, this.#requests, runtime);
+    this.#waits = new Waits(this.#keys, this.#watchDeletions, runtime);
+    reportIgnoredNamespace('locks', client, prefix);
   }
 
   async claim(request: ClaimRequest, call: BackendCall, watch: ClaimWatch): Promise<ClaimResult> {
     this.#assertOpen();
-    const { key, owner } = request;
+    const { owner } = request;
     this.#requests.fit(request.leaseMs);
     const { claims, own } = request.wait ? await this.#ask(request) : await this.#ifFree(request, call);
     const at = claims.findIndex((claim) => claim.owner === owner);
@@ -129,11 +129,11 @@ class EtcdBackend implements LockBackend {
     this.#assertOpen();
     this.#assertRisen(request, own);
     if (at < holdersOf(claims)) {
-      this.#unwatch(this.#keys.keyOf(request));
+      this.#waits.unwatch(request);
       this.#guard(request, watch, own.seen);
       return { state: 'granted', fence: found.revision, validMs: request.leaseMs };
     }
-    this.#watch(key, this.#keys.keyOf(request), claims, at, watch, own.seen);
+    this.#waits.watch(request, claims, at, watch, own.seen);
     return { state: 'waiting' };
   }
 
@@ -150,7 +150,7 @@ class EtcdBackend implements LockBackend {
   async release(claim: ClaimId): Promise<ReleaseResult> {
     this.#assertOpen();
     const key = this.#keys.keyOf(claim);
-    this.#unwatch(key);
+    this.#waits.unwatch(claim);
     this.#unguard(key);
     let lease = this.#leases.get(key)?.id;
     this.#leases.delete(key);
@@ -191,7 +191,7 @@ class EtcdBackend implements LockBackend {
 
   async close(call?: BackendCall): Promise<void> {
     this.#closed = true;
-    for (const key of [...this.#watchers.keys()]) this.#unwatch(key);
+    this.#waits.close();
     for (const key of [...this.#guards.keys()]) this.#unguard(key);
     // A lease that is not revoked ends by itself.
     await abortable(Promise.all(this.#background), call?.signal).catch(() => undefined);
@@ -330,37 +330,6 @@ class EtcdBackend implements LockBackend {
     if (moved && this.#leases.has(own)) this.#leases.set(own, { id: longer, revisionBefore: 0 });
     this.#later(this.#revoke(moved ? lease : longer));
     return moved;
-  }
-
-  /** Notifies the claim when the ones that block it are gone. */
-  #watch(
-    key: string,
-    own: string,
-    claims: readonly QueuedClaim[],
-    at: number,
-    watch: ClaimWatch,
-    seen: number,
-  ): void {
-    const before = predecessorOf(claims, at);
-    const on =
-      before === undefined ? this.#keys.queueName(key) : this.#keys.keyOf({ key, owner: before.owner });
-    if (this.#watchers.get(own)?.on === on) return;
-    this.#unwatch(own);
-    const range = before === undefined ? this.#keys.queueOf(key) : { key: Buffer.from(on) };
-    const stop = this.#watchDeletions(range, seen, {
-      deleted: () => watch.changed(),
-      ended: () => {
-        // Asking again makes another.
-        this.#watchers.delete(own);
-        this.#runtime.setTimer(WATCH_AGAIN_MS, () => watch.changed());
-      },
-    });
-    this.#watchers.set(own, { on, stop });
-  }
-
-  #unwatch(own: string): void {
-    this.#watchers.get(own)?.stop();
-    this.#watchers.delete(own);
   }
 
   /** Notifies the holder when the key of its lock is gone. `seen` is the last revision at which the key was seen. */

@@ -18,7 +18,8 @@ export function cancelStream(opening: Promise<{ end(): void; cancel(): void }>):
 
 /** Receives the events of a watch. */
 export interface DeletionEvents {
-  deleted(): void;
+  /** A watch that had to be opened again tells of the same deletions again. */
+  deleted(key: string): void;
   /** etcd has ended the watch: its next revision was compacted, or its token has expired. No event follows. */
   ended(): void;
 }
@@ -64,7 +65,7 @@ export function deletionWatches(
         if (current !== opening) return;
         timer?.cancel();
         pauses.reset();
-        if (changes.length > 0) events.deleted();
+        for (const { kv } of changes) if (current === opening) events.deleted(kv.key.toString());
         if (!canceled || current !== opening) return;
         stop();
         events.ended();

@@ -17,13 +17,13 @@ import {
 import { integerOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
 import type { Reachability, Redis, RedisScript } from '@quorate/runtime/internal/redis';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { assertOpen, clientOption, warnOfEviction } from './client.js';
-import type { NodeRedisClient, RedisClient } from './contract.js';
+import { assertOpen, clientOption, warnOfEviction, warnOfIgnoredPrefix } from './client.js';
+import type { NodeRedisClient, NodeRedisPool, RedisClient } from './contract.js';
 import { GrantChannel, type GrantListener } from './grants.js';
 import { prefixOption } from './options.js';
 import { lockName, MODE_LETTERS, NO_WAIT, scripts } from './scripts.js';
 
-export type { NodeRedisClient, RedisClient } from './contract.js';
+export type { NodeRedisClient, NodeRedisPool, RedisClient } from './contract.js';
 export { type GlideCommands, type GlideMessages, valkeyGlide } from './valkey-glide.js';
 
 /** Capabilities of locks on Redis. */
@@ -43,7 +43,8 @@ export const redisCapabilities: LockCapabilities = Object.freeze({
 /** Options of {@link redisBackend}. */
 export interface RedisBackendOptions {
   /**
-   * The prefix of all keys of these locks. Backends with different prefixes do not exclude each other.
+   * The prefix of all keys of these locks. Backends with different prefixes do not exclude each other, so change it only
+   * while all replicas are stopped. The `keyPrefix` of `createClient` of node-redis is not added to it.
    * @defaultValue 'quorate:lock:'
    */
   readonly prefix?: string;
@@ -64,7 +65,7 @@ const MODES: Readonly<Record<string, LockMode>> = { e: 'exclusive', s: 'shared',
 
 /**
  * Locks on one Redis (6.2 or newer) or Valkey. The client is one of ioredis or iovalkey, for a server, Sentinels or a
- * cluster; or an open one of node-redis (`createClient`), or of Valkey GLIDE (see {@link valkeyGlide}). Each call is one script, except the release of a lock that nobody waits for, which is an HDEL. The server keeps a FIFO
+ * cluster; or an open one of node-redis (`createClient` or `createClientPool`), or of Valkey GLIDE (see {@link valkeyGlide}). Each call is one script, except the release of a lock that nobody waits for, which is an HDEL. The server keeps a FIFO
  * queue, hands locks over, and announces that by pub/sub.
  *
  * The first claim that has to wait opens one more connection, a duplicate of the client, for all backends of that client
@@ -85,7 +86,7 @@ const MODES: Readonly<Record<string, LockMode>> = { e: 'exclusive', s: 'shared',
  * @throws `InvalidOptionError` unless the client is an open one in normal mode.
  */
 export function redisBackend(
-  client: RedisClient | NodeRedisClient,
+  client: RedisClient | NodeRedisClient | NodeRedisPool,
   options: RedisBackendOptions = {},
 ): LockBackend {
   reportUnknownOptions('redisBackend', options, ['prefix', 'wait', 'runtime']);
@@ -104,7 +105,7 @@ class RedisBackend implements LockBackend {
   #hasClaimed = false;
   #closed = false;
 
-  constructor(client: RedisClient | NodeRedisClient, options: RedisBackendOptions) {
+  constructor(client: RedisClient | NodeRedisClient | NodeRedisPool, options: RedisBackendOptions) {
     if (typeof (options as unknown) !== 'object')
       throw new InvalidOptionError('options', options, 'an object');
     const { wait, runtime = systemRuntime } = options;
@@ -112,6 +113,7 @@ class RedisBackend implements LockBackend {
     this.#reachability = this.#redis.reachability();
     this.silenceAdvice = this.#redis.advice;
     this.#prefix = prefixOption(options.prefix);
+    warnOfIgnoredPrefix(this.#redis, this.#prefix);
     if (wait !== undefined) {
       integerOption('wait.replicas', wait.replicas, { min: 1 });
       // Redis takes zero for no limit.

@@ -1,5 +1,6 @@
 import { type BackendCall, LockBackendError } from '@quorate/distributed-lock';
 import { InvalidOptionError, type Runtime } from '@quorate/runtime';
+import { reportIgnoredPrefix } from '@quorate/runtime/internal';
 import { openRedis, type Redis } from '@quorate/runtime/internal/redis';
 
 /** Checks that a value is a client that locks can be kept with. Its calls have no deadline: the core gives each one. */
@@ -16,6 +17,11 @@ export function clientOption(option: string, client: unknown, runtime: Runtime, 
     refuse('a Cluster, which is one system: its nodes do not fail independently');
   if (redis.status === 'end') refuse('a closed client, of status end');
   return redis;
+}
+
+/** Warns once if the names of locks lack the client's `keyPrefix`. */
+export function warnOfIgnoredPrefix(redis: Redis, prefix: string): void {
+  reportIgnoredPrefix('locks', 'keyPrefix of node-redis', redis.ignoredKeyPrefix, prefix);
 }
 
 /** Throws at once for a client that never connects again, so that nothing is retried. */

@@ -78,6 +78,14 @@ export interface NodeRedisClient {
   duplicate(overrides: object): NodeRedisSubscriber;
 }
 
+/** A pool of node-redis 5 or 6, made by `createClientPool`: the little of it that locks need. */
+export interface NodeRedisPool {
+  readonly isOpen: boolean;
+  readonly totalClients: number;
+  execute(work: (client: unknown) => unknown): Promise<unknown>;
+  on(event: string | symbol, listen: (...args: unknown[]) => void): unknown;
+}
+
 interface NodeRedisSubscriber {
   connect(): Promise<unknown>;
   subscribe(channel: string, listen: (message: string) => void): Promise<unknown>;

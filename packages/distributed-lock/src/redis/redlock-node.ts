@@ -1,10 +1,11 @@
 import type { BackendCall, ClaimId, ClaimRequest, LockMode } from '@quorate/distributed-lock';
 import type { Reachability, Redis, RedisScript } from '@quorate/runtime/internal/redis';
 import { assertOpen, warnOfEviction } from './client.js';
-import { lockName, MODE_LETTERS, NO_WAIT, scripts } from './scripts.js';
+import type { Rival } from './redlock-ties.js';
+import { lockName, MODE_LETTERS, NAME_HOLDER, NO_WAIT, scripts } from './scripts.js';
 
-/** The vote of one server. */
-export type NodeAnswer = 'yes' | 'no';
+/** The vote of one server. It refuses a tick by naming the rival that has the vote. */
+export type NodeAnswer = 'yes' | 'no' | Rival;
 
 /** One of the servers that vote. Each call ends within its timeout, and rejects when the answer is not known then. */
 export class RedlockNode {
@@ -23,21 +24,47 @@ export class RedlockNode {
   }
 
   async claim(
-    { key, owner, mode, leaseMs }: ClaimRequest,
+    { key, owner, mode, leaseMs, atLeastMs }: ClaimRequest,
     timeoutMs: number,
     call?: BackendCall,
   ): Promise<NodeAnswer> {
     // If the server lacks the script of a release, its text would follow this claim, and take the vote.
     this.#undoing.get(owner)?.abort();
-    const args = [owner, NO_WAIT, String(leaseMs), MODE_LETTERS[mode]];
+    const args = [
+      owner,
+      atLeastMs === undefined ? NO_WAIT : NAME_HOLDER,
+      String(leaseMs),
+      MODE_LETTERS[mode],
+    ];
     const answer = await this.#run(scripts.claim, key, args, timeoutMs);
     warnOfEviction(this.#redis, call);
+    if (Array.isArray(answer)) return { owner: String(answer[0]), ageMs: Number(answer[1]) };
     return Number(answer) > 0 ? 'yes' : 'no';
   }
 
-  async renew({ key, owner }: ClaimId, leaseMs: number, timeoutMs: number): Promise<NodeAnswer> {
-    const answer = await this.#run(scripts.renew, key, [owner, String(leaseMs)], timeoutMs);
-    return Number(answer) === 1 ? 'yes' : 'no';
+  /** Resolves with the mode of the vote that was renewed, or with the server's time if the owner has no vote. */
+  async renew(
+    { key, owner }: ClaimId,
+    leaseMs: number,
+    timeoutMs: number,
+  ): Promise<{ readonly mode: LockMode } | { readonly serverMs: number }> {
+    const answer = String(await this.#run(scripts.renewVote, key, [owner, String(leaseMs)], timeoutMs));
+    if (answer === MODE_LETTERS.exclusive) return { mode: 'exclusive' };
+    return answer === MODE_LETTERS.shared ? { mode: 'shared' } : { serverMs: Number(answer) };
+  }
+
+  /**
+   * Claims a vote for a holder, unless the server's clock is past `untilServerMs`. Nothing is sent once `signal` has aborted, not even
+   * the text of a script that the server lacks. Never rejects: the next renewal tries again.
+   */
+  async regain(
+    { key, owner, mode, leaseMs }: Pick<ClaimRequest, 'key' | 'owner' | 'mode' | 'leaseMs'>,
+    untilServerMs: number,
+    timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const args = [owner, String(leaseMs), MODE_LETTERS[mode], String(untilServerMs)];
+    await this.#run(scripts.regain, key, args, timeoutMs, signal).catch(() => undefined);
   }
 
   async release({ key, owner }: ClaimId, timeoutMs: number): Promise<NodeAnswer> {

@@ -19,10 +19,12 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { clientOption } from './client.js';
+import { clientOption, warnOfIgnoredPrefix } from './client.js';
 import type { NodeRedisClient, RedisServerClient } from './contract.js';
 import { prefixOption } from './options.js';
 import { type NodeAnswer, RedlockNode } from './redlock-node.js';
+import { Renewal } from './redlock-renewal.js';
+import { breakTie, hasWinner, type Rival, type VoteOutcome } from './redlock-ties.js';
 
 /** Capabilities of Redlock. */
 export const redlockCapabilities: LockCapabilities = Object.freeze({
@@ -41,7 +43,7 @@ export const redlockCapabilities: LockCapabilities = Object.freeze({
 /** Options of {@link redlockBackend}. */
 export interface RedlockOptions {
   /**
-   * The prefix of all keys.
+   * The prefix of all keys. Change it only while all replicas are stopped. The `keyPrefix` of node-redis is not added to it.
    * @defaultValue 'quorate:lock:'
    */
   readonly prefix?: string;
@@ -71,6 +73,7 @@ const MAX_NODE_TIMEOUT_MS = 500;
  *
  * Validity counts from before the first server was asked. A lease that is over when the answers are in is undone, never
  * returned. If nobody gets a majority, each client releases its votes, and tries again after a random, growing pause.
+ * A renewal by a majority also regains the votes that the holder lacks, so a lock outlives restarts of one server after another.
  * Waiters are served in no particular order. There are read-write locks but no semaphores: a majority cannot count
  * permits.
  *
@@ -92,6 +95,8 @@ class RedlockBackend implements LockBackend {
   readonly #quorum: number;
   readonly #nodeTimeoutMs: number | undefined;
   readonly #runtime: Runtime;
+  /** The renewals that may still regain a vote. */
+  readonly #renewals = new Set<Renewal>();
   #closed = false;
 
   constructor(clients: readonly (RedisServerClient | NodeRedisClient)[], options: RedlockOptions) {
@@ -112,7 +117,9 @@ class RedlockBackend implements LockBackend {
         throw new InvalidOptionError(
           `clients[${String(index)}]`,
           address,
-          'a server that is not in the list already',
+          address === 'a pool'
+            ? 'made by createClient: a pool does not keep the order of commands'
+            : 'a server that is not in the list already',
         );
       addresses.add(address);
     }
@@ -120,41 +127,42 @@ class RedlockBackend implements LockBackend {
     this.#nodeTimeoutMs = nodeTimeoutMs;
     this.#runtime = runtime;
     const prefix = prefixOption(options.prefix);
+    for (const redis of checked) warnOfIgnoredPrefix(redis, prefix);
     this.#nodes = checked.map((redis) => new RedlockNode(redis, prefix));
     this.#quorum = (count + 1) / 2;
   }
 
   async claim(request: ClaimRequest, call?: BackendCall): Promise<ClaimResult> {
-    const { leaseMs } = request;
-    const startedAtMs = this.#runtime.monotonic();
-    const { yes, no, failures } = await this.#ask(
-      this.#timeoutMs(leaseMs),
-      (node, timeoutMs) => node.claim(request, timeoutMs, call),
-      // This does not stop as soon as a majority is out of reach: with one server down, the first server that is taken
-      // would then look like a majority that could not be asked.
-      this.#decided,
-    );
-    const inTime = this.#runtime.monotonic() - startedAtMs < leaseMs;
-    if (yes.length >= this.#quorum && inTime) return { state: 'granted', fence: undefined, validMs: leaseMs };
-    // The votes of an attempt that was given up may be those of the next one by now. That one, or the core, gives them back.
-    if (call?.signal.aborted !== true) await this.#undo(request, yes);
-    // A majority that could not be asked is a failure; one that was not free, and a tied vote, are not.
-    if (inTime && no > 0 && yes.length + no >= this.#quorum) return { state: 'busy' };
-    throw this.#failure(inTime ? 'no majority answered' : 'the answers took longer than the lease', failures);
+    const runtime = this.#runtime;
+    const startedAtMs = runtime.monotonic();
+    const vote = (untilMs: number): Promise<VoteOutcome> => this.#vote(request, untilMs, call);
+    let outcome = await vote(startedAtMs + request.leaseMs);
+    if (outcome === 'tied') outcome = await breakTie(request, { runtime, startedAtMs, vote }, call);
+    return outcome === 'granted'
+      ? { state: 'granted', fence: undefined, validMs: request.leaseMs }
+      : { state: 'busy' };
   }
 
   async renew(claim: ClaimId, leaseMs: number): Promise<RenewResult> {
-    const { yes, no, failures } = await this.#ask(
+    const renewal = new Renewal({ claim, leaseMs, quorum: this.#quorum, runtime: this.#runtime });
+    const asked = this.#ask(
       this.#timeoutMs(leaseMs),
-      (node, timeoutMs) => node.renew(claim, leaseMs, timeoutMs),
+      (node, timeoutMs) => renewal.ask(node, timeoutMs),
       this.#decided,
     );
+    this.#renewals.add(renewal);
+    void asked
+      .then(({ answered }) => answered)
+      .then(() => renewal.regained())
+      .then(() => this.#renewals.delete(renewal));
+    const { yes, no, failures } = await asked;
     if (yes.length >= this.#quorum) return { state: 'held', validMs: leaseMs };
     if (no >= this.#quorum) return { state: 'lost' };
     throw this.#failure('no majority answered', failures);
   }
 
   async release(claim: ClaimId): Promise<ReleaseResult> {
+    for (const renewal of this.#renewals) if (renewal.owner === claim.owner) renewal.cancel();
     const { yes, no, failures } = await this.#ask(
       this.#timeoutMs(),
       (node, timeoutMs) => node.release(claim, timeoutMs),
@@ -188,7 +196,34 @@ class RedlockBackend implements LockBackend {
 
   close(): Promise<void> {
     this.#closed = true;
+    for (const renewal of this.#renewals) renewal.cancel();
     return Promise.resolve();
+  }
+
+  /** Holds one vote, and gives its votes back unless they are a majority before `untilMs`. Only a tick tells a tie from a holder. */
+  async #vote(request: ClaimRequest, untilMs: number, call: BackendCall | undefined): Promise<VoteOutcome> {
+    const { leaseMs, atLeastMs } = request;
+    const quorum = this.#quorum;
+    const timeoutMs = this.#timeoutMs(leaseMs);
+    const { yes, no, rivals, failures } = await this.#ask(
+      timeoutMs,
+      (node) => node.claim(request, timeoutMs, call),
+      // This does not stop as soon as a majority is out of reach: with one server down, the first server that is taken
+      // would then look like a majority that could not be asked.
+      atLeastMs === undefined
+        ? this.#decided
+        : (tally) => tally.yes.length >= quorum || hasWinner(tally.rivals, quorum),
+    );
+    const inTime = this.#runtime.monotonic() < untilMs;
+    if (yes.length >= quorum && inTime) return 'granted';
+    // The votes of an attempt that was given up may be those of the next one by now. That one, or the core, gives them back.
+    if (call?.signal.aborted !== true) await this.#undo(request, yes);
+    // A majority that could not be asked is a failure; one that was not free, and a tied vote, are not.
+    if (!inTime) throw this.#failure('the answers took longer than the lease or the tick allows', failures);
+    if (no === 0 || yes.length + no < quorum) throw this.#failure('no majority answered', failures);
+    if (atLeastMs === undefined) return 'taken';
+    const settledMs = Math.min(2 * timeoutMs, atLeastMs / 2);
+    return hasWinner(rivals, quorum, failures.length, settledMs) ? 'taken' : 'tied';
   }
 
   readonly #decided = ({ yes, no }: Tally): boolean => yes.length >= this.#quorum || no >= this.#quorum;
@@ -197,33 +232,37 @@ class RedlockBackend implements LockBackend {
     return this.#nodeTimeoutMs ?? Math.max(1, Math.min(leaseMs / 10, MAX_NODE_TIMEOUT_MS));
   }
 
-  /** Asks all servers at once until it is decided, or all have answered; those still under way are not waited for. */
+  /** Asks all servers at once until it is decided, or all have answered; only `answered` waits for those still under way. */
   #ask(
     timeoutMs: number,
     ask: (node: RedlockNode, timeoutMs: number) => Promise<NodeAnswer>,
     decided: (tally: Tally, left: number) => boolean,
-  ): Promise<Tally> {
+  ): Promise<Tally & { readonly answered: Promise<unknown> }> {
     if (this.#closed) throw new LockClosedError();
     return new Promise((resolve) => {
-      const tally: Tally = { yes: [], no: 0, failures: [] };
+      const tally: Tally = { yes: [], no: 0, rivals: [], failures: [] };
       let left = this.#nodes.length;
       let over = false;
-      for (const node of this.#nodes) {
-        const count = (add: () => void): void => {
-          if (over) return;
-          add();
-          over = --left === 0 || decided(tally, left);
-          if (over) resolve(tally);
-        };
+      const count = (add: () => void): void => {
+        if (over) return;
+        add();
+        over = --left === 0 || decided(tally, left);
+        if (over) resolve({ ...tally, answered: Promise.all(answers) });
+      };
+      const answers = this.#nodes.map((node) =>
         ask(node, timeoutMs).then(
           (answer) => {
-            count(() => (answer === 'yes' ? tally.yes.push(node) : tally.no++));
+            count(() => {
+              if (answer === 'yes') tally.yes.push(node);
+              else tally.no++;
+              if (typeof answer === 'object') tally.rivals.push(answer);
+            });
           },
           (error: unknown) => {
             count(() => tally.failures.push(new Error(`${node.address}: ${describeError(error)}`)));
           },
-        );
-      }
+        ),
+      );
     });
   }
 
@@ -252,5 +291,7 @@ class RedlockBackend implements LockBackend {
 interface Tally {
   readonly yes: RedlockNode[];
   no: number;
+  /** The claims that have the votes of `no`, where the servers were asked to name them. */
+  readonly rivals: Rival[];
   readonly failures: Error[];
 }

@@ -13,6 +13,8 @@ export const scripts = Object.freeze({
   claim: script('redis-claim', 'redis-claim-free'),
   convert: script('redis-convert'),
   renew: script('redis-renew'),
+  renewVote: script('redis-renew-vote'),
+  regain: script('redis-regain'),
   release: script('redis-release', 'redis-release-alone'),
   inspect: script('redis-inspect'),
 });
@@ -22,6 +24,9 @@ export const MODE_LETTERS: Readonly<Record<LockMode, string>> = { exclusive: 'e'
 
 /** Stands in for the channel of a claim that does not wait. */
 export const NO_WAIT = '-';
+
+/** Like {@link NO_WAIT}, for a claim that wants to know who refuses it. */
+export const NAME_HOLDER = '?';
 
 /** The name of a lock on the server. A cluster places it by the part in braces, so the key must not contain any. */
 export function lockName(prefix: string, key: string): string {

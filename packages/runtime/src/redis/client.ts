@@ -12,6 +12,7 @@ import type { Driver } from './driver.js';
 import { RedisError } from './error.js';
 import { ioredisDriver } from './ioredis.js';
 import { isNodeRedis, nodeRedisDriver } from './node-redis.js';
+import { isPool, poolDriver } from './node-redis-pool.js';
 import { RedisConnection } from './own-connection.js';
 import { Reachability } from './reachability.js';
 import { explainRefusal, observeErrors } from './refusals.js';
@@ -31,7 +32,7 @@ export interface RedisOptions {
    * @defaultValue 'client'
    */
   readonly option?: string | undefined;
-  /** Ignores the `keyPrefix` of node-redis, for a package whose released keys lack it. */
+  /** Ignores the `keyPrefix` of `createClient` of node-redis, for a package whose released keys lack it. */
   readonly ignoreNodeRedisPrefix?: boolean | undefined;
 }
 
@@ -63,12 +64,10 @@ export function openRedis(client: unknown, options: RedisOptions = {}): Redis {
   };
   if (isNodeRedis(client)) {
     if (client.isOpen === false) refuse('a client that is not open: await client.connect() first');
-    return new Redis(
-      client,
-      nodeRedisDriver(client, options.ignoreNodeRedisPrefix !== true),
-      runtime,
-      timeoutMs,
-    );
+    const driver = isPool(client)
+      ? poolDriver(client)
+      : nodeRedisDriver(client, options.ignoreNodeRedisPrefix !== true);
+    return new Redis(client, driver, runtime, timeoutMs);
   }
   const { isPipeline, customCommand, mode = 'normal' } = client as Traits;
   if (isPipeline === true) refuse('a pipeline, whose commands are sent later');
@@ -86,6 +85,8 @@ export class Redis extends RedisCommands {
   readonly address: string;
   /** The prefix that keys get. Add it to channels that a script names by a key, and expect it in replies. */
   readonly keyPrefix: string;
+  /** The prefix that `ignoreNodeRedisPrefix` has left out; empty if there is none. */
+  readonly ignoredKeyPrefix: string;
   readonly isCluster: boolean;
   /** Names the client's setting against silence, for callers with a deadline of their own. */
   readonly advice: string;
@@ -98,6 +99,7 @@ export class Redis extends RedisCommands {
     super(runtime, timeoutMs);
     this.address = driver.address;
     this.keyPrefix = driver.keyPrefix;
+    this.ignoredKeyPrefix = driver.ignoredKeyPrefix ?? '';
     this.isCluster = driver.isCluster;
     this.advice = driver.advice;
     this.#client = client;

@@ -129,7 +129,7 @@ export abstract class RedisCommands {
 
   /**
    * Runs a script, and waits until replicas have its writes. `WAIT` counts the writes of its own connection, so both go in one
-   * pipeline. Resolves with the script's reply and the number of replicas that confirmed.
+   * pipeline, which follows the redirects of a cluster as a whole. Resolves with the script's reply and the number of replicas that confirmed.
    */
   runAndWait(
     { text, digest }: RedisScript,

@@ -52,6 +52,8 @@ export interface Driver extends Sender {
   /** For messages: without user and password. */
   readonly address: string;
   readonly keyPrefix: string;
+  /** A prefix of the client that keys do not get, because `ignoreNodeRedisPrefix` asks for that. */
+  readonly ignoredKeyPrefix?: string;
   readonly isCluster: boolean;
   /** Names the setting with which the client replaces a silent connection. */
   readonly advice: string;

@@ -11,6 +11,7 @@ import type {
   SubscriberLine,
 } from './driver.js';
 import { RedisError } from './error.js';
+import { type ClusterRoutes, followRedirects, isScriptWithWait, redirectOf } from './redirects.js';
 import { isReplicaRefusal } from './refusals.js';
 import { type RedisStream, shareWrites } from './shared-writes.js';
 import { isBytes } from '../values/built-ins.js';
@@ -18,6 +19,8 @@ import { isBytes } from '../values/built-ins.js';
 type Method = (...args: unknown[]) => Promise<unknown>;
 
 interface Pipeline {
+  /** The node of a cluster that gets it. If the client does not know this one, the owner of the slot does. */
+  preferKey?: string;
   exec(): Promise<readonly RedisResult[] | null>;
 }
 
@@ -32,6 +35,7 @@ export interface Ioredis {
     readonly sentinels?: unknown;
     readonly keyPrefix?: string;
     readonly redisOptions?: object;
+    readonly enableAutoPipelining?: boolean;
     readonly reconnectOnError?: ((error: Error) => unknown) | null;
   };
   readonly stream?: RedisStream & {
@@ -43,6 +47,8 @@ export interface Ioredis {
   readonly silenceAdvice?: string;
   readonly failoverAdvice?: string;
   nodes?(role: 'all'): Ioredis[];
+  refreshSlotsCache?(): void;
+  natMapper?(address: string): { readonly host?: string; readonly port?: number };
   on?(event: string, listen: (...args: never[]) => void): unknown;
   duplicate?(...overrides: object[]): Ioredis;
   connect?(): Promise<unknown>;
@@ -117,23 +123,52 @@ function senderOf(client: Ioredis): Sender {
     const [name, subcommand = '', key = '', ...rest] = command;
     return ['eval', SUBCOMMAND, 1, key, name, subcommand, ...rest];
   };
-  return {
-    send(command, bytes) {
-      shareWrites(client.stream);
-      return invoke(client, portable(command), bytes);
-    },
-    async batch(commands, atomic) {
-      const pipeline = atomic
-        ? client.multi?.(commands.map((command) => portable(command).map(argumentOf)))
-        : client.pipeline?.();
-      if (pipeline === undefined) throw lacks(client, atomic ? 'multi' : 'pipeline');
-      if (!atomic) for (const command of commands) void invoke(pipeline, portable(command), false);
-      const results = await pipeline.exec();
-      // Only a WATCH of the user on this client can cause it.
-      if (results === null) throw new Error('Redis discarded the transaction: a watched key has changed');
-      return results;
+  const isCluster = client.nodes !== undefined;
+  const send = (command: RedisCommand, bytes = false): Promise<unknown> => {
+    shareWrites(client.stream);
+    const answer = invoke(client, portable(command), bytes);
+    if (!isCluster || client.options?.enableAutoPipelining !== true) return answer;
+    // The client learns nothing from an automatic pipeline whose commands get different redirects.
+    return answer.catch((error: unknown) => {
+      if (redirectOf(error)?.kind === 'MOVED') client.refreshSlotsCache?.();
+      throw error;
+    });
+  };
+  const routes: ClusterRoutes = {
+    send,
+    async pipeline(commands, address) {
+      const pipeline = client.pipeline?.();
+      if (pipeline === undefined) throw lacks(client, 'pipeline');
+      if (address !== undefined) pipeline.preferKey = nodeKeyOf(client, address);
+      for (const command of commands) void invoke(pipeline, portable(command), false);
+      return resultsOf(pipeline);
     },
   };
+  return {
+    send,
+    async batch(commands, atomic) {
+      if (!atomic)
+        return isCluster && isScriptWithWait(commands)
+          ? followRedirects(routes, commands)
+          : routes.pipeline(commands);
+      const transaction = client.multi?.(commands.map((command) => portable(command).map(argumentOf)));
+      if (transaction === undefined) throw lacks(client, 'multi');
+      return resultsOf(transaction);
+    },
+  };
+}
+
+async function resultsOf(pipeline: Pipeline): Promise<readonly RedisResult[]> {
+  const results = await pipeline.exec();
+  // Only a WATCH of the user on this client can cause it.
+  if (results === null) throw new Error('Redis discarded the transaction: a watched key has changed');
+  return results;
+}
+
+/** The client's name for the node that a server calls `address`. They differ with the option `natMap`. */
+function nodeKeyOf(cluster: Ioredis, address: string): string {
+  const { host, port } = cluster.natMapper?.(address) ?? {};
+  return host === undefined ? address : `${host}:${String(port)}`;
 }
 
 /** Calls the method of a command, or else `call`. */

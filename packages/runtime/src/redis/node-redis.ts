@@ -1,4 +1,4 @@
-/** The driver of node-redis 4 to 6 (the package `redis`). Its clusters, Sentinels and pools run only scripts. */
+/** The driver of node-redis 4 to 6 (the package `redis`). Its clusters run only scripts, and its Sentinels only single commands. */
 import { asError, InvalidOptionError } from '@quorate/runtime';
 import { errorMonitor } from 'node:events';
 import type { Driver, RedisArgument, RedisCommand, RedisResult, Sender } from './driver.js';
@@ -15,6 +15,8 @@ export interface NodeRedis {
     readonly keyPrefix?: Word;
     readonly socket?: { readonly host?: string; readonly port?: number; readonly path?: string };
   };
+  /** Pools, Sentinels and clusters do not show their options. */
+  readonly _keyPrefix?: Word;
   readonly eval: Evaluate;
   readonly evalSha: Evaluate;
   sendCommand(args: Word[], options?: object): Promise<unknown>;
@@ -45,12 +47,14 @@ export function isNodeRedis(client: object): client is NodeRedis {
   return 'evalSha' in client || ('isOpen' in client && 'sendCommand' in client);
 }
 
-/** Shows a client of node-redis to the layer. */
-export function nodeRedisDriver(client: NodeRedis, usesKeyPrefix: boolean): Driver {
-  const { socket, keyPrefix: given = '' } = client.options ?? {};
-  const keyPrefix = usesKeyPrefix ? String(given) : '';
+/** Shows a client of node-redis to the layer. `prefix` is that of its pool, if it has one. */
+export function nodeRedisDriver(client: NodeRedis, usesKeyPrefix: boolean, prefix?: string): Driver {
+  const { socket, keyPrefix: configured = client._keyPrefix } = client.options ?? {};
   const isCluster = 'masters' in client;
   const isPlain = 'isReady' in client && !isCluster && !('getMasterNode' in client);
+  const given = prefix ?? String(configured ?? '');
+  // The other kinds add their prefix to the keys of scripts by themselves.
+  const keyPrefix = usesKeyPrefix || !isPlain ? given : '';
   /** Any error ends a duplicate. */
   const duplicate = (ended: (cause: unknown) => void): NodeRedis => {
     if (!isPlain) throw onlyScripts(client);
@@ -63,11 +67,12 @@ export function nodeRedisDriver(client: NodeRedis, usesKeyPrefix: boolean): Driv
     return own;
   };
   return {
-    ...(isPlain ? senderOf(client, keyPrefix) : scriptSenderOf(client)),
+    ...(isPlain ? senderOf(client, keyPrefix) : scriptSenderOf(client, keyPrefix)),
     address: isCluster
       ? 'a cluster'
       : (socket?.path ?? `${socket?.host ?? 'localhost'}:${String(socket?.port ?? 6379)}`),
     keyPrefix,
+    ignoredKeyPrefix: keyPrefix === given ? '' : given,
     isCluster,
     advice: ADVICE,
     failoverAdvice: FAILOVER_ADVICE,
@@ -82,6 +87,8 @@ export function nodeRedisDriver(client: NodeRedis, usesKeyPrefix: boolean): Driv
       // Unlike a listener for errors, a monitor does not hide that nobody handles them.
       client.on(errorMonitor, (cause) => {
         events.closed(cause);
+        // The error is that of one connection among several, and no event follows when that is back.
+        if (!isPlain) events.ready();
       });
     },
     dial(ended) {
@@ -120,7 +127,7 @@ async function drop(client: NodeRedis): Promise<void> {
 }
 
 /** The client sends the commands of one turn in order, in one write. */
-function senderOf(client: NodeRedis, keyPrefix: string): Sender {
+function senderOf(client: Pick<NodeRedis, 'sendCommand'>, keyPrefix: string): Sender {
   const send: Sender['send'] = (command, bytes) => {
     const words = command.map(wordOf);
     if (keyPrefix !== '') addPrefix(words, keyPrefix);
@@ -145,10 +152,15 @@ function senderOf(client: NodeRedis, keyPrefix: string): Sender {
 }
 
 /** The methods for scripts find the node and add the key prefix by themselves. */
-function scriptSenderOf(client: NodeRedis): Sender {
+function scriptSenderOf(client: NodeRedis, keyPrefix: string): Sender {
+  const primary = 'getMasterNode' in client ? senderOf(primaryOf(client), keyPrefix) : undefined;
   return {
-    async send([name, script, count, ...rest], bytes) {
-      if (bytes || (name !== 'eval' && name !== 'evalsha')) throw onlyScripts(client);
+    async send(command, bytes) {
+      const [name, script, count, ...rest] = command;
+      if (bytes || (name !== 'eval' && name !== 'evalsha')) {
+        if (primary === undefined) throw onlyScripts(client);
+        return primary.send(command, bytes);
+      }
       const words = rest.map(wordOf);
       const options = { keys: words.slice(0, Number(count)), arguments: words.slice(Number(count)) };
       return client[name === 'eval' ? 'eval' : 'evalSha'](String(script), options);
@@ -157,11 +169,19 @@ function scriptSenderOf(client: NodeRedis): Sender {
   };
 }
 
+/** A client of Sentinels takes a first argument that says whether a replica may answer. */
+function primaryOf(sentinel: object): Pick<NodeRedis, 'sendCommand'> {
+  const client = sentinel as {
+    sendCommand(isReadonly: boolean, args: Word[], options?: object): Promise<unknown>;
+  };
+  return { sendCommand: (args, options) => client.sendCommand(false, args, options) };
+}
+
 function onlyScripts(client: NodeRedis): InvalidOptionError {
   return new InvalidOptionError(
     'client',
     client,
-    'made by createClient: other clients of node-redis run only scripts',
+    'made by createClient or createClientPool: clusters and Sentinels of node-redis cannot do this',
   );
 }
 
