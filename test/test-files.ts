@@ -56,7 +56,7 @@ function testFiles(): string[] {
 
 function projectOf(file: string): Project {
   if (file === 'test/integration/silence.test.ts') return 'silence';
-  if (file.includes('test/integration/') || file.includes('test/clusters/')) return 'integration';
+  if (/test\/(integration|clusters|procedures)\//.test(file)) return 'integration';
   return file.includes('test/simulation/') ? 'simulation' : 'unit';
 }
 

@@ -57,7 +57,7 @@ export const books = {
     'Work with MongoDB': manuals('mongodb'),
     'Commit in several databases': manuals('atomic-commit'),
     'Watch and operate': [
-      ...docs('guides/operations', 'quorate/troubleshooting', 'guides/queues'),
+      ...docs('guides/operations', 'guides/procedures', 'quorate/troubleshooting', 'guides/queues'),
       ...manuals('inspector', 'opentelemetry'),
     ],
     'Limits and upgrades': [

@@ -8,7 +8,7 @@ import { TEMPLATES_VARIABLE, templatesFolder } from './templates.js';
 
 /** Vitest's hook around a run: lends servers to its test files, then stops them and says which were used. */
 export default async function setup({ vitest }: TestProject): Promise<() => Promise<void>> {
-  await provisionFor(vitest.state.getPaths().filter((path) => path.includes('/integration/')));
+  await provisionFor(vitest.state.getPaths().filter((path) => /\/(integration|procedures)\//.test(path)));
   const broker = await startBroker();
   // Everything that the tests leave behind goes with the run, however it ends. Servers run as other users and need
   // access.

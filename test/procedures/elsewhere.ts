@@ -1,0 +1,19 @@
+// Procedures whose drill is a test outside this folder. Such a test must take the page's steps while work arrives.
+
+interface Drill {
+  readonly procedure: string;
+  readonly file: string;
+  /** The name of the test or scenario, as the file spells it. */
+  readonly name: string;
+}
+
+export const ELSEWHERE: readonly Drill[] = [
+  // Deployments and upgrades
+  // Events and brokers
+  // Tasks and sagas
+  // Databases and restores
+  // Locks
+  // Secrets and configuration
+  // Copies of tables
+  // Clusters
+];

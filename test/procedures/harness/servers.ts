@@ -1,0 +1,119 @@
+// Real servers and replicas with default options. Everything ends with the test that asked for it, the newest first.
+import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import type { BrokerOptions } from '@quorate/brokers';
+import { freshDatabase, isolated } from '@quorate/testing';
+import pg from 'pg';
+import { quorate } from 'quorate';
+import { onTestFinished } from 'vitest';
+import { BROKERS, type BrokerName } from '../../chaos/services/brokers.js';
+
+/** The address of an empty database on the run's shared server. */
+export async function database(kind: 'postgres' | 'mysql' | 'mongodb' = 'postgres'): Promise<string> {
+  const fresh = await freshDatabase(kind);
+  onTestFinished(() => fresh.drop());
+  return fresh.url;
+}
+
+/** A server for this test alone, which it may kill or restart. */
+export async function server(...args: Parameters<typeof isolated>) {
+  const instance = await isolated(...args);
+  onTestFinished(() => instance.stop());
+  return instance;
+}
+
+/** Runs SQL on PostgreSQL, on a connection of its own. Returns the rows of the last statement. */
+export async function sql(url: string, text: string, values?: unknown[]): Promise<any[]> {
+  const client = new pg.Client({ connectionString: url }).on('error', () => undefined);
+  await client.connect();
+  try {
+    return [await client.query(text, values)].flat().at(-1)!.rows;
+  } finally {
+    await client.end();
+  }
+}
+
+/** Takes a backup with `pg_dump`. Nothing may use the database during `restore`, which replaces all its schemas. */
+export async function backup(url: string) {
+  const [{ setting: folder }] = await sql(url, `select setting from pg_config where name = 'BINDIR'`);
+  const run = (name: string, args: string[]) =>
+    promisify(execFile)(existsSync(join(folder, name)) ? join(folder, name) : name, args, {
+      maxBuffer: 2 ** 28,
+    });
+  const { stdout: dump } = await run('pg_dump', [url]);
+  return {
+    async restore(into = url): Promise<void> {
+      const schemas = `select nspname from pg_namespace where nspname !~ '^(pg_|information_schema$)'`;
+      for (const { nspname } of await sql(into, schemas))
+        await sql(into, `drop schema ${pg.escapeIdentifier(nspname)} cascade`);
+      await sql(into, 'create schema public');
+      const loading = run('psql', ['--quiet', '--no-psqlrc', '--set', 'ON_ERROR_STOP=1', into]);
+      loading.child.stdin!.end(dump);
+      await loading;
+    },
+  };
+}
+
+/** A broker's server, with the settings that the manual asks for. */
+export async function brokerSite(name: BrokerName) {
+  const { settings = {} } = BROKERS[name];
+  const url = name === 'postgres' ? await database() : (await server(name, { settings })).url;
+  return {
+    url,
+    /** A broker with a client of its own, as each process has. */
+    async open(options: BrokerOptions = {}) {
+      const { broker, end } = await BROKERS[name].open(url, options);
+      const close = once(async () => {
+        await broker.close();
+        await end?.();
+      });
+      onTestFinished(close);
+      return { broker, close };
+    },
+  };
+}
+
+export type BrokerSite = Awaited<ReturnType<typeof brokerSite>>;
+
+/** A pool that survives the end of its connections. */
+export function poolOf(url: string): pg.Pool {
+  return new pg.Pool({ connectionString: url })
+    .on('error', () => undefined)
+    .on('connect', (client) => client.on('error', () => undefined));
+}
+
+/** One process of a service on PostgreSQL: `quorate(options)` with a pool of its own, and with `site` a broker of its own. */
+export async function replica(
+  url: string,
+  { site, ...options }: { site?: BrokerSite } & Record<string, any> = {},
+) {
+  const errors: any[] = [];
+  const onError = (error: unknown): void => void errors.push(error);
+  const pool = poolOf(url);
+  const opened = await site?.open({ onError });
+  let q: any;
+  const stop = once(async () => {
+    await q?.close();
+    await opened?.close();
+    await pool.end();
+  });
+  onTestFinished(stop);
+  q = await quorate({ db: pool, onError, ...(opened && { broker: opened.broker }), ...options });
+  return {
+    q,
+    pool,
+    /** What `onError` was given. */
+    errors,
+    /** Publishes an event in a transaction of its own. */
+    publish: (event: object) => q.db.transaction((tx: unknown) => q.outbox.publish(tx, event)),
+    /** An orderly stop, as on SIGTERM. */
+    stop,
+  };
+}
+
+function once(work: () => Promise<void>): () => Promise<void> {
+  let done: Promise<void> | undefined;
+  return () => (done ??= work());
+}
