@@ -21,12 +21,13 @@ import {
 } from '@quorate/runtime';
 import type { Etcd3, IKeyValue, ITxnRequest, ITxnResponse } from 'etcd3';
 import { reportIgnoredNamespace, reportUnknownOptions } from '@quorate/runtime/internal';
-import { holdersOf, type QueuedClaim } from '../core/etcd-queue.js';
+import { holdersOf } from '../core/etcd-queue.js';
 import type { EtcdBackendOptions } from './backend-options.js';
 import { KeepAlives } from './keep-alives.js';
 import { claimValue, KeyLayout } from './key-layout.js';
 import { Requests } from './requests.js';
 import { deletionWatches, type WatchDeletions } from './streams.js';
+import { type QueueView, Turns } from './turns.js';
 import { Waits } from './waits.js';
 
 /** Capabilities of locks in etcd. */
@@ -88,6 +89,7 @@ class EtcdBackend implements LockBackend {
   readonly #watchDeletions: WatchDeletions;
   readonly #runtime: Runtime;
   readonly #waits: Waits;
+  readonly #turns = new Turns();
   /** Ends the watch of each held lock, by its own key. */
   readonly #guards = new Map<string, () => void>();
   /**
@@ -211,20 +213,26 @@ class EtcdBackend implements LockBackend {
 
   /** Makes a claim if it is granted at once; leaves nothing behind otherwise. */
   async #ifFree(request: ClaimRequest, call: BackendCall): Promise<Look> {
-    const { owner, mode, permits, total } = request;
-    for (let look = await this.#look(request); ;) {
-      const { claims, own, revision } = look;
-      if (own !== undefined && (await this.#prolong(request, own, request.leaseMs))) return look;
-      const asked = { owner, mode, permits, total, revision: Number.MAX_SAFE_INTEGER };
-      if (own !== undefined || holdersOf([...claims, asked]) <= claims.length) {
-        await this.#leave(request, call);
-        return { claims: [], own: undefined };
-      }
-      const made = await this.#insert(request, revision);
-      if (made.made === true) return made;
-      // Somebody came in between.
-      look = await this.#look(request);
-    }
+    const { key, owner, mode, permits, total } = request;
+    const asked = { owner, mode, permits, total, revision: Number.MAX_SAFE_INTEGER };
+    const mayInsert = ({ claims, own }: Look): boolean =>
+      own === undefined && holdersOf([...claims, asked]) > claims.length;
+    let look = await this.#look(request);
+    if (mayInsert(look)) look = await this.#insert(request, look.revision);
+    // Somebody came in between, and there is still room.
+    if (mayInsert(look))
+      look = await this.#turns.run(key, look, async ({ claims, revision }) => {
+        let latest: Look = { claims, revision, own: undefined };
+        while (mayInsert(latest)) {
+          call.signal.throwIfAborted();
+          latest = await this.#insert(request, latest.revision);
+        }
+        return latest;
+      });
+    if (look.made === true) return look;
+    if (look.own !== undefined && (await this.#prolong(request, look.own, request.leaseMs))) return look;
+    await this.#leave(request, call);
+    return { ...look, own: undefined };
   }
 
   /** Ends the lease of a claim that has no key: if an earlier attempt still writes one, it goes with the lease. */
@@ -283,7 +291,7 @@ class EtcdBackend implements LockBackend {
     return { ...look, made: look.own?.lease === lease };
   }
 
-  async #look(claim: ClaimId): Promise<Look & { readonly revision: number }> {
+  async #look(claim: ClaimId): Promise<Look> {
     const response = await this.#txn({ success: [{ request_range: this.#keys.queueOf(claim.key) }] });
     return this.#lookAt(claim, response.responses[0]?.response_range.kvs, response);
   }
@@ -292,7 +300,7 @@ class EtcdBackend implements LockBackend {
     claim: ClaimId,
     kvs: readonly IKeyValue[] | undefined,
     { header }: Pick<ITxnResponse, 'header'>,
-  ): Look & { readonly revision: number } {
+  ): Look {
     const key = this.#keys.keyOf(claim);
     const revision = Number(header.revision);
     const found = kvs?.find((kv) => kv.key.toString() === key);
@@ -372,7 +380,8 @@ class EtcdBackend implements LockBackend {
     throw new LockBackendError(
       claim.key,
       `etcd went back from revision ${String(known.revisionBefore)} to ${created}, so fences would repeat: it was restored ` +
-        'or replaced. Restore it with --bump-revision and --mark-compacted, or restart this process to accept lower fences',
+        'or replaced. Restore it with --bump-revision and --mark-compacted, or write to it until its revision is higher. ' +
+        'A restart of this process would accept the lower fences',
     );
   }
 
@@ -415,8 +424,7 @@ interface Own {
   readonly seen: number;
 }
 
-interface Look {
-  readonly claims: readonly QueuedClaim[];
+interface Look extends QueueView {
   readonly own: Own | undefined;
   /** It was made just now. */
   readonly made?: boolean;

@@ -7,14 +7,23 @@ import { lockName, MODE_LETTERS, NAME_HOLDER, NO_WAIT, scripts } from './scripts
 /** The vote of one server. It refuses a tick by naming the rival that has the vote. */
 export type NodeAnswer = 'yes' | 'no' | Rival;
 
+const OUTDATED = new Error('a later call has taken its place');
+
+/** Overlapping calls of one owner that run the same script. */
+interface Change {
+  readonly script: RedisScript;
+  readonly outdated: AbortController;
+  calls: number;
+}
+
 /** One of the servers that vote. Each call ends within its timeout, and rejects when the answer is not known then. */
 export class RedlockNode {
   readonly address: string;
   readonly #redis: Redis;
   readonly #reachability: Reachability;
   readonly #prefix: string;
-  /** The votes that are being given back, by their owners. */
-  readonly #undoing = new Map<string, AbortController>();
+  /** The calls in flight that take or give back the vote of each owner. */
+  readonly #changes = new Map<string, Change>();
 
   constructor(redis: Redis, prefix: string) {
     this.address = redis.address;
@@ -28,16 +37,16 @@ export class RedlockNode {
     timeoutMs: number,
     call?: BackendCall,
   ): Promise<NodeAnswer> {
-    // If the server lacks the script of a release, its text would follow this claim, and take the vote.
-    this.#undoing.get(owner)?.abort();
     const args = [
       owner,
       atLeastMs === undefined ? NO_WAIT : NAME_HOLDER,
       String(leaseMs),
       MODE_LETTERS[mode],
     ];
-    const answer = await this.#run(scripts.claim, key, args, timeoutMs);
-    warnOfEviction(this.#redis, call);
+    const answer = await this.#change(scripts.claim, { key, owner }, args, timeoutMs).finally(() => {
+      // The slowest server may never answer before the release.
+      if (this.#redis.status === 'ready') warnOfEviction(this.#redis, call);
+    });
     if (Array.isArray(answer)) return { owner: String(answer[0]), ageMs: Number(answer[1]) };
     return Number(answer) > 0 ? 'yes' : 'no';
   }
@@ -55,21 +64,21 @@ export class RedlockNode {
 
   /**
    * Claims a vote for a holder, unless the server's clock is past `untilServerMs`. Nothing is sent once `signal` has aborted, not even
-   * the text of a script that the server lacks. Never rejects: the next renewal tries again.
+   * the text of a script that the server lacks. Resolves with whether the holder has the vote now.
    */
   async regain(
     { key, owner, mode, leaseMs }: Pick<ClaimRequest, 'key' | 'owner' | 'mode' | 'leaseMs'>,
     untilServerMs: number,
     timeoutMs: number,
     signal: AbortSignal,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const args = [owner, String(leaseMs), MODE_LETTERS[mode], String(untilServerMs)];
-    await this.#run(scripts.regain, key, args, timeoutMs, signal).catch(() => undefined);
+    return Number(await this.#run(scripts.regain, key, args, timeoutMs, signal)) === 1;
   }
 
   async release({ key, owner }: ClaimId, timeoutMs: number): Promise<NodeAnswer> {
     const { losses } = this.#reachability;
-    if (Number(await this.#run(scripts.release, key, [owner], timeoutMs)) === 1) return 'yes';
+    if (Number(await this.#change(scripts.release, { key, owner }, [owner], timeoutMs)) === 1) return 'yes';
     // The client may have repeated the command, and its first run may have released the lock.
     if (losses !== this.#reachability.losses) throw new Error('the connection was lost during the release');
     return 'no';
@@ -77,10 +86,7 @@ export class RedlockNode {
 
   /** Gives back the vote of a claim that has failed. Never rejects: a vote that stays ends with its lease. */
   async undo({ key, owner }: ClaimId, timeoutMs: number): Promise<void> {
-    const outdated = new AbortController();
-    this.#undoing.set(owner, outdated);
-    await this.#run(scripts.release, key, [owner], timeoutMs, outdated.signal).catch(() => undefined);
-    if (this.#undoing.get(owner) === outdated) this.#undoing.delete(owner);
+    await this.#change(scripts.release, { key, owner }, [owner], timeoutMs).catch(() => undefined);
   }
 
   async holders(key: string, timeoutMs: number): Promise<{ owner: string; mode: LockMode }[]> {
@@ -89,6 +95,30 @@ export class RedlockNode {
     for (let at = 0; at < fields.length; at += 4)
       holders.push({ owner: String(fields[at]), mode: fields[at + 1] === 's' ? 'shared' : 'exclusive' });
     return holders;
+  }
+
+  /**
+   * Runs a claim or a release, and abandons the owner's calls of the other kind. If the server lacks their script, as after a restart,
+   * its text would follow this call and reverse it: a late release would take a vote that counts, and a late claim would block one.
+   */
+  async #change(
+    script: RedisScript,
+    { key, owner }: ClaimId,
+    args: readonly string[],
+    timeoutMs: number,
+  ): Promise<unknown> {
+    let change = this.#changes.get(owner);
+    if (change?.script !== script) {
+      change?.outdated.abort(OUTDATED);
+      change = { script, outdated: new AbortController(), calls: 0 };
+      this.#changes.set(owner, change);
+    }
+    change.calls++;
+    try {
+      return await this.#run(script, key, args, timeoutMs, change.outdated.signal);
+    } finally {
+      if (--change.calls === 0 && this.#changes.get(owner) === change) this.#changes.delete(owner);
+    }
   }
 
   /** Rejects when the server does not answer in time, and when nothing can be sent to it. */

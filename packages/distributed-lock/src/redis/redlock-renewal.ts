@@ -19,8 +19,11 @@
  * any other would.
  */
 import type { ClaimId, LockMode } from '@quorate/distributed-lock';
-import type { Runtime } from '@quorate/runtime';
+import { type Runtime, sleep } from '@quorate/runtime';
 import type { NodeAnswer, RedlockNode } from './redlock-node.js';
+
+const MAX_ATTEMPTS = 10;
+const MAX_PAUSE_MS = 100;
 
 /** The values of one round of renewing. */
 export interface RenewalOptions {
@@ -58,7 +61,7 @@ export class Renewal {
       this.#renewed++;
       this.#mode = answer.mode;
     } else this.#missing.set(node, answer.serverMs);
-    if (this.#renewed >= quorum) this.#regain(timeoutMs);
+    if (this.#renewed >= quorum && this.#mode !== undefined) this.#regainMissing(this.#mode, timeoutMs);
     return 'mode' in answer ? 'yes' : 'no';
   }
 
@@ -72,16 +75,30 @@ export class Renewal {
     this.#cancelled.abort();
   }
 
-  #regain(timeoutMs: number): void {
-    const { claim, leaseMs, runtime } = this.#options;
-    const mode = this.#mode;
+  #regainMissing(mode: LockMode, timeoutMs: number): void {
+    const { leaseMs, runtime } = this.#options;
     // The server read its clock before now, so its deadline comes no later than ours. The other half covers the drift of clocks.
     const leftMs = leaseMs / 2 - (runtime.monotonic() - this.#startedAtMs);
-    if (mode === undefined || leftMs <= 0) return;
+    if (leftMs <= 0) return;
     for (const [node, serverMs] of this.#missing) {
-      const vote = { key: claim.key, owner: claim.owner, mode, leaseMs };
-      this.#regains.push(node.regain(vote, Math.floor(serverMs + leftMs), timeoutMs, this.#cancelled.signal));
+      const regain = this.#regain(node, mode, Math.floor(serverMs + leftMs), timeoutMs);
+      // After a failure the next renewal tries again.
+      this.#regains.push(regain.catch(() => undefined));
     }
     this.#missing.clear();
+  }
+
+  /** Tries several times, because each waiter that polls has the free vote for a moment. */
+  async #regain(node: RedlockNode, mode: LockMode, untilServerMs: number, timeoutMs: number): Promise<void> {
+    const { claim, leaseMs, runtime } = this.#options;
+    const { signal } = this.#cancelled;
+    const vote = { key: claim.key, owner: claim.owner, mode, leaseMs };
+    for (let attempt = 1; ; attempt++) {
+      if ((await node.regain(vote, untilServerMs, timeoutMs, signal)) || attempt === MAX_ATTEMPTS) return;
+      await sleep(runtime, runtime.random() * Math.min(leaseMs / 50, MAX_PAUSE_MS), {
+        signal,
+        keepAlive: false,
+      });
+    }
   }
 }
