@@ -1,3 +1,4 @@
+// @tier slow
 import { etcdBackend as etcdConfigBackend } from '@quorate/config-and-naming/etcd';
 import { createLocks } from '@quorate/distributed-lock';
 import { etcdBackend } from '@quorate/distributed-lock/etcd';

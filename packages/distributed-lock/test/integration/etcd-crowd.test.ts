@@ -1,3 +1,4 @@
+// @tier slow
 import { createLocks } from '@quorate/distributed-lock';
 import { etcdBackend } from '@quorate/distributed-lock/etcd';
 import { randomId, type Runtime, systemRuntime } from '@quorate/runtime';

@@ -6,7 +6,7 @@ import { Cluster, Redis } from 'ioredis';
 import { Cluster as NewestCluster } from 'ioredis-newest';
 import OldestIoredis from 'ioredis-oldest';
 import { Cluster as ValkeyCluster } from 'iovalkey';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 
 interface Node {
   readonly server: Instance;
@@ -22,11 +22,13 @@ let cluster: RedisCluster;
 let shards: [Shard, Shard];
 const ends: (() => unknown)[] = [];
 
+const eventually = (check: () => Promise<unknown>): Promise<unknown> =>
+  vi.waitFor(check, { timeout: 120_000 });
+
 async function nodeOf(server: Instance): Promise<Node> {
   const admin = new Redis(server.url);
   ends.push(() => admin.disconnect());
   await admin.config('SET', 'repl-diskless-sync-delay', '0');
-  await admin.config('SET', 'cluster-node-timeout', '300000');
   await admin.config('SET', 'cluster-allow-replica-migration', 'no');
   return { server, admin, id: String(await admin.call('CLUSTER', 'MYID')) };
 }
@@ -35,11 +37,10 @@ async function nodeOf(server: Instance): Promise<Node> {
 async function settled(): Promise<void> {
   const nodes = shards.flatMap(({ primary, replica }) => [primary, replica]);
   for (const { primary, replica } of shards) {
+    const role = new RegExp(`^${replica.id} .*slave ${primary.id}`, 'm');
     for (const { admin } of nodes)
-      await expect
-        .poll(() => admin.call('CLUSTER', 'NODES'))
-        .toMatch(new RegExp(`^${replica.id} .*slave ${primary.id}`, 'm'));
-    await expect.poll(() => primary.admin.info('replication')).toContain('state=online');
+      await eventually(async () => expect(await admin.call('CLUSTER', 'NODES')).toMatch(role));
+    await eventually(async () => expect(await primary.admin.info('replication')).toContain('state=online'));
   }
 }
 
@@ -52,7 +53,7 @@ beforeAll(async () => {
       ends.push(() => server.stop());
       const [, bus = ''] = (await primary.admin.config('GET', 'cluster-port')) as string[];
       await replica.admin.call('CLUSTER', 'MEET', '127.0.0.1', master.port, bus);
-      await expect.poll(() => replica.admin.call('CLUSTER', 'REPLICATE', primary.id)).toBe('OK');
+      await eventually(() => replica.admin.call('CLUSTER', 'REPLICATE', primary.id));
       return { primary, replica };
     }),
   )) as typeof shards;

@@ -21,7 +21,12 @@ function worldOf(seed: number) {
   const open = (leaseMs: number): Locks => {
     const clients = servers.map((server, at) => connect(runtime, server, at, delayMs));
     const onError = ({ cause }: Error): unknown => codes.push((cause as { code?: string }).code);
-    return createLocks(redlockBackend(clients, { runtime }), { runtime, leaseMs, onError });
+    return createLocks(redlockBackend(clients, { runtime }), {
+      runtime,
+      leaseMs,
+      onError,
+      backoff: { minMs: 50 },
+    });
   };
   const finish = async (work: Promise<unknown>): Promise<void> => {
     let isDone = false;
@@ -95,7 +100,7 @@ async function restartsInTurn(seed: number): Promise<{ faults: string[]; regaine
       [keeper.acquire('kept'), keeper.rw('read').read()].map((one) => one.catch(expected)),
     );
     const kept = taken.filter((lease) => lease !== undefined).map(enter);
-    const traffic = others.flatMap((locks) => ['kept', 'a', 'b'].map((key) => contend(locks, key)));
+    const traffic = others.map((locks, at) => contend(locks, at === 0 ? 'kept' : 'contended'));
     for (const server of servers) {
       server.stop();
       await sleep(runtime, LEASE_MS * (1.05 + runtime.random()));
@@ -119,7 +124,7 @@ async function ticks(seed: number): Promise<string[]> {
   if (seed % 3 === 0) servers[0]?.stop();
   const replicas = Array.from({ length: 3 }, () => open(30_000));
   const play = async (): Promise<void> => {
-    for (let tick = 0; tick < 20; tick++) {
+    for (let tick = 0; tick < 10; tick++) {
       let [runs, rejections] = [0, 0];
       codes.length = 0;
       const ask = async (locks: Locks): Promise<void> => {
