@@ -51,7 +51,7 @@ beforeAll(async () => {
       const server = await isolated('redis', { settings: { 'cluster-enabled': 'yes' } });
       const [primary, replica] = [await nodeOf(master), await nodeOf(server)];
       ends.push(() => server.stop());
-      const [, bus = ''] = (await primary.admin.config('GET', 'cluster-port')) as string[];
+      const [, bus = ''] = await primary.admin.config('GET', 'cluster-port');
       await replica.admin.call('CLUSTER', 'MEET', '127.0.0.1', master.port, bus);
       await eventually(() => replica.admin.call('CLUSTER', 'REPLICATE', primary.id));
       return { primary, replica };

@@ -121,5 +121,5 @@ export function connect(
     eval: send,
     evalsha: send,
   };
-  return client as unknown as RedisServerClient;
+  return client;
 }
