@@ -21,6 +21,7 @@ type Method = (...args: unknown[]) => Promise<unknown>;
 interface Pipeline {
   /** The node of a cluster that gets it. If the client does not know this one, the owner of the slot does. */
   preferKey?: string;
+  sendCommand?: (command: { readonly name: string; inTransaction?: boolean }) => unknown;
   exec(): Promise<readonly RedisResult[] | null>;
 }
 
@@ -134,15 +135,23 @@ function senderOf(client: Ioredis): Sender {
       throw error;
     });
   };
+  const runPipeline = async (
+    commands: readonly RedisCommand[],
+    prepare?: (pipeline: Pipeline) => void,
+  ): Promise<readonly RedisResult[]> => {
+    const pipeline = client.pipeline?.();
+    if (pipeline === undefined) throw lacks(client, 'pipeline');
+    prepare?.(pipeline);
+    for (const command of commands) void invoke(pipeline, portable(command), false);
+    return resultsOf(pipeline);
+  };
   const routes: ClusterRoutes = {
     send,
-    async pipeline(commands, address) {
-      const pipeline = client.pipeline?.();
-      if (pipeline === undefined) throw lacks(client, 'pipeline');
-      if (address !== undefined) pipeline.preferKey = nodeKeyOf(client, address);
-      for (const command of commands) void invoke(pipeline, portable(command), false);
-      return resultsOf(pipeline);
-    },
+    pipeline: (commands, address) =>
+      runPipeline(commands, (pipeline) => {
+        keepScriptsIn(pipeline);
+        if (address !== undefined) pipeline.preferKey = nodeKeyOf(client, address);
+      }),
   };
   return {
     send,
@@ -150,7 +159,7 @@ function senderOf(client: Ioredis): Sender {
       if (!atomic)
         return isCluster && isScriptWithWait(commands)
           ? followRedirects(routes, commands)
-          : routes.pipeline(commands);
+          : runPipeline(commands);
       const transaction = client.multi?.(commands.map((command) => portable(command).map(argumentOf)));
       if (transaction === undefined) throw lacks(client, 'multi');
       return resultsOf(transaction);
@@ -163,6 +172,18 @@ async function resultsOf(pipeline: Pipeline): Promise<readonly RedisResult[]> {
   // Only a WATCH of the user on this client can cause it.
   if (results === null) throw new Error('Redis discarded the transaction: a watched key has changed');
   return results;
+}
+
+/**
+ * ioredis 6.2 takes a redirected command out of its pipeline, and sends it to the other node alone. The `WAIT` that stays behind would
+ * then confirm a write that it has not seen. The client never does that to a command that is marked as part of a transaction.
+ */
+function keepScriptsIn(pipeline: Pipeline): void {
+  const add = pipeline.sendCommand?.bind(pipeline);
+  pipeline.sendCommand = (command) => {
+    if (command.name.startsWith('eval')) command.inTransaction = true;
+    return add?.(command);
+  };
 }
 
 /** The client's name for the node that a server calls `address`. They differ with the option `natMap`. */
