@@ -1,5 +1,5 @@
 // @tier night
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { createPool } from 'mysql2/promise';
 import { createLocks } from 'quorate/distributed-lock';
 import { leaseRowBackend, lockSchema } from 'quorate/distributed-lock/mysql';
@@ -45,7 +45,7 @@ it('a replica that has missed grants takes over, and repeats neither a fence nor
   expect(requests.failed).toEqual([]);
 
   address.leadTo(undefined);
-  const leaseOver = sleep(DEFAULT_LEASE_MS);
+  const leaseOver = sleep(systemRuntime, DEFAULT_LEASE_MS);
   await primary.kill();
 
   // Mishap: the fences are raised before the promotion, and the step has to be repeated.
@@ -53,7 +53,7 @@ it('a replica that has missed grants takes over, and repeats neither a fence nor
   await mysql.promote(standby);
   await makeWritable();
   await raise();
-  expect(String((await mysql.sql(standby, page.sql('quorate_lock_floor')))[0]!['fence'])).toHaveLength(16);
+  expect(String((await mysql.sql(standby, page.sql('quorate_lock_floor')))[0]?.['fence'])).toHaveLength(16);
   await leaseOver;
   address.leadTo(standby.port);
 

@@ -1,5 +1,5 @@
 // @tier night
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { Redis } from 'ioredis';
 import { createLocks } from 'quorate/distributed-lock';
 import { redlockBackend } from 'quorate/distributed-lock/redlock';
@@ -27,24 +27,25 @@ it('a held lock outlives the restart of all servers in turn, and no request fail
     return { clients, locks };
   });
   const resource = guardedResource();
-  const leader = await services[0]!.locks.acquire('leader');
+  const [holder, rival] = services as [(typeof services)[0], (typeof services)[0]];
+  const leader = await holder.locks.acquire('leader');
   const callers = [
     ...services.map(({ locks }) => traffic(() => resource.use(locks))),
-    traffic(async () => expect(await services[1]!.locks.tryAcquire('leader')).toBeUndefined()),
+    traffic(async () => expect(await rival.locks.tryAcquire('leader')).toBeUndefined()),
   ];
-  await callers[0]!.more();
+  await Promise.all(callers.map((requests) => requests.more()));
 
   for (const [at, one] of servers.entries()) {
     // Mishap: the second server stops again right after its start.
     for (let starts = at === 1 ? 2 : 1; starts > 0; starts--) {
       await one.kill();
-      await sleep(LEASE_MS + 100);
+      await sleep(systemRuntime, LEASE_MS + 100);
       await one.restart();
     }
     await until('the services are connected', () =>
-      services.every(({ clients }) => clients[at]!.status === 'ready'),
+      services.every(({ clients }) => clients[at]?.status === 'ready'),
     );
-    await sleep(LEASE_MS);
+    await sleep(systemRuntime, LEASE_MS);
     const use = {
       env: { REDIS_URL: one.url },
       scope: { console: { log: () => undefined } },

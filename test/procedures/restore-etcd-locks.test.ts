@@ -1,6 +1,6 @@
 // @tier night
 // The etcd of Debian and of conda-forge lacks `--bump-revision`, so this takes the page's second command.
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { Etcd3 } from 'etcd3';
 import { createLocks } from 'quorate/distributed-lock';
 import { etcdBackend } from 'quorate/distributed-lock/etcd';
@@ -36,7 +36,7 @@ it('fences keep rising through a restore of etcd', async () => {
   expect(requests.failed).toEqual([]);
 
   address.leadTo(undefined);
-  const leaseOver = sleep(DEFAULT_LEASE_MS);
+  const leaseOver = sleep(systemRuntime, DEFAULT_LEASE_MS);
   const [{ Status }] = JSON.parse(await etcdctl(original.url, 'endpoint', 'status', '-w', 'json'));
   await original.kill();
   const restored = await startRestored((folder) =>
@@ -50,9 +50,9 @@ it('fences keep rising through a restore of etcd', async () => {
     /etcd went back from revision (\d+)/.exec(requests.failed.map(({ error }) => error).join());
   await until('a refusal', refusal);
   address.leadTo(undefined);
-  const leaseOverAgain = sleep(DEFAULT_LEASE_MS);
-  expect(Number(refusal()![1])).toBeLessThanOrEqual(Status.header.revision);
-  await page.program('Etcd3', { env: { ETCD_URL: restored.url, LAST_REVISION: refusal()![1]! } });
+  const leaseOverAgain = sleep(systemRuntime, DEFAULT_LEASE_MS);
+  expect(Number(refusal()?.[1])).toBeLessThanOrEqual(Status.header.revision);
+  await page.program('Etcd3', { env: { ETCD_URL: restored.url, LAST_REVISION: String(refusal()?.[1]) } });
   await leaseOverAgain;
   address.leadTo(restored.port);
 

@@ -21,7 +21,7 @@ it.each(['lease rows', 'session locks'])('the fences of %s keep rising through a
   }
 
   let services = [await start(), await start()];
-  const callers = [0, 1].map((at) => traffic(() => resource.use(services[at]!.locks)));
+  const callers = [0, 1].map((at) => traffic(() => resource.use(services[at]?.locks)));
   const more = () => Promise.all(callers.map((requests) => requests.more()));
   await more();
   const saved = await backup(url);

@@ -24,7 +24,7 @@ export async function etcdTools() {
       (await promisify(execFile)(program, ['--endpoints', url, ...args])).stdout,
 
     /** Starts a server on the data that a command of `etcdctl` has restored. */
-    async startRestored(commandFor: (dataFolder: string) => string) {
+    startRestored: async (commandFor: (dataFolder: string) => string) => {
       const plan: typeof etcd.plan = (setup) => {
         const peer = `http://127.0.0.1:${setup.ports[1]}`;
         const member = [

@@ -1,5 +1,6 @@
 // The oracle for locks: a resource that records who works on it, and with which fence.
-import { setTimeout as sleep } from 'node:timers/promises';
+import type { Locks } from '@quorate/distributed-lock';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { expect } from 'vitest';
 
 export function guardedResource() {
@@ -7,11 +8,11 @@ export function guardedResource() {
   let [inside, overlaps] = [0, 0];
   return {
     /** Works under the lock `account`. */
-    use: (locks: any): Promise<void> =>
-      locks.using('account', async (_: AbortSignal, lease: { fence: number }) => {
+    use: (locks: Locks): Promise<void> =>
+      locks.using('account', async (_, lease) => {
         if (locks.capabilities.fencing !== 'none') fences.push(lease.fence);
         if (++inside > 1) overlaps++;
-        await sleep(2);
+        await sleep(systemRuntime, 2);
         inside--;
       }),
 
