@@ -20,13 +20,15 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import type { Etcd3, IKeyValue, ITxnRequest, ITxnResponse } from 'etcd3';
-import { reportUnknownOptions } from '@quorate/runtime/internal';
-import { holdersOf, predecessorOf, type QueuedClaim } from '../core/etcd-queue.js';
+import { reportIgnoredNamespace, reportUnknownOptions } from '@quorate/runtime/internal';
+import { holdersOf } from '../core/etcd-queue.js';
 import type { EtcdBackendOptions } from './backend-options.js';
 import { KeepAlives } from './keep-alives.js';
 import { claimValue, KeyLayout } from './key-layout.js';
 import { Requests } from './requests.js';
 import { deletionWatches, type WatchDeletions } from './streams.js';
+import { type QueueView, Turns } from './turns.js';
+import { Waits } from './waits.js';
 
 /** Capabilities of locks in etcd. */
 export const etcdCapabilities: LockCapabilities = Object.freeze({
@@ -72,8 +74,6 @@ const NOT_FOUND = /lease not found/i;
 
 /** A lock that is released sooner is not worth a watch: a watch takes two messages, and the next renewal is far off. */
 const WATCH_HELD_AFTER_MS = 1_000;
-/** After etcd has ended a watch, the claim asks again after this delay. */
-const WATCH_AGAIN_MS = 100;
 const ADVICE =
   'if its connections have gone silent and stay so, let gRPC notice it: ' +
   "grpcOptions: { 'grpc.keepalive_time_ms': 10_000, 'grpc.keepalive_timeout_ms': 5_000 }";
@@ -88,8 +88,8 @@ class EtcdBackend implements LockBackend {
   readonly #keepAlives: KeepAlives;
   readonly #watchDeletions: WatchDeletions;
   readonly #runtime: Runtime;
-  /** Watches of waiting claims, by their own keys. */
-  readonly #watchers = new Map<string, { readonly on: string; readonly stop: () => void }>();
+  readonly #waits: Waits;
+  readonly #turns = new Turns();
   /** Ends the watch of each held lock, by its own key. */
   readonly #guards = new Map<string, () => void>();
   /**
@@ -115,11 +115,13 @@ class EtcdBackend implements LockBackend {
     this.#requests = new Requests(runtime, timeoutMs);
     this.#keepAlives = new KeepAlives(client.leaseClient, this.#requests, runtime);
     this.#watchDeletions = deletionWatches(client, this.#requests, runtime);
+    this.#waits = new Waits(this.#keys, this.#watchDeletions, runtime);
+    reportIgnoredNamespace('locks', client, prefix);
   }
 
   async claim(request: ClaimRequest, call: BackendCall, watch: ClaimWatch): Promise<ClaimResult> {
     this.#assertOpen();
-    const { key, owner } = request;
+    const { owner } = request;
     this.#requests.fit(request.leaseMs);
     const { claims, own } = request.wait ? await this.#ask(request) : await this.#ifFree(request, call);
     const at = claims.findIndex((claim) => claim.owner === owner);
@@ -129,11 +131,11 @@ class EtcdBackend implements LockBackend {
     this.#assertOpen();
     this.#assertRisen(request, own);
     if (at < holdersOf(claims)) {
-      this.#unwatch(this.#keys.keyOf(request));
+      this.#waits.unwatch(request);
       this.#guard(request, watch, own.seen);
       return { state: 'granted', fence: found.revision, validMs: request.leaseMs };
     }
-    this.#watch(key, this.#keys.keyOf(request), claims, at, watch, own.seen);
+    this.#waits.watch(request, claims, at, watch, own.seen);
     return { state: 'waiting' };
   }
 
@@ -150,7 +152,7 @@ class EtcdBackend implements LockBackend {
   async release(claim: ClaimId): Promise<ReleaseResult> {
     this.#assertOpen();
     const key = this.#keys.keyOf(claim);
-    this.#unwatch(key);
+    this.#waits.unwatch(claim);
     this.#unguard(key);
     let lease = this.#leases.get(key)?.id;
     this.#leases.delete(key);
@@ -191,7 +193,7 @@ class EtcdBackend implements LockBackend {
 
   async close(call?: BackendCall): Promise<void> {
     this.#closed = true;
-    for (const key of [...this.#watchers.keys()]) this.#unwatch(key);
+    this.#waits.close();
     for (const key of [...this.#guards.keys()]) this.#unguard(key);
     // A lease that is not revoked ends by itself.
     await abortable(Promise.all(this.#background), call?.signal).catch(() => undefined);
@@ -211,20 +213,26 @@ class EtcdBackend implements LockBackend {
 
   /** Makes a claim if it is granted at once; leaves nothing behind otherwise. */
   async #ifFree(request: ClaimRequest, call: BackendCall): Promise<Look> {
-    const { owner, mode, permits, total } = request;
-    for (let look = await this.#look(request); ;) {
-      const { claims, own, revision } = look;
-      if (own !== undefined && (await this.#prolong(request, own, request.leaseMs))) return look;
-      const asked = { owner, mode, permits, total, revision: Number.MAX_SAFE_INTEGER };
-      if (own !== undefined || holdersOf([...claims, asked]) <= claims.length) {
-        await this.#leave(request, call);
-        return { claims: [], own: undefined };
-      }
-      const made = await this.#insert(request, revision);
-      if (made.made === true) return made;
-      // Somebody came in between.
-      look = await this.#look(request);
-    }
+    const { key, owner, mode, permits, total } = request;
+    const asked = { owner, mode, permits, total, revision: Number.MAX_SAFE_INTEGER };
+    const mayInsert = ({ claims, own }: Look): boolean =>
+      own === undefined && holdersOf([...claims, asked]) > claims.length;
+    let look = await this.#look(request);
+    if (mayInsert(look)) look = await this.#insert(request, look.revision);
+    // Somebody came in between, and there is still room.
+    if (mayInsert(look))
+      look = await this.#turns.run(key, look, async ({ claims, revision }) => {
+        let latest: Look = { claims, revision, own: undefined };
+        while (mayInsert(latest)) {
+          call.signal.throwIfAborted();
+          latest = await this.#insert(request, latest.revision);
+        }
+        return latest;
+      });
+    if (look.made === true) return look;
+    if (look.own !== undefined && (await this.#prolong(request, look.own, request.leaseMs))) return look;
+    await this.#leave(request, call);
+    return { ...look, own: undefined };
   }
 
   /** Ends the lease of a claim that has no key: if an earlier attempt still writes one, it goes with the lease. */
@@ -283,7 +291,7 @@ class EtcdBackend implements LockBackend {
     return { ...look, made: look.own?.lease === lease };
   }
 
-  async #look(claim: ClaimId): Promise<Look & { readonly revision: number }> {
+  async #look(claim: ClaimId): Promise<Look> {
     const response = await this.#txn({ success: [{ request_range: this.#keys.queueOf(claim.key) }] });
     return this.#lookAt(claim, response.responses[0]?.response_range.kvs, response);
   }
@@ -292,7 +300,7 @@ class EtcdBackend implements LockBackend {
     claim: ClaimId,
     kvs: readonly IKeyValue[] | undefined,
     { header }: Pick<ITxnResponse, 'header'>,
-  ): Look & { readonly revision: number } {
+  ): Look {
     const key = this.#keys.keyOf(claim);
     const revision = Number(header.revision);
     const found = kvs?.find((kv) => kv.key.toString() === key);
@@ -330,37 +338,6 @@ class EtcdBackend implements LockBackend {
     if (moved && this.#leases.has(own)) this.#leases.set(own, { id: longer, revisionBefore: 0 });
     this.#later(this.#revoke(moved ? lease : longer));
     return moved;
-  }
-
-  /** Notifies the claim when the ones that block it are gone. */
-  #watch(
-    key: string,
-    own: string,
-    claims: readonly QueuedClaim[],
-    at: number,
-    watch: ClaimWatch,
-    seen: number,
-  ): void {
-    const before = predecessorOf(claims, at);
-    const on =
-      before === undefined ? this.#keys.queueName(key) : this.#keys.keyOf({ key, owner: before.owner });
-    if (this.#watchers.get(own)?.on === on) return;
-    this.#unwatch(own);
-    const range = before === undefined ? this.#keys.queueOf(key) : { key: Buffer.from(on) };
-    const stop = this.#watchDeletions(range, seen, {
-      deleted: () => watch.changed(),
-      ended: () => {
-        // Asking again makes another.
-        this.#watchers.delete(own);
-        this.#runtime.setTimer(WATCH_AGAIN_MS, () => watch.changed());
-      },
-    });
-    this.#watchers.set(own, { on, stop });
-  }
-
-  #unwatch(own: string): void {
-    this.#watchers.get(own)?.stop();
-    this.#watchers.delete(own);
   }
 
   /** Notifies the holder when the key of its lock is gone. `seen` is the last revision at which the key was seen. */
@@ -403,7 +380,8 @@ class EtcdBackend implements LockBackend {
     throw new LockBackendError(
       claim.key,
       `etcd went back from revision ${String(known.revisionBefore)} to ${created}, so fences would repeat: it was restored ` +
-        'or replaced. Restore it with --bump-revision and --mark-compacted, or restart this process to accept lower fences',
+        'or replaced. Restore it with --bump-revision and --mark-compacted, or write to it until its revision is higher. ' +
+        'A restart of this process would accept the lower fences',
     );
   }
 
@@ -446,8 +424,7 @@ interface Own {
   readonly seen: number;
 }
 
-interface Look {
-  readonly claims: readonly QueuedClaim[];
+interface Look extends QueueView {
   readonly own: Own | undefined;
   /** It was made just now. */
   readonly made?: boolean;
