@@ -10,7 +10,9 @@
 export const KEPT = 1_024;
 /** The most that are sent again at a time. */
 const REPEATED = 64;
-const TICKS_BETWEEN_QUESTIONS = 5;
+/** The most that a receiver asks of one origin at a time, over all its gaps. More would overflow the receiver's socket. */
+const ASKED = 2 * REPEATED;
+const TICKS_BETWEEN_QUESTIONS = 2;
 
 /** A broadcast that is due for delivery. `missed` counts those before it that are lost. */
 export interface Delivery {
@@ -90,8 +92,7 @@ export class Inbox {
     for (const [name, origin] of this.#origins) {
       if (origin.next > origin.last || this.#now < origin.askAt) continue;
       origin.askAt = this.#now + TICKS_BETWEEN_QUESTIONS;
-      const until = Math.min(origin.last, origin.next + REPEATED - 1, ...origin.early.keys());
-      due.push({ to: name, from: origin.next, until });
+      for (const gap of gapsOf(origin)) due.push({ to: name, ...gap });
     }
     return due;
   }
@@ -125,6 +126,20 @@ export class Inbox {
     origin.missed = 0;
     origin.next = number + 1;
   }
+}
+
+/** The first ranges of broadcasts that are missing, each no longer than an origin repeats at a time. */
+function gapsOf({ next, last, early }: Origin): { from: number; until: number }[] {
+  const gaps: { from: number; until: number }[] = [];
+  const end = Math.min(last, next + KEPT - 1);
+  for (let number = next, asked = 0; number <= end && asked < ASKED; number++) {
+    if (early.has(number)) continue;
+    asked++;
+    const gap = gaps.at(-1);
+    if (gap?.until === number - 1 && number - gap.from < REPEATED) gap.until = number;
+    else gaps.push({ from: number, until: number });
+  }
+  return gaps;
 }
 
 const newOrigin = (life: number | undefined, next: number): Origin => ({

@@ -88,8 +88,9 @@ export interface Gossip extends AsyncDisposable {
   values(topic: string): ReadonlyMap<NodeId, string>;
   /**
    * Sends a payload to every other member, without an acknowledgement. Members that miss it notice that and ask for it
-   * again. They get the broadcasts of one node in order, each at most once, unless they were cut off for more than 1,024
-   * of them. A process that this node does not know yet gets nothing. Throws `TOO_LARGE`.
+   * again. They get the broadcasts of one node in order, each at most once. This node keeps its last 1,024, so a member that
+   * is further behind, after an outage or a burst, loses some: `missed` counts them, and that member's `onError` gets
+   * `MESSAGES_LOST`. A process that this node does not know yet gets nothing. Throws `TOO_LARGE`.
    */
   broadcast(payload: Uint8Array): void;
   /** Listens for broadcasts of other members. */

@@ -46,6 +46,11 @@ export class Directory {
     return true;
   }
 
+  isPresent(name: string): boolean {
+    const member = this.members.get(name);
+    return member !== undefined && isPresent(member);
+  }
+
   /** Names of the members that take part. */
   present(): string[] {
     return [...this.members.values()].filter(isPresent).map(({ name }) => name);
@@ -56,12 +61,24 @@ export class Directory {
     this.values.delete(name);
   }
 
-  /** Every record that a newcomer needs. A value may arrive before its member, so values without one are not included. */
-  *records(): Iterable<GossipRecord> {
-    for (const member of this.members.values()) {
+  /**
+   * Every record that the node `receiver` needs, the most urgent first, because the end of a long burst overflows its socket:
+   * its own records, the present members, and then those that are gone. Only the dead may return with their values.
+   * A value may arrive before its member, so values without one are not included.
+   */
+  *recordsFor(receiver: string): Iterable<GossipRecord> {
+    const own = this.members.get(receiver);
+    const others = [...this.members.values()].filter((member) => member !== own);
+    for (const member of [...(own === undefined ? [] : [own]), ...others.filter(isPresent)]) {
       yield member;
-      yield* this.values.get(member.name)?.values() ?? [];
+      yield* this.#valuesOf(member);
     }
+    yield* others.filter((member) => !isPresent(member));
+    for (const member of others) if (member.state === 'dead') yield* this.#valuesOf(member);
+  }
+
+  #valuesOf({ name }: MemberRecord): Iterable<ValueRecord> {
+    return this.values.get(name)?.values() ?? [];
   }
 
   /** Equal on two nodes that know the same members and values; suspicions and the dead do not count. */

@@ -17,7 +17,7 @@ import { detached, HealthTracker } from '@quorate/runtime/internal';
 import type { NodeId, Unsubscribe } from '../contract.js';
 import { TransportError } from '../errors.js';
 import { parseAddress, secretBytes, type SharedSecret } from '../tcp/options.js';
-import { Inbox, Outbox } from './broadcasts.js';
+import { Inbox, KEPT, Outbox } from './broadcasts.js';
 import {
   type Gossip,
   type GossipBroadcast,
@@ -31,7 +31,8 @@ import { Flapping } from './flapping.js';
 import { MAX_SHORT_BYTES, MAX_VALUE_BYTES, type Packet, PacketWriter, readPacket } from './packets.js';
 import { isPresent } from './records.js';
 import { Seal, SEAL_BYTES } from './seal.js';
-import { Swim, TICKS_PER_PERIOD } from './swim.js';
+import { TICKS_PER_PERIOD } from './suspicion.js';
+import { Swim } from './swim.js';
 import type { Datagrams } from './udp.js';
 
 /**
@@ -80,6 +81,8 @@ class GossipNode implements Gossip {
   readonly #outbox = new Outbox();
   readonly #listeners = new Set<() => void>();
   readonly #receivers = new Set<(broadcast: GossipBroadcast) => void>();
+  /** The broadcasts that were lost in this period, by their sender. */
+  readonly #lost = new Map<NodeId, number>();
   #ticks = 0;
   #joined = false;
   #timer: Timer | undefined;
@@ -272,6 +275,7 @@ class GossipNode implements Gossip {
       if (origin !== undefined && isPresent(origin))
         swim.send(origin.address, { kind: 'repeat', from, until });
     }
+    if (this.#ticks % TICKS_PER_PERIOD === 0) this.#reportLosses();
     if (!swim.cutOff) this.#health.regains('members');
     // `join` reports a node that has never had company.
     else if (!this.#health.hasProblems)
@@ -284,6 +288,16 @@ class GossipNode implements Gossip {
       `${this.self} is not unique`,
     );
     swim.rival = undefined;
+  }
+
+  #reportLosses(): void {
+    for (const [from, count] of this.#lost) {
+      const message =
+        `${String(count)} broadcasts of ${from} did not arrive, and a sender keeps only its last ${String(KEPT)}. ` +
+        'Reload what they would have changed when `missed` is above 0, and send large bursts over a transport';
+      this.#report(new QuorateError('MESSAGES_LOST', message), `${this.self} has missed broadcasts`);
+    }
+    this.#lost.clear();
   }
 
   #alone(): Error {
@@ -348,6 +362,8 @@ class GossipNode implements Gossip {
     const { deliveries } = this.#inbox;
     this.#inbox.deliveries = [];
     for (const delivery of deliveries) {
+      const { from, missed } = delivery;
+      if (missed > 0 && this.#receivers.size > 0) this.#lost.set(from, (this.#lost.get(from) ?? 0) + missed);
       for (const receive of this.#receivers) this.#tell(() => receive(delivery));
     }
   }

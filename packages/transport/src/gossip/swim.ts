@@ -17,19 +17,18 @@
  * longer. Suspicions last longer while few nodes share them.
  *
  * Members that know of a death still compare their records with one of the dead now and then, so that the two sides of a
- * partition find each other again.
+ * partition find each other again. Each side then brings verdicts about members that the other side has always reached. So a
+ * node believes in a death only once it has suspected that member itself for a while. After a real death it has.
  */
 import { type Body, type Packet, PacketWriter, type Sender } from './packets.js';
 import { Directory } from './directory.js';
-import { type GossipRecord, isPresent, type MemberRecord, replaces, type ValueRecord } from './records.js';
+import { type GossipRecord, isPresent, type MemberRecord, replaces, supersedes, type ValueRecord } from './records.js';
 import { repetitions, Rumours } from './rumours.js';
+import { Suspicion, TICKS_PER_PERIOD } from './suspicion.js';
 
-export const TICKS_PER_PERIOD = 10;
 const GOSSIP_TICKS = 2;
 const HELPERS = 3;
 const MAX_DOUBT = 8;
-/** With this many accusers a suspicion is as short as it gets. */
-const ENOUGH_ACCUSERS = 4;
 const COMPARE_PERIODS = 30;
 /** How long the dead are remembered, in periods: a day of seconds. */
 const FORGET_PERIODS = 86_400;
@@ -64,11 +63,6 @@ interface Errand {
   readonly to: string;
   readonly id: number;
   readonly until: number;
-}
-
-interface Suspicion {
-  readonly since: number;
-  readonly accusers: Set<string>;
 }
 
 export class Swim {
@@ -172,7 +166,13 @@ export class Swim {
     }
     // Records that a newcomer gets from a state are known to everybody else.
     const spread = this.joined || body.kind !== 'state';
-    for (const record of records) this.#hear(record, spread);
+    for (const record of records) {
+      if (record.kind === 'member' && record.state === 'dead') this.#hearVerdict(record, sender.name, spread);
+      // A state also has the values of the dead, which are no news.
+      else if (record.kind === 'value' && body.kind === 'state')
+        this.#hear(record, spread && this.directory.isPresent(record.name));
+      else this.#hear(record, spread);
+    }
     switch (body.kind) {
       case 'ping':
         if (body.name === this.#options.name) this.#answerPing(address, sender.name, body.id);
@@ -187,10 +187,10 @@ export class Swim {
         this.#runErrand(address, body.id, body.name, body.address);
         break;
       case 'compare':
-        if (body.digest !== this.directory.digest()) this.#sendState(address, true);
+        if (body.digest !== this.directory.digest()) this.#sendState(address, sender.name, true);
         break;
       case 'state':
-        if (body.wanted) this.#sendState(address, false);
+        if (body.wanted) this.#sendState(address, sender.name, false);
         break;
       default:
     }
@@ -318,21 +318,27 @@ export class Swim {
 
   #endSuspicions(): void {
     for (const [name, suspicion] of this.#suspicions) {
-      if (this.#now - suspicion.since < this.#patience(suspicion)) continue;
+      if (!suspicion.isOver(this.#now, this.#others().length + 1)) continue;
       const known = this.directory.members.get(name);
       if (known !== undefined) this.#hear({ ...known, state: 'dead', accuser: '' }, true);
     }
   }
 
-  /** Ticks that a suspect has to refute: fewer the more nodes accuse it (Lifeguard, section IV-B). */
-  #patience({ accusers }: Suspicion): number {
-    const size = this.#others().length + 1;
-    const least = 4 * Math.max(1, Math.log10(size)) * TICKS_PER_PERIOD;
-    // Two nodes have nobody else to ask.
-    const enough = Math.min(ENOUGH_ACCUSERS, size - 1);
-    if (enough <= 1) return least;
-    const share = Math.min(1, Math.log(accusers.size) / Math.log(enough));
-    return least * (6 - 5 * share);
+  /** Another node says that a member is dead. A member that is present here gets the chance to refute that. */
+  #hearVerdict(record: MemberRecord, from: string, spread: boolean): void {
+    const { name } = record;
+    const known = this.directory.members.get(name);
+    if (name === this.#options.name || known === undefined || !isPresent(known) || !supersedes(record, known)) {
+      this.#hear(record, spread);
+      return;
+    }
+    const accusation: MemberRecord = { ...record, state: 'suspect', accuser: from };
+    if (supersedes(accusation, known)) this.#hear(accusation, spread);
+    const suspicion = this.#suspicions.get(name);
+    if (suspicion === undefined || suspicion.hasVerdict) return;
+    suspicion.hasVerdict = true;
+    if (suspicion.isOver(this.#now, this.#others().length + 1)) this.#hear(record, spread);
+    else this.#ping(accusation, this.#nextId());
   }
 
   // --- records
@@ -347,9 +353,14 @@ export class Swim {
     if (!this.directory.learn(record)) return;
     if (spread) this.#rumours.add(record);
     this.changed.push(record);
-    if (record.kind === 'value') return;
+    if (record.kind === 'value') {
+      // The member may never become known, and its values must not stay for ever.
+      if (!this.directory.members.has(record.name) && !this.#gone.has(record.name))
+        this.#gone.set(record.name, this.#now);
+      return;
+    }
     if (record.state === 'suspect') {
-      this.#suspicions.set(record.name, { since: this.#now, accusers: new Set([record.accuser]) });
+      this.#suspicions.set(record.name, new Suspicion(this.#now, record.accuser));
     } else this.#suspicions.delete(record.name);
     if (isPresent(record)) this.#gone.delete(record.name);
     else this.#gone.set(record.name, this.#now);
@@ -360,10 +371,7 @@ export class Swim {
     const suspicion = this.#suspicions.get(record.name);
     const known = this.directory.members.get(record.name);
     if (suspicion === undefined || known?.incarnation !== record.incarnation) return false;
-    if (suspicion.accusers.size < ENOUGH_ACCUSERS && !suspicion.accusers.has(record.accuser)) {
-      suspicion.accusers.add(record.accuser);
-      this.#rumours.add(record);
-    }
+    if (suspicion.accuse(record.accuser)) this.#rumours.add(record);
     return true;
   }
 
@@ -441,11 +449,11 @@ export class Swim {
     for (const address of addresses) this.send(address, body, [this.#self]);
   }
 
-  #sendState(to: string, wanted: boolean): void {
+  #sendState(to: string, name: string, wanted: boolean): void {
     const body: Body = { kind: 'state', wanted: false };
     const { maxPacketBytes } = this.#options;
     let packet = new PacketWriter(this.sender, body, maxPacketBytes);
-    for (const record of this.directory.records()) {
+    for (const record of this.directory.recordsFor(name)) {
       if (packet.add(record)) continue;
       this.outgoing.push({ to, bytes: packet.finish() });
       packet = new PacketWriter(this.sender, body, maxPacketBytes);
