@@ -22,9 +22,9 @@ export {
   type MembershipEvent,
   type MembershipOptions,
   type NodeRefusedEvent,
-  type PeerSource,
   ringEvents,
 } from './membership.js';
+export type { PeerSource } from './peers.js';
 export {
   type CheckpointStore,
   migrate,

@@ -12,6 +12,7 @@ import {
 import { reportUnknownOptions } from '@quorate/runtime/internal';
 import { Damper, type Settled } from './core/damping.js';
 import { resolveNodes } from './core/members.js';
+import { followPeers, type PeerSource } from './peers.js';
 import type { NodeSpec, Placement, PlacementChange } from './placement.js';
 
 /** Options of {@link createMembership}. */
@@ -48,13 +49,6 @@ export interface MembershipOptions {
   readonly reuseBelow?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
-}
-
-/** A source of peers that come and go, such as a transport. It first reports the peers that are present. */
-export interface PeerSource {
-  /** The name of this node, which the source never reports. Without it, first members stay until they are reported down. */
-  readonly self?: string;
-  onPeer(listen: (event: { readonly type: 'up' | 'down'; readonly peer: string }) => void): () => void;
 }
 
 /** One snapshot followed another. */
@@ -94,7 +88,8 @@ export const ringEvents = Object.freeze({
   /**
    * Reports a node that the placement cannot take, such as one too many for an anchor, or one of weight 2 for jump. The
    * node stays as it was, in or out, while the others come and go. A node that is out is tried again when its description
-   * changes, when a member leaves, and after `halfLifeMs`.
+   * changes, when a member leaves, and after `halfLifeMs`. Also reports a peer for which the function of {@link
+   * Membership.follow} throws, or gives an invalid node, when it is asked again.
    */
   nodeRefused: eventChannel<NodeRefusedEvent>('hash-ring', 'node-refused'),
   /** Reports a listener of {@link Membership.onChange} that threw. The others were still called. */
@@ -169,7 +164,10 @@ export class Membership<P extends Placement> implements Disposable {
 
   /**
    * Follows peers until the returned function is called. `describe` returns a peer's weight and zone, or undefined for
-   * a peer that should hold no keys. A first member that a transport does not report leaves after `leaveAfterMs`, unless it is
+   * a peer that should hold no keys. While such a peer is connected, `describe` is asked about it again every second. A peer that
+   * disconnects leaves under the id that it was given.
+   *
+   * A first member that a transport does not report leaves after `leaveAfterMs`, unless it is
    * this node, for which `describe` may be called too. This node is never added: a member lists itself in its first placement.
    */
   follow(
@@ -184,14 +182,18 @@ export class Membership<P extends Placement> implements Disposable {
       if (typeof source.self === 'string' && !this.#closed.signal.aborted)
         isWaiting = !this.#expectReports(source.self, describe, namesAreIds);
     };
-    const stop = source.onPeer(({ type, peer }) => {
-      const node = describe(peer);
-      if (node === undefined) this.#damper.confirm(peer, this.#now());
-      else if (type === 'up') this.up(node);
-      else this.down(typeof node === 'string' ? node : node.id);
-      if (namesAreIds || (typeof node === 'string' ? node : node?.id) !== peer) return;
-      namesAreIds = true;
-      if (isWaiting) expectReports();
+    const stop = followPeers(this.#runtime, source, describe, {
+      up: (node) => this.up(node),
+      down: (id) => this.down(id),
+      described: (peer, id) => {
+        if (id === undefined) this.#damper.confirm(peer, this.#now());
+        if (namesAreIds || id !== peer) return;
+        namesAreIds = true;
+        if (isWaiting) expectReports();
+      },
+      failed: (node, error) => {
+        if (ringEvents.nodeRefused.active) ringEvents.nodeRefused.publish({ node, error });
+      },
     });
     this.#sources.add(stop);
     expectReports();
