@@ -45,8 +45,11 @@ answer(transport, 'page', (range) => {
   const page = keys.filter(({ token }) => token <= last);
   return { entries: page.flatMap(({ key }) => entries.get(key) ?? []), next };
 });
-answer(transport, 'release', (range) => {
-  for (const { key } of keysOf(range)) entries.delete(key);
+answer(transport, 'sweep', ({ owned }) => {
+  for (const key of entries.keys()) {
+    const token = tokens.token(key);
+    if (!owned.some((range) => inRange(range, token))) entries.delete(key);
+  }
   index = undefined;
   return null;
 });

@@ -1,3 +1,4 @@
+import type { TokenRange } from '@quorate/hash-ring';
 import type { NodeId, Transport } from '@quorate/transport';
 
 /** A cached value. The greater version wins, so that a copy that arrives late does no harm. */
@@ -19,8 +20,8 @@ export interface Calls {
   };
   /** Tells the node to fetch a range from the first of `from` that answers. */
   fetch: { ask: { start: number; end: number; from: readonly NodeId[] }; answer: { entries: number } };
-  /** Tells the node to forget a range. */
-  release: { ask: { start: number; end: number }; answer: null };
+  /** Tells the node to forget all keys outside of these ranges. */
+  sweep: { ask: { owned: readonly TokenRange[] }; answer: null };
 }
 
 /** From the coordinator to a node process, over its IPC channel. */

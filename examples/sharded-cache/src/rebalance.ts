@@ -3,6 +3,7 @@ import {
   migrate,
   type MigrationProgress,
   type MovementPlan,
+  ownedRanges,
   plan,
   type Ring,
 } from '@quorate/hash-ring';
@@ -16,11 +17,14 @@ interface Change {
   /** Nodes that do not answer any more. */
   readonly gone?: readonly NodeId[];
   readonly onProgress?: (progress: MigrationProgress) => void;
-  /** Makes the clients use `after`. Until then, they must read from the old replicas, and write to the old and the new ones. */
+  /**
+   * Resolves when all clients use `after` alone. Until it is called, they read from the old replicas. They write to the old and
+   * the new ones until every client reads from the new ones.
+   */
   readonly switchClients: () => unknown;
 }
 
-/** Copies the keys that a change of the placement moves, switches the clients over, and releases the old copies. */
+/** Copies the keys that a change of the placement moves, switches the clients over, and deletes the old copies. */
 export async function rebalance(
   { transport }: Cluster,
   { before, after, gone = [], onProgress = () => undefined, switchClients }: Change,
@@ -36,8 +40,11 @@ export async function rebalance(
     { concurrency: 8, onProgress, checkpoint: memoryCheckpoint() },
   );
   await switchClients();
-  for (const { node, start, end } of movement.releases)
-    await call(transport, node, 'release', { start, end });
+  // `movement.releases` would miss the copies of removed nodes and of aborted plans, which could bring old entries back.
+  for (const node of new Set([...before.nodes, ...after.nodes].map(({ id }) => id))) {
+    if (gone.includes(node)) continue;
+    await call(transport, node, 'sweep', { owned: ownedRanges(after, node, { replicas: REPLICAS }) });
+  }
   return { movement, copied };
 }
 

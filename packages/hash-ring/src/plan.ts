@@ -51,7 +51,10 @@ export interface MovementPlan {
   readonly checksum: string;
   /** By ascending range, then by replica. No token moves to the same node twice. */
   readonly moves: readonly Move[];
-  /** By ascending range. Nodes that are unavailable or no longer members are left out. */
+  /**
+   * By ascending range. Nodes that are unavailable or no longer members are left out, and so are the copies that an aborted
+   * plan has made. To delete every stale copy, keep only what {@link ownedRanges} lists.
+   */
   readonly releases: readonly Release[];
   /** Ranges whose copies were all on unavailable nodes. Empty unless data is lost. */
   readonly lost: readonly TokenRange[];
