@@ -20,7 +20,9 @@ function world(seed = 1) {
   const join = async (...names: string[]): Promise<Gossip[]> => {
     const options = { clusterId: 'test', seeds: ['n0:1'], auth: 'none', runtime } as const;
     const onError = (error: Error) => errors.push(error);
-    const joining = names.map((self) => joinGossip({ ...options, self, datagrams: datagrams(self), onError }));
+    const joining = names.map((self) =>
+      joinGossip({ ...options, self, datagrams: datagrams(self), onError }),
+    );
     await runtime.advance(2_000);
     return Promise.all(joining);
   };
@@ -105,7 +107,12 @@ describe('broadcasts', () => {
     await runtime.advance(20_000);
     expect(got).toHaveLength(1_024);
     expect(errors).toMatchObject([
-      { cause: { code: 'MESSAGES_LOST', message: expect.stringContaining('1976 broadcasts of n0') as unknown } },
+      {
+        cause: {
+          code: 'MESSAGES_LOST',
+          message: expect.stringContaining('1976 broadcasts of n0') as unknown,
+        },
+      },
     ]);
   });
 });

@@ -173,7 +173,8 @@ class World {
   }
 
   async fill(transport: Transport, { runtime }: SimProcess): Promise<void> {
-    for (const key of KEYS) await this.#write(key, { version: 1, deleted: false }, transport, () => sleep(runtime, 5));
+    for (const key of KEYS)
+      await this.#write(key, { version: 1, deleted: false }, transport, () => sleep(runtime, 5));
     this.filled = true;
   }
 

@@ -22,7 +22,14 @@
  */
 import { type Body, type Packet, PacketWriter, type Sender } from './packets.js';
 import { Directory } from './directory.js';
-import { type GossipRecord, isPresent, type MemberRecord, replaces, supersedes, type ValueRecord } from './records.js';
+import {
+  type GossipRecord,
+  isPresent,
+  type MemberRecord,
+  replaces,
+  supersedes,
+  type ValueRecord,
+} from './records.js';
 import { repetitions, Rumours } from './rumours.js';
 import { Suspicion, TICKS_PER_PERIOD } from './suspicion.js';
 
@@ -328,7 +335,12 @@ export class Swim {
   #hearVerdict(record: MemberRecord, from: string, spread: boolean): void {
     const { name } = record;
     const known = this.directory.members.get(name);
-    if (name === this.#options.name || known === undefined || !isPresent(known) || !supersedes(record, known)) {
+    if (
+      name === this.#options.name ||
+      known === undefined ||
+      !isPresent(known) ||
+      !supersedes(record, known)
+    ) {
       this.#hear(record, spread);
       return;
     }
