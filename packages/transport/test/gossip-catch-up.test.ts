@@ -117,6 +117,16 @@ describe('broadcasts', () => {
   });
 });
 
+it('members that leave together are all gone, although none passes the news on', async () => {
+  const { runtime, network, join } = world();
+  const [survivor, ...pods] = await join(...named(20));
+  await runtime.advance(5_000);
+  network.drops = (_, to) => to !== 'n0';
+  for (const pod of pods) void pod.close();
+  await runtime.advance(3_000);
+  expect(listed(survivor)).toEqual(['n0']);
+});
+
 describe('a newcomer', () => {
   it.each(['left', 'died'])('learns the present members first, after many have %s', async (how) => {
     const { runtime, network, join } = world();

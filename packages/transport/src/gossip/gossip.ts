@@ -238,6 +238,7 @@ class GossipNode implements Gossip {
   async #leave(): Promise<void> {
     const swim = this.#running;
     swim.leave();
+    this.#sendAll();
     for (let tick = 0; tick < 2 * TICKS_PER_PERIOD && swim.joined && !swim.quiet; tick++) {
       await sleep(this.#runtime, this.#tickMs);
     }

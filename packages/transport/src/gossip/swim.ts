@@ -218,8 +218,10 @@ export class Swim {
     this.#rumours.add(record);
   }
 
-  /** Says goodbye. The node still has to gossip for a few ticks. */
+  /** Says goodbye to each member, because those who would pass it on may be leaving too. The node still has to gossip for a few ticks. */
   leave(): void {
+    for (const name of this.#others())
+      this.send(this.#addressOf(name), { kind: 'gossip' }, [{ ...this.#self, state: 'left' }]);
     this.#update({ ...this.#self, state: 'left' });
   }
 
