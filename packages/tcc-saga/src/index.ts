@@ -81,6 +81,7 @@ export type {
   TaskFilter,
   TaskSnapshot,
 } from './tasks/client-contract.js';
+export { resendCalls, type ResendOptions, type ResentCall } from './clients/resend-calls.js';
 export { sagaClient } from './clients/saga-client.js';
 export { taskClient } from './tasks/client/task-client.js';
 export {

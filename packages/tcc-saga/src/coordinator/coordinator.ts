@@ -216,7 +216,9 @@ class TccCoordinator implements Coordinator<Transaction> {
       };
     });
     this[INTERNALS] = {
-      ...{ coordinator: this, runtime, worker },
+      ...{ coordinator: this, runtime, worker, store },
+      definitions: this.#definitions,
+      restoreContext: options.restoreContext,
       observers: this.#observers,
       pin: backend.pin,
       taskQueues: this.#taskQueues,

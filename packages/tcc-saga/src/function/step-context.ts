@@ -2,8 +2,7 @@
 import { failureCount } from '../core/failed-attempts.js';
 import type { SagaOp, StepRecord } from '../core/saga.js';
 import type { StepTable } from '../core/step-table.js';
-import { callerOfStep } from '../participant/caller.js';
-import type { ClaimedInstance } from '../stores/store.js';
+import { callerOfStep, type CallingInstance } from '../participant/caller.js';
 import { inputOf, outputOf } from '../values.js';
 import type { Asked } from './asked.js';
 import type { Request } from './requests.js';
@@ -33,7 +32,7 @@ export function attemptAt(
 
 /** Makes the context of one attempt. A compensation also finds the result under `outputs`, which is what a participant gets. */
 export function stepContext(
-  instance: ClaimedInstance,
+  instance: CallingInstance,
   { op, name, attempt }: { readonly op: SagaOp; readonly name: string; readonly attempt: number },
   step: StepRecord | undefined,
   signalOf: () => AbortSignal,

@@ -9,13 +9,16 @@ import { localCaller } from './attempt-calls.js';
 import { digestOfJson } from './digest.js';
 import { isConflictText } from './error-kinds.js';
 
+/** The stored facts of an instance from which its calls follow. */
+export type CallingInstance = Pick<ClaimedInstance, 'id' | 'definition' | 'input' | 'record' | 'createdMs'>;
+
 /** A digest for each attempt would cost steps times input. */
-const digests = new WeakMap<ClaimedInstance, string>();
+const digests = new WeakMap<CallingInstance, string>();
 
 const afterEmptyList = new WeakSet<Caller>();
 
 /** A new object for one attempt. It follows from what is stored, so every coordinator makes the same. */
-export function callerOf(instance: ClaimedInstance, facts?: Pick<Caller, 'hadConflict' | 'undoes'>): Caller {
+export function callerOf(instance: CallingInstance, facts?: Pick<Caller, 'hadConflict' | 'undoes'>): Caller {
   const digest = digests.get(instance) ?? digestOfJson(instance.input);
   digests.set(instance, digest);
   const { id, definition: saga, record, createdMs } = instance;
@@ -37,7 +40,7 @@ export function callerOf(instance: ClaimedInstance, facts?: Pick<Caller, 'hadCon
  * @throws CallConflictError for the compensation of a step whose run met another call's row, because it would meet that row too
  */
 export function callerOfStep(
-  instance: ClaimedInstance,
+  instance: CallingInstance,
   op: SagaOp,
   branch: string,
   step: StepRecord | undefined,
@@ -64,7 +67,7 @@ export function undoesEmptyList(caller: Caller | undefined): boolean {
 
 /** The caller for a branch of a TCC. */
 export function callerOfBranch(
-  instance: ClaimedInstance,
+  instance: CallingInstance,
   op: TccOp,
   known: BranchRecord | undefined,
 ): Caller {

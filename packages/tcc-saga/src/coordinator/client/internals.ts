@@ -1,9 +1,11 @@
 /** The way from a coordinator, which is all that a client or `quorate` gets, to its parts. */
-import { identifierOption, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import { identifierOption, InvalidOptionError, type RestoreContext, type Runtime } from '@quorate/runtime';
 import { type Instance, instanceOf } from '../../operations/instance.js';
 import type { SagaSurvey } from '../../operations/survey.js';
 import { joinPages } from '../../stores/pages.js';
 import type { Backend } from '../../stores/saga-stores.js';
+import type { AnyStore } from '../../stores/store.js';
+import type { HeldDefinitions } from '../host/held-definitions.js';
 import type { Worker } from '../worker/worker.js';
 import type { LaterBegins } from './later-begins.js';
 import type { Observers } from './observers.js';
@@ -22,6 +24,9 @@ export interface Internals {
   readonly pin: Backend['pin'];
   readonly laterBegins: LaterBegins;
   readonly worker: Pick<Worker, 'stopClaiming' | 'shutdown'>;
+  readonly store: AnyStore;
+  readonly definitions: HeldDefinitions;
+  readonly restoreContext: RestoreContext | undefined;
   /** Undefined if the store has no survey. */
   readonly survey: () => SagaSurvey | undefined;
 }

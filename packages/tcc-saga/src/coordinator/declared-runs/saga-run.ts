@@ -161,12 +161,8 @@ export class SagaRun implements SagaDriver {
     });
   }
 
-  /** New copies of the input and of the results: of all steps, or `only` of these. */
   #scope(record: SagaRecord, only?: ReadonlySet<string>): Scope {
-    const outputs = stepValues(record, (known, name) =>
-      only?.has(name) === false ? undefined : outputOf(known),
-    );
-    return { input: inputOf(this.#run.instance), outputs: scopeOutputs(outputs) };
+    return scopeOf(this.#run.instance, record, only);
   }
 
   /** Whether a wait is over. */
@@ -199,8 +195,20 @@ export class SagaRun implements SagaDriver {
   }
 }
 
+/** New copies of the input and of the results: of all steps, or `only` of these. */
+export function scopeOf(
+  instance: Parameters<typeof inputOf>[0],
+  record: SagaRecord,
+  only?: ReadonlySet<string>,
+): Scope {
+  const outputs = stepValues(record, (known, name) =>
+    only?.has(name) === false ? undefined : outputOf(known),
+  );
+  return { input: inputOf(instance), outputs: scopeOutputs(outputs) };
+}
+
 /** The names of a step and of all that it comes after. */
-function lineOf(step: SagaStep, steps: readonly SagaStep[]): Set<string> {
+export function lineOf(step: SagaStep, steps: readonly SagaStep[]): Set<string> {
   const line = new Set([step.name]);
   for (const { name, after } of steps.toReversed())
     if (line.has(name)) for (const one of after) line.add(one);
@@ -211,7 +219,7 @@ function lineOf(step: SagaStep, steps: readonly SagaStep[]): Set<string> {
  * Whether its condition kept a step from running, although its outcome counts as unknown because a process died at it. Only
  * `false` is proof: an earlier release ran the step for any other answer.
  */
-function isNotNeeded(step: SagaStep, saga: () => Scope): boolean {
+export function isNotNeeded(step: SagaStep, saga: () => Scope): boolean {
   try {
     return step.when?.(saga()) === false;
   } catch {
