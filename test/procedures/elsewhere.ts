@@ -9,6 +9,8 @@ interface Drill {
 
 export const ELSEWHERE: readonly Drill[] = [
   // Deployments and upgrades
+  { procedure: 'docs/upgrading.md#every-upgrade', file: 'test/chaos/run.ts', name: 'async function upgrade' },
+  { procedure: 'docs/quorate/shutdown.md', file: 'test/chaos/faults.ts', name: "case 'deployment'" },
   // Events and brokers
   // Tasks and sagas
   // Databases and restores

@@ -4,6 +4,7 @@ import { withDeadline } from '@quorate/runtime/internal';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, checkServer, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import type { SetUpOptions } from './any-database.js';
+import { warnOfTablesLeftBehind } from './left-tables.js';
 import { refuseLostObjects } from './lost-tables.js';
 import { checkPartitions, migrateOutbox } from './partitions.js';
 import { missingMigrations, neededParts, tablesOf } from './tables.js';
@@ -35,10 +36,14 @@ export async function setUpSql(
   });
   if (!migrates) await checkTables(db, runtime);
   else
-    for (const [name, set] of Object.entries(tablesOf(db.dialect)))
-      await (name === 'outbox'
+    for (const [name, set] of Object.entries(tablesOf(db.dialect))) {
+      const { applied } = await (name === 'outbox'
         ? migrateOutbox(db, { wanted: partitions, option: 'partitions' }, { onError, logger })
         : migrate(db, { ...set, onError, logger }));
+      // The tables may be another application's, so this is no failure for `onError`.
+      if (name === 'outbox' && applied.includes(1))
+        await warnOfTablesLeftBehind(db, errorReporter(runtime, { logger }));
+    }
   if (!migrates && partitions !== undefined) await checkPartitions(db, partitions);
   // The parts whose tables are whole can still work.
   await refuseLostObjects(db, neededParts(db.dialect)).catch((error: unknown) => {

@@ -122,12 +122,13 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
     outcome: Outcome,
     signal: AbortSignal | undefined,
   ): Promise<BranchEnd> {
-    const { rows } = await session.query<Readonly<Record<'owner' | 'login' | 'role', string>>>(
-      `select owner, session_user as login, current_setting('role') as role from pg_prepared_xacts where gid = $1`,
+    const { rows } = await session.query<Readonly<Record<'owner' | 'login' | 'role' | 'circular', string>>>(
+      `select owner, session_user as login, current_setting('role') as role,
+        pg_has_role(owner, session_user, 'member')::text as circular from pg_prepared_xacts where gid = $1`,
       [this.gid(id)],
     );
     if (rows[0] === undefined) return 'missing';
-    const { owner, login, role } = rows[0];
+    const { owner, login, role, circular } = rows[0];
     // COMMIT PREPARED refuses to run in a transaction, so the role is the session's. Behind a pooler others would get it.
     await checkOwnSession(this.recovery.db, session, { signal });
     session.reset = setRole(role);
@@ -136,7 +137,12 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
     } catch (cause) {
       if (sqlStateOf(cause) !== INSUFFICIENT_PRIVILEGE) throw cause;
       const grant = `grant ${quoteIdentifier('postgres', owner)} to ${quoteIdentifier('postgres', login)}`;
-      const problem = `cannot end ${id}, which another role prepared; run: ${grant}`;
+      // PostgreSQL refuses a grant that would make two roles members of each other.
+      const cure =
+        circular === 'true'
+          ? `let a process with the login ${quoteIdentifier('postgres', owner)} end it, or use quorate atomic resolve with that login`
+          : `run: ${grant}`;
+      const problem = `cannot end ${id}, which another role prepared; ${cure}`;
       throw new ParticipantSetupError('RECOVERY_DENIED', this.name, problem, { cause });
     }
     return this.end(session, id, outcome);

@@ -1,0 +1,99 @@
+// @tier night
+import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { defineTask } from 'quorate';
+import { expect, it } from 'vitest';
+import { ledgerIn } from './harness/ledger.js';
+import { procedure } from './harness/page.js';
+import { replica, server, sql } from './harness/servers.js';
+import { traffic, until } from './harness/traffic.js';
+
+const page = procedure('docs/guides/operations.md#upgrading-postgresql');
+
+async function copyDefinitions(from: string, to: string): Promise<void> {
+  const [{ setting: folder }] = await sql(from, `select setting from pg_config where name = 'BINDIR'`);
+  const run = (name: string, ...args: string[]) =>
+    promisify(execFile)(existsSync(join(folder, name)) ? join(folder, name) : name, args);
+  const { stdout } = await run('pg_dump', '--schema-only', from);
+  const loading = run('psql', '--quiet', '--no-psqlrc', '--set', 'ON_ERROR_STOP=1', to);
+  loading.child.stdin!.end(stdout);
+  await loading;
+}
+
+async function follow(from: string, to: string, more = ''): Promise<void> {
+  await sql(from, page.sql('create publication'));
+  await sql(to, page.sql('create subscription', { OLD_SERVER: from, ';': more }));
+  await until('the copy', async () => (await sql(to, page.sql('pg_subscription_rel')))[0].count === '0');
+}
+
+async function handOver(from: string, to: string): Promise<void> {
+  const [{ pg_current_wal_lsn: lsn }] = await sql(from, page.sql('pg_current_wal_lsn'));
+  const done = page.sql('confirmed_flush_lsn', { NOTED_LSN: lsn });
+  await until('the last changes', async () => (await sql(from, done))[0].done);
+  for (const { format } of await sql(from, page.sql('setval'))) await sql(to, format);
+  await sql(to, page.sql('drop subscription'));
+}
+
+it('a service moves to another server and back, with work of all kinds waiting', async () => {
+  const start = async () => (await server('postgres', { settings: { wal_level: 'logical' } })).url;
+  const [old, fresh] = [await start(), await start()];
+  const ledgers = async (url: string) => [await ledgerIn(url, 'events'), await ledgerIn(url, 'tasks')] as const;
+  const [events, tasks] = await ledgers(old);
+  const task = defineTask('sync', () => undefined, {
+    limit: { perKey: 1, key: ({ key }: any) => key },
+    onCompleted: (tx, { input }: any) => tasks.record(tx, input),
+  });
+  const errors: any[] = [];
+  const common = { schema: 'quorate', start: false, tasks: [task], onError: (e: any) => errors.push(e.cause) };
+  async function startWorker(url: string) {
+    const price = (message: any) =>
+      one.q.inbox('shop').transaction(one.q.db, message, (tx: any) => events.record(tx, message.payload));
+    const one = await replica(url, { ...common, events: { price } });
+    await one.q.start();
+    return one;
+  }
+  let [web, worker] = [await replica(old, common), await startWorker(old)];
+  const fences: number[] = [];
+  const requests = traffic(
+    async (n) => {
+      const payload = { key: `key-${n % 3}`, n };
+      await web.publish([
+        { topic: 'price', key: payload.key, payload },
+        { topic: 'reminder', payload, delayMs: 86_400_000 },
+      ]);
+      await web.q.task(task).begin({ input: payload });
+      await web.q.locks.using('shelf', (_: unknown, { fence }: any) => fences.push(Number(fence)));
+    },
+    { everyMs: 100 },
+  );
+  async function change(from: string, to: string, meanwhile?: () => Promise<void>): Promise<void> {
+    await worker.stop();
+    await requests.more(5);
+    await requests.pause();
+    await web.stop();
+    await handOver(from, to);
+    await meanwhile?.();
+    // Requests arrive before any relay could repair a sequence.
+    web = await replica(to, common);
+    await requests.resume();
+    await requests.more(10);
+    worker = await startWorker(to);
+    await requests.more(10);
+  }
+  await requests.more(10);
+
+  await copyDefinitions(old, fresh);
+  await follow(old, fresh);
+  await change(old, fresh, () => follow(fresh, old, ' with (copy_data = false)'));
+  // Mishap: the upgrade is taken back.
+  await change(fresh, old);
+
+  await requests.stop();
+  for (const ledger of [events, tasks]) await ledger.expectClean(requests.accepted);
+  expect(await sql(old, 'select from quorate.outbox_scheduled')).toHaveLength(requests.accepted.length);
+  expect(fences.filter((fence, at) => fence <= (fences[at - 1] ?? 0))).toEqual([]);
+  expect(errors.filter(({ code }) => code === 'SEQUENCE_BEHIND')).toEqual([]);
+  expect(requests.failed).toEqual([]);
+});
