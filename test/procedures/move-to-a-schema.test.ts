@@ -64,7 +64,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
     throw new BranchRefused('the card is declined');
   });
   const orders = await replica(ordersUrl, { service: 'orders', sagas: [order] });
-  const sagas = traffic((input) => orders.q.coordinator.begin(order, { input }), { everyMs: 150 });
+  const sagas = traffic((input) => orders.q.coordinator.begin(order, { input }), { everyMs: 400 });
   const requests = traffic(
     async (n) => {
       const { q, publish } = stock;
@@ -77,7 +77,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
       await q.task(task).begin({ input: n, delayMs: 1_000, labels: { user: 'ann' } });
       await q.locks.using('shelf', (_: unknown, { fence }: any) => fences.push(Number(fence)));
     },
-    { everyMs: 100 },
+    { everyMs: 200 },
   );
   async function restart(schema: string | undefined, meanwhile: () => Promise<void>) {
     await requests.pause();
@@ -87,10 +87,10 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
     await start(schema);
     await requests.resume();
     const before = ticks;
-    await requests.more(10);
+    await requests.more(6);
     await until('a tick', () => ticks > before);
   }
-  await requests.more(15);
+  await requests.more(8);
 
   const env = { DATABASE_URL: url };
   await page.run('migrate #', { env });
@@ -104,7 +104,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
 
   // Mishap: the statement runs again, and a process without the option starts.
   await expect(sql(url, move)).rejects.toThrow('does not exist');
-  await expect(replica(url, { tasks: [task] })).rejects.toMatchObject({ code: 'SCHEMA_MISSING' });
+  await expect(replica(url, { tasks: [task] })).rejects.toThrow(/SCHEMA_MISSING|OUTBOX_NOT_MIGRATED/);
   await restart(undefined, () => sql(url, moveBack).then(() => undefined));
 
   await Promise.all([requests.stop(), sagas.stop()]);

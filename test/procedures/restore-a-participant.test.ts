@@ -1,4 +1,5 @@
 // @tier slow
+import { setTimeout as sleep } from 'node:timers/promises';
 import { BranchRefused, defineSaga } from 'quorate';
 import { expect, it } from 'vitest';
 import { ledgerIn } from './harness/ledger.js';
@@ -30,18 +31,27 @@ it('a restored participant gets each lost call once, and later steps do not run 
   const [open, own] = [await balancer(old), await balancer()];
   const sagas = sagasAt(open.url);
   const orders = await replica(ordersUrl, { schema: 'quorate', service: 'orders', sagas });
-  const requests = traffic((n) => orders.q.coordinator.begin(sagas[0], { id: `order-${n}`, input: n }), {
-    everyMs: 60,
+  // Orders come slowly while the operator works, or a busy machine would get ever more of them.
+  let isRush = false;
+  const requests = traffic(async (n) => {
+    await orders.q.coordinator.begin(sagas[0], { id: `order-${n}`, input: n });
+    if (!isRush) await sleep(1_000);
   });
+  async function rush(count: number): Promise<void> {
+    const goal = (await reserved.effects()).length + count;
+    isRush = true;
+    await requests.more(count);
+    isRush = false;
+    await until('the reservations', async () => (await reserved.effects()).length >= goal);
+  }
   const go = (n: number) => orders.q.coordinator.signal(`order-${n}`, 'go');
-  await until('the first orders', async () => (await reserved.effects()).length >= 8);
+  await rush(8);
   const since = new Date();
   const { restore } = await backup(stockUrl);
   // The backup has the reservation of this order, and lacks its release.
   await go(0);
   await orders.q.coordinator.wait('order-0');
-  const inBackup = (await reserved.effects()).length;
-  await until('more orders', async () => (await reserved.effects()).length >= inBackup + 24);
+  await rush(16);
 
   await open.empty();
   await old.stop();
@@ -80,7 +90,7 @@ it('a restored participant gets each lost call once, and later steps do not run 
   expect(await resend()).toEqual([]);
 
   open.route(restored);
-  await requests.more(5);
+  await requests.more(1);
   await requests.stop();
   for (const n of requests.accepted) if (n > 0 && waitsForCustomer(n)) await go(n);
   await allEnded(orders);

@@ -67,6 +67,8 @@ type Report = Pick<ResentCall, 'outcome' | 'reason' | 'results'>;
 type Planned = RecordedCall & Pick<StoredInstance, 'id' | 'definition' | 'createdMs'>;
 
 const PAGE = 500;
+/** Each instance may have a megabyte of input. */
+const READ_AT_ONCE = 50;
 const ALL = 2 ** 31 - 1;
 
 /**
@@ -126,9 +128,8 @@ async function plan({ store, definitions, runtime }: Internals, options: ResendO
   const sinceMs = Math.max(0, options.since.getTime());
   const ids = await idsSince(store, Object.keys(options.steps), sinceMs);
   const calls: Planned[] = [];
-  for (const id of ids) {
-    const instance = await read(store, id);
-    if (instance === undefined || isHookRow(instance)) continue;
+  for await (const instance of readAll(store, [...ids])) {
+    if (isHookRow(instance)) continue;
     const { definition, createdMs, nowMs = runtime.now() } = instance;
     const wanted = options.steps[definition] ?? [];
     for (const call of recordedCalls(instance, sinceMs, nowMs))
@@ -160,6 +161,12 @@ async function idsSince(store: AnyStore, names: readonly string[], sinceMs: numb
     limit = last.endedMs === from.endedMs ? 2 * limit : PAGE;
     from = { endedMs: last.endedMs, skip: 0 };
   }
+}
+
+async function* readAll(store: AnyStore, ids: readonly string[]): AsyncGenerator<StoredInstance> {
+  for (let at = 0; at < ids.length; at += READ_AT_ONCE)
+    for (const found of await store.find({ ids: ids.slice(at, at + READ_AT_ONCE), limit: READ_AT_ONCE }))
+      yield await withSteps(store, found);
 }
 
 async function read(store: AnyStore, id: string): Promise<StoredInstance | undefined> {
