@@ -30,10 +30,16 @@ it.each(['task', 'saga'] as const)('a waiting %s starts once its limit is remove
   };
   const old = await start(true);
   let current = old;
-  const requests = traffic((input) => current.q.coordinator.begin(current.definition, { id: `${input}`, input }), {
-    everyMs: 60,
-  });
-  const blocked = async () => (await current.q.queues())[0].counts.blocked;
+  const requests = traffic(
+    (input) => current.q.coordinator.begin(current.definition, { id: `${input}`, input }),
+    {
+      everyMs: 60,
+    },
+  );
+  async function blocked(): Promise<number> {
+    const use = { env: { DATABASE_URL: url }, replace: { queues: 'queues --json' } };
+    return JSON.parse(await page.run('quorate queues', use)).queues[0]?.counts.blocked ?? 0;
+  }
   await until('a backlog', async () => (await blocked()) >= 20);
 
   const wake = () => page.run('saga retry', { env: { DATABASE_URL: url } });
@@ -48,6 +54,5 @@ it.each(['task', 'saga'] as const)('a waiting %s starts once its limit is remove
 
   await requests.stop();
   await ledger.expectClean(requests.accepted.slice(kind === 'saga' ? 1 : 0));
-  expect(await page.run('quorate queues', { env: { DATABASE_URL: url } })).toContain('import');
   expect([await blocked(), requests.failed]).toEqual([0, []]);
 });

@@ -17,7 +17,9 @@ it('each saga ends on the version that it began with', async () => {
       'order',
       async (s, { n, begunOn }: any) => {
         await s.sleep(pause, 1_500);
-        await s.transaction('ship', { run: (tx) => begunOn === version && ledger.record(tx, { key: `${n}`, n }) });
+        await s.transaction('ship', {
+          run: (tx) => begunOn === version && ledger.record(tx, { key: `${n}`, n }),
+        });
       },
       { version },
     );
@@ -28,7 +30,10 @@ it('each saga ends on the version that it began with', async () => {
       env: { DATABASE_URL: url },
     });
 
-  const start = async (begins: typeof v1, ...sagas: object[]) => ({ ...(await replica(url, { sagas })), begins });
+  const start = async (begins: typeof v1, ...sagas: object[]) => ({
+    ...(await replica(url, { sagas })),
+    begins,
+  });
   const fleet = [await start(v1, v1), await start(v1, v1)];
   const requests = traffic(
     (n) => {

@@ -43,7 +43,10 @@ it('each task is removed or runs, and none of the backlog starts', async () => {
   await requests.more();
 
   await requests.stop();
-  await until('the last tasks', async () => (await q.task(thumbnail).count({ status: ['waiting', 'running'] })) === 0);
+  await until(
+    'the last tasks',
+    async () => (await q.task(thumbnail).count({ status: ['waiting', 'running'] })) === 0,
+  );
   expect(started.filter((n) => backlog.includes(n))).toEqual(startedBefore);
   expect(removed).toBeGreaterThan(20);
   expect(started.length + removed).toBe(requests.accepted.length);

@@ -10,15 +10,26 @@ procedure('docs/quorate/personal-data.md#erase-one-person');
 
 async function tablesWith(url: string, text: string): Promise<string[]> {
   const tables = await sql(url, `select tablename from pg_tables where schemaname = 'quorate'`);
-  const parts = tables.map(({ tablename: one }) => `select '${one}' as name from quorate.${one} t where t::text like $1`);
+  const parts = tables.map(
+    ({ tablename: one }) => `select '${one}' as name from quorate.${one} t where t::text like $1`,
+  );
   return (await sql(url, `${parts.join(' union ')} order by 1`, [`%${text}%`])).map(({ name }) => name);
 }
 
 it("one person's content goes, and the work of the others goes on", async () => {
   const url = await database();
-  const [mails, orders, events] = [await ledgerIn(url, 'mails'), await ledgerIn(url, 'orders'), await ledgerIn(url)];
-  const once = (ledger: typeof mails) => (tx: any, { input: { n } }: any) => ledger.record(tx, { key: `${n}`, n });
-  const welcome = defineTask('welcome', ({ address }: any) => `sent to ${address}`, { onCompleted: once(mails) });
+  const [mails, orders, events] = [
+    await ledgerIn(url, 'mails'),
+    await ledgerIn(url, 'orders'),
+    await ledgerIn(url),
+  ];
+  const once =
+    (ledger: typeof mails) =>
+    (tx: any, { input: { n } }: any) =>
+      ledger.record(tx, { key: `${n}`, n });
+  const welcome = defineTask('welcome', ({ address }: any) => `sent to ${address}`, {
+    onCompleted: once(mails),
+  });
   const order = defineSaga(
     'order',
     async (s, { address, isSlow }: any) => {

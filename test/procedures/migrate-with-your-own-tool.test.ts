@@ -15,7 +15,8 @@ it('printed migrations and grants add tables beside a running service', async ()
   const ledger = await ledgerIn(url);
   await sql(url, 'create role app login; grant all on ledger, ledger_at_seq to app');
   const env = { DATABASE_URL: url, QUORATE_SCHEMA: 'quorate' };
-  const printed = (flags: string) => page.run('--print --schema', { env, replace: { '--print': `--print ${flags}` } });
+  const printed = (flags: string) =>
+    page.run('--print --schema', { env, replace: { '--print': `--print ${flags}` } });
   const tool = (statements: string) => sql(url, `begin; ${statements}\n; commit`);
   const doctor = () => page.attempt('doctor', { env: { ...env, DATABASE_URL: appUrl } });
 

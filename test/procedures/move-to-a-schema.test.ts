@@ -14,7 +14,10 @@ const moveBack = page.sql('do $$', {
   "source text := 'public'": "source text := 'quorate'",
   "target text := 'quorate'": "target text := 'public'",
 });
-const own = { name: 'shelves', migrations: [{ id: 1, name: 'shelf', sql: { postgres: 'create table shelf ()' } }] };
+const own = {
+  name: 'shelves',
+  migrations: [{ id: 1, name: 'shelf', sql: { postgres: 'create table shelf ()' } }],
+};
 
 /** The rows of all tables, and the values of all sequences, that are not the drill's own. */
 async function contentOf(url: string, schema: string) {
@@ -33,7 +36,10 @@ async function contentOf(url: string, schema: string) {
 
 it('a service moves to a schema and back, and forgets nothing', async () => {
   const [ordersUrl, url] = [await database(), await database()];
-  const [reserved, released] = [await ledgerIn(url, 'ledger_reserved'), await ledgerIn(url, 'ledger_released')];
+  const [reserved, released] = [
+    await ledgerIn(url, 'ledger_reserved'),
+    await ledgerIn(url, 'ledger_released'),
+  ];
   const [hooks, events] = [await ledgerIn(url, 'ledger_hooks'), await ledgerIn(url, 'ledger_events')];
   const tasks = await ledgerIn(url, 'ledger_tasks');
   const fences: number[] = [];

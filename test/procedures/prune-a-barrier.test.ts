@@ -44,7 +44,8 @@ it('old rows go, and every compensation still finds its step', async () => {
   address.route(stock);
   // Mishap: two processes prune at once.
   await Promise.all([stock.q.prune(), stock.q.prune()]);
-  expect(await sql(stockUrl, 'select from quorate.tx_barrier where gid = any($1)', [oldIds])).toEqual([]);
+  const left = await sql(stockUrl, 'select gid, op from quorate.tx_barrier where gid = any($1)', [oldIds]);
+  expect(left).toEqual([{ gid: 'order-0', op: 'compensate' }]);
   await requests.more();
 
   await requests.stop();

@@ -34,7 +34,11 @@ it('each task runs once, in order, and understands its input', async () => {
   const { q } = await replica(url, { start: false, schedules: true });
   let declared = euros;
   const schedule = () =>
-    q.schedules.set('plan', { everyMs: 1_000, task: declared, input: { key: 'plan', ...inputs.get(declared) } });
+    q.schedules.set('plan', {
+      everyMs: 1_000,
+      task: declared,
+      input: { key: 'plan', ...inputs.get(declared) },
+    });
   const requests = traffic(
     (n) => q.task(declared).begin({ input: { key: `account-${n % 4}`, n, ...inputs.get(declared) } }),
     { everyMs: 80 },

@@ -22,12 +22,12 @@ it('every order is in both databases, after a change of the log and a change bac
     expect(await inDoubt()).toContain('quorate/shop/');
   }
 
-  await stopAll(-1, 'first');
+  await stopAll(1_000_001, 'first');
   await resolve('first');
   expect(await inDoubt()).not.toContain('quorate/shop/');
   shop = site.start('second');
   await requests.resume();
-  await stopAll(-2, 'second');
+  await stopAll(1_000_002, 'second');
   expect(shop.errors).toEqual([]);
 
   // Mishap: on the way back, steps 2 and 3 are left out.
@@ -38,6 +38,6 @@ it('every order is in both databases, after a change of the log and a change bac
   await requests.more(5);
 
   await requests.stop();
-  await site.expectOrders([-2, -1, ...requests.accepted]);
+  await site.expectOrders([1_000_001, 1_000_002, ...requests.accepted]);
   expect(requests.failed).toEqual([]);
 });

@@ -27,18 +27,24 @@ it('processes of each login end the branches of the other', async () => {
 
   await admin(page.sql('set role'));
   // Mishap: the first new process dies, and the deployment stops.
-  await site.crash(-1, 'log', 'new_login');
-  await until('its order', async () => (await sql(site.urlOf('stock'), 'select from ledger where n = -1')).length);
+  await site.crash(1_000_001, 'log', 'new_login');
+  await until(
+    'its order',
+    async () => (await sql(site.urlOf('stock'), 'select from ledger where n = 1000001')).length,
+  );
 
   current = site.start('log', 'new_login');
   await requests.more(2);
   await old.stop();
-  await site.crash(-2, 'log', 'old_login');
+  await site.crash(1_000_002, 'log', 'old_login');
   await admin(page.sql('nologin'));
-  await until('its order', async () => (await sql(site.urlOf('stock'), 'select from ledger where n = -2')).length);
+  await until(
+    'its order',
+    async () => (await sql(site.urlOf('stock'), 'select from ledger where n = 1000002')).length,
+  );
 
   await requests.stop();
-  await site.expectOrders([-2, -1, ...requests.accepted]);
+  await site.expectOrders([1_000_001, 1_000_002, ...requests.accepted]);
   expect([requests.failed, old.errors, current.errors]).toEqual([[], [], []]);
 });
 
@@ -47,7 +53,7 @@ it('with the grant alone, an old process names a cure that works', async () => {
   await admin('grant old_login to new_login');
   const old = site.start('log', 'old_login');
   const requests = traffic(old.order, { everyMs: 200 });
-  await site.crash(-1, 'log', 'new_login');
+  await site.crash(1_000_001, 'log', 'new_login');
 
   await until('the report', () => old.errors.length > 0);
   expect(old.errors[0].code).toBe('RECOVERY_DENIED');
@@ -55,7 +61,16 @@ it('with the grant alone, an old process names a cure that works', async () => {
   await expect(admin('grant new_login to old_login')).rejects.toThrow('is a member of');
   await requests.stop();
   const [orders, stock, log] = ['orders', 'stock', 'log'].map((name) => site.urlOf(name, 'new_login'));
-  const flags = ['--name', 'shop', '--older-than-s', '0', '--databases', `${orders},${stock}`, '--decisions', log!];
+  const flags = [
+    '--name',
+    'shop',
+    '--older-than-s',
+    '0',
+    '--databases',
+    `${orders},${stock}`,
+    '--decisions',
+    log!,
+  ];
   expect(await quorateCommand(['atomic', 'resolve', ...flags])).toMatchObject({ code: 0 });
-  await site.expectOrders([-1, ...requests.accepted]);
+  await site.expectOrders([1_000_001, ...requests.accepted]);
 });

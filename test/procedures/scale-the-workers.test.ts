@@ -69,7 +69,8 @@ it.each(['postgres', 'redis'] as const)('each kind of work brings a worker back,
 it.each(['job', 'schedule'] as const)('the tick of a %s brings a worker back', async (kind) => {
   let ticks = 0;
   const tick = () => void ticks++;
-  const ofWorkers = kind === 'job' ? { jobs: { report: { everyMs: 4_000, run: tick } } } : { events: { tick } };
+  const ofWorkers =
+    kind === 'job' ? { jobs: { report: { everyMs: 4_000, run: tick } } } : { events: { tick } };
   const { web, loop, untilZero } = await autoscaler(await database(), { schedules: true }, ofWorkers);
   if (kind === 'schedule')
     await web.q.schedules.set('report', { everyMs: 4_000, event: { topic: 'tick', payload: 1 } });

@@ -39,14 +39,20 @@ async function handOver(from: string, to: string): Promise<void> {
 it('a service moves to another server and back, with work of all kinds waiting', async () => {
   const start = async () => (await server('postgres', { settings: { wal_level: 'logical' } })).url;
   const [old, fresh] = [await start(), await start()];
-  const ledgers = async (url: string) => [await ledgerIn(url, 'events'), await ledgerIn(url, 'tasks')] as const;
+  const ledgers = async (url: string) =>
+    [await ledgerIn(url, 'events'), await ledgerIn(url, 'tasks')] as const;
   const [events, tasks] = await ledgers(old);
   const task = defineTask('sync', () => undefined, {
     limit: { perKey: 1, key: ({ key }: any) => key },
     onCompleted: (tx, { input }: any) => tasks.record(tx, input),
   });
   const errors: any[] = [];
-  const common = { schema: 'quorate', start: false, tasks: [task], onError: (e: any) => errors.push(e.cause) };
+  const common = {
+    schema: 'quorate',
+    start: false,
+    tasks: [task],
+    onError: (e: any) => errors.push(e.cause),
+  };
   async function startWorker(url: string) {
     const price = (message: any) =>
       one.q.inbox('shop').transaction(one.q.db, message, (tx: any) => events.record(tx, message.payload));

@@ -6,7 +6,9 @@ import pg from 'pg';
 export type ShopAddresses = Readonly<Record<'orders' | 'stock' | 'log', string>>;
 
 export function openShop({ orders, stock, log }: ShopAddresses, afterDecision?: (id: string) => void) {
-  const pools = [orders, stock, log].map((url) => new pg.Pool({ connectionString: url }).on('error', () => undefined));
+  const pools = [orders, stock, log].map((url) =>
+    new pg.Pool({ connectionString: url }).on('error', () => undefined),
+  );
   const [ordersDb, stockDb, logDb] = pools.map((pool) => pgDatabase(pool));
   const participants = [sqlParticipant('orders', ordersDb!), sqlParticipant('stock', stockDb!)];
   const decisions = sqlDecisions(logDb!);

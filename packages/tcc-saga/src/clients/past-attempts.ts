@@ -106,7 +106,9 @@ function attemptOfSaga({ steps }: AnySaga, { instance, name, op, known }: PastSt
       const context = { gid: instance.id, branch: name, caller, attempt: 1, signal, progress, ...scope };
       if (op === 'run') return step.run({ ...context, op });
       const { compensate } = step;
-      return typeof compensate === 'function' && compensate.call(step, paired(step, { ...context, op, output }));
+      return (
+        typeof compensate === 'function' && compensate.call(step, paired(step, { ...context, op, output }))
+      );
     },
   };
 }
@@ -126,7 +128,15 @@ function attemptOfTcc(
     invoke(signal) {
       const caller = callerOfBranch(instance, op, record.branches[branch]);
       const outputs = op === 'try' ? {} : outputsOf(record);
-      const context = { gid: instance.id, branch, caller, input: inputOf(instance), outputs, attempt: 1, signal };
+      const context = {
+        gid: instance.id,
+        branch,
+        caller,
+        input: inputOf(instance),
+        outputs,
+        attempt: 1,
+        signal,
+      };
       if (op === 'try') return operations.try({ ...context, op });
       if (op === 'confirm') return operations.confirm(paired(operations, { ...context, op }));
       return operations.cancel(paired(operations, { ...context, op }));

@@ -130,7 +130,7 @@ async function plan({ store, definitions, runtime }: Internals, options: ResendO
   const calls: Planned[] = [];
   for await (const instance of readAll(store, [...ids])) {
     if (isHookRow(instance)) continue;
-    const { definition, createdMs, nowMs = runtime.now() } = instance;
+    const { id, definition, createdMs, nowMs = runtime.now() } = instance;
     const wanted = options.steps[definition] ?? [];
     for (const call of recordedCalls(instance, sinceMs, nowMs))
       if (isNamed(call.step, wanted) && !madeNoCall(definitions.of(instance), instance, call))
@@ -141,7 +141,9 @@ async function plan({ store, definitions, runtime }: Internals, options: ResendO
 
 function isNamed(step: string, wanted: readonly (string | RegExp)[]): boolean {
   const given = step.replace(/#\d+$/, '');
-  return wanted.some((one) => (typeof one === 'string' ? one === given || one === step : given.search(one) >= 0));
+  return wanted.some((one) =>
+    typeof one === 'string' ? one === given || one === step : given.search(one) >= 0,
+  );
 }
 
 /** The unfinished instances come first, so that one which ends meanwhile is found among the ended ones. */
@@ -153,9 +155,10 @@ async function idsSince(store: AnyStore, names: readonly string[], sinceMs: numb
   }
   // Ends of one millisecond come in no fixed order, so each page begins with the last millisecond of the page before.
   let from: OldPosition = { endedMs: sinceMs, skip: 0 };
-  for (let limit = PAGE; ; ) {
+  for (let limit = PAGE; ;) {
     const page = await store.oldest(0, from, limit);
-    for (const { id, definition } of page) if (definition === undefined || names.includes(definition)) ids.add(id);
+    for (const { id, definition } of page)
+      if (definition === undefined || names.includes(definition)) ids.add(id);
     const last = page.at(-1);
     if (last === undefined || page.length < limit) return ids;
     limit = last.endedMs === from.endedMs ? 2 * limit : PAGE;

@@ -23,6 +23,7 @@ import { z } from 'zod';
 const newId = (): string => randomId(systemRuntime);
 const contract = defineParticipant('stock', { input: z.string(), output: z.string() });
 const decline = {
+  compensate: 'none' as const,
   run(): never {
     throw new BranchRefused('declined');
   },
@@ -81,13 +82,19 @@ export function testResending(database: () => unknown): void {
       async resend(more: object = {}) {
         const steps = Object.fromEntries(definitions.map(({ name }) => [name, ['reserve', 'run']]));
         const calls = [];
-        for await (const call of resendCalls(coordinator, { steps, since: new Date(0), barrierMs: Infinity, ...more }))
+        for await (const call of resendCalls(coordinator, {
+          steps,
+          since: new Date(0),
+          barrierMs: Infinity,
+          ...more,
+        }))
           calls.push(call);
         return calls;
       },
     };
   }
-  const brief = (calls: { op: string; outcome: string }[]) => calls.map(({ op, outcome }) => `${op} ${outcome}`);
+  const brief = (calls: { op: string; outcome: string }[]) =>
+    calls.map(({ op, outcome }) => `${op} ${outcome}`);
 
   it('gives back the effects of every kind of definition, with their idempotency keys', async () => {
     const stock = await newStock();
@@ -109,12 +116,19 @@ export function testResending(database: () => unknown): void {
       await s.step('pay', decline);
     });
     const declared = saga(newId())
-      .step('pick', { run: () => 'picked' })
-      .step('reserve', client.step(({ outputs }: any) => Object.values(outputs)[0] as string))
+      .step('pick', { run: () => 'picked', compensate: 'none' })
+      .step(
+        'reserve',
+        client.step(({ outputs }: any) => Object.values(outputs)[0] as string),
+      )
       .step('run', { ...client.step('unneeded'), when: () => false })
       .step('pay', decline);
     const tcc = (more: object) =>
-      defineTcc({ name: newId(), deadlineMs: 600_000, branches: { reserve: client.branch('seat'), ...more } });
+      defineTcc({
+        name: newId(),
+        deadlineMs: 600_000,
+        branches: { reserve: client.branch('seat'), ...more },
+      });
     const [confirmed, cancelled] = [tcc({}), tcc({ pay: { try: decline.run, confirm() {}, cancel() {} } })];
     const task = defineTask(newId(), (_, call) => client.step('task').run(call));
     const begun = [parent, undone, declared, confirmed, cancelled, task];
@@ -172,14 +186,18 @@ export function testResending(database: () => unknown): void {
     const ids = [await run(tcc, 'gone'), await run(order), await run(tcc, 'moved')];
 
     restore();
-    stock.answer = (item) => (item === 'gone' ? decline.run() : item === 'broken' ? JSON.parse('') : 'elsewhere');
+    stock.answer = (item) =>
+      item === 'gone' ? decline.run() : item === 'broken' ? JSON.parse('') : 'elsewhere';
     const calls = await resend();
     expect(ids.map((one) => brief(calls.filter(({ id }) => id === one)))).toEqual([
       ['try refused', 'confirm withheld'],
       ['run failed', 'compensate withheld'],
       ['try different', 'confirm done'],
     ]);
-    expect(calls.find(({ outcome }) => outcome === 'different')?.results).toEqual({ recorded: 'moved', now: 'elsewhere' });
+    expect(calls.find(({ outcome }) => outcome === 'different')?.results).toEqual({
+      recorded: 'moved',
+      now: 'elsewhere',
+    });
     expect(stock.effects()).toEqual(['try moved', 'confirm moved']);
   });
 
