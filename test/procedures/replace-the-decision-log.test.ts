@@ -1,7 +1,7 @@
 // @tier night
 import { expect, it } from 'vitest';
 import { procedure } from './harness/page.js';
-import { shopSite } from './harness/shop.js';
+import { shopSite } from './harness/atomic-shop.js';
 import { traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/atomic-commit/recovery.md#replace-the-decision-log');

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { quorateCommand } from './harness/command.js';
 import { procedure } from './harness/page.js';
 import { sql } from './harness/servers.js';
-import { shopSite } from './harness/shop.js';
+import { shopSite } from './harness/atomic-shop.js';
 import { traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/atomic-commit/recovery.md#rotate-a-login');

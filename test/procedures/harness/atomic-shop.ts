@@ -9,7 +9,7 @@ import { compiled, startPostgres, TWO_PHASE } from '@quorate/testing';
 import { expect, onTestFinished } from 'vitest';
 import { ledgerIn } from './ledger.js';
 import { poolOf } from './servers.js';
-import { openShop, type ShopAddresses } from './shop-process.js';
+import { openShop, type ShopAddresses } from './atomic-coordinator.js';
 
 /** Starts the server, with a decision log in each of the databases `logs`. */
 export async function shopSite(...logs: string[]) {
@@ -40,7 +40,7 @@ export async function shopSite(...logs: string[]) {
 
     /** Runs a coordinator that is killed when it has decided to commit order `n`. Both branches stay prepared. */
     async crash(n: number, log: string, login?: string): Promise<void> {
-      const program = await compiled(join(import.meta.dirname, 'shop.fixture.ts'));
+      const program = await compiled(join(import.meta.dirname, 'atomic-crash.fixture.ts'));
       const args = [program, JSON.stringify(addresses(log, login)), String(n)];
       await expect(promisify(execFile)(process.execPath, args)).rejects.toMatchObject({ signal: 'SIGKILL' });
     },
