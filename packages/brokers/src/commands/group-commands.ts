@@ -1,5 +1,5 @@
 // The commands that run a group of consumers on its broker.
-import type { Broker, DeadLetterFilter } from '@quorate/brokers';
+import { type Broker, BrokerError, type DeadLetterFilter } from '@quorate/brokers';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { CliCommand, CliOption } from '@quorate/runtime/internal/cli';
 import { BROKER_OPTIONS, openBroker } from './open-broker.js';
@@ -85,7 +85,18 @@ export const groupCommands: Readonly<Record<string, CliCommand>> = {
     'Gives the dead letters on a broker to their group of consumers again, all by default.\n' +
       'Those of `events` and `subscribes` are in the database: use `quorate outbox retry --id ID`, or `replay` for all.',
     { group, ...letters },
-    async (broker, name, values) => ({ redriven: await broker.group(name).redrive(filterOf(values)) }),
+    async (broker, name, values) => {
+      const redriven = await broker.group(name).redrive(filterOf(values));
+      if (redriven === 0)
+        process.emitWarning(
+          new BrokerError(
+            'NOTHING_REDRIVEN',
+            `${broker.name} has no such dead letter that it can give to ${JSON.stringify(name)}; those of \`events\` and ` +
+              "`subscribes` are in the service's database, where `quorate outbox replay` tries them again",
+          ),
+        );
+      return { redriven };
+    },
   ),
   retire: command(
     'Removes a group of consumers from topics, and drops the messages that wait for it.\n' +

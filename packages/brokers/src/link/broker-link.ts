@@ -127,7 +127,8 @@ export function createBrokerLink(
           Reflect.deleteProperty(handlers, topic);
         }
       }
-      return linkedRelay(settings, { relay, names, arrivals, prepare });
+      const checkStart = (): Promise<void> => checks.checkLeftovers(store);
+      return linkedRelay(settings, { relay, names, arrivals, prepare, checkStart });
     },
   };
 }

@@ -1,7 +1,13 @@
 /** A relay whose start, drain, health and close include the broker. */
 import type { TableRelay } from '@quorate/outbox';
 import { type TakesStored, withTopicNames } from '@quorate/outbox/internal';
-import type { DrainOptions, DrainResult, Health, QueueStatus } from '@quorate/runtime';
+import {
+  abortable,
+  type DrainOptions,
+  type DrainResult,
+  type Health,
+  type QueueStatus,
+} from '@quorate/runtime';
 import {
   type DrainLimit,
   drainOption,
@@ -23,12 +29,14 @@ export interface RelayParts {
   readonly arrivals: Arrivals;
   /** Awaited before the relay works. */
   readonly prepare: (signal?: AbortSignal) => Promise<void>;
+  /** Awaited after `prepare`, when the relay is started. It only reports. */
+  readonly checkStart: () => Promise<void>;
 }
 
 /** Joins a relay and the intake. */
 export function linkedRelay(
   settings: LinkSettings,
-  { relay, names, arrivals, prepare }: RelayParts,
+  { relay, names, arrivals, prepare, checkStart }: RelayParts,
 ): TableRelay {
   const { runtime, broker, subscribes } = settings;
   const newIntake = (): Intake | undefined =>
@@ -89,6 +97,7 @@ export function linkedRelay(
       if (relay.status().state !== 'new') return relay.start(options);
       try {
         await prepare(options?.signal);
+        await abortable(checkStart(), options?.signal);
         // The relay comes last, so that no handler runs before the caller goes on.
         if (isOpen()) await (running ??= newIntake())?.start();
         await relay.start(options);

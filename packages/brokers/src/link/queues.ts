@@ -29,6 +29,8 @@ export function queueName(topic: string, service: string, subscriber: string): s
 export class Queues {
   /** The topics whose plain name another service has. Complete once `claim` has resolved. */
   readonly takenByOthers = new Set<string>();
+  /** The topics that this process was the first to use in its database. Complete once `claim` has resolved. */
+  readonly firstUsed = new Set<string>();
   /** A random name by which a broker tells the services of two environments apart. Set by `claim`. */
   databaseName: string | undefined;
   readonly #settings: LinkSettings;
@@ -48,11 +50,13 @@ export class Queues {
       names.has(DEFAULT_SUBSCRIBER) ? topic : [],
     );
     if (subscribes.size > 0)
-      this.databaseName = await this.#store.agree('database', randomId(runtime), signal);
+      this.databaseName = (await this.#store.agree('database', randomId(runtime), signal)).value;
     try {
-      for (const topic of new Set([...publishes, ...subscribed]))
-        if ((await this.#store.agree(`topic ${topic}`, service, signal)) !== service)
-          this.takenByOthers.add(topic);
+      for (const topic of new Set([...publishes, ...subscribed])) {
+        const { value: owner, isNew } = await this.#store.agree(`topic ${topic}`, service, signal);
+        if (owner !== service) this.takenByOthers.add(topic);
+        if (isNew) this.firstUsed.add(topic);
+      }
     } catch (error) {
       // A service that only publishes can do without an inbox.
       if (subscribes.size > 0 || isOutage(error) || signal?.aborted === true) throw error;
@@ -65,7 +69,7 @@ export class Queues {
     const { service, publishes } = this.#settings;
     if (publishes.has(topic)) return !this.takenByOthers.has(topic);
     const name = `topic ${topic}`;
-    return !(await this.#store.isAgreed(name)) || (await this.#store.agree(name, service)) === service;
+    return !(await this.#store.isAgreed(name)) || (await this.#store.agree(name, service)).value === service;
   }
 
   /** The queue of a subscriber. */

@@ -6,11 +6,18 @@ import {
   deferStartOf,
   inboxIn,
   type MessageTable,
+  ROUTE_HEADER,
   type storesOf,
 } from '@quorate/outbox/internal';
 import { withDeadline } from '@quorate/runtime/internal';
 import type { LinkSettings } from './link-options.js';
 import type { AnyMessage } from './routes.js';
+
+interface Agreement {
+  readonly value: string;
+  /** Whether this call has stored the value. */
+  readonly isNew: boolean;
+}
 
 /** The outbox and the inbox. */
 export interface LinkStore extends MessageTable {
@@ -29,7 +36,9 @@ export interface LinkStore extends MessageTable {
   /** Whether a transaction sees a mark of the service's inbox. Always false on MongoDB, where the session tells. */
   readonly sees: (tx: unknown, mark: string) => Promise<boolean>;
   /** Stores `value` under a name that all services of the database share, unless there is one. Returns the one that is stored. */
-  readonly agree: (name: string, value: string, signal?: AbortSignal) => Promise<string>;
+  readonly agree: (name: string, value: string, signal?: AbortSignal) => Promise<Agreement>;
+  /** Whether the oldest event that waits under a name was written without a link. */
+  readonly beginsUnrouted: (queue: string) => Promise<boolean>;
   /** Whether such a name has a value. */
   readonly isAgreed: (name: string) => Promise<boolean>;
 }
@@ -60,8 +69,17 @@ export function linkStore(
       );
     },
     sees: async (tx, mark) => stores.wrapsTransactions && (inbox?.() ?? own).has(tx, mark),
-    agree: async (name, value, signal) =>
-      (await names.transaction(db, name, () => value, signal && { signal })).result,
+    async agree(name, value, signal) {
+      const { result, outcome } = await names.transaction(db, name, () => value, signal && { signal });
+      return { value: result, isNew: outcome === 'executed' };
+    },
+    async beginsUnrouted(topic) {
+      const limit = { timeoutMs: 10_000, what: 'reading the oldest event of a topic' };
+      const [oldest] = await withDeadline(runtime, limit, () =>
+        stores.admin.findMessages({ topic, state: 'waiting', limit: 1 }),
+      );
+      return oldest !== undefined && { ...oldest.headers }[ROUTE_HEADER] === undefined;
+    },
     isAgreed: (name) =>
       withDeadline(runtime, { timeoutMs: 10_000, what: 'reading the owner of a topic' }, () =>
         names.has(db, name),

@@ -4,6 +4,7 @@ import { describeValue } from '@quorate/runtime/internal';
 import { BrokerError } from '../errors.js';
 import type { LinkSettings } from './link-options.js';
 import type { Queues } from './queues.js';
+import type { LinkStore } from './store.js';
 
 /** Bounds the memory where topics come from data. */
 const MAX_TOPICS = 1_000;
@@ -34,6 +35,21 @@ export class TopicChecks {
   /** Reports an event that a subscriber gets although it has never been on the broker. */
   reachedOwnSubscriber(topic: string): void {
     this.#notPublished(topic, "only this service's own subscriber gets it");
+  }
+
+  /** Reports the events that an earlier relay has left behind for the topics that the service begins to publish. Never rejects. */
+  async checkLeftovers(store: LinkStore): Promise<void> {
+    const { publishes, report } = this.#settings;
+    for (const topic of this.#queues.firstUsed) {
+      // A warning is not worth a failed start.
+      if (!publishes.has(topic) || !(await store.beginsUnrouted(topic).catch(() => false))) continue;
+      const error = new BrokerError(
+        'OUTBOX_NOT_EMPTY',
+        `events of ${describeValue(topic)} were waiting when the service began to publish that topic; they are sent, but newer ` +
+          'events of their keys can overtake them, so check those keys in the subscribing services',
+      );
+      report(error, 'some events may arrive out of order');
+    }
   }
 
   /** Compares the handlers of this relay with those of the others. */

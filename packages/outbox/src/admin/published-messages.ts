@@ -10,6 +10,7 @@ import {
 } from '@quorate/runtime';
 import { reportUnknownOptions, TimeSlice, wakeSleepers } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
+import { OutboxError } from '../errors.js';
 import { SEQUENCE_HEADER } from '../messages/key-gaps.js';
 import { hashKey, timeOption, uuid7 } from '../messages/message.js';
 import {
@@ -24,7 +25,7 @@ import {
 import type { StoredRow } from '../store-contracts/publish-store.js';
 import type { EventDatabase } from '../database/event-database.js';
 import { adminStoreOf, storesOf } from '../stores/stores-of.js';
-import type { KeptRow, PublishedChoice } from '../store-contracts/admin-store.js';
+import type { AdminStore, KeptRow, PublishedChoice } from '../store-contracts/admin-store.js';
 import type { PublishedFilter, PublishedMessage } from '../store-contracts/admin-types.js';
 
 /** Small, because producers of the same keys wait for each page. */
@@ -78,6 +79,8 @@ export interface ReplayOptions extends PublishedFilter {
  * If no message was kept for a local handler of `topic`, the events that were sent to the broker are replayed, and without
  * `services` they keep their ids.
  *
+ * If it finds nothing to replay, the process gets the warning `NOTHING_REPLAYED`, which says why.
+ *
  * Commits 100 messages at a time: after an error some may be replayed, and another call replays those again.
  *
  * @throws `InvalidOptionError` for a filter that is unknown or invalid, before anything is written.
@@ -102,7 +105,7 @@ export async function replayPublished(
   const choice = choiceOf(filter);
   const groups = services === undefined ? [undefined] : servicesOption(services);
   if (keepIds !== undefined) booleanOption('keepIds', keepIds);
-  const { archive } = storesOf(db);
+  const { archive, admin } = storesOf(db);
 
   async function replay(topic: string | undefined, keepsIds: boolean): Promise<number> {
     using slice = new TimeSlice(runtime);
@@ -122,10 +125,44 @@ export async function replayPublished(
     return replayed;
   }
 
-  const { topic } = choice;
-  if (topic === undefined || isOutgoing(topic)) return replay(topic, keepIds ?? false);
-  const local = services === undefined ? await replay(topic, keepIds ?? false) : 0;
-  return local > 0 ? local : replay(outgoingTopic(topic), keepIds ?? services === undefined);
+  async function replayChosen({ topic }: PublishedChoice): Promise<number> {
+    if (topic === undefined || isOutgoing(topic)) return replay(topic, keepIds ?? false);
+    const local = services === undefined ? await replay(topic, keepIds ?? false) : 0;
+    return local > 0 ? local : replay(outgoingTopic(topic), keepIds ?? services === undefined);
+  }
+
+  const replayed = await replayChosen(choice);
+  if (replayed === 0) {
+    const reason = await whyNothingMatches(admin, choice.topic, services !== undefined);
+    process.emitWarning(new OutboxError('NOTHING_REPLAYED', reason));
+  }
+  return replayed;
+}
+
+/** Names only topics and times, because keys and contents may be personal data. */
+async function whyNothingMatches(
+  admin: AdminStore,
+  topic: string | undefined,
+  hasServices: boolean,
+): Promise<string> {
+  const oldestOf = async (name: string | undefined): Promise<PublishedMessage | undefined> =>
+    (await admin.findPublished(choiceOf({ topic: name }), 1))[0];
+  if ((await oldestOf(undefined)) === undefined)
+    return (
+      'this database has kept no published message; only a relay with keepPublishedMs keeps them, and only for that long. ' +
+      'Check that this is the database and the schema of the publisher'
+    );
+  const sent = topic === undefined || isOutgoing(topic) ? topic : outgoingTopic(topic);
+  const oldest = (hasServices ? undefined : await oldestOf(topic)) ?? (await oldestOf(sent));
+  if (oldest === undefined)
+    return (
+      `no kept message ${hasServices ? 'that went to a broker ' : ''}has the topic ${JSON.stringify(topic)}; ` +
+      'check its name, and that this is the database of its publisher'
+    );
+  return (
+    `no kept message ${hasServices ? 'that went to a broker ' : ''}matches the filter; ` +
+    `the oldest of the topic ${JSON.stringify(oldest.topic)} was published at ${new Date(oldest.publishedAt).toISOString()}`
+  );
 }
 
 function servicesOption(services: readonly string[]): string[] {

@@ -1,0 +1,85 @@
+// @tier night
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { mqttBroker } from '@quorate/brokers/mqtt';
+import { connect, connectAsync } from 'mqtt';
+import { it, onTestFinished } from 'vitest';
+import { BROKERS } from '../chaos/services/brokers.js';
+import { ledgerIn } from './harness/ledger.js';
+import { procedure } from './harness/page.js';
+import { database, replica, server } from './harness/servers.js';
+import { eventOf } from './harness/shop.js';
+import { traffic, until } from './harness/traffic.js';
+
+procedure('docs/brokers/broker-servers.md#change-a-password-on-mosquitto');
+
+it('members and publishers move to a second user, and no message is dropped', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'quorate-passwords-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const file = join(folder, 'passwords');
+  writeFileSync(file, '', { mode: 0o600 });
+  const add = (user: string) => execFileSync('mosquitto_passwd', ['-b', file, user, `secret of ${user}`]);
+  const loginOf = (username: string) => ({ username, password: `secret of ${username}` });
+  add('first');
+  const settings = { ...BROKERS.mqtt.settings, password_file: file };
+  const mosquitto = await server('mqtt', { settings });
+  const admits = (user: string): Promise<boolean> =>
+    connectAsync(mosquitto.url, { ...loginOf(user), reconnectPeriod: 0 }).then(
+      (client) => client.endAsync().then(() => true),
+      () => false,
+    );
+
+  async function service(url: string, options: object) {
+    const start = async (user: string) => {
+      const broker = mqttBroker((given) => connect(mosquitto.url, { ...given, ...loginOf(user) }), {
+        awaitSave: true,
+      });
+      onTestFinished(() => broker.close());
+      const started = await replica(url, { broker, ...options });
+      return { ...started, stop: () => started.stop().then(() => broker.close()) };
+    };
+    return Object.assign([await start('first')], { start });
+  }
+  async function subscriber(name: string) {
+    const url = await database();
+    const ledger = await ledgerIn(url);
+    const subscribes = { 'order.placed': (tx: any, { payload }: any) => ledger.record(tx, payload) };
+    return { ledger, fleet: await service(url, { service: name, subscribes }) };
+  }
+  const [stock, report] = [await subscriber('stock'), await subscriber('report')];
+  stock.fleet.push(await stock.fleet.start('first'));
+  await report.fleet[0]!.stop();
+  const orders = await service(await database(), { service: 'orders', publishes: ['order.placed'] });
+  const requests = traffic((n) => orders[0]!.publish(eventOf(n)));
+  async function replace(fleet: typeof orders, at: number, user: string): Promise<void> {
+    const last = fleet[at]!;
+    fleet[at] = await fleet.start(user);
+    await requests.more(5);
+    await last.stop();
+    await requests.more();
+  }
+  await requests.more();
+
+  add('second');
+  await mosquitto.reload({ settings });
+  await until('the new user is admitted', () => admits('second'));
+  // Mishap: the first deployment is rolled back half-way.
+  await replace(stock.fleet, 0, 'second');
+  await replace(stock.fleet, 0, 'first');
+  for (const at of [0, 1]) await replace(stock.fleet, at, 'second');
+  await replace(orders, 0, 'second');
+  const once = await report.fleet.start('second');
+  await until('the stopped group has connected', async () => (await report.ledger.effects()).length > 0);
+  await once.stop();
+
+  execFileSync('mosquitto_passwd', ['-D', file, 'first']);
+  await mosquitto.reload({ settings });
+  await until('the old user is refused', async () => !(await admits('first')));
+  await requests.more(40);
+
+  await report.fleet.start('second');
+  await requests.stop();
+  for (const { ledger } of [stock, report]) await ledger.expectClean(requests.accepted);
+});
