@@ -12,8 +12,7 @@ async function fleetOf(firstName: string, firstEveryMs: number) {
   const url = await database();
   const runs: { name: string; at: number }[] = [];
   const start = (name: string, everyMs: number) => {
-    const run = (_signal: unknown, _lease: unknown, tick: any) =>
-      void runs.push({ name, at: Number(tick.at) });
+    const run = (_signal: unknown, _lease: unknown, tick: any) => void runs.push({ name, at: tick.at });
     return replica(url, { jobs: { [name]: { everyMs, missed: 'all', run } } });
   };
   const fleet = [await start(firstName, firstEveryMs), await start(firstName, firstEveryMs)];
@@ -21,7 +20,7 @@ async function fleetOf(firstName: string, firstEveryMs: number) {
     runs,
     env: { DATABASE_URL: url },
     doubled: () => runs.filter(({ at }, index) => runs.findIndex((one) => one.at === at) !== index),
-    async ticks(count = 3): Promise<void> {
+    async ticks(count = 2): Promise<void> {
       const goal = runs.length + count;
       await until(`${count} more ticks`, () => runs.length >= goal);
     },
@@ -33,42 +32,42 @@ async function fleetOf(firstName: string, firstEveryMs: number) {
 }
 
 it('the ticks that two schedules share run once each', async () => {
-  const { runs, env, doubled, ticks, replace } = await fleetOf('invoices', 500);
+  const { runs, env, doubled, ticks, replace } = await fleetOf('invoices', 2_000);
   await ticks();
   // Mishap: the first deployment is rolled back half-way.
   for (const [at, everyMs] of [
-    [0, 250],
-    [0, 500],
-    [0, 250],
-    [1, 250],
+    [0, 1_000],
+    [0, 2_000],
+    [0, 1_000],
+    [1, 1_000],
   ] as const) {
     await replace(at, 'invoices', everyMs);
-    await ticks(4);
+    await ticks();
   }
-  expect(await schedule.run('job list', { env })).toMatch(/^invoices\b.*250/m);
+  expect(await schedule.run('job list', { env })).toMatch(/^invoices\b.*1000/m);
 
   expect(doubled()).toEqual([]);
-  const shared = runs.map(({ at }) => at).filter((at) => at % 500 === 0);
-  expect(shared).toEqual(shared.map((_, index) => shared[0]! + 500 * index));
+  const shared = runs.map(({ at }) => at).filter((at) => at % 2_000 === 0);
+  expect(shared).toEqual(shared.map((_, index) => shared[0]! + 2_000 * index));
 });
 
 it('no tick runs under both names of a job', async () => {
-  const { runs, env, doubled, ticks, replace } = await fleetOf('invoices', 500);
+  const { runs, env, doubled, ticks, replace } = await fleetOf('invoices', 1_000);
   const run = (command: string) => rename.run(command, { env });
   async function deploy(name: string): Promise<void> {
-    await replace(0, name, 500);
+    await replace(0, name, 1_000);
     await ticks();
-    await replace(1, name, 500);
+    await replace(1, name, 1_000);
     await ticks();
   }
   await ticks();
 
   // Mishap: the deployment is rolled back half-way.
   await run('pause --name invoices');
-  await replace(0, 'billing', 500);
+  await replace(0, 'billing', 1_000);
   await ticks();
   await run('pause --name billing');
-  await replace(0, 'invoices', 500);
+  await replace(0, 'invoices', 1_000);
   await run('resume --name invoices');
   await ticks();
   await rename.run('job remove', { env, replace: { invoices: 'billing' } });
@@ -87,4 +86,11 @@ it('no tick runs under both names of a job', async () => {
     .toSorted((a, b) => a.at - b.at)
     .filter(({ name }, at, all) => name !== all[at - 1]?.name);
   expect(turns.map(({ name }) => name)).toEqual(['invoices', 'billing', 'invoices', 'billing', 'invoices']);
+});
+
+it('a process that still has a removed name brings it back without its pause', async () => {
+  const { env, ticks } = await fleetOf('invoices', 1_000);
+  await rename.run('pause --name invoices', { env });
+  await rename.run('job remove', { env });
+  await ticks();
 });

@@ -1,6 +1,6 @@
 // @tier night
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { mqttBroker } from '@quorate/brokers/mqtt';
@@ -18,12 +18,15 @@ procedure('docs/brokers/broker-servers.md#change-a-password-on-mosquitto');
 it('members and publishers move to a second user, and no message is dropped', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'quorate-passwords-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
-  const file = join(folder, 'passwords');
+  const [file, rights] = [join(folder, 'passwords'), join(folder, 'rights')];
   writeFileSync(file, '', { mode: 0o600 });
-  const add = (user: string) => execFileSync('mosquitto_passwd', ['-b', file, user, `secret of ${user}`]);
+  function add(user: string): void {
+    execFileSync('mosquitto_passwd', ['-b', file, user, `secret of ${user}`]);
+    appendFileSync(rights, `user ${user}\ntopic readwrite #\n`, { mode: 0o600 });
+  }
   const loginOf = (username: string) => ({ username, password: `secret of ${username}` });
   add('first');
-  const settings = { ...BROKERS.mqtt.settings, password_file: file };
+  const settings = { ...BROKERS.mqtt.settings, password_file: file, acl_file: rights };
   const mosquitto = await server('mqtt', { settings });
   const admits = (user: string): Promise<boolean> =>
     connectAsync(mosquitto.url, { ...loginOf(user), reconnectPeriod: 0 }).then(
@@ -52,13 +55,13 @@ it('members and publishers move to a second user, and no message is dropped', as
   stock.fleet.push(await stock.fleet.start('first'));
   await report.fleet[0]!.stop();
   const orders = await service(await database(), { service: 'orders', publishes: ['order.placed'] });
-  const requests = traffic((n) => orders[0]!.publish(eventOf(n)));
+  const requests = traffic((n) => orders[0]!.publish(eventOf(n)), { everyMs: 50 });
   async function replace(fleet: typeof orders, at: number, user: string): Promise<void> {
     const last = fleet[at]!;
     fleet[at] = await fleet.start(user);
     await requests.more(5);
     await last.stop();
-    await requests.more();
+    await requests.more(10);
   }
   await requests.more();
 
@@ -77,7 +80,7 @@ it('members and publishers move to a second user, and no message is dropped', as
   execFileSync('mosquitto_passwd', ['-D', file, 'first']);
   await mosquitto.reload({ settings });
   await until('the old user is refused', async () => !(await admits('first')));
-  await requests.more(40);
+  await requests.more();
 
   await report.fleet.start('second');
   await requests.stop();

@@ -1,5 +1,4 @@
 // @tier night
-import { NonRetryableError } from 'quorate/outbox';
 import { expect, it } from 'vitest';
 import { audit } from './harness/ledger.js';
 import { members } from './harness/members.js';
@@ -18,10 +17,11 @@ it.each(['postgres', 'redis', 'nats'] as const)(
     const dead = async () => rowsOf(await page.run('outbox dead', { env }));
     const start = await members(site);
     let failures = 0;
-    const faulty = await start('mailer', {}, (n) => {
+    // The default of ten attempts would take a minute.
+    const faulty = await start('mailer', { retry: { attempts: 1 } }, (n) => {
       if (!POISONED.includes(n)) return;
       failures++;
-      throw new NonRetryableError('no such address');
+      throw new Error('no such address');
     });
     const orders = await site.orders();
     const requests = traffic((n) => orders.publish(eventOf(n)));

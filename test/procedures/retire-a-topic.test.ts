@@ -26,8 +26,9 @@ it.each(['redis', 'rabbitmq'] as const)(
 
     expect(await page.run('outbox retire', retire)).toBe('removed: cart.changed');
     await requests.more();
-    // The group no longer takes the topic, so its events wait at the publisher.
-    await expect.poll(() => orders.errors.join()).toContain('NO_SUBSCRIBER');
+    // Redis takes the events of a topic without a group. Elsewhere they wait at the publisher.
+    if (broker === 'redis') expect((await page.attempt('outbox retire', retire)).text).toContain('GROUP_NOT_FOUND');
+    else await expect.poll(() => orders.errors.join()).toContain('NO_SUBSCRIBER');
 
     await requests.stop();
     await site.ledger.expectClean(requests.accepted);

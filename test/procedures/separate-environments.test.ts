@@ -6,7 +6,7 @@ import { ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
 import { database, replica } from './harness/servers.js';
 import { eventOf, shop } from './harness/shop.js';
-import { traffic } from './harness/traffic.js';
+import { traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/brokers/changes.md#environments-on-one-broker');
 
@@ -26,7 +26,7 @@ it('staging leaves the queue that it has shared with production', async () => {
 
   // Staging ran first, so the queue `stock` is bound to its exchange.
   await (await staging(stockUrl, onOwnExchange(), { service: 'stock', subscribes })).stop();
-  await expect.poll(() => production.stock()).toBeDefined();
+  await until('the server has noticed the stop, and admits production', () => production.stock());
   const orders = await production.orders();
   const requests = traffic((n) => orders.publish(eventOf(n)));
   await requests.more();

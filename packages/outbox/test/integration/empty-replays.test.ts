@@ -24,7 +24,9 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a replay on %s', (diale
     await fixture.relay({ keepPublishedMs: 3_600_000, publish }).drain();
 
     expect(await reasonOf({ topic: 'payd' })).toContain('no kept message has the topic "payd"');
-    expect(await reasonOf({ topic: 'mail', services: ['stock'] })).toContain('went to a broker has the topic');
+    expect(await reasonOf({ topic: 'mail', services: ['stock'] })).toContain(
+      'went to a broker has the topic',
+    );
     expect(await reasonOf({ topic: 'paid', until: new Date(0) })).toMatch(/filter.*"paid@broker".* at 2\d+-/);
     expect(await reasonOf({ key: 'ann@example.com' })).not.toContain('ann@');
 
