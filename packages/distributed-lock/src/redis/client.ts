@@ -21,7 +21,9 @@ export function clientOption(option: string, client: unknown, runtime: Runtime, 
 
 /** Warns once if the names of locks lack the client's `keyPrefix`. */
 export function warnOfIgnoredPrefix(redis: Redis, prefix: string): void {
-  reportIgnoredPrefix('locks', 'keyPrefix of node-redis', redis.ignoredKeyPrefix, prefix);
+  const ignored = redis.ignoredKeyPrefix;
+  // Our own option refuses braces.
+  reportIgnoredPrefix('locks', 'keyPrefix of node-redis', ignored, prefix, ignored.replaceAll(/[{}]/g, ''));
 }
 
 /** Throws at once for a client that never connects again, so that nothing is retried. */

@@ -56,6 +56,17 @@ it('the keyPrefix of node-redis leaves the keys as they are, and one warning giv
   expect(warnings()).toHaveLength(1);
 });
 
+it('for a keyPrefix with braces, the warning gives a prefix that is accepted and ends it', async () => {
+  const name = randomId(systemRuntime);
+  const warnings = warningsAbout(name);
+  const client = await createClient({ url, keyPrefix: `{${name}}:` }).connect();
+  onTestFinished(() => client.destroy());
+  const prefix = `${name}:quorate:lock:`;
+  await redisBackend(client).close();
+  await redisBackend(client, { prefix }).close();
+  expect(warnings()).toEqual([expect.stringContaining(`prefix: "${prefix}"`)]);
+});
+
 it('a namespace of etcd3 leaves the keys as they are, and locks and configuration each warn once', async () => {
   const name = `${randomId(systemRuntime)}/`;
   const warnings = warningsAbout(name);

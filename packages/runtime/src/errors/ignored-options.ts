@@ -28,14 +28,21 @@ export function reportIgnoredOption(
 /**
  * Gives the process one warning that the keys of `part` lack the prefix of the user's client, unless our own option `prefix` has it.
  * Adding it would split a running fleet. The warning does not go to `onError`, which a program may treat as fatal.
+ * `usable` is as much of the ignored prefix as our option accepts.
  */
-export function reportIgnoredPrefix(part: string, setting: string, ignored: string, prefix: string): void {
-  if (prefix.includes(ignored)) return;
+export function reportIgnoredPrefix(
+  part: string,
+  setting: string,
+  ignored: string,
+  prefix: string,
+  usable: string = ignored,
+): void {
+  if (prefix.includes(usable)) return;
   reportIgnoredOption(
     {},
     `the ${setting} ${JSON.stringify(ignored)}`,
     `the keys of ${part} begin with ${JSON.stringify(prefix)} without it, so deployments on one server share them. To keep them apart, ` +
-      `give the backend the option prefix: ${JSON.stringify(ignored + prefix)}. Change it only while all replicas are stopped`,
+      `give the backend the option prefix: ${JSON.stringify(usable + prefix)}. Change it only while all replicas are stopped`,
   );
 }
 
