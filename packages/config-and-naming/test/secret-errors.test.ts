@@ -17,6 +17,8 @@ const SCHEMAS = {
   'quotes it': z.string().superRefine((value, context) => context.addIssue(`${value} is wrong`)),
   'has it in a message': z.string().transform((value) => JSON.parse(value)),
   'has it in a member': z.string().transform((value) => new URL(value)),
+  // The test runner fails on a rejection that nobody handles.
+  'rejects with it': z.string().transform((value) => Promise.reject(new Error(value))),
   'has it in a cause': z.string().transform((cause) => {
     throw new Error('wrong', { cause });
   }),
@@ -97,6 +99,12 @@ it('no error holds a secret that was given in the wrong place', async () => {
     await open(schema, { secrets: wrong as never }).catch(note);
   await (await open(schema)).publish(JSON.stringify({ key: SECRET }) as never).catch(note);
   expectDiscreet(4);
+});
+
+it('a secret is what its asynchronous schema makes of it', async () => {
+  const schema = z.string().transform((value) => Promise.resolve(value.length));
+  const config = await world().open(schema, { defaults: { key: SECRET } });
+  expect(config.get('key')).toBe(SECRET.length);
 });
 
 it('the error of a value that is not secret stays as it is', async () => {

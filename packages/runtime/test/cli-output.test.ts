@@ -41,11 +41,14 @@ describe('the text of users', () => {
     expect(await run(answering({ id: ordinary }))).toBe(`id: ${ordinary}`);
   });
 
-  it('keeps its colours in the commands of the deprecated runCli', async () => {
+  it('keeps its colours and lines in the commands of the deprecated runCli', async () => {
     const out = vi.fn();
-    const go = { summary: '', options: {}, ...answering('\u001b[1mbold') };
-    await deprecated.runCli('test', { go }, ['go'], { out, error: out });
-    expect(out.mock.calls).toEqual([['\u001b[1mbold']]);
+    for (const command of [answering('\u001b[1mbold'), answering({ a: '\u001b[1mb' }), failing('a\nb')])
+      await deprecated.runCli('test', { go: { summary: '', options: {}, ...command } }, ['go'], {
+        out,
+        error: out,
+      });
+    expect(out.mock.calls).toEqual([['\u001b[1mbold'], ['a: \u001b[1mb'], ['LIST: a\nb']]);
   });
 
   it('stays on its line in a warning of the process', () => {
@@ -80,6 +83,22 @@ describe('a password', () => {
     expect(await run(failing(id), '--id', id)).toBe(`LIST: ${id}`);
     const message = 'the user "postgres" of postgres://host:5432 is refused';
     expect(await run(failing(message), '--to', 'postgres://postgres:postgres@host')).toBe(`LIST: ${message}`);
+  });
+
+  it('is not logged with an address that lacks its scheme, or that comes late in a long text', () => {
+    for (const value of ['://app:CANARY@host', `${'x'.repeat(5_000)} pg://app:CANARY@host`])
+      expect(inspect(new InvalidOptionError('url', value, 'good'))).not.toContain('CANARY');
+  });
+
+  it("is masked in a command of Redis, while a command of the user's stays in its cause", () => {
+    const causes = [
+      { command: { name: 'hello', args: ['CANARY'] } },
+      { command: { name: 'hello', userId: 7 } },
+    ];
+    expect(causes.map((cause) => new QuorateError('LIST', 'failed', { cause }).cause)).toEqual([
+      { command: { name: 'hello', args: ['***'] } },
+      { command: { name: 'hello', userId: 7 } },
+    ]);
   });
 
   it('is not shown as a stray argument, nor as the value of a misspelt option', async () => {

@@ -8,6 +8,7 @@ import { isSealed, type Secrets } from '../core/secrets.js';
 import { ConfigError } from '../errors.js';
 import { describeIgnored, type IgnoredMember, ignoredMembers } from './ignored-members.js';
 import { type DescribedLayer, type Layer, readingsOf } from './layers.js';
+import { secretSchema } from './secret-schema.js';
 import type { Schema } from '../standard-schema.js';
 
 /** A value as its schema made it. */
@@ -285,9 +286,11 @@ export class ValueReader {
     const refusal = (why: string): ConfigError => invalid(place === undefined ? why : `${place}: ${why}`);
     const problems = new Set<string>();
     for (const given of readings) {
-      const result = await validate(schema, given, key).catch((error: unknown) => {
-        throw isSecret ? refusal(`${key}: ${threw('its schema', key)}`) : error;
-      });
+      const result = await validate(isSecret ? secretSchema(schema) : schema, given, key).catch(
+        (error: unknown) => {
+          throw isSecret ? refusal(`${key}: ${threw('its schema', key)}`) : error;
+        },
+      );
       if (result.problem === undefined)
         return { value: result.value, json: JSON.stringify(throughJson(given)) };
       problems.add(isSecret ? `${key}: does not fit its schema` : result.problem);

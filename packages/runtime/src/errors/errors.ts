@@ -1,5 +1,5 @@
 import { isDate } from '../values/built-ins.js';
-import { maskClientError, valueWithoutPassword } from './passwords.js';
+import { maskClientError, SEARCHED_LENGTH, valueWithoutPassword } from './passwords.js';
 
 /** Options of every error of the toolkit. */
 export interface QuorateErrorOptions {
@@ -69,7 +69,7 @@ export class InvalidOptionError extends QuorateError {
 
   /** The option's name, such as `timeoutMs`. */
   readonly option: string;
-  /** The value that was given. Logs leave out an object, an address with a password, and the text of an unknown option. */
+  /** The value that was given. Logs leave out an object, an address with a password, a long text, and that of an unknown option. */
   readonly value: unknown;
   /** The values that are allowed, as in the message: `an integer from 1 to 10`. */
   readonly expected: string;
@@ -84,8 +84,9 @@ export class InvalidOptionError extends QuorateError {
     this.option = option;
     this.value = value;
     this.expected = expected;
-    const isMisplaced = typeof value === 'string' && demand.includes(NO_SUCH_OPTION);
-    const mayHoldPassword = isMisplaced || Object(value) === value || !Object.is(shown, value);
+    const isUnknownText =
+      typeof value === 'string' && (value.length > SEARCHED_LENGTH || demand.includes(NO_SUCH_OPTION));
+    const mayHoldPassword = isUnknownText || Object(value) === value || !Object.is(shown, value);
     if (mayHoldPassword) Object.defineProperty(this, 'value', { enumerable: false });
   }
 }

@@ -2,17 +2,19 @@
 
 const MASK = '***';
 /** A password may hold any character, so it reaches to the last `@`. */
-const IN_VALUE = /(?<=\w:\/{1,3}[^\s/:]{0,256}:).{1,1024}(?=@)/gs;
-const IN_TEXT = /(?<=\w:\/{1,3}[^\s/:]{0,256}:)\S{1,1024}(?=@)/g;
+const IN_VALUE = /(?<=:\/{1,3}[^\s/:]{0,256}:).{1,1024}(?=@)/gs;
+const IN_TEXT = /(?<=:\/{1,3}[^\s/:]{0,256}:)\S{1,1024}(?=@)/g;
 /** With these schemes, a login without a colon is a token. */
 const TOKEN = /(?<=\b(?:nats|rediss?|https?):\/\/)[^\s/:]{1,1024}(?=@)/gi;
 const PARAMETER_IN_VALUE = /(?<=(?:password|pwd|secret|token)=).+?(?=&\w+=|$)/gis;
 const PARAMETER = /(?<=(?:password|pwd|secret|token)=)[^\s&'"]+/gi;
 
+/** An error shows only the beginning of a value, which may be very long, so only these characters are searched. */
+export const SEARCHED_LENGTH = 4_096;
+
 /** A value without its password, if it is an address. */
 export function valueWithoutPassword(value: string): string {
-  // An error shows only the beginning of a value, which may be very long.
-  const start = value.slice(0, 4_096);
+  const start = value.slice(0, SEARCHED_LENGTH);
   return (
     withoutPasswords(start.replaceAll(IN_VALUE, MASK).replaceAll(PARAMETER_IN_VALUE, MASK)) +
     value.slice(start.length)
@@ -70,8 +72,8 @@ export function maskClientError(thrown: unknown, causesLeft = 4): void {
   try {
     if (error.code === 'ERR_INVALID_URL' && typeof error.input === 'string')
       error.input = withoutPasswordsOf([error.input], error.input);
-    const name = error.command?.name;
-    if (name === 'auth' || name === 'hello') error.command = { name, args: [MASK] };
+    const { name, args } = error.command ?? {};
+    if ((name === 'auth' || name === 'hello') && Array.isArray(args)) error.command = { name, args: [MASK] };
     if (causesLeft > 0) maskClientError(error.cause, causesLeft - 1);
   } catch {
     // A frozen object or a getter is no error of these clients.
