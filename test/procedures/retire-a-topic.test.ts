@@ -27,7 +27,8 @@ it.each(['redis', 'rabbitmq'] as const)(
     expect(await page.run('outbox retire', retire)).toBe('removed: cart.changed');
     await requests.more();
     // Redis takes the events of a topic without a group. Elsewhere they wait at the publisher.
-    if (broker === 'redis') expect((await page.attempt('outbox retire', retire)).text).toContain('GROUP_NOT_FOUND');
+    if (broker === 'redis')
+      expect((await page.attempt('outbox retire', retire)).text).toContain('GROUP_NOT_FOUND');
     else await expect.poll(() => orders.errors.join()).toContain('NO_SUBSCRIBER');
 
     await requests.stop();
