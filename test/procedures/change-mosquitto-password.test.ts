@@ -73,15 +73,13 @@ it('members and publishers move to a second user, and no message is dropped', as
   await replace(stock.fleet, 0, 'first');
   for (const at of [0, 1]) await replace(stock.fleet, at, 'second');
   await replace(orders, 0, 'second');
-  const once = await report.fleet.start('second');
-  await until('the stopped group has connected', async () => (await report.ledger.effects()).length > 0);
-  await once.stop();
 
   execFileSync('mosquitto_passwd', ['-D', file, 'first']);
   await mosquitto.reload({ settings });
   await until('the old user is refused', async () => !(await admits('first')));
   await requests.more();
 
+  // This group was stopped all the time.
   await report.fleet.start('second');
   await requests.stop();
   for (const { ledger } of [stock, report]) await ledger.expectClean(requests.accepted);
