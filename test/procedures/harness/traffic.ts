@@ -49,5 +49,3 @@ export function traffic(request: (n: number) => unknown, { everyMs = 25 } = {}) 
     stop: () => become('stopped'),
   };
 }
-
-export type Traffic = ReturnType<typeof traffic>;
