@@ -99,6 +99,38 @@ describe('broadcasts', () => {
     expect(errors).toEqual([]);
   });
 
+  it.each([2, 6, 12])(
+    'that are lost just before their sender closes are repeated: %i nodes',
+    async (size) => {
+      const { runtime, network, join } = world();
+      const [sender, ...others] = await join(...named(size));
+      await runtime.advance(5_000);
+      const got: string[] = [];
+      for (const node of others) node.onBroadcast(() => got.push(node.self));
+      network.drops = (_, to) => to === 'n1';
+      sender.broadcast(Buffer.from('first'));
+      network.drops = () => false;
+      sender.broadcast(Buffer.from('last'));
+      void sender.close();
+      await runtime.advance(3_000);
+      expect(got).toHaveLength(2 * others.length);
+    },
+  );
+
+  it('of a sender that has left are not asked for without end', async () => {
+    const { runtime, network, join } = world();
+    const [sender] = await join('n1', 'n0');
+    network.drops = () => true;
+    sender.broadcast(Buffer.from('lost'));
+    network.drops = (_, to) => to === 'n1';
+    void sender.close();
+    await runtime.advance(3_000);
+    let packets = 0;
+    network.drops = (_, to) => to === 'n1' && ++packets > 0;
+    await runtime.advance(10_000);
+    expect(packets).toBe(0);
+  });
+
   it('that the sender no longer keeps are reported once', async () => {
     const { runtime, network, errors, got, send } = await stream();
     network.drops = () => true;

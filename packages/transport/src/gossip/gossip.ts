@@ -32,7 +32,7 @@ import { MAX_SHORT_BYTES, MAX_VALUE_BYTES, type Packet, PacketWriter, readPacket
 import { isPresent } from './records.js';
 import { Seal, SEAL_BYTES } from './seal.js';
 import { TICKS_PER_PERIOD } from './suspicion.js';
-import { Swim } from './swim.js';
+import { LEAVING_TICKS, Swim } from './swim.js';
 import type { Datagrams } from './udp.js';
 
 /**
@@ -239,7 +239,7 @@ class GossipNode implements Gossip {
     const swim = this.#running;
     swim.leave();
     this.#sendAll();
-    for (let tick = 0; tick < 2 * TICKS_PER_PERIOD && swim.joined && !swim.quiet; tick++) {
+    for (let tick = 0; tick < LEAVING_TICKS && swim.joined && !swim.quiet; tick++) {
       await sleep(this.#runtime, this.#tickMs);
     }
     await this.stop();
@@ -273,7 +273,7 @@ class GossipNode implements Gossip {
     swim.tick();
     for (const { to, from, until } of this.#inbox.tick()) {
       const origin = swim.directory.members.get(to);
-      if (origin !== undefined && isPresent(origin))
+      if (origin !== undefined && swim.mayAnswer(origin))
         swim.send(origin.address, { kind: 'repeat', from, until });
     }
     if (this.#ticks % TICKS_PER_PERIOD === 0) this.#reportLosses();

@@ -37,6 +37,8 @@ const GOSSIP_TICKS = 2;
 const HELPERS = 3;
 const MAX_DOUBT = 8;
 const COMPARE_PERIODS = 30;
+/** The longest that a node goes on answering after its goodbye. */
+export const LEAVING_TICKS = 2 * TICKS_PER_PERIOD;
 /** How long the dead are remembered, in periods: a day of seconds. */
 const FORGET_PERIODS = 86_400;
 
@@ -135,6 +137,12 @@ export class Swim {
   get sender(): Sender {
     const { cluster, name, life } = this.#options;
     return { cluster, name, life, published: this.published };
+  }
+
+  /** Whether a member may still answer: it takes part, or has only just said goodbye. */
+  mayAnswer(member: MemberRecord): boolean {
+    if (member.state !== 'left') return isPresent(member);
+    return this.#now - (this.#gone.get(member.name) ?? -Infinity) < LEAVING_TICKS;
   }
 
   // --- inputs
