@@ -84,6 +84,8 @@ interface Peer {
   /** Bytes received in this session, and how many of them the peer knows of. */
   received: number;
   reported: number;
+  /** Bytes sent in this session that the peer has confirmed. */
+  confirmed: number;
 }
 
 const MISSES = 3;
@@ -94,7 +96,7 @@ const FORGET_AFTER = 600;
  * A link over a message broker. Nodes find each other by announcements on a common subject, and have a subject each for
  * what is sent to them.
  *
- * Within a session nothing is lost, repeated or reordered: a message that the broker loses ends the session on both sides.
+ * Within a session nothing is lost, repeated or reordered: a frame that the broker loses ends the session on both sides.
  * `queued` means that the broker gets the frame. Anybody who may use the broker can claim any name.
  *
  * Throws `InvalidOptionError` for invalid options, such as a `maxPayload` that the broker does not accept. `start`
@@ -284,6 +286,9 @@ class BrokerLink implements Link {
       else if (peer.silent > MISSES) this.#drop(id, peer, 'timeout');
       else this.#perform(id, peer, peer.fifo.tick(this.#runtime.monotonic()));
       this.#confirm(peer, 1);
+      // Nothing numbers the confirmations, so a lost one would shrink the peer's window for good.
+      if (peer.live !== undefined && peer.reported > 0)
+        this.#publish(peer.subject, { kind: 'total', epoch: peer.fifo.remoteEpoch, bytes: peer.reported });
     }
     this.#watch.beat([...this.#peers].flatMap(([id, { fifo }]) => (fifo.superseded ? [id] : [])));
   }
@@ -327,9 +332,14 @@ class BrokerLink implements Link {
         }
         break;
       case 'taken':
+      case 'total': {
+        const bytes = message.kind === 'taken' ? message.bytes : message.bytes - peer.confirmed;
         // A confirmation of an earlier session may come late.
-        if (message.epoch !== peer.fifo.epoch || peer.live === undefined) return;
-        if (!peer.live.window.remove(message.bytes)) this.#drop(from, peer, 'error');
+        if (message.epoch !== peer.fifo.epoch || peer.live === undefined || bytes <= 0) return;
+        if (peer.live.window.remove(bytes)) peer.confirmed += bytes;
+        // An impossible total can come from a process that has just lost its session to another of its name.
+        else if (message.kind === 'taken') this.#drop(from, peer, 'error');
+      }
     }
   }
 
@@ -354,6 +364,7 @@ class BrokerLink implements Link {
       packets: [],
       received: 0,
       reported: 0,
+      confirmed: 0,
     };
     this.#peers.set(id, peer);
     this.#perform(id, peer, peer.fifo.tick(this.#runtime.monotonic()));
@@ -393,7 +404,7 @@ class BrokerLink implements Link {
           break;
         case 'up':
           peer.live = { session: ++this.#sessions, window: new SendWindow(id, this.#maxQueueBytes) };
-          peer.received = peer.reported = 0;
+          peer.received = peer.reported = peer.confirmed = 0;
           this.#events?.up(id, peer.live.session);
           break;
         case 'down':

@@ -12,7 +12,7 @@ import {
   startLoop,
   type Turn,
 } from '@quorate/runtime/internal';
-import type { Bus, BusEvents } from '@quorate/transport';
+import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
 /** The methods of a channel of `amqplib` that the bus calls. */
 export interface AmqpChannel {
@@ -71,6 +71,8 @@ class RabbitmqBus implements Bus {
   #open: { readonly publisher: AmqpChannel; readonly lost: AbortController } | undefined;
   /** Resolves when the connections that were given up have ended. */
   #ended: Promise<unknown> = Promise.resolve();
+  /** The server's reason to block the publisher. It outlasts that connection, because the next one is blocked too. */
+  #alarm: Error | undefined;
 
   constructor(
     readonly connect: () => Promise<AmqpConnection>,
@@ -101,6 +103,7 @@ class RabbitmqBus implements Bus {
       turn,
       // Later failures show as heartbeats that do not come back, which the link reports.
       report: (error) => {
+        this.#alarm = undefined;
         if (isRefusal(error)) events.refused?.(error);
         if (first !== undefined) void this.#loop?.stop(0);
         first?.reject(error);
@@ -122,11 +125,15 @@ class RabbitmqBus implements Bus {
     const open = async (): Promise<AmqpChannel> => {
       const connection = await this.connect();
       connection.on('error', () => undefined); // `close` follows
-      connection.on('close', lose);
+      // With the option `recovery`, amqplib tells of a lost connection with `disconnect`, and only a channel leads to the socket.
+      for (const event of ['close', 'disconnect']) connection.on(event, lose);
+      let socket = socketOf(connection);
+      connection.on('blocked', (reason?: unknown) => (this.#alarm = alarmOf(String(reason))));
       onAbort(lost.signal, () => {
-        this.#ended = Promise.all([this.#ended, this.#end(connection)]).then(() => undefined);
+        this.#ended = Promise.all([this.#ended, this.#end(connection, socket)]).then(() => undefined);
       });
       const channel = await connection.createChannel();
+      socket ??= socketOf(channel);
       // The server ends a channel on which it refuses something.
       channel.on('error', (error?: unknown) => {
         if (isRefusal(error)) events.refused?.(error);
@@ -142,6 +149,7 @@ class RabbitmqBus implements Bus {
       await consumer.consume(
         queue,
         (message) => {
+          this.#alarm = undefined;
           // The server cancelled the consumer, as when somebody deletes the queue.
           if (message === null) lose();
           else if (!lost.signal.aborted) events.message(message.content);
@@ -169,6 +177,10 @@ class RabbitmqBus implements Bus {
     }
   }
 
+  problem(): Error | undefined {
+    return this.#alarm;
+  }
+
   reconnect(): void {
     this.#open?.lost.abort();
   }
@@ -179,11 +191,22 @@ class RabbitmqBus implements Bus {
     await this.#ended;
   }
 
-  async #end(connection: AmqpConnection): Promise<void> {
+  async #end(connection: AmqpConnection, socket: Socket | undefined): Promise<void> {
     if (await settleWithin(this.runtime, GOODBYE_MS, connection.close())) return;
     // amqplib has no public way to drop a connection. An error of its socket also stops its heartbeats.
-    const { stream } =
-      (connection as { connection?: { stream?: { destroy(error: Error): void } } }).connection ?? {};
-    stream?.destroy(new Error('RabbitMQ does not answer'));
+    socket?.destroy(new Error('RabbitMQ does not answer'));
   }
+}
+
+interface Socket {
+  destroy(error: Error): void;
+}
+
+function socketOf(model: object): Socket | undefined {
+  return (model as { connection?: { stream?: Socket } }).connection?.stream;
+}
+
+function alarmOf(reason: string): TransportError {
+  const message = `RabbitMQ has an alarm (${reason}), and takes no messages until it ends; give the server more memory or disk`;
+  return new TransportError('BROKER_UNUSABLE', message, { definite: false });
 }

@@ -20,11 +20,17 @@ export type BusMessage =
   /** Packets of the session with the receiver; see fifo.ts. */
   | { readonly kind: 'packets'; readonly packets: readonly Uint8Array[] }
   /** So many more bytes have arrived of the session in which the receiver has this epoch. */
-  | { readonly kind: 'taken'; readonly epoch: number; readonly bytes: number };
+  | { readonly kind: 'taken'; readonly epoch: number; readonly bytes: number }
+  /** So many bytes have arrived in all of that session. It makes up for a `taken` that was lost. */
+  | { readonly kind: 'total'; readonly epoch: number; readonly bytes: number };
 
-const KINDS: readonly BusMessage['kind'][] = ['here', 'bye', 'packets', 'taken'];
+const KINDS: readonly Exclude<BusMessage['kind'], 'total'>[] = ['here', 'bye', 'packets', 'taken'];
+/** A total travels as a `taken` with this added to its epoch. Version 1.4.0 and older ignore it, as one of another session. */
+const TOTAL_MARK = 2 ** 52;
 
 export function encodeBusMessage(from: string, message: BusMessage): Uint8Array {
+  if (message.kind === 'total')
+    return encodeBusMessage(from, { ...message, kind: 'taken', epoch: message.epoch + TOTAL_MARK });
   const packets = message.kind === 'packets' ? message.packets : [];
   const most = packets.reduce((sum, { length }) => sum + LENGTH_BYTES + length, BUS_MESSAGE_OVERHEAD);
   const to = new ByteWriter(most).u8(VERSION).string(from).u8(KINDS.indexOf(message.kind));
@@ -53,7 +59,9 @@ export function readBusMessage(bytes: Uint8Array): BusMessage & { readonly from:
     case 'taken': {
       const message = { kind, from, epoch: reader.u64(), bytes: reader.varint() };
       reader.end();
-      return message;
+      return message.epoch < TOTAL_MARK
+        ? message
+        : { ...message, kind: 'total', epoch: message.epoch - TOTAL_MARK };
     }
     case undefined:
   }
