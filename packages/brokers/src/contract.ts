@@ -229,6 +229,8 @@ export interface BrokerDriver {
     group: string,
     database: string,
   ) => Promise<() => Promise<void>>;
-  /** Closes what the driver has opened, and nothing that it was given. */
-  readonly close: () => Promise<void>;
+  /** Trouble that no failed call shows, such as an alarm of the server, during which publishes wait. */
+  readonly health?: () => Health;
+  /** Closes what the driver has opened, and nothing that it was given. `signal` aborts when the time for that is over. */
+  readonly close: (signal?: AbortSignal) => Promise<void>;
 }

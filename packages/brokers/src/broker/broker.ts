@@ -114,7 +114,7 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
    * only keep dead letters, under a name that ends in `.dead`, are left out.
    */
   readonly groups: () => Promise<readonly GroupTopics[]>;
-  /** The worst health of the subscriptions, and of the last publish of each topic. */
+  /** The worst health of the subscriptions, of the last publish of each topic, and of the connection to the server. */
   readonly health: () => Health;
   /**
    * Closes the subscriptions, whose running handlers can still publish, and then the connections that the broker opened itself.
@@ -166,11 +166,11 @@ export function createBroker<T extends object = Topics>(
     await Promise.all([...subscriptions].map((one) => one.close({ drainMs })));
     isDrained = true;
     const timeoutMs = Math.max(LAST_MOMENT_MS, until - runtime.monotonic());
-    await withDeadline(runtime, { timeoutMs, what: 'closing the connections' }, () => driver.close()).catch(
-      (error: unknown) => {
-        report(error, `closing ${driver.name} failed`);
-      },
-    );
+    await withDeadline(runtime, { timeoutMs, what: 'closing the connections' }, (signal) =>
+      driver.close(signal),
+    ).catch((error: unknown) => {
+      report(error, `closing ${driver.name} failed`);
+    });
     publishes.close();
   };
 
@@ -237,7 +237,8 @@ export function createBroker<T extends object = Topics>(
       // A copy of a message shares its headers.
       return watchOutcomes(outcomes, () => [signal, ...records.map(({ headers }) => headers)]);
     },
-    health: () => worstHealth(publishes.health(), ...[...subscriptions].map((one) => one.health())),
+    health: () =>
+      worstHealth(publishes.health(), driver.health?.(), ...[...subscriptions].map((one) => one.health())),
     async declare(topics, group, options = {}) {
       reportUnknownOptions('Broker.declare', options, ['orderBy']);
       const { orderBy } = options;

@@ -18,7 +18,7 @@ export function namespaced(driver: BrokerDriver, namespace: string | undefined):
   const sent = (record: BrokerRecord): BrokerRecord => ({ ...record, topic: outer(record.topic) });
   const received = (record: BrokerRecord): BrokerRecord => ({ ...record, topic: inner(record.topic) });
   const { name, capabilities, maxLetterBytes, waitingEnds, mailboxes, leases } = driver;
-  const [covers, groups, missing, crashRecord, lag, waiting, redrive, remove, attend] = [
+  const [covers, groups, missing, crashRecord, lag, waiting, redrive, remove, attend, health] = [
     driver.covers?.bind(driver),
     driver.groups?.bind(driver),
     driver.missing?.bind(driver),
@@ -28,6 +28,7 @@ export function namespaced(driver: BrokerDriver, namespace: string | undefined):
     driver.redrive?.bind(driver),
     driver.remove?.bind(driver),
     driver.attend?.bind(driver),
+    driver.health?.bind(driver),
   ];
   return {
     name,
@@ -43,7 +44,8 @@ export function namespaced(driver: BrokerDriver, namespace: string | undefined):
           request.deliver({ ...delivery, record: received(delivery.record) });
         },
       }),
-    close: () => driver.close(),
+    close: (signal) => driver.close(signal),
+    ...(health && { health }),
     ...(maxLetterBytes !== undefined && { maxLetterBytes }),
     ...(waitingEnds !== undefined && { waitingEnds }),
     ...(mailboxes && {

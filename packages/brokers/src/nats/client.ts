@@ -62,10 +62,6 @@ export type JetStreamConsumer = Awaited<ReturnType<JetStream['consumers']['get']
 export const FETCH_MS = 1_000;
 /** JetStream's unit of time, in a millisecond. */
 export const NANOSECONDS = 1e6;
-/** The setting with which the client notices silence. A JetStream client does not tell why its connection is down. */
-export const ADVICE =
-  'the client replaces a silent connection after three times its pingInterval, so set that to a few seconds; calls also ' +
-  'time out while the server refuses its login, which connection.status() shows';
 
 /** Ends a fetch before its time. */
 export function stopFetch(messages: AsyncIterable<JetStreamMessage>): void {

@@ -2,7 +2,7 @@
 import { type ConsumeRequest, type LeaseRecord, type MemberPort, TopicLeases } from '@quorate/brokers';
 import { onAbort, type Runtime, sleep } from '@quorate/runtime';
 import { fromEnvelope } from '../driver/envelope.js';
-import { ADVICE, FETCH_MS, type JetStreamConsumer, type JetStreamMessage, stopFetch } from './client.js';
+import { FETCH_MS, type JetStreamConsumer, type JetStreamMessage, stopFetch } from './client.js';
 
 /** The surroundings of a member. */
 interface NatsGroup {
@@ -12,6 +12,7 @@ interface NatsGroup {
   readonly consumer: (topic: string) => Promise<JetStreamConsumer>;
   /** Sets the time after which JetStream delivers a message of the topic again. */
   readonly setAckWait: (topic: string, ms: number) => Promise<void>;
+  readonly advice: () => string;
   readonly ping: () => Promise<unknown>;
   readonly declare: () => Promise<void>;
   readonly missing: () => Promise<readonly string[]>;
@@ -191,7 +192,9 @@ export function natsMember(request: ConsumeRequest, group: NatsGroup): MemberPor
   let readers: readonly TopicReader[] = [];
 
   return {
-    advice: ADVICE,
+    get advice() {
+      return group.advice();
+    },
     lease: leases.lease,
     declare: group.declare,
     missing: group.missing,

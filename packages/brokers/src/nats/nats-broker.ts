@@ -28,7 +28,8 @@ import {
 } from '@quorate/runtime';
 import { isError, withDeadline } from '@quorate/runtime/internal';
 import { fromEnvelope, toEnvelope } from '../driver/envelope.js';
-import { ADVICE, type JetStream, type JetStreamAdmin, type JetStreamMessage, NANOSECONDS } from './client.js';
+import { type JetStream, type JetStreamAdmin, type JetStreamMessage, NANOSECONDS } from './client.js';
+import { ConnectionWatch } from './connection.js';
 import { natsLease } from './lease.js';
 import { droppingLimits, throwWithAdvice } from './limits.js';
 import { MAILBOX_STREAM, openMailbox } from './mailbox.js';
@@ -77,7 +78,8 @@ const MIN_PUBLISH_MS = 2_000;
 const CONSUMERS_MS = 1_000;
 
 /**
- * NATS JetStream as a broker: `natsBroker(jetstream(connection))`. It needs NATS 2.9 or newer.
+ * NATS JetStream as a broker: `natsBroker(jetstream(connection))`. It needs NATS 2.9 or newer. Connect with
+ * `maxReconnectAttempts: -1`, or the client closes for good after about 20 seconds without a server.
  *
  * A message counts as published once JetStream has stored it, which is on disk only with `sync_interval: always` in the
  * server's settings. It is deleted when every group has acknowledged it.
@@ -103,6 +105,10 @@ export function natsBroker<T extends object = Topics>(
   const { runtime = systemRuntime } = common;
   const report = errorReporter(runtime, common);
   const timeout = timeoutOption(common, Math.max(MIN_PUBLISH_MS, leaseMs / 2));
+  const connection = new ConnectionWatch(client, runtime, report);
+  const throwBrokerError = (cause: unknown): never => {
+    throw failureOf(cause, connection.advice());
+  };
 
   /** The lease of a group is the last message of its subject, and expires with it. */
   const leases = `${stream}-leases-${leaseMs}`;
@@ -210,6 +216,7 @@ export function natsBroker<T extends object = Topics>(
         record: leaseRecord(group, failed),
         consumer: (topic) => client.consumers.get(stream, consumerName(group, topic)),
         setAckWait: (topic, ms) => declareTopic(topic, group, ms),
+        advice: () => connection.advice(),
         ping: async () => (await manager.get()).streams.info(stream),
         missing: () => missing(topics, group),
         declare() {
@@ -219,7 +226,8 @@ export function natsBroker<T extends object = Topics>(
           return declare(topics, group, ordered);
         },
       });
-      return Promise.resolve(new GroupMember(port, request, leaseMs, runtime));
+      const { stop, close, checkLease, health } = new GroupMember(port, request, leaseMs, runtime);
+      return Promise.resolve({ stop, close, checkLease, health: () => connection.explain(health()) });
     },
     mailboxes: {
       leaseMs,
@@ -286,7 +294,11 @@ export function natsBroker<T extends object = Topics>(
         await removeConsumer(await manager.get(), stream, consumerName(group, topic));
       listedAt = Number.NEGATIVE_INFINITY;
     },
-    close: () => Promise.resolve(),
+    health: () => connection.health(),
+    close() {
+      connection.close();
+      return Promise.resolve();
+    },
   };
   return createBroker<T>(driver, common);
 }
@@ -308,10 +320,10 @@ function remembered<T>(make: () => Promise<T>): {
 }
 
 /** Tells a refusal, such as that of a full stream or of a message over `max_payload`, from a missing answer. */
-function throwBrokerError(cause: unknown): never {
+function failureOf(cause: unknown, advice: string): BrokerError {
   if (isError(cause) && ['JetStreamApiError', 'InvalidArgumentError'].includes(cause.name))
-    throw new BrokerError('BROKER_REFUSED', `NATS did not take the message: ${cause.message}`, { cause });
-  throw unavailable(`NATS did not confirm the message (${ADVICE})`, cause);
+    return new BrokerError('BROKER_REFUSED', `NATS did not take the message: ${cause.message}`, { cause });
+  return unavailable(`NATS did not confirm the message (${advice})`, cause);
 }
 
 /** A subject has no spaces or wildcards, and no empty parts. */

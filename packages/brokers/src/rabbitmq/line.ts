@@ -1,6 +1,7 @@
 import { BrokerError } from '@quorate/brokers';
 import { abortable, DeadlineError, describeError, onAbort } from '@quorate/runtime';
 import { type Deadlines, hasAdvice } from '@quorate/runtime/internal';
+import type { Alarms, Blocked } from './alarms.js';
 import { explainLimit } from './limits.js';
 import { unavailable } from '../driver/unavailable.js';
 
@@ -76,15 +77,25 @@ export async function openLine(
   connect: () => Promise<AmqpBrokerConnection>,
   deadlines: Deadlines,
   timeoutMs: number,
+  alarms: Alarms,
 ): Promise<Line> {
   const ended = new AbortController();
-  /** Aborts when a deadline has passed. */
+  /** Aborts when the connection is dropped, as after a deadline. */
   const silent = new AbortController();
   const end = (cause?: unknown): void => {
     const message = 'the connection to RabbitMQ was lost';
     ended.abort(
       cause === undefined ? new BrokerError('BROKER_UNAVAILABLE', message) : unavailable(message, cause),
     );
+  };
+  const drop = (cause: Error): void => {
+    end(cause);
+    silent.abort(unavailable('RabbitMQ does not answer', cause));
+  };
+  const blocked: Blocked = {
+    drop() {
+      drop(new BrokerError('BROKER_CLOSED', 'the broker was closed during an alarm of the server'));
+    },
   };
   /** A server that is short of memory or disk says so, and then reads nothing. Another connection would fare no better. */
   let isBlocked = false;
@@ -99,9 +110,7 @@ export async function openLine(
         timer = deadlines.setTimer(timeoutMs, expire);
         return;
       }
-      const error = new DeadlineError(timeoutMs, 'a request');
-      end(error);
-      silent.abort(unavailable('RabbitMQ does not answer', error));
+      drop(new DeadlineError(timeoutMs, 'a request'));
     };
     let timer = deadlines.setTimer(timeoutMs, expire);
     return await abortable(waiting, silent.signal).finally(() => {
@@ -111,23 +120,37 @@ export async function openLine(
   let disconnected: Promise<void> | undefined;
   const open = async (): Promise<AmqpConfirmChannel> => {
     const connection = await connect();
-    // Most frames are small and awaited, so Nagle's algorithm would only delay them.
-    socketOf(connection)?.setNoDelay?.();
+    let socket = socketOf(connection);
     connection.on('error', () => undefined); // `close` follows
-    connection.on('close', end);
-    connection.on('blocked', () => (isBlocked = true));
-    connection.on('unblocked', () => {
+    const unblock = (): void => {
       isBlocked = false;
+      alarms.releases(blocked);
+    };
+    connection.on('close', end);
+    connection.on('blocked', (reason?: unknown) => {
+      isBlocked = true;
+      alarms.blocks(blocked, String(reason));
+    });
+    connection.on('unblocked', () => {
+      unblock();
       alarmsEnded++;
     });
+    // With the option `recovery`, amqplib tells of a lost connection with `disconnect`.
+    for (const event of ['close', 'disconnect']) connection.on(event, unblock);
     // RabbitMQ can end a channel and leave its connection open.
     onAbort(ended.signal, () => {
       disconnected = answer(Promise.resolve().then(() => connection.close())).catch(() => undefined);
     });
     onAbort(silent.signal, () => {
-      destroySocket(connection);
+      // amqplib has no public way to drop a connection. An error of its socket fails its calls and stops its heartbeats.
+      socket?.destroy(new Error('RabbitMQ does not answer'));
+      unblock();
     });
     const channel = await connection.createConfirmChannel();
+    // With the option `recovery`, only a channel leads to the socket.
+    socket ??= socketOf(channel);
+    // Most frames are small and awaited, so Nagle's algorithm would only delay them.
+    socket?.setNoDelay?.();
     channel.on('error', end);
     channel.on('close', end);
     return channel;
@@ -147,11 +170,6 @@ export async function openLine(
     end(error);
     throw unavailable('RabbitMQ cannot be used', hasAdvice(reason) ? reason : explainLimit(error));
   }
-}
-
-/** amqplib has no public way to drop a connection. An error of its socket fails its calls and stops its heartbeats. */
-function destroySocket(model: object): void {
-  socketOf(model)?.destroy(new Error('RabbitMQ does not answer'));
 }
 
 interface Socket {

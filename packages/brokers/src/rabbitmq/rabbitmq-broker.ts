@@ -24,14 +24,17 @@ import {
   describeError,
   errorReporter,
   type ErrorReporter,
+  type Health,
   identifierOption,
   numberOption,
+  onAbort,
   optionNames,
   randomId,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import { Deadlines } from '@quorate/runtime/internal';
+import { Alarms } from './alarms.js';
 import { matchesBinding } from './binding.js';
 import { RabbitmqConsumer } from './consumer.js';
 import { explainLimit, isLimited, overflowWarning } from './limits.js';
@@ -159,6 +162,7 @@ class RabbitmqDriver implements BrokerDriver {
   readonly #returned: AmqpMessage[] = [];
   readonly #underWay = new Set<Promise<unknown>>();
   readonly #deadlines: Deadlines;
+  readonly #alarms: Alarms;
   readonly #queues: Queues;
   readonly #roster: Roster;
   #publisher: Promise<Line> | undefined;
@@ -171,7 +175,8 @@ class RabbitmqDriver implements BrokerDriver {
     readonly layout: Layout,
   ) {
     this.#deadlines = new Deadlines(runtime);
-    this.#queues = new Queues(() => openLine(connect, this.#deadlines, layout.timeoutMs), runtime);
+    this.#alarms = new Alarms(runtime, report);
+    this.#queues = new Queues(() => this.#connect(), runtime);
     this.#roster = new Roster(this.#queues.open, layout.exchange, runtime);
     // A wider window brings the messages again, and so does sorting them, which would use up a limit of deliveries.
     const mayWiden = layout.queueType === 'classic' || !('x-delivery-limit' in layout.queueArguments);
@@ -370,7 +375,7 @@ class RabbitmqDriver implements BrokerDriver {
     const keyOf = (name = 'all'): string => `${team}.${name}`;
     // The server may still have the queue of a connection that has fallen silent.
     const queue = `${exchange}.${randomId(this.runtime)}`;
-    const { channel, answer, close } = await openLine(this.connect, this.#deadlines, this.layout.timeoutMs);
+    const { channel, answer, close } = await this.#connect();
     try {
       await answer(channel.assertExchange(exchange, 'direct', { durable: true }));
       await answer(
@@ -441,12 +446,24 @@ class RabbitmqDriver implements BrokerDriver {
       );
   }
 
-  readonly close = async (): Promise<void> => {
+  readonly health = (): Health => this.#alarms.health();
+
+  readonly close: BrokerDriver['close'] = async (signal) => {
+    // An alarm may end in time, so that the last messages are confirmed.
+    if (signal !== undefined)
+      onAbort(signal, () => {
+        this.#alarms.close();
+      });
     // A channel that closes stores its last messages without confirming them.
     await Promise.allSettled([...this.#underWay, this.#roster.close()]);
     const line = await this.#publisher?.catch(() => undefined);
     await line?.close();
+    this.#alarms.close();
   };
+
+  #connect(): Promise<Line> {
+    return openLine(this.connect, this.#deadlines, this.layout.timeoutMs, this.#alarms);
+  }
 
   /** The line to publish on; a new one if the last was lost. */
   #publishing(): Promise<Line> {
@@ -466,8 +483,8 @@ class RabbitmqDriver implements BrokerDriver {
 
   /** Opens a connection with a channel, and makes sure that the exchange exists: a missing one would end the channel. */
   async #open(): Promise<Line> {
-    const { exchange, exchangeType, timeoutMs } = this.layout;
-    const line = await openLine(this.connect, this.#deadlines, timeoutMs);
+    const { exchange, exchangeType } = this.layout;
+    const line = await this.#connect();
     try {
       await line.answer(line.channel.assertExchange(exchange, exchangeType, { durable: true }));
       return line;

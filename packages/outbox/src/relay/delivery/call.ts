@@ -388,7 +388,8 @@ export class Call<T extends object> implements StoppableClock {
     this.#dueAt = now + leftMs;
     this.#timer = deadlines.setTimer(leftMs, () => {
       const isBatch = this.#settings.publishBatch !== undefined;
-      const what = isBatch ? 'publish' : `the handler of ${describeValue(this.current?.topic)}`;
+      const actor = this.#topic?.isSender === true ? 'sending' : 'the handler of';
+      const what = isBatch ? 'publish' : `${actor} ${describeValue(this.current?.topic)}`;
       const failed = new DeadlineError(this.#running?.timeoutMs ?? 0, what);
       if (this.#topic?.maxBatch !== undefined) batches.failed(this.#running?.messages ?? []);
       this.singleOut();

@@ -1,5 +1,5 @@
 /** The slots of one relay, and the handlers that keep theirs after they were told to stop. */
-import { type Health, InvalidOptionError } from '@quorate/runtime';
+import { DeadlineError, type Health, InvalidOptionError } from '@quorate/runtime';
 import {
   describeValue,
   HealthTracker,
@@ -38,7 +38,10 @@ export class TopicSlots extends Slots {
     const { runtime, handlers, concurrency, total, failures } = settings;
     const listener: { onFree?: () => void } = {};
     const report = (error: Error): void => {
-      failures.report(error, 'a handler seems to hang');
+      failures.report(
+        error,
+        error instanceof DeadlineError ? 'events wait for the broker' : 'a handler seems to hang',
+      );
     };
     super(runtime, {
       sizeOf: (topic) => handlers?.get(topic)?.localConcurrency ?? concurrency,
@@ -86,7 +89,7 @@ export class TopicSlots extends Slots {
     const grace = this.#settings.runtime.setTimer(GRACE_MS, () => {
       if (!this.#isClosed) slot.markOverdue();
     });
-    const debt = this.#hangs.owes(message.topic, OVERDUE_MS, () => keepsSlot(message.topic));
+    const debt = this.#hangs.owes(message.topic, OVERDUE_MS, () => this.#overrunOf(message.topic));
     await ended;
     grace.cancel();
     debt.settled();
@@ -94,11 +97,17 @@ export class TopicSlots extends Slots {
     slot.release();
   }
 
+  /** A sender runs no code of the user. It waits for its broker, whose health names the cause. */
+  #overrunOf(topic: string): Error {
+    if (this.#settings.handlers?.get(topic)?.isSender !== true) return keepsSlot(topic);
+    return new DeadlineError(OVERDUE_MS, `sending ${describeValue(topic)}`);
+  }
+
   /** The error with which an attempt fails without a call, because too many earlier ones still run. */
   refusalOf(message: Identified): Error | undefined {
     if (this.#overruns.size === 0 || (this.#overruns.get(nameOf(message)) ?? 0) < MAX_OVERRUNS)
       return undefined;
-    return keepsSlot(message.topic);
+    return this.#overrunOf(message.topic);
   }
 
   /** Whether an attempt of the message runs on after its time limit, and keeps a slot or a permit that a repeat may need. */
