@@ -1,5 +1,6 @@
 /** Requests to etcd that survive a member which has stopped answering. */
 import { asError, type Runtime, systemRuntime, type Timer } from '@quorate/runtime';
+import { addAdvice } from '@quorate/runtime/internal';
 
 /** A request is sent this often at most. With one silent member of three, one request in 81 reaches no other. */
 const MAX_COPIES = 4;
@@ -74,11 +75,18 @@ export class Requests {
         } catch (error) {
           if (--inFlight > 0) return;
           timer?.cancel();
-          if (kept === undefined) reject(asError(error));
+          if (kept === undefined) reject(explained(asError(error)));
           else resolve(kept.answer);
         }
       };
       void sendCopy(1);
     });
   }
+}
+
+/** The circuit breaker of `etcd3` hides the failures that have opened it. */
+function explained(error: Error): Error {
+  const advice =
+    'etcd3 shuns members that keep failing: they are unreachable, or etcd has an alarm for space, which `etcdctl alarm list` shows';
+  return addAdvice(error, 'isBrokenCircuitError' in error ? advice : undefined);
 }

@@ -14,7 +14,7 @@ import { ioredisDriver } from './ioredis.js';
 import { isNodeRedis, nodeRedisDriver } from './node-redis.js';
 import { RedisConnection } from './own-connection.js';
 import { Reachability } from './reachability.js';
-import { explainRefusal, observeErrors } from './refusals.js';
+import { explainRefusal, explainStatus, observeErrors } from './refusals.js';
 import { RedisSubscription, type SubscriptionEvents, type SubscriptionOptions } from './subscription.js';
 
 /** Options of {@link openRedis}. */
@@ -104,7 +104,9 @@ export class Redis extends RedisCommands {
     this.#driver = driver;
     this.#runtime = runtime;
     this.#call = {
-      sender: observeErrors(driver, (error) => explainRefusal(error, driver.failoverAdvice)),
+      sender: observeErrors(driver, (error) =>
+        explainStatus(explainRefusal(error, driver.failoverAdvice), driver),
+      ),
       silent: (ms) =>
         new RedisError(
           'REDIS_SILENT',

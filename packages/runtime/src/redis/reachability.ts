@@ -21,6 +21,8 @@ export class Reachability {
       },
       closed: (cause) => {
         this.losses++;
+        // node-redis also emits errors on a connection that stays, as when the PING of its `pingInterval` is refused.
+        if (driver.status() === 'ready') return;
         // The first close ends a connection, and each later one an attempt to connect again.
         if (!wasReady && !driver.isCluster) this.#fail(driver.address, cause ?? undefined);
         wasReady = false;

@@ -1,11 +1,15 @@
 /** The refusals of a server that an operator has to act on, and what to do about each. */
 import { addAdvice } from '@quorate/runtime/internal';
-import type { Sender } from './driver.js';
+import type { Driver, Sender } from './driver.js';
 import { isError } from '../errors/thrown-values.js';
 
 // Scripts of Redis 6, transactions and Valkey GLIDE put words of their own before the server's.
 const REPLICA = /^(?:READONLY|MASTERDOWN)\b|write against a read only|instance state changed/;
 const FULL = /^OOM\b|not allowed when used memory/;
+
+const ENDED =
+  'the client is closed for good: close it last, and give it a retryStrategy (ioredis) or reconnectStrategy (node-redis) ' +
+  'that never gives up; by default node-redis gives up after its socketTimeout';
 
 const ADVICE: readonly (readonly [reply: RegExp, advice: string])[] = [
   [FULL, 'Redis is full: free some memory, or raise maxmemory'],
@@ -44,6 +48,14 @@ export function explainRefusal<E>(error: E, failoverAdvice: string): E {
     : ADVICE.find(([pattern]) => pattern.test(reply))?.[1];
   if (reply === error.message) return addAdvice(error, advice);
   return addAdvice(error, advice === undefined ? reply : `${reply} - ${advice}`);
+}
+
+/** Adds to the error of a call that the user's client has no connection, which the client's own words leave out. */
+export function explainStatus<E>(error: E, driver: Pick<Driver, 'status' | 'address'>): E {
+  const status = driver.status();
+  if (status === 'end') return addAdvice(error, ENDED);
+  const isDown = status === 'reconnecting' || status === 'connecting';
+  return addAdvice(error, isDown ? `the client is not connected to Redis at ${driver.address}` : undefined);
 }
 
 /** A sender that shows each error to `observe` before its caller gets it, also those within a batch. */
