@@ -45,6 +45,7 @@ const ONLY_FOR_A_RELEASE = {
   'installs/orms': 'npm run test:installs -- orms',
   'other-runtimes': 'npm run test:other-runtimes',
   newest: 'npm run test:newest',
+  maintenance: 'TEST_TIER=night npm test -- test/integration/maintenance.test.ts',
   'replicas/primary': 'npm run chaos -- --replicas --mode primary --seed 1',
   'replicas/quorum': 'npm run chaos -- --replicas --mode quorum --seed 2',
   'replicas/multi-primary': 'npm run chaos -- --replicas --mode multi-primary --seed 3',

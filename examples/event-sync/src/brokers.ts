@@ -53,7 +53,12 @@ export const brokers: Readonly<Record<string, Choice>> = {
     async open(url) {
       const { jetstream } = await import('@nats-io/jetstream');
       const { connect } = await import('@nats-io/transport-node');
-      const connection = await connect({ servers: url, pingInterval: 2_000, maxReconnectAttempts: -1 });
+      const connection = await connect({
+        servers: url,
+        pingInterval: 2_000,
+        maxReconnectAttempts: -1,
+        ignoreAuthErrorAbort: true,
+      });
       return natsBroker<ProductEvents>(jetstream(connection), { leaseMs: 2_000 });
     },
   },

@@ -13,6 +13,7 @@ export {
 } from './counted-reads.js';
 export { type CuttingRelay, cuttingRelay } from './cutting-relay.js';
 export type { ServiceName } from './descriptor.js';
+export { startEtcdMembers } from './etcd-members.js';
 export { type FreshDatabase, freshDatabase } from './fresh-database.js';
 export type { Instance, InstanceOptions } from './instance.js';
 export {

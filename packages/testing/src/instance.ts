@@ -47,6 +47,8 @@ export interface Instance extends AsyncDisposable {
   stop(): Promise<void>;
   /** Ends the server and all its processes with SIGKILL, as a power failure would. Its data stays. */
   kill(): Promise<void>;
+  /** Asks the server to end, as an operator does, and kills it if that takes more than ten seconds. Its data stays. */
+  shutDown(): Promise<void>;
   /** Freezes the server and all its processes with SIGSTOP: connections stay open and nobody answers. */
   pause(): Promise<void>;
   /** Undoes {@link Instance.pause}. */
@@ -199,6 +201,10 @@ class PrivateInstance implements Instance {
     const server = this.#running();
     if (this.container === undefined) await server.signal('SIGKILL');
     await server.exited;
+  }
+
+  async shutDown(): Promise<void> {
+    await this.#running().stop(STOP_GRACE_MS);
   }
 
   async pause(): Promise<void> {

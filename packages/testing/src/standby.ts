@@ -1,12 +1,15 @@
 import { join } from 'node:path';
 import { askBroker } from './broker.js';
 import { withPostgres } from './fresh-database.js';
-import { type Instance, startInstance } from './instance.js';
+import { type Instance, type InstanceOptions, startInstance } from './instance.js';
 import { postgres } from './services/postgres.js';
 import { ServiceUnavailableError, sourceOf } from './source.js';
 
 /** Starts a PostgreSQL server that follows `primary`, a server of `isolated('postgres')`, as its streaming replica. */
-export async function startStandby(primary: Pick<Instance, 'url'>): Promise<Instance> {
+export async function startStandby(
+  primary: Pick<Instance, 'url'>,
+  settings: InstanceOptions['settings'] = {},
+): Promise<Instance> {
   const source = await (askBroker('source', 'postgres') ?? sourceOf(postgres));
   if (source.kind === 'container') throw new ServiceUnavailableError(postgres, 'a replica');
   // A standby refuses to start with less than its primary has.
@@ -27,6 +30,6 @@ export async function startStandby(primary: Pick<Instance, 'url'>): Promise<Inst
       }),
     },
     source,
-    { settings: { ...rows[0] } },
+    { settings: { ...rows[0], ...settings } },
   );
 }

@@ -17,11 +17,18 @@ const BROKERS = {
   },
   async nats(url: string): Promise<Bus> {
     const { connect } = await import('@nats-io/transport-node');
-    return natsBus(await connect({ servers: url, maxReconnectAttempts: -1 }));
+    return natsBus(
+      await connect({
+        servers: url,
+        pingInterval: 2_000,
+        maxReconnectAttempts: -1,
+        ignoreAuthErrorAbort: true,
+      }),
+    );
   },
   async mqtt(url: string): Promise<Bus> {
     const { connectAsync } = await import('mqtt');
-    return mqttBus(await connectAsync(url));
+    return mqttBus(await connectAsync(url, { keepalive: 4, reconnectOnConnackError: true }));
   },
   async rabbitmq(url: string): Promise<Bus> {
     const { connect } = await import('amqplib');
