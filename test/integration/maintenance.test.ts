@@ -42,6 +42,6 @@ const rows = all.filter(
 
 for (const backend of backends.filter(({ name }) => new RegExp(chosen ?? '').test(name)))
   it.concurrent(`maintenance harms no work on ${backend.name}`, async ({ expect }) => {
-    const print = (text: string) => void (isWhole && process.stdout.write(`${text}\n`));
+    const print = (text: string) => isWhole && process.stdout.write(`${text}\n`);
     expect(await throughMaintenance(backend, rows, print)).toEqual([]);
   });

@@ -57,6 +57,9 @@ export class Copy {
     const { givesUp } = this.setup;
     const words = (isOutage ? givesUp : undefined) ?? cause;
     const doneBefore = this.#done;
+    // These may have done their share of the last piece just before the trouble. They notice it only with more work.
+    if (['Broker', 'Following', 'Sync'].includes(this.row.parts[0] ?? ''))
+      void part.work().catch(() => undefined);
     const admits = () =>
       part.health().status !== 'working' &&
       words.test(textOf(part.health().lastError)) &&
@@ -67,7 +70,14 @@ export class Copy {
       const isRefusedOutside = idleTicks > 10 || spares?.(this.row) === true;
       return this.#done > doneBefore + 1 || (isRefusedOutside && part.health().status === 'working');
     };
-    await this.#until(`naming ${String(words)}`, () => admits() || (!isOutage && isUnaffected()));
+    await this.#until(
+      `naming ${String(words)}`,
+      () => this.#asksForRestart() || admits() || (!isOutage && isUnaffected()),
+    );
+    if (this.#asksForRestart()) {
+      this.#hasStopped = true;
+      return 'stops, and asks for a restart';
+    }
     if (!admits()) return 'unaffected';
     if (isOutage && !probe(part, 'live')) throw this.#broken('alive');
     this.#hasStopped = words === givesUp;
@@ -85,6 +95,12 @@ export class Copy {
     await this.#until('healthy', () => this.#running().health().status === 'working');
     this.#told = [];
     return `back in ${seconds} s`;
+  }
+
+  /** A node of a replicated log stops when a write to its storage fails, as its manual says of a crash too. */
+  #asksForRestart(): boolean {
+    const part = this.#running();
+    return this.row.parts[0] === 'ReplicatedLog' && part.health().retrying === false && !probe(part, 'live');
   }
 
   async #keepBusy(part: Running, signal: AbortSignal): Promise<void> {

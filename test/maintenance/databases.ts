@@ -76,7 +76,7 @@ function postgres(name: string, takes: Backend['takes']): Backend {
   return {
     name,
     takes,
-    async start(defer) {
+    start(defer) {
       const servers: Instance[] = [];
       const another = async () => {
         const server = await ownServer('postgres', defer, PG_SETTINGS);
@@ -94,12 +94,12 @@ function postgres(name: string, takes: Backend['takes']): Backend {
             ),
           ),
         );
-      return {
+      return Promise.resolve({
         setups: setupsOf(PG_POOLS, async (options, row, database) =>
           pgPlace(await (readsLog(row) ? another() : (shared ??= another())), database, options, defer),
         ),
         days: [away(servers, /ECONNREFUSED/), refusing('read-only', readOnly, { cause: /read-only/ })],
-      };
+      });
     },
   };
 }
@@ -206,7 +206,8 @@ const mongodb: Backend = {
     return {
       setups: mongodbSetups(server.url),
       days: [
-        away([server], /ECONNREFUSED|Server selection|MongoDB/),
+        // A relay's renewal of limits ends at a deadline of its own, while the driver looks for a server.
+        away([server], /ECONNREFUSED|finds no primary|renewing the slots of limits did not finish/),
         refusing('no primary', stepDown, { cause: /not primary|primary/i }),
       ],
     };

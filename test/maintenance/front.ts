@@ -13,7 +13,10 @@ export async function frontOf(first: { readonly port: number }, defer: Site['def
     pipeline(near, far, near, () => sockets.delete(near));
   }).listen(0, '127.0.0.1');
   await once(listener, 'listening');
-  defer(() => (listener.close(), sockets.forEach((socket) => socket.destroy())));
+  defer(() => {
+    listener.close();
+    for (const socket of sockets) socket.destroy();
+  });
   return {
     port: (listener.address() as AddressInfo).port,
     leadTo: (server: { readonly port: number }) => void (target = server),

@@ -43,8 +43,8 @@ function ioredisAt(port: number, defer: Defer, options: RedisOptions = {}): Redi
 function nodeRedisAt(port: number, defer: Defer, options: object = {}) {
   const client = createClient({ url: `redis://127.0.0.1:${port}`, ...options }).on('error', ignore);
   client.connect().catch(ignore);
-  // The rows end their clients as those of ioredis.
-  client.disconnect = () => Promise.resolve();
+  // The rows end their clients with the method of ioredis.
+  Object.assign(client, { disconnect: ignore });
   defer(() => client.destroy());
   return client;
 }

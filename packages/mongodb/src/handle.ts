@@ -4,6 +4,7 @@ import {
   booleanOption,
   InvalidOptionError,
   numberOption,
+  onAbort,
   optionNames,
   QuorateError,
   type Runtime,
@@ -30,6 +31,7 @@ import {
 } from './collections.js';
 import { isMissingIndex, isTopologyClosed } from './errors.js';
 import { OpenTransaction, type Transaction } from './open-transaction.js';
+import { explainDeadline } from './topology.js';
 import { type AttemptScope, type MongoTransactionOptions, runTransaction } from './transaction.js';
 
 /** Options of `mongoDatabase`. */
@@ -164,6 +166,9 @@ export class Handle {
     const transaction = given && OpenTransaction.of(given);
     const send = (): Promise<T> =>
       withDeadline(this.runtime, { timeoutMs, what, signal }, (bounded) => {
+        onAbort(bounded, () => {
+          explainDeadline(bounded.reason, this.db.client);
+        });
         const options = { signal: bounded, maxTimeMS };
         // The read preference of a user's transaction would replace that of our collections.
         const within = (session: ClientSession): Promise<T> =>

@@ -45,7 +45,9 @@ async function stream(delayOf: (sent: Sent, index: number) => number) {
     const limits = { maxPayload: FRAME_BYTES, maxQueueBytes: 4.5 * FRAME_BYTES };
     const link = createBrokerLink({ self, clusterId: 'c', bus: busOf(self), runtime, ...limits });
     const node = createTransport(link, { runtime });
-    node.onPeer(({ type }) => void (type === 'down' && downs[self]++));
+    node.onPeer(({ type }) => {
+      if (type === 'down') downs[self]++;
+    });
     return node;
   };
   const [a, b] = [nodeOf('a'), nodeOf('b')];
