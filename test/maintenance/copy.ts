@@ -60,10 +60,12 @@ export class Copy {
     // These may have done their share of the last piece just before the trouble. They notice it only with more work.
     if (['Broker', 'Following', 'Sync'].includes(this.row.parts[0] ?? ''))
       void part.work().catch(() => undefined);
+    // Where the user's own statement is the first to be refused, the caller gets the error, and the part has nothing to add.
+    const tellsOnlyCallers = !isOutage && this.row.withoutRefusals !== undefined;
+    const isInHealth = () =>
+      part.health().status !== 'working' && words.test(textOf(part.health().lastError));
     const admits = () =>
-      part.health().status !== 'working' &&
-      words.test(textOf(part.health().lastError)) &&
-      this.#told.some((error) => words.test(textOf(error)));
+      (tellsOnlyCallers || isInHealth()) && this.#told.some((error) => words.test(textOf(error)));
     let idleTicks = 0;
     const isUnaffected = () => {
       idleTicks = this.#owes ? 0 : idleTicks + 1;
@@ -80,6 +82,7 @@ export class Copy {
     }
     if (!admits()) return 'unaffected';
     if (isOutage && !probe(part, 'live')) throw this.#broken('alive');
+    if (!isInHealth()) return 'tells its caller the cause';
     this.#hasStopped = words === givesUp;
     return this.#hasStopped ? 'says that its client has given up' : 'names the cause';
   }

@@ -175,19 +175,23 @@ const cluster: Backend = {
     const started = await startRedisCluster();
     defer(() => started[Symbol.asyncDispose]());
     const withOptions = (name: string, redisOptions: RedisOptions): Setup => {
-      const create = () => {
-        const client = new Cluster([...started.nodes], { redisOptions }).on('error', ignore);
-        defer(() => client.disconnect());
-        return client;
-      };
+      const address = (keyPrefix: string) =>
+        addressOf(() => {
+          const client = new Cluster([...started.nodes], { keyPrefix, redisOptions }).on('error', ignore);
+          defer(() => client.disconnect());
+          return client;
+        });
       return {
         name,
-        place: ({ parts }, own) => ({
-          url: addressOf(create),
-          directUrl: addressOf(create),
-          // These write several keys at once, so their names need a hash tag.
-          name: parts.includes('RedisInbox') || parts.includes('Following') ? `{${own}}` : own,
-        }),
+        // An inbox and a target write several keys at once, so these need a hash tag.
+        place({ parts: [part] }, own) {
+          const keyPrefix = part === 'RedisInbox' ? `{${own}}` : '';
+          return {
+            url: address(keyPrefix),
+            directUrl: address(keyPrefix),
+            name: part === 'Following' ? `{${own}}` : own,
+          };
+        },
       };
     };
     return {
