@@ -1,6 +1,6 @@
 // @tier slow
 // Takes the rows of the silence matrix through days of maintenance. CI runs a short part, and `npm run test:release -- maintenance`
-// the whole table. `MAINTENANCE='^redis'` chooses among the backends of the whole table.
+// the whole table. `MAINTENANCE='^redis'` chooses among the backends of the whole table, and `ROWS='^Locks'` among their rows.
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, vi } from 'vitest';
@@ -28,7 +28,7 @@ vi.mock('mqtt', (load) => withAddresses('connect', 'connectAsync')(load));
 vi.mock('../silence/clients.js', (load) => withAddresses('natsAt', 'etcdAt')(load));
 vi.setConfig({ maxConcurrency: 4, testTimeout: 1_800_000 });
 
-const { MAINTENANCE: chosen, TEST_TIER: tier } = process.env;
+const { MAINTENANCE: chosen, ROWS: chosenRows = '', TEST_TIER: tier } = process.env;
 const isWhole = tier === 'night' || chosen !== undefined;
 const backends = isWhole ? [...BROKERS, ...REDIS, ...DATABASES] : SHORT;
 
@@ -36,9 +36,11 @@ const all: Row[] = [];
 for (const file of readdirSync(join(import.meta.dirname, 'silence')))
   all.push(...((await import(join(import.meta.dirname, 'silence', file))) as { rows: Row[] }).rows);
 // The slow rows on these servers only repeat others, in a further mode.
-const rows = all.filter(
-  ({ slow, server }) => slow !== true || !['postgres', 'mysql', 'redis'].some((one) => one === server),
-);
+const rows = all
+  .filter(({ parts, backend }) => new RegExp(chosenRows).test(`${parts[0] ?? ''} on ${backend}`))
+  .filter(
+    ({ slow, server }) => slow !== true || !['postgres', 'mysql', 'redis'].some((one) => one === server),
+  );
 
 for (const backend of backends.filter(({ name }) => new RegExp(chosen ?? '').test(name)))
   it.concurrent(`maintenance harms no work on ${backend.name}`, async ({ expect }) => {
