@@ -26,7 +26,7 @@ vi.mock('ioredis', (load) => withAddresses('Redis')(load));
 vi.mock('mongodb', (load) => withAddresses('MongoClient')(load));
 vi.mock('mqtt', (load) => withAddresses('connect', 'connectAsync')(load));
 vi.mock('../silence/clients.js', (load) => withAddresses('natsAt', 'etcdAt')(load));
-vi.setConfig({ maxConcurrency: 4, testTimeout: 1_800_000 });
+vi.setConfig({ maxConcurrency: 2, testTimeout: 1_800_000 });
 
 const { MAINTENANCE: chosen, ROWS: chosenRows = '', TEST_TIER: tier } = process.env;
 const isWhole = tier === 'night' || chosen !== undefined;

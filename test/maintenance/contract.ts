@@ -11,7 +11,7 @@ export interface Backend {
 }
 
 /** The servers of a backend, once they run. */
-export interface Servers {
+interface Servers {
   /** Each row runs once with each of these. */
   readonly setups: readonly Setup[];
   readonly days: readonly Day[];
@@ -35,7 +35,7 @@ export interface Day {
   run(steps: Steps): Promise<unknown>;
 }
 
-export interface Steps {
+interface Steps {
   /** Lets the trouble last for `ms`. Each row must then either get its work done, or name the cause in its health. */
   readonly outlast: (ms: number, trouble: Trouble) => Promise<void>;
   /** Waits until each row gets its work done again, as a careful operator does before the next step. */
