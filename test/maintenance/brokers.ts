@@ -175,9 +175,10 @@ const mqtt: Backend = {
 function kafka(name: string, nodes: 1 | 3): Backend {
   const rows = VARIANTS.flatMap((variant) =>
     (['publisher', 'subscriber'] as const).map((side) => ({
-      ...brokerRow('kafka', side, false, (_site, url, options) => {
+      ...brokerRow('kafka', side, false, (_site, url, { onError }) => {
         const { brokers, ...settings } = JSON.parse(url) as { brokers: string[] };
-        return kafkaBroker(variantOf(variant, brokers, settings), options);
+        // The default deadline outlasts the client's own attempts, whose error names the cause.
+        return kafkaBroker(variantOf(variant, brokers, settings), { onError });
       }),
       backend: variant,
     })),
