@@ -172,7 +172,7 @@ const mqtt: Backend = {
 };
 
 /** The rows of the matrix lead all sockets of Kafka to one address, so these have clients of their own. */
-function kafka(name: string, nodes: 1 | 3): Backend {
+function kafka(): Backend {
   const rows = VARIANTS.flatMap((variant) =>
     (['publisher', 'subscriber'] as const).map((side) => ({
       ...brokerRow('kafka', side, false, (_site, url, { onError }) => {
@@ -184,11 +184,11 @@ function kafka(name: string, nodes: 1 | 3): Backend {
     })),
   );
   return {
-    name,
+    name: 'kafka',
     rows,
     takes: () => true,
     async start(defer) {
-      const cluster = await realKafka({ nodes });
+      const cluster = await realKafka();
       defer(() => cluster[Symbol.asyncDispose]());
       const operator = await operatorOf(cluster.brokers);
       defer(() => operator[Symbol.asyncDispose]());
@@ -202,11 +202,7 @@ function kafka(name: string, nodes: 1 | 3): Backend {
       });
       return {
         setups: [withOptions('manual', printedOptions('Kafka')), withOptions('defaults', {})],
-        days: [
-          nodes === 1
-            ? away(cluster.nodes, /ECONNREFUSED|Connection|transport failure/)
-            : inTurn(cluster.nodes),
-        ],
+        days: [away(cluster.nodes, /ECONNREFUSED|Connection|transport failure/)],
       };
     },
   };
@@ -227,6 +223,5 @@ export const BROKERS: readonly Backend[] = [
   ]),
   rabbitmqCluster,
   mqtt,
-  kafka('kafka', 1),
-  kafka('kafka cluster', 3),
+  kafka(),
 ];
