@@ -9,7 +9,7 @@ import { root, sectionsOf } from './procedures/harness/sections.js';
 const INDEX = 'docs/guides/procedures.md';
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 const captures = (text: string, pattern: RegExp): string[] =>
-  [...text.matchAll(pattern)].map(([, one]) => one!);
+  [...text.matchAll(pattern)].map(([, one]) => one);
 const sorted = (texts: readonly string[]): string[] => [...new Set(texts)].sort();
 
 const procedures = pages

@@ -14,13 +14,13 @@ it.each(['redis', 'mqtt'] as const)(
     const site = await shop(broker);
     const carts = await ledgerIn(site.stockUrl, 'carts');
     const older = { 'order.placed': site.record };
-    const newer = { ...older, 'cart.changed': (tx: any, { payload }: any) => carts.record(tx, payload) };
+    const newer = { ...older, 'cart.changed': (tx, { payload }) => carts.record(tx, payload) };
     const fleet = [await site.stock(), await site.stock()];
     const orders = await site.orders({ publishes: ['order.placed', 'cart.changed'] });
     const requests = traffic((n) => orders.publish(eventOf(n)));
     async function deploy(subscribes: object): Promise<void> {
       for (const at of [0, 1]) {
-        await fleet[at]!.stop();
+        await fleet[at].stop();
         fleet[at] = await site.stock({ subscribes });
         await requests.more();
       }

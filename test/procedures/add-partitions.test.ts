@@ -1,6 +1,6 @@
 // @tier night
-import { setTimeout as sleep } from 'node:timers/promises';
 import { kafkaBroker } from '@quorate/brokers/kafka';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { hasApacheKafka, startKafka } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import { operatorOf, variantOf } from '../../packages/brokers/test/integration/kafka-variants.js';
@@ -28,7 +28,7 @@ it('keys keep their order when partitions are added', async () => {
   };
   const [ordersUrl, stockUrl] = [await database(), await database()];
   const [ledger, env] = [await ledgerIn(stockUrl), { DATABASE_URL: ordersUrl }];
-  const subscribes = { [topic]: (tx: any, { payload }: any) => ledger.record(tx, payload) };
+  const subscribes = { [topic]: (tx, { payload }) => ledger.record(tx, payload) };
   const publisher = () => replica(ordersUrl, { broker: open(), service: 'orders', publishes: [topic] });
   await replica(stockUrl, { broker: open(), service: 'stock', subscribes });
   let orders = await publisher();
@@ -39,11 +39,11 @@ it('keys keep their order when partitions are added', async () => {
   // Mishap: the publisher is deployed during the pause, and its new process must not send either.
   const older = orders;
   orders = await publisher();
-  await sleep(RELAYS_FOLLOW_MS);
+  await sleep(systemRuntime, RELAYS_FOLLOW_MS);
   const group = open().group('stock');
   await until('no group lags', async () => (await group.lag([topic])) === 0);
   await operator.admin.createPartitions({ topicPartitions: [{ topic, count: 5 }] });
-  await sleep(PRODUCERS_SEE_MS);
+  await sleep(systemRuntime, PRODUCERS_SEE_MS);
   await page.run('outbox resume', { env });
   await requests.more();
   await older.stop();

@@ -12,7 +12,7 @@ async function fleetOf(firstName: string, firstEveryMs: number) {
   const url = await database();
   const runs: { name: string; at: number }[] = [];
   const start = (name: string, everyMs: number) => {
-    const run = (_signal: unknown, _lease: unknown, tick: any) => void runs.push({ name, at: tick.at });
+    const run = (_signal: unknown, _lease: unknown, tick) => void runs.push({ name, at: tick.at });
     return replica(url, { jobs: { [name]: { everyMs, missed: 'all', run } } });
   };
   const fleet = [await start(firstName, firstEveryMs), await start(firstName, firstEveryMs)];
@@ -20,12 +20,12 @@ async function fleetOf(firstName: string, firstEveryMs: number) {
     runs,
     env: { DATABASE_URL: url },
     doubled: () => runs.filter(({ at }, index) => runs.findIndex((one) => one.at === at) !== index),
-    async ticks(count = 2): Promise<void> {
+    ticks: async (count = 2): Promise<void> => {
       const goal = runs.length + count;
       await until(`${count} more ticks`, () => runs.length >= goal);
     },
-    async replace(at: number, name: string, everyMs: number): Promise<void> {
-      await fleet[at]!.stop();
+    replace: async (at: number, name: string, everyMs: number): Promise<void> => {
+      await fleet[at].stop();
       fleet[at] = await start(name, everyMs);
     },
   };
@@ -48,7 +48,7 @@ it('the ticks that two schedules share run once each', async () => {
 
   expect(doubled()).toEqual([]);
   const shared = runs.map(({ at }) => at).filter((at) => at % 2_000 === 0);
-  expect(shared).toEqual(shared.map((_, index) => shared[0]! + 2_000 * index));
+  expect(shared).toEqual(shared.map((_, index) => shared[0] + 2_000 * index));
 });
 
 it('no tick runs under both names of a job', async () => {

@@ -11,7 +11,7 @@ const page = procedure('docs/tcc-saga/concurrency.md#change-or-remove-a-limit');
 it.each(['task', 'saga'] as const)('a waiting %s starts once its limit is removed', async (kind) => {
   const url = await database();
   const ledger = await ledgerIn(url);
-  const onCompleted = (tx: any, { input: n }: any) => ledger.record(tx, { key: String(n), n });
+  const onCompleted = (tx, { input: n }) => ledger.record(tx, { key: String(n), n });
   const key = () => 'tenant';
   // Under either limit, the first request keeps all others waiting.
   const define = (isLimited: boolean) =>
@@ -20,10 +20,16 @@ it.each(['task', 'saga'] as const)('a waiting %s starts once its limit is remove
           onCompleted,
           ...(isLimited && { rateLimit: { limit: 1, perMs: 3_600_000, key } }),
         })
-      : defineSaga('import', async (s, n: number) => void (n === 0 && (await s.waitFor('go'))), {
-          onCompleted,
-          ...(isLimited && { limit: { perKey: 1, key } }),
-        });
+      : defineSaga(
+          'import',
+          async (s, n: number) => {
+            if (n === 0) await s.waitFor('go');
+          },
+          {
+            onCompleted,
+            ...(isLimited && { limit: { perKey: 1, key } }),
+          },
+        );
   const start = async (isLimited: boolean) => {
     const definition = define(isLimited);
     return { ...(await replica(url, { sagas: [definition] })), definition };

@@ -15,7 +15,7 @@ it('each saga ends on the version that it began with', async () => {
   const define = (version: number, pause: string) =>
     defineSaga(
       'order',
-      async (s, { n, begunOn }: any) => {
+      async (s, { n, begunOn }) => {
         await s.sleep(pause, 1_500);
         await s.transaction('ship', {
           run: (tx) => begunOn === version && ledger.record(tx, { key: `${n}`, n }),
@@ -37,14 +37,14 @@ it('each saga ends on the version that it began with', async () => {
   const fleet = [await start(v1, v1), await start(v1, v1)];
   const requests = traffic(
     (n) => {
-      const { q, begins } = fleet[n % 2]!;
+      const { q, begins } = fleet[n % 2];
       return q.coordinator.begin(begins, { input: { n, begunOn: begins.version } });
     },
     { everyMs: 80 },
   );
   async function deploy(begins: typeof v1, ...sagas: object[]): Promise<void> {
     for (const at of [0, 1]) {
-      const old = fleet[at]!;
+      const old = fleet[at];
       fleet[at] = await start(begins, ...sagas);
       await requests.more(5);
       await old.stop();
@@ -60,7 +60,7 @@ it('each saga ends on the version that it began with', async () => {
 
   // Mishap: a rollback to the code that lacks the new version.
   await deploy(v1, v1);
-  await until('a saga without a worker', async () => (await fleet[0]!.q.queues()).some(isUnhandled));
+  await until('a saga without a worker', async () => (await fleet[0].q.queues()).some(isUnhandled));
   await deploy(v1, v1, v2);
   await deploy(v2, v1, v2);
 
@@ -71,6 +71,6 @@ it('each saga ends on the version that it began with', async () => {
   expect(requests.failed).toEqual([]);
 });
 
-function isUnhandled({ reason }: any): boolean {
+function isUnhandled({ reason }): boolean {
   return reason === 'no-process';
 }

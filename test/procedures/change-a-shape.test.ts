@@ -32,12 +32,12 @@ async function services() {
     ...site,
     requests,
     env: { DATABASE_URL: site.stockUrl },
-    async deploySubscriber(at: number): Promise<void> {
-      await fleet[at]!.stop();
+    deploySubscriber: async (at: number): Promise<void> => {
+      await fleet[at].stop();
       fleet[at] = await subscriber(both);
       await requests.more();
     },
-    async deployPublisher(shape: unknown): Promise<void> {
+    deployPublisher: async (shape: unknown): Promise<void> => {
       const last = orders;
       orders = await publisher(shape);
       await requests.more();

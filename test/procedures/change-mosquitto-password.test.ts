@@ -48,16 +48,16 @@ it('members and publishers move to a second user, and no message is dropped', as
   async function subscriber(name: string) {
     const url = await database();
     const ledger = await ledgerIn(url);
-    const subscribes = { 'order.placed': (tx: any, { payload }: any) => ledger.record(tx, payload) };
+    const subscribes = { 'order.placed': (tx, { payload }) => ledger.record(tx, payload) };
     return { ledger, fleet: await service(url, { service: name, subscribes }) };
   }
   const [stock, report] = [await subscriber('stock'), await subscriber('report')];
   stock.fleet.push(await stock.fleet.start('first'));
-  await report.fleet[0]!.stop();
+  await report.fleet[0].stop();
   const orders = await service(await database(), { service: 'orders', publishes: ['order.placed'] });
-  const requests = traffic((n) => orders[0]!.publish(eventOf(n)), { everyMs: 50 });
+  const requests = traffic((n) => orders[0].publish(eventOf(n)), { everyMs: 50 });
   async function replace(fleet: typeof orders, at: number, user: string): Promise<void> {
-    const last = fleet[at]!;
+    const last = fleet[at];
     fleet[at] = await fleet.start(user);
     await requests.more(5);
     await last.stop();

@@ -1,5 +1,5 @@
 // @tier night
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { audit } from './harness/ledger.js';
 import { members } from './harness/members.js';
@@ -21,7 +21,7 @@ it.each(['redis', 'rabbitmq'] as const)(
     await requests.more();
 
     await page.run('outbox pause', { env });
-    await sleep(RELAYS_FOLLOW_MS);
+    await sleep(systemRuntime, RELAYS_FOLLOW_MS);
     await until(
       'the old group does not lag',
       async () => (await page.run('outbox lag', { env })) === 'lag: 0',

@@ -1,4 +1,5 @@
 // @tier night
+import { systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { DELETIONS } from '../chaos/services/changes/deletions.js';
 import { audit } from './harness/ledger.js';
@@ -15,7 +16,7 @@ it.each([
   ['mqtt', 'session'],
 ] as const)('on %s, a replay brings back what was deleted with a %s', async (broker, what) => {
   const site = await shop(broker);
-  const since = new Date(Date.now() - 3_600_000).toISOString();
+  const since = new Date(systemRuntime.now() - 3_600_000).toISOString();
   const older = await site.stock();
   const orders = await site.orders(KEEPING);
   const requests = traffic((n) => orders.publish(eventOf(n)));
@@ -25,16 +26,16 @@ it.each([
   // Events wait on the broker while the service restarts, so the deletion is sure to lose some.
   await older.stop();
   await requests.more(5);
-  const doomed = requests.accepted.at(-1)!;
+  const doomed = requests.accepted.at(-1);
   const kept = 'select 1 from outbox_published where payload = $1';
   const payload = JSON.stringify(eventOf(doomed).payload);
   await until('it is sent', async () => (await orders.pool.query(kept, [payload])).rowCount);
   await requests.more(5);
   const operator = async () => (await site.site.open()).broker;
-  await DELETIONS[broker]![what]!({ url: site.site.url, operator, group: 'stock', topic: 'order.placed' });
+  await DELETIONS[broker][what]({ url: site.site.url, operator, group: 'stock', topic: 'order.placed' });
   await site.stock();
 
-  const last = requests.accepted.at(-1)!;
+  const last = requests.accepted.at(-1);
   await until('stock receives again', async () => (await site.ledger.effects()).some(({ n }) => n > last));
   expect((await verdict()).lost).toContain(doomed);
   // Mishap: the replay is run twice.

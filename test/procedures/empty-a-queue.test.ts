@@ -1,5 +1,5 @@
 // @tier night
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { defineTask } from 'quorate';
 import { expect, it } from 'vitest';
 import { ledgerIn } from './harness/ledger.js';
@@ -18,7 +18,7 @@ it('each task is removed or runs, and none of the backlog starts', async () => {
     'thumbnail',
     async (n: number) => {
       started.push(n);
-      if (isSlow) await sleep(1_000);
+      if (isSlow) await sleep(systemRuntime, 1_000);
     },
     { localConcurrency: 2, onCompleted: (tx, { input: n }) => ledger.record(tx, { key: String(n), n }) },
   );
@@ -30,7 +30,8 @@ it('each task is removed or runs, and none of the backlog starts', async () => {
   await run('task pause');
   await until('the running tasks', async () => !(await run('--status running')).includes('photo-'));
   const [startedBefore, backlog] = [[...started], [...requests.accepted]];
-  const clear = async () => JSON.parse(await run('task clear', { thumbnail: 'thumbnail --json' })).removed;
+  const clear = async () =>
+    Number(JSON.parse(await run('task clear', { thumbnail: 'thumbnail --json' })).removed);
   let removed = await clear();
   // Mishap: the command runs again.
   await requests.more(3);

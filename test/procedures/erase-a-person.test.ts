@@ -25,22 +25,22 @@ it("one person's content goes, and the work of the others goes on", async () => 
   ];
   const once =
     (ledger: typeof mails) =>
-    (tx: any, { input: { n } }: any) =>
+    (tx, { input: { n } }) =>
       ledger.record(tx, { key: `${n}`, n });
-  const welcome = defineTask('welcome', ({ address }: any) => `sent to ${address}`, {
+  const welcome = defineTask('welcome', ({ address }) => `sent to ${address}`, {
     onCompleted: once(mails),
   });
   const order = defineSaga(
     'order',
-    async (s, { address, isSlow }: any) => {
+    async (s, { address, isSlow }) => {
       await s.child('mail', greet, { input: address });
       await s.sleep('packing', isSlow ? 3_600_000 : 200);
     },
     { onCompleted: once(orders) },
   );
   const greet = defineSaga('greet', (s, address: string) => s.step('greet', { run: () => address }));
-  const news = (message: any) =>
-    q.inbox('news').transaction(q.db, message, async (tx: any) => {
+  const news = (message) =>
+    q.inbox('news').transaction(q.db, message, async (tx) => {
       await events.record(tx, { key: message.key, n: message.payload.n });
       return message.payload.address;
     });

@@ -1,4 +1,5 @@
 // @tier night
+import { systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { audit, ledgerIn } from './harness/ledger.js';
 import { orderedReplay } from './harness/ordered-replay.js';
@@ -18,7 +19,7 @@ it('a new service gets each past event once, and the others get none again', asy
   const requests = traffic((n) => orders.publish(eventOf(n)));
   await requests.more(40);
 
-  const subscribes = { 'order.placed': (tx: any, { payload }: any) => index.record(tx, payload) };
+  const subscribes = { 'order.placed': (tx, { payload }) => index.record(tx, payload) };
   const search = await replica(searchUrl, { site: site.site, service: 'search', subscribes });
   await until('search works', () => search.q.health().status === 'working');
   await until('search receives', async () => (await index.effects()).length > 0);
@@ -39,7 +40,7 @@ it('a new service gets its past in order, although Redis gives it the last event
   const site = await shop('redis');
   const subscribes = { 'order.placed': () => undefined };
   await replica(await database(), { site: site.site, service: 'shipping', subscribes });
-  const steps = orderedReplay(inOrder, site, new Date(Date.now() - 3_600_000));
+  const steps = orderedReplay(inOrder, site, new Date(systemRuntime.now() - 3_600_000));
   const orders = await site.orders(KEEPING);
   const requests = traffic((n) => orders.publish(eventOf(n)));
   await requests.more(40);

@@ -26,7 +26,7 @@ it('printed migrations and grants add tables beside a running service', async ()
     await tool(await page.run('--print-grants', { env, replace: { app: `app --part ${part}` } }));
   }
   const task = defineTask('mail', () => undefined, {
-    onCompleted: (tx, { input: n }: any) => ledger.record(tx, { key: String(n), n }),
+    onCompleted: (tx, { input: n }) => ledger.record(tx, { key: String(n), n }),
   });
   const start = () => replica(appUrl, { schema: 'quorate', migrate: false, tasks: [task] });
   const old = await start();
@@ -46,7 +46,7 @@ it('printed migrations and grants add tables beside a running service', async ()
   await old.stop();
   await requests.more();
 
-  const parts = Object.values<any>(JSON.parse((await quorateCommand(['migrate', '--json'], env)).text));
+  const parts = Object.values(JSON.parse((await quorateCommand(['migrate', '--json'], env)).text));
   expect(parts.flatMap(({ applied }) => applied)).toEqual([]);
   await requests.stop();
   await ledger.expectClean(requests.accepted);

@@ -20,8 +20,8 @@ it('servers are added, removed and added again, and no deleted key returns', asy
     onTestFinished(() => redis.disconnect());
     servers.set(id, redis);
   }
-  const at = (id: string) => servers.get(id)!;
-  const first = createRing([...'abc']);
+  const at = (id: string) => servers.get(id);
+  const first = createRing(['a', 'b', 'c']);
   let clients = { reads: first, writes: [first], storeDeletions: false };
   const ledger = new Map<string, number | undefined>();
 
@@ -40,7 +40,7 @@ it('servers are added, removed and added again, and no deleted key returns', asy
   for (const key of KEYS) await write(key, 0);
   const requests = traffic(
     async (n) => {
-      const key = KEYS[(n * 7) % KEYS.length]!;
+      const key = KEYS[(n * 7) % KEYS.length];
       for (const id of clients.reads.pick(key, REPLICAS)) expect(await read(id, key)).toBe(ledger.get(key));
       await write(key, 2 * (n + 1) + (n % 3 === 0 ? 1 : 0));
     },
@@ -63,7 +63,12 @@ it('servers are added, removed and added again, and no deleted key returns', asy
           if (version !== null) await at(move.to).zadd(SET, 'GT', version, key);
         }
       },
-      { signal: stop.signal, onProgress: ({ fraction }) => void (fraction > abortAt && stop.abort()) },
+      {
+        signal: stop.signal,
+        onProgress: ({ fraction }) => {
+          if (fraction > abortAt) stop.abort();
+        },
+      },
     );
     await (abortAt < 1 ? expect(migrating).rejects.toThrow() : migrating);
   }

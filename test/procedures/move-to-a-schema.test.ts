@@ -45,15 +45,20 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
   const fences: number[] = [];
   let ticks = 0;
   const task = defineTask('count', () => undefined, {
-    onCompleted: (tx, { input: n }: any) => tasks.record(tx, { key: String(n), n }),
+    onCompleted: (tx, { input: n }) => tasks.record(tx, { key: String(n), n }),
   });
-  const handle = (message: any) =>
-    stock.q.inbox('stock').transaction(stock.q.db, message, (tx: any) => events.record(tx, message.payload));
+  const handle = (message) =>
+    stock.q.inbox('stock').transaction(stock.q.db, message, (tx) => events.record(tx, message.payload));
   const address = await balancer();
   let stock: Awaited<ReturnType<typeof participant>>;
   async function start(schema: string | undefined) {
     const work = { run: recordIn(reserved), compensate: recordIn(released) };
-    const handlers = { counted: handle, tick: () => void ticks++ };
+    const handlers = {
+      counted: handle,
+      tick: () => {
+        ticks++;
+      },
+    };
     const options = { schema, start: false, schedules: true, tasks: [task], events: handlers };
     stock = await participant(url, 'stock', work, options);
     await migrate(stock.q.db, own);
@@ -62,7 +67,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
   }
 
   await start(undefined);
-  await stock!.q.schedules.set('report', { everyMs: 1_000, event: { topic: 'tick', payload: 1 } });
+  await stock.q.schedules.set('report', { everyMs: 1_000, event: { topic: 'tick', payload: 1 } });
   const client = contractOf('stock').at(address.url, { secret: SECRET });
   const order = defineSaga('order', async (s, n: number) => {
     await s.step('reserve', client.step(n));
@@ -78,10 +83,10 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
       for (const hook of [n, Math.max(0, n - 5)])
         await q
           .inbox('hooks')
-          .transaction(q.db, `hook-${hook}`, (tx: any) => hooks.record(tx, { key: 'all', n: hook }));
+          .transaction(q.db, `hook-${hook}`, (tx) => hooks.record(tx, { key: 'all', n: hook }));
       await publish({ topic: 'counted', key: 'all', payload: { key: 'all', n }, delayMs: 1_000 });
       await q.task(task).begin({ input: n, delayMs: 1_000, labels: { user: 'ann' } });
-      await q.locks.using('shelf', (_: unknown, { fence }: any) => fences.push(Number(fence)));
+      await q.locks.using('shelf', (_: unknown, { fence }) => fences.push(Number(fence)));
     },
     { everyMs: 200 },
   );
@@ -123,8 +128,8 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
 
 it('a start that leaves rows behind warns once, and the statement does not overwrite what it stores', async () => {
   const url = await database();
-  const warnings: any[] = [];
-  const logger = { error: (error: any) => warnings.push(error.cause.code) };
+  const warnings = [];
+  const logger = { error: (error) => warnings.push(error.cause.code) };
   const start = (schema?: string) => replica(url, { schema, logger, start: false });
   const old = await start();
   await start('beside_empty_tables');

@@ -1,5 +1,5 @@
 // @tier night
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { createInbox, createOutbox, createRelay, inboxSchema, outboxSchema } from 'quorate/outbox';
 import { migrate } from 'quorate/sql';
 import { pgDatabase } from 'quorate/sql/pg';
@@ -40,7 +40,7 @@ async function oldOrders({ site, ordersUrl }: Shop) {
   onTestFinished(() => relay.close());
   await relay.start();
   return {
-    publish: (event: any) => db.transaction((tx) => outbox.publish(tx, event)),
+    publish: (event) => db.transaction((tx) => outbox.publish(tx, event)),
     stop: () => relay.close(),
   };
 }
@@ -82,7 +82,7 @@ it.each(['postgres', 'redis'] as const)(
     const sending = (verb: string) =>
       quorateCommand(['outbox', verb, '--topic', 'order.placed@broker', '--database', site.ordersUrl]);
     await sending('pause');
-    await sleep(RELAYS_FOLLOW_MS);
+    await sleep(systemRuntime, RELAYS_FOLLOW_MS);
     const { broker: operator } = await site.site.open();
     await until(
       'stock does not lag',

@@ -12,19 +12,19 @@ const page = procedure('docs/quorate/web-and-workers.md#raise-a-tasks-version');
 it('each task runs once, in order, and understands its input', async () => {
   const url = await database();
   const ledger = await ledgerIn(url);
-  const limit = { perKey: 1, key: ({ key }: any) => key };
-  const [euros, cents] = [1, 2].map((version) => declareTask<any>('charge', { version, limit }));
+  const limit = { perKey: 1, key: ({ key }) => key };
+  const [euros, cents] = [1, 2].map((version) => declareTask('charge', { version, limit }));
   const inputs = new Map([euros, cents].map((one, at) => [one, at === 0 ? { euros: 5 } : { cents: 500 }]));
   const amounts = new Set<number>();
   const ticks: string[] = [];
-  const define = (declared: any, centsOf: (input: any) => number) =>
+  const define = (declared, centsOf: (input: unknown) => number) =>
     defineTask(
       declared,
-      (input: any) => {
+      (input) => {
         amounts.add(centsOf(input));
         if (input.key === 'plan') ticks.push(`${declared.version} ${'euros' in input ? 'old' : 'new'}`);
       },
-      { onCompleted: (tx, { input }: any) => input.key === 'plan' || ledger.record(tx, input) },
+      { onCompleted: (tx, { input }) => input.key === 'plan' || ledger.record(tx, input) },
     );
   const v1 = define(euros, (input) => input.euros * 100);
   const v2 = define(cents, (input) => input.cents ?? input.euros * 100);
@@ -45,7 +45,7 @@ it('each task runs once, in order, and understands its input', async () => {
   );
   async function deploy(...tasks: object[]): Promise<void> {
     for (const at of [0, 1]) {
-      await workers[at]!.stop();
+      await workers[at].stop();
       workers[at] = await start(...tasks);
       await requests.more(5);
     }

@@ -1,4 +1,5 @@
 // @tier night
+import { systemRuntime } from '@quorate/runtime';
 import { defineSaga } from 'quorate';
 import { expect, it } from 'vitest';
 import { ledgerIn } from './harness/ledger.js';
@@ -28,7 +29,7 @@ it('sagas that a restore has lost are begun again, and take effect once', async 
   const begin = (n: number) => orders.q.coordinator.begin(order, { id: `order-${n}`, input: n });
   const requests = traffic(begin, { everyMs: 50 });
   await requests.more();
-  const since = new Date();
+  const since = new Date(systemRuntime.now());
   const { restore } = await backup(ordersUrl);
   await requests.more(30);
 

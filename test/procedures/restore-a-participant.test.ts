@@ -1,5 +1,5 @@
 // @tier slow
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { BranchRefused, defineSaga } from 'quorate';
 import { expect, it } from 'vitest';
 import { ledgerIn } from './harness/ledger.js';
@@ -35,7 +35,7 @@ it('a restored participant gets each lost call once, and later steps do not run 
   let isRush = false;
   const requests = traffic(async (n) => {
     await orders.q.coordinator.begin(sagas[0], { id: `order-${n}`, input: n });
-    if (!isRush) await sleep(1_000);
+    if (!isRush) await sleep(systemRuntime, 1_000);
   });
   async function rush(count: number): Promise<void> {
     const goal = (await reserved.effects()).length + count;
@@ -46,7 +46,7 @@ it('a restored participant gets each lost call once, and later steps do not run 
   }
   const go = (n: number) => orders.q.coordinator.signal(`order-${n}`, 'go');
   await rush(8);
-  const since = new Date();
+  const since = new Date(systemRuntime.now());
   const { restore } = await backup(stockUrl);
   // The backup has the reservation of this order, and lacks its release.
   await go(0);
@@ -59,7 +59,7 @@ it('a restored participant gets each lost call once, and later steps do not run 
   const restored = await startStock();
 
   async function resend(...argv: string[]) {
-    const lines: any[] = [];
+    const lines = [];
     await page.program('resendCalls(', {
       replace: { "import { sagas } from './sagas.js';": '', '2027-01-03T02:00:00Z': since.toISOString() },
       scope: {
@@ -81,7 +81,7 @@ it('a restored participant gets each lost call once, and later steps do not run 
   // Mishap: the participant becomes unreachable in the middle of the calls.
   let count = 0;
   own.route({
-    handler: (request: any, response: any) =>
+    handler: (request, response) =>
       count++ < 10 ? restored.handler(request, response) : response.writeHead(503).end(),
   });
   expect((await resend('--send')).map(({ outcome }) => outcome)).toContain('failed');

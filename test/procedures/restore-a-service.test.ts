@@ -1,4 +1,5 @@
 // @tier slow
+import { systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { afterFirstKept, orderedReplay } from './harness/ordered-replay.js';
 import { procedure } from './harness/page.js';
@@ -23,7 +24,7 @@ it.each(process.env['TEST_TIER'] === 'night' ? brokers : brokers.slice(0, 1))(
     await site.ledger.expectClean([...requests.accepted]);
     const steps = orderedReplay(page, site, since);
     const dump = await backup(site.stockUrl);
-    const lastInBackup = requests.accepted.at(-1)!;
+    const lastInBackup = requests.accepted.at(-1);
     await until('stock has moved on', async () =>
       (await site.ledger.effects()).some(({ n }) => n > lastInBackup + 20),
     );
@@ -66,7 +67,7 @@ it('with default options, the check stops the operator, and a replay says why it
   await requests.more(5);
   await site.ledger.expectClean([...requests.accepted]);
 
-  const [steps, warned] = [orderedReplay(page, site, new Date()), warnings()];
+  const [steps, warned] = [orderedReplay(page, site, new Date(systemRuntime.now())), warnings()];
   expect(await steps.isKept()).toBe(false);
   expect(await steps.replay()).toBe('replayed: 0');
   await expect.poll(() => warned.join()).toMatch(/NOTHING_REPLAYED.*keepPublishedMs/);

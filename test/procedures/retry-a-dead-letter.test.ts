@@ -13,7 +13,7 @@ it.each(['default', 'mail'])('the keys of the subscriber %s continue in order', 
   const env = { DATABASE_URL: site.stockUrl };
   let failures = 0;
   const stock = (poisoned: number[]) => {
-    const handle = (tx: unknown, event: any) => {
+    const handle = (tx: unknown, event) => {
       if (!poisoned.includes(event.payload.n)) return site.record(tx, event);
       failures++;
       throw new NonRetryableError(`cannot handle ${event.payload.n}`);
@@ -23,7 +23,7 @@ it.each(['default', 'mail'])('the keys of the subscriber %s continue in order', 
   const dead = async () => rowsOf(await page.run('--state dead', { env }));
   const letter = async (n: number) => ({
     env,
-    replace: { ID: (await dead()).find((row) => row.includes(`cannot handle ${n}`))!.split(/\s/)[0]! },
+    replace: { ID: (await dead()).find((row) => row.includes(`cannot handle ${n}`)).split(/\s/)[0] },
   });
   const faulty = await stock([RETRIED, SKIPPED]);
   const orders = await site.orders();

@@ -69,7 +69,7 @@ it('with the grant alone, an old process names a cure that works', async () => {
     '--databases',
     `${orders},${stock}`,
     '--decisions',
-    log!,
+    log,
   ];
   expect(await quorateCommand(['atomic', 'resolve', ...flags])).toMatchObject({ code: 0 });
   await site.expectOrders([1_000_001, ...requests.accepted]);

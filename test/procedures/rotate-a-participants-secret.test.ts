@@ -16,9 +16,9 @@ it.each(['caller', 'participant'] as const)(
     const [ordersUrl, stockUrl] = [await database(), await database()];
     const ledger = await ledgerIn(stockUrl);
     const address = await balancer();
-    const errors: any[] = [];
-    const onError = (error: any) => errors.push(error.cause.code);
-    let orders: any;
+    const errors = [];
+    const onError = (error) => errors.push(error.cause.code);
+    let orders;
     const deploy = {
       async participant(secret: string[]) {
         const work = { secret, run: recordIn(ledger), compensate: 'none' };

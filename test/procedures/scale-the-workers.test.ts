@@ -32,16 +32,16 @@ async function autoscaler(url: string, options: object, ofWorkers: object = {}) 
 it.each(['postgres', 'redis'] as const)('each kind of work brings a worker back, with %s', async (broker) => {
   const [site, url] = [await brokerSite(broker), await database()];
   const ledger = await ledgerIn(url);
-  const record = (tx: any, n: number) => ledger.record(tx, { key: String(n), n });
+  const record = (tx, n: number) => ledger.record(tx, { key: String(n), n });
   const task = defineTask('task', () => undefined, {
     concurrency: { limit: 1, key: () => 'tenant' },
-    onCompleted: (tx, { input }: any) => record(tx, input),
+    onCompleted: (tx, { input }) => record(tx, input),
   });
   const saga = defineSaga('saga', async (s, n: number) => {
     await s.sleep('pause', 1_500);
     await s.transaction('record', { run: (tx) => record(tx, n) });
   });
-  const subscribes = { placed: (tx: any, { payload }: any) => record(tx, payload) };
+  const subscribes = { placed: (tx, { payload }) => record(tx, payload) };
   const options = { site, service: 'stock', subscribes, tasks: [task], sagas: [saga] };
   const { web, loop, untilZero } = await autoscaler(url, options);
   const orders = await replica(await database(), { site, service: 'orders', publishes: ['placed'] });
@@ -68,7 +68,9 @@ it.each(['postgres', 'redis'] as const)('each kind of work brings a worker back,
 
 it.each(['job', 'schedule'] as const)('the tick of a %s brings a worker back', async (kind) => {
   let ticks = 0;
-  const tick = () => void ticks++;
+  const tick = () => {
+    ticks++;
+  };
   const ofWorkers =
     kind === 'job' ? { jobs: { report: { everyMs: 4_000, run: tick } } } : { events: { tick } };
   const { web, loop, untilZero } = await autoscaler(await database(), { schedules: true }, ofWorkers);

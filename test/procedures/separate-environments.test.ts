@@ -15,8 +15,8 @@ it('staging leaves the queue that it has shared with production', async () => {
   const { url } = production.site;
   const [ordersUrl, stockUrl] = [await database(), await database()];
   const ledger = await ledgerIn(stockUrl);
-  const subscribes = { 'order.placed': (tx: any, { payload }: any) => ledger.record(tx, payload) };
-  async function staging(at: string, broker: any, options: object) {
+  const subscribes = { 'order.placed': (tx, { payload }) => ledger.record(tx, payload) };
+  async function staging(at: string, broker, options: object) {
     onTestFinished(() => broker.close());
     return replica(at, { broker, ...options });
   }

@@ -20,7 +20,7 @@ it.each(['postgres', 'redis', 'nats', 'mqtt'] as const)(
       return orders.publish({ ...eventOf(n), key, payload: { key, n } });
     });
     async function replace(at: number, partitioned: boolean): Promise<void> {
-      await fleet[at]!.stop();
+      await fleet[at].stop();
       fleet[at] = await start('mailer', { partitioned });
       await requests.more(40);
     }

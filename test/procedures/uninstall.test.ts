@@ -16,10 +16,10 @@ it.each(['quorate', undefined])(
     const tables = () =>
       sql(url, `select tablename from pg_tables where schemaname in ('public', 'quorate') order by 1`);
     const before = await tables();
-    const placed = (message: any) =>
+    const placed = (message) =>
       q
         .inbox('shop')
-        .transaction(q.db, message, (tx: any) => ledger.record(tx, { key: 'all', n: message.payload }));
+        .transaction(q.db, message, (tx) => ledger.record(tx, { key: 'all', n: message.payload }));
     const start = () => replica(url, { schema, events: { placed } });
     const { q, stop } = await start();
     await sql(
@@ -42,7 +42,7 @@ it.each(['quorate', undefined])(
     await sql(url, 'drop trigger announce on orders');
     await until('empty queues', async () => {
       const { queues } = JSON.parse(await page.run('queues', { env, replace: { queues: 'queues --json' } }));
-      return queues.every(({ counts }: any) => Object.values(counts).every((count) => count === 0));
+      return queues.every(({ counts }) => Object.values(counts).every((count) => count === 0));
     });
     await stop();
     await drop();

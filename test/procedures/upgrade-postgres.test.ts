@@ -18,7 +18,7 @@ async function copyDefinitions(from: string, to: string): Promise<void> {
     promisify(execFile)(existsSync(join(folder, name)) ? join(folder, name) : name, args);
   const { stdout } = await run('pg_dump', '--schema-only', from);
   const loading = run('psql', '--quiet', '--no-psqlrc', '--set', 'ON_ERROR_STOP=1', to);
-  loading.child.stdin!.end(stdout);
+  loading.child.stdin.end(stdout);
   await loading;
 }
 
@@ -43,19 +43,19 @@ it('a service moves to another server and back, with work of all kinds waiting',
     [await ledgerIn(url, 'events'), await ledgerIn(url, 'tasks')] as const;
   const [events, tasks] = await ledgers(old);
   const task = defineTask('sync', () => undefined, {
-    limit: { perKey: 1, key: ({ key }: any) => key },
-    onCompleted: (tx, { input }: any) => tasks.record(tx, input),
+    limit: { perKey: 1, key: ({ key }) => key },
+    onCompleted: (tx, { input }) => tasks.record(tx, input),
   });
-  const errors: any[] = [];
+  const errors = [];
   const common = {
     schema: 'quorate',
     start: false,
     tasks: [task],
-    onError: (e: any) => errors.push(e.cause),
+    onError: (e) => errors.push(e.cause),
   };
   async function startWorker(url: string) {
-    const price = (message: any) =>
-      one.q.inbox('shop').transaction(one.q.db, message, (tx: any) => events.record(tx, message.payload));
+    const price = (message) =>
+      one.q.inbox('shop').transaction(one.q.db, message, (tx) => events.record(tx, message.payload));
     const one = await replica(url, { ...common, events: { price } });
     await one.q.start();
     return one;
@@ -70,7 +70,7 @@ it('a service moves to another server and back, with work of all kinds waiting',
         { topic: 'reminder', payload, delayMs: 86_400_000 },
       ]);
       await web.q.task(task).begin({ input: payload });
-      await web.q.locks.using('shelf', (_: unknown, { fence }: any) => fences.push(Number(fence)));
+      await web.q.locks.using('shelf', (_: unknown, { fence }) => fences.push(Number(fence)));
     },
     { everyMs: 100 },
   );

@@ -44,6 +44,7 @@ describe('the text of users', () => {
   it('keeps its colours and lines in the commands of the deprecated runCli', async () => {
     const out = vi.fn();
     for (const command of [answering('\u001b[1mbold'), answering({ a: '\u001b[1mb' }), failing('a\nb')])
+      // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases call it
       await deprecated.runCli('test', { go: { summary: '', options: {}, ...command } }, ['go'], {
         out,
         error: out,

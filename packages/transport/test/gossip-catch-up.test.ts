@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 function world(seed = 1) {
   const runtime = createVirtualRuntime({ seed });
   const receivers = new Map<string, (from: string, bytes: Uint8Array) => void>();
-  const network = { drops: (_from: string, _to: string): boolean => false };
+  const network: { drops: (from: string, to: string) => boolean } = { drops: () => false };
   const errors: Error[] = [];
   const datagrams = (name: string): Datagrams => ({
     maxBytes: 1_400,

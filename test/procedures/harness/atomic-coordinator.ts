@@ -10,15 +10,15 @@ export function openShop({ orders, stock, log }: ShopAddresses, afterDecision?: 
     new pg.Pool({ connectionString: url }).on('error', () => undefined),
   );
   const [ordersDb, stockDb, logDb] = pools.map((pool) => pgDatabase(pool));
-  const participants = [sqlParticipant('orders', ordersDb!), sqlParticipant('stock', stockDb!)];
-  const decisions = sqlDecisions(logDb!);
+  const participants = [sqlParticipant('orders', ordersDb), sqlParticipant('stock', stockDb)];
+  const decisions = sqlDecisions(logDb);
   const decide = decisions.decide.bind(decisions);
   decisions.decide = async (decision, wanted, options) => {
     const outcome = await decide(decision, wanted, options);
     if (wanted === 'commit') afterDecision?.(decision.id);
     return outcome;
   };
-  const errors: any[] = [];
+  const errors = [];
   const manager = createTransactionManager({
     name: 'shop',
     participants,
@@ -30,7 +30,7 @@ export function openShop({ orders, stock, log }: ShopAddresses, afterDecision?: 
     /** The causes of what `onError` was given. */
     errors,
     order: (n: number) =>
-      manager.atomic(participants, async (branches: any) => {
+      manager.atomic(participants, async (branches) => {
         for (const tx of branches) await tx.query('insert into ledger (key, n) values ($1, $2)', [`${n}`, n]);
       }),
     async stop(): Promise<void> {

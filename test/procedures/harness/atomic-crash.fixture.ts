@@ -2,4 +2,4 @@
 import { openShop } from './atomic-coordinator.js';
 
 const [addresses, n] = process.argv.slice(2);
-await openShop(JSON.parse(addresses!), () => process.kill(process.pid, 'SIGKILL')).order(Number(n));
+await openShop(JSON.parse(addresses), () => process.kill(process.pid, 'SIGKILL')).order(Number(n));

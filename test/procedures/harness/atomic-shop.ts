@@ -34,7 +34,7 @@ export async function shopSite(...logs: string[]) {
     /** One coordinator in this process. */
     start(log: string, login?: string) {
       const shop = openShop(addresses(log, login));
-      onTestFinished(shop.stop);
+      onTestFinished(() => shop.stop());
       return shop;
     },
 

@@ -43,6 +43,6 @@ export function wordsOf(command: string, env: Environment = {}): string[] {
       return env[name];
     });
   return [...line.matchAll(/'([^']*)'|"([^"]*)"|(\S+)/g)].map(
-    ([, literal, quoted, bare]) => literal ?? expanded(quoted ?? bare!),
+    ([, literal, quoted, bare]) => literal ?? expanded(quoted ?? bare),
   );
 }

@@ -34,7 +34,7 @@ export async function ledgerIn(url: string, name = 'ledger') {
     effects,
 
     /** Writes an effect through a transaction, a database or a pool. */
-    async record(tx: { query(text: string, values: any[]): unknown }, { key, n }: Effect): Promise<void> {
+    async record(tx: { query(text: string, values: unknown[]): unknown }, { key, n }: Effect): Promise<void> {
       await tx.query(`insert into public.${name} (key, n) values ($1, $2)`, [key, n]);
     },
 

@@ -18,7 +18,7 @@ export async function members({ site, stockUrl, record }: Shop) {
     const subscription = await broker.subscribe(
       ['order.placed'],
       group,
-      async (message: any) => {
+      async (message) => {
         before?.(message.payload.n);
         await inbox.transaction(db, message, (tx) => record(tx, message));
         member.handled++;

@@ -1,5 +1,5 @@
 // The steps of "Replay events in order", which two procedures share.
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { findPublished } from 'quorate/outbox';
 import type { procedure } from './page.js';
 import { rowsOf, type Shop } from './shop.js';
@@ -21,7 +21,7 @@ export function orderedReplay(page: ReturnType<typeof procedure>, shop: Shop, si
     clear: () =>
       until('the queue is empty', async () => {
         await run('outbox clear', stock);
-        return (await hasCleared()) && (await sleep(1_000).then(hasCleared));
+        return (await hasCleared()) && (await sleep(systemRuntime, 1_000).then(hasCleared));
       }),
     replay: (service = 'stock') =>
       run('outbox replay', { ...orders, ...time, '--services stock': `--services ${service}` }),
@@ -33,5 +33,5 @@ export function orderedReplay(page: ReturnType<typeof procedure>, shop: Shop, si
 /** Waits until the publisher has kept an event, and returns a time just after the first. */
 export async function afterFirstKept(db: Parameters<typeof findPublished>[0]): Promise<Date> {
   await until('an event is kept', async () => (await findPublished(db)).length > 0);
-  return new Date((await findPublished(db))[0]!.publishedAt + 1);
+  return new Date((await findPublished(db))[0].publishedAt + 1);
 }

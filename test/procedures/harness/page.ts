@@ -24,10 +24,10 @@ export function procedure(address: string) {
   const text = textAt(address);
   const blocks = (...languages: string[]): string[] =>
     [...text.matchAll(/^( *)```(\w+).*\n([^]*?)^ *```$/gm)]
-      .filter(([, , language]) => languages.includes(language!))
-      .map(([, indent, , code]) => code!.replaceAll(new RegExp(`^${indent}`, 'gm'), ''));
+      .filter(([, , language]) => languages.includes(language))
+      .map(([, indent, , code]) => code.replaceAll(new RegExp(`^${indent}`, 'gm'), ''));
   const inline = [...text.replaceAll(/^ *```[^]*?^ *```$/gm, '').matchAll(/`([^`]+)`/g)].map(([, code]) =>
-    code!.replaceAll(/\s+/g, ' '),
+    code.replaceAll(/\s+/g, ' '),
   );
   const commands = [
     ...blocks('sh').flatMap((block) => block.replaceAll(/ *\\\n */g, ' ').split('\n')),
@@ -37,7 +37,7 @@ export function procedure(address: string) {
   function printed(candidates: readonly string[], part: string, replace: Replacements = {}): string {
     const found = [...new Set(candidates.filter((one) => one.includes(part)))];
     if (found.length !== 1) throw new Error(`${address} prints "${part}" ${found.length} times, not once`);
-    return replaced(found[0]!, replace);
+    return replaced(found[0], replace);
   }
 
   /** Runs a `quorate` command, whatever its exit code. */
@@ -66,7 +66,7 @@ export function procedure(address: string) {
       printed(blocks(language), part, replace),
 
     /** Runs a block of TypeScript in this process. It sees only `env` as `process.env`. */
-    program: (part: string, { replace, ...use }: ProgramUse = {}): Promise<any> =>
+    program: (part: string, { replace, ...use }: ProgramUse = {}): Promise<unknown> =>
       evaluate(printed(blocks('ts'), part, replace), use),
   };
 }
@@ -84,12 +84,17 @@ function replaced(text: string, replace: Replacements): string {
   const pattern = new RegExp(escaped.join('|') || '(?!)', 'g');
   const left = ADDRESS.exec(text.replaceAll(pattern, ' '));
   if (left !== null) throw new Error(`replace the printed address ${left[0]} with a server of the drill`);
-  return text.replaceAll(pattern, (one) => replace[one]!);
+  return text.replaceAll(pattern, (one) => replace[one]);
 }
 
-const AsyncFunction = (async () => undefined).constructor as new (...parts: string[]) => any;
+const AsyncFunction = (async () => await Promise.resolve()).constructor as new (
+  ...parts: string[]
+) => unknown;
 
-function evaluate(code: string, { scope = {}, env = {}, result = 'undefined' }: ProgramUse): Promise<any> {
+function evaluate(
+  code: string,
+  { scope = {}, env = {}, result = 'undefined' }: ProgramUse,
+): Promise<unknown> {
   const body = transformSync(code, { loader: 'ts', target: 'node20' })
     .code.replaceAll(/^import ([^;]*?) from ("[^"]+");/gm, (_, names: string, path: string) => {
       const pattern = names.startsWith('* as ')

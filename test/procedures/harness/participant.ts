@@ -17,7 +17,7 @@ export const contractOf = (name: string) => defineParticipant(name, { input: z.n
 /** The work of a participant that writes its effect into a ledger. Sagas overtake each other, so each has a key of its own. */
 export const recordIn =
   (ledger: Awaited<ReturnType<typeof ledgerIn>>) =>
-  (tx: any, { input: n }: any): Promise<void> =>
+  (tx, { input: n }): Promise<void> =>
     ledger.record(tx, { key: String(n), n });
 
 /** One process that serves a contract. `work` has its operations, and `options` are those of `quorate()`. */
@@ -27,7 +27,7 @@ export async function participant(url: string, name: string, work: object, optio
 }
 
 /** An address that passes calls to one process, and answers 503 while it has none. */
-export async function balancer(first?: { handler: any }) {
+export async function balancer(first?: { handler: unknown }) {
   let target = first;
   let open = 0;
   const server = createServer((request, response) => {
@@ -42,7 +42,7 @@ export async function balancer(first?: { handler: any }) {
   });
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
-    route: (to: { handler: any }) => void (target = to),
+    route: (to: { handler: unknown }) => void (target = to),
     /** Takes the process out, and waits for its calls. */
     async empty(): Promise<void> {
       target = undefined;
@@ -52,10 +52,10 @@ export async function balancer(first?: { handler: any }) {
 }
 
 /** Waits until all sagas and tasks have ended. It cuts their pauses after an outage short, which would only make the drill slow. */
-export async function allEnded({ q }: { q: any }): Promise<void> {
+export async function allEnded({ q }: { q: unknown }): Promise<void> {
   await until('the end of all sagas', async () => {
     const open = await q.coordinator.list({ unfinished: true, limit: 10_000 });
-    const hasMetOutage = ({ steps }: any) => Object.values<any>(steps).some(({ spared }) => spared);
+    const hasMetOutage = ({ steps }) => Object.values(steps).some(({ spared }) => spared);
     for (const { id } of open.filter(hasMetOutage)) await q.coordinator.retry(id);
     return open.length === 0;
   });

@@ -20,17 +20,17 @@ export function sectionsOf(page: string, markdown = readFileSync(join(root, page
     const [, marks, title] = (isCode ? null : /^(#{2,}) (.*)/.exec(line)) ?? [];
     if (marks && title)
       sections.push({ address: `${page}#${anchorOf(title)}`, level: marks.length, text: '' });
-    sections.at(-1)!.text += `${line}\n`;
+    sections.at(-1).text += `${line}\n`;
   }
   return sections;
 }
 
 /** The text of a section with its subsections. */
 export function textAt(address: string): string {
-  const sections = sectionsOf(address.split('#')[0]!);
+  const sections = sectionsOf(address.split('#')[0]);
   const at = sections.findIndex((one) => one.address === address);
   if (at < 0) throw new Error(`the manual has no section ${address}`);
-  const end = sections.findIndex(({ level }, index) => index > at && level <= sections[at]!.level);
+  const end = sections.findIndex(({ level }, index) => index > at && level <= sections[at].level);
   return sections
     .slice(at, end < 0 ? undefined : end)
     .map(({ text }) => text)

@@ -25,11 +25,11 @@ export async function server(...args: Parameters<typeof isolated>) {
 }
 
 /** Runs SQL on PostgreSQL, on a connection of its own. Returns the rows of the last statement. */
-export async function sql(url: string, text: string, values?: unknown[]): Promise<any[]> {
+export async function sql(url: string, text: string, values?: unknown[]): Promise<unknown[]> {
   const client = new pg.Client({ connectionString: url }).on('error', () => undefined);
   await client.connect();
   try {
-    return [await client.query(text, values)].flat().at(-1)!.rows;
+    return [await client.query(text, values)].flat().at(-1).rows;
   } finally {
     await client.end();
   }
@@ -44,13 +44,13 @@ export async function backup(url: string) {
     });
   const { stdout: dump } = await run('pg_dump', [url]);
   return {
-    async restore(into = url): Promise<void> {
+    restore: async (into = url): Promise<void> => {
       const schemas = `select nspname from pg_namespace where nspname !~ '^(pg_|information_schema$)'`;
       for (const { nspname } of await sql(into, schemas))
         await sql(into, `drop schema ${pg.escapeIdentifier(nspname)} cascade`);
       await sql(into, 'create schema public');
       const loading = run('psql', ['--quiet', '--no-psqlrc', '--set', 'ON_ERROR_STOP=1', into]);
-      loading.child.stdin!.end(dump);
+      loading.child.stdin.end(dump);
       await loading;
     },
   };
@@ -87,20 +87,21 @@ export function poolOf(url: string): pg.Pool {
 /** One process of a service on PostgreSQL: `quorate(options)` with a pool of its own, and with `site` a broker of its own. */
 export async function replica(
   url: string,
-  { site, ...options }: { site?: BrokerSite } & Record<string, any> = {},
+  { site, ...options }: { site?: BrokerSite } & Record<string, unknown> = {},
 ) {
-  const errors: any[] = [];
+  const errors = [];
   const onError = (error: unknown): void => void errors.push(error);
   const pool = poolOf(url);
   const opened = await site?.open({ onError });
-  let q: any;
+  const started: { q?: { close: () => Promise<void> } } = {};
   const stop = once(async () => {
-    await q?.close();
+    await started.q?.close();
     await opened?.close();
     await pool.end();
   });
   onTestFinished(stop);
-  q = await quorate({ db: pool, onError, ...(opened && { broker: opened.broker }), ...options });
+  const q = await quorate({ db: pool, onError, ...(opened && { broker: opened.broker }), ...options });
+  started.q = q;
   return {
     q,
     pool,

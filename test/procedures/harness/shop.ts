@@ -17,7 +17,7 @@ export function eventOf(n: number, topic = 'order.placed') {
 export async function shop(broker: BrokerName) {
   const [site, ordersUrl, stockUrl] = [await brokerSite(broker), await database(), await database()];
   const ledger = await ledgerIn(stockUrl);
-  const record = (tx: any, { payload }: any) => ledger.record(tx, payload);
+  const record = (tx, { payload }) => ledger.record(tx, payload);
   return {
     ...{ site, ordersUrl, stockUrl, ledger, record },
     orders: (options: object = {}) =>

@@ -1,5 +1,5 @@
 // Requests that keep arriving while a drill takes its steps.
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { expect, onTestFinished } from 'vitest';
 
 /** Waits until `holds` returns something truthy. If it throws, it is asked again. */
@@ -23,8 +23,9 @@ export function traffic(request: (n: number) => unknown, { everyMs = 25 } = {}) 
     }
   }
   async function run(): Promise<void> {
-    for (let n = 0; state !== 'stopped'; await sleep(everyMs)) {
+    for (let n = 0; state !== 'stopped';) {
       if (state === 'running') await (current = send(n++));
+      await sleep(systemRuntime, everyMs);
     }
   }
   async function become(next: typeof state): Promise<void> {

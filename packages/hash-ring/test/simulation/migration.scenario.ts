@@ -182,7 +182,7 @@ class World {
     const keys = KEYS.filter((_, index) => index % CLIENTS === client);
     while (!this.stopping) {
       const key = keys[Math.floor(runtime.random() * keys.length)] ?? '';
-      const written = this.#acknowledged.get(key) as Entry;
+      const written = this.#acknowledged.get(key) ?? { version: 0, deleted: true };
       await this.#during(async ({ before, dead }) => {
         const [reader = ''] = before.pick(key, REPLICAS, { exclude: dead });
         const found = await ask(transport, reader, 'get', { key }).catch(() => undefined);

@@ -148,7 +148,9 @@ export async function drainProgram(open: Open, roots: readonly Piece[], limits?:
   });
   // The close of an instance whose drain hangs may hang too, and must not hold back the verdict.
   await using _closing = {
-    [Symbol.asyncDispose]: async () => void (await hangs(q.close(), () => 0, CLOSE_CHECKS)),
+    [Symbol.asyncDispose]: async () => {
+      await hangs(q.close(), () => 0, CLOSE_CHECKS);
+    },
   };
   for (const root of roots) await cause(root);
   const drained = limits === undefined ? q.drain() : q.drain(limits);

@@ -8,7 +8,7 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import { inRestoredContext, isPlainObject } from '@quorate/runtime/internal';
+import { inRestoredContext, isDate, isPlainObject, isRegExp } from '@quorate/runtime/internal';
 import { type Internals, internalsOf } from '../coordinator/client/internals.js';
 import type { Coordinator } from '../coordinator/contract.js';
 import { AttemptLimit, lateAttempt } from '../coordinator/run/attempt-limit.js';
@@ -112,11 +112,11 @@ function checked({ definitions }: Internals, options: ResendOptions): ResendOpti
   for (const [name, wanted] of Object.entries<unknown>(steps)) {
     if (definitions.newest(name) === undefined)
       throw new InvalidOptionError('steps', name, 'of definitions that are registered at this coordinator');
-    const isName = (one: unknown): boolean => typeof one === 'string' || one instanceof RegExp;
+    const isName = (one: unknown): boolean => typeof one === 'string' || isRegExp(one);
     if (!Array.isArray(wanted) || wanted.length === 0 || !wanted.every(isName))
       throw new InvalidOptionError(`steps.${name}`, wanted, 'a list of names or regular expressions');
   }
-  if (!(since instanceof Date) || Number.isNaN(since.getTime()))
+  if (!isDate(since) || Number.isNaN(since.getTime()))
     throw new InvalidOptionError('since', since, 'a valid Date');
   if (barrierMs !== Infinity) numberOption('barrierMs', barrierMs);
   booleanOption('dryRun', dryRun);

@@ -24,7 +24,7 @@ const newId = (): string => randomId(systemRuntime);
 const contract = defineParticipant('stock', { input: z.string(), output: z.string() });
 const decline = {
   compensate: 'none' as const,
-  run(): never {
+  run: (): never => {
     throw new BranchRefused('declined');
   },
 };
@@ -35,7 +35,7 @@ async function newStock() {
   client.exec('create table effect (what text, key text)');
   await migrate(sqliteDatabase(client), barrierSchema);
   const state = { answer: (item: string): string => item };
-  const work = async (tx: any, call: any) => {
+  const work = async (tx, call) => {
     const result = state.answer(call.input);
     await tx.query('insert into effect values (?, ?)', [`${call.op} ${call.input}`, idempotencyKey(call)]);
     return result;
@@ -62,7 +62,7 @@ async function newStock() {
 }
 
 export function testResending(database: () => unknown): void {
-  async function coordinate(definitions: any[], options: object = {}) {
+  async function coordinate(definitions: unknown[], options: object = {}) {
     const coordinator = createCoordinator({
       db: database() as never,
       ...{ service: 'shop', leaseMs: 900_000, timeoutMs: 120_000, pollMs: 20, definitions, ...options },
@@ -72,14 +72,14 @@ export function testResending(database: () => unknown): void {
     await coordinator.start();
     return {
       coordinator,
-      async run(definition: any, input: unknown = null): Promise<string> {
+      run: async (definition, input: unknown = null): Promise<string> => {
         const { id } = await coordinator.begin(definition, { id: newId(), input });
         await coordinator.wait(id);
         // The order of calls is known to the millisecond.
         await sleep(systemRuntime, 5);
         return id;
       },
-      async resend(more: object = {}) {
+      resend: async (more: object = {}) => {
         const steps = Object.fromEntries(definitions.map(({ name }) => [name, ['reserve', 'run']]));
         const calls = [];
         for await (const call of resendCalls(coordinator, {
@@ -119,7 +119,7 @@ export function testResending(database: () => unknown): void {
       .step('pick', { run: () => 'picked', compensate: 'none' })
       .step(
         'reserve',
-        client.step(({ outputs }: any) => Object.values(outputs)[0] as string),
+        client.step(({ outputs }) => Object.values(outputs)[0] as string),
       )
       .step('run', { ...client.step('unneeded'), when: () => false })
       .step('pay', decline);
@@ -155,13 +155,15 @@ export function testResending(database: () => unknown): void {
     let restore = (): void => undefined;
     const order = defineSaga(newId(), async (s) => {
       const lines = stock.client.each(() => ['a', `b of ${tenant.getStore()}`]);
-      const progress = () => void (stock.effects().length === 1 && (restore = stock.backup()));
+      const progress = () => {
+        if (stock.effects().length === 1) restore = stock.backup();
+      };
       await s.step('reserve', { run: (call) => lines.run({ ...call, progress }) });
       await s.step('reserve', { ...stock.client.step('broken'), retry: { minMs: 600_000, maxMs: 600_000 } });
     });
     const { coordinator, resend } = await coordinate([order], {
       headers: () => ({ tenant: 'ann' }),
-      restoreContext: (headers: any, work: any) => tenant.run(headers.tenant, work),
+      restoreContext: (headers, work) => tenant.run(headers.tenant, work),
     });
     stock.answer = (item) => (item === 'broken' ? JSON.parse('') : item);
     const { id } = await coordinator.begin(order, { input: null });

@@ -135,6 +135,23 @@ export class PacketWriter {
   }
 }
 
+/** Writes the records of a state into as many packets as they need. */
+export function* statePackets(
+  sender: Sender,
+  records: Iterable<GossipRecord>,
+  maxBytes: number,
+): Iterable<Uint8Array> {
+  const body: Body = { kind: 'state', wanted: false };
+  let packet = new PacketWriter(sender, body, maxBytes);
+  for (const record of records) {
+    if (packet.add(record)) continue;
+    yield packet.finish();
+    packet = new PacketWriter(sender, body, maxBytes);
+    packet.add(record);
+  }
+  yield packet.finish();
+}
+
 /** Reads a packet. Throws `MalformedBytesError` for anything but a complete one. */
 export function readPacket(bytes: Uint8Array): Packet {
   const from = new ByteReader(bytes);

@@ -20,8 +20,9 @@
  * partition find each other again. Each side then brings verdicts about members that the other side has always reached. So a
  * node believes in a death only once it has suspected that member itself for a while. After a real death it has.
  */
-import { type Body, type Packet, PacketWriter, type Sender } from './packets.js';
+import { type Body, type Packet, PacketWriter, type Sender, statePackets } from './packets.js';
 import { Directory } from './directory.js';
+import { Errands } from './errands.js';
 import {
   type GossipRecord,
   isPresent,
@@ -31,6 +32,7 @@ import {
   type ValueRecord,
 } from './records.js';
 import { repetitions, Rumours } from './rumours.js';
+import { sample } from './sample.js';
 import { Suspicion, TICKS_PER_PERIOD } from './suspicion.js';
 
 const GOSSIP_TICKS = 2;
@@ -67,13 +69,6 @@ interface Probe {
   silentHelpers: number;
 }
 
-/** A ping on behalf of another node. */
-interface Errand {
-  readonly to: string;
-  readonly id: number;
-  readonly until: number;
-}
-
 export class Swim {
   readonly directory = new Directory();
   /** Packets to send; the driver takes them after each call. */
@@ -95,7 +90,7 @@ export class Swim {
   #nextProbeAt: number;
   #compareAt = 0;
   #order: string[] = [];
-  readonly #errands = new Map<number, Errand>();
+  readonly #errands = new Errands();
   readonly #suspicions = new Map<string, Suspicion>();
   readonly #gone = new Map<string, number>();
   /** Somebody else may be using this node's name, at this address. */
@@ -153,7 +148,7 @@ export class Swim {
     if (this.#now >= this.#compareAt) this.#compare();
     if (this.#now >= this.#nextProbeAt) this.#nextPeriod();
     else if (this.#probe !== undefined && this.#now === this.#probe.askOthersAt) this.#askOthers(this.#probe);
-    this.#endErrands();
+    for (const { to, id } of this.#errands.expire(this.#now)) this.send(to, { kind: 'nack', id });
     this.#endSuspicions();
     if (this.#claim !== undefined && this.#now >= this.#claim.until) {
       // The other process with this name is gone: it was an earlier life of this node.
@@ -307,24 +302,14 @@ export class Swim {
       this.#probe.answered = true;
       this.#doubt = Math.max(0, this.#doubt - 1);
     }
-    const errand = this.#errands.get(id);
-    if (errand === undefined) return;
-    this.#errands.delete(id);
-    this.send(errand.to, { kind: 'ack', id: errand.id });
+    const errand = this.#errands.take(id);
+    if (errand !== undefined) this.send(errand.to, { kind: 'ack', id: errand.id });
   }
 
   #runErrand(to: string, id: number, name: string, address: string): void {
     const own = this.#nextId();
-    this.#errands.set(own, { to, id, until: this.#now + (TICKS_PER_PERIOD / 2) * 0.8 });
+    this.#errands.add(own, { to, id, until: this.#now + (TICKS_PER_PERIOD / 2) * 0.8 });
     this.send(address, { kind: 'ping', id: own, name });
-  }
-
-  #endErrands(): void {
-    for (const [own, { to, id, until }] of this.#errands) {
-      if (this.#now < until) continue;
-      this.#errands.delete(own);
-      this.send(to, { kind: 'nack', id });
-    }
   }
 
   #doubtMore(by: number): void {
@@ -472,16 +457,9 @@ export class Swim {
   }
 
   #sendState(to: string, name: string, wanted: boolean): void {
-    const body: Body = { kind: 'state', wanted: false };
-    const { maxPacketBytes } = this.#options;
-    let packet = new PacketWriter(this.sender, body, maxPacketBytes);
-    for (const record of this.directory.recordsFor(name)) {
-      if (packet.add(record)) continue;
-      this.outgoing.push({ to, bytes: packet.finish() });
-      packet = new PacketWriter(this.sender, body, maxPacketBytes);
-      packet.add(record);
-    }
-    this.outgoing.push({ to, bytes: packet.finish() });
+    const records = this.directory.recordsFor(name);
+    for (const bytes of statePackets(this.sender, records, this.#options.maxPacketBytes))
+      this.outgoing.push({ to, bytes });
     if (wanted) this.send(to, { kind: 'state', wanted: true });
   }
 
@@ -507,17 +485,7 @@ export class Swim {
     return (this.#ids = (this.#ids + 1) % 2 ** 32);
   }
 
-  /** Up to `count` of them, in random order. */
   #some(items: readonly string[], count: number): string[] {
-    const rest = [...items];
-    const chosen: string[] = [];
-    while (chosen.length < count && rest.length > 0) {
-      const at = Math.floor(this.#options.random() * rest.length);
-      const [last, one] = [rest.pop(), rest[at]];
-      if (last === undefined) break;
-      chosen.push(one ?? last);
-      if (at < rest.length) rest[at] = last;
-    }
-    return chosen;
+    return sample(items, count, this.#options.random);
   }
 }
