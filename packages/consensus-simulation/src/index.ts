@@ -8,6 +8,7 @@ export {
   partialGroups,
   partialPartition,
 } from './partial-partition.js';
+export { catchUpScenario } from './catch-up-scenario.js';
 export { historyScenario } from './history-scenario.js';
 export { operatorScenario } from './operator-scenario.js';
 export type { Draw, Protocol, ProtocolRun } from './protocol.js';

@@ -61,6 +61,7 @@ export { detached, inRestoredContext } from './context.js';
 export { reportExtraArgument, reportIgnoredOption, reportUnknownOptions } from './errors/ignored-options.js';
 export { redacted } from './telemetry/redaction.js';
 export { AbortWatch } from './health/abort-watch.js';
+export { LagTracker, MAX_LAG_MS } from './health/lag-tracker.js';
 export { RecentOutcomes } from './health/recent-outcomes.js';
 export {
   MAX_QUEUES,

@@ -22,6 +22,11 @@ export class Progress {
   next: Index;
   /** In `probe`: a message is under way and the next one waits for its answer or the next heartbeat. */
   probing = false;
+  /**
+   * In `probe`: the peer has got a snapshot, and accepts nothing before it has restored that. It answers heartbeats meanwhile,
+   * and each answer repeats the probe, so the probe carries no entries.
+   */
+  restoring = false;
   /** In `replicate`: messages may be lost without a later one to reveal it, so an empty message is due. */
   doubtful = false;
   /** The commit index that the peer was last told. */
@@ -54,6 +59,7 @@ export class Progress {
 
   becomeReplicate(): void {
     this.state = 'replicate';
+    this.restoring = false;
     this.next = this.match + 1;
     this.probing = false;
     this.inflight.clear();

@@ -94,7 +94,7 @@ function feed(state: RaftState, to: NodeId, progress: Progress): void {
       sendSnapshot(state, to, progress);
       return;
     }
-    const hasEntries = progress.next <= last;
+    const hasEntries = progress.next <= last && !progress.restoring;
     // A probe may be empty, because only its answer matters. Otherwise an empty message is only sent for a new commit
     // index.
     const idle = progress.toldCommit >= log.commit && !progress.doubtful;
@@ -311,6 +311,7 @@ export function onSnapshotReport(state: RaftState, progress: Progress, outcome: 
   progress.becomeProbe();
   // The peer answers once it has installed the snapshot. Until it answers a heartbeat, probing is pointless.
   progress.probing = true;
+  progress.restoring = outcome === 'finished';
 }
 
 /** Whether a leader of its term could have sent this message. */

@@ -11,7 +11,7 @@
  *
  * Each member also remembers the others' marks. One that is behind its own mark has forgotten votes or acknowledgements:
  *
- *   whole ──a peer remembers more of it──▶ lost ──has all entries of the current leader──▶ whole
+ *   whole ──a peer remembers more of it──▶ lost ──has what the leader had after the loss──▶ whole
  *
  * A lost member talks to nobody but that leader, so it helps no candidate to win that lacks what it once acknowledged.
  * The reasoning is that of recovery in B. Liskov and J. Cowling, "Viewstamped Replication Revisited" (2012), section 4.3.
@@ -50,6 +50,8 @@ export class ClusterIdentity {
   readonly #canElect: CanElect;
   /** Set once this run has made up for a loss, of which peers may go on telling. */
   #isRefilled = false;
+  /** While this member is lost: the end of the log that its leader first told this run. See `#hasRefilled`. */
+  #goal: { readonly leader: NodeId; readonly term: number; readonly last: number } | undefined;
 
   constructor(record: ClusterRecord, isNew: boolean, canElect: CanElect = isMajority) {
     this.record = record;
@@ -98,6 +100,14 @@ export class ClusterIdentity {
     this.#remember(peer, greeting.mark);
   }
 
+  /** Like `meet`, for the answer to a greeting of this run. Such an answer is certainly younger than a loss of the storage. */
+  meetAnswer(peer: NodeId, greeting: Greeting, status: CoreStatus): void {
+    this.meet(peer, greeting, status);
+    const { term, last } = greeting;
+    if (!this.record.isLost || peer !== status.leader || !this.#isLeader(greeting, status.id)) return;
+    if (this.#goal?.leader !== peer || this.#goal.term !== term) this.#goal = { leader: peer, term, last };
+  }
+
   /** Takes the steps that depend on the core. `draw` makes a random name. */
   advance(status: CoreStatus, draw: () => string): void {
     const { names, isSettled, isLost, marks } = this.record;
@@ -106,10 +116,9 @@ export class ClusterIdentity {
       if (leader === id && !isLost && othersOf(status).every((peer) => this.#readsRecords(peer)))
         this.#change({ names: [draw()] });
     } else if (isLost) {
-      const current = this.peers.get(leader ?? '');
-      if (typeof current !== 'object' || !this.#isLeader(current, id)) return;
-      if (this.mark.term !== current.term || this.mark.commit < current.last) return;
+      if (!this.#hasRefilled(status)) return;
       this.#isRefilled = true;
+      this.#goal = undefined;
       this.#change({ isLost: false });
     } else if (lostUpTo > last) {
       this.#change({ isLost: true });
@@ -158,6 +167,30 @@ export class ClusterIdentity {
   /** Whether this member has lost its log, and what it has names it as the only voter. */
   isLostSoleVoter(status: CoreStatus): boolean {
     return this.record.isLost && isSoleVoter(status);
+  }
+
+  /**
+   * Whether this lost member may vote again. It may once it has stored every entry that it acknowledged before the loss and
+   * that can still count. The end of the leader's log at any one moment after the loss covers them all:
+   *
+   * 1. No later leader can have been elected with the forgotten votes (`#isLeader`). So the member acknowledged entries only
+   *    to this leader and to earlier ones.
+   * 2. A core names itself leader only when its log has every entry that an earlier leader has committed or can still commit.
+   * 3. This leader had an entry before the member could acknowledge it, and removes none from its log during its term.
+   *
+   * The member has acknowledged later entries from its new storage, and may lag in them like any follower. So it need not reach
+   * the leader's present end, which a slow member never does under steady writes.
+   *
+   * The goal holds for one leader and term, because another leader may have other entries at those positions. It is not
+   * stored, because the storage may be set back again before the next run. It comes from an answer to this run, because a
+   * greeting that the leader has sent by itself may have been on its way since before the loss.
+   */
+  #hasRefilled({ id, leader }: CoreStatus): boolean {
+    const current = this.peers.get(leader ?? '');
+    if (typeof current !== 'object' || !this.#isLeader(current, id)) return false;
+    const goal = this.#goal;
+    const { last } = goal !== undefined && goal.leader === leader && goal.term === current.term ? goal : current;
+    return this.mark.term === current.term && this.mark.commit >= last;
   }
 
   /** Whether a stranger knows and lists this sole voter, which never knew it. `recoverLog` leaves a cluster on purpose. */

@@ -74,7 +74,8 @@ export class ClusterGuard {
     this.#updateRefusal(host.status());
     this.#leave = [
       transport.respond(`${options.channel}.cluster`, async ({ from, body }) => {
-        this.#meet(from, decodeGreeting(body));
+        this.#identity.meet(from, decodeGreeting(body), host.status());
+        this.#update(host.status());
         return encodeGreeting(await this.#greeting(from));
       }),
       transport.onPeer(({ type, peer }) => {
@@ -222,7 +223,8 @@ export class ClusterGuard {
       const greeting = await this.#greeting(peer);
       const answer = await this.#send(peer, greeting);
       contact.told = greeting;
-      this.#meet(peer, decodeGreeting(answer));
+      this.#identity.meetAnswer(peer, decodeGreeting(answer), this.#host.status());
+      this.#update(this.#host.status());
     } catch (error) {
       // Other failures are tried again at a later tick.
       if (errorCode(error) !== 'NO_HANDLER' || peers.get(peer) !== before) return;
@@ -248,12 +250,6 @@ export class ClusterGuard {
     while (this.#saving !== undefined) await this.#saving;
     this.#host.stopped.throwIfAborted();
     return this.#identity.greeting(to, this.#host.status());
-  }
-
-  #meet(peer: NodeId, greeting: Greeting): void {
-    const status = this.#host.status();
-    this.#identity.meet(peer, greeting, status);
-    this.#update(status);
   }
 
   /** Stores the record, and acts on the verdicts. */

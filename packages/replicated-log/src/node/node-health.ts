@@ -1,9 +1,10 @@
 import type { Index, LogStorage } from '@quorate/durable-log';
 import { type ErrorReporter, type Health, QuorateError, type Runtime } from '@quorate/runtime';
-import { describeValue, HealthTracker, worstHealth } from '@quorate/runtime/internal';
+import { describeValue, HealthTracker, LagTracker, MAX_LAG_MS, worstHealth } from '@quorate/runtime/internal';
 import type { NodeId, Transport } from '@quorate/transport';
 import type { CoreStatus } from '../contract.js';
 import { refusal } from '../errors.js';
+import type { ClusterGuard } from './cluster-guard.js';
 import type { Troubles } from './troubles.js';
 
 /** Elections, and the way of an entry to the state machine, end within this many milliseconds. */
@@ -11,13 +12,15 @@ const ORDINARY_MS = 10_000;
 /** A lost voter stays unready for so many ticks without a leader, so that no probe passes during a hand-over. */
 const ELECTION_TICKS = 40;
 
-/** The health of a node: whether it runs, knows a leader, applies its entries, has troubles, and reaches its storage. */
+/** The health of a node: whether it runs, knows a leader, applies its entries, keeps up, has troubles, and reaches its storage. */
 export class NodeHealth {
   readonly #service: HealthTracker;
   readonly #appliedAt: (index: Index | undefined) => void;
   readonly #troubles: HealthTracker;
   readonly #cluster: HealthTracker;
   readonly #refill: HealthTracker;
+  readonly #lag: LagTracker;
+  readonly #pace: HealthTracker;
   /** The ticks since this node, as a lost voter, last heard a leader. */
   #leaderlessTicks = Number.POSITIVE_INFINITY;
   readonly #storage: LogStorage;
@@ -44,11 +47,18 @@ export class NodeHealth {
     this.#troubles = new HealthTracker(runtime, { stalledAfterMs: Number.POSITIVE_INFINITY });
     this.#cluster = new HealthTracker(runtime);
     this.#refill = new HealthTracker(runtime, { stalledAfterMs: 0 });
+    this.#lag = new LagTracker(runtime);
+    this.#pace = new HealthTracker(runtime, {
+      stalledAfterMs: Number.POSITIVE_INFINITY,
+      report: (error) => {
+        report(error, `node ${describeValue(id)} does not keep up`);
+      },
+    });
     this.#storage = storage;
   }
 
   /** Called at each tick. */
-  observe(status: CoreStatus, applied: Index, troubles: Troubles, isLostUnderLeader: boolean): void {
+  observe(status: CoreStatus, applied: Index, troubles: Troubles, guard: ClusterGuard): void {
     const { leader, last } = (this.#status = status);
     if (leader !== undefined) this.#service.regains('leader');
     else this.#service.lacks('leader', this.#whyNoLeader(status), { reportAfterMs: ORDINARY_MS });
@@ -59,10 +69,15 @@ export class NodeHealth {
     if (trouble === undefined) this.#troubles.succeeded();
     else this.#troubles.failed(trouble.error);
     // Failing readiness stops a rolling replacement. Without a leader, it would keep the missing voters from being started.
-    this.#leaderlessTicks = isLostUnderLeader ? 0 : this.#leaderlessTicks + 1;
+    this.#leaderlessTicks = guard.isLostUnderLeader(status) ? 0 : this.#leaderlessTicks + 1;
     const loss = all.find(({ kind }) => kind === 'lost-log');
     if (loss !== undefined && this.#leaderlessTicks < ELECTION_TICKS) this.#refill.failed(loss.error);
     else this.#refill.succeeded();
+    // A follower's own commit index ends with the entries that it has. A lost log is reported as such.
+    const end = leader === undefined || loss !== undefined ? applied : guard.commitOf(leader);
+    this.#lag.observe(applied, end);
+    if (this.#lag.isBehind) this.#pace.lacks('pace', behindLeader(end - applied));
+    else this.#pace.regains('pace');
   }
 
   stopped(reason: Error): void {
@@ -80,6 +95,7 @@ export class NodeHealth {
       isRefilling ? refill : service,
       this.#cluster.health(),
       this.#troubles.health(),
+      this.#pace.health(),
       this.#storage.health?.(),
     );
   }
@@ -106,4 +122,12 @@ export class NodeHealth {
         : `${entry} is not committed. Look at the disks and the health of the voters`;
     return new QuorateError('LOG_STALLED', `the log has not moved for ${String(ORDINARY_MS)} ms: ${why}`);
   }
+}
+
+function behindLeader(entries: number): Error {
+  return new QuorateError(
+    'NOT_CAUGHT_UP',
+    `this node is more than ${String(MAX_LAG_MS)} ms behind its leader, and has yet to apply ${String(entries)} committed ` +
+      'entries. If this lasts, its disk, its state machine or the line is slower than the writers',
+  );
 }

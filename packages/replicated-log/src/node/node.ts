@@ -165,7 +165,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       isBusy: () => this.#closes || this.stopped.aborted || this.#changing > 0 || this.#snapshots.isSending,
       handOver: (to) => this.#handOver.begin(to),
     });
-    const retention = new Retention(runtime, options.snapshotBytes, options.snapshotChunkTimeoutMs);
+    const retention = new Retention(runtime, options.snapshotBytes, options.snapshotChunkTimeoutMs, guard);
     this.#replica = new Replica(
       {
         core,
@@ -385,12 +385,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     const foreign = this.#guard.refusal;
     if (foreign !== undefined)
       for (const calls of this.#pending) calls.fail(foreign.code, foreign.message, foreign);
-    this.#health.observe(
-      status,
-      this.#replica.applied,
-      this.#troubles,
-      this.#guard.isLostUnderLeader(status),
-    );
+    this.#health.observe(status, this.#replica.applied, this.#troubles, this.#guard);
     this.#askAgain();
     if (status.leader === this.id) void this.#timekeeper.advance();
     this.#pump.wake();

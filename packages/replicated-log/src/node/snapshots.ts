@@ -100,8 +100,9 @@ export class Snapshots<M> {
     return [...this.#sending.keys()].some((peer) => this.isUnderWay(peer));
   }
 
-  /** Ends the troubles of transfers that nobody asks for any more. */
+  /** Keeps the entries for peers that restore a snapshot, and ends the troubles of transfers that nobody asks for any more. */
   tick(): void {
+    this.#host.retention.tick();
     for (const [peer, ticks] of this.#idleTicks) {
       this.#idleTicks.set(peer, ticks + 1);
       if (ticks < GIVEN_UP_TICKS) continue;

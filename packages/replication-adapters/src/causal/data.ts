@@ -138,7 +138,7 @@ export class CausalData<T> implements DataSource<T> {
       for (;;) {
         // Keys of different moments could show an effect without its cause.
         const page = await fromStore(
-          log.betweenWrites(() => this.#readPage(range, count)),
+          log.betweenWrites(() => this.#readPage(range, count), signal),
           signal,
         );
         // Where keys expire all the time, every round would find another that is due by now.

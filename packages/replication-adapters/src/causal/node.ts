@@ -3,6 +3,7 @@ import {
   DeadlineError,
   type Deferred,
   deferred,
+  errorCode,
   identifierOption,
   type Runtime,
 } from '@quorate/runtime';
@@ -43,8 +44,10 @@ import { membersMissing } from '../history/service-health.js';
 import type { CausalNotes } from '../log/notes.js';
 import { PageSender } from '../log/page-sender.js';
 import { PullDeadlines } from '../log/pull-deadlines.js';
+import { PullHealth } from '../log/pull-health.js';
 import { appliedByAll, askApplied, tellApplied } from './all-applied.js';
 import { Compaction } from './compaction.js';
+import { CopySource } from './copy-source.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
 import { followMembers } from './followers.js';
 import type { CausalParts } from './parts.js';
@@ -79,8 +82,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   readonly #refill: CausalRefill;
   readonly #pages: PageSender;
   readonly #deadlines: PullDeadlines;
+  readonly #pulls = new Map<string, PullHealth>();
   /** While this disk is new: the member that it copies, and the members that are new as well. */
-  #source: string | undefined;
+  readonly #source: CopySource;
   readonly #alsoNew = new Set<string>();
   #stopFollowing: (() => Promise<void>) | undefined;
   #clock: HlcClock;
@@ -97,6 +101,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
     this.#refill = new CausalRefill(parts);
+    this.#source = new CopySource(parts.runtime);
     this.#pages = new PageSender(parts.log, parts.runtime, ANSWER_MS);
     this.#deadlines = new PullDeadlines(parts.runtime, POLL_MS + ANSWER_MS, (id, options) =>
       askApplied(parts.transport, id, options),
@@ -175,6 +180,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     return this.#isWhole() ? undefined : this.#refill.progress;
   }
 
+  sources(): readonly string[] | undefined {
+    if (this.#notes.gap !== undefined) return this.#others;
+    return this.#refill.isDue ? this.#refill.unread : undefined;
+  }
+
   async finishStep(roster: RosterView): Promise<boolean> {
     // A leaver takes no more writes, and those in its queue are in its log before the others read that to the end.
     await this.#turns.settled();
@@ -190,7 +200,10 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
 
   shortfall(away: readonly string[]): Error | undefined {
     return (
-      membersMissing(away, 'it exchanges no writes with them') ?? this.#deadlines.shortfall(this.#others)
+      membersMissing(away, 'it exchanges no writes with them') ??
+      this.#deadlines.shortfall(this.#others) ??
+      this.#others.map((id) => this.#pulls.get(id)?.shortfall()).find((error) => error !== undefined) ??
+      this.#pages.shortfall()
     );
   }
 
@@ -305,13 +318,16 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   async #follow(member: string): Promise<number> {
     // A pull that began before the two had met says nothing about the member.
     const hadMet = this.parts.membership.trusts(member);
+    const health = this.#pulls.get(member) ?? new PullHealth(member, this.parts.runtime);
+    this.#pulls.set(member, health);
     try {
-      const hasMore = await this.#pullFrom(member);
+      const hasMore = await this.#pullFrom(member, health);
       await this.#finishRefill();
       if (hasMore) return 0;
     } catch (error) {
       if (hadMet) this.#refill.note(member, 'failed');
-      if (this.#source === member) this.#source = undefined;
+      this.#source.failed(member);
+      health.failed(error);
       if (!this.#closing.signal.aborted) this.parts.report(error);
     }
     return (POLL_MS / 4) * (0.5 + this.parts.runtime.random());
@@ -327,10 +343,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   /** Applies the next changes of a member. Returns false if it has to be asked again later. */
-  async #pullFrom(member: string): Promise<boolean> {
+  async #pullFrom(member: string, health: PullHealth): Promise<boolean> {
     const copying = !this.#notes.ready;
-    // A new disk copies one member first. Logs of several could bring back what was deleted and forgotten.
-    if (copying && this.#source !== undefined && this.#source !== member) return false;
+    if (copying && !(await this.#mayCopy(member))) return false;
     const known = this.#notes.pulled[member] ?? { disk: '', after: 0 };
     const { roster } = this.parts.membership;
     const question = causalPull.encode({ ...known, applied: this.#applied });
@@ -339,6 +354,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const answer = await this.#deadlines.pull(member, request, ({ range }) => range, this.#closing.signal);
     if (answer.range === undefined) {
       this.#alsoNew.add(member);
+      this.#source.keepAmong(this.#others.filter((id) => id !== member));
+      health.stored(0, 0);
       this.#refill.note(member, 'new');
       this.#refill.reached(member, roster, 0, 0);
       // Nobody has any data: this is a new group.
@@ -347,30 +364,60 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       return false;
     }
     this.#alsoNew.delete(member);
-    await this.#turns.run(() => this.#apply(member, answer, copying));
+    this.#source.answered(member);
+    const isFirstPage = known.disk !== answer.disk || known.after === 0;
+    await this.#turns.run(async () => {
+      if (copying !== !this.#notes.ready) return;
+      if (copying && !this.#source.is(member, answer.disk)) {
+        if (!this.#source.allows(member)) return;
+        await this.#beginCopy(member, answer.disk);
+        if (!isFirstPage) return;
+      }
+      await this.#apply(member, answer, copying);
+    });
     const pulled = this.#notes.pulled[member];
-    if (pulled?.disk === answer.disk) this.#refill.reached(member, roster, pulled.after, answer.range.last);
+    if (pulled?.disk === answer.disk) {
+      this.#refill.reached(member, roster, pulled.after, answer.range.last);
+      health.stored(pulled.after, answer.range.last);
+    }
     await this.#compaction.run();
     return true;
   }
 
-  async #apply(member: string, { disk, applied, range }: CausalRange, copying: boolean): Promise<void> {
-    if (range === undefined || copying !== !this.#notes.ready) return;
+  /** Whether a new disk may copy from a member. While its source fails, it checks whether this member could stand in. */
+  async #mayCopy(member: string): Promise<boolean> {
+    const source = this.#source;
+    source.keepAmong(this.#others);
+    if (source.allows(member) || !source.isFailing) return source.allows(member);
+    const options = { timeoutMs: ANSWER_MS, signal: this.#closing.signal };
+    // An earlier release does not know the question.
+    const isThere = await askApplied(this.parts.transport, member, options).then(
+      () => true,
+      (error: unknown) => errorCode(error) === 'NO_HANDLER',
+    );
+    if (isThere) source.answered(member);
+    else source.failed(member);
+    return source.allows(member);
+  }
+
+  /** Empties the log for a copy. Keys left over from an earlier, incomplete copy may have been deleted since. */
+  async #beginCopy(member: string, disk: string): Promise<void> {
     const { log } = this.parts;
-    const known = this.#notes.pulled[member];
-    if (copying && this.#source === undefined) {
-      // Keys left over from an earlier, incomplete copy may have been deleted since.
-      this.#source = member;
-      if (log.last.seq > 1) {
-        await log.cut(EPOCH, log.last, 1);
-        // The present name may have been cut off with them.
-        await this.rename();
-      }
-      this.#compaction.clear();
-      this.#notes = { ...this.#notes, pulled: {} };
-      if (known !== undefined) return;
+    this.#source.set(undefined);
+    if (log.last.seq > 1) {
+      await log.cut(EPOCH, log.last, 1);
+      // The present name may have been cut off with them.
+      await this.rename();
     }
-    if (copying && this.#source !== member) return;
+    this.#compaction.clear();
+    this.#notes = { ...this.#notes, pulled: {} };
+    this.#pulls.clear();
+    this.#source.set({ member, disk });
+  }
+
+  async #apply(member: string, { disk, applied, range }: CausalRange, copying: boolean): Promise<void> {
+    if (range === undefined) return;
+    const known = this.#notes.pulled[member];
     // Most changes come from several members, and this node's own come back: only news is compared with the store.
     const news = range.entries.flatMap(({ key, value, seq }) => {
       if (key === '' || value === undefined) return [];

@@ -26,6 +26,11 @@ export class CausalRefill {
     return this.life.log.lineage.behind === true && this.others.length > 0;
   }
 
+  /** The members whose logs have not been read to the end. */
+  get unread(): readonly string[] {
+    return this.others.filter((id) => (this.#outcomes.get(id) ?? 'failed') === 'failed');
+  }
+
   /** Notes how a pull ended. */
   note(member: string, outcome: PullOutcome): void {
     if (this.#outcomes.get(member) !== 'read') this.#outcomes.set(member, outcome);
@@ -49,7 +54,7 @@ export class CausalRefill {
 
   /** Whether every member has answered, and given all that it has. */
   get isFinal(): boolean {
-    return this.others.every((id) => (this.#outcomes.get(id) ?? 'failed') !== 'failed');
+    return this.unread.length === 0;
   }
 
   /** Whether no member has more to give. */

@@ -343,9 +343,12 @@ export class ReplicaLog {
     if (this.store.keys === undefined) await this.#keyIndex().catchUp();
   }
 
-  /** Runs reads that must all see the same state. Writes wait meanwhile. */
-  betweenWrites<T>(read: () => Promise<T>): Promise<T> {
-    return this.#inTurn(read);
+  /** Runs reads that must all see the same state. Writes wait meanwhile, so the reads are skipped if their caller has given up. */
+  betweenWrites<T>(read: () => Promise<T>, signal: AbortSignal): Promise<T> {
+    return this.#inTurn(() => {
+      signal.throwIfAborted();
+      return read();
+    });
   }
 
   #keyIndex(): KeyIndex {

@@ -271,7 +271,7 @@ export class PrimaryData<T> implements DataSource<T> {
       )
         continue;
       const found = await fromStore(
-        log.betweenWrites(async () => (log.complete ? { ...(await read()), end: log.last } : undefined)),
+        log.betweenWrites(async () => (log.complete ? { ...(await read()), end: log.last } : undefined), signal),
         signal,
       );
       if (found === undefined) {

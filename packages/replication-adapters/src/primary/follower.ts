@@ -4,6 +4,7 @@ import { type RequestOptions, TransportError } from '@quorate/transport';
 import { announcement, type PullAnswer, pullAnswer, pullRequest, surveyRequest } from '../core/messages.js';
 import { ReplicationError } from '../errors.js';
 import { PullDeadlines } from '../log/pull-deadlines.js';
+import { PullHealth } from '../log/pull-health.js';
 import { inBackground } from '../support/background.js';
 import { recallPromises } from './campaign.js';
 import { catchUp } from './catch-up.js';
@@ -11,6 +12,16 @@ import { compactIfDue } from './compaction.js';
 import { StoreStall } from './store-stall.js';
 import { reportLostWrites } from './lost-writes.js';
 import type { KnownPrimary, NodeParts, NodeState } from './state.js';
+
+/** This node's progress with the primary of one epoch. It outlasts a lost connection. */
+interface Following {
+  readonly epoch: number;
+  readonly health: PullHealth;
+  /** Both logs are the same up to here. Undefined while a page is being stored, which may fail after it has cut the log. */
+  agreed?: number | undefined;
+  /** The primary's last entry when this began. Nothing that this node acknowledged before and still counts is later. */
+  owed?: number;
+}
 
 /** Copies the log of the known primary, until the node is closed. */
 export class PrimaryFollower<T> {
@@ -21,6 +32,7 @@ export class PrimaryFollower<T> {
   #superseded = new AbortController();
   /** Whether the members have told what this node may have promised before its store changed. */
   #hasRecalled = false;
+  #following: Following | undefined;
   #primaryLast = 0;
   #commit = 0;
 
@@ -51,10 +63,12 @@ export class PrimaryFollower<T> {
     return this.#commit;
   }
 
-  /** An error while the entries of the primary do not arrive. */
+  /** An error while the entries of the primary do not arrive, or arrive too slowly. */
   shortfall(): Error | undefined {
     const { primary } = this.state;
-    return primary && this.#deadlines.shortfall([primary.id]);
+    if (primary === undefined) return undefined;
+    const health = this.#following?.epoch === primary.epoch ? this.#following.health : undefined;
+    return this.#deadlines.shortfall([primary.id]) ?? health?.shortfall();
   }
 
   /** Handles the heartbeat of a primary. */
@@ -89,11 +103,15 @@ export class PrimaryFollower<T> {
     const { primary, stopped } = this.state;
     if (primary === undefined || primary.id === self || stopped.aborted) return Infinity;
     using wanted = linkSignals(stopped, this.#superseded.signal);
+    if (this.#following?.epoch !== primary.epoch)
+      this.#following = { epoch: primary.epoch, health: new PullHealth(primary.id, runtime) };
+    const following = this.#following;
     try {
-      await this.#pullFrom(primary, turn, wanted.signal);
+      await this.#pullFrom(primary, following, turn, wanted.signal);
       return 0;
     } catch (error) {
       if (wanted.signal.aborted && error instanceof TransportError) return 0;
+      following.health.failed(error);
       this.state.failed(error);
       return Math.max(1, heartbeatMs * runtime.random());
     } finally {
@@ -102,14 +120,13 @@ export class PrimaryFollower<T> {
   }
 
   /** Pulls the log of one primary for as long as it stays the primary, from a position at which both logs certainly agree. */
-  async #pullFrom(primary: KnownPrimary, turn: Turn, signal: AbortSignal): Promise<void> {
+  async #pullFrom(primary: KnownPrimary, following: Following, turn: Turn, signal: AbortSignal): Promise<void> {
     const { parts, state } = this;
     const { log, keepEntries } = parts;
     const { transport } = parts.group;
     const { epoch } = primary;
-    let agreed = log.notes.commit;
-    /** The primary's last entry when this began. Nothing that this node acknowledged before and still counts is later. */
-    let owed: number | undefined;
+    // With the promise of a later epoch, this node may have copied a candidate's log since.
+    let agreed = (log.epoch <= epoch ? following.agreed : undefined) ?? log.notes.commit;
     while (state.primary === primary && !signal.aborted && !turn.signal.aborted) {
       if (log.lineage.behind === true && !log.wentBack && !this.#hasRecalled) {
         await this.#recall();
@@ -129,9 +146,12 @@ export class PrimaryFollower<T> {
       state.heard();
       this.#primaryLast = answer.last;
       this.#storeStall.storing(true);
+      following.agreed = undefined;
       agreed = await catchUp(log, epoch, agreed, answer, (entries) => reportLostWrites(parts, entries));
+      following.agreed = agreed;
+      following.health.stored(agreed, answer.last);
       this.#commit = Math.min(answer.commit, agreed);
-      if (agreed >= (owed ??= answer.last)) await log.caughtUp();
+      if (agreed >= (following.owed ??= answer.last)) await log.caughtUp();
       turn.progress();
       this.onAnswer();
       state.changed.notifyAll();

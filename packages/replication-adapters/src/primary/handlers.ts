@@ -14,7 +14,7 @@ import {
 } from '../core/messages.js';
 import { transactionRequest } from '../core/transactions.js';
 import { ReplicationError } from '../errors.js';
-import { PageSender } from '../log/page-sender.js';
+import type { PageSender } from '../log/page-sender.js';
 import type { PrimaryFollower } from './follower.js';
 import type { Leadership } from './leadership.js';
 import type { NodeParts, NodeState } from './state.js';
@@ -53,9 +53,8 @@ export function handleAnnouncements<T>(
 }
 
 /** Answers candidates, which ask for promises and copy the best log. */
-export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeState): void {
+export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeState, pages: PageSender): void {
   const { transport } = group;
-  const pages = new PageSender(log, group.runtime, group.suspectMs);
   transport.respond('survey', async ({ body }) => {
     const { epoch, leased } = surveyRequest.decode(body);
     const { hasPrimary } = state;
@@ -77,9 +76,8 @@ export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeSta
 }
 
 /** Answers replicas, which pull the primary's log and forward their calls to it. */
-export function answerReplicas<T>({ group, log }: NodeParts<T>, state: NodeState): void {
+export function answerReplicas<T>({ group }: NodeParts<T>, state: NodeState, pages: PageSender): void {
   const { transport, self } = group;
-  const pages = new PageSender(log, group.runtime, group.suspectMs);
   const leading = (): Leadership => {
     if (state.leadership !== undefined) return state.leadership;
     throw new ReplicationError('NO_PRIMARY', `${self} is not the primary`);

@@ -4,6 +4,7 @@ import { campaignQuorum } from '../core/election.js';
 import { announcement, surveyRequest } from '../core/messages.js';
 import type { Position } from '../core/position.js';
 import { ReplicationError } from '../errors.js';
+import { PageSender } from '../log/page-sender.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import { Candidate } from './candidate.js';
 import { PrimaryFollower } from './follower.js';
@@ -33,6 +34,7 @@ export class PrimaryNode<T> {
   readonly #state: NodeState;
   readonly #follower: PrimaryFollower<T>;
   readonly #candidate: Candidate<T>;
+  readonly #pages: Readonly<Record<'candidates' | 'replicas', PageSender>>;
   /** How many writes of this node wait for the answer of another one. */
   #forwarded = 0;
   #isClosing = false;
@@ -48,8 +50,10 @@ export class PrimaryNode<T> {
     });
     this.#candidate = new Candidate(parts, state);
     handleAnnouncements(parts, state, this.#follower);
-    answerCandidates(parts, state);
-    answerReplicas(parts, state);
+    const pages = (): PageSender => new PageSender(parts.log, parts.group.runtime, parts.group.suspectMs);
+    this.#pages = { candidates: pages(), replicas: pages() };
+    answerCandidates(parts, state, this.#pages.candidates);
+    answerReplicas(parts, state, this.#pages.replicas);
   }
 
   get log(): ReplicaLog {
@@ -72,9 +76,9 @@ export class PrimaryNode<T> {
     return primaryLast === 0 ? 0 : this.#log.last.seq / primaryLast;
   }
 
-  /** An error while the entries of the primary do not arrive. */
+  /** An error while this node does not keep up with the primary, or cannot read the entries that a member needs. */
   shortfall(): Error | undefined {
-    return this.#follower.shortfall();
+    return this.#follower.shortfall() ?? this.#pages.replicas.shortfall() ?? this.#pages.candidates.shortfall();
   }
 
   /** Its own leadership, while it leads. */

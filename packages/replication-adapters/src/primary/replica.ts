@@ -128,6 +128,14 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     return this.node.log.complete ? undefined : this.node.copied;
   }
 
+  sources(): readonly string[] | undefined {
+    const { log, primary, hasPrimary } = this.node;
+    // The members of a new group have nothing to copy while they wait for their first entry.
+    const isFounding = log.last.seq === 0 && !log.lagging && log.lineage.behind !== true;
+    if (log.complete || isFounding) return undefined;
+    return primary !== undefined && hasPrimary ? [primary] : [];
+  }
+
   async finishStep({ change, stays }: RosterView, signal: AbortSignal): Promise<boolean> {
     const { log, leadership } = this.node;
     if (change?.stage === 'copying') return !stays || log.complete;

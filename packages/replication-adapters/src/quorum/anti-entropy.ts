@@ -10,11 +10,12 @@ import { inBackground } from '../support/background.js';
 import { differences, encodeHashes, FAN_OUT } from '../core/hash-tree.js';
 import { awaitsPlacement } from '../core/lineage.js';
 import type { RosterView } from '../core/roster.js';
-import { isDeleted, merged, nameOf, NO_VERSIONS } from '../core/versions.js';
+import { isDeleted, merged, nameOf, NO_VERSIONS, type Versions } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
 import type { Copies } from './copies.js';
 import { ANSWER_MS, type QuorumParts } from './group.js';
 import type { QuorumRefill } from './refill.js';
+import { Repairs } from './repairs.js';
 
 /** How many deletions one message is about. */
 const FORGET_AT_ONCE = 100;
@@ -34,11 +35,24 @@ interface Announced {
   readonly atMs: number;
 }
 
+/** How far a comparison has come. It counts for one step of the members, and for one opening of the member's store. */
+interface Comparison {
+  readonly roster: RosterView;
+  readonly life: string | undefined;
+  /** Whether the refill needed it when it began. */
+  readonly refills: boolean;
+  /** All keys of the leaves below this one have been exchanged. */
+  nextLeaf: number;
+}
+
 export class AntiEntropy<T> {
+  readonly repairs: Repairs;
   readonly #loop: Loop;
   readonly #announced = new Map<string, Announced>();
   /** For each member, the step at which the last complete comparison with it began. */
   readonly #comparedAt = new Map<string, RosterView>();
+  /** The comparisons that a failure has interrupted, and that a refill or a change of members waits for. */
+  readonly #interrupted = new Map<string, Comparison>();
   #progress: (() => void) | undefined;
 
   constructor(
@@ -47,6 +61,7 @@ export class AntiEntropy<T> {
     private readonly refill: QuorumRefill<T>,
     private readonly signal: AbortSignal,
   ) {
+    this.repairs = new Repairs(parts.runtime);
     this.#listen();
     this.#loop = inBackground(parts, {
       what: 'comparing with the members',
@@ -102,16 +117,8 @@ export class AntiEntropy<T> {
       return this.#nextRoundMs();
     await this.#attempt(() => keys.resolveDoubts());
     await this.#attempt(() => this.parts.log.storePartial());
-    for (const { id, up } of transport.peers()) {
-      const { roster } = membership;
-      if (!up || !roster.active.includes(id)) continue;
-      const counts = refill.needs(id);
-      await this.#attempt(async () => {
-        if (!(await this.#compareWith(id))) return;
-        this.#comparedAt.set(id, roster);
-        if (counts) refill.compared(id);
-      });
-    }
+    for (const { id, up } of transport.peers())
+      if (up && membership.roster.active.includes(id)) await this.#attempt(() => this.#compareWith(id));
     if (refill.isOpen) await this.#attempt(() => refill.finish());
     for (const key of [...keys.strays]) await this.#attempt(() => this.#carryHome(key));
     await this.#attempt(() => this.#noteIfPlaced());
@@ -212,22 +219,45 @@ export class AntiEntropy<T> {
   }
 
   /**
+   * Compares with a member, or continues an interrupted comparison. Under steady writes some leaves always differ, so a
+   * comparison that began again after each lost connection might never reach the last one.
+   */
+  async #compareWith(node: string): Promise<void> {
+    const { membership } = this.parts;
+    const { roster } = membership;
+    const [life, refills] = [membership.handshakeOf(node)?.life, this.refill.needs(node)];
+    const earlier = this.#interrupted.get(node);
+    const continues = earlier?.roster === roster && earlier.life === life && earlier.refills === refills;
+    const comparison = continues ? earlier : { roster, life, refills, nextLeaf: 0 };
+    const isAwaited = refills || roster.change !== undefined;
+    if (isAwaited && life !== undefined) this.#interrupted.set(node, comparison);
+    const isComplete = await this.#exchangeDifferences(node, comparison);
+    this.#interrupted.delete(node);
+    if (!isComplete) return;
+    this.#comparedAt.set(node, roster);
+    this.repairs.compared(node);
+    if (refills) this.refill.compared(node);
+  }
+
+  /**
    * Finds the keys whose versions differ between this node and another, and brings both to the same state.
    * Returns false if a key was left out.
    */
-  async #compareWith(node: string): Promise<boolean> {
+  async #exchangeDifferences(node: string, comparison: Comparison): Promise<boolean> {
     const { keys, movePauseMs } = this.parts;
     const branches = differences(keys.tree(node).hashes(), await this.#ask(node, 'tree', new Uint8Array(0)));
-    const leaves: number[] = [];
+    const differing: number[] = [];
     await inSlices(branches, COMPARE_AT_ONCE, async (branch) => {
       const own = keys.tree(node).hashes(branch);
       for (const at of differences(own, await this.#ask(node, 'tree', Uint8Array.of(branch))))
-        leaves.push(branch * FAN_OUT + at);
+        differing.push(branch * FAN_OUT + at);
     });
-    leaves.sort((a, b) => a - b);
+    const leaves = differing.filter((leaf) => leaf >= comparison.nextLeaf).sort((a, b) => a - b);
     const width = movePauseMs > 0 ? 1 : Math.min(COMPARE_AT_ONCE, Math.ceil(leaves.length / PROGRESS_STEPS));
     let isComplete = true;
-    await inSlices(leaves, width, async (leaf) => {
+    await inSlices(leaves, width, async (leaf, at) => {
+      // A slice begins when all earlier ones are done.
+      if (at === 0 && isComplete) comparison.nextLeaf = leaf;
       this.refill.passed(leaf / FAN_OUT ** 2);
       for (const key of await this.#differingKeys(node, leaf)) {
         if (!(await this.#tryExchange(node, key))) isComplete = false;
@@ -270,10 +300,28 @@ export class AntiEntropy<T> {
   }
 
   async #exchange(node: string, key: string): Promise<void> {
-    const theirs = await this.copies.versionsAt(node, key, { evenUnfilled: true });
-    const both = await this.parts.keys.update(key, (current) => merged(current, theirs));
+    const { theirs, both } = await this.#fetch(node, key);
     if (nameOf(both) !== nameOf(theirs)) await this.copies.storeAt(node, key, both);
     await this.#pause(this.parts.movePauseMs);
+  }
+
+  /** Merges a member's versions of a key into this node's copy. */
+  async #fetch(node: string, key: string): Promise<{ readonly theirs: Versions; readonly both: Versions }> {
+    const { keys, membership } = this.parts;
+    try {
+      const theirs = await this.copies.versionsAt(node, key, { evenUnfilled: true });
+      // A refill and a change of members copy on purpose.
+      const isPlanned = this.refill.isNeeded || membership.roster.change !== undefined;
+      const both = await keys.update(key, (current) => {
+        const next = merged(current, theirs);
+        if (!isPlanned && next !== current) this.repairs.missed(node);
+        return next;
+      });
+      return { theirs, both };
+    } catch (error) {
+      this.repairs.missed(node, error);
+      throw error;
+    }
   }
 
   /** Sends a key that this node does not own to its owners, and removes it once all of them have it. */
@@ -306,7 +354,7 @@ export class AntiEntropy<T> {
 async function inSlices<I>(
   items: readonly I[],
   width: number,
-  work: (item: I) => Promise<void>,
+  work: (item: I, atInSlice: number) => Promise<void>,
 ): Promise<void> {
   for (let at = 0; at < items.length; at += width) {
     const begun = items.slice(at, at + width).map(work);

@@ -142,6 +142,10 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     return this.#refill.progress;
   }
 
+  sources(): readonly string[] | undefined {
+    return this.#refill.sources;
+  }
+
   finishStep(roster: RosterView): boolean {
     if (roster.change?.stage === 'joint') return true;
     if (!roster.stays) return roster.change?.stage === 'copying' || this.parts.keys.strays.size === 0;
@@ -161,6 +165,11 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   }
 
   shortfall(away: readonly string[]): Error | undefined {
+    const present = this.parts.membership.roster.others.filter((id) => !away.includes(id));
+    return this.#missedMembers(away) ?? this.#antiEntropy.repairs.shortfall(present);
+  }
+
+  #missedMembers(away: readonly string[]): Error | undefined {
     const { sets, isSloppy } = this.parts.layout;
     if (sets.some(({ w }) => w === 1)) return membersMissing(away, 'it exchanges no writes with them');
     const isShort = sets.some(
@@ -321,8 +330,22 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     const versions = join(answers.map((one) => one.versions));
     const name = nameOf(versions);
     // Some node has fewer versions, and the next reader might only reach such nodes.
-    if (answers.some((one) => nameOf(one.versions) !== name)) await this.#spread(key, versions, limit);
+    if (answers.some((one) => nameOf(one.versions) !== name)) await this.#writeBack(key, versions, limit);
     return versions;
+  }
+
+  /** Like `#spread`, for a read. A read adds no write of its own, so its failure is definite. */
+  async #writeBack(key: string, versions: Versions, limit: Deadline): Promise<void> {
+    try {
+      await this.#spread(key, versions, limit);
+    } catch (error) {
+      if (!(limit.signal.reason instanceof DeadlineError)) limit.signal.throwIfAborted();
+      throw new ReplicationError(
+        'NOT_CONFIRMED',
+        `the copies of ${JSON.stringify(key)} differ, and too few nodes stored the newest value. Look at the health of the members`,
+        { cause: error instanceof ReplicationError ? error.cause : error },
+      );
+    }
   }
 
   async #readAny(key: string, limit: Deadline): Promise<Versions> {

@@ -25,6 +25,13 @@ export class QuorumRefill<T> {
     return this.isNeeded ? this.#progress : undefined;
   }
 
+  /** The members that still have something to give; undefined if the store is complete. */
+  get sources(): readonly string[] | undefined {
+    const { log, membership } = this.parts;
+    if (!this.isNeeded) return undefined;
+    return membership.roster.others.filter((id) => this.needs(id) || awaitsPlacement(log.lineage));
+  }
+
   /** Notes which share of the keys a comparison has passed. */
   passed(share: number): void {
     if (this.isNeeded) this.#progress = Math.max(this.#progress, share);

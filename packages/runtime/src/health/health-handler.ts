@@ -10,7 +10,7 @@ import { errorCode } from '../errors/thrown-values.js';
 export interface HealthHandlerOptions {
   /**
    * Liveness fails once a part has been stalled for this many milliseconds, whatever the cause. Only a member of a
-   * replicated log that waits for a copy of its lost log is exempt.
+   * replicated log or of a group of replicas that waits for a copy of the data is exempt.
    * @defaultValue 300_000, and only where a restart may help: it does not bring back a database, a quorum or room on a disk
    */
   readonly restartAfterMs?: number;

@@ -5,6 +5,7 @@ import type { Health } from './health.js';
 /** A refused login, and a server that has become a standby: in PostgreSQL, in MySQL, and as the first word of a reply of Redis. */
 const CODES = /^(?:28\w{3}|25006|ER_ACCESS_DENIED_ERROR|ER_OPTION_PREVENTS_STATEMENT)$/;
 const REPLIES = /^(?:WRONGPASS|NOAUTH|READONLY)\b/;
+const COPIES = /^(?:LOST_LOG|NOT_CAUGHT_UP)$/;
 const MAX_CAUSES = 8;
 
 /**
@@ -23,9 +24,9 @@ export function restartMayHelp({ retrying, lastError }: Health): boolean {
   return false;
 }
 
-/** Whether the part is a member of a replicated log that waits for a copy of its log. A restart would begin that copy again. */
+/** Whether the part is a member of a log or of a group of replicas that waits for a copy. A restart would only delay the copy. */
 export function isRefilling({ retrying, lastError }: Health): boolean {
-  return retrying === true && [lastError, lastError?.cause].some((error) => errorCode(error) === 'LOST_LOG');
+  return retrying === true && [lastError, lastError?.cause].some((error) => COPIES.test(errorCode(error) ?? ''));
 }
 
 /** `fetch` wraps the failures of its network in a `TypeError` with a cause. */

@@ -1,0 +1,3 @@
+import { catchUpScenario } from './catch-up-world.js';
+
+export const scenarios = (['primary', 'quorum', 'multi-primary', 'causal'] as const).map(catchUpScenario);
