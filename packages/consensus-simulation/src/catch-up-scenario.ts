@@ -53,7 +53,8 @@ class Run<M, S extends CoreStatus> {
     private readonly protocol: Protocol<M, S>,
   ) {
     const random = simulation.stream('options');
-    const draw = (this.#draw = <T>(...from: readonly T[]): T => from[Math.floor(random() * from.length)] as T);
+    const draw = (this.#draw = <T>(...from: readonly T[]): T =>
+      from[Math.floor(random() * from.length)] as T);
     this.#losesDisk = draw(true, true, true, false);
     this.#losesLeader = this.#losesDisk && draw(true, false);
     // A voter that gets entries one by one is still behind when the leader dies.
@@ -138,7 +139,8 @@ class Run<M, S extends CoreStatus> {
     const { status, lastError } = log.health();
     if (status !== 'working') return `${id} is ${status}: ${String(lastError)}`;
     const kv = createKvClient(log);
-    for (const key of keys) if ((await kv.get(key, { level: 'stale' })) === undefined) return `${id} lacks ${key}`;
+    for (const key of keys)
+      if ((await kv.get(key, { level: 'stale' })) === undefined) return `${id} lacks ${key}`;
     return undefined;
   }
 

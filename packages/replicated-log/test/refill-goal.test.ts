@@ -8,7 +8,16 @@ const VOTERS = ['a', 'b', 'c'];
 function greeting(term: number, last: number, leads: boolean): Greeting {
   const mark = { term, commit: last };
   const remembered = { term: 1, commit: 5 };
-  return { names: ['x'], isSettled: true, isLost: false, term, last, leads: leads ? VOTERS : [], mark, remembered };
+  return {
+    names: ['x'],
+    isSettled: true,
+    isLost: false,
+    term,
+    last,
+    leads: leads ? VOTERS : [],
+    mark,
+    remembered,
+  };
 }
 
 /** The member `c`, which has lost its log. */
@@ -16,7 +25,14 @@ function emptied() {
   const identity = new ClusterIdentity(NO_RECORD, true);
   const log = { commit: 0, applied: 0, first: 1, last: 0 };
   const membership = { voters: VOTERS, learners: [] };
-  const under = (leader: string): CoreStatus => ({ id: 'c', term: 1, role: 'any', leader, membership, ...log });
+  const under = (leader: string): CoreStatus => ({
+    id: 'c',
+    term: 1,
+    role: 'any',
+    leader,
+    membership,
+    ...log,
+  });
   return {
     vouches: (peer: string, term: number) => identity.meet(peer, greeting(term, 0, false), under('')),
     greets: (leader: string, term: number, last: number) =>

@@ -26,7 +26,9 @@ describe.each(['primary', 'quorum', 'multi-primary', 'causal'])('in the mode %s'
     const probes = healthHandler({ node: at(slow) }, { runtime, restartAfterMs: 1 });
     const seen = new Set<string>();
     for (; !status().complete; await runtime.advance(100)) {
-      const [ready, live] = ['ready', 'live'].map((path) => probes.fetch({ url: `http://node/${path}` }).status);
+      const [ready, live] = ['ready', 'live'].map(
+        (path) => probes.fetch({ url: `http://node/${path}` }).status,
+      );
       seen.add(`${health(slow)}, ready ${ready}, live ${live}`);
     }
     expect([...seen]).toEqual(['stalled NOT_CAUGHT_UP, ready 503, live 200']);
@@ -60,10 +62,15 @@ describe.each(['primary', 'quorum', 'multi-primary', 'causal'])('in the mode %s'
     // The primary has its last few batches in memory.
     for (let count = 0; count < 5; count++) await group.write(source, 'later', count);
     await group.runtime.advance(2_000);
-    const isOld = (place: unknown) => (typeof place === 'number' ? place < 40 : String(place).startsWith('old/'));
+    const isOld = (place: unknown) =>
+      typeof place === 'number' ? place < 40 : String(place).startsWith('old/');
     const cures = [source, other].flatMap((id) =>
       (['read', 'get'] as const).map((call) =>
-        group.before(id, call, (place) => isOld(place) && Promise.reject(new Error('could not read block 7'))),
+        group.before(
+          id,
+          call,
+          (place) => isOld(place) && Promise.reject(new Error('could not read block 7')),
+        ),
       ),
     );
     await group.start(slow);
@@ -106,7 +113,8 @@ it.each(['a', 'b'])('a new causal disk finishes its copy although %s stops', asy
   const group = await halfCopied('causal');
   await group.stop(id);
   await group.runtime.runUntil(() => group.status().complete, 90_000);
-  for (const key of ['old/0', 'old/150', 'old/299']) expect(await group.read(group.slow, key)).toHaveLength(1_000);
+  for (const key of ['old/0', 'old/150', 'old/299'])
+    expect(await group.read(group.slow, key)).toHaveLength(1_000);
 });
 
 describe.each(['primary', 'causal'])('in the mode %s', (mode) => {
@@ -150,3 +158,32 @@ it('a quorum read that cannot write back rejects with a definite code', async ()
   await expect(group.settled(node.read('old/0', { level: 'newest' }))).rejects.toMatchObject(refusal);
   await expect(group.settled(node.scan({ level: 'newest' }))).rejects.toMatchObject(refusal);
 });
+
+it.each(['primary', 'quorum', 'multi-primary', 'causal'])(
+  "the manual's steps replace all disks under load, and lose no write: %s",
+  async (mode) => {
+    const group = await loadedGroup(mode, SMALL_PAGES);
+    const { runtime, members, at } = group;
+    await group.fill(100, 500);
+    for (const id of members) group.delay(id, 'append', 200);
+    const acknowledged = Array.from({ length: 100 }, (_, count) => `old/${count}`);
+    let serving = members;
+    const load = group.steady(5, async (count) => {
+      await at(serving[count % serving.length] ?? '').write(`key/${count}`, count);
+      acknowledged.push(`key/${count}`);
+    });
+    const isWorking = (id: string) => group.health(id) === 'working';
+    for (const id of members) {
+      serving = members.filter((one) => one !== id);
+      await runtime.advance(['causal', 'multi-primary'].includes(mode) ? 60_000 : 3_000);
+      expect(members.map(group.health)).toEqual(['working', 'working', 'working']);
+      await group.start(id, memoryStore());
+      await runtime.runUntil(() => at(id).status().complete && isWorking(id), 120_000);
+    }
+    load.isOn = false;
+    await runtime.advance(30_000);
+    expect(load.failed).toBe(0);
+    for (const id of members)
+      expect(await Promise.all(acknowledged.map((key) => group.disk(id).get(key)))).not.toContain(undefined);
+  },
+);

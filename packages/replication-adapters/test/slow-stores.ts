@@ -43,7 +43,9 @@ export async function loadedGroup(mode: string, links: Parameters<typeof virtual
     fail: (id: string, call: Call) => before(id, call, () => Promise.reject(new Error('the disk is broken'))),
     fill: (count: number, bytes = 10) =>
       group.settled(
-        Promise.all(Array.from({ length: count }, (_, at) => group.at(source).write(`old/${at}`, 'x'.repeat(bytes)))),
+        Promise.all(
+          Array.from({ length: count }, (_, at) => group.at(source).write(`old/${at}`, 'x'.repeat(bytes))),
+        ),
       ),
     /** The status of a node, with the code of its error unless it is working. */
     health(id: string): string {

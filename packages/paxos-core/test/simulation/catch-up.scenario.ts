@@ -5,7 +5,8 @@ export const scenario = catchUpScenario(
   {
     codec: paxosCodec({ group: 'sim' }),
     configure: (_draw, _changing, tight) => ({
-      create: (setup) => createPaxos({ ...setup, ...(tight && { maxBytesPerMessage: 1, maxInflightMessages: 1 }) }),
+      create: (setup) =>
+        createPaxos({ ...setup, ...(tight && { maxBytesPerMessage: 1, maxInflightMessages: 1 }) }),
     }),
   },
   { name: 'paxos-catch-up' },

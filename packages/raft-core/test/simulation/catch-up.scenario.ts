@@ -5,7 +5,8 @@ export const scenario = catchUpScenario(
   {
     codec: raftCodec({ group: 'sim' }),
     configure: (_draw, _changing, tight) => ({
-      create: (setup) => createRaft({ ...setup, ...(tight && { maxBytesPerMessage: 1, maxInflightMessages: 1 }) }),
+      create: (setup) =>
+        createRaft({ ...setup, ...(tight && { maxBytesPerMessage: 1, maxInflightMessages: 1 }) }),
     }),
   },
   { name: 'raft-catch-up' },

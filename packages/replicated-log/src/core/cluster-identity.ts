@@ -189,7 +189,8 @@ export class ClusterIdentity {
     const current = this.peers.get(leader ?? '');
     if (typeof current !== 'object' || !this.#isLeader(current, id)) return false;
     const goal = this.#goal;
-    const { last } = goal !== undefined && goal.leader === leader && goal.term === current.term ? goal : current;
+    const { last } =
+      goal !== undefined && goal.leader === leader && goal.term === current.term ? goal : current;
     return this.mark.term === current.term && this.mark.commit >= last;
   }
 

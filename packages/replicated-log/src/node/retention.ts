@@ -79,7 +79,8 @@ export class Retention {
     for (const [peer, { index, untilBytes, untilMs }] of this.#holds) {
       const reached = this.peers.commitOf(peer);
       const hasCaughtUp = reached >= Math.max(index, to);
-      if (hasCaughtUp || this.runtime.monotonic() > untilMs || this.#bytes > untilBytes) this.#holds.delete(peer);
+      if (hasCaughtUp || this.runtime.monotonic() > untilMs || this.#bytes > untilBytes)
+        this.#holds.delete(peer);
       else limit = Math.min(limit, Math.max(index, reached));
     }
     return limit;

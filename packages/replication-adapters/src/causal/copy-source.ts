@@ -1,7 +1,10 @@
-import type { Runtime } from '@quorate/runtime';
+import { errorCode, type Runtime } from '@quorate/runtime';
+import type { Life } from '../history/supervisor.js';
+import { askApplied } from './all-applied.js';
 
 /** How long another member must have been reachable before it replaces a source that fails, in milliseconds. */
 const GRACE_MS = 10_000;
+const PING_MS = 2_000;
 
 /**
  * The member whose log a new disk copies first. Logs of several could bring back what was deleted and forgotten, so a
@@ -13,10 +16,28 @@ export class CopySource {
   /** Set while the source fails: the other members that answer, and since when. */
   #standIns: Map<string, number> | undefined;
 
-  constructor(private readonly runtime: Runtime) {}
+  constructor(
+    private readonly life: Life,
+    private readonly stopped: AbortSignal,
+  ) {}
 
-  get isFailing(): boolean {
-    return this.#standIns !== undefined;
+  private get runtime(): Runtime {
+    return this.life.transport.runtime;
+  }
+
+  /** Like `allows`. While the source fails, it first checks whether this member could stand in. */
+  async check(member: string): Promise<boolean> {
+    const { membership, transport } = this.life;
+    if (!membership.roster.others.includes(this.#source?.member ?? '')) this.set(undefined);
+    if (this.allows(member) || this.#standIns === undefined) return this.allows(member);
+    const isThere = await askApplied(transport, member, { timeoutMs: PING_MS, signal: this.stopped }).then(
+      () => true,
+      // An earlier release does not know the question.
+      (error: unknown) => errorCode(error) === 'NO_HANDLER',
+    );
+    if (isThere) this.answered(member);
+    else this.failed(member);
+    return this.allows(member);
   }
 
   /** Whether a page of this member and disk continues the copy. */
@@ -46,8 +67,8 @@ export class CopySource {
     else this.#standIns?.delete(member);
   }
 
-  /** Gives up a source that is none of these members. */
-  keepAmong(members: readonly string[]): void {
-    if (this.#source !== undefined && !members.includes(this.#source.member)) this.set(undefined);
+  /** The member has nothing to give, because it has a new disk itself. */
+  drop(member: string): void {
+    if (member === this.#source?.member) this.set(undefined);
   }
 }

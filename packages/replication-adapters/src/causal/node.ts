@@ -1,14 +1,6 @@
-import {
-  abortable,
-  DeadlineError,
-  type Deferred,
-  deferred,
-  errorCode,
-  identifierOption,
-  type Runtime,
-} from '@quorate/runtime';
+import { abortable, DeadlineError, type Deferred, deferred, identifierOption } from '@quorate/runtime';
 import { SerialQueue } from '@quorate/runtime/internal';
-import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
+import { formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import type { RequestOptions } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
 import type { OwnCopy } from '../backup/group-source.js';
@@ -46,13 +38,14 @@ import { PageSender } from '../log/page-sender.js';
 import { PullDeadlines } from '../log/pull-deadlines.js';
 import { PullHealth } from '../log/pull-health.js';
 import { appliedByAll, askApplied, tellApplied } from './all-applied.js';
+import { clockOf } from './clock.js';
 import { Compaction } from './compaction.js';
 import { CopySource } from './copy-source.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
 import { followMembers } from './followers.js';
 import type { CausalParts } from './parts.js';
 import { CausalRefill } from './refill.js';
-import { formatApplied, parseApplied } from './tokens.js';
+import { formatApplied, parseApplied, tokenWith } from './tokens.js';
 
 interface QueuedChange {
   readonly own: OwnChange;
@@ -101,7 +94,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
     this.#refill = new CausalRefill(parts);
-    this.#source = new CopySource(parts.runtime);
+    this.#source = new CopySource(parts, this.#closing.signal);
     this.#pages = new PageSender(parts.log, parts.runtime, ANSWER_MS);
     this.#deadlines = new PullDeadlines(parts.runtime, POLL_MS + ANSWER_MS, (id, options) =>
       askApplied(parts.transport, id, options),
@@ -118,7 +111,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       reach: (wanted, signal) => this.#until(signal, () => this.#isWhole() && this.#applied.descends(wanted)),
       get: (key) => this.#get(key),
       store: (...call) => this.#enqueue(...call),
-      tokenWith: (changes) => this.#tokenWith(changes),
+      tokenWith: (changes) => tokenWith(this.#applied, this.#notes.applied, changes),
     });
   }
 
@@ -256,7 +249,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       throw new ReplicationError('UNKNOWN_OUTCOME', what, { cause });
     });
     if (change === undefined) throw versionConflict(own.key);
-    return { token: this.#tokenWith([change]), version: formatHlc(change.at), degraded: false };
+    const token = tokenWith(this.#applied, this.#notes.applied, [change]);
+    return { token, version: formatHlc(change.at), degraded: false };
   }
 
   /** Stores all queued changes in one step. */
@@ -345,7 +339,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   /** Applies the next changes of a member. Returns false if it has to be asked again later. */
   async #pullFrom(member: string, health: PullHealth): Promise<boolean> {
     const copying = !this.#notes.ready;
-    if (copying && !(await this.#mayCopy(member))) return false;
+    if (copying && !(await this.#source.check(member))) return false;
     const known = this.#notes.pulled[member] ?? { disk: '', after: 0 };
     const { roster } = this.parts.membership;
     const question = causalPull.encode({ ...known, applied: this.#applied });
@@ -354,7 +348,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const answer = await this.#deadlines.pull(member, request, ({ range }) => range, this.#closing.signal);
     if (answer.range === undefined) {
       this.#alsoNew.add(member);
-      this.#source.keepAmong(this.#others.filter((id) => id !== member));
+      this.#source.drop(member);
       health.stored(0, 0);
       this.#refill.note(member, 'new');
       this.#refill.reached(member, roster, 0, 0);
@@ -382,22 +376,6 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     }
     await this.#compaction.run();
     return true;
-  }
-
-  /** Whether a new disk may copy from a member. While its source fails, it checks whether this member could stand in. */
-  async #mayCopy(member: string): Promise<boolean> {
-    const source = this.#source;
-    source.keepAmong(this.#others);
-    if (source.allows(member) || !source.isFailing) return source.allows(member);
-    const options = { timeoutMs: ANSWER_MS, signal: this.#closing.signal };
-    // An earlier release does not know the question.
-    const isThere = await askApplied(this.parts.transport, member, options).then(
-      () => true,
-      (error: unknown) => errorCode(error) === 'NO_HANDLER',
-    );
-    if (isThere) source.answered(member);
-    else source.failed(member);
-    return source.allows(member);
   }
 
   /** Empties the log for a copy. Keys left over from an earlier, incomplete copy may have been deleted since. */
@@ -500,16 +478,6 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     return value && decodeChange(value, { isView });
   }
 
-  /** Covers everything that this node has applied. A change may be in the store before that is noted. */
-  #tokenWith(changes: readonly (CausalChange | undefined)[]): string {
-    let seen = this.#applied;
-    for (const change of changes)
-      if (change !== undefined && !seen.covers(dotOf(change)))
-        seen = seen.with(change.at.node, change.counter);
-    // The notes have the text of the applied changes, once there are any.
-    return seen === this.#applied && this.#notes.applied !== '' ? this.#notes.applied : formatApplied(seen);
-  }
-
   async #until(signal: AbortSignal, holds: () => boolean): Promise<void> {
     while (!holds()) {
       if (signal.aborted) {
@@ -519,9 +487,4 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       await this.#changed.wait(POLL_MS, signal);
     }
   }
-}
-
-/** A member with a wrong clock must not hold up the others: its times are accepted however far ahead they are. */
-function clockOf(disk: string, runtime: Runtime): HlcClock {
-  return createHlc({ node: disk, runtime, maxDriftMs: Number.MAX_SAFE_INTEGER });
 }

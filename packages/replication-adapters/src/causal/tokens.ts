@@ -1,4 +1,5 @@
 import { VersionVector } from '@quorate/logical-clocks';
+import { type CausalChange, dotOf } from '../core/causal.js';
 import { ReplicationError } from '../errors.js';
 
 /** A version vector as text, for notes and tokens. */
@@ -20,4 +21,19 @@ export function parseToken(token: unknown): VersionVector {
     'INVALID_TOKEN',
     `${JSON.stringify(token)} is not a token of a write or a read in this mode`,
   );
+}
+
+/**
+ * Covers everything that a node has applied, and these changes, which may be in the store before that is noted. `text` is
+ * `applied` as the notes have it, once there are any.
+ */
+export function tokenWith(
+  applied: VersionVector,
+  text: string,
+  changes: readonly (CausalChange | undefined)[],
+): string {
+  let seen = applied;
+  for (const change of changes)
+    if (change !== undefined && !seen.covers(dotOf(change))) seen = seen.with(change.at.node, change.counter);
+  return seen === applied && text !== '' ? text : formatApplied(seen);
 }

@@ -81,7 +81,9 @@ export class PageSender {
     if (sent === undefined) return { limit: Infinity };
     const { bytes, limit, paceBefore = Infinity } = sent;
     if (after <= sent.after)
-      return { limit: bytes > MIN_PAGE_BYTES ? Math.max(MIN_PAGE_BYTES, Math.floor(bytes / SHRINK_FACTOR)) : limit };
+      return {
+        limit: bytes > MIN_PAGE_BYTES ? Math.max(MIN_PAGE_BYTES, Math.floor(bytes / SHRINK_FACTOR)) : limit,
+      };
     if (sent.endsLog) return { limit: Infinity };
     const pace = bytes / Math.max(1, this.runtime.monotonic() - sent.atMs);
     const fitting = Math.floor((pace * this.deadlineMs) / 2);

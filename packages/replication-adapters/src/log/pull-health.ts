@@ -27,7 +27,9 @@ export class PullHealth {
   failed(error: unknown): void {
     // The pull did not reach the member, whose absence the node reports anyway.
     const isAway = error instanceof TransportError && error.definite;
-    this.#failure = isAway ? undefined : { sinceMs: this.#failure?.sinceMs ?? this.runtime.monotonic(), error };
+    this.#failure = isAway
+      ? undefined
+      : { sinceMs: this.#failure?.sinceMs ?? this.runtime.monotonic(), error };
   }
 
   /** An error while the node gets nothing, or stays behind. */

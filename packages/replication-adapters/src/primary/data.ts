@@ -271,7 +271,10 @@ export class PrimaryData<T> implements DataSource<T> {
       )
         continue;
       const found = await fromStore(
-        log.betweenWrites(async () => (log.complete ? { ...(await read()), end: log.last } : undefined), signal),
+        log.betweenWrites(
+          async () => (log.complete ? { ...(await read()), end: log.last } : undefined),
+          signal,
+        ),
         signal,
       );
       if (found === undefined) {

@@ -120,7 +120,12 @@ export class PrimaryFollower<T> {
   }
 
   /** Pulls the log of one primary for as long as it stays the primary, from a position at which both logs certainly agree. */
-  async #pullFrom(primary: KnownPrimary, following: Following, turn: Turn, signal: AbortSignal): Promise<void> {
+  async #pullFrom(
+    primary: KnownPrimary,
+    following: Following,
+    turn: Turn,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { parts, state } = this;
     const { log, keepEntries } = parts;
     const { transport } = parts.group;

@@ -14,7 +14,7 @@ import {
 } from '../core/messages.js';
 import { transactionRequest } from '../core/transactions.js';
 import { ReplicationError } from '../errors.js';
-import type { PageSender } from '../log/page-sender.js';
+import { PageSender } from '../log/page-sender.js';
 import type { PrimaryFollower } from './follower.js';
 import type { Leadership } from './leadership.js';
 import type { NodeParts, NodeState } from './state.js';
@@ -53,8 +53,9 @@ export function handleAnnouncements<T>(
 }
 
 /** Answers candidates, which ask for promises and copy the best log. */
-export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeState, pages: PageSender): void {
+export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeState): void {
   const { transport } = group;
+  const pages = new PageSender(log, group.runtime, group.suspectMs);
   transport.respond('survey', async ({ body }) => {
     const { epoch, leased } = surveyRequest.decode(body);
     const { hasPrimary } = state;

@@ -34,7 +34,7 @@ export class PrimaryNode<T> {
   readonly #state: NodeState;
   readonly #follower: PrimaryFollower<T>;
   readonly #candidate: Candidate<T>;
-  readonly #pages: Readonly<Record<'candidates' | 'replicas', PageSender>>;
+  readonly #pages: PageSender;
   /** How many writes of this node wait for the answer of another one. */
   #forwarded = 0;
   #isClosing = false;
@@ -50,10 +50,9 @@ export class PrimaryNode<T> {
     });
     this.#candidate = new Candidate(parts, state);
     handleAnnouncements(parts, state, this.#follower);
-    const pages = (): PageSender => new PageSender(parts.log, parts.group.runtime, parts.group.suspectMs);
-    this.#pages = { candidates: pages(), replicas: pages() };
-    answerCandidates(parts, state, this.#pages.candidates);
-    answerReplicas(parts, state, this.#pages.replicas);
+    this.#pages = new PageSender(parts.log, parts.group.runtime, parts.group.suspectMs);
+    answerCandidates(parts, state);
+    answerReplicas(parts, state, this.#pages);
   }
 
   get log(): ReplicaLog {
@@ -78,7 +77,7 @@ export class PrimaryNode<T> {
 
   /** An error while this node does not keep up with the primary, or cannot read the entries that a member needs. */
   shortfall(): Error | undefined {
-    return this.#follower.shortfall() ?? this.#pages.replicas.shortfall() ?? this.#pages.candidates.shortfall();
+    return this.leadership === undefined ? this.#follower.shortfall() : this.#pages.shortfall();
   }
 
   /** Its own leadership, while it leads. */

@@ -5,7 +5,8 @@ export const scenario = catchUpScenario(
   {
     codec: zabCodec({ group: 'sim' }),
     configure: (_draw, _changing, tight) => ({
-      create: (setup) => createZab({ ...setup, ...(tight && { maxBytesPerMessage: 1, maxInflightMessages: 1 }) }),
+      create: (setup) =>
+        createZab({ ...setup, ...(tight && { maxBytesPerMessage: 1, maxInflightMessages: 1 }) }),
     }),
   },
   { name: 'zab-catch-up' },
