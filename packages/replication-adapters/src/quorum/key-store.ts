@@ -37,6 +37,12 @@ const MAX_SIBLINGS = 100;
 /** Each owner of a key leaves its expiry to the one before it for this many milliseconds. */
 const EXPIRY_TURN_MS = 500;
 
+/** Failures to write: the time of the first, and the error of the latest. */
+export interface WriteFailure {
+  readonly sinceMs: number;
+  readonly error: unknown;
+}
+
 /** The nodes that keep a key. */
 export type Owners = (key: string) => readonly string[];
 
@@ -66,6 +72,7 @@ export class KeyStore implements Writer {
   readonly #sizes = new Map<string, number>();
   /** Keys whose last write failed. The store may have it all the same, while the hash trees do not. */
   readonly #inDoubt = new Set<string>();
+  #failure: WriteFailure | undefined;
   readonly #recent = new RecentReads();
   readonly #clock: HlcClock;
   /** Keys with a value that expires. */
@@ -100,6 +107,11 @@ export class KeyStore implements Writer {
 
   get name(): string {
     return this.writer;
+  }
+
+  /** Set from a failed write until every key in doubt has been written again. */
+  get failure(): WriteFailure | undefined {
+    return this.#failure;
   }
 
   traceOf(_member: string, writer: string): { readonly writes: number; readonly seq: number } {
@@ -237,7 +249,9 @@ export class KeyStore implements Writer {
         await this.#write(batch);
       } catch (error) {
         for (const { stored } of batch) stored.reject(error);
+        this.#failure = { sinceMs: this.#failure?.sinceMs ?? this.runtime.monotonic(), error };
       }
+      if (this.#inDoubt.size === 0) this.#failure = undefined;
     }
     this.#writing = false;
   }

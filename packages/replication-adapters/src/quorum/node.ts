@@ -166,7 +166,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
 
   shortfall(away: readonly string[]): Error | undefined {
     const present = this.parts.membership.roster.others.filter((id) => !away.includes(id));
-    return this.#missedMembers(away) ?? this.#antiEntropy.repairs.shortfall(present);
+    return this.#missedMembers(away) ?? this.#antiEntropy.repairs.shortfall(present, this.parts.keys.failure);
   }
 
   #missedMembers(away: readonly string[]): Error | undefined {

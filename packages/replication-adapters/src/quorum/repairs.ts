@@ -1,6 +1,7 @@
 import { describeError, type Runtime } from '@quorate/runtime';
 import { MAX_LAG_MS } from '@quorate/runtime/internal';
 import { ReplicationError } from '../errors.js';
+import type { WriteFailure } from './key-store.js';
 
 /** The repairs from one member since the last complete comparison with it. */
 interface Repairing {
@@ -35,8 +36,10 @@ export class Repairs {
     this.#open.delete(member);
   }
 
-  /** An error while the node is behind one of these members. */
-  shortfall(members: readonly string[]): ReplicationError | undefined {
+  /** An error while the node is behind one of these members. A store that keeps failing slows comparisons down, so it counts by itself. */
+  shortfall(members: readonly string[], failure: WriteFailure | undefined): ReplicationError | undefined {
+    if (failure !== undefined && this.runtime.monotonic() - failure.sinceMs > MAX_LAG_MS)
+      return storeFails(failure.error);
     return members.map((id) => this.#errors.get(id)).find((error) => error !== undefined);
   }
 }
@@ -49,6 +52,15 @@ function behind(member: string, cause: unknown): ReplicationError {
   return new ReplicationError(
     'NOT_CAUGHT_UP',
     `this node has lacked writes of ${member} for more than ${String(MAX_LAG_MS)} ms. ${advice}`,
+    { cause },
+  );
+}
+
+function storeFails(cause: unknown): ReplicationError {
+  return new ReplicationError(
+    'NOT_CAUGHT_UP',
+    `this node has lacked writes for more than ${String(MAX_LAG_MS)} ms, because its store has failed or is slower than ` +
+      `the writers. The last failure was: ${describeError(cause)}`,
     { cause },
   );
 }
