@@ -27,10 +27,12 @@ async function underLoad(options: Partial<ClusterOptions<never, never, never>>) 
   await c.down(slow);
   const load = { isOn: true };
   void (async () => {
-    for (; load.isOn; await sleep(c.runtime, 200))
+    while (load.isOn) {
       createKvClient(leader)
         .put('key', 'x'.repeat(1_000))
         .catch(() => undefined);
+      await sleep(c.runtime, 200);
+    }
   })();
   await c.runtime.advance(5_000);
   return { c, leader, slow, received, delays, load };

@@ -25,11 +25,12 @@ describe.each(['primary', 'quorum', 'multi-primary', 'causal'])('in the mode %s'
     const { runtime, at, slow, health, status } = await halfCopied(mode);
     const probes = healthHandler({ node: at(slow) }, { runtime, restartAfterMs: 1 });
     const seen = new Set<string>();
-    for (; !status().complete; await runtime.advance(100)) {
+    while (!status().complete) {
       const [ready, live] = ['ready', 'live'].map(
         (path) => probes.fetch({ url: `http://node/${path}` }).status,
       );
       seen.add(`${health(slow)}, ready ${ready}, live ${live}`);
+      await runtime.advance(100);
     }
     expect([...seen]).toEqual(['stalled NOT_CAUGHT_UP, ready 503, live 200']);
     expect(health(slow)).toBe('working');
@@ -50,8 +51,10 @@ describe.each(['primary', 'quorum', 'multi-primary', 'causal'])('in the mode %s'
     await group.fill(50);
     group.delay(group.slow, 'append', 500);
     await group.start(group.slow);
-    for (let step = 0; step < 100; step++, await group.runtime.advance(200))
+    for (let step = 0; step < 100; step++) {
       expect(group.health(group.slow)).not.toMatch(/stalled/);
+      await group.runtime.advance(200);
+    }
   });
 
   it('a node that gets nothing says so, and so does the source whose store fails', async () => {
@@ -93,8 +96,10 @@ describe.each(['primary', 'quorum', 'multi-primary', 'causal'])('in the mode %s'
     group.steady(10, (count) => group.at(source).write(`key/${count}`, 'x'.repeat(500)));
     await runtime.advance(rowMs === 0 ? 10_000 : 110_000);
     const seen = new Set<string>();
-    for (let second = 0; second < 60; second++, await runtime.advance(1_000))
+    for (let second = 0; second < 60; second++) {
       seen.add(group.health(slow) === 'working' ? 'working' : 'not working');
+      await runtime.advance(1_000);
+    }
     expect([...seen]).toEqual([expected]);
     expect(group.health(source)).not.toMatch(/stalled/);
   });

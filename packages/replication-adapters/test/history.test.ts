@@ -247,7 +247,7 @@ it('a causal node on an earlier copy serves no deleted key, even if the member t
   await group.start('c');
   await group.start('a', snapshot);
   expect(await group.read('a', 'album')).toBe('NOT_CAUGHT_UP');
-  expect(group.at('a').health().status).toBe('degraded');
+  expect(group.at('a').health().status).toBe('stalled');
   group.disk('b').read = read;
   expect(await group.read('a', 'album')).toBeUndefined();
 });

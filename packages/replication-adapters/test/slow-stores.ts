@@ -19,15 +19,19 @@ export async function loadedGroup(mode: string, links: Parameters<typeof virtual
       await hook(...args);
       return plain(...args);
     };
-    return () => void (disk[call] = plain);
+    return () => {
+      disk[call] = plain;
+    };
   }
 
   /** Makes calls without waiting for their answers. */
   function steady(perSecond: number, call: (count: number) => Promise<unknown>) {
     const load = { isOn: true, sent: 0, failed: 0 };
     void (async () => {
-      for (; load.isOn; await sleep(runtime, 200))
+      while (load.isOn) {
         for (let at = 0; at < perSecond / 5; at++) call(load.sent++).catch(() => load.failed++);
+        await sleep(runtime, 200);
+      }
     })();
     return load;
   }
@@ -48,7 +52,7 @@ export async function loadedGroup(mode: string, links: Parameters<typeof virtual
         ),
       ),
     /** The status of a node, with the code of its error unless it is working. */
-    health(id: string): string {
+    health: (id: string): string => {
       const { status, lastError } = group.at(id).health();
       return status === 'working' ? status : `${status} ${String(errorCode(lastError))}`;
     },

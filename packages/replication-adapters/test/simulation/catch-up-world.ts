@@ -114,7 +114,8 @@ class CatchUpWorld {
     });
     member.node = node;
     // The writer does not wait for answers, so that it does not slow down with the group.
-    for (let count = 0; ; await sleep(runtime, WRITE_EVERY_MS)) {
+    for (let count = 0; ;) {
+      await sleep(runtime, WRITE_EVERY_MS);
       if (this.#writer !== id) continue;
       const burst = this.#acknowledged.length < FIRST_KEYS + ALLOWED_LAG ? 40 : 1;
       for (let at = 0; at < burst; at++) {
