@@ -1,3 +1,4 @@
+// @tier slow
 import { createKvClient, KvMachine } from '@quorate/replicated-log/kv';
 import { errorCode, sleep } from '@quorate/runtime';
 import { expect, it } from 'vitest';
