@@ -48,7 +48,7 @@ it('the ticks that two schedules share run once each', async () => {
 
   expect(doubled()).toEqual([]);
   const shared = runs.map(({ at }) => at).filter((at) => at % 2_000 === 0);
-  expect(shared).toEqual(shared.map((_, index) => shared[0] + 2_000 * index));
+  expect(shared).toEqual(shared.map((_, index) => Number(shared[0]) + 2_000 * index));
 });
 
 it('no tick runs under both names of a job', async () => {

@@ -86,7 +86,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
           .transaction(q.db, `hook-${hook}`, (tx) => hooks.record(tx, { key: 'all', n: hook }));
       await publish({ topic: 'counted', key: 'all', payload: { key: 'all', n }, delayMs: 1_000 });
       await q.task(task).begin({ input: n, delayMs: 1_000, labels: { user: 'ann' } });
-      await q.locks.using('shelf', (_: unknown, { fence }) => fences.push(Number(fence)));
+      await q.locks.using('shelf', (_: unknown, { fence }) => fences.push(fence));
     },
     { everyMs: 200 },
   );

@@ -26,7 +26,7 @@ it.each(process.env['TEST_TIER'] === 'night' ? brokers : brokers.slice(0, 1))(
     const dump = await backup(site.stockUrl);
     const lastInBackup = requests.accepted.at(-1);
     await until('stock has moved on', async () =>
-      (await site.ledger.effects()).some(({ n }) => n > lastInBackup + 20),
+      (await site.ledger.effects()).some(({ n }) => n > Number(lastInBackup) + 20),
     );
 
     await stock.stop();

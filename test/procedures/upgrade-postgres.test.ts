@@ -70,7 +70,7 @@ it('a service moves to another server and back, with work of all kinds waiting',
         { topic: 'reminder', payload, delayMs: 86_400_000 },
       ]);
       await web.q.task(task).begin({ input: payload });
-      await web.q.locks.using('shelf', (_: unknown, { fence }) => fences.push(Number(fence)));
+      await web.q.locks.using('shelf', (_: unknown, { fence }) => fences.push(fence));
     },
     { everyMs: 100 },
   );

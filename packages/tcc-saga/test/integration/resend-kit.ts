@@ -119,7 +119,7 @@ export function testResending(database: () => unknown): void {
       .step('pick', { run: () => 'picked', compensate: 'none' })
       .step(
         'reserve',
-        client.step(({ outputs }) => Object.values(outputs)[0] as string),
+        client.step(({ outputs }) => String(Object.values(outputs)[0])),
       )
       .step('run', { ...client.step('unneeded'), when: () => false })
       .step('pay', decline);
