@@ -61,7 +61,7 @@ it('a restored participant gets each lost call once, and later steps do not run 
   async function resend(...argv: string[]) {
     const lines = [];
     await page.program('resendCalls(', {
-      replace: { "import { sagas } from './sagas.js';": '', '2027-01-03T02:00:00Z': since.toISOString() },
+      replace: { '2027-01-03T02:00:00Z': since.toISOString() },
       scope: {
         sagas: sagasAt(own.url),
         process: { argv, env: { DATABASE_URL: ordersUrl, RESTORED_URL: stockUrl } },
