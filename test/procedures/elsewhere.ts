@@ -16,6 +16,11 @@ export const ELSEWHERE: readonly Drill[] = [
   // Databases and restores
   // Locks
   // Secrets and configuration
+  {
+    procedure: 'docs/transport/gossip.md#change-the-secret',
+    file: 'packages/transport/test/gossip.test.ts',
+    name: 'the secret of a running cluster',
+  },
   // Copies of tables
   // Clusters
 ];
