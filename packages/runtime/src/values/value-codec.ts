@@ -139,6 +139,8 @@ function tooLarge(what: string, value: unknown, maxBytes: number, bytes?: number
   return Object.assign(new UnstorableValueError(what, value, expected), { maxBytes });
 }
 
+/** Text is cheap to encode, so up to this many times the limit it is measured, and the error has its exact size. */
+const TEXT_LEEWAY = 4;
 const BLANKS = ' \t\n\r';
 
 /**
@@ -164,7 +166,7 @@ class Copier {
     if (isLeftOut(value)) return null;
     if (typeof value !== 'object' || value === null) {
       if (value === undefined || typeof value === 'bigint' || isOddNumber(value)) this.isPlain = false;
-      if (typeof value === 'string') this.#take(value.length);
+      if (typeof value === 'string') this.#take(value.length / TEXT_LEEWAY);
       return value;
     }
     const leaf = leafOf(value);
