@@ -1,13 +1,6 @@
-import {
-  abortable,
-  DeadlineError,
-  type Deferred,
-  deferred,
-  identifierOption,
-  type Runtime,
-} from '@quorate/runtime';
+import { abortable, DeadlineError, type Deferred, deferred, identifierOption } from '@quorate/runtime';
 import { SerialQueue } from '@quorate/runtime/internal';
-import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
+import { formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import type { RequestOptions } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
 import type { OwnCopy } from '../backup/group-source.js';
@@ -43,13 +36,16 @@ import { membersMissing } from '../history/service-health.js';
 import type { CausalNotes } from '../log/notes.js';
 import { PageSender } from '../log/page-sender.js';
 import { PullDeadlines } from '../log/pull-deadlines.js';
+import { PullHealth } from '../log/pull-health.js';
 import { appliedByAll, askApplied, tellApplied } from './all-applied.js';
+import { clockOf } from './clock.js';
 import { Compaction } from './compaction.js';
+import { CopySource } from './copy-source.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
 import { followMembers } from './followers.js';
 import type { CausalParts } from './parts.js';
 import { CausalRefill } from './refill.js';
-import { formatApplied, parseApplied } from './tokens.js';
+import { formatApplied, parseApplied, tokenWith } from './tokens.js';
 
 interface QueuedChange {
   readonly own: OwnChange;
@@ -79,8 +75,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   readonly #refill: CausalRefill;
   readonly #pages: PageSender;
   readonly #deadlines: PullDeadlines;
+  readonly #pulls = new Map<string, PullHealth>();
   /** While this disk is new: the member that it copies, and the members that are new as well. */
-  #source: string | undefined;
+  readonly #source: CopySource;
   readonly #alsoNew = new Set<string>();
   #stopFollowing: (() => Promise<void>) | undefined;
   #clock: HlcClock;
@@ -97,6 +94,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
     this.#refill = new CausalRefill(parts);
+    this.#source = new CopySource(parts, this.#closing.signal);
     this.#pages = new PageSender(parts.log, parts.runtime, ANSWER_MS);
     this.#deadlines = new PullDeadlines(parts.runtime, POLL_MS + ANSWER_MS, (id, options) =>
       askApplied(parts.transport, id, options),
@@ -113,7 +111,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       reach: (wanted, signal) => this.#until(signal, () => this.#isWhole() && this.#applied.descends(wanted)),
       get: (key) => this.#get(key),
       store: (...call) => this.#enqueue(...call),
-      tokenWith: (changes) => this.#tokenWith(changes),
+      tokenWith: (changes) => tokenWith(this.#applied, this.#notes.applied, changes),
     });
   }
 
@@ -175,6 +173,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     return this.#isWhole() ? undefined : this.#refill.progress;
   }
 
+  sources(): readonly string[] | undefined {
+    if (this.#notes.gap !== undefined) return this.#others;
+    return this.#refill.isDue ? this.#refill.unread : undefined;
+  }
+
   async finishStep(roster: RosterView): Promise<boolean> {
     // A leaver takes no more writes, and those in its queue are in its log before the others read that to the end.
     await this.#turns.settled();
@@ -190,7 +193,10 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
 
   shortfall(away: readonly string[]): Error | undefined {
     return (
-      membersMissing(away, 'it exchanges no writes with them') ?? this.#deadlines.shortfall(this.#others)
+      membersMissing(away, 'it exchanges no writes with them') ??
+      this.#deadlines.shortfall(this.#others) ??
+      this.#others.map((id) => this.#pulls.get(id)?.shortfall()).find((error) => error !== undefined) ??
+      this.#pages.shortfall()
     );
   }
 
@@ -243,7 +249,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       throw new ReplicationError('UNKNOWN_OUTCOME', what, { cause });
     });
     if (change === undefined) throw versionConflict(own.key);
-    return { token: this.#tokenWith([change]), version: formatHlc(change.at), degraded: false };
+    const token = tokenWith(this.#applied, this.#notes.applied, [change]);
+    return { token, version: formatHlc(change.at), degraded: false };
   }
 
   /** Stores all queued changes in one step. */
@@ -305,13 +312,16 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   async #follow(member: string): Promise<number> {
     // A pull that began before the two had met says nothing about the member.
     const hadMet = this.parts.membership.trusts(member);
+    const health = this.#pulls.get(member) ?? new PullHealth(member, this.parts.runtime);
+    this.#pulls.set(member, health);
     try {
-      const hasMore = await this.#pullFrom(member);
+      const hasMore = await this.#pullFrom(member, health);
       await this.#finishRefill();
       if (hasMore) return 0;
     } catch (error) {
       if (hadMet) this.#refill.note(member, 'failed');
-      if (this.#source === member) this.#source = undefined;
+      this.#source.failed(member);
+      health.failed(error);
       if (!this.#closing.signal.aborted) this.parts.report(error);
     }
     return (POLL_MS / 4) * (0.5 + this.parts.runtime.random());
@@ -327,10 +337,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   /** Applies the next changes of a member. Returns false if it has to be asked again later. */
-  async #pullFrom(member: string): Promise<boolean> {
+  async #pullFrom(member: string, health: PullHealth): Promise<boolean> {
     const copying = !this.#notes.ready;
-    // A new disk copies one member first. Logs of several could bring back what was deleted and forgotten.
-    if (copying && this.#source !== undefined && this.#source !== member) return false;
+    if (copying && !(await this.#source.check(member))) return false;
     const known = this.#notes.pulled[member] ?? { disk: '', after: 0 };
     const { roster } = this.parts.membership;
     const question = causalPull.encode({ ...known, applied: this.#applied });
@@ -339,6 +348,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const answer = await this.#deadlines.pull(member, request, ({ range }) => range, this.#closing.signal);
     if (answer.range === undefined) {
       this.#alsoNew.add(member);
+      this.#source.drop(member);
+      health.stored(0, 0);
       this.#refill.note(member, 'new');
       this.#refill.reached(member, roster, 0, 0);
       // Nobody has any data: this is a new group.
@@ -347,30 +358,44 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       return false;
     }
     this.#alsoNew.delete(member);
-    await this.#turns.run(() => this.#apply(member, answer, copying));
+    this.#source.answered(member);
+    const isFirstPage = known.disk !== answer.disk || known.after === 0;
+    await this.#turns.run(async () => {
+      if (copying !== !this.#notes.ready) return;
+      if (copying && !this.#source.is(member, answer.disk)) {
+        if (!this.#source.allows(member)) return;
+        await this.#beginCopy(member, answer.disk);
+        if (!isFirstPage) return;
+      }
+      await this.#apply(member, answer, copying);
+    });
     const pulled = this.#notes.pulled[member];
-    if (pulled?.disk === answer.disk) this.#refill.reached(member, roster, pulled.after, answer.range.last);
+    if (pulled?.disk === answer.disk) {
+      this.#refill.reached(member, roster, pulled.after, answer.range.last);
+      health.stored(pulled.after, answer.range.last);
+    }
     await this.#compaction.run();
     return true;
   }
 
-  async #apply(member: string, { disk, applied, range }: CausalRange, copying: boolean): Promise<void> {
-    if (range === undefined || copying !== !this.#notes.ready) return;
+  /** Empties the log for a copy. Keys left over from an earlier, incomplete copy may have been deleted since. */
+  async #beginCopy(member: string, disk: string): Promise<void> {
     const { log } = this.parts;
-    const known = this.#notes.pulled[member];
-    if (copying && this.#source === undefined) {
-      // Keys left over from an earlier, incomplete copy may have been deleted since.
-      this.#source = member;
-      if (log.last.seq > 1) {
-        await log.cut(EPOCH, log.last, 1);
-        // The present name may have been cut off with them.
-        await this.rename();
-      }
-      this.#compaction.clear();
-      this.#notes = { ...this.#notes, pulled: {} };
-      if (known !== undefined) return;
+    this.#source.set(undefined);
+    if (log.last.seq > 1) {
+      await log.cut(EPOCH, log.last, 1);
+      // The present name may have been cut off with them.
+      await this.rename();
     }
-    if (copying && this.#source !== member) return;
+    this.#compaction.clear();
+    this.#notes = { ...this.#notes, pulled: {} };
+    this.#pulls.clear();
+    this.#source.set({ member, disk });
+  }
+
+  async #apply(member: string, { disk, applied, range }: CausalRange, copying: boolean): Promise<void> {
+    if (range === undefined) return;
+    const known = this.#notes.pulled[member];
     // Most changes come from several members, and this node's own come back: only news is compared with the store.
     const news = range.entries.flatMap(({ key, value, seq }) => {
       if (key === '' || value === undefined) return [];
@@ -453,16 +478,6 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     return value && decodeChange(value, { isView });
   }
 
-  /** Covers everything that this node has applied. A change may be in the store before that is noted. */
-  #tokenWith(changes: readonly (CausalChange | undefined)[]): string {
-    let seen = this.#applied;
-    for (const change of changes)
-      if (change !== undefined && !seen.covers(dotOf(change)))
-        seen = seen.with(change.at.node, change.counter);
-    // The notes have the text of the applied changes, once there are any.
-    return seen === this.#applied && this.#notes.applied !== '' ? this.#notes.applied : formatApplied(seen);
-  }
-
   async #until(signal: AbortSignal, holds: () => boolean): Promise<void> {
     while (!holds()) {
       if (signal.aborted) {
@@ -472,9 +487,4 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       await this.#changed.wait(POLL_MS, signal);
     }
   }
-}
-
-/** A member with a wrong clock must not hold up the others: its times are accepted however far ahead they are. */
-function clockOf(disk: string, runtime: Runtime): HlcClock {
-  return createHlc({ node: disk, runtime, maxDriftMs: Number.MAX_SAFE_INTEGER });
 }

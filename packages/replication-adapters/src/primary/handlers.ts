@@ -77,9 +77,8 @@ export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeSta
 }
 
 /** Answers replicas, which pull the primary's log and forward their calls to it. */
-export function answerReplicas<T>({ group, log }: NodeParts<T>, state: NodeState): void {
+export function answerReplicas<T>({ group }: NodeParts<T>, state: NodeState, pages: PageSender): void {
   const { transport, self } = group;
-  const pages = new PageSender(log, group.runtime, group.suspectMs);
   const leading = (): Leadership => {
     if (state.leadership !== undefined) return state.leadership;
     throw new ReplicationError('NO_PRIMARY', `${self} is not the primary`);
