@@ -18,4 +18,14 @@ export const ELSEWHERE: readonly Drill[] = [
   // Secrets and configuration
   // Copies of tables
   // Clusters
+  {
+    procedure: 'docs/replication-adapters/members.md#change-the-members',
+    file: 'test/chaos/replicas/faults.ts',
+    name: 'async function changeOfMembers',
+  },
+  {
+    procedure: 'docs/replication-adapters/history.md#restore-a-group',
+    file: 'test/chaos/replicas/faults.ts',
+    name: 'async function backupAndRestore',
+  },
 ];

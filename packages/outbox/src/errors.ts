@@ -20,7 +20,8 @@ export class OutboxNotMigratedError extends OutboxError {
   constructor(what: string, options?: QuorateErrorOptions) {
     super(
       'OUTBOX_NOT_MIGRATED',
-      `${what}; run migrate(db, outboxSchema) on this database, or check the option schema`,
+      `${what}; run migrate(db, outboxSchema) on this database, or check the option schema. ` +
+        'If migrate finds nothing to do, tables or functions were dropped or not copied: restore them from a dump',
       options,
     );
   }

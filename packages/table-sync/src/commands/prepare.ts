@@ -55,6 +55,10 @@ const SERVER_OBSTACLES: Readonly<Record<string, string>> = {
   slots: 'the source has fewer than two free slots: raise max_replication_slots',
 };
 
+const NOT_FOR_A_SERVICE =
+  'no service can start on these tables, because they lack the defaults, indexes and functions of its outbox. ' +
+  'To move a service to the copy, create the tables with pg_dump --schema-only instead';
+
 /** Compares the copy with the publication. */
 export async function prepareCopy(
   source: SqlDatabase,
@@ -121,6 +125,7 @@ export async function prepareCopy(
       added.push(...columns);
       if (naming.schema !== undefined) schemas.add(naming.schema);
       statements.push(createTable(dialect, path, table, columns));
+      if (dialect === 'postgres' && table.name === 'outbox_message') notes.push(NOT_FOR_A_SERVICE);
     } else obstacles.push(existing.message);
   }
   const findings = { obstacles, ...(notes.length > 0 && { notes }) };
