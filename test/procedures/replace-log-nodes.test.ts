@@ -43,7 +43,7 @@ async function terminal() {
   shell.stdin.write('npx() { node quorate.mjs "$@"; }\n');
   return {
     /** Runs lines, and returns the lines that they print. */
-    async run(lines: string): Promise<string[]> {
+    run: async (lines: string): Promise<string[]> => {
       output = '';
       shell.stdin.write(`${lines}\necho END\n`);
       await until(lines, () => output.endsWith('END\n'));
