@@ -1,28 +1,14 @@
 // @tier night
-import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { defineTask } from 'quorate';
 import { expect, it } from 'vitest';
 import { quorateCommand } from './harness/command.js';
 import { between, follow, logicalServer } from './harness/copies.js';
 import { audit, CLEAN, ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
-import { replica, sql } from './harness/servers.js';
+import { copyDefinitions, replica, sql } from './harness/servers.js';
 import { traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/table-sync/copy-moves.md#move-a-service-to-a-copy');
-
-async function copyDefinitions(from: string, to: string): Promise<void> {
-  const [{ setting: folder }] = await sql(from, `select setting from pg_config where name = 'BINDIR'`);
-  const run = (name: string, ...args: string[]) =>
-    promisify(execFile)(existsSync(join(folder, name)) ? join(folder, name) : name, args);
-  const { stdout } = await run('pg_dump', '--schema-only', from);
-  const loading = run('psql', '--quiet', '--no-psqlrc', '--set', 'ON_ERROR_STOP=1', to);
-  loading.child.stdin?.end(stdout);
-  await loading;
-}
 
 /** Runs a query on the source, and the statements that it returns on the copy. */
 async function carryOver(source: string, copy: string, query: string): Promise<void> {

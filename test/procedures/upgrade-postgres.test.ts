@@ -1,26 +1,12 @@
 // @tier night
-import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { defineTask } from 'quorate';
 import { expect, it } from 'vitest';
 import { ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
-import { replica, server, sql } from './harness/servers.js';
+import { copyDefinitions, replica, server, sql } from './harness/servers.js';
 import { traffic, until } from './harness/traffic.js';
 
 const page = procedure('docs/guides/operations.md#upgrading-postgresql');
-
-async function copyDefinitions(from: string, to: string): Promise<void> {
-  const [{ setting: folder }] = await sql(from, `select setting from pg_config where name = 'BINDIR'`);
-  const run = (name: string, ...args: string[]) =>
-    promisify(execFile)(existsSync(join(folder, name)) ? join(folder, name) : name, args);
-  const { stdout } = await run('pg_dump', '--schema-only', from);
-  const loading = run('psql', '--quiet', '--no-psqlrc', '--set', 'ON_ERROR_STOP=1', to);
-  loading.child.stdin.end(stdout);
-  await loading;
-}
 
 async function follow(from: string, to: string, more = ''): Promise<void> {
   await sql(from, page.sql('create publication'));

@@ -35,23 +35,33 @@ export async function sql(url: string, text: string, values?: unknown[]): Promis
   }
 }
 
+/** Runs a client program of the server at `url`, and returns its output. */
+async function runProgram(url: string, name: string, args: string[], input?: string): Promise<string> {
+  const [{ setting: folder }] = await sql(url, `select setting from pg_config where name = 'BINDIR'`);
+  const program = existsSync(join(folder, name)) ? join(folder, name) : name;
+  const running = promisify(execFile)(program, [...args, url], { maxBuffer: 2 ** 28 });
+  if (input !== undefined) running.child.stdin?.end(input);
+  return (await running).stdout;
+}
+
+const load = (url: string, dump: string) =>
+  runProgram(url, 'psql', ['--quiet', '--no-psqlrc', '--set', 'ON_ERROR_STOP=1'], dump);
+
+/** Copies the tables and routines of a database without their rows. */
+export async function copyDefinitions(from: string, to: string): Promise<void> {
+  await load(to, await runProgram(from, 'pg_dump', ['--schema-only']));
+}
+
 /** Takes a backup with `pg_dump`. Nothing may use the database during `restore`, which replaces all its schemas. */
 export async function backup(url: string) {
-  const [{ setting: folder }] = await sql(url, `select setting from pg_config where name = 'BINDIR'`);
-  const run = (name: string, args: string[]) =>
-    promisify(execFile)(existsSync(join(folder, name)) ? join(folder, name) : name, args, {
-      maxBuffer: 2 ** 28,
-    });
-  const { stdout: dump } = await run('pg_dump', [url]);
+  const dump = await runProgram(url, 'pg_dump', []);
   return {
     restore: async (into = url): Promise<void> => {
       const schemas = `select nspname from pg_namespace where nspname !~ '^(pg_|information_schema$)'`;
       for (const { nspname } of await sql(into, schemas))
         await sql(into, `drop schema ${pg.escapeIdentifier(nspname)} cascade`);
       await sql(into, 'create schema public');
-      const loading = run('psql', ['--quiet', '--no-psqlrc', '--set', 'ON_ERROR_STOP=1', into]);
-      loading.child.stdin.end(dump);
-      await loading;
+      await load(into, dump);
     },
   };
 }
