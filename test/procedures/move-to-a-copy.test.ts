@@ -36,7 +36,7 @@ it.each([undefined, 'quorate'])('a service with the schema %s moves while work w
       const key = `key-${n % 3}`;
       await shop.publish({ topic: 'price', key, payload: { key, n } });
       await shop.q.task(task).begin({ input: n, delayMs: 1_000 });
-      await shop.q.locks.using('shelf', (_, { fence }) => fences.push(Number(fence)));
+      await shop.q.locks.using('shelf', (_, { fence }) => fences.push(fence));
     },
     { everyMs: 150 },
   );
