@@ -76,18 +76,23 @@ const splitCommonJs: Plugin = {
   },
 };
 
-/** Empties the lines of doc comments, which editors read from the declarations. Line numbers stay, so the maps still fit. */
-const dropDocComments: Plugin = {
-  name: 'drop-doc-comments',
+/** Doc comments, which editors read from the declarations, and lines with nothing but a comment. */
+const COMMENTS = [/^ *\/\*\*(?:(?!\*\/)[^])*\*\/$/gm, /^ *\/\/ .*$/gm];
+
+/** Empties the lines of comments. Line numbers stay, so the maps still fit. */
+const dropComments: Plugin = {
+  name: 'drop-comments',
   setup(build) {
     const tokensOf = (code: string): string => transformSync(code, { minifyWhitespace: true }).code;
     build.onEnd(({ outputFiles = [] }) => {
       for (const file of outputFiles.filter(({ path }) => /\.c?js$/.test(path))) {
-        const code = file.text.replaceAll(/^ *\/\*\*(?:(?!\*\/)[^])*\*\/$/gm, (comment) =>
-          comment.replaceAll(/./g, ''),
-        );
-        // A template literal may have lines that look like a comment.
-        if (code !== file.text && tokensOf(code) === tokensOf(file.text)) file.contents = Buffer.from(code);
+        let { text } = file;
+        for (const pattern of COMMENTS) {
+          const code = text.replaceAll(pattern, (comment) => comment.replaceAll(/./g, ''));
+          // A template literal may have lines that look like a comment.
+          if (code !== text && tokensOf(code) === tokensOf(text)) text = code;
+        }
+        file.contents = Buffer.from(text);
       }
     });
   },
@@ -134,7 +139,7 @@ export default defineConfig({
     options.sourcesContent = false;
   },
   sourcemap: true,
-  esbuildPlugins: [splitCommonJs, dropDocComments, lineMaps],
+  esbuildPlugins: [splitCommonJs, dropComments, lineMaps],
   // The declarations in `dist` are those of scripts/declarations.mjs.
   clean: ['!**/*.d.{ts,cts}'],
   removeNodeProtocol: false,
