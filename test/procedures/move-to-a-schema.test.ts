@@ -111,7 +111,7 @@ it('a service moves to a schema and back, and forgets nothing', async () => {
     await sql(url, move);
     expect(await contentOf(url, 'quorate')).toEqual(before);
   });
-  expect(await page.run('quorate queues', { env })).toContain('report');
+  expect(await page.run('quorate queues --schema', { env })).toContain('report');
 
   // Mishap: the statement runs again, and a process without the option starts.
   await expect(sql(url, move)).rejects.toThrow('does not exist');
