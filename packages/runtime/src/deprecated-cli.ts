@@ -5,7 +5,7 @@ export type { CliOutput } from './cli.js';
 
 /** @deprecated Plumbing of this toolkit's packages, without a successor. */
 export const runCli: typeof plumbing.runCli = (ownName, commands, args, output) =>
-  // What other people's commands print may have colours and several lines.
+  // The output of other people's commands may have colours and several lines.
   plumbing.runEscaping({ line: String, layout: String }, ownName, commands, args, output);
 
 /** @deprecated Plumbing of this toolkit's packages, without a successor. */
