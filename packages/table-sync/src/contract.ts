@@ -82,6 +82,13 @@ export interface ChangeBatch<Row> {
     readonly tables: readonly string[];
     readonly after?: string | undefined;
   };
+  /**
+   * Only for a target with `states`: the `changes` are the rows that some keys had at one moment, in no order. Each key occurs once
+   * in the batches that belong together. The target may have the row already, and may lack a row that is deleted. A deletion means
+   * exactly the spelling of its key. Of the tables whose `id`s are in `whole`, the batches have all rows, and the target deletes
+   * the others. All batches that belong together have the same `whole`.
+   */
+  readonly states?: { readonly whole: readonly string[] };
 }
 
 /** The limits of a call of a target. */
@@ -102,6 +109,8 @@ export interface SyncRun {
   readonly watch: (connection: HealthSource) => void;
   /** Present if the target merges a new load into its records: only `whole` ones, or also single `tables` beside the changes. */
   readonly reloads?: 'whole' | 'tables';
+  /** The target's `states`. */
+  readonly states?: boolean;
   /** The target's `batchSize`. */
   readonly batchSize?: number;
   /** The `id`s of the tables whose copy the target found wrong, with the reasons. The source loads them again. */
@@ -154,6 +163,8 @@ export interface SyncTarget<Row> {
   ) => Promise<readonly Conflict<Row>[]>;
   /** Says that `receiveWhole` understands the `reload` and `outdated` of batches, as those of `sqlTables` and `sqlTable` do. */
   readonly reloads?: boolean;
+  /** Says that `receive` and `receiveWhole` understand the `states` of batches, as those of `sqlTables` do. */
+  readonly states?: boolean;
   /** The number of changes in a batch that suits it best. `pgTablesSource` takes it as the default of `maxChanges`. */
   readonly batchSize?: number;
 }

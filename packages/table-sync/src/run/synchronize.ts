@@ -94,6 +94,7 @@ const crowded = new WeakSet<object>();
 
 /** The run as our own source of a log sees it. */
 export interface LogRun extends SyncRun {
+  readonly name?: string;
   readonly compare?: ((request: CompareRequest) => Promise<CompareAnswer>) | undefined;
   /** Whether the run leaves out rows on purpose. */
   readonly isFiltered?: boolean;
@@ -231,6 +232,7 @@ export class Run<Row> {
     const after = await position();
     const { [COMPARE]: compare }: SyncTarget<Row> & Comparable = to;
     const run: LogRun = {
+      name,
       position,
       compare:
         compare &&
@@ -246,6 +248,7 @@ export class Run<Row> {
       watch: (connection) => (this.connection = connection),
       ...(to.reloads === true &&
         to.receiveWhole !== undefined && { reloads: crowded.has(to) ? 'whole' : 'tables' }),
+      ...(to.states === true && to.receiveWhole !== undefined && { states: true }),
       differing: new Map(this.#differing),
     };
     using collecting = linkSignals(signal, this.#abandon);
