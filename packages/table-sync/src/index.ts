@@ -25,6 +25,7 @@ export {
   pgTablesSource,
   type PgTablesSourceOptions,
 } from './sources/pg-changes-source.js';
+export { mysqlTablesSource, type MysqlTablesSourceOptions } from './sources/mysql-tables-source.js';
 export { pushSource, type PushSource } from './sources/push-source.js';
 export { reconcile, type ReconcileOptions, type Reconciliation } from './compare/reconcile.js';
 export { sqlTable, type SqlTable, type SqlTableOptions, type TableOptions } from './targets/sql-table.js';

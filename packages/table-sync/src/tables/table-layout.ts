@@ -269,25 +269,25 @@ async function mysqlLayout(
     isInherited: false,
     takesCopy: false,
     triggers: triggers.flat(),
-    columns: columns.map(([name = '', type = '', extra = '']) => {
-      const quoted = quoteIdentifier('mysql', name);
-      const kind = definition.includes(`json_valid(${quoted})`) ? 'json' : kindOf('mysql', type);
-      const digits = /^(?:(?:decimal|float|double)\(\d+,|(?:datetime|timestamp|time|bit)\()(\d+)\)/.exec(
-        type,
-      )?.[1];
-      const scale = digits ?? (/^(?:datetime|time)/.test(type) ? 0 : undefined);
-      const generated = /(?:virtual|stored|persistent) generated/i.test(extra);
-      return {
-        name,
-        quoted,
-        dialect: 'mysql',
-        kind,
-        type,
-        scale: scale === undefined ? undefined : Number(scale),
-        length: lengthOf(type),
-        generated,
-        isIdentity: false,
-      };
-    }),
+    columns: columns.map(([name = '', type = '', extra = '']) => mysqlColumn(name, type, extra, definition)),
+  };
+}
+
+/** A column from its row in `information_schema`, and the text of `show create table`. */
+export function mysqlColumn(name: string, type: string, extra: string, definition: string): Column {
+  const quoted = quoteIdentifier('mysql', name);
+  const kind = definition.includes(`json_valid(${quoted})`) ? 'json' : kindOf('mysql', type);
+  const digits = /^(?:(?:decimal|float|double)\(\d+,|(?:datetime|timestamp|time|bit)\()(\d+)\)/.exec(type)?.[1];
+  const scale = digits ?? (/^(?:datetime|time)/.test(type) ? 0 : undefined);
+  return {
+    name,
+    quoted,
+    dialect: 'mysql',
+    kind,
+    type,
+    scale: scale === undefined ? undefined : Number(scale),
+    length: lengthOf(type),
+    generated: /(?:virtual|stored|persistent) generated/i.test(extra),
+    isIdentity: false,
   };
 }

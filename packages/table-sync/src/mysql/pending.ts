@@ -1,0 +1,161 @@
+/**
+ * The rows that may differ between the copy and the source. Pure.
+ *
+ * Everything here is labelled with the number of the last transaction that gave a reason for it. It is forgotten once a round has
+ * stored a snapshot that certainly saw that transaction.
+ */
+import type { RowChange, RowImage } from '../binlog/entries.js';
+import { comparableText } from '../tables/columns.js';
+import { joinKey } from '../tables/table.js';
+import type { SourceColumn } from './catalog.js';
+import { type Link, reachedBy, type WatchedTable } from './table-graph.js';
+
+/** The reason for reading a table whole. */
+export interface WholeMark {
+  readonly count: number;
+  readonly reason: string;
+}
+
+/** Stands for values of a link that the log did not show, or that were too many. No JSON array is spelled like this. */
+export const UNKNOWN_VALUES = '?';
+
+/** About 600,000 integer keys. */
+const MAX_BYTES = 48 * 2 ** 20;
+const ENTRY_BYTES = 72;
+
+/** Texts with their labels. */
+class Labelled extends Map<string, number> {
+  bytes = 0;
+}
+
+/** The key of a change, from the texts of its columns. */
+export function keyOf({ key }: WatchedTable, texts: readonly string[]): string {
+  const [first] = key;
+  if (key.length === 1 && first !== undefined) return comparableText(first.kind, texts[0] ?? '');
+  return joinKey(key.map(({ kind }, index) => comparableText(kind, texts[index] ?? '')));
+}
+
+/** The changes of the log that a round has yet to read, or those of one open XA branch. */
+export class Pending {
+  readonly keys = new Map<WatchedTable, Labelled>();
+  readonly whole = new Map<WatchedTable, WholeMark>();
+  /** The links whose action a logged change has set off. */
+  readonly fired = new Map<Link, number>();
+  /** For each link, the values of its parent's columns that an action may have looked for or written, as JSON arrays. */
+  readonly values = new Map<Link, Labelled>();
+  #bytes = 0;
+
+  get isEmpty(): boolean {
+    return this.keys.size + this.whole.size + this.fired.size + this.values.size === 0;
+  }
+
+  /** Notes a changed row of the log. */
+  addRow(table: WatchedTable, change: RowChange, count: number): void {
+    const { before } = change;
+    const after = change.after?.map((value, index) => (value === undefined ? before?.[index] : value));
+    if (table.isFollowed) {
+      const { length } = table.key;
+      const isMoved = before === undefined || after?.some((value, at) => at < length && value !== before[at]);
+      if (before !== undefined) this.#addImage(table, before, count);
+      if (after !== undefined && isMoved === true) this.#addImage(table, after, count);
+    }
+    if (table.toChildren.length === 0) return;
+
+    const isUpdate = before !== undefined && after !== undefined;
+    const changes = (columns: readonly SourceColumn[]): boolean =>
+      columns.some((column) => {
+        const at = table.read.indexOf(column);
+        return at < 0 || before?.[at] !== after?.[at];
+      });
+    // A cascade may later reach this row by a value that no snapshot has, and go on to its children.
+    const isReachable = table.toParents.some(({ columns }) => !isUpdate || changes(columns));
+    for (const link of table.toChildren) {
+      const isChanged = !isUpdate || changes(link.parentColumns);
+      const action = before === undefined ? 'none' : after === undefined ? link.onDelete : link.onUpdate;
+      if (isChanged && action !== 'none') this.fired.set(link, count);
+      else if (!isReachable && !(isChanged && table.toParents.length > 0)) continue;
+      for (const image of [before, after]) if (image !== undefined) this.#addValues(link, image, count);
+    }
+  }
+
+  addKey(table: WatchedTable, key: string, count: number): void {
+    if ((this.whole.get(table)?.count ?? -1) < count) this.#add(this.keys, table, key, count);
+  }
+
+  /** Has a table read whole, if it is followed. */
+  markWhole(table: WatchedTable, mark: WholeMark): void {
+    if (table.isFollowed && (this.whole.get(table)?.count ?? -1) < mark.count) this.whole.set(table, mark);
+  }
+
+  /** Has all tables read whole that the actions of some links can reach. */
+  markReached(links: Iterable<Link>, mark: WholeMark): void {
+    for (const { child } of reachedBy(links)) this.markWhole(child, mark);
+  }
+
+  /** Has a table read whole whose changes are unknown, and all that those may have cascaded to. */
+  markUnknown(table: WatchedTable, mark: WholeMark): void {
+    this.markWhole(table, mark);
+    this.markReached(table.toChildren, mark);
+    for (const link of table.toChildren) this.#add(this.values, link, UNKNOWN_VALUES, mark.count);
+  }
+
+  /** Takes over the changes of a branch at its commit. */
+  addBranch(branch: Pending, count: number): void {
+    for (const [table, { reason }] of branch.whole) this.markWhole(table, { count, reason });
+    for (const link of branch.fired.keys()) this.fired.set(link, count);
+    for (const [table, keys] of branch.keys) for (const key of keys.keys()) this.addKey(table, key, count);
+    for (const [link, values] of branch.values)
+      for (const text of values.keys()) this.#add(this.values, link, text, count);
+  }
+
+  /** Forgets what the transactions up to `count` have asked for. */
+  forget(count: number): void {
+    for (const [table, mark] of this.whole) if (mark.count <= count) this.whole.delete(table);
+    for (const [link, label] of this.fired) if (label <= count) this.fired.delete(link);
+    for (const owners of [this.keys, this.values] as Map<object, Labelled>[])
+      for (const [owner, texts] of owners) {
+        this.#bytes -= texts.bytes;
+        owners.delete(owner);
+        for (const [text, label] of texts) if (label > count) this.#add(owners, owner, text, label);
+      }
+  }
+
+  #addImage(table: WatchedTable, image: RowImage, count: number): void {
+    const texts = image.length === table.key.length ? image : image.slice(0, table.key.length);
+    if (texts.every((text) => typeof text === 'string')) this.addKey(table, keyOf(table, texts), count);
+    else this.markWhole(table, { count, reason: `the log has a key of ${table.name} that cannot be looked up` });
+  }
+
+  #addValues(link: Link, image: RowImage, count: number): void {
+    const values = link.parentColumns.map((column) => image[link.parent.read.indexOf(column)]);
+    if (values.includes(null)) return;
+    this.#add(this.values, link, values.includes(undefined) ? UNKNOWN_VALUES : JSON.stringify(values), count);
+  }
+
+  #add<Owner>(owners: Map<Owner, Labelled>, owner: Owner, text: string, count: number): void {
+    let texts = owners.get(owner);
+    if (texts === undefined) owners.set(owner, (texts = new Labelled()));
+    const label = texts.get(text);
+    texts.set(text, Math.max(count, label ?? count));
+    if (label !== undefined) return;
+    const bytes = ENTRY_BYTES + text.length;
+    texts.bytes += bytes;
+    this.#bytes += bytes;
+    if (this.#bytes > MAX_BYTES) this.#dropLargest();
+  }
+
+  /** Replaces the largest set of keys or values by a mark that stands for all of them. */
+  #dropLargest(): void {
+    const [owner, texts] = [...this.keys, ...this.values].reduce((a, b) => (a[1].bytes >= b[1].bytes ? a : b));
+    let count = 0;
+    for (const label of texts.values()) count = Math.max(count, label);
+    this.#bytes -= texts.bytes;
+    if ('parent' in owner) {
+      this.values.delete(owner);
+      this.#add(this.values, owner, UNKNOWN_VALUES, count);
+    } else {
+      this.keys.delete(owner);
+      this.markWhole(owner, { count, reason: `too many rows of ${owner.name} have changed to keep their keys` });
+    }
+  }
+}

@@ -1,0 +1,55 @@
+/** The state of a copy from MySQL, as `health()` shows it. */
+import type { HealthSource, Runtime } from '@quorate/runtime';
+import { HealthTracker } from '@quorate/runtime/internal';
+import type { SyncTableStatus } from '../checksums/comparisons.js';
+import type { SyncHealth } from '../run/start-sync.js';
+
+/** The state of all tables. They always move together, so they wait together, too. */
+export class CopyStatus implements HealthSource {
+  readonly problems: HealthTracker;
+  /** While all tables wait: a phrase that follows "waiting for". */
+  waitingFor: string | undefined = 'a connection';
+  /** The tables that the present round reads whole. */
+  readonly loading = new Map<string, { rows: number; readonly estimatedRows: number }>();
+  /** The time of the oldest change that no round has taken yet, and that of the present round's oldest. */
+  #oldestMs: { waiting?: number | undefined; taken?: number | undefined } = {};
+
+  constructor(
+    private readonly runtime: Runtime,
+    private readonly tables: readonly string[],
+    report: (error: Error) => void,
+  ) {
+    this.problems = new HealthTracker(runtime, { report });
+  }
+
+  /** Notes a change of the source, with its time on this process's clock. */
+  changed(atMs: number): void {
+    this.#oldestMs.waiting ??= atMs;
+  }
+
+  roundBegan(): void {
+    this.waitingFor = undefined;
+    const { waiting, taken } = this.#oldestMs;
+    this.#oldestMs = { taken: taken ?? waiting };
+  }
+
+  roundStored(): void {
+    this.#oldestMs.taken = undefined;
+    this.loading.clear();
+  }
+
+  health(): SyncHealth {
+    const { waiting, taken } = this.#oldestMs;
+    const now = this.runtime.now();
+    const lagMs = Math.max(0, now - (taken ?? waiting ?? now));
+    return { ...this.problems.health(), tables: this.tables.map((table) => this.#stateOf(table)), lagMs };
+  }
+
+  #stateOf(table: string): SyncTableStatus {
+    const { waitingFor, loading } = this;
+    if (waitingFor !== undefined) return { table, state: 'waiting', waitingFor };
+    const load = loading.get(table);
+    if (load !== undefined) return { table, state: 'loading', ...load };
+    return loading.size > 0 ? { table, state: 'waiting', waitingFor: 'a load to end' } : { table, state: 'streaming' };
+  }
+}

@@ -1,0 +1,70 @@
+/** The collect step over the binary log of MySQL and MariaDB: keys from the log, and their rows by SQL. */
+import {
+  errorReporter,
+  type ErrorReportOptions,
+  functionOption,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import type { SqlRow } from '@quorate/sql';
+import { markOwn } from '../checksums/wrappers.js';
+import type { SyncSource } from '../contract.js';
+
+/** Options of {@link mysqlTablesSource}. */
+export interface MysqlTablesSourceOptions extends ErrorReportOptions {
+  /**
+   * Returns a new connection of `mysql2` or `mysql2/promise` to the source's database, such as `() => createConnection(url)`. The
+   * source opens three, or five if foreign keys cascade, and closes them. Its user needs the rights SELECT, REPLICATION SLAVE and
+   * REPLICATION CLIENT.
+   */
+  readonly connect: () => object | PromiseLike<object>;
+  /** The names of tables in that database. Each needs a primary key and the engine InnoDB. */
+  readonly tables: readonly string[];
+  /**
+   * The milliseconds for which the source may be silent. The server also ends the connections of a process that has vanished
+   * after about this time, and a second process then takes over. From 3_000 to a day.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+const OPTIONS = { connect: true, tables: true, timeoutMs: true, runtime: true, onError: true, logger: true } as const;
+
+/**
+ * A source that never ends: all rows of some tables of MySQL or MariaDB, and then their changes, cascades included. The target is
+ * `sqlTables` in the same process, and must be empty at first. Every value is text.
+ *
+ * After the first load, each commit of the copy is a state that the source had, and the last state arrives. States in between may
+ * be skipped. Writes that the server does not log are missed. Where the log does not say which rows have changed, as after a
+ * migration, tables are read whole and merged, and `onError` gets `COPY_OUTDATED`.
+ *
+ * Of several runs with the same name on one source database, one works and the others stand by.
+ */
+export function mysqlTablesSource(options: MysqlTablesSourceOptions): SyncSource<SqlRow> {
+  optionNames('options', options, OPTIONS);
+  const { runtime = systemRuntime } = options;
+  const given: unknown = options.tables;
+  if (!Array.isArray(given) || given.length === 0 || !given.every((name) => typeof name === 'string' && name !== ''))
+    throw new InvalidOptionError('tables', given, 'an array of at least one name');
+  const checked = {
+    connect: functionOption('connect', options.connect),
+    tables: [...new Set(options.tables)],
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 3_000, max: 86_400_000 }),
+    runtime,
+    report: errorReporter(runtime, options),
+  };
+  const source: SyncSource<SqlRow> = {
+    async *collect(_, signal, run) {
+      // Programs that follow no MySQL do not load the reader of its log.
+      const { Follower } = await import('../mysql/follower.js');
+      yield* new Follower(checked, run).batches(signal);
+    },
+  };
+  markOwn(source);
+  return source;
+}
