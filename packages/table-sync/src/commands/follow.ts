@@ -1,5 +1,6 @@
-/** `sync --follow`: runs a copy of PostgreSQL's log and shows its tables, or ends it for good. */
+/** `sync --follow`: runs a copy of a log and shows its tables, or ends it for good. */
 import {
+  mysqlTablesSource,
   OutboxError,
   pgTablesSource,
   type PgTablesSourceOptions,
@@ -7,11 +8,14 @@ import {
   startSync,
   type SyncHealth,
   syncSchema,
+  type SyncSource,
 } from '@quorate/table-sync';
 import { deferred, describeError, errorCode, systemRuntime, type Timer } from '@quorate/runtime';
-import { migrate, type SqlDatabase } from '@quorate/sql';
+import { migrate, type SqlDatabase, type SqlRow } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
-import { rowsOfRun } from '../targets/sql-target.js';
+import { isLoadedFromMysql } from '../mysql/position.js';
+import { MIN_SILENCE_MS } from '../sources/mysql-tables-source.js';
+import { rowsOfRun, TIMEOUT_MS } from '../targets/sql-target.js';
 import { type CopyNames, keepsPositions } from './prepare.js';
 
 /** Writes a line for people. */
@@ -30,15 +34,58 @@ const FATAL = /^(?:TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|INVA
 /** Errors that a migration cures. They end the command only during the first load, which leaves no slot behind. */
 const REFUSALS = /^(?:TABLE_(?!LEFT)|COLUMN_|KEY_|VALUE_|UNIQUE_|FOREIGN_KEY_|WRITE_)/;
 
+/** The parts of the command that depend on the kind of source. */
+export interface Log {
+  readonly source: (onError: (error: Error) => void) => SyncSource<SqlRow>;
+  /** Whether a stored position is that of a complete first load. */
+  readonly isLoaded: (position: string | undefined) => boolean;
+  /** A warning for a copy that stops after its first load. */
+  readonly leftBehind?: string;
+}
+
+/** PostgreSQL's logical replication. */
+export async function postgresLog(url: string, { slot, publication, tables, compare }: Following): Promise<Log> {
+  const { default: pg } = await import('pg');
+  return {
+    source: (onError) =>
+      pgTablesSource({
+        connect: () => new pg.Client({ connectionString: url, replication: 'database' } as object),
+        slot,
+        publication,
+        ...(tables && { tables }),
+        ...(compare !== undefined && { compare }),
+        onError,
+      }),
+    isLoaded: (position) => position?.includes(' copying ') === false,
+    leftBehind: `slot ${slot} keeps the source's log until you start this copy again, or end it with --end`,
+  };
+}
+
+/** Opens connections to a `mysql://` or `mariadb://` address. */
+export async function mysqlConnector(url: string): Promise<() => Promise<object>> {
+  const { createConnection } = await import('mysql2/promise');
+  return () => createConnection({ uri: url.replace(/^[a-z]+:/i, 'mysql:') });
+}
+
+/** The binary log of MySQL or MariaDB. */
+export async function mysqlLog(url: string, { tables = [], timeoutMs }: Following): Promise<Log> {
+  const connect = await mysqlConnector(url);
+  // A longer deadline for the copy must not delay a takeover.
+  const silenceMs = Math.min(TIMEOUT_MS, Math.max(MIN_SILENCE_MS, timeoutMs));
+  return {
+    source: (onError) => mysqlTablesSource({ connect, tables, timeoutMs: silenceMs, onError }),
+    isLoaded: isLoadedFromMysql,
+  };
+}
+
 /** Runs until SIGINT or SIGTERM. `show` gets the state, and `warn` the reports. */
 export async function followLog(
-  url: string,
+  log: Log,
   copy: SqlDatabase,
-  { name, slot, publication, tables, compare, timeoutMs }: Following,
+  { name, timeoutMs }: Following,
   show: Show,
   warn: Show,
 ): Promise<Record<string, unknown>> {
-  const { default: pg } = await import('pg');
   await migrate(copy, syncSchema);
   const ended = deferred();
   const to = sqlTables({ db: copy });
@@ -48,27 +95,19 @@ export async function followLog(
       warn(describeError(error));
       return;
     }
-    const isLoaded = (await to.position(name))?.includes(' copying ') === false;
+    const isLoaded = log.isLoaded(await to.position(name));
     if (isLoaded && !FATAL.test(code)) {
       warn(describeError(error));
       return;
     }
-    if (isLoaded)
-      warn(`slot ${slot} keeps the source's log until you start this copy again, or end it with --end`);
+    if (isLoaded && log.leftBehind !== undefined) warn(log.leftBehind);
     ended.reject(error.cause);
   }
   const onError = (error: Error): void => void judge(error).catch(() => warn(describeError(error)));
   let received = 0;
   await using sync = startSync({
     name,
-    from: pgTablesSource({
-      connect: () => new pg.Client({ connectionString: url, replication: 'database' } as object),
-      slot,
-      publication,
-      ...(tables && { tables }),
-      ...(compare !== undefined && { compare }),
-      onError,
-    }),
+    from: log.source(onError),
     to,
     timeoutMs,
     onError,

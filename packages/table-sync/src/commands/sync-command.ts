@@ -6,7 +6,7 @@ import { databaseOption } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { TIMEOUT_MS } from '../targets/sql-target.js';
 import { CopyOnce } from './copy-once.js';
-import { endCopy, followLog, type Show } from './follow.js';
+import { endCopy, followLog, mysqlLog, postgresLog, type Show } from './follow.js';
 import { type Preparation, prepareCopy } from './prepare.js';
 
 /** A day. Twenty times as much still fits PostgreSQL's own time limits. */
@@ -86,10 +86,13 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       const comparing = comparingFor(values['on-difference']);
       await using source = await openDatabase(from, { option: '--from' });
       await using copy = to === undefined ? undefined : await openDatabase(to, { option: '--to' });
-      const original =
-        follow === undefined
-          ? databaseOption('--from', source.database)
-          : databaseOption('--from', source.database, 'postgres');
+      const original = databaseOption('--from', source.database);
+      const isMysql = original.dialect === 'mysql';
+      if (follow !== undefined && isMysql) {
+        refuse(['publication', 'on-difference'], 'used only with a source in PostgreSQL');
+        if (tables === undefined && !('end' in values))
+          throw new InvalidOptionError('--tables', tables, 'the names of the tables to follow, separated by commas');
+      }
       const slot = follow ?? '';
       const names = {
         name: values['name'] ?? slot,
@@ -108,8 +111,11 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         else output.error(line);
       };
       try {
-        if (follow !== undefined)
-          return await followLog(from, target, { ...names, ...comparing, timeoutMs }, show, warn);
+        if (follow !== undefined) {
+          const following = { ...names, ...comparing, timeoutMs };
+          const log = await (isMysql ? mysqlLog : postgresLog)(from, following);
+          return await followLog(log, target, following, show, warn);
+        }
         if (tables === undefined)
           throw new InvalidOptionError('--tables', tables, 'names separated by commas');
         const request = {

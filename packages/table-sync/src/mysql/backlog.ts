@@ -157,7 +157,7 @@ export class Backlog {
     for (const row of rows ?? []) changes.addRow(table, row, count);
     if (rows !== undefined) return;
     const reason = `the log has rows of ${table.name} that do not fit its definition`;
-    if (comparePlaces(position, this.#options.cataloguedAt) > 0) throw new Interruption(reason);
+    if (comparePlaces(position, this.#options.cataloguedAt) >= 0) throw new Interruption(reason);
     changes.markUnknown(table, { count, reason });
   }
 
@@ -165,7 +165,7 @@ export class Backlog {
     const { graph, cataloguedAt } = this.#options;
     if (!graph.concerns(tables, schemas)) return;
     const names = [...tables.map(({ name }) => name), ...schemas].join(', ');
-    if (comparePlaces(position, cataloguedAt) > 0) throw new Interruption(`${names} was migrated`);
+    if (comparePlaces(position, cataloguedAt) >= 0) throw new Interruption(`${names} was migrated`);
     const migrated = graph.among(tables, schemas);
     // An ancestor that is gone has no links, and its last changes may have cascaded anywhere.
     if (migrated.length === 0) this.#markAll(`${names} was dropped`);

@@ -33,6 +33,9 @@ export interface MysqlTablesSourceOptions extends ErrorReportOptions {
   readonly runtime?: Runtime;
 }
 
+/** The server counts its own time limits in whole seconds. */
+export const MIN_SILENCE_MS = 3_000;
+
 const OPTIONS = { connect: true, tables: true, timeoutMs: true, runtime: true, onError: true, logger: true } as const;
 
 /**
@@ -54,7 +57,7 @@ export function mysqlTablesSource(options: MysqlTablesSourceOptions): SyncSource
   const checked = {
     connect: functionOption('connect', options.connect),
     tables: [...new Set(options.tables)],
-    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 3_000, max: 86_400_000 }),
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: MIN_SILENCE_MS, max: 86_400_000 }),
     runtime,
     report: errorReporter(runtime, options),
   };
