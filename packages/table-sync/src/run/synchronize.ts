@@ -10,6 +10,7 @@
  */
 import {
   DeadlineError,
+  deferred,
   functionOption,
   type HealthSource,
   identifierOption,
@@ -55,7 +56,7 @@ export interface SynchronizeOptions<Row> extends ValidationOptions<Row> {
   /** Called after each batch. A source that waits for changes may send empty ones. */
   readonly onProgress?: (progress: SyncProgress) => void;
   /**
-   * The milliseconds that the target has for a batch; twenty times as many for one that empties it or ends a new load. Then the call is abandoned,
+   * The milliseconds that the target has for a batch; twenty times as many for one that empties it, ends a new load, or is merged like one. Then the call is abandoned,
    * and the run rejects with a `DeadlineError`.
    * @defaultValue 30_000
    */
@@ -110,10 +111,14 @@ export interface LogRun extends SyncRun {
 /** A symbol, because a target may pass its call on as the options of a query. */
 export const ON_SLOW: unique symbol = Symbol.for('quorate.sync.onSlow');
 
+export const MORE_TIME: unique symbol = Symbol.for('quorate.sync.moreTime');
+
 /** A call as our own targets see it. */
 export interface RunCall extends TargetCall {
   /** Tells the run why the present transaction will be slow. */
   readonly [ON_SLOW]?: (reason: Error) => void;
+  /** Replaces the limits of this call by those of a load. */
+  readonly [MORE_TIME]?: () => Promise<RunCall>;
 }
 
 /** The parts of `startSync` that a run reports to. */
@@ -300,7 +305,9 @@ export class Run<Row> {
     } else if (this.#parts !== undefined || (more && to.receiveWhole !== undefined)) {
       conflicts = await (this.#parts ??= this.#open(timeoutMs)).add(batch, timeoutMs);
       if (!more) this.#parts = undefined;
-    } else conflicts = await this.#ask((call) => to.receive(name, batch, this.#position, call), timeoutMs);
+    } else if (batch.states !== undefined && timeoutMs === this.#timeoutMs)
+      conflicts = await this.#receiveRound(batch);
+    else conflicts = await this.#ask((call) => to.receive(name, batch, this.#position, call), timeoutMs);
     this.#position = batch.position;
     if (more) return conflicts;
     this.#differing.clear();
@@ -308,6 +315,27 @@ export class Run<Row> {
     this.#waiting?.stored(batch);
     if (batch.log === 'rows') crowded.delete(to);
     return conflicts;
+  }
+
+  /** A lone round has the usual deadline, until the target says that it has to merge the round as it merges a load. */
+  async #receiveRound(batch: ChangeBatch<Row>): Promise<readonly Conflict<Row>[]> {
+    const { name, to } = this.#options;
+    const [asked, granted] = [deferred<undefined>(), deferred<RunCall>()];
+    const moreTime = (): Promise<RunCall> => {
+      asked.resolve(undefined);
+      return granted.promise;
+    };
+    let received: Promise<readonly Conflict<Row>[]> = Promise.resolve([]);
+    const conflicts = await this.#ask((call) => {
+      const extensible: RunCall = { ...call, [MORE_TIME]: moreTime };
+      received = to.receive(name, batch, this.#position, extensible);
+      return Promise.race([received, asked.promise]);
+    });
+    if (conflicts !== undefined) return conflicts;
+    return this.#ask((call) => {
+      granted.resolve(call);
+      return received;
+    }, this.#timeoutMs * EMPTYING_FACTOR);
   }
 
   #open(timeoutMs: number): WholeCall<Row> {
@@ -353,16 +381,19 @@ export class Run<Row> {
 
   /** The same batch comes again after a deadline, so the error has to say how to get past it. */
   #withDeadlineAdvice(error: unknown, batch: ChangeBatch<Row>): unknown {
-    if (!(error instanceof DeadlineError) || error.timeoutMs !== this.#timeFor(batch)) return error;
+    const deadlines = [this.#timeFor(batch), ...(batch.states ? [this.#timeoutMs * EMPTYING_FACTOR] : [])];
+    if (!(error instanceof DeadlineError) || !deadlines.includes(error.timeoutMs)) return error;
     const advice =
       'if the target works but needs longer for one batch, raise timeoutMs (--timeout-ms of the command)';
     const reason = this.#slowness === undefined ? '' : `. ${this.#slowness.message}`;
     return new DeadlineError(error.timeoutMs, 'a call of the target', advice + reason);
   }
 
-  #timeFor({ reset, truncated = [], reload, log, more }: ChangeBatch<Row>): number {
+  #timeFor({ reset, truncated = [], reload, log, more, states }: ChangeBatch<Row>): number {
     const endsLoad = log === 'rows' && more !== true && this.#parts !== undefined;
-    const isLarge = reset === true || truncated.length > 0 || reload !== undefined || endsLoad;
+    const isStaged =
+      states !== undefined && (states.whole.length > 0 || more === true || this.#parts !== undefined);
+    const isLarge = reset === true || truncated.length > 0 || reload !== undefined || endsLoad || isStaged;
     return this.#timeoutMs * (isLarge ? EMPTYING_FACTOR : 1);
   }
 

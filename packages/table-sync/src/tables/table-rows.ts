@@ -104,7 +104,8 @@ interface Group {
   readonly keys: string[];
 }
 
-function groupsOf(table: Table, changes: Changes, writable = table.writable): Group[] {
+/** Groups rows by the columns that they have. */
+export function groupsOf(table: Table, changes: Changes, writable = table.writable): Group[] {
   const places = writable.map(({ name }, index) => ({
     name,
     index,
@@ -164,17 +165,26 @@ export async function updateRows(tx: SqlConnection, table: Table, changes: Chang
         (where) => `${verb('mysql', 'select')} 1 from ${table.path} where ${where} for update`,
       );
       if (found.rowCount < group.rows.length) return false;
-      const overwrite = others.map(({ quoted }) => `${quoted} = values(${quoted})`).join(', ');
-      await overRows(
-        tx,
-        table,
-        group,
-        (rows) => `${insertSql(table, columns, rows)} on duplicate key update ${overwrite}`,
-      );
+      await overwriteGroup(tx, table, group);
       count += group.rows.length;
     } else count += await updateInMysql(tx, table, group, others);
   }
   return count === changes.length;
+}
+
+/** Updates rows of MySQL that are known to exist, and are locked. */
+export async function overwriteRows(tx: SqlConnection, table: Table, changes: Changes): Promise<void> {
+  for (const group of groupsOf(table, changes)) await overwriteGroup(tx, table, group);
+}
+
+async function overwriteGroup(tx: SqlConnection, table: Table, group: Group): Promise<void> {
+  const overwrite = group.columns
+    .filter(({ name }) => !table.key.some((column) => column.name === name))
+    .map(({ quoted }) => `${quoted} = values(${quoted})`)
+    .join(', ');
+  const statement = (rows: string): string =>
+    `${insertSql(table, group.columns, rows)} on duplicate key update ${overwrite}`;
+  if (overwrite !== '') await overRows(tx, table, group, statement);
 }
 
 /** An identity is left out while it stays the same, because the server refuses to set it to any value. */

@@ -109,6 +109,11 @@ export class Table {
     return new Table(this.dialect, { ...this.naming, columns: undefined }, this.layout);
   }
 
+  /** The same table with the columns of its key alone. */
+  withKeyOnly(): Table {
+    return new Table(this.dialect, { ...this.naming, columns: [], version: undefined }, this.layout);
+  }
+
   /** The same table, written without MySQL's checks of foreign keys. */
   unchecked(): Table {
     return new Table(this.dialect, { ...this.naming, unchecked: true }, this.layout);

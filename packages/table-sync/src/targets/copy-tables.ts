@@ -4,6 +4,7 @@ import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { parentsFirst } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { Change, ChangeBatch, SourceTable } from '../contract.js';
+import type { Followed } from './copy-keys.js';
 import type { Copy } from './replay-log.js';
 import { readStamp } from '../tables/table-layout.js';
 import type { Table } from '../tables/table.js';
@@ -40,6 +41,19 @@ export class CopyTables implements Copy {
       throw new OutboxError('TABLE_MISSING', `the batch does not describe table ${String(table)}`);
     return found;
   };
+
+  /** Each table with its table of the source. */
+  followed(): Followed[] {
+    return this.sources.flatMap((source) => {
+      const table = this.byId.get(source.id);
+      return table === undefined ? [] : { table, source };
+    });
+  }
+
+  /** The same copy with a newer reading of some tables. */
+  renewed(byId: ReadonlyMap<string, Table>): CopyTables {
+    return new CopyTables(this.sources, new Map([...this.byId, ...byId]));
+  }
 
   idOf(table: Table): string {
     return this.#ids.get(table) ?? '';
@@ -98,9 +112,9 @@ export class CopyTables implements Copy {
 
   /** A plain transaction checks the tables that it writes, and a few of the others in turn. Any other batch checks all. */
   #nextToCheck(batch: ChangeBatch<SqlRow>): readonly Table[] {
-    const { log, more = false, reload, truncated = [], outdated = [] } = batch;
-    const isPlain =
-      log === 'changes' && !more && reload === undefined && truncated.length + outdated.length === 0;
+    const { log, more = false, reload, truncated = [], outdated = [], states } = batch;
+    const named = truncated.length + outdated.length + (states?.whole.length ?? 0);
+    const isPlain = log === 'changes' && !more && reload === undefined && named === 0;
     if (!isPlain || batch.changes.length === 0) return this.tables;
     const written = new Set(batch.changes.map(({ table }) => table));
     this.#turn = (this.#turn + 1) % Math.ceil(this.tables.length / IDLE_TABLES_CHECKED);

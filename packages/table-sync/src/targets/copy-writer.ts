@@ -25,7 +25,10 @@ type Batch = ChangeBatch<SqlRow>;
 type Conflicts = readonly Conflict<SqlRow>[];
 
 /** Reads the copy of each table from the catalog. The keys are the `id`s. */
-type Describe = (tx: SqlTransaction, sources: readonly SourceTable[]) => Promise<ReadonlyMap<string, Table>>;
+export type Describe = (
+  tx: SqlTransaction,
+  sources: readonly SourceTable[],
+) => Promise<ReadonlyMap<string, Table>>;
 
 interface Hooks {
   /** Refuses a batch that does not fit a table. */

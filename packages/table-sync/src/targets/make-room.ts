@@ -9,7 +9,7 @@ import type { SqlTransaction } from '@quorate/sql';
 import { listOf } from '../tables/statements.js';
 import { tablePath } from '../tables/table-layout.js';
 import type { Table } from '../tables/table.js';
-import { differ, type LoadedTable, sameKey } from './loaded-table.js';
+import { differ, isDeleted, type LoadedTable, sameKey } from './loaded-table.js';
 import { isRefusal } from './refusals.js';
 
 /** A foreign key that refers to a table. */
@@ -36,10 +36,16 @@ const MYSQL_REFERENCES = `
   select convert(if(table_schema = referenced_table_schema, table_name, '') using utf8mb4) as id, convert(referenced_column_name using utf8mb4) as name
   from information_schema.key_column_usage where referenced_table_schema = coalesce(?, database()) and referenced_table_name = ?`;
 
-/** Prepares tables, which are ordered parents first, for their merge. Returns them with their `lifted` rows. */
-export async function makeRoom(tx: SqlTransaction, loaded: readonly LoadedTable[]): Promise<LoadedTable[]> {
+/**
+ * Prepares tables, which are ordered parents first, for their merge. Returns them with their `lifted` rows. The foreign keys of the
+ * tables with the `ids` need no care.
+ */
+export async function makeRoom(
+  tx: SqlTransaction,
+  loaded: readonly LoadedTable[],
+  ids: readonly string[] = loaded.flatMap(({ table, isArchive }) => (isArchive ? [] : [table.layout.id])),
+): Promise<LoadedTable[]> {
   const prepared: LoadedTable[] = [];
-  const ids = loaded.flatMap(({ table, isArchive }) => (isArchive ? [] : [table.layout.id]));
   for (const one of loaded.toReversed()) {
     if (one.table.key.length === 0 || one.columns.length === 0) {
       prepared.unshift(one);
@@ -112,6 +118,7 @@ async function lift(
     `create temporary table ${path} as select ${[...key, ...own].map(({ quoted }) => `t.${quoted}`).join(', ')}
      ${changed} ${harms.map((harm) => `and not ${harm}`).join(' ')}`,
   );
+  if (isPostgres) await tx.query(`analyze ${path}`);
   await tx.query(
     isPostgres
       ? `delete from ${scope} as t using ${path} as s where ${sameKey(table)}`
@@ -125,17 +132,21 @@ async function lift(
 /** Frees the old values of rows that have to stay: by setting them to null, and by writing each row as soon as the copy accepts it. */
 async function changeInPlace(
   tx: SqlTransaction,
-  { table, scratch, columns, isArchive }: LoadedTable,
+  loaded: LoadedTable,
   references: readonly Reference[],
 ): Promise<void> {
+  const { table, scratch, columns, isArchive } = loaded;
   const { scope, key, layout, dialect } = table;
   const loadedRow = `select 1 from ${scratch.path} as s where ${sameKey(table)}`;
   for (const column of columns) {
     if (!layout.nullable.includes(column.name) || references.some((one) => one.columns.includes(column.name)))
       continue;
+    // MariaDB would scan the table for a subquery.
     await attempt(
       tx,
-      `${table.verb('update')} ${scope} as t set ${column.quoted} = null where exists (${loadedRow} and ${differ([column])})`,
+      dialect === 'postgres'
+        ? `update ${scope} as t set ${column.quoted} = null where exists (${loadedRow} and ${differ([column])})`
+        : `${table.verb('update')} ${scope} as t join ${scratch.path} as s on ${sameKey(table)} set t.${column.quoted} = null where ${differ([column])}`,
     );
   }
   const set = columns.filter(({ isIdentity }) => !isIdentity);
@@ -143,7 +154,7 @@ async function changeInPlace(
   if (!isArchive)
     await attempt(
       tx,
-      `delete from ${scope} as t where not exists (${loadedRow}) ${references.map(({ refers }) => `and not ${refers}`).join(' ')}`,
+      `delete from ${scope} as t where ${isDeleted(loaded)} ${references.map(({ refers }) => `and not ${refers}`).join(' ')}`,
     );
   // Each pass runs against the last one, so values that have shifted along the key take two passes.
   const passes = `declare sync_row record; sync_pass int := 0; sync_moved boolean := true; begin

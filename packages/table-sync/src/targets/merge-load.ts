@@ -5,30 +5,37 @@
 import { isForeignKeyViolation, type SqlConnection, type SqlTransaction } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
 import { isCyclic } from './replay-log.js';
+import type { Column } from '../tables/columns.js';
 import { listOf } from '../tables/statements.js';
 import type { Table } from '../tables/table.js';
-import { differ, type LoadedTable, sameKey } from './loaded-table.js';
+import { type CopyKeys, staysInKey } from './copy-keys.js';
+import { differ, isDeleted, type LoadedTable, sameKey } from './loaded-table.js';
 import { makeRoom } from './make-room.js';
 import { blaming, isRefusal } from './refusals.js';
 
-/** Merges tables that are ordered parents first. `all` are all tables of the copy. Resolves with those that lacked rows. */
+/**
+ * Merges tables that are ordered parents first. `all` are all tables of the copy. Resolves with those that lacked rows. A round of
+ * states passes the `keys`; in MySQL it checks those of the followed tables itself.
+ */
 export async function mergeLoad(
   tx: SqlTransaction,
   loaded: readonly LoadedTable[],
   all: readonly Table[],
+  keys?: CopyKeys,
 ): Promise<Table[]> {
   if (loaded.length === 0) return [];
   const merge = (on: SqlConnection, tables = loaded): Promise<Table[]> =>
-    tx.dialect === 'postgres' ? mergeInPostgres(on, tables) : mergeInMysql(on, tables, all);
+    tx.dialect === 'postgres' ? mergeInPostgres(on, tables) : mergeInMysql(on, tables, all, keys);
+  const checked = keys && (tx.dialect === 'postgres' ? [] : all.map(({ layout }) => layout.id));
   const mergeWithRoom = async (on: SqlTransaction, tables = loaded): Promise<Table[]> => {
-    const prepared = await makeRoom(on, tables);
+    const prepared = await makeRoom(on, tables, checked);
     const grown = await merge(on, prepared);
     for (const { lifted } of prepared)
       if (lifted !== undefined)
         await on.query(`drop ${tx.dialect === 'mysql' ? 'temporary ' : ''}table ${lifted.path}`);
     return grown;
   };
-  if (tx.dialect === 'postgres')
+  if (tx.dialect === 'postgres' && keys === undefined)
     await tx.query(`analyze ${loaded.map(({ scratch }) => scratch.path).join(', ')}`);
   try {
     return await tx.savepoint(merge);
@@ -90,10 +97,7 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
       continue;
     }
     const same = sameKey(table);
-    if (!isArchive)
-      steps.push({
-        sql: `delete from ${scope} as t where not exists (select from ${scratch.path} as s where ${same})`,
-      });
+    if (!isArchive) steps.push({ sql: `delete from ${scope} as t where ${isDeleted(one)}` });
     // The server refuses to set an identity, even to the value that it has.
     const identities = columns.filter(({ isIdentity }) => isIdentity);
     const setsIdentity =
@@ -143,48 +147,86 @@ async function mergeInMysql(
   tx: SqlConnection,
   loaded: readonly LoadedTable[],
   all: readonly Table[],
+  keys: CopyKeys | undefined,
 ): Promise<Table[]> {
-  const isInner = ({ layout }: Table): boolean =>
-    layout.children.every((id) => all.some((other) => other.layout.id === id));
-  const remove = (table: Table, scratch: Table): Promise<unknown> =>
-    tx.query(
+  const isInner = (table: Table): boolean =>
+    keys === undefined
+      ? table.layout.children.every((id) => all.some((other) => other.layout.id === id))
+      : keys.outerTo(table).length === 0;
+  const remove = (table: Table, { scratch, deletions }: LoadedTable): Promise<unknown> => {
+    if (deletions !== undefined)
+      return tx.query(
+        `${table.verb('delete')} t from ${deletions.path} as s straight_join ${table.path} as t on ${sameKey(table)}`,
+      );
+    return tx.query(
       table.key.length === 0
         ? `${table.verb('delete')} from ${table.path}`
         : `${table.verb('delete')} t from ${table.path} as t left join ${scratch.path} as s on ${sameKey(table)} where s.${table.key[0]?.quoted ?? ''} is null`,
     );
+  };
   const isEarly = ({ table }: LoadedTable): boolean => table.key.length === 0 || isInner(table);
   const mirrors = loaded.filter(({ isArchive }) => !isArchive);
-  for (const { table, scratch } of mirrors.filter(isEarly)) await remove(table.unchecked(), scratch);
+  for (const one of mirrors.filter(isEarly)) await remove(one.table.unchecked(), one);
+  const late = mirrors.filter((one) => !isEarly(one));
+  if (keys !== undefined) await detachDeleted(tx, late, keys);
   // These deletions follow the foreign keys of tables that only the copy has.
   const removeLate = async (): Promise<void> => {
-    for (const { table, scratch } of mirrors.filter((one) => !isEarly(one)).toReversed())
-      await remove(table, scratch);
+    for (const one of late.toReversed()) await remove(one.table, one);
   };
   // They free unique values. Once all changed rows are lifted, they cannot cascade to a row that gets another parent.
   if (loaded.every(({ table, lifted }) => table.key.length === 0 || lifted?.isAll === true))
     await removeLate();
 
   const grown: Table[] = [];
-  const hasCycle = isCyclic(all);
+  const isUnchecked = keys !== undefined || isCyclic(all);
   for (const one of loaded) {
     const { table, scratch, columns } = one;
     if (columns.length === 0) continue;
-    const target = hasCycle ? table.unchecked() : table;
+    const target = isUnchecked ? table.unchecked() : table;
     const insert = (): Promise<{ rowCount: number }> =>
       tx.query(
         `${target.verb('insert')} into ${table.path} (${listOf(columns)}) select ${columns.map(({ quoted }) => `s.${quoted}`).join(', ')}
          from ${missingInMysql(one)}`,
       );
-    if (table.key.length > 0)
-      await tx.query(
-        `${target.verb('update')} ${table.path} as t join ${scratch.path} as s on ${sameKey(table)}
-         set ${columns.map(({ quoted }) => `t.${quoted} = s.${quoted}`).join(', ')} where ${differ(columns)}`,
+    const update = (how: Table, set: readonly Column[]): Promise<unknown> =>
+      tx.query(
+        `${how.verb('update')} ${table.path} as t join ${scratch.path} as s on ${sameKey(table)}
+         set ${set.map(({ quoted }) => `t.${quoted} = s.${quoted}`).join(', ')} where ${differ(set)}`,
       );
+    // The keys of the copy's own tables follow a new value, or refuse it.
+    const outer = keys?.outerTo(table).filter((key) => !staysInKey(key)) ?? [];
+    const referred = columns.filter(({ quoted }) =>
+      outer.some(({ parent }) => parent.columns.includes(quoted)),
+    );
+    if (referred.length > 0) await update(table, referred);
+    if (table.key.length > 0) await update(target, columns);
     if (one.lifted !== undefined) await tx.query(`${target.verb('insert')} ${putBack(one, one.lifted)}`);
     if ((await insert()).rowCount > 0) grown.push(table);
   }
   await removeLate();
   return grown;
+}
+
+/** Clears the references among rows that are about to be deleted with checks, where no order of tables would get past them. */
+async function detachDeleted(
+  tx: SqlConnection,
+  loaded: readonly LoadedTable[],
+  keys: CopyKeys,
+): Promise<void> {
+  for (const [index, { table, deletions }] of loaded.entries()) {
+    const backwards = keys
+      .of(table)
+      .filter(({ parent }) => loaded.slice(index).some((one) => one.table === parent.table));
+    const cleared = table.writable.filter(
+      (column) =>
+        table.isNullable(column) && backwards.some(({ child }) => child.columns.includes(column.quoted)),
+    );
+    if (deletions !== undefined && cleared.length > 0)
+      await tx.query(
+        `${table.unchecked().verb('update')} ${deletions.path} as s straight_join ${table.path} as t on ${sameKey(table)}
+         set ${cleared.map(({ quoted }) => `t.${quoted} = null`).join(', ')}`,
+      );
+  }
 }
 
 /** The rows of a load that its table lacks, as `s`. A table without a key was emptied, unless it is an archive. */

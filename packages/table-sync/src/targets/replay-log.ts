@@ -45,7 +45,7 @@ const INSUFFICIENT_PRIVILEGE = '42501';
 class RowMissing extends Error {}
 
 /** Names the table in the error of a write. */
-function explained<T>(table: Table, work: Promise<T>): Promise<T> {
+export function explained<T>(table: Table, work: Promise<T>): Promise<T> {
   const named = work.catch((error: unknown) => {
     throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
   });

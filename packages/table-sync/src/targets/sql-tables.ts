@@ -3,7 +3,8 @@ import { booleanOption, functionOption, InvalidOptionError, optionNames } from '
 import type { ServerDialect, SqlDatabase, SqlRow, SqlTransaction } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
 import type { SourceTable, SyncTarget } from '../contract.js';
-import { copyWriter } from './copy-writer.js';
+import { copyWriter, type Describe } from './copy-writer.js';
+import { roundWriter } from './round-writer.js';
 import { sqlTarget, TIMEOUT_MS } from './sql-target.js';
 import { Table } from '../tables/table.js';
 import { OutboxError } from '../errors.js';
@@ -32,7 +33,7 @@ export interface SqlTablesOptions {
 }
 
 /**
- * The target for `pgTablesSource`. Each transaction of the source is stored whole and in order, so foreign keys hold. The
+ * The target for `pgTablesSource` and `mysqlTablesSource`. Each transaction of the source is stored whole and in order, so foreign keys hold. The
  * tables must exist with the source's primary keys, be empty at first, and be written by nobody else. A table whose copy would be
  * the target's own `sync_position` or `quorate_migration` is left out.
  *
@@ -65,7 +66,7 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     }
   }
 
-  const { begin, catalog } = copyWriter(async (tx, sources) => {
+  const describeAll: Describe = async (tx, sources) => {
     const byId = new Map<string, Table>();
     for (const source of sources) {
       const table = await describe(tx, source);
@@ -79,8 +80,9 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
       byId.set(source.id, table);
     }
     return byId;
-  });
-  return sqlTarget(db, TIMEOUT_MS, begin, catalog);
+  };
+  const { begin, catalog } = copyWriter(describeAll);
+  return Object.assign(sqlTarget(db, TIMEOUT_MS, roundWriter(describeAll, begin), catalog), { states: true });
 }
 
 /** The default of `copyOf`. */

@@ -14,7 +14,7 @@ import {
 import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from '../contract.js';
-import { ON_SLOW, type RunCall } from '../run/synchronize.js';
+import { MORE_TIME, ON_SLOW, type RunCall } from '../run/synchronize.js';
 import { uniqueConflict } from '../tables/merge-rows.js';
 import { useExactText } from '../tables/statements.js';
 import { historyToSave, savedHistory } from '../tables/table-history.js';
@@ -23,6 +23,7 @@ import { COMPARE, type Comparable } from '../checksums/requests.js';
 import { markOwn } from '../checksums/wrappers.js';
 
 type Conflicts = readonly Conflict<SqlRow>[];
+type SqlTarget = Required<Omit<SyncTarget<SqlRow>, 'states'> & Comparable>;
 
 /** The default deadline of a statement or a batch, in milliseconds. */
 export const TIMEOUT_MS = 30_000;
@@ -32,6 +33,8 @@ export interface Writing {
   readonly tx: SqlTransaction;
   /** Whether it goes on until a batch without `more`. */
   readonly isWhole: boolean;
+  /** Whether the transaction repeats a batch for which {@link Writer.asksAgain} was true. */
+  readonly isRepeated: boolean;
   readonly onSlow: RunCall[typeof ON_SLOW];
   /** A text that is kept beside the run's position. */
   readonly note: { read(): Promise<string | undefined>; save(text: string): Promise<void> };
@@ -42,6 +45,8 @@ export interface Writer {
   write(batch: ChangeBatch<SqlRow>): Promise<Conflicts>;
   /** Called after the last batch. Throws if changes are still unwritten. */
   end(): void;
+  /** Whether a lone batch that met this error may still be stored in a slower way, by a second transaction. */
+  asksAgain?(error: unknown): boolean;
   /** Gets the error that ended the transaction, also at its commit, and may return a better one. */
   failed?(error: unknown): Error | undefined;
 }
@@ -66,11 +71,14 @@ export function sqlTarget(
   timeoutMs: number,
   begin: (writing: Writing) => Writer,
   catalog: CopyCatalog,
-): Required<SyncTarget<SqlRow> & Comparable> {
+): SqlTarget {
   const sql = (text: string): string => withPlaceholders(db.dialect, text);
   const READ = sql('select position from sync_position where name = ?');
   const INSERT = sql('insert into sync_position (position, name) values (?, ?)');
   const UPDATE = sql('update sync_position set position = ? where name = ?');
+  const MOVE = sql(
+    `update sync_position set position = ? where name = ? and position = ${db.dialect === 'postgres' ? '?' : 'cast(? as binary)'}`,
+  );
 
   async function read(
     on: Pick<SqlDatabase, 'dialect' | 'query'>,
@@ -113,6 +121,25 @@ export function sqlTarget(
     return conflicts;
   }
 
+  /** Stores a lone round of states. Readers wait for it, so the position is checked and moved in one statement. */
+  async function storeRound(
+    tx: SqlTransaction,
+    name: string,
+    batch: ChangeBatch<SqlRow>,
+    after: string,
+    writer: Writer,
+  ): Promise<Conflicts> {
+    const { position, changes, states, history } = batch;
+    const { rowCount } = await withSchema('syncSchema', () =>
+      ours(tx, db).query(MOVE, [position, name, after]),
+    );
+    if (rowCount === 0) return storeAll(tx, name, [batch], after, writer);
+    if (changes.length > 0 || states?.whole.length !== 0) await useExactText(tx);
+    const conflicts = await writer.write(batch);
+    if (history !== undefined) await save(tx, historyName(name), await historyToSave(tx, history));
+    return conflicts;
+  }
+
   /** Checks that the target still has what earlier transactions stored. After a fail-over it may not. */
   async function lock(tx: SqlTransaction, name: string, after: string | undefined): Promise<void> {
     const saved = await read(tx, name, 'for update');
@@ -145,8 +172,10 @@ export function sqlTarget(
     batches: Parameters<typeof storeAll>[2],
     after: string | undefined,
     call: RunCall | undefined,
+    isRepeated = false,
   ): Promise<Conflicts> {
     const isWhole = !Array.isArray(batches);
+    const [lone] = isWhole ? [] : (batches as readonly ChangeBatch<SqlRow>[]);
     const options = { ...limits(call), ...(isWhole && { retry: 0 }) };
     let writer: Writer | undefined;
     try {
@@ -155,25 +184,24 @@ export function sqlTarget(
           read: () => read(tx, noteName(name), ''),
           save: (text: string) => save(tx, noteName(name), text),
         };
-        return storeAll(
-          tx,
-          name,
-          batches,
-          after,
-          (writer = begin({ tx, isWhole, note, onSlow: call?.[ON_SLOW] })),
-        );
+        writer = begin({ tx, isWhole, isRepeated, note, onSlow: call?.[ON_SLOW] });
+        return lone?.states !== undefined && lone.log === 'changes' && after !== undefined
+          ? storeRound(tx, name, lone, after, writer)
+          : storeAll(tx, name, batches, after, writer);
       }, options);
     } catch (error) {
+      if (writer?.asksAgain?.(error) === true)
+        return receive(name, batches, after, (await call?.[MORE_TIME]?.()) ?? call, true);
       return explainConstraint(writer?.failed?.(error) ?? error);
     }
   }
 
-  const target: Required<SyncTarget<SqlRow> & Comparable> = {
+  const target: SqlTarget = {
     position: (name, call) => read(db, name, '', call ?? { timeoutMs }),
     history: (name, call) =>
       db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
     receive: (name, batch, after, call) => receive(name, [batch], after, call),
-    receiveWhole: receive,
+    receiveWhole: (name, batches, after, call) => receive(name, batches, after, call),
     [COMPARE]: copyChecksums(db, catalog, {
       position: (tx, name) => read(tx, name, ''),
       read: (name, call) => read(db, comparisonsName(name), '', call),

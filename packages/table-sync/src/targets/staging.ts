@@ -1,20 +1,29 @@
-/** A new load of some tables, collected in temporary tables until it is merged into the copy. It lives in one transaction. */
+/** A new load of some tables or a round of states, collected in temporary tables until it is merged into the copy. It lives in one transaction. */
 import type { SqlConnection, SqlRow, SqlTransaction } from '@quorate/sql';
 import { unreadText } from '@quorate/sql/internal';
+import { bulkInsert } from '../tables/bulk-insert.js';
 import { clearTables } from '../tables/clear-tables.js';
 import type { ChangeBatch } from '../contract.js';
+import type { CopyKeys } from './copy-keys.js';
 import type { CopyTables } from './copy-tables.js';
 import { idOf } from '../tables/log-table.js';
+import { type LoadedTable, sameKey } from './loaded-table.js';
 import { mergeLoad } from './merge-load.js';
+import { mergeStates, type RoundTable } from './merge-states.js';
 import { OwnCascades } from './own-cascades.js';
-import { type Copy, loadRows, replayChanges } from './replay-log.js';
+import { type Copy, explained, loadRows, replayChanges } from './replay-log.js';
 import { listOf } from '../tables/statements.js';
+import { insertRows } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
 
 interface Staged {
   readonly scratch: Table;
   /** The columns that the load has values for. The copy's other columns keep theirs. */
   readonly given: Set<string>;
+  /** The keys that a round deletes. */
+  deletions?: Table;
+  /** Whether a round has sent a row. */
+  hasRows?: boolean;
 }
 
 /** The part of a table's name that fits into that of its temporary table, in characters of up to four bytes. */
@@ -23,34 +32,60 @@ const NAME_LENGTH = 12;
 const typesOf = ({ columns, key }: Table): string =>
   JSON.stringify([key.map(({ name }) => name), columns.map(({ name, type }) => [name, type])]);
 
-/** The temporary tables of one load. */
+async function createScratch(
+  tx: SqlConnection,
+  table: Table,
+  label: string,
+  index: 'primary key' | 'index',
+): Promise<Table> {
+  const scratch = table.scratch(
+    `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (${label})`,
+  );
+  const { path, columns, key } = scratch;
+  const indexes = key.length === 0 ? [] : [`${index} (${listOf(key)})`];
+  if (tx.dialect === 'postgres') {
+    const definitions = [
+      ...columns.map(({ quoted, type }) => `${quoted} ${type}`),
+      ...(index === 'index' ? [] : indexes),
+    ];
+    await tx.query(`create temporary table ${path} (${definitions.join(', ')}) on commit drop`);
+  } else {
+    // A rollback leaves the table on the pool's connection.
+    await tx.query(`drop temporary table if exists ${path}`);
+    const keys = indexes.map((definition) => `(${definition})`).join();
+    await tx.query(
+      `create temporary table ${path} ${keys} select ${listOf(columns)} from ${table.path} limit 0`,
+    );
+  }
+  return scratch;
+}
+
+/** The temporary tables of one load or round. */
 export class Staging {
-  private constructor(private readonly staged: ReadonlyMap<string, Staged>) {}
+  private readonly staged = new Map<string, Staged>();
 
   /** In PostgreSQL this takes no lock on the copy's tables, so they can be altered meanwhile. */
   static async create(tx: SqlConnection, copy: CopyTables, tables: readonly Table[]): Promise<Staging> {
-    const staged = new Map<string, Staged>();
-    for (const [index, table] of tables.entries()) {
-      const scratch = table.scratch(
-        `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (load ${index})`,
-      );
-      const { path, columns, key, version } = scratch;
-      const primaryKey = key.length === 0 ? [] : [`primary key (${listOf(key)})`];
-      if (tx.dialect === 'postgres') {
-        const definitions = [...columns.map(({ quoted, type }) => `${quoted} ${type}`), ...primaryKey];
-        await tx.query(`create temporary table ${path} (${definitions.join(', ')}) on commit drop`);
-      } else {
-        // A rollback leaves the table on the pool's connection.
-        await tx.query(`drop temporary table if exists ${path}`);
-        const keys = primaryKey.map((definition) => `(${definition})`).join();
-        await tx.query(
-          `create temporary table ${path} ${keys} select ${listOf(columns)} from ${table.path} limit 0`,
-        );
-      }
-      const given = new Set([...key, ...(version ? [version] : [])].map(({ name }) => name));
-      staged.set(copy.idOf(table), { scratch, given });
-    }
-    return new Staging(staged);
+    const staging = new Staging();
+    for (const table of tables) await staging.#include(tx, copy, table);
+    return staging;
+  }
+
+  async #include(tx: SqlConnection, copy: CopyTables, table: Table): Promise<Staged> {
+    const scratch = await createScratch(tx, table, `load ${this.staged.size}`, 'primary key');
+    const { key, version } = scratch;
+    const staged = {
+      scratch,
+      given: new Set([...key, ...(version ? [version] : [])].map(({ name }) => name)),
+    };
+    this.staged.set(copy.idOf(table), staged);
+    return staged;
+  }
+
+  async #deletionsOf(tx: SqlConnection, table: Table, staged: Staged): Promise<Table> {
+    // Several spellings of one key may be deleted.
+    const label = `gone ${[...this.staged.values()].indexOf(staged)}`;
+    return (staged.deletions ??= await createScratch(tx, table.withKeyOnly(), label, 'index'));
   }
 
   get ids(): string[] {
@@ -95,6 +130,23 @@ export class Staging {
     await replayChanges(tx, copy, batch.changes, new OwnCascades());
   }
 
+  /** Stores the states that a part of a round has for one table. */
+  async addStates(
+    tx: SqlConnection,
+    copy: CopyTables,
+    table: Table,
+    changes: ChangeBatch<SqlRow>['changes'],
+  ): Promise<void> {
+    const staged = this.staged.get(copy.idOf(table)) ?? (await this.#include(tx, copy, table));
+    const rows = changes.filter(({ row }) => row !== undefined);
+    const deleted = changes.filter(({ row }) => row === undefined);
+    for (const { row } of rows) for (const name in row) staged.given.add(name);
+    staged.hasRows ||= rows.length > 0;
+    if (rows.length > 0) await explained(table, bulkInsert(tx, staged.scratch, rows));
+    if (deleted.length > 0)
+      await explained(table, insertRows(tx, await this.#deletionsOf(tx, table, staged), deleted));
+  }
+
   /** Whether the copy's tables still have the keys and types that the rows were converted to. */
   fits(copy: CopyTables): boolean {
     return [...this.staged].every(([id, { scratch }]) =>
@@ -104,25 +156,60 @@ export class Staging {
 
   /** Makes the copy's tables equal to the load, and ends it. Resolves with the tables that lacked rows. */
   async mergeInto(tx: SqlTransaction, copy: CopyTables): Promise<Table[]> {
-    const pairs = copy.tables.flatMap((table) => {
+    const grown = await mergeLoad(tx, this.#loaded(copy), copy.tables);
+    await this.drop(tx);
+    return grown;
+  }
+
+  /** Gives the copy's tables the states of a round, and ends it. The tables with the `id`s in `whole` lose their other rows. */
+  async mergeRound(
+    tx: SqlTransaction,
+    copy: CopyTables,
+    whole: readonly string[],
+    keys: CopyKeys,
+  ): Promise<void> {
+    const round: RoundTable[] = [];
+    for (const one of this.#loaded(copy)) {
+      const { table, scratch, staged } = one;
+      const isWhole = whole.includes(copy.idOf(table));
+      if (tx.dialect === 'postgres') await tx.query(`analyze ${scratch.path}`);
+      const lacking = `from ${table.scope} as t where not exists (select 1 from ${scratch.path} as s where ${sameKey(table)})`;
+      if (isWhole && (await tx.query(`select 1 ${lacking} limit 1`)).rowCount > 0) {
+        const { path, key } = await this.#deletionsOf(tx, table, staged);
+        await tx.query(
+          `${table.verb('insert')} into ${path} (${listOf(key)}) select ${listOf(key)} ${lacking}`,
+        );
+      }
+      const { deletions } = staged;
+      if (tx.dialect === 'postgres' && deletions !== undefined) await tx.query(`analyze ${deletions.path}`);
+      const columns = staged.hasRows === true ? one.columns : [];
+      round.push({ ...one, columns, isWhole, deletions, isArchive: deletions === undefined });
+    }
+    await mergeStates(tx, round, copy.tables, keys);
+    // PostgreSQL drops them at the commit.
+    if (tx.dialect === 'mysql') await this.drop(tx);
+  }
+
+  #loaded(copy: CopyTables): (LoadedTable & { readonly staged: Staged })[] {
+    return copy.tables.flatMap((table) => {
       const staged = this.staged.get(copy.idOf(table));
       if (staged === undefined) return [];
       return [
         {
           table,
+          staged,
           scratch: staged.scratch,
           columns: table.writable.filter(({ name }) => staged.given.has(name)),
           isArchive: copy.isArchive(table),
         },
       ];
     });
-    const grown = await mergeLoad(tx, pairs, copy.tables);
-    await this.drop(tx);
-    return grown;
   }
 
   async drop(tx: SqlConnection): Promise<void> {
-    for (const { scratch } of this.staged.values())
-      await tx.query(`drop ${tx.dialect === 'mysql' ? 'temporary ' : ''}table ${scratch.path}`);
+    for (const { scratch, deletions } of this.staged.values()) {
+      const paths = deletions === undefined ? scratch.path : `${scratch.path}, ${deletions.path}`;
+      await tx.query(`drop ${tx.dialect === 'mysql' ? 'temporary ' : ''}table ${paths}`);
+    }
   }
 }

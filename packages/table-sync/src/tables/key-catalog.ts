@@ -1,0 +1,124 @@
+/** All foreign keys around some tables, read with a few statements however many tables there are. */
+import { quoteIdentifier, type SqlConnection, type SqlRow } from '@quorate/sql';
+import { columnNames, tablePath } from './table-layout.js';
+import type { Table } from './table.js';
+
+/** The effect of a foreign key on the rows that refer to a deleted or changed row. `set` is `set null` or `set default`. */
+export type Action = 'refuse' | 'cascade' | 'set';
+
+/** One end of a foreign key. */
+export interface KeyEnd {
+  /** The table in a statement. */
+  readonly path: string;
+  /** Missing unless it is one of the tables that were asked for. */
+  readonly table?: Table | undefined;
+  /** Quoted. */
+  readonly columns: readonly string[];
+}
+
+/** A foreign key, by which `child` refers to `parent`. */
+export interface CatalogKey {
+  readonly name: string;
+  readonly child: KeyEnd;
+  readonly parent: KeyEnd;
+  readonly onDelete: Action;
+  readonly onUpdate: Action;
+}
+
+interface PostgresEnd {
+  readonly path: string;
+  /** The table, its partitions, and the tables of which it is one. */
+  readonly ids: readonly string[];
+  readonly columns: readonly string[];
+}
+
+const postgresEnd = (table: string, numbers: string): string => `json_build_object(
+  'path', ${table}::regclass::text, 'columns', ${columnNames(table, numbers)}, 'ids', array(select ${table}::text
+    union select relid::oid::text from pg_partition_tree(${table}) union select relid::oid::text from pg_partition_ancestors(${table})))`;
+
+const POSTGRES = `
+  select json_build_object('name', k.conname, 'onDelete', k.confdeltype, 'onUpdate', k.confupdtype,
+    'child', ${postgresEnd('k.conrelid', 'k.conkey')}, 'parent', ${postgresEnd('k.confrelid', 'k.confkey')})::text as found
+  from pg_constraint k where k.contype = 'f' and k.conparentid = 0 order by k.oid`;
+
+const actionOf = (rule: string): Action => {
+  if (rule === 'c' || rule === 'CASCADE') return 'cascade';
+  return /^(?:n$|d$|SET)/.test(rule) ? 'set' : 'refuse';
+};
+
+/** Reads the keys of PostgreSQL's database, or of the databases of MySQL that have one of `tables`. */
+export function readAllKeys(tx: SqlConnection, tables: readonly Table[]): Promise<CatalogKey[]> {
+  return tx.dialect === 'postgres' ? postgresKeys(tx, tables) : mysqlKeys(tx, tables);
+}
+
+async function postgresKeys(tx: SqlConnection, tables: readonly Table[]): Promise<CatalogKey[]> {
+  const byId = new Map(tables.map((table) => [table.layout.id, table]));
+  const endsOf = ({ path, ids, columns: names }: PostgresEnd): KeyEnd[] => {
+    const columns = names.map((name) => quoteIdentifier('postgres', name));
+    const known = ids.flatMap((id) => byId.get(id) ?? []);
+    return known.length === 0
+      ? [{ path, columns }]
+      : known.map((table) => ({ path: table.path, table, columns }));
+  };
+  return (await tx.query<{ found: string }>(POSTGRES)).rows.flatMap(({ found }) => {
+    const key = JSON.parse(found) as Record<'name' | 'onDelete' | 'onUpdate', string> &
+      Record<'child' | 'parent', PostgresEnd>;
+    const rest = { name: key.name, onDelete: actionOf(key.onDelete), onUpdate: actionOf(key.onUpdate) };
+    return endsOf(key.child).flatMap((child) =>
+      endsOf(key.parent).map((parent) => ({ ...rest, child, parent })),
+    );
+  });
+}
+
+async function mysqlKeys(tx: SqlConnection, tables: readonly Table[]): Promise<CatalogKey[]> {
+  const keys: CatalogKey[] = [];
+  const texts = (row: SqlRow): string[] => Object.values(row).map(String);
+  const list = (...columns: string[]): string =>
+    columns.map((column, at) => `convert(${column} using utf8mb4) as c${at}`).join(', ');
+  for (const schema of new Set(tables.map(({ naming }) => naming.schema ?? null))) {
+    const { rows: rules } = await tx.query(
+      `select ${list('constraint_schema', 'table_name', 'constraint_name', 'delete_rule', 'update_rule', 'database()', '@@lower_case_table_names')}
+       from information_schema.referential_constraints where constraint_schema = coalesce(?, database()) order by 2, 3`,
+      [schema],
+    );
+    if (rules[0] === undefined) continue;
+    const { rows: parts } = await tx.query(
+      `select ${list('table_name', 'constraint_name', 'column_name', 'referenced_table_schema', 'referenced_table_name', 'referenced_column_name')}
+       from information_schema.key_column_usage where table_schema = coalesce(?, database()) and referenced_table_name is not null
+       order by ordinal_position`,
+      [schema],
+    );
+    const pairsByKey = new Map<string, string[][]>();
+    for (const [table, name, ...pair] of parts.map(texts)) {
+      const id = JSON.stringify([table, name]);
+      pairsByKey.set(id, [...(pairsByKey.get(id) ?? []), pair]);
+    }
+    const [current = '', ignoresCase] = texts(rules[0]).slice(-2);
+    const idOf = (...names: string[]): string =>
+      JSON.stringify(ignoresCase === '0' ? names : names.map((name) => name.toLowerCase()));
+    const byId = new Map(tables.map((one) => [idOf(one.naming.schema ?? current, one.naming.table), one]));
+    const endOf = (database: string, name: string, names: readonly (string | undefined)[]): KeyEnd => {
+      const table = byId.get(idOf(database, name));
+      const columns = names.map(
+        (column = '') =>
+          table?.layout.columns.find((own) => own.name.toLowerCase() === column.toLowerCase())?.quoted ??
+          quoteIdentifier('mysql', column),
+      );
+      return { path: table?.path ?? tablePath('mysql', name, database), table, columns };
+    };
+    for (const [database = '', table = '', name = '', onDelete = '', onUpdate = ''] of rules.map(texts)) {
+      const pairs = pairsByKey.get(JSON.stringify([table, name])) ?? [];
+      if (pairs[0] === undefined) continue;
+      const [, parentDatabase = '', parent = ''] = pairs[0];
+      const [own, referred] = [pairs.map((pair) => pair[0]), pairs.map((pair) => pair[3])];
+      keys.push({
+        name,
+        child: endOf(database, table, own),
+        parent: endOf(parentDatabase, parent, referred),
+        onDelete: actionOf(onDelete),
+        onUpdate: actionOf(onUpdate),
+      });
+    }
+  }
+  return keys;
+}
