@@ -114,12 +114,12 @@ it('reads the log over TLS', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'quorate-tls-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   chmodSync(folder, 0o755);
-  const authority = await Authority.create();
-  const identity = await authority.issue('localhost');
+  const authority = await Authority.create('test');
+  const identity = await authority.issue({ type: 'dns', value: 'localhost' });
   for (const name of ['cert', 'key'] as const) writeFileSync(join(folder, name), identity[name]);
   const { source, copy } = await pairOn(await ownServer({ 'ssl-cert': join(folder, 'cert'), 'ssl-key': join(folder, 'key') }));
   await source.sql(`alter user reader@'127.0.0.1' require ssl`);
-  const connect = () => createConnection({ uri: source.readerUrl, ssl: { ca: authority.cert } });
+  const connect = () => createConnection({ uri: source.readerUrl, ssl: { ca: authority.pem } });
   const run = followMysql(source, copy, ['item'], { connect });
   await expectEqual(source, copy, ITEMS);
   await source.sql('update item set n = 9');
