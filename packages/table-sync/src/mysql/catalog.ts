@@ -123,10 +123,10 @@ async function readTable(
       row.map((value) => value ?? ''),
     );
   const path = quoteIdentifier('mysql', schema, name);
-  // These wait for a migration that is logged and not yet complete, and need the right to read all columns.
+  // This waits for a migration that is logged and not yet complete, and needs the right to read all columns.
   await connection.query(`select * from ${path} limit 0`);
-  const [[, text] = []] = await connection.query(`show create table ${path}`);
   const [[type = '', engine = '', rows] = []] = await select('table_type, engine, table_rows', `tables where ${OURS}`);
+  const [[, text] = []] = type === 'VIEW' ? [] : await connection.query(`show create table ${path}`);
   const primary = await select('column_name', `statistics where ${OURS} and index_name = 'PRIMARY'`);
   const found = await select(
     'column_name, column_type, extra, character_set_name',
@@ -149,8 +149,8 @@ async function readTable(
     text: text ?? '',
     columns,
     key: keyColumns(undefined, primary.flat()).flatMap((one) => columns.filter((column) => column.name === one)),
-    foreignKeys: type === 'VIEW' ? [] : foreignKeysOf(text ?? '', schema),
-    hiddenColumns: type === 'VIEW' ? 0 : hashedKeysOf(text ?? ''),
+    foreignKeys: foreignKeysOf(text ?? '', schema),
+    hiddenColumns: hashedKeysOf(text ?? ''),
     estimatedRows: Number(rows),
   };
   return { definition, type, engine };

@@ -113,7 +113,7 @@ export class Pending {
     for (const [table, mark] of this.whole) if (mark.count <= count) this.whole.delete(table);
     for (const [link, label] of this.fired) if (label <= count) this.fired.delete(link);
     for (const owners of [this.keys, this.values] as Map<object, Labelled>[])
-      for (const [owner, texts] of owners) {
+      for (const [owner, texts] of [...owners]) {
         this.#bytes -= texts.bytes;
         owners.delete(owner);
         for (const [text, label] of texts) if (label > count) this.#add(owners, owner, text, label);

@@ -124,13 +124,17 @@ it('follows commits around new files of the log', async () => {
 it('reads all tables again after a purge and after a reset', async () => {
   const { source, copy } = await pair(ITEM, 'insert into item values (1, 1), (2, 2), (3, 3)');
   const purge = async () => {
-    const files = () => source.sql('show binary logs');
-    await source.sql(`flush binary logs; purge binary logs to '${String((await files()).at(-1)?.[0])}'`);
-    await source.sql(`purge binary logs to '${String((await files()).at(-1)?.[0])}'`);
-    return (await files()).length;
+    await source.sql('flush binary logs');
+    // MariaDB keeps a file until its checkpoint.
+    const count = async () => {
+      const files = await source.sql('show binary logs');
+      await source.sql(`purge binary logs to '${String(files.at(-1)?.[0])}'`);
+      return files.length;
+    };
+    await expect.poll(count).toBe(1);
   };
   const reset = isMariadb(server) || server.version.startsWith('8.0') ? 'reset master' : 'reset binary logs and gtids';
-  const losses = [() => Promise.resolve(), () => expect.poll(purge, { interval: 500 }).toBe(1), () => source.sql(reset)];
+  const losses = [() => Promise.resolve(), purge, () => source.sql(reset)];
   for (const [step, lose] of losses.entries()) {
     await source.sql(`delete from item where id = ${step}`);
     await lose();
