@@ -62,7 +62,10 @@ function columnList(tokens: Tokens): string[] | undefined {
   return tokens.accept(')') ? columns : undefined;
 }
 
-/** The most hidden columns that a table's keys add to its rows in the log: one for each of MariaDB's unique keys `using hash`. */
+/**
+ * The most hidden columns that a table's keys add to its rows in the log: one for each of MariaDB's unique keys `using hash`. MySQL
+ * does not log the hidden columns of its functional indexes. An `sql_mode` such as ANSI leaves `using hash` out of the text.
+ */
 export function hashedKeysOf(createTable: string): number {
   const tokens = tokensOf(createTable);
   let count = 0;

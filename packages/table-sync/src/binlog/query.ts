@@ -3,6 +3,15 @@ import { inflateRest } from './compression.js';
 import { Cursor } from './cursor.js';
 import type { LoggedStatement } from './statements.js';
 
+/** The codes of an event's variables. `DEFAULT_COLLATIONS` is from MariaDB 11.2. */
+const FLAGS = 0;
+const SQL_MODE = 1;
+const AUTO_INCREMENT = 3;
+const CHARSET = 4;
+const CATALOG = 6;
+const DEFAULT_COLLATIONS = 131;
+
+/** Bits of `sql_mode`. */
 const ANSI_QUOTES = 1 << 2;
 const NO_BACKSLASH_ESCAPES = 1 << 20;
 
@@ -32,18 +41,17 @@ export function parseQuery(body: Cursor, isCompressed: boolean): Query {
   return { variables, schema, text: isCompressed ? new Cursor(inflateRest(body)) : body };
 }
 
-/** Decodes the settings. Both servers write the variables that matter here before all others. */
+/** Decodes the settings. A variable has no length, so the search ends at the first one that the servers write after the charset. */
 export function statementOf({ variables, schema, text }: Query, isMariadb: boolean): LoggedStatement {
   let [mode, collation] = [0, 0];
   while (variables.left > 0) {
     const code = variables.uint(1);
-    // The flags, and the steps of `auto_increment`.
-    if (code === 0 || code === 3) variables.skip(4);
-    else if (code === 1) mode = variables.slice(8).readUInt32LE(0);
-    // The catalog.
-    else if (code === 6) variables.skip(variables.uint(1));
+    if (code === FLAGS || code === AUTO_INCREMENT) variables.skip(4);
+    else if (code === SQL_MODE) mode = variables.slice(8).readUInt32LE(0);
+    else if (code === CATALOG) variables.skip(variables.uint(1));
+    else if (code === DEFAULT_COLLATIONS) variables.skip(variables.uint(1) * 4);
     else {
-      if (code === 4) collation = variables.uint(2);
+      if (code === CHARSET) collation = variables.uint(2);
       break;
     }
   }

@@ -45,12 +45,13 @@ export function classify(statement: LoggedStatement): Effect {
   const { text, schema } = statement;
   if (text.length > MAX_TEXT_BYTES) return WRITE;
   if (!isAscii(text) && !(statement.isUtf8 && isUtf8(text))) return FOREIGN;
-  const tokens = new Tokens(text.toString(), statement);
+  const sql = text.toString();
+  const tokens = new Tokens(sql, statement);
   while (tokens.accept('set')) {
     if (tokens.accept('password', 'default')) return undefined;
     if (!tokens.accept('statement')) return UNKNOWN;
     // The log has the `sql_mode` that the statement sets, and not the one under which it was parsed.
-    if (/sql_mode/i.test(text.toString()) && /["\\]/.test(text.toString())) return UNKNOWN;
+    if (/sql_mode/i.test(sql) && /["\\]/.test(sql)) return UNKNOWN;
     tokens.seek('for');
     if (!tokens.hasMore()) return UNKNOWN;
   }

@@ -249,6 +249,7 @@ it('steps over all other types, in every form of an image', async () => {
     ]);
   const large = await logged("insert into wide (c2, id) values (repeat('x', 17000000), 3)");
   expect(changesOf(large, layout)).toEqual([{ after: ['3'] }]);
+  expect(layout.hiddenColumns).toBe(isMariadb ? 2 : 0);
   expect(changesOf(large, { ...layout, columnCount: layout.columnCount + 3 })).toEqual(['unfit']);
   expect(changesOf(large, { ...layout, columns: [{ index: 4, type: 'int' }] })).toEqual(['unfit']);
 });
@@ -315,6 +316,7 @@ it.each([
     alone('mysql.beat', '', 'unreadable'),
   ],
   ['set names latin1; create table `é` (id int); set names utf8mb4', alone('unreadable')],
+  ['set auto_increment_increment = 2; create table `ü` (a varchar(9) charset utf8mb4)', alone('d.ü')],
   ['drop database e', alone('e')],
   ['flush binary logs; update t set n = 6', `file, ${alone('rows t')}`],
   [
