@@ -100,7 +100,9 @@ it("reads a statement with its session's settings", () => {
 });
 
 it('finds a table by any name, among any comments', () => {
-  const noise = fc.string({ unit: fc.constantFrom(...'\'"`\\#-/*!\n .,;(é', ' rename x ', ' table y ') });
+  const noise = fc.string({
+    unit: fc.constantFrom(...Array.from('\'"`\\#-/*!\n .,;(é'), ' rename x ', ' table y '),
+  });
   fc.assert(
     fc.property(noise, noise, (name, other) => {
       const comment = `/* ${other.replaceAll('/', '')} */ -- ${other.replaceAll('\n', '')}\n`;
@@ -118,7 +120,7 @@ it('ends on any text, and throws only its own error', () => {
     'set statement for create alter drop rename truncate update table index if on to mysql t foreign key references using';
   const piece = fc.constantFrom(
     ...words.split(' ').map((word) => `${word} `),
-    ...'\'"`\\#\n.,()',
+    ...Array.from('\'"`\\#\n.,()'),
     '/*',
     '/*!',
     '*/',

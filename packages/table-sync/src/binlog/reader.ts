@@ -83,10 +83,10 @@ export class LogReader {
     if (this.#failure !== undefined) throw this.#failure.error;
     try {
       while (this.#entries.length === 0) {
+        this.#movePosition();
         const message = this.#packets.next();
         if (message === undefined) return undefined;
         this.#takeMessage(message);
-        if (this.#entries.length === 0) this.#movePosition();
       }
     } catch (error) {
       this.#failure = { error };

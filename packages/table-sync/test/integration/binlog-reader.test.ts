@@ -59,7 +59,8 @@ const story = async (statements: string) => (await logged(statements)).map(summa
 const ROWS = 100;
 const SEED = Number(process.env['SEED'] ?? 1);
 const upTo = (max: number, min = 0) => fc.integer({ min, max });
-const digits = (count: number) => fc.string({ unit: fc.constantFrom(...'0001234567899'), maxLength: count });
+const digits = (count: number) =>
+  fc.string({ unit: fc.constantFrom(...Array.from('0001234567899')), maxLength: count });
 const hex = (bytes: Uint8Array | string) => `x'${Buffer.from(bytes).toString('hex')}'`;
 const bytes = (maxLength: number) =>
   fc.array(fc.oneof(fc.constantFrom(0, 32), upTo(255)), { maxLength }).map((some) => hex(Buffer.from(some)));
@@ -67,7 +68,7 @@ const text = (maxLength: number) =>
   fc
     .string({
       unit: fc.oneof(
-        fc.constantFrom(...' \t\0\ufffd\ufeff'),
+        fc.constantFrom(...Array.from(' \t\0\ufffd\ufeff')),
         fc.string({ unit: 'binary', minLength: 1, maxLength: 1 }),
       ),
       maxLength,
@@ -195,7 +196,7 @@ it('gives no text for values that SQL could not find again', async () => {
   );
   const entries = await logged(`set sql_mode = 'ALLOW_INVALID_DATES';
     insert into odd values ('2026-02-31', '2026-00-01', 0, 'y', '0000-00-00', x'e9'); set sql_mode = default`);
-  const layout = await layoutOf('odd', [...'abcdef']);
+  const layout = await layoutOf('odd', Array.from('abcdef'));
   expect(changesOf(entries, layout)).toStrictEqual([{ after: Array.from('abcdef', () => undefined) }]);
   const characters = Array.from({ length: 256 }, (_, byte) => String.fromCharCode(byte));
   const columns = [{ index: 5, type: 'varchar(9)', characters }];
@@ -348,7 +349,10 @@ it('stays in place on heartbeats, and reports a position that the server lacks',
   const end = await logEnd();
   const log = await openLog(server.url, isMariadb, end, 20);
   const lost = await openLog(server.url, isMariadb, { file: 'log.999999', offset: 4 });
-  onTestFinished(() => void [log.close(), lost.close()]);
+  onTestFinished(() => {
+    log.close();
+    lost.close();
+  });
   expect([await log.next(), await log.next(), await log.next()].map(({ kind }) => kind)).toEqual([
     'file',
     'idle',

@@ -23,7 +23,7 @@ export async function openSession(url: string) {
     query,
     isMariadb,
     close: () => connection.end(),
-    async logEnd(): Promise<Place> {
+    logEnd: async (): Promise<Place> => {
       const [row] = await query(status);
       return { file: String(row?.['File']), offset: Number(row?.['Position']) };
     },
