@@ -51,6 +51,24 @@ export function readAllKeys(tx: SqlConnection, tables: readonly Table[]): Promis
   return tx.dialect === 'postgres' ? postgresKeys(tx, tables) : mysqlKeys(tx, tables);
 }
 
+/** A text that changes with the keys that {@link readAllKeys} finds in MySQL, and is cheaper. Empty for PostgreSQL. */
+export async function readKeyStamp(tx: SqlConnection, tables: readonly Table[]): Promise<string> {
+  let stamp = '';
+  for (const schema of tx.dialect === 'mysql' ? schemasOf(tables) : []) {
+    const parts = ['table_name', 'constraint_name', 'referenced_table_name', 'delete_rule', 'update_rule'];
+    const { rows } = await tx.query(
+      `select concat(count(*), ' ', coalesce(sum(crc32(concat_ws(' ', ${parts.map((part) => `hex(${part})`).join(', ')}))), 0)) as stamp
+       from information_schema.referential_constraints where constraint_schema = coalesce(?, database())`,
+      [schema],
+    );
+    stamp += `${String(rows[0]?.['stamp'])},`;
+  }
+  return stamp;
+}
+
+const schemasOf = (tables: readonly Table[]): Set<string | null> =>
+  new Set(tables.map(({ naming }) => naming.schema ?? null));
+
 async function postgresKeys(tx: SqlConnection, tables: readonly Table[]): Promise<CatalogKey[]> {
   const byId = new Map(tables.map((table) => [table.layout.id, table]));
   const endsOf = ({ path, ids, columns: names }: PostgresEnd): KeyEnd[] => {
@@ -75,7 +93,7 @@ async function mysqlKeys(tx: SqlConnection, tables: readonly Table[]): Promise<C
   const texts = (row: SqlRow): string[] => Object.values(row).map(String);
   const list = (...columns: string[]): string =>
     columns.map((column, at) => `convert(${column} using utf8mb4) as c${at}`).join(', ');
-  for (const schema of new Set(tables.map(({ naming }) => naming.schema ?? null))) {
+  for (const schema of schemasOf(tables)) {
     const { rows: rules } = await tx.query(
       `select ${list('constraint_schema', 'table_name', 'constraint_name', 'delete_rule', 'update_rule', 'database()', '@@lower_case_table_names')}
        from information_schema.referential_constraints where constraint_schema = coalesce(?, database()) order by 2, 3`,

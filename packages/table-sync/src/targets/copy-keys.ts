@@ -8,7 +8,7 @@ import type { SqlConnection } from '@quorate/sql';
 import type { SourceTable } from '../contract.js';
 import { OutboxError } from '../errors.js';
 import type { Column } from '../tables/columns.js';
-import { type CatalogKey, type KeyEnd, readAllKeys } from '../tables/key-catalog.js';
+import { type CatalogKey, type KeyEnd, readAllKeys, readKeyStamp } from '../tables/key-catalog.js';
 import type { Table } from '../tables/table.js';
 
 /** A table of the copy, and its table of the source. */
@@ -47,15 +47,13 @@ export function refers(key: CatalogKey, child: string, parent: string, only?: re
 
 /** One reading of the keys. */
 export class CopyKeys {
-  /** Changes with the keys. */
-  readonly stamp: string;
   readonly #filled: ReadonlyMap<Table, readonly Column[]>;
 
   private constructor(
     private readonly all: readonly CatalogKey[],
+    private readonly stamp: string,
     followed: readonly Followed[],
   ) {
-    this.stamp = JSON.stringify(all, (field, value: unknown) => (field === 'table' ? undefined : value));
     this.#filled = new Map(
       followed.map(({ table, source }) => [
         table,
@@ -68,7 +66,13 @@ export class CopyKeys {
 
   static async read(tx: SqlConnection, followed: readonly Followed[]): Promise<CopyKeys> {
     const tables = followed.map(({ table }) => table);
-    return new CopyKeys(await readAllKeys(tx, tables), followed);
+    const stamp = await readKeyStamp(tx, tables);
+    return new CopyKeys(await readAllKeys(tx, tables), stamp, followed);
+  }
+
+  /** Whether MySQL still has these keys. In PostgreSQL, the stamps of the tables tell that. */
+  async isCurrent(tx: SqlConnection): Promise<boolean> {
+    return (await readKeyStamp(tx, [...this.#filled.keys()])) === this.stamp;
   }
 
   /** The keys that a table has. */

@@ -25,7 +25,9 @@ export async function mergeLoad(
 ): Promise<Table[]> {
   if (loaded.length === 0) return [];
   const merge = (on: SqlConnection, tables = loaded): Promise<Table[]> =>
-    tx.dialect === 'postgres' ? mergeInPostgres(on, tables) : mergeInMysql(on, tables, all, keys);
+    tx.dialect === 'postgres'
+      ? mergeInPostgres(on, tables, keys !== undefined)
+      : mergeInMysql(on, tables, all, keys);
   const checked = keys && (tx.dialect === 'postgres' ? [] : all.map(({ layout }) => layout.id));
   const mergeWithRoom = async (on: SqlTransaction, tables = loaded): Promise<Table[]> => {
     const prepared = await makeRoom(on, tables, checked);
@@ -69,7 +71,11 @@ function putBack(
 }
 
 /** One statement for all tables: foreign keys are checked and followed at its end, so no order of rows or tables is wrong. */
-async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]): Promise<Table[]> {
+async function mergeInPostgres(
+  tx: SqlConnection,
+  loaded: readonly LoadedTable[],
+  isRound: boolean,
+): Promise<Table[]> {
   const steps: { readonly sql: string; readonly insertsInto?: Table; readonly unkeyed?: Table }[] = [];
   for (const one of loaded) {
     const { table, scratch, columns, isArchive, lifted } = one;
@@ -114,12 +120,13 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
           from ${scratch.path} as s where ${same} and ${differ(set)}`,
       });
     if (lifted !== undefined) steps.push({ sql: `insert ${putBack(one, lifted)}` });
+    // Sorting finds all new rows before the first is inserted. A table that was empty would be scanned for each, while it grows.
     const isNew = [scope, ...(lifted ? [lifted.path] : [])].map(
       (from) => `not exists (select from ${from} as t where ${same})`,
     );
     if (columns.length > 0)
       steps.push({
-        sql: `${insert} from ${scratch.path} as s where ${isNew.join(' and ')}`,
+        sql: `${insert} from ${scratch.path} as s where ${isNew.join(' and ')} ${isRound ? 'order by s.ctid' : ''}`,
         insertsInto: table,
       });
   }
@@ -171,10 +178,17 @@ async function mergeInMysql(
   if (keys !== undefined) await detachDeleted(tx, late, keys);
   // These deletions follow the foreign keys of tables that only the copy has.
   const removeLate = async (): Promise<void> => {
-    for (const one of late.toReversed()) await remove(one.table, one);
+    for (const one of late.toReversed()) {
+      if (one.table.isTree) await removeLeaves(tx, one);
+      await remove(one.table, one);
+    }
   };
   // They free unique values. Once all changed rows are lifted, they cannot cascade to a row that gets another parent.
-  if (loaded.every(({ table, lifted }) => table.key.length === 0 || lifted?.isAll === true))
+  const isOutOfReach = ({ table, columns }: LoadedTable): boolean =>
+    keys !== undefined &&
+    (columns.length === 0 ||
+      !keys.of(table).some(({ parent }) => late.some((one) => one.table === parent.table)));
+  if (loaded.every((one) => one.table.key.length === 0 || one.lifted?.isAll === true || isOutOfReach(one)))
     await removeLate();
 
   const grown: Table[] = [];
@@ -227,6 +241,13 @@ async function detachDeleted(
          set ${cleared.map(({ quoted }) => `t.${quoted} = null`).join(', ')}`,
       );
   }
+}
+
+/** Deletes a round's rows from a tree whose references cannot be cleared. Each pass skips the rows that still have children. */
+async function removeLeaves(tx: SqlConnection, { table, deletions }: LoadedTable): Promise<void> {
+  if (deletions === undefined) return;
+  const statement = `${table.verb('delete')} ignore t from ${deletions.path} as s straight_join ${table.path} as t on ${sameKey(table)}`;
+  while ((await tx.query(statement)).rowCount > 0);
 }
 
 /** The rows of a load that its table lacks, as `s`. A table without a key was emptied, unless it is an archive. */

@@ -24,7 +24,8 @@ export interface RoundTable extends LoadedTable {
 }
 
 const ORPHAN_CURE =
-  'The source has rows without a parent, or the parent was quarantined. Repair those rows in the source, or drop the key in the copy';
+  'The parent is missing in the source, or was quarantined. Delete or repair the rows that refer to it, in the source if they come from ' +
+  'there, or drop the key in the copy';
 
 /** The error for a round that a foreign key of the copy does not accept. */
 export function orphanError(what: string, cause?: unknown): OutboxError {
@@ -102,8 +103,12 @@ async function firstKey(
   alias: string,
   from: string,
 ): Promise<string | undefined> {
+  const select = `${verb(tx.dialect, 'select')} ${keyTexts(table, alias)} from ${from}`;
+  // Usually there is no such row. With a bare limit, PostgreSQL would plan to find one early, and compare each row with each.
   const { rows } = await tx.query<SqlRow>(
-    `${verb(tx.dialect, 'select')} ${keyTexts(table, alias)} from ${from} limit 1`,
+    tx.dialect === 'postgres'
+      ? `with found as materialized (${select}) select * from found limit 1`
+      : `${select} limit 1`,
   );
   return rows[0] && keyOf(table, rows[0]);
 }

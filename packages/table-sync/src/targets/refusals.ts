@@ -13,6 +13,10 @@ const MYSQL_REFUSALS = [1364, 1366, 3105, 3819];
 /** A missing object or right. A new value of an identity is in the same class. */
 const DEFINITION = /^42(?!8C9)/;
 
+const DATA_EXCEPTION = '22';
+/** A value that would be cut, and characters that a column lacks, in a write and in a comparison. */
+const MYSQL_UNFIT_VALUES = [1265, 1366, 1267, 1270, 1271, 3988];
+
 const culprits = new WeakMap<object, string>();
 
 /** Whether the same write would fail again. */
@@ -22,6 +26,14 @@ export function isRefusal(error: unknown): boolean {
   const state = sqlStateOf(error);
   return (
     state !== undefined && (!PASSING.test(state) || MYSQL_REFUSALS.includes(mysqlErrorNumber(error) ?? 0))
+  );
+}
+
+/** Whether the server has refused a value that a column's type cannot hold. */
+export function isUnfitValue(error: unknown): boolean {
+  return (
+    sqlStateOf(error)?.startsWith(DATA_EXCEPTION) === true ||
+    MYSQL_UNFIT_VALUES.includes(mysqlErrorNumber(error) ?? 0)
   );
 }
 

@@ -8,7 +8,7 @@
  * ```
  */
 import { describeError, InvalidOptionError } from '@quorate/runtime';
-import { isForeignKeyViolation, type SqlRow, sqlStateOf } from '@quorate/sql';
+import { isForeignKeyViolation, isUniqueViolation, type SqlRow, sqlStateOf } from '@quorate/sql';
 import type { Change, ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { OutboxError, WriteRefusedError } from '../errors.js';
 import type { Table } from '../tables/table.js';
@@ -18,7 +18,7 @@ import type { Describe } from './copy-writer.js';
 import { withExactKeys } from './key-spelling.js';
 import { orphanError } from './merge-states.js';
 import { withoutTables } from './own-tables.js';
-import { culpritOf, isRefusal, refused } from './refusals.js';
+import { culpritOf, isRefusal, isUnfitValue, refused } from './refusals.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
 import { NeedsStaging, writeStates } from './write-states.js';
@@ -73,9 +73,7 @@ class RoundWriter implements Writer {
     else if (changes.length > 0) {
       const { copy, keys } = await this.#read(sources, batch);
       this.#way = 'direct';
-      await writeStates(tx, changesByTable(copy, batch), keys, async () => {
-        if (await this.#haveKeysChanged()) throw new NeedsStaging();
-      });
+      await writeStates(tx, changesByTable(copy, batch), keys);
     }
     return [];
   }
@@ -87,7 +85,7 @@ class RoundWriter implements Writer {
   asksAgain(error: unknown): boolean {
     if (this.#way !== 'direct') return false;
     if (error instanceof NeedsStaging) return true;
-    if (!isRefusal(error)) return false;
+    if (!isRefusal(error) && !isUnfitValue(error)) return false;
     // The copy may have been migrated. A constraint, however, usually objects only to the order of the writes.
     if (sqlStateOf(error)?.startsWith(VIOLATED_CONSTRAINT) !== true) this.memory.known = undefined;
     return true;
@@ -102,13 +100,7 @@ class RoundWriter implements Writer {
     const culprits = copy?.tables.flatMap((table) =>
       table.path === culpritOf(error) ? copy.idOf(table) : [],
     );
-    const isOrphan = !(error instanceof OutboxError) && isForeignKeyViolation(error);
-    return refused(
-      isOrphan
-        ? orphanError(`a foreign key of the copy refuses the source's state: ${describeError(error)}`, error)
-        : error,
-      culprits ?? [],
-    );
+    return refused(withCure(error), culprits ?? []);
   }
 
   /** Collects a batch in temporary tables, and merges them after the last one. */
@@ -159,17 +151,11 @@ class RoundWriter implements Writer {
     const { known } = this.memory;
     const catalog = await this.#read(sources, batch);
     if (tx.dialect === 'postgres' || catalog !== known) return catalog;
-    if (await this.#haveKeysChanged()) return this.#readAll(sources);
+    if (!(await catalog.keys.isCurrent(tx))) return this.#readAll(sources);
     const migrated = sources.filter(({ id }) => whole.includes(id));
     return migrated.length === 0
       ? catalog
       : this.#adopt(catalog.copy.renewed(await this.describe(tx, migrated)));
-  }
-
-  async #haveKeysChanged(): Promise<boolean> {
-    if (this.#catalog === undefined) return true;
-    const { copy, keys } = this.#catalog;
-    return (await CopyKeys.read(this.writing.tx, copy.followed())).stamp !== keys.stamp;
   }
 
   async #readAll(sources: readonly SourceTable[]): Promise<Catalog> {
@@ -182,6 +168,20 @@ class RoundWriter implements Writer {
     if (obstacle !== undefined) throw refused(obstacle, []);
     return (this.#catalog = this.memory.known = { copy, keys });
   }
+}
+
+/** Says what to do about a violated key. The order of the rows is not to blame, as it may be for a log. */
+function withCure(error: unknown): unknown {
+  const cause = error instanceof OutboxError ? error.cause : error;
+  if (isForeignKeyViolation(cause))
+    return orphanError(`a foreign key of the copy refuses the source's rows: ${describeError(cause)}`, cause);
+  if (!isUniqueViolation(cause)) return error;
+  return new OutboxError(
+    'UNIQUE_CONFLICT',
+    `the copy refuses the source's rows: ${describeError(cause)}. Give the copy the source's constraints, and a collation that ` +
+      'tells the values apart. If rows of the source swapped their values, make the constraint deferrable in PostgreSQL, or drop it',
+    { cause },
+  );
 }
 
 /** The changes of each table that has some, parents first. Refuses keys that a table cannot keep. */

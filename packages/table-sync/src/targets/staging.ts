@@ -12,6 +12,7 @@ import { mergeLoad } from './merge-load.js';
 import { mergeStates, type RoundTable } from './merge-states.js';
 import { OwnCascades } from './own-cascades.js';
 import { type Copy, explained, loadRows, replayChanges } from './replay-log.js';
+import { isUnfitValue } from './refusals.js';
 import { listOf } from '../tables/statements.js';
 import { insertRows } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
@@ -44,11 +45,13 @@ async function createScratch(
   const { path, columns, key } = scratch;
   const indexes = key.length === 0 ? [] : [`${index} (${listOf(key)})`];
   if (tx.dialect === 'postgres') {
+    const isUnique = index === 'primary key';
     const definitions = [
       ...columns.map(({ quoted, type }) => `${quoted} ${type}`),
-      ...(index === 'index' ? [] : indexes),
+      ...(isUnique ? indexes : []),
     ];
     await tx.query(`create temporary table ${path} (${definitions.join(', ')}) on commit drop`);
+    if (!isUnique) await tx.query(`create index on ${path} (${listOf(key)})`);
   } else {
     // A rollback leaves the table on the pool's connection.
     await tx.query(`drop temporary table if exists ${path}`);
@@ -58,6 +61,22 @@ async function createScratch(
     );
   }
   return scratch;
+}
+
+/** Stores deleted keys, except those that the table cannot hold. It has no such row, and the source may have deleted it for that reason. */
+async function insertKeys(
+  tx: SqlTransaction,
+  deletions: Table,
+  changes: ChangeBatch<SqlRow>['changes'],
+): Promise<void> {
+  try {
+    await tx.savepoint((inner) => insertRows(inner, deletions, changes));
+  } catch (error) {
+    if (!isUnfitValue(error)) throw error;
+    if (changes.length === 1) return;
+    const half = Math.ceil(changes.length / 2);
+    for (const part of [changes.slice(0, half), changes.slice(half)]) await insertKeys(tx, deletions, part);
+  }
 }
 
 /** The temporary tables of one load or round. */
@@ -132,7 +151,7 @@ export class Staging {
 
   /** Stores the states that a part of a round has for one table. */
   async addStates(
-    tx: SqlConnection,
+    tx: SqlTransaction,
     copy: CopyTables,
     table: Table,
     changes: ChangeBatch<SqlRow>['changes'],
@@ -144,7 +163,7 @@ export class Staging {
     staged.hasRows ||= rows.length > 0;
     if (rows.length > 0) await explained(table, bulkInsert(tx, staged.scratch, rows));
     if (deleted.length > 0)
-      await explained(table, insertRows(tx, await this.#deletionsOf(tx, table, staged), deleted));
+      await explained(table, insertKeys(tx, await this.#deletionsOf(tx, table, staged), deleted));
   }
 
   /** Whether the copy's tables still have the keys and types that the rows were converted to. */

@@ -37,12 +37,11 @@ interface States {
   readonly present?: ReadonlySet<string>;
 }
 
-/** Writes the changes of tables that are ordered parents first. `checkKeys` is called before MySQL deletes a row. */
+/** Writes the changes of tables that are ordered parents first. */
 export async function writeStates(
   tx: SqlConnection,
   byTable: ReadonlyMap<Table, Changes>,
   keys: CopyKeys,
-  checkKeys: () => Promise<void>,
 ): Promise<void> {
   const isPostgres = tx.dialect === 'postgres';
   const all: States[] = [];
@@ -53,7 +52,7 @@ export async function writeStates(
     all.push(isPostgres ? states : await blaming(table, findInMysql(tx, states)));
   }
   const deleting = all.filter(({ deleted }) => deleted.length > 0).toReversed();
-  if (!isPostgres && deleting.length > 0) await checkKeys();
+  if (deleting.length > 0 && !(await keys.isCurrent(tx))) throw new NeedsStaging();
 
   const remove = (states: States): Promise<void> => {
     const acting = keys.innerTo(states.table).filter(({ onDelete }) => onDelete !== 'refuse');
@@ -80,11 +79,11 @@ async function putInPostgres(tx: SqlConnection, { table, rows }: States): Promis
     const fixed = [...spelledColumns(table), ...others.filter(({ isIdentity }) => isIdentity)];
     const update = `update ${scope} as t set ${set.map(({ quoted }) => `${quoted} = s.${quoted}`).join(', ')}
       from s where ${same} and ${differ(set)} returning 1`;
-    // Reading the update runs it first, so it frees unique values for the new rows.
+    // Reading the update runs it first, so it frees unique values. Sorting keeps the new rows out of the search for them.
     const statement = (values: string): string => `with ${named(values, group.columns)},
       sync_updated as (${set.length > 0 ? update : 'select'}),
       sync_inserted as (insert into ${path} (${listOf(written)}) overriding system value
-        select ${listOf(written)} from s where not exists (select from ${scope} as t where ${same}))
+        select ${listOf(written)} from s where not exists (select from ${scope} as t where ${same}) order by ${listOf(key)})
       select from sync_updated having count(*) < 0
       ${fixed.length > 0 ? `union all (select from ${scope} as t, s where ${same} and ${differ(fixed)} limit 1)` : ''}`;
     if ((await overRows(tx, table, group, statement)).rowCount > 0) throw new NeedsStaging();
@@ -100,9 +99,9 @@ async function deleteInPostgres(
   const { scope, key } = table;
   const spelled = spelledColumns(table);
   const reached = acting.map((one) => {
-    const stays = `and not exists (select from sync_deleted as s where ${sameKey(table, 'c')})`;
-    return `exists (select from sync_deleted as p join ${one.child.table.scope} as c on ${refers(one, 'c', 'p', key)}
-      ${one.child.table === table ? stays : ''})`;
+    const child = one.child.table;
+    return `exists (select ${child.key.map(({ quoted }) => `c.${quoted}`).join(', ')}
+      from sync_deleted as p join ${child.scope} as c on ${refers(one, 'c', 'p', key)} ${child === table ? 'except table sync_deleted' : ''})`;
   });
   const statement = (values: string): string => `with ${named(values, key)},
     sync_deleted as (delete from ${scope} as t using s where ${sameKey(table)}

@@ -1,4 +1,5 @@
 // @tier slow
+import { Readable } from 'node:stream';
 import { seededRandom } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import {
@@ -302,6 +303,50 @@ describe.each(['postgres', 'mysql'])('states in a copy on %s', (dialect) => {
       expect(await lines(copy, 'item')).toEqual(['2 1.125 8']);
     });
 
+    it('frees unique values by deleting rows that tables of its own refer to', async () => {
+      const { copy, source } = await copyWith(
+        `create table node (id int primary key, up int not null, foreign key (up) references node (id));
+        create table item (id int primary key, code int not null unique);
+        create table note (node int, code int, foreign key (node) references node (id) on delete cascade,
+          foreign key (code) references item (code) on delete cascade on update cascade)`,
+        ['node(id; up)', 'item(id; code)'],
+      );
+      await source.load(
+        ['node', 1, 1],
+        ['node', 2, 1],
+        ['node', 3, 2],
+        ['node', 4, 3],
+        ['item', 1, 1],
+        ['item', 2, 2],
+      );
+      await copy.sql('insert into note values (1, 2), (3, 2)');
+      await source.round(way, [
+        ['-node', 2],
+        ['-node', 3],
+        ['-node', 4],
+        ['-item', 1],
+        ['item', 2, 1],
+      ]);
+      const tables = ['node', 'item', 'note'].map((table) => lines(copy, table));
+      expect(await Promise.all(tables)).toEqual([['1 1'], ['2 1'], ['1 1']]);
+    });
+
+    it('goes on when the source deletes a row whose key the copy cannot hold', async () => {
+      const { copy, source } = await copyWith(
+        `create table item (id varchar(3) ${isPostgres ? '' : 'character set latin1'} primary key)`,
+        ['item(id)'],
+      );
+      const unfit = ['long', isPostgres ? '\0' : '😀'];
+      await source.load(['item', 'a'], ['item', 'lon'], ['item', '?']);
+      for (const id of unfit)
+        await expect(source.round(way, [['item', id]])).rejects.toMatchObject({ code: 'WRITE_REFUSED' });
+      await source.round(
+        way,
+        [...unfit, 'a'].map((id) => ['-item', id]),
+      );
+      expect(await lines(copy, 'item')).toEqual(['?', 'lon']);
+    });
+
     it('notices a cascade that the copy has gained meanwhile', async () => {
       const { copy, source } = await copyWith(family('').replace(/, foreign key.*/, ')'), FAMILY);
       await source.load(['parent', 'a', 1], ['child', 1, 'a']);
@@ -330,6 +375,41 @@ describe.each(['postgres', 'mysql'])('states in a copy on %s', (dialect) => {
       /^KEY_UNSUITABLE: foreign key risky of .child./,
     );
     expect(await lines(copy, 'parent')).toEqual([]);
+  });
+
+  it.each<Way>(['lone', 'parts'])('finds rows by keys of many types, from a round in %s', async (way) => {
+    const types = isPostgres
+      ? ['bytea', 'numeric', 'timestamptz', 'time(3)', 'bit(3)', 'numeric(20)', 'date']
+      : ['varbinary(4)', 'decimal(5, 2)', 'timestamp(3)', 'time(3)', 'bit(3)', 'bigint unsigned', 'date'];
+    const values = [
+      ['\\x00ff', '\\x00ff'],
+      ['1.50', '1.5'],
+      ['2020-01-02 03:04:05.600+00', '2020-01-02 03:04:05.6'],
+      ['03:04:05.000', '03:04:05'],
+      ['101', '101'],
+      ['18446744073709551615', '18446744073709551615'],
+      ['2020-01-02', '2020-01-02'],
+    ];
+    const names = types.map((_, at) => `t${at}`);
+    const ddl = types.map((type, at) => `create table t${at} (id ${type} not null primary key, n int)`);
+    const { copy, to } = await copyWith(ddl.join(';'), []);
+    const tables = names.map((name) => tableOf(`${name}(id; n)`));
+    for (const n of ['1', '2', undefined]) {
+      const changes = values.map(([id, key = ''], at) => ({
+        table: `t${at}`,
+        key,
+        version: undefined,
+        row: n === undefined ? n : { id, n },
+      }));
+      const batch: Batch = { log: 'changes', states: { whole: [] }, tables, changes, position: String(n) };
+      const after = await to.position('shop');
+      await (way === 'lone'
+        ? to.receive('shop', batch, after)
+        : to.receiveWhole?.('shop', Readable.from([batch]), after));
+      for (const name of names)
+        expect(await lines(copy, name, 'n'), name).toEqual(n === undefined ? [] : [n]);
+      if (n !== undefined) expect(await lines(copy, 't1', 'id')).toEqual(['1.50']);
+    }
   });
 
   it('refuses a key whose spaces the copy would drop', async () => {
@@ -399,7 +479,6 @@ describe.each(['postgres', 'mysql'])('states in a copy on %s', (dialect) => {
     };
     await costs(10);
     const few = await costs(20);
-    if (process.env['SHOW']) console.log(dialect, few);
     for (const { reads } of few) expect(reads).toBeLessThan(5_000);
 
     const idle = ids.slice(0, 20).map((id) => `idle${id}`);
