@@ -8,7 +8,8 @@
  * The earlier snapshot began shortly before the one that the copy has, and a key may have come into being between the two. So the
  * keys that were found stay pending for as long as the change that started the search.
  */
-import { keyOf, type Pending, UNKNOWN_VALUES } from './pending.js';
+import { joinKey } from '../tables/table.js';
+import { type Pending, UNKNOWN_VALUES } from './pending.js';
 import type { Snapshot } from './snapshot.js';
 import { type Link, reachedBy } from './table-graph.js';
 
@@ -73,7 +74,7 @@ async function search(
     const compared = parentColumns.map((column, at) => ({ ...column, quoted: columns[at]?.quoted ?? '' }));
     for await (const rows of snapshot.search(child, wanted, compared, values))
       for (const row of rows) {
-        if (child.isFollowed) pending.addKey(child, keyOf(child, row as string[]), count);
+        if (child.isFollowed) pending.addKey(child, joinKey(row.slice(0, key.length)), count);
         for (const one of next) follow(one, one.parentColumns.map((column) => row[wanted.indexOf(column)] ?? null));
       }
   }

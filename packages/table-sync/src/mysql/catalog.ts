@@ -108,6 +108,8 @@ function obstaclesOf({ name, key, columns }: TableDefinition, type: string, engi
           'use a key of integers, decimals, times, bytes, or text in UTF-8 or a character set of single bytes',
       ),
     );
+  if (columns.some((column) => column.type.includes('mariadb-5.3')))
+    obstacles.push(...unsuitable("has times in an old format, which the log does not describe; run `alter table … force`"));
   if (columns.some((column) => column.name === '__proto__'))
     obstacles.push(new OutboxError('COLUMN_MISSING', `column __proto__ of ${name} cannot be copied; rename it`));
   return obstacles;

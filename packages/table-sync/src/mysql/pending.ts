@@ -5,7 +5,6 @@
  * stored a snapshot that certainly saw that transaction.
  */
 import type { RowChange, RowImage } from '../binlog/entries.js';
-import { comparableText } from '../tables/columns.js';
 import { joinKey } from '../tables/table.js';
 import type { SourceColumn } from './catalog.js';
 import { type Link, reachedBy, type WatchedTable } from './table-graph.js';
@@ -26,13 +25,6 @@ const ENTRY_BYTES = 72;
 /** Texts with their labels. */
 class Labelled extends Map<string, number> {
   bytes = 0;
-}
-
-/** The key of a change, from the texts of its columns. */
-export function keyOf({ key }: WatchedTable, texts: readonly string[]): string {
-  const [first] = key;
-  if (key.length === 1 && first !== undefined) return comparableText(first.kind, texts[0] ?? '');
-  return joinKey(key.map(({ kind }, index) => comparableText(kind, texts[index] ?? '')));
 }
 
 /** The changes of the log that a round has yet to read, or those of one open XA branch. */
@@ -122,7 +114,7 @@ export class Pending {
 
   #addImage(table: WatchedTable, image: RowImage, count: number): void {
     const texts = image.length === table.key.length ? image : image.slice(0, table.key.length);
-    if (texts.every((text) => typeof text === 'string')) this.addKey(table, keyOf(table, texts), count);
+    if (texts.every((text) => typeof text === 'string')) this.addKey(table, joinKey(texts), count);
     else this.markWhole(table, { count, reason: `the log has a key of ${table.name} that cannot be looked up` });
   }
 

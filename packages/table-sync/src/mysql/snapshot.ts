@@ -3,8 +3,8 @@ import type { SqlRow } from '@quorate/sql';
 import type { Change } from '../contract.js';
 import { type Column, textSql, toParameter } from '../tables/columns.js';
 import { listOf, mysqlParameter } from '../tables/statements.js';
+import { joinKey } from '../tables/table.js';
 import { bytesOf, type PageSize, type SourceConnection, type Values } from './connection.js';
-import { keyOf } from './pending.js';
 import type { Session } from './session.js';
 import type { WatchedTable } from './table-graph.js';
 
@@ -127,7 +127,7 @@ function pageOf(table: WatchedTable, rows: readonly Values[]): Page {
     const row: Record<string, string | null> = {};
     for (let index = 0; index < names.length; index++) row[names[index] ?? ''] = textOf(values[index]);
     bytes += bytesOf(values);
-    const key = keyOf(table, table.key.map(({ name }) => row[name] ?? ''));
+    const key = joinKey(table.key.map(({ name }) => row[name]));
     return { key, version: undefined, row, table: table.name };
   });
   return { changes, bytes };

@@ -221,7 +221,9 @@ function fitsAsFloat4(number: number, scale: number): boolean {
   return Math.fround(Number(number.toFixed(scale))) === number;
 }
 
-function forMysql({ kind, scale }: Column, text: string, wasText: boolean): unknown {
+function forMysql({ kind, scale, type }: Column, text: string, wasText: boolean): unknown {
+  // The server reads the text 0 as the year 2000.
+  if (text === '0' && type.startsWith('year')) return '0000';
   if (kind === 'integer') return TRUTH[text] ?? text;
   if (kind === 'bytes') return HEX.test(text) ? Buffer.from(text.slice(2), 'hex') : text;
   if (kind === 'bits') {

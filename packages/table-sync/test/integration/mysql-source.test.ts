@@ -112,8 +112,8 @@ it("ignores the server's and the client's defaults", async () => {
 });
 
 it('follows commits around new files of the log', async () => {
-  const { source, copy } = await pair(ITEM, 'flush binary logs; insert into item values (1, 1)');
-  // In MariaDB, a checkpoint event now follows the last transaction.
+  const { source, copy } = await pair(ITEM, 'insert into item values (0, 0); flush binary logs; insert into item values (1, 1)');
+  // In MariaDB, a checkpoint event usually follows the last transaction.
   await sleep(systemRuntime, 1_200);
   followMysql(source, copy, ['item']);
   await expectEqual(source, copy, ITEMS);
