@@ -144,7 +144,7 @@ export class Rounds {
     // The log goes on meanwhile, so the marks and the keys are taken at one moment.
     const whole = new Map(pending.whole);
     const keys = [...pending.keys].flatMap(([table, some]) => (whole.has(table) ? [] : [{ table, keys: [...some.keys()] }]));
-    for (const { name, estimatedRows } of whole.keys()) status.loading.set(name, { rows: 0, estimatedRows });
+    status.reads(whole.keys());
     if (this.#isEmpty) yield* this.#firstLoad();
     else if (whole.size > 0) this.#reportLoad(whole);
     const merged = this.#isEmpty ? this.parts.graph.cyclic : [...whole.keys()];

@@ -28,9 +28,14 @@ export class CopyStatus implements HealthSource {
   }
 
   roundBegan(): void {
-    this.waitingFor = undefined;
     const { waiting, taken } = this.#oldestMs;
     this.#oldestMs = { taken: taken ?? waiting };
+  }
+
+  /** Notes that a round selects its rows, and which tables it reads whole. */
+  reads(whole: Iterable<{ readonly name: string; readonly estimatedRows: number }>): void {
+    this.waitingFor = undefined;
+    for (const { name, estimatedRows } of whole) this.loading.set(name, { rows: 0, estimatedRows });
   }
 
   roundStored(): void {
