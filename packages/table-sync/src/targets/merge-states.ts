@@ -5,7 +5,7 @@
  * After that no action of a foreign key can reach a followed row that stays, and `mergeLoad` writes.
  */
 import { describeValue } from '@quorate/runtime/internal';
-import type { SqlConnection, SqlRow, SqlTransaction } from '@quorate/sql';
+import type { SqlConnection, SqlTransaction } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
 import { comparableSql } from '../tables/columns.js';
 import type { CatalogKey } from '../tables/key-catalog.js';
@@ -105,7 +105,7 @@ async function firstKey(
 ): Promise<string | undefined> {
   const select = `${verb(tx.dialect, 'select')} ${keyTexts(table, alias)} from ${from}`;
   // Usually there is no such row. With a bare limit, PostgreSQL would plan to find one early, and compare each row with each.
-  const { rows } = await tx.query<SqlRow>(
+  const { rows } = await tx.query(
     tx.dialect === 'postgres'
       ? `with found as materialized (${select}) select * from found limit 1`
       : `${select} limit 1`,

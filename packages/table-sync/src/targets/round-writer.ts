@@ -38,6 +38,8 @@ interface Memory {
 
 const VIOLATED_CONSTRAINT = '23';
 
+const wouldRecur = (error: unknown): boolean => isRefusal(error) || isUnfitValue(error);
+
 /** Makes the writers of a target that takes states. All other batches, also those of a first load, go to a writer from `beginOther`. */
 export function roundWriter(
   describe: Describe,
@@ -85,7 +87,7 @@ class RoundWriter implements Writer {
   asksAgain(error: unknown): boolean {
     if (this.#way !== 'direct') return false;
     if (error instanceof NeedsStaging) return true;
-    if (!isRefusal(error) && !isUnfitValue(error)) return false;
+    if (!wouldRecur(error)) return false;
     // The copy may have been migrated. A constraint, however, usually objects only to the order of the writes.
     if (sqlStateOf(error)?.startsWith(VIOLATED_CONSTRAINT) !== true) this.memory.known = undefined;
     return true;
@@ -94,7 +96,7 @@ class RoundWriter implements Writer {
   failed(error: unknown): Error | undefined {
     // The catalog is read again, because somebody may have changed the tables.
     this.memory.known = undefined;
-    if (error instanceof WriteRefusedError || !isRefusal(error) || this.#way === 'other')
+    if (error instanceof WriteRefusedError || !wouldRecur(error) || this.#way === 'other')
       return this.other.failed?.(error);
     const copy = this.#catalog?.copy;
     const culprits = copy?.tables.flatMap((table) =>

@@ -190,9 +190,9 @@ export function sqlTarget(
           : storeAll(tx, name, batches, after, writer);
       }, options);
     } catch (error) {
-      if (writer?.asksAgain?.(error) === true)
-        return receive(name, batches, after, (await call?.[MORE_TIME]?.()) ?? call, true);
-      return explainConstraint(writer?.failed?.(error) ?? error);
+      if (writer?.asksAgain?.(error) !== true) return explainConstraint(writer?.failed?.(error) ?? error);
+      const moreTime = call?.[MORE_TIME];
+      return receive(name, batches, after, moreTime === undefined ? call : await moreTime(), true);
     }
   }
 
