@@ -62,7 +62,7 @@ class RoundWriter implements Writer {
   ) {}
 
   async write(batch: Batch): Promise<readonly Conflict<SqlRow>[]> {
-    const { states, log, tables: sources, changes, expectsEmpty } = batch;
+    const { states, log, tables: sources, expectsEmpty } = batch;
     if (states === undefined) return this.other.write(batch);
     if (sources === undefined) throw new InvalidOptionError('from', log, 'a mysqlTablesSource');
     if (log === 'rows') {
@@ -72,7 +72,7 @@ class RoundWriter implements Writer {
     }
     const { tx, isWhole: hasParts, isRepeated } = this.writing;
     if (hasParts || isRepeated || states.whole.length > 0) await this.#stage(sources, batch, states.whole);
-    else if (changes.length > 0) {
+    else if (batch.changes.length > 0) {
       const { copy, keys } = await this.#read(sources, batch);
       this.#way = 'direct';
       await writeStates(tx, changesByTable(copy, batch), keys);
