@@ -16,7 +16,7 @@ const FURTHER = {
   quorate: ['task-limit', 'services', 'debezium'],
   'raft-core': ['durable-puts'],
   'replication-adapters': ['backup', 'large-state'],
-  'table-sync': ['sync-load', 'sync', 'sync-reload', 'sync-compare'],
+  'table-sync': ['sync-load', 'sync', 'sync-reload', 'sync-compare', 'sync-mysql'],
 };
 
 /** Each package or example with a script `bench`, and its further scripts. `quorate` comes first. */
