@@ -128,7 +128,9 @@ export async function replica(source: Server): Promise<Follower> {
         `select 1 from information_schema.tables where table_schema = '${database.name}' and table_name = 'marker'`,
       )
     ).length > 0;
-  const run = async (statement: string): Promise<void> => void (await copy.query(statement));
+  const run = async (statement: string): Promise<void> => {
+    await copy.query(statement);
+  };
   return {
     copy,
     async choose(chosen) {
