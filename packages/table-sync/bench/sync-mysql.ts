@@ -212,6 +212,8 @@ async function count(idleTables: number, idleSeconds: number): Promise<[string, 
     const [atSource = 0, atCopy = 0, rounds = 0] = await during(async () => {
       while (times.length < COUNTED_CHANGES) times.push(await change());
     });
+    // An idle copy renews its position at intervals. A window that began with one would just miss the last renewal.
+    if (idleSeconds > 0) await sleep(systemRuntime, 2_000);
     const idling = await during(() => sleep(systemRuntime, 1_000 * idleSeconds));
     const perSecond = (statements = 0): string =>
       idleSeconds === 0 ? '-' : (statements / idleSeconds).toFixed(2);
