@@ -182,11 +182,14 @@ async function latenciesMs(follower: Follower, database: Database, count: number
 }
 
 /** Counts our statements while one table changes and `idleTables` others, which are followed too, do not. */
-async function count(idleTables: number, idleSeconds: number): Promise<[string, Cells][]> {
+async function count(idleTables: number, waitSeconds: number): Promise<[string, Cells][]> {
   const idle = Array.from({ length: idleTables }, (_, at) => `idle${at}`);
   const database = { name: `beside${idleTables}`, tables: ['marker', ...idle] };
   await source.create(database);
+  const ours = [...followers].filter(([, { batches }]) => batches !== undefined);
   const measure = async (follower: Follower): Promise<Cells> => {
+    // The source gets the same statements for both kinds of copy, so only the first is watched while idle.
+    const idleSeconds = follower === ours[0]?.[1] ? waitSeconds : 0;
     const read = async (): Promise<number[]> => [
       await source.statements(),
       (await follower.copy?.statements()) ?? 0,
@@ -226,7 +229,6 @@ async function count(idleTables: number, idleSeconds: number): Promise<[string, 
       'idle, per second, copy': perSecond(idling[1]),
     };
   };
-  const ours = [...followers].filter(([, { batches }]) => batches !== undefined);
   const results = await inTurn(`counting beside ${idleTables} tables`, database, measure, ours);
   return [...results].map(([title, cells]) => [`${title}, ${idleTables} idle tables`, cells]);
 }
@@ -276,15 +278,15 @@ if (measures.some((measure) => measure !== 'counts')) {
     reportRates(`A first load of ${readable(ROWS)} rows`, ROWS, timings, DEBEZIUM);
 }
 
-const fifth = Math.ceil(TRANSACTIONS / 5);
+const tenth = Math.ceil(TRANSACTIONS / 10);
 const BACKLOGS = [
   [
     'backlog',
     'transactions that update a row and insert one',
     { transactions: TRANSACTIONS, accounts: ROWS, hasEntry: true },
   ],
-  ['distinct', 'updates of distinct rows', { transactions: fifth, accounts: ROWS, hasEntry: false }],
-  ['hot', `updates of ${HOT_ROWS} hot rows`, { transactions: fifth, accounts: HOT_ROWS, hasEntry: false }],
+  ['distinct', 'updates of distinct rows', { transactions: tenth, accounts: ROWS, hasEntry: false }],
+  ['hot', `updates of ${HOT_ROWS} hot rows`, { transactions: tenth, accounts: HOT_ROWS, hasEntry: false }],
 ] as const;
 const backlogs = BACKLOGS.filter(([measure]) => measures.includes(measure));
 if (backlogs.length > 0) {
