@@ -86,7 +86,7 @@ export interface ChangeBatch<Row> {
    * Only for a target with `states`: the `changes` are the rows that some keys had at one moment, in no order. Each key occurs once
    * in the batches that belong together. The target may have the row already, and may lack a row that is deleted. A deletion means
    * exactly the spelling of its key. Of the tables whose `id`s are in `whole`, the batches have all rows, and the target deletes
-   * the others. All batches that belong together have the same `whole`.
+   * the others. All batches that belong together have the same `whole`. The `rows` of a first load have an empty one.
    */
   readonly states?: { readonly whole: readonly string[] };
 }

@@ -165,8 +165,8 @@ export class Rounds {
 
   /** Stores the tables that have an order batch by batch. Nobody relies on an empty copy, and it needs no merge. */
   async *#firstLoad(): AsyncGenerator<Batch> {
-    const fields = { log: 'rows', provisional: true } as const;
-    yield this.#batch({ ...fields, changes: [], expectsEmpty: true, states: { whole: [] } });
+    const fields = { log: 'rows', provisional: true, states: { whole: [] } } as const;
+    yield this.#batch({ ...fields, changes: [], expectsEmpty: true });
     for (const table of this.parts.graph.ordered)
       for await (const { changes } of this.#allRows(table)) yield this.#batch({ ...fields, changes });
   }

@@ -43,24 +43,35 @@ async function createScratch(
     `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (${label})`,
   );
   const { path, columns, key } = scratch;
-  const indexes = key.length === 0 ? [] : [`${index} (${listOf(key)})`];
   if (tx.dialect === 'postgres') {
     const isUnique = index === 'primary key';
     const definitions = [
       ...columns.map(({ quoted, type }) => `${quoted} ${type}`),
-      ...(isUnique ? indexes : []),
+      ...(isUnique && key.length > 0 ? [`primary key (${listOf(key)})`] : []),
     ];
     await tx.query(`create temporary table ${path} (${definitions.join(', ')}) on commit drop`);
     if (!isUnique) await tx.query(`create index on ${path} (${listOf(key)})`);
   } else {
     // A rollback leaves the table on the pool's connection.
     await tx.query(`drop temporary table if exists ${path}`);
-    const keys = indexes.map((definition) => `(${definition})`).join();
+    const keys = key.length === 0 ? '' : `(${index} (${await indexedParts(tx, table)}))`;
     await tx.query(
       `create temporary table ${path} ${keys} select ${listOf(columns)} from ${table.path} limit 0`,
     );
   }
   return scratch;
+}
+
+/** The key's columns for an index in MySQL, which takes only the beginning of a long value. */
+async function indexedParts(tx: SqlConnection, { key, naming }: Table): Promise<string> {
+  if (!key.some(({ kind }) => kind === 'text' || kind === 'bytes')) return listOf(key);
+  const { rows } = await tx.query<{ name: string; length: unknown }>(
+    `select lower(convert(column_name using utf8mb4)) as name, sub_part as length from information_schema.statistics
+     where table_schema = coalesce(?, database()) and table_name = ? and index_name = 'PRIMARY' and sub_part is not null`,
+    [naming.schema ?? null, naming.table],
+  );
+  const lengths = new Map(rows.map(({ name, length }) => [name, `(${Number(length)})`]));
+  return key.map(({ name, quoted }) => quoted + (lengths.get(name.toLowerCase()) ?? '')).join(', ');
 }
 
 /** Stores deleted keys, except those that the table cannot hold. It has no such row, and the source may have deleted it for that reason. */

@@ -6,7 +6,7 @@ import { createConnection as connectWithCallbacks } from 'mysql2';
 import { createConnection, createPool } from 'mysql2/promise';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { expectEqual, followMysql, isMariadb, logServer, sessionAt, sourceOn } from './mysql-source-support.js';
-import { postgresOn } from './sync-support.js';
+import { mysql, postgresOn } from './sync-support.js';
 
 const [server, postgres] = await Promise.all([logServer({ 'max-allowed-packet': '4M' }), isolated('postgres')]);
 afterAll(() => Promise.all([server.stop(), postgres.stop()]));
@@ -109,6 +109,17 @@ it("ignores the server's and the client's defaults", async () => {
   await expectEqual(source, copy, 'select id, length(n) from item');
   await source.sql(`update item set n = repeat('y', 3000001)`);
   await expectEqual(source, copy, 'select id, length(n) from item');
+});
+
+it('merges the year 0 and a key of a prefix into a copy on MySQL', async () => {
+  const table = 'create table item (id text, n year, primary key (id(3)))';
+  const source = await sourceOn(server, `${table}; insert into item values ('first', 0), ('second', 2000)`);
+  const copy = await mysql();
+  await copy.sql(table);
+  followMysql(source, copy, ['item']);
+  await expectEqual(source, copy, 'select id, n + 0 from item');
+  await source.sql(`truncate item; insert into item values ('second', 0)`);
+  await expectEqual(source, copy, 'select id, n + 0 from item');
 });
 
 it('follows commits around new files of the log', async () => {
