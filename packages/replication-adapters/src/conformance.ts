@@ -2,7 +2,7 @@ import { strict as assert } from 'node:assert';
 import { type Entry, type ReplicaStore, StaleWriterError } from '@quorate/replication-adapters';
 import { systemRuntime } from '@quorate/runtime';
 import { rangeAfter, rangeOf } from './core/key-range.js';
-import { KeyIndex } from './data/key-index.js';
+import { KeyIndex } from './log/key-index.js';
 import type { KeyRange } from './store.js';
 import { UnknownOptions } from './support/unknown-options.js';
 

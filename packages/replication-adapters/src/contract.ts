@@ -225,7 +225,7 @@ interface WithoutPrimary<T> extends GroupOptions<T> {
   readonly keepDeletionsMs?: number;
 }
 
-/** Options of a group without a centre: each key has `n` owners, and quorums of them answer. */
+/** Options of a leaderless group: each key has `n` owners, and quorums of them answer. */
 export interface QuorumOptions<T> extends WithoutPrimary<T> {
   readonly mode: 'quorum';
   /** How many nodes store a key. @defaultValue all members */

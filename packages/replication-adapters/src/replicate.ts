@@ -32,7 +32,7 @@ import { CallSettings } from './data/call-settings.js';
 import { json } from './support/call.js';
 import { failureReporter } from './support/failures.js';
 import { MultiPrimaryMember, PrimaryMember, QuorumMember, Replica } from './history/replicas.js';
-import { type Life, Supervisor, type SupervisorParts } from './history/supervisor.js';
+import { type OpenStore, Supervisor, type SupervisorParts } from './history/supervisor.js';
 import { channelPrefix } from './members/remote.js';
 import { liveGroup, primaryRules } from './primary/group.js';
 import { PrimaryNode } from './primary/node.js';
@@ -207,8 +207,8 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
     lease: lease === undefined ? undefined : functionOption('lease', lease),
     onLostWrites: onLostWrites === undefined ? undefined : functionOption('onLostWrites', onLostWrites),
   };
-  const start = ({ log, ...life }: Life): PrimaryReplica<T> => {
-    const group = liveGroup({ ...parts.group, ...life }, options.copies);
+  const start = ({ log, ...open }: OpenStore): PrimaryReplica<T> => {
+    const group = liveGroup({ ...parts.group, ...open }, options.copies);
     return new PrimaryReplica<T>(new PrimaryNode<T>({ ...parts, group, log }), group, {
       codec,
       ack,
@@ -223,7 +223,7 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
 
 async function causally<T>(options: CausalOptions<T>, common: Common<T>): Promise<Replicated<T>> {
   const parts = { ...common, runtime: common.transport.runtime, keepEntries: keepEntriesOption(options) };
-  const start = (life: Life): Promise<CausalNode<T>> => CausalNode.open<T>({ ...parts, ...life });
+  const start = (open: OpenStore): Promise<CausalNode<T>> => CausalNode.open<T>({ ...parts, ...open });
   const rules = quorumRules(ALONE, common.members);
   const supervisor = await Supervisor.start({ ...common, layout: 'causal', rules, start });
   return new Replica<T, CausalNode<T>>(supervisor, common.calls);
@@ -268,8 +268,8 @@ async function withoutPrimary<T>(
       ...common,
       layout: 'quorum',
       rules,
-      async start(life) {
-        const { membership, log } = life;
+      async start(open) {
+        const { membership, log } = open;
         let layout = new Layout(quorum, membership.roster);
         const owners: Owners = (key) => layout.owners(key);
         const notePlacement = (): void => {
@@ -288,7 +288,7 @@ async function withoutPrimary<T>(
         });
         return new Node({
           ...settings,
-          ...life,
+          ...open,
           keys,
           owners,
           get layout() {

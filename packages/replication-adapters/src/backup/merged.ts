@@ -9,7 +9,7 @@ import { chain } from '../core/position.js';
 import { EPOCH } from '../log/disk.js';
 import type { LogNotes } from '../log/notes.js';
 import { NAME_BYTES } from '../support/random-name.js';
-import type { MergedCopies } from './group-source.js';
+import type { MergedCopies } from '../history/group-source.js';
 import { type Predecessors, savedKeys } from './increment.js';
 import { each, sortedBy, storeOf } from './pacing.js';
 import { unlessCorrupt } from './series.js';

@@ -23,7 +23,7 @@ import type { BackupStorage } from './storage.js';
  * - `RESTORE_UNFINISHED`: the store to back up has only a part of a backup; call `restore` again first
  * - `STORE_INCOMPLETE`: the store to back up is still being filled, or changes all the time; try later, or another node
  * - `WRONG_GROUP`: the storage has the backups of another group; give each group a storage of its own
- * - `UNSUPPORTED`: without a primary, the token of a write is no place in a backup; pass a position or a time
+ * - `UNSUPPORTED`: without a primary, the token of a write is not a place in a backup; pass a position or a time
  * - `STORE_NOT_EMPTY`: data is only restored into an empty store
  * - `STORAGE_FAILED`: the object store refused a request or did not answer; the message has its reason
  * - `WRONG_MODE`: the backup of a replicated log only fits a log, and that of a store only a store

@@ -13,7 +13,7 @@ import {
   stateOf,
   storeOfLog,
 } from './consensus.js';
-import { type GroupSource, GROUP_SOURCE, isNode } from './group-source.js';
+import { type GroupSource, GROUP_SOURCE, isNode } from '../history/group-source.js';
 import type { Predecessors } from './increment.js';
 import { storeOfMerged } from './merged.js';
 import { pacedStore } from './pacing.js';

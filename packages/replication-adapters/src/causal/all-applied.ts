@@ -2,19 +2,19 @@
 import { VersionVector } from '@quorate/logical-clocks';
 import type { Deadline } from '@quorate/runtime';
 import type { RequestOptions } from '@quorate/transport';
-import type { Life } from '../history/supervisor.js';
+import type { OpenStore } from '../history/supervisor.js';
 import { unconfirmedBackup } from '../support/call.js';
 
 const CHANNEL = 'applied';
 
 /** Answers {@link appliedByAll}. */
-export function tellApplied({ transport }: Life, applied: () => VersionVector): void {
+export function tellApplied({ transport }: OpenStore, applied: () => VersionVector): void {
   transport.respond(CHANNEL, () => applied().encode());
 }
 
 /** Asks one member, which answers from memory. */
 export function askApplied(
-  transport: Life['transport'],
+  transport: OpenStore['transport'],
   id: string,
   options: RequestOptions,
 ): Promise<Uint8Array> {
@@ -22,7 +22,10 @@ export function askApplied(
 }
 
 /** Covers every write that the other members had acknowledged before the call. Throws `NOT_CONFIRMED`. */
-export async function appliedByAll({ transport, membership }: Life, limit: Deadline): Promise<VersionVector> {
+export async function appliedByAll(
+  { transport, membership }: OpenStore,
+  limit: Deadline,
+): Promise<VersionVector> {
   const { roster } = membership;
   const asked = roster.others.map((id) =>
     askApplied(transport, id, { timeoutMs: limit.remainingMs(), signal: limit.signal }).then(

@@ -2,7 +2,7 @@ import type { Dot, VersionVector } from '@quorate/logical-clocks';
 import { type CausalChange, dotOf } from '../core/causal.js';
 import { forgetting } from '../data/own-log.js';
 import { EPOCH } from '../log/disk.js';
-import type { Life } from '../history/supervisor.js';
+import type { OpenStore } from '../history/supervisor.js';
 import type { CausalNotes } from '../log/notes.js';
 import type { Entry } from '../store.js';
 
@@ -39,7 +39,7 @@ export class Compaction {
   #target = 0;
 
   constructor(
-    private readonly parts: Life & { readonly keepEntries: number },
+    private readonly parts: OpenStore & { readonly keepEntries: number },
     private readonly node: CompactedNode,
   ) {}
 

@@ -1,5 +1,5 @@
 import { errorCode, type Runtime } from '@quorate/runtime';
-import type { Life } from '../history/supervisor.js';
+import type { OpenStore } from '../history/supervisor.js';
 import { askApplied } from './all-applied.js';
 
 /** How long another member must have been reachable before it replaces a source that fails, in milliseconds. */
@@ -17,17 +17,17 @@ export class CopySource {
   #standIns: Map<string, number> | undefined;
 
   constructor(
-    private readonly life: Life,
+    private readonly open: OpenStore,
     private readonly stopped: AbortSignal,
   ) {}
 
   private get runtime(): Runtime {
-    return this.life.transport.runtime;
+    return this.open.transport.runtime;
   }
 
   /** Like `allows`. While the source fails, it first checks whether this member could stand in. */
   async check(member: string): Promise<boolean> {
-    const { membership, transport } = this.life;
+    const { membership, transport } = this.open;
     if (!membership.roster.others.includes(this.#source?.member ?? '')) this.set(undefined);
     if (this.allows(member) || this.#standIns === undefined) return this.allows(member);
     const isThere = await askApplied(transport, member, { timeoutMs: PING_MS, signal: this.stopped }).then(

@@ -15,7 +15,7 @@ import type { Place } from '../core/data-tokens.js';
 import { type Expiry, expiryTime, isDue } from '../core/transactions.js';
 import type { CallOptions, Item, ReadLevel, ReadOptions, ReadResult, WriteResult } from '../data/contract.js';
 import type { ExpiryQueue } from '../data/expiry-queue.js';
-import { requireLevel } from '../data/level.js';
+import { requireLevel } from '../history/level.js';
 import { changesIn, endOf, historiesOf } from '../data/own-log.js';
 import { firstKeys, readPage } from '../data/pages.js';
 import {
@@ -28,7 +28,7 @@ import {
   versionConflict,
 } from '../data/source.js';
 import { ReplicationError } from '../errors.js';
-import type { Life } from '../history/supervisor.js';
+import type { OpenStore } from '../history/supervisor.js';
 import type { KeyRange } from '../store.js';
 import type { CausalParts } from './parts.js';
 import { parseToken } from './tokens.js';
@@ -339,7 +339,7 @@ function homeOf(key: string, members: readonly string[]): string {
 /** The members leave the expiry of a key to its home for a moment, so that they do not all write the deletion. */
 export function expiryDelay(
   key: string,
-  { membership, transport }: Pick<Life, 'membership' | 'transport'>,
+  { membership, transport }: Pick<OpenStore, 'membership' | 'transport'>,
 ): number {
   return homeOf(key, membership.roster.active) === transport.self ? 0 : EXPIRY_TURN_MS;
 }

@@ -1,10 +1,10 @@
 import { CLOSE_GRACE_MS, type Loop } from '@quorate/runtime/internal';
 import { inBackground } from '../support/background.js';
-import type { Membership } from '../history/membership.js';
+import type { PeerTrust } from '../history/peer-trust.js';
 
 /** Runs one loop for each other member, whichever they are at the moment. Returns a function that ends all. */
 export function followMembers(
-  parts: Parameters<typeof inBackground>[0] & { readonly membership: Membership },
+  parts: Parameters<typeof inBackground>[0] & { readonly membership: PeerTrust },
   turn: (member: string) => Promise<number>,
 ): () => Promise<void> {
   const { membership } = parts;

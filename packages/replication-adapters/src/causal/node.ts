@@ -3,7 +3,7 @@ import { SerialQueue } from '@quorate/runtime/internal';
 import { formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import type { RequestOptions } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
-import type { OwnCopy } from '../backup/group-source.js';
+import type { OwnCopy } from '../history/group-source.js';
 import { encodeValue, limited } from '../support/call.js';
 import { Condition } from '../support/condition.js';
 import type {

@@ -1,5 +1,5 @@
 import type { RosterView } from '../core/roster.js';
-import type { Life } from '../history/supervisor.js';
+import type { OpenStore } from '../history/supervisor.js';
 
 /** How a pull from a member ended: at the end of its log, with the answer that its disk is new, or without an answer. */
 export type PullOutcome = 'read' | 'new' | 'failed';
@@ -15,15 +15,15 @@ export class CausalRefill {
   readonly #readAt = new Map<string, RosterView>();
   #progress = 0;
 
-  constructor(private readonly life: Life) {}
+  constructor(private readonly open: OpenStore) {}
 
   private get others(): readonly string[] {
-    return this.life.membership.roster.others;
+    return this.open.membership.roster.others;
   }
 
   /** Whether the store lacks changes that it had, and so may have keys that were deleted. */
   get isDue(): boolean {
-    return this.life.log.lineage.behind === true && this.others.length > 0;
+    return this.open.log.lineage.behind === true && this.others.length > 0;
   }
 
   /** The members whose logs have not been read to the end. */
@@ -59,7 +59,7 @@ export class CausalRefill {
 
   /** Whether no member has more to give. */
   get isDone(): boolean {
-    const { membership } = this.life;
+    const { membership } = this.open;
     const outcomes = this.others.map((id) => this.#outcomes.get(id));
     if (!membership.isOpen) return false;
     if (!outcomes.includes('read')) return outcomes.every((outcome) => outcome === 'new');

@@ -3,7 +3,7 @@ import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
 import { errorCode, type Health, identifierOption, type Runtime } from '@quorate/runtime';
 import { HealthTracker, messageWithoutCode, worstHealth } from '@quorate/runtime/internal';
 import type { Transport, Unsubscribe } from '@quorate/transport';
-import { GROUP_SOURCE, type GroupSource } from '../backup/group-source.js';
+import { GROUP_SOURCE, type GroupSource } from '../history/group-source.js';
 import { DEFAULT_TIMEOUT_MS } from '../support/call.js';
 import { checkAck, ConsensusData, type NextStep } from './data.js';
 import type {

@@ -1,6 +1,6 @@
 import { abortable, deadline } from '@quorate/runtime';
 import { type Transport, TransportError } from '@quorate/transport';
-import type { Membership } from './membership.js';
+import type { PeerTrust } from './peer-trust.js';
 
 /** A transport that only reaches nodes of the same history. To a node, all others are down. */
 export type Peers = Pick<
@@ -11,8 +11,8 @@ export type Peers = Pick<
   broadcast(channel: string, body: Uint8Array, to: readonly string[]): void;
 };
 
-/** Puts a membership between a node and its transport. */
-export function peersOf(transport: Transport, membership: Membership): Peers {
+/** Limits a node's transport to the peers that it trusts. */
+export function peersOf(transport: Transport, membership: PeerTrust): Peers {
   const { self, runtime, capabilities } = transport;
   const untrusted = (peer: string): TransportError =>
     new TransportError('PEER_DOWN', `${self} and ${peer} do not know that they share a history`, {

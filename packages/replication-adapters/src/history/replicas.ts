@@ -1,6 +1,6 @@
 /** The objects that users hold. Each passes its calls to the node that runs at the moment. */
 import type { Health } from '@quorate/runtime';
-import { GROUP_SOURCE, type GroupSource } from '../backup/group-source.js';
+import { GROUP_SOURCE, type GroupSource } from './group-source.js';
 import type {
   CallOptions,
   CloseOptions,

@@ -20,7 +20,7 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import { namespace, type Transport } from '@quorate/transport';
-import type { GroupSource, MergedCopies, OwnCopy } from '../backup/group-source.js';
+import type { GroupSource, MergedCopies, OwnCopy } from './group-source.js';
 import type { CallOptions, CloseOptions } from '../contract.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../support/failures.js';
@@ -32,17 +32,17 @@ import type { MemberRules } from '../members/proposal.js';
 import { notAMember } from '../members/request.js';
 import { ReplicaLog } from '../log/replica-log.js';
 import type { ReplicaStore } from '../store.js';
-import { onlyStoreLost } from './store-errors.js';
-import { Membership } from './membership.js';
+import { onlyStoreLost } from '../log/store-errors.js';
+import { PeerTrust } from './peer-trust.js';
 import { type NodeCondition, ServiceHealth } from './service-health.js';
 import type { Writer } from './writer.js';
 import { type Peers, peersOf } from './peers.js';
 
 /** The resources of a node while its store stays open. */
-export interface Life {
+export interface OpenStore {
   readonly log: ReplicaLog;
   readonly transport: Peers;
-  readonly membership: Membership;
+  readonly membership: PeerTrust;
 }
 
 /** The node of one mode. */
@@ -67,10 +67,10 @@ export interface SupervisorParts<N> {
   readonly members: readonly string[];
   readonly rules: MemberRules;
   readonly report: FailureReporter;
-  readonly start: (life: Life) => N | Promise<N>;
+  readonly start: (open: OpenStore) => N | Promise<N>;
 }
 
-interface Running<N> extends Life {
+interface Running<N> extends OpenStore {
   readonly node: N;
   readonly channels: Transport;
   readonly changes: MemberChanges;
@@ -239,17 +239,17 @@ async function run<N extends SupervisedNode>(
   if (log.lineage.roster !== undefined) rules.check(targetOf(log.lineage.roster));
   const channels = namespace(parts.transport, channelPrefix(name));
   const hasOneLog = layout === 'primary';
-  const membership = new Membership({ transport: channels, log, members, report, hasOneLog });
-  const life = { log, membership, transport: peersOf(channels, membership) };
+  const membership = new PeerTrust({ transport: channels, log, members, report, hasOneLog });
+  const open = { log, membership, transport: peersOf(channels, membership) };
   let node: N | undefined;
   try {
-    node = await parts.start(life);
+    node = await parts.start(open);
     await membership.start(node.writer);
     return {
-      ...life,
+      ...open,
       node,
       channels,
-      changes: new MemberChanges({ ...life, node, channels, rules, report }),
+      changes: new MemberChanges({ ...open, node, channels, rules, report }),
     };
   } catch (error) {
     await node?.stop(new ReplicationError('CLOSED', 'this replica could not start', { cause: error }));

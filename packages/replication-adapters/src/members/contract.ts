@@ -33,7 +33,7 @@ export interface PendingChange {
 
 /** The state of a node's copy and of its group, in every mode. */
 export interface MemberStatus {
-  /** False while this node's copy is being filled, or is refused, and while the node is no member. */
+  /** False while this node's copy is being filled, or is refused, and while the node is not a member. */
   readonly complete: boolean;
   /** How far the copy has come, from 0 to 1. It is an estimate, and 1 only if the copy is complete. */
   readonly progress: number;

@@ -12,7 +12,7 @@ import {
   targetOf,
 } from '../core/roster.js';
 import { ReplicationError } from '../errors.js';
-import type { Membership } from '../history/membership.js';
+import type { PeerTrust } from '../history/peer-trust.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import { type ChangeRequest, membersAfter, refused } from './request.js';
 
@@ -29,7 +29,7 @@ export interface ProposalParts {
   /** Also reaches nodes that are not trusted yet. */
   readonly channels: Transport;
   readonly log: ReplicaLog;
-  readonly membership: Membership;
+  readonly membership: PeerTrust;
   readonly rules: MemberRules;
   readonly isComplete: () => boolean;
 }
@@ -195,8 +195,8 @@ export class Proposals {
           ? 'Bring them back or, to give up the writes that only they have, remove them with force: true'
           : 'Bring them back first, with an empty store if theirs is lost';
       throw refused(
-        `of ${set.join(', ')}, too many are out of reach or incomplete (${missing.join(', ')}): the others are no ` +
-          `quorum, or may lack acknowledged writes. ${advice}`,
+        `of ${set.join(', ')}, too many are out of reach or incomplete (${missing.join(', ')}): the others are not ` +
+          `a quorum, or may lack acknowledged writes. ${advice}`,
       );
     }
   }

@@ -7,7 +7,7 @@
  */
 import { deadline, type Deadline, errorCode } from '@quorate/runtime';
 import { encodeValue, fromStore, limited } from '../support/call.js';
-import type { OwnCopy } from '../backup/group-source.js';
+import type { OwnCopy } from '../history/group-source.js';
 import type { Ack, Codec } from '../contract.js';
 import { isOfHistory, type Place } from '../core/data-tokens.js';
 import { foreignToken, foreignVersion } from '../core/group-token.js';

@@ -1,6 +1,6 @@
 import { integerOption, type Runtime } from '@quorate/runtime';
 import type { FailureReporter } from '../support/failures.js';
-import type { Membership } from '../history/membership.js';
+import type { PeerTrust } from '../history/peer-trust.js';
 import type { Peers } from '../history/peers.js';
 import { changeQuorum, type VotingSet } from '../core/election.js';
 import type { MemberRules } from '../members/proposal.js';
@@ -14,7 +14,7 @@ export interface Group {
   readonly others: readonly string[];
   readonly sets: readonly VotingSet[];
   readonly transport: Peers;
-  readonly membership: Membership;
+  readonly membership: PeerTrust;
   readonly runtime: Runtime;
   readonly report: FailureReporter;
   /** How often a primary shows that it is alive, in milliseconds. */

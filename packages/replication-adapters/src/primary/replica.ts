@@ -7,7 +7,7 @@ import {
   identifierOption,
 } from '@quorate/runtime';
 import { TransportError } from '@quorate/transport';
-import type { OwnCopy } from '../backup/group-source.js';
+import type { OwnCopy } from '../history/group-source.js';
 import { encodeValue, fromStore, limited } from '../support/call.js';
 import type {
   Ack,
@@ -33,7 +33,7 @@ import {
 import { comparePositions, formatToken, parseToken, type Position } from '../core/position.js';
 import { type Transaction, transactionRequest } from '../core/transactions.js';
 import { checkVersion, expiryOfWrite, refuseContext } from '../data/input.js';
-import { requireLevel } from '../data/level.js';
+import { requireLevel } from '../history/level.js';
 import { PrimaryData } from './data.js';
 import { ReplicationError } from '../errors.js';
 import type { NodeOf } from '../history/replicas.js';

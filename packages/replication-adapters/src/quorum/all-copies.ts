@@ -4,7 +4,7 @@
  */
 import { yieldIfDue } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import type { MergedCopies } from '../backup/group-source.js';
+import type { MergedCopies } from '../history/group-source.js';
 import type { CallOptions } from '../contract.js';
 import { rangeAfter, rangeOf } from '../core/key-range.js';
 import { decodeVersions, encodeVersions, merged, NO_VERSIONS, type Versions } from '../core/versions.js';

@@ -1,5 +1,5 @@
 /**
- * The background work of a group without a centre: owners of a key end up with the same versions, other nodes with none,
+ * The background work of a leaderless group: owners of a key end up with the same versions, other nodes with none,
  * and deletions are forgotten. All progress is in the stores, so a restart continues it.
  */
 import { describeError, identifierOption, sleep } from '@quorate/runtime';

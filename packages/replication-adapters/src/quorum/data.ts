@@ -1,4 +1,4 @@
-/** Causal contexts, expiry, scans and watches in a group without a centre. */
+/** Causal contexts, expiry, scans and watches in a leaderless group. */
 import { VersionVector } from '@quorate/logical-clocks';
 import { abortable, deadline, type Deadline, errorCode, identifierOption } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
@@ -17,7 +17,7 @@ import {
   type Versions,
 } from '../core/versions.js';
 import type { CallOptions, Item, ReadOptions } from '../data/contract.js';
-import { requireLevel } from '../data/level.js';
+import { requireLevel } from '../history/level.js';
 import { changesIn, endOf, historiesOf } from '../data/own-log.js';
 import { readPage } from '../data/pages.js';
 import {
@@ -63,7 +63,7 @@ export function encodeContextWrite(key: string, { version, context, isDated }: C
   return to.bytes(context.encode()).bytes(encodeVersion(version)).finish();
 }
 
-/** The data of a node in a group without a centre. */
+/** The data of a node in a leaderless group. */
 export class QuorumData<T> implements DataSource<T> {
   readonly #lists: KeyLists<T>;
 

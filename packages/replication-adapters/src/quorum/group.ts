@@ -1,12 +1,12 @@
 import type { Runtime } from '@quorate/runtime';
 import type { Codec } from '../contract.js';
 import type { FailureReporter } from '../support/failures.js';
-import type { Life } from '../history/supervisor.js';
+import type { OpenStore } from '../history/supervisor.js';
 import type { KeyStore, Owners } from './key-store.js';
 import type { Layout } from './layout.js';
 
-/** The parts of a node in a group without a centre. */
-export interface QuorumParts<T> extends Life {
+/** The parts of a node in a leaderless group. */
+export interface QuorumParts<T> extends OpenStore {
   readonly report: FailureReporter;
   readonly runtime: Runtime;
   readonly keys: KeyStore;

@@ -1,11 +1,11 @@
 /**
- * Lists the keys of a range in a group without a centre. A scan then reads each key as `read` does, so the list only has
+ * Lists the keys of a range in a leaderless group. A scan then reads each key as `read` does, so the list only has
  * to be complete: it asks so many members that enough owners of every key are among them.
  */
 import { abortable, type Deadline, DeadlineError, sleep } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { compareUtf8, isError } from '@quorate/runtime/internal';
-import { requireLevel } from '../data/level.js';
+import { requireLevel } from '../history/level.js';
 import { firstKeys } from '../data/pages.js';
 import type { Page } from '../data/source.js';
 import { ReplicationError } from '../errors.js';

@@ -35,14 +35,14 @@ import {
 } from '../core/versions.js';
 import { expiryOfWrite } from '../data/input.js';
 import { versionConflict } from '../data/source.js';
-import { requireLevel } from '../data/level.js';
+import { requireLevel } from '../history/level.js';
 import { ReplicationError } from '../errors.js';
 import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
 import { membersMissing } from '../history/service-health.js';
 import type { RosterView } from '../core/roster.js';
 import type { MemberStatus } from '../members/contract.js';
-import type { MergedCopies } from '../backup/group-source.js';
+import type { MergedCopies } from '../history/group-source.js';
 import { AllCopies } from './all-copies.js';
 import { AntiEntropy } from './anti-entropy.js';
 import { type ContextWrite, encodeContextWrite, QuorumData, unsupported } from './data.js';
@@ -57,7 +57,7 @@ const READ_QUORUM: QuorumSize = ({ r }) => r;
 const WRITE_QUORUM: QuorumSize = ({ w }) => w;
 
 /**
- * A node of a group without a centre. A write goes to all owners of its key and counts when `w` have it; a read asks
+ * A node of a leaderless group. A write goes to all owners of its key and counts when `w` have it; a read asks
  * all and counts when `r` have answered. With r + w > n both sets overlap. If answers differ, the reader completes what
  * an interrupted writer left unfinished, so that no later read returns an older value (H. Attiya, A. Bar-Noy, D. Dolev,
  * "Sharing Memory Robustly in Message-Passing Systems", 1995; N. Lynch, A. Shvartsman, 1997, for several writers).

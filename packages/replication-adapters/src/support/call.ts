@@ -10,14 +10,20 @@ import {
 import { exceedsAsJson } from '@quorate/runtime/internal';
 import type { CallOptions, Codec } from '../contract.js';
 import { ReplicationError } from '../errors.js';
-import type { Membership } from '../history/membership.js';
 
 /** The deadline of a call without `timeoutMs`. */
 export const DEFAULT_TIMEOUT_MS = 5_000;
 
+/** Decides whether a node may take a call. `PeerTrust` implements it. */
+interface Admission {
+  readonly isOpen: boolean;
+  admit(signal: AbortSignal): Promise<void>;
+  checkServing(): void;
+}
+
 /** Runs a user's call once the store is trusted. Its deadline also ends when the node stops. */
 export async function limited<R>(
-  { runtime, membership }: { readonly runtime: Runtime; readonly membership: Membership },
+  { runtime, membership }: { readonly runtime: Runtime; readonly membership: Admission },
   stopped: AbortSignal,
   { timeoutMs = DEFAULT_TIMEOUT_MS, signal }: CallOptions,
   work: (limit: Deadline) => Promise<R>,

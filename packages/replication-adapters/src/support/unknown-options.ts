@@ -28,7 +28,7 @@ export class UnknownOptions {
   report<T extends object>(call: string, options: T | undefined, known: OptionNames<T>): void {
     if (options === undefined) return;
     if (typeof options !== 'object') {
-      this.#once(call, `a ${typeof options} is no object of options`, known);
+      this.#once(call, `a ${typeof options} is not an object of options`, known);
       return;
     }
     for (const name in options) {

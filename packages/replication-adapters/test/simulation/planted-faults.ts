@@ -22,7 +22,7 @@ export const faults = [
   },
   {
     what: 'a store that was set back reuses its write numbers',
-    file: 'history/membership.ts',
+    file: 'history/peer-trust.ts',
     find: 'await this.#writer?.rename();',
     replace: 'await Promise.resolve();',
     scenario: 'history-multi-primary',

@@ -2,7 +2,7 @@
 import { abortable, DeadlineError, sleep } from '@quorate/runtime';
 import { LEVEL } from '../core/lineage.js';
 import { ReplicationError } from '../errors.js';
-import type { Life } from '../history/supervisor.js';
+import type { OpenStore } from './supervisor.js';
 
 const RETRY_MS = 50;
 
@@ -11,7 +11,7 @@ const RETRY_MS = 50;
  * down later. Rejects with `MEMBER_TOO_OLD`; `what` names the feature.
  */
 export async function requireLevel(
-  { membership, transport: { self, runtime } }: Pick<Life, 'membership' | 'transport'>,
+  { membership, transport: { self, runtime } }: Pick<OpenStore, 'membership' | 'transport'>,
   what: string,
   signal: AbortSignal,
 ): Promise<void> {

@@ -30,11 +30,11 @@ import { randomName } from '../support/random-name.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../support/failures.js';
 import type { ReplicaLog } from '../log/replica-log.js';
-import { foreignStore, outdatedStore, foreignMember, storeWentBack } from './store-errors.js';
+import { foreignStore, outdatedStore, foreignMember, storeWentBack } from '../log/store-errors.js';
 import type { Writer } from './writer.js';
 
-/** The parts of a {@link Membership}. */
-export interface MembershipParts {
+/** The parts of a {@link PeerTrust}. */
+export interface PeerTrustParts {
   readonly transport: Transport;
   readonly log: ReplicaLog;
   /** The members until they change at run time. A node that waits to be added is not among them. */
@@ -57,7 +57,7 @@ const FIRST_MEMBER_MS = 1_000;
 const OTHER_MEMBERS_MS = 200;
 
 /** The relations of one node to its peers, for as long as its store stays open. */
-export class Membership extends RosterState {
+export class PeerTrust extends RosterState {
   readonly #runtime: Runtime;
   readonly #views = new Map<string, View>();
   /** The last view with a handshake. It tells whether a peer that restarts comes back with an earlier copy of its store. */
@@ -79,7 +79,7 @@ export class Membership extends RosterState {
   /** Called when the store turns out to lack writes. */
   onBehind: (() => void) | undefined;
 
-  constructor(private readonly parts: MembershipParts) {
+  constructor(private readonly parts: PeerTrustParts) {
     super(parts.log, parts.transport.self, parts.members);
     const { transport, log } = parts;
     this.#runtime = transport.runtime;
@@ -162,7 +162,7 @@ export class Membership extends RosterState {
     return this.#outdated !== undefined;
   }
 
-  /** Whether calls may begin without {@link Membership.admit}. */
+  /** Whether calls may begin without {@link PeerTrust.admit}. */
   get isOpen(): boolean {
     return this.#isSettled && this.refusal === undefined;
   }
@@ -185,7 +185,7 @@ export class Membership extends RosterState {
     return this.isOpen && this.#isTrustedPeer(peer);
   }
 
-  /** Like {@link Membership.trusts}, but first finds out. */
+  /** Like {@link PeerTrust.trusts}, but first finds out. */
   async meet(peer: string, signal: AbortSignal): Promise<boolean> {
     // An exchange in flight may have begun before the peer was up, or before either had an origin.
     if (!this.#isTrustedPeer(peer)) await this.#greetings.get(peer);
