@@ -1,14 +1,23 @@
 // Lists every row of the guarantee tables in the READMEs and in docs/<package>/ with the tests that fail if it becomes false:
-// `npm run check:guarantees`. Fails if a row has no test. A package lists its tests in `test/guarantees.json`, by the first
-// cell of the row, as "file below packages: a part of the title". A row of SECURITY.md links to its tests in its last cell.
+// `npm run check:guarantees`. Fails if a row has no test, or a published package has no rows. A package lists its tests in
+// `test/guarantees.json`, by the first cell of the row, as "file below packages: a part of the title".
+// A row of SECURITY.md links to its tests in its last cell.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
 /** The heading of a column that promises something. */
-const PROMISE = /^(?:what )?holds\b|^property$/i;
+const PROMISE = /^(?:what )?holds\b|^property$|^an acknowledged write survives$/i;
 /** Pages outside docs/<package>/ that have guarantees of a package. */
 const FURTHER_PAGES = { brokers: ['docs/internals/broker-pitfalls.md'] };
+/** The published packages that have no table of guarantees, each with the reason. */
+const WITHOUT_ROWS = {
+  inspector: 'shows and operates the work of other packages',
+  opentelemetry: 'only observes other packages',
+  'outbox-and-event-sync': 'its list of guarantees repeats rows of @quorate/outbox',
+  quorate: 'has the guarantees of the packages that it joins',
+  simulator: 'runs only in tests',
+};
 
 const read = (path) => (existsSync(path) ? readFileSync(path, 'utf8') : '');
 const cellsOf = (line) =>
@@ -28,8 +37,17 @@ for (const name of readdirSync(join(root, 'packages'))) {
   const topics = existsSync(manual) ? readdirSync(manual).map((topic) => join(manual, topic)) : [];
   const further = (FURTHER_PAGES[name] ?? []).map((page) => join(root, page));
   const rows = [join(folder, 'README.md'), ...topics, ...further].flatMap((page) => guaranteesOf(read(page)));
-  if (rows.length === 0) continue;
-  console.log(`\n@quorate/${name}`);
+  const manifest = JSON.parse(read(join(folder, 'package.json')));
+  if (rows.length === 0 && manifest.private === true) continue;
+  console.log(`\n${manifest.name}`);
+  if (name in WITHOUT_ROWS) {
+    if (rows.length === 0) console.log(`  no rows: ${WITHOUT_ROWS[name]}`);
+    else fail('it has rows now: remove it from WITHOUT_ROWS in scripts/guarantees.mjs');
+  } else if (rows.length === 0) {
+    fail(
+      'it has no table with a column "What holds": add one, or list it in WITHOUT_ROWS in scripts/guarantees.mjs',
+    );
+  }
   const named = JSON.parse(read(join(folder, 'test/guarantees.json')) || '{}');
   for (const row of rows) {
     console.log(`  ${row}`);
