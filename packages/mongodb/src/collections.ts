@@ -55,7 +55,7 @@ export function checkTopology(hello: Document, sharded: boolean): void {
   if (!router && hello['setName'] === undefined) {
     throw new QuorateError(
       'MONGODB_STANDALONE',
-      'this MongoDB server is no member of a replica set, so it has no transactions; start it with `--replSet rs0` and run ' +
+      'this MongoDB server is not a member of a replica set, so it has no transactions; start it with `--replSet rs0` and run ' +
         '`rs.initiate()` once in mongosh. One member is enough',
     );
   }

@@ -3,7 +3,7 @@ import { OutboxError } from './errors.js';
 
 export { NonRetryableError, RetryAfterError, type RetryAfterOptions } from '@quorate/runtime';
 
-/** Throw it from a job to record its tick as skipped, such as on a holiday. It is no failure. Code `TICK_SKIPPED`. */
+/** Throw it from a job to record its tick as skipped, such as on a holiday. It is not a failure. Code `TICK_SKIPPED`. */
 export class SkipTickError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#SkipTickError';
 

@@ -154,7 +154,7 @@ function decode(reader: ByteReader, type: PaxosMessage['type'], maxItems: number
       return { type, ballot, meta: { index: number(), term: number(), membership: reader.bytes() } };
     case 'forward': {
       const incarnation = reader.f64();
-      if (!Number.isSafeInteger(incarnation)) reader.fail('an incarnation that is no integer');
+      if (!Number.isSafeInteger(incarnation)) reader.fail('an incarnation that is not an integer');
       return { type, ballot, incarnation, sequence: number(), ...readCommands(reader, maxItems) };
     }
     case 'forward-refused':

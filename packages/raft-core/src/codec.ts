@@ -156,7 +156,7 @@ function decode(reader: ByteReader, type: RaftMessage['type'], maxItems: number)
       return { type, term };
     case 'forward': {
       const incarnation = reader.f64();
-      if (!Number.isSafeInteger(incarnation)) reader.fail('an incarnation that is no integer');
+      if (!Number.isSafeInteger(incarnation)) reader.fail('an incarnation that is not an integer');
       return { type, term, incarnation, sequence: reader.varint(), ...readCommands(reader, maxItems) };
     }
     case 'forward-refused':

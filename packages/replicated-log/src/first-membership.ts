@@ -10,7 +10,7 @@ import { membershipFault } from './core/membership.js';
  */
 export function founding(voters: readonly NodeId[]): Membership {
   const membership = { voters, learners: [] };
-  const fault = Array.isArray(voters) ? membershipFault(membership) : 'this is no array';
+  const fault = Array.isArray(voters) ? membershipFault(membership) : 'this is not an array';
   if (fault !== undefined) throw new InvalidOptionError('voters', voters, `a list of node ids; ${fault}`);
   return membership;
 }

@@ -64,7 +64,10 @@ export function parseRequest(body: Uint8Array): Request {
     (isolation === undefined ||
       (typeof isolation === 'string' && /^(read committed|repeatable read|serializable)$/.test(isolation)));
   if (!known)
-    throw new AtomicCommitError('MALFORMED_REQUEST', `${describeValue(body)} are no request of this version`);
+    throw new AtomicCommitError(
+      'MALFORMED_REQUEST',
+      `${describeValue(body)} are not a request of this version`,
+    );
   return request as unknown as Request;
 }
 

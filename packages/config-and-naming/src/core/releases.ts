@@ -85,7 +85,7 @@ export function readRelease({ key, value }: Entry): Release {
   } catch {
     // The parser's error is dropped: it quotes the value.
   }
-  throw new ConfigError('CONFIG_INVALID', `${key} is no release; delete that entry, and publish again`);
+  throw new ConfigError('CONFIG_INVALID', `${key} is not a release; delete that entry, and publish again`);
 }
 
 /** A note for people. A stored one may be any JSON. */

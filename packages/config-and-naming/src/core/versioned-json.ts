@@ -17,7 +17,7 @@ export function decodeJson(bytes: Uint8Array): unknown {
     throw new MalformedBytesError(1, 'configuration that is not JSON');
   }
   if (typeof value !== 'object' || value === null)
-    throw new MalformedBytesError(1, 'configuration that is no object');
+    throw new MalformedBytesError(1, 'configuration that is not an object');
   return value;
 }
 

@@ -300,7 +300,7 @@ class FollowedNaming implements Naming {
       if (instance !== undefined) of(placeOf(entry.key).service).registered.push(instance);
       else
         this.#report(
-          new ConfigError('CONFIG_INVALID', `${entry.key} is no instance; delete it`),
+          new ConfigError('CONFIG_INVALID', `${entry.key} is not an instance; delete it`),
           'an entry of the registry is ignored',
         );
     }

@@ -326,7 +326,7 @@ async function authorOf(
   const grant = await grantOf(backend, token);
   if (grant === undefined) throw new Refusal(401, 'UNAUTHORIZED', 'the token is missing or not valid');
   if (!allows(grant, role, namespace))
-    throw new Refusal(403, 'FORBIDDEN', `${grant.name} is no ${role} of ${namespace}`);
+    throw new Refusal(403, 'FORBIDDEN', `${grant.name} is not a ${role} of ${namespace}`);
   return grant.name;
 }
 

@@ -39,7 +39,7 @@ export function encodeSnapshotHeader({ index, term, membership }: SnapshotMeta):
 /** The size of a header, from its fixed part, or the reason why it is not one. */
 export function snapshotHeaderBytes(fixed: Buffer): number | string {
   if (fixed.length < SNAPSHOT_FIXED_BYTES || !fixed.subarray(0, 7).equals(MAGIC))
-    return 'a file that is no snapshot';
+    return 'a file that is not a snapshot';
   if (fixed[7] !== VERSION) return `a snapshot of the unknown version ${String(fixed[7])}`;
   const membershipBytes = fixed.readUInt32BE(20);
   if (membershipBytes > MAX_MEMBERSHIP_BYTES) return 'a membership too large to be one';

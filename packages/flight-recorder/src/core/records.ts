@@ -53,7 +53,7 @@ export function* readRecords(block: Uint8Array): Generator<FlightRecord> {
     const [kind, passedMs, content] = [values.read(), values.read(), values.read()];
     const isInput = typeof kind === 'string' && Object.hasOwn(INPUTS, kind) && Array.isArray(content);
     if (!isInput && kind !== 'checkpoint' && kind !== 'status') values.bytes.fail('an unknown record');
-    atMs += typeof passedMs === 'number' ? passedMs : values.bytes.fail('a time that is no number');
+    atMs += typeof passedMs === 'number' ? passedMs : values.bytes.fail('a time that is not a number');
     yield { kind: kind as FlightRecord['kind'], atMs, content };
   }
 }

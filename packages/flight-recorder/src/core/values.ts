@@ -134,7 +134,7 @@ export class ValueReader {
         return this.#command();
       case TAG.floats:
         return Float64Array.from(this.#items(depth, []), (item) =>
-          typeof item === 'number' ? item : bytes.fail('a float that is no number'),
+          typeof item === 'number' ? item : bytes.fail('a float that is not a number'),
         );
       case TAG.array:
         return this.#items(depth, this.#remember([]));

@@ -92,7 +92,7 @@ export class LogDispatcher<T extends object> implements MessageSource<T> {
         messages.push(decodeRecord(content ?? '', ++this.#seq, batch.committedAtMs ?? 0));
       } catch (error) {
         const text = describeValue(Buffer.from(change.content.subarray(0, 200)).toString());
-        failures.report(error, `the relay passes over ${text} in the log, which is no message`);
+        failures.report(error, `the relay passes over ${text} in the log, which is not a message`);
       }
     }
     for (const fetched of messages) this.#watch?.read(fetched);

@@ -69,7 +69,7 @@ export const checks: readonly Check[] = [
         for (const id of held) cluster.held.add(id);
         const id = cluster.propose(leader);
         cluster.tick(5);
-        assert.equal(cluster.indexOf.get(id), undefined, 'one disk of three is no majority');
+        assert.equal(cluster.indexOf.get(id), undefined, 'one disk of three is not a majority');
         for (const node of [leader, one, other]) cluster.crash(node);
         cluster.held.clear();
         for (const node of held) cluster.start(node);
@@ -313,7 +313,7 @@ export const checks: readonly Check[] = [
         } catch (error) {
           assert.ok(
             error instanceof MalformedBytesError,
-            'bytes that are no message get a MalformedBytesError',
+            'bytes that are not a message get a MalformedBytesError',
           );
         }
       }

@@ -32,7 +32,7 @@ export class HandOver<M, S extends CoreStatus> {
     if (own !== core.id) throw refusal('not-leader', own);
     if (to === core.id) return;
     if (!membership.voters.includes(to) || membership.witnesses?.includes(to) === true) {
-      throw refusal('config-invalid', core.id, `${JSON.stringify(to)} is no voter that may lead`);
+      throw refusal('config-invalid', core.id, `${JSON.stringify(to)} is not a voter that may lead`);
     }
     const limit = deadline(runtime, timeoutMs, { signal, what: 'the hand-over' });
     try {

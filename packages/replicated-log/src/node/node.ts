@@ -400,7 +400,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     // Retries at once when the leader changes. For other reasons, the next tick is soon enough.
     if (leader !== this.#askedOf) this.#askAgain();
     if (this.#machine.isWitness && this.#askedOf === this.id) {
-      const what = 'this node was started as a witness and leads: it is none by the membership';
+      const what =
+        'this node was started as a witness and leads: the membership does not list it as a witness';
       this.#fail('NO_STATE', what, undefined);
     }
   }

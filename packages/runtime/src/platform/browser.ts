@@ -48,7 +48,7 @@ class WebBytes extends Uint8Array implements Bytes {
 
 function unsigned(value: number, bits: number): number {
   if (value < 0 || value >= 2 ** bits)
-    throw new RangeError(`${value} is no unsigned integer of ${bits} bits`);
+    throw new RangeError(`${value} is not an unsigned integer of ${bits} bits`);
   return value;
 }
 

@@ -110,7 +110,7 @@ export class ValueCodec {
   }
 
   #encode(value: unknown, copier: Copier): EncodedValue {
-    if (isLeftOut(value)) throw new TypeError(`a ${typeof value} is no data`);
+    if (isLeftOut(value)) throw new TypeError(`a ${typeof value} is not data`);
     const data = copier.copy(value);
     if (copier.isPlain) return { text: JSON.stringify(data), types: undefined };
     this.#registerDrivers();

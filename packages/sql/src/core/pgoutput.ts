@@ -67,7 +67,7 @@ export type PgoutputMessage =
 /** Gives the function that converts the text of a type, such as `types.getTypeParser` of `pg`. */
 export type ParserOf = (typeOid: number) => (text: string) => unknown;
 
-/** The server, or something between, sent bytes that are no message of the protocol. Code `MALFORMED_MESSAGE`. */
+/** The server, or something between, sent bytes that are not a message of the protocol. Code `MALFORMED_MESSAGE`. */
 export class MalformedMessageError extends SqlError {
   static override readonly brand: string = '@quorate/sql#MalformedMessageError';
 

@@ -31,7 +31,7 @@ export async function pastAttempt(
   { step: name, op }: Pick<RecordedCall, 'step' | 'op'>,
 ): Promise<PastAttempt | string> {
   if (op !== 'run' && op !== 'compensate')
-    return 'steps' in definition ? 'it is no TCC any more' : attemptOfTcc(definition, instance, name, op);
+    return 'steps' in definition ? 'it is no longer a TCC' : attemptOfTcc(definition, instance, name, op);
   const stored = (instance.record as SagaRecord).steps[name];
   if (!('steps' in definition) || definition.shape !== instance.shape || stored === undefined)
     return 'its definition has other steps now';

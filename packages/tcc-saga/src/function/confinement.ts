@@ -58,7 +58,7 @@ export class Confinement {
   endTurn(): Error | undefined {
     const astray = this.#moved.find((scope) => this.#running.has(scope) && !scope.isWaiting);
     return (
-      astray && branchLeftScope(this.#running.get(astray), 'awaits something that is no call of its own s')
+      astray && branchLeftScope(this.#running.get(astray), 'awaits something that is not a call of its own s')
     );
   }
 

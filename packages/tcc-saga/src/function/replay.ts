@@ -464,7 +464,7 @@ export class Replay {
     if (this.#inTurn) return;
     const error = new TccSagaError(
       'CALL_OUTSIDE_FUNCTION',
-      `${what} was asked for inside another step, or after an await of something that is no step; ask for it in the saga's function, and move other awaits into steps`,
+      `${what} was asked for inside another step, or after an await of something that is not a step; ask for it in the saga's function, and move other awaits into steps`,
     );
     this.#wasCalledOutside = true;
     this.#onOutside?.(error);

@@ -179,7 +179,7 @@ class WebsocketBus implements Bus {
         );
         if (remote?.id === this.#id) return;
         if (remote === undefined)
-          failed(error ?? 'the server closed the connection, or is no node of a cluster');
+          failed(error ?? 'the server closed the connection, or is not a node of a cluster');
       } catch (error) {
         failed(error);
       }

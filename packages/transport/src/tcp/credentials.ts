@@ -43,7 +43,7 @@ export function credentialsFault(tls: TcpTlsOptions, self: NodeId, nowMs: number
     const name = JSON.stringify(one.subject);
     if (nowMs < Date.parse(one.validFrom)) return `${name} is not valid before ${one.validFrom}`;
     if (nowMs > endOf(one)) return `${name} expired at ${one.validTo}`;
-    if (one !== own && one !== top && !one.ca) return `${name} is no authority`;
+    if (one !== own && one !== top && !one.ca) return `${name} is not a certificate authority`;
     // Node gives the extended key usage under this name, and undefined if any use is allowed.
     const uses = one.keyUsage as readonly string[] | undefined;
     const [missing] = Object.entries(USES).find(([, id]) => uses?.includes(id) === false) ?? [];
