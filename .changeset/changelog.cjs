@@ -1,5 +1,7 @@
 // The lines of a changelog: without commits, and without "updated" dependencies that had no earlier version.
-exports.getReleaseLine = async ({ summary }) => `- ${summary.replace(/\n(?=.)/g, '\n  ')}`;
+// A changeset that is a list already gets no further bullet.
+exports.getReleaseLine = async ({ summary }) =>
+  summary.startsWith('- ') ? summary : `- ${summary.replace(/\n(?=.)/g, '\n  ')}`;
 
 exports.getDependencyReleaseLine = async (_changesets, dependencies) => {
   const used = dependencies
