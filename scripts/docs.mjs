@@ -9,7 +9,6 @@ import { bookProblems, bookSizes } from '../docs/.vitepress/books.mjs';
 import { root } from '../docs/.vitepress/pages.mjs';
 import { browserProblems } from './docs/browser.mjs';
 import { linkProblems } from './docs/links.mjs';
-import { drawTraces } from './docs/traces.mjs';
 
 const docs = join(root, 'docs');
 const [site, generated] = ['dist', 'generated'].map((name) => join(docs, '.vitepress', name));
@@ -23,7 +22,6 @@ async function beside(script, ...args) {
 await import('./error-codes.mjs');
 const api = beside('docs/api.mjs');
 const blocks = api.then(() => beside('docs/code-blocks.mjs'));
-await drawTraces(generated);
 await build(docs);
 const problems = [...(await api), ...(await beside('bench/page.mjs', '--check'))];
 renameSync(join(generated, 'api'), join(site, 'api'));
