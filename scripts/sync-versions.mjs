@@ -3,11 +3,13 @@
 // - The range of a peer of ours begins at its current minor version, because a package may use all that this version has.
 // - The instrumentation for OpenTelemetry gets the version of its package.
 // - Each new version in a changelog gets today's date, and that of `quorate` gets the entries of all packages.
+// - A new version of `quorate` is recorded with the versions of all packages, and gets its column in docs/upgrading.md.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { withDate, withEntriesOf } from './changelogs.mjs';
+import { recordVersions, writeVersionsTable } from './generate/package-versions.mjs';
 import { folderOf, isOurs, manifestOf, published, root } from './packed.mjs';
 
 const before = new Map(published().map((name) => [name, manifestOf(name).version]));
@@ -40,3 +42,6 @@ writeFileSync(
     manifestOf('opentelemetry').version,
   ),
 );
+
+if (released.includes('quorate')) recordVersions();
+await writeVersionsTable();

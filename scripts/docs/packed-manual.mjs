@@ -8,6 +8,7 @@ import { books } from '../../docs/.vitepress/books.mjs';
 import { pages, REPOSITORY } from '../../docs/.vitepress/pages.mjs';
 import { manifestOf, published, root } from '../packed.mjs';
 import { withCodeFor } from './packed-code.mjs';
+import { withCommandsFor } from './packed-commands.mjs';
 import { relinked } from './relink.mjs';
 
 const USERS_PAGES = [
@@ -89,25 +90,31 @@ function textOf(name, page, places) {
   // A registry resolves the relative links of a README against the repository, where the pages are in other places.
   const hasLinks = !(isReadme && REPOSITORY);
   const from = (path) => posix.join('/node_modules', manifestOf(name).name, path);
-  const text = relinked(
+  const targets = new Map(places).set(`packages/${name}/CHANGELOG.md`, 'CHANGELOG.md');
+  const linked = relinked(
     page,
     (target) =>
-      hasLinks && places.has(target)
-        ? posix.relative(from(posix.dirname(place)), from(places.get(target)))
+      hasLinks && targets.has(target)
+        ? posix.relative(from(posix.dirname(place)), from(targets.get(target)))
         : undefined,
     (label, target) =>
       pages.includes(target) ? `${label} (\`${target.replace('/README.md', '')}\` in the repository)` : label,
   );
-  if (isReadme)
-    return name === 'quorate' && hasLinks
-      ? `${text}\n[The whole manual](docs/README.md) is installed with this package.\n`
-      : `${text}\nThe whole manual is in the repository's folder \`docs\`, and is installed with the package \`quorate\`.\n`;
+  const { text, notes } = withCommandsFor(name, linked);
+  if (isReadme) {
+    const manual =
+      name === 'quorate' && hasLinks
+        ? '[The whole manual](docs/README.md) is installed with this package.'
+        : "The whole manual is in the repository's folder `docs`, and is installed with the package `quorate`.";
+    return `${text}\n${[...notes, manual].join('\n\n')}\n`;
+  }
 
   const rewritten = withCodeFor(name, text);
-  if (name === 'quorate' || !/\bq\.\w/.test(rewritten)) return rewritten;
-  const note =
-    '_On this page, `q` is the result of `quorate()`, from the package `quorate`. The [README](../../README.md) shows the setup without it._';
-  return rewritten.replace('\n\n', `\n\n${note}\n\n`);
+  if (name !== 'quorate' && /\bq\.\w/.test(rewritten))
+    notes.unshift(
+      '_On this page, `q` is the result of `quorate()`, from the package `quorate`. The [README](../../README.md) shows the setup without it._',
+    );
+  return rewritten.replace('\n\n', ['', ...notes, ''].join('\n\n'));
 }
 
 /** Removes the padding from tables that are too wide to look aligned in an editor. It is a fifth of the manual's size. */

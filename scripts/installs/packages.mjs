@@ -14,6 +14,7 @@ import { folderOf, manifestOf, published, root, run, withDependencies } from '..
 import { snippetsOf } from '../snippets.mjs';
 import { checkEachOnce, checkLinks, pagesIn } from './dead-links.mjs';
 import { check } from './matrix.mjs';
+import { checkCommands } from './page-commands.mjs';
 import { compileEntries, freshFolder, newProject, runSnippet } from './project.mjs';
 import { checkSizes } from './sizes.mjs';
 
@@ -87,8 +88,14 @@ await check('quorate and its dependencies have each page once', () =>
     withDependencies(['quorate']).flatMap((folder) => pagesOf(manifestOf(folder).name)),
   ),
 );
+await check('the one tarball has the commands on its pages, or they say where these are', () =>
+  checkCommands(modules, 'quorate', join(work, 'bundle')),
+);
 for (const { name } of packages) {
   await check(`${name}: its pages have no dead link`, () => checkLinks(modules, pagesOf(name)));
+  await check(`${name}: its install has the commands on its pages, or they say where these are`, () =>
+    checkCommands(modules, name),
+  );
   await check(`${name}: its root entry loads with nothing else installed`, async () => {
     await node(['--input-type=module', '--eval', `await import('${name}')`]);
     await node(['--input-type=commonjs', '--eval', `require('${name}')`]);

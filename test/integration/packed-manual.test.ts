@@ -34,6 +34,16 @@ it('an example says which further packages it needs', () => {
   expect(pagesOf('outbox').get('outbox/batches.md')).toContain('needs the package `quorate`._');
 });
 
+it('a page names the commands of its own install, and says where the others are', () => {
+  const changes = pagesOf('brokers').get('brokers/changes.md');
+  expect(changes).toContain('npx --no-install quorate-brokers lag --broker');
+  expect(changes).toContain('npx --no-install quorate-events clear --database');
+  expect(changes).toContain('_To run `quorate migrate`, install the package `quorate`._');
+  expect(pagesOf('mongodb').get('mongodb/sagas.md')).toContain(
+    '`quorate saga`, install the package `quorate`._',
+  );
+});
+
 it.each([
   ['tcc-saga', []],
   ['http', []],

@@ -1,0 +1,1 @@
+export declare function checkCommands(modules: string, name: string, folder?: string): void;
