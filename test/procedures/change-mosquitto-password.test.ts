@@ -1,11 +1,11 @@
 // @tier night
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { mqttBroker } from '@quorate/brokers/mqtt';
 import { connect, connectAsync } from 'mqtt';
-import { it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { BROKERS } from '../chaos/services/brokers.js';
 import { ledgerIn } from './harness/ledger.js';
 import { procedure } from './harness/page.js';
@@ -18,7 +18,7 @@ procedure('docs/brokers/broker-servers.md#change-a-password-on-mosquitto');
 it('members and publishers move to a second user, and no message is dropped', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'quorate-passwords-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
-  const [file, rights] = [join(folder, 'passwords'), join(folder, 'rights')];
+  const [file, rights, log] = ['passwords', 'rights', 'log'].map((name) => join(folder, name));
   writeFileSync(file, '', { mode: 0o600 });
   function add(user: string): void {
     execFileSync('mosquitto_passwd', ['-b', file, user, `secret of ${user}`]);
@@ -26,13 +26,22 @@ it('members and publishers move to a second user, and no message is dropped', as
   }
   const loginOf = (username: string) => ({ username, password: `secret of ${username}` });
   add('first');
-  const settings = { ...BROKERS.mqtt.settings, password_file: file, acl_file: rights };
+  const settings = {
+    ...BROKERS.mqtt.settings,
+    password_file: file,
+    acl_file: rights,
+    log_dest: `file ${log}`,
+  };
   const mosquitto = await server('mqtt', { settings });
   const admits = (user: string): Promise<boolean> =>
     connectAsync(mosquitto.url, { ...loginOf(user), reconnectPeriod: 0 }).then(
       (client) => client.endAsync().then(() => true),
       () => false,
     );
+  function lastUserOf(group: string): string | undefined {
+    const logins = readFileSync(log, 'utf8').matchAll(/ as (\S+) \(.*u'(\w+)'\)/g);
+    return [...logins].findLast(([, client]) => client === `quorate/${group}`)?.[2];
+  }
 
   async function service(url: string, options: object) {
     const start = async (user: string) => {
@@ -53,7 +62,6 @@ it('members and publishers move to a second user, and no message is dropped', as
   }
   const [stock, report] = [await subscriber('stock'), await subscriber('report')];
   stock.fleet.push(await stock.fleet.start('first'));
-  await report.fleet[0].stop();
   const orders = await service(await database(), { service: 'orders', publishes: ['order.placed'] });
   const requests = traffic((n) => orders[0].publish(eventOf(n)), { everyMs: 50 });
   async function replace(fleet: typeof orders, at: number, user: string): Promise<void> {
@@ -74,13 +82,17 @@ it('members and publishers move to a second user, and no message is dropped', as
   for (const at of [0, 1]) await replace(stock.fleet, at, 'second');
   await replace(orders, 0, 'second');
 
+  // Mishap: the deployment has left out a service, and the log shows that.
+  expect(lastUserOf('report')).toBe('first');
+  await replace(report.fleet, 0, 'second');
+  for (const group of ['stock', 'report'])
+    await until(`${group} has the new user`, () => lastUserOf(group) === 'second');
+
   execFileSync('mosquitto_passwd', ['-D', file, 'first']);
   await mosquitto.reload({ settings });
   await until('the old user is refused', async () => !(await admits('first')));
   await requests.more();
 
-  // This group was stopped all the time.
-  await report.fleet.start('second');
   await requests.stop();
   for (const { ledger } of [stock, report]) await ledger.expectClean(requests.accepted);
 });
