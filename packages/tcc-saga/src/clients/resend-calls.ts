@@ -8,7 +8,13 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import { inRestoredContext, isDate, isPlainObject, isRegExp } from '@quorate/runtime/internal';
+import {
+  inRestoredContext,
+  isDate,
+  isPlainObject,
+  isRegExp,
+  reportIgnoredOption,
+} from '@quorate/runtime/internal';
 import { type Internals, internalsOf } from '../coordinator/client/internals.js';
 import type { Coordinator } from '../coordinator/contract.js';
 import { AttemptLimit, lateAttempt } from '../coordinator/run/attempt-limit.js';
@@ -26,6 +32,7 @@ export interface ResendOptions {
   /**
    * The steps that call the participant, by the name of their saga, TCC or task. A task has the one step `run`. A name also
    * stands for its repetitions, such as `reserve#2`. Their code runs again, so all of its effects must be behind a barrier.
+   * If the sagas have made calls, and none has one of these names, the process gets the warning `OPTION_IGNORED`.
    */
   readonly steps: Readonly<Record<string, readonly (string | RegExp)[]>>;
   /** A time before the backup began, in the clock of the coordinator's database. An earlier time only adds repetitions. */
@@ -69,6 +76,7 @@ type Planned = RecordedCall & Pick<StoredInstance, 'id' | 'definition' | 'create
 const PAGE = 500;
 /** Each instance may have a megabyte of input. */
 const READ_AT_ONCE = 50;
+const SHOWN_STEPS = 10;
 const ALL = 2 ** 31 - 1;
 
 /**
@@ -128,15 +136,35 @@ async function plan({ store, definitions, runtime }: Internals, options: ResendO
   const sinceMs = Math.max(0, options.since.getTime());
   const ids = await idsSince(store, Object.keys(options.steps), sinceMs);
   const calls: Planned[] = [];
+  const seen = new Map<string, Set<string>>();
   for await (const instance of readAll(store, [...ids])) {
     if (isHookRow(instance)) continue;
     const { id, definition, createdMs, nowMs = runtime.now() } = instance;
     const wanted = options.steps[definition] ?? [];
-    for (const call of recordedCalls(instance, sinceMs, nowMs))
+    for (const call of recordedCalls(instance, sinceMs, nowMs)) {
+      seen.set(definition, (seen.get(definition) ?? new Set<string>()).add(call.step));
       if (isNamed(call.step, wanted) && !madeNoCall(definitions.of(instance), instance, call))
         calls.push({ ...call, id, definition, createdMs });
+    }
   }
+  for (const [definition, steps] of seen)
+    warnOfUnusedNames(definition, options.steps[definition], [...steps]);
   return calls.sort((a, b) => a.atMs - b.atMs);
+}
+
+/** A misspelt name would look as if no call had been lost. */
+function warnOfUnusedNames(
+  definition: string,
+  wanted: readonly (string | RegExp)[] | undefined,
+  steps: readonly string[],
+): void {
+  for (const name of wanted ?? [])
+    if (!steps.some((step) => isNamed(step, [name])))
+      reportIgnoredOption(
+        {},
+        `${String(name)} in steps.${definition}`,
+        `no such step has made a call since that time, so check its name; the sagas have ${steps.slice(0, SHOWN_STEPS).join(', ')}`,
+      );
 }
 
 function isNamed(step: string, wanted: readonly (string | RegExp)[]): boolean {
@@ -182,9 +210,9 @@ async function resend(parts: Internals, call: Planned, barrierMs: number, dryRun
   const instance = await read(parts.store, call.id);
   if (instance?.createdMs !== call.createdMs || instance.record.erased)
     return withheld('its saga was pruned or erased just now');
-  // An undo whose rows are gone is empty, and so it is safe at any age.
-  if (!isUndo(call.op) && call.earliestMs <= (instance.nowMs ?? parts.runtime.now()) - barrierMs)
-    return withheld('it began more than barrierMs ago, so the barrier may have pruned it');
+  // Without its rows a run would take effect twice, and an undo would succeed without undoing anything.
+  if (call.earliestMs <= (instance.nowMs ?? parts.runtime.now()) - barrierMs)
+    return withheld('its step began more than barrierMs ago, so the barrier may have pruned it');
   const definition = parts.definitions.of(instance);
   if (definition === undefined)
     return withheld(`version ${String(instance.version)} of its definition is not registered`);

@@ -1,5 +1,6 @@
 // The tests of `resendCalls` that each store of sagas must pass. The participant is on SQLite, whose backup is a buffer.
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { once } from 'node:events';
 import { randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
@@ -80,7 +81,7 @@ export function testResending(database: () => unknown): void {
         return id;
       },
       resend: async (more: object = {}) => {
-        const steps = Object.fromEntries(definitions.map(({ name }) => [name, ['reserve', 'run']]));
+        const steps = Object.fromEntries(definitions.map(({ name }) => [name, [/^(reserve|run)$/]]));
         const calls = [];
         for await (const call of resendCalls(coordinator, {
           steps,
@@ -223,6 +224,30 @@ export function testResending(database: () => unknown): void {
 
     for (const wrong of [{ steps: { typo: ['a'] } }, { steps: {} }, { since: 5 }, { barrierMs: undefined }])
       await expect(resend(wrong)).rejects.toMatchObject({ code: 'INVALID_OPTION' });
+  });
+
+  it('withholds a compensation whose step the barrier may have pruned, because it would undo nothing', async () => {
+    const stock = await newStock();
+    const order = defineSaga(newId(), async (s) => {
+      await s.step('reserve', stock.client.step('lamp'));
+      await s.step('pay', decline);
+    });
+    const { run, resend } = await coordinate([order]);
+    await run(order);
+    expect(brief(await resend({ barrierMs: 1 }))).toEqual(['run withheld', 'compensate withheld']);
+  });
+
+  it('warns of a name that no step has', async () => {
+    const order = defineSaga(newId(), async (s) => {
+      for (const n of [1, 2]) await s.step('reserve', { run: () => n });
+    });
+    const { run, resend } = await coordinate([order]);
+    await run(order);
+    const warned = once(process, 'warning');
+    expect(await resend({ steps: { [order.name]: ['reserve', 'resreve'] }, dryRun: true })).toHaveLength(2);
+    expect(await warned).toMatchObject([
+      { code: 'OPTION_IGNORED', message: expect.stringMatching(/resreve in steps.*the sagas have reserve/) },
+    ]);
   });
 
   it('finds more ended tasks than a page holds', async () => {
