@@ -12,6 +12,11 @@ export const ELSEWHERE: readonly Drill[] = [
   { procedure: 'docs/upgrading.md#every-upgrade', file: 'test/chaos/run.ts', name: 'async function upgrade' },
   { procedure: 'docs/quorate/shutdown.md', file: 'test/chaos/faults.ts', name: "case 'deployment'" },
   // Events and brokers
+  {
+    procedure: 'docs/brokers/kafka.md#moving-a-group-to-another-client',
+    file: 'test/clusters/kafka-change-of-client.test.ts',
+    name: 'a group moves from $from to $to',
+  },
   // Tasks and sagas
   // Databases and restores
   // Locks
