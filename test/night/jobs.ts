@@ -41,6 +41,7 @@ const ONLY_FOR_A_RELEASE = {
   'behaviour-1.2.0': 'npm run check:behaviour -- --workers 2 --release 1.2.0',
   'behaviour-1.3.0': 'npm run check:behaviour -- --workers 2 --release 1.3.0',
   procedures: 'TEST_TIER=night npm test -- --maxWorkers=2 test/procedures/',
+  'procedures/deployments': 'npm run chaos -- --faults upgrade,deployment --minutes 0.3 --seed 1',
   'installs/readme': 'npm run test:installs -- readme',
   'installs/versions': 'npm run test:installs -- versions',
   'installs/orms': 'npm run test:installs -- orms',
