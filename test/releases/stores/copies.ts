@@ -1,9 +1,10 @@
-// Copies that follow PostgreSQL's log, with their checkpoints.
+// Copies that follow the log of PostgreSQL or MySQL, with their checkpoints.
 //
 // A golden file cannot hold the source's log and slots. So a reader first meets another server, which it must recognise from the
 // checkpoint and refuse. Then the checkpoint is given that server's identity, as if the source had lost its slots.
 import assert from 'node:assert/strict';
 import { isolated } from '@quorate/testing';
+import { createConnection } from 'mysql2/promise';
 import pg from 'pg';
 import type { Site } from '../site.js';
 import { type Store, until } from '../store.js';
@@ -208,4 +209,55 @@ const nullMarks: Store<number> = {
   },
 };
 
-export const copyStores: Store[] = [checkpoints, comparisons, reportedComparisons, nullMarks];
+async function openMysqlCopy(site: Site, serverId: string, rows: string) {
+  const { mysqlTablesSource, sqlTables, synchronize, syncSchema } = await import('@quorate/table-sync');
+  const settings = { 'log-bin': 'log', 'server-id': serverId, 'binlog-format': 'ROW' };
+  const server = await isolated('mysql', { settings });
+  site.atEnd(() => server.stop());
+  const source = await createConnection({ uri: server.url, multipleStatements: true, rowsAsArray: true });
+  site.atEnd(() => source.end());
+  await source.query(`create database shop; use shop; ${table('whole')}; insert into whole values ${rows}`);
+  const own = { name: 'app', migrations: [{ id: 1, name: 'tables', sql: { postgres: table('whole') } }] };
+  const db = await site.database('postgres', syncSchema, own);
+  const connect = () => createConnection(server.url.replace(/mysql$/, 'shop'));
+  const from = mysqlTablesSource({ connect, tables: ['whole'], onError: () => undefined });
+  const follow = (signal: AbortSignal) => synchronize({ name: 'whole', from, to: sqlTables({ db }), signal });
+  const names = async () =>
+    (await db.query('select name from whole order by id')).rows.map((row) => row['name']).join();
+  return { source, db, follow, names };
+}
+
+/** The position of a copy of MySQL. The reader's server is a stranger, until the position names it as a relative. */
+const mysqlPosition: Store = {
+  name: 'copy-mysql-position',
+  since: 10,
+  goldenOnly: true,
+  async write(site) {
+    const { source, follow, names } = await openMysqlCopy(site, '1', `(1, 'one'), (2, 'old')`);
+    await during(
+      (signal) => [follow(signal)],
+      async () => {
+        await until('the first load', async () => (await names()) === 'one,old');
+        await source.query(`update whole set name = 'thé' where id = 2`);
+        await until('the change', async () => (await names()) === 'one,thé');
+      },
+    );
+  },
+  async read(site) {
+    const { source, db, follow, names } = await openMysqlCopy(site, '2', `(2, 'two'), (4, 'four')`);
+    await assert.rejects(follow(new AbortController().signal), { code: 'SOURCE_CHANGED' });
+    assert.equal(await names(), 'one,thé');
+
+    const [found] = await source.query(`show variables like 'server_uuid'`);
+    const server = (found as string[][])[0]?.[1] ?? '2';
+    await db.query(`update sync_position set position = replace(position, '"lineage":["1"]', $1)`, [
+      `"lineage":["${server}"]`,
+    ]);
+    await during(
+      (signal) => [follow(signal)],
+      () => until('the new copy', async () => (await names()) === 'two,four'),
+    );
+  },
+};
+
+export const copyStores: Store[] = [checkpoints, comparisons, reportedComparisons, nullMarks, mysqlPosition];
