@@ -218,8 +218,12 @@ export async function endCopy(
     );
   if (found !== undefined) await source.query('select pg_drop_replication_slot($1)::text', [slot]);
   const result = { slot: found === undefined ? 'not found' : 'dropped' };
-  if (copy === undefined) return result;
+  return copy === undefined ? result : { ...result, position: await deletePosition(copy, name) };
+}
+
+/** Deletes all that a run has in `sync_position`, and says whether there was any. */
+export async function deletePosition(copy: SqlDatabase, name: string): Promise<string> {
   const remove = withPlaceholders(copy.dialect, 'delete from sync_position where name in (?, ?, ?, ?)');
   const isRemoved = (await keepsPositions(copy)) && (await copy.query(remove, rowsOfRun(name))).rowCount > 0;
-  return { ...result, position: isRemoved ? 'deleted' : 'not found' };
+  return isRemoved ? 'deleted' : 'not found';
 }

@@ -1,15 +1,14 @@
 /** `sync --prepare`: the statements that a copy lacks, and everything else that would stop it. It changes nothing. */
-import { OutboxError } from '@quorate/table-sync';
+import { OutboxError, sqlTables } from '@quorate/table-sync';
 import { describeError, errorCode } from '@quorate/runtime';
 import { quoteIdentifier, type SqlDatabase } from '@quorate/sql';
-import { withPlaceholders } from '@quorate/sql/internal';
 import type { SourceTable } from '../contract.js';
 import { foreignKeysTo, indexAdvice } from '../tables/foreign-keys.js';
 import { isOwnName } from '../targets/own-tables.js';
 import { idOf } from '../tables/log-table.js';
 import { sameName } from '../targets/sql-tables.js';
 import { readLayout, tablePath } from '../tables/table-layout.js';
-import { keyColumns, Table } from '../tables/table.js';
+import { keyColumns, type Naming, Table } from '../tables/table.js';
 import {
   addMembers,
   columnDefinition,
@@ -82,7 +81,7 @@ export async function prepareCopy(
   if (published.length === 0 && server['publication'] !== true)
     obstacles.push('the publication has no tables');
 
-  const isNew = !(await hasPosition(copy, names.name));
+  const isNew = (await storedPosition(copy, names.name)) === undefined;
   const [statements, added, schemas] = [[] as string[], [] as SourceColumn[], new Set<string>()];
   const notes: string[] = [];
   for (const table of tables) {
@@ -98,17 +97,12 @@ export async function prepareCopy(
     const described = describe(table);
     const naming = { ...sameName(copy.dialect, described), only: true };
     if (await copy.transaction((tx) => isOwnName(tx, copy, naming))) {
-      notes.push(`${id} is not copied, because the copy needs a table of that name for itself`);
+      notes.push(ownNameNote(id));
       continue;
     }
     const path = tablePath(dialect, naming.table, naming.schema);
     const columns = table.columns.filter(({ isSent }) => isSent || dialect === 'postgres');
-    const existing = await copy
-      .transaction((tx) => Table.read(tx, naming))
-      .catch((error: unknown) => {
-        if (!(error instanceof OutboxError)) throw error;
-        return error;
-      });
+    const existing = await readCopy(copy, naming);
     if (existing instanceof Table) {
       const lacking = columns.filter(
         ({ name, isSent }) => isSent && !existing.layout.columns.some((one) => one.name === name),
@@ -119,8 +113,7 @@ export async function prepareCopy(
       );
       const present = described.columns.filter((name) => !lacking.some((column) => column.name === name));
       obstacles.push(...(await obstaclesOf(copy, existing, { ...described, columns: present }, isNew)));
-      for (const key of await copy.transaction((tx) => foreignKeysTo(tx, existing)))
-        if (key.scannedPages !== null) notes.push(indexAdvice(existing, key));
+      notes.push(...(await indexNotes(copy, existing)));
     } else if (existing.code === 'TABLE_MISSING') {
       added.push(...columns);
       if (naming.schema !== undefined) schemas.add(naming.schema);
@@ -153,13 +146,7 @@ export async function prepareCopy(
     if (statement === null) obstacles.push(`the copy has no type ${name}: create it`);
     else types.add(statement);
   }
-  if (
-    (await copy.query(`select 1 where has_database_privilege(current_database(), 'temporary')`)).rowCount ===
-    0
-  )
-    obstacles.push(
-      "the copy's role cannot create the temporary tables of a reload: run `grant temporary on database …`",
-    );
+  obstacles.push(...(await temporaryObstacles(copy)));
   const createSchemas = [...schemas].map(
     (schema) => `create schema if not exists ${quoteIdentifier('postgres', schema)}`,
   );
@@ -178,7 +165,36 @@ function describe(table: PublishedTable): SourceTable {
   };
 }
 
-async function obstaclesOf(
+/** The note for a table whose name the copy needs. */
+export const ownNameNote = (id: string): string =>
+  `${id} is not copied, because the copy needs a table of that name for itself`;
+
+/** A table of the copy, or the reason why it cannot be used. */
+export function readCopy(copy: SqlDatabase, naming: Naming): Promise<Table | OutboxError> {
+  return copy
+    .transaction((tx) => Table.read(tx, naming))
+    .catch((error: unknown) => {
+      if (!(error instanceof OutboxError)) throw error;
+      return error;
+    });
+}
+
+/** A note for each foreign key to a table that lacks an index. */
+export async function indexNotes(copy: SqlDatabase, table: Table): Promise<string[]> {
+  const keys = await copy.transaction((tx) => foreignKeysTo(tx, table));
+  return keys.flatMap((key) => (key.scannedPages === null ? [] : indexAdvice(table, key)));
+}
+
+/** The obstacle of a copy in PostgreSQL that cannot stage a reload. */
+export async function temporaryObstacles(copy: SqlDatabase): Promise<string[]> {
+  const { rowCount } = await copy.query(`select 1 where has_database_privilege(current_database(), 'temporary')`);
+  return rowCount > 0
+    ? []
+    : ["the copy's role cannot create the temporary tables of a reload: run `grant temporary on database …`"];
+}
+
+/** The obstacles of a table that the copy has. */
+export async function obstaclesOf(
   copy: SqlDatabase,
   table: Table,
   source: SourceTable,
@@ -215,7 +231,7 @@ export async function keepsPositions(copy: SqlDatabase): Promise<boolean> {
   }
 }
 
-async function hasPosition(copy: SqlDatabase, name: string): Promise<boolean> {
-  const query = withPlaceholders(copy.dialect, 'select 1 from sync_position where name = ?');
-  return (await keepsPositions(copy)) && (await copy.query(query, [name])).rowCount > 0;
+/** The position of a run, if the copy has one. */
+export async function storedPosition(copy: SqlDatabase, name: string): Promise<string | undefined> {
+  return (await keepsPositions(copy)) ? sqlTables({ db: copy }).position(name) : undefined;
 }

@@ -6,7 +6,7 @@ import { databaseOption } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { TIMEOUT_MS } from '../targets/sql-target.js';
 import { CopyOnce } from './copy-once.js';
-import { endCopy, followLog, mysqlLog, postgresLog, type Show } from './follow.js';
+import { endCopy, followLog, mysqlConnector, mysqlLog, postgresLog, type Show } from './follow.js';
 import { type Preparation, prepareCopy } from './prepare.js';
 
 /** A day. Twenty times as much still fits PostgreSQL's own time limits. */
@@ -25,11 +25,11 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       'The tables must exist in both, with the same primary keys; --prepare prints their definitions.',
     options: {
       from: { value: 'URL', kind: 'address', required: true, help: 'the source: postgres://… or mysql://…' },
-      to: { value: 'URL', kind: 'address', help: 'the copy; required, except with --end' },
+      to: { value: 'URL', kind: 'address', help: 'the copy; required, except with --end for a source in PostgreSQL' },
       tables: {
         value: 'NAMES',
         kind: 'list',
-        help: 'such as customer,shop.order; with --follow all published ones by default',
+        help: 'such as customer,shop.order; with --follow of PostgreSQL all published ones by default',
       },
       compare: { help: 'changes nothing, and fails if the tables differ' },
       'max-removed-share': {
@@ -43,24 +43,24 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         help: 'the milliseconds that the copy has for one batch, 30000 by default',
       },
       follow: {
-        value: 'SLOT',
+        value: 'NAME',
         kind: 'filter',
-        help: "goes on with every change of PostgreSQL's log until it is stopped",
+        help: "goes on with every change of the source's log until it is stopped; names the copy, and in PostgreSQL its slot",
       },
       publication: {
         value: 'NAME',
         kind: 'filter',
-        help: 'the publication to follow; by default it is named as the slot',
+        help: 'the publication of PostgreSQL to follow; by default it is named as the slot',
       },
-      name: { value: 'NAME', help: "the name of the copy's position; by default that of the slot" },
+      name: { value: 'NAME', help: "the name of the copy's position; by default the value of --follow" },
       'on-difference': {
         value: 'ACTION',
-        help: 'with --follow: repair, report or ignore; by default repair, but report for a copy that release 4 began',
+        help: 'with --follow of PostgreSQL: repair, report or ignore; by default repair, but report for a copy that release 4 began',
       },
       prepare: {
         help: 'with --follow: prints the statements that create the tables, and lists all obstacles',
       },
-      end: { help: 'with --follow: ends a stopped copy for good by dropping its slot; the rows stay' },
+      end: { help: "with --follow: ends a stopped copy for good by deleting its position and PostgreSQL's slot; the rows stay" },
     },
     printsVerbatim: true,
     multilineErrors: ['COPY_NOT_READY'],
@@ -100,11 +100,22 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         publication: values['publication'] ?? slot,
         tables: tables?.split(','),
       };
-      if ('end' in values)
+      if ('end' in values && !isMysql)
         return await endCopy(original, copy && databaseOption('--to', copy.database), names);
-      const target = databaseOption('--to', copy?.database);
-      if ('prepare' in values)
-        return present(await prepareCopy(original, target, names), 'json' in values, output);
+      if (copy === undefined)
+        throw new InvalidOptionError('--to', to, 'the address of the copy, because a source in MySQL has no slot to drop');
+      const target = databaseOption('--to', copy.database);
+      // Commands that follow no MySQL do not load the reader of its log.
+      if ('end' in values) {
+        const { endMysqlCopy } = await import('./end-mysql.js');
+        return await endMysqlCopy(await mysqlConnector(from), target, names);
+      }
+      if ('prepare' in values) {
+        const preparation = isMysql
+          ? await (await import('./prepare-mysql.js')).prepareMysqlCopy(await mysqlConnector(from), target, names)
+          : await prepareCopy(original, target, names);
+        return present(preparation, 'json' in values, output);
+      }
       const warn: Show = (report) => {
         const line = oneLine(withoutPasswords(report, Object.values(values)));
         if (output === undefined) console.error(`\r${line}`);

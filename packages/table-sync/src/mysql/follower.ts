@@ -11,7 +11,7 @@ import { LogStream } from './log-stream.js';
 import { comparePlaces, type Place, type Position, readPosition, relationOf, sourceChanged } from './position.js';
 import { Rounds } from './rounds.js';
 import { inspectServer, readEnd, type Server } from './server.js';
-import { Session, type SessionOptions } from './session.js';
+import { leadName, Session, type SessionOptions } from './session.js';
 import { Snapshot } from './snapshot.js';
 import { CopyStatus } from './status.js';
 import { graphOf } from './table-graph.js';
@@ -109,7 +109,7 @@ export class Follower {
     const control = await session.connect();
     const server = await inspectServer(control);
     refuse(server.obstacles);
-    await session.lead(control, JSON.stringify([server.identity.database, run.name ?? tables]), () => {
+    await session.lead(control, leadName(server.identity.database, run.name ?? tables), () => {
       status.waitingFor = 'the process that follows under the same name to end';
     });
     this.#stored = await run.position();

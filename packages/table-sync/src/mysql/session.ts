@@ -23,6 +23,9 @@ export interface SessionOptions {
 const MIGRATION_ERRORS = [1205, 1213, 1412, 1146, 1054];
 const GUARD_MS = 1_000;
 
+/** The name under which processes that follow the same database for the same copy take turns. */
+export const leadName = (database: string, run: string | readonly string[]): string => JSON.stringify([database, run]);
+
 /** One session. */
 export class Session implements ConnectionLimits, Disposable {
   readonly runtime: Runtime;
