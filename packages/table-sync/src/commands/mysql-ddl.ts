@@ -89,11 +89,15 @@ export function collationsFor({ collation, inKey }: MysqlColumn, isLikeSource: b
   ];
 }
 
+/** Whether a column is a decimal with more digits after the point than the copy's server keeps. */
+export const isTooFine = (copy: CopyServer, { type }: MysqlColumn): boolean =>
+  copy.dialect === 'mysql' && !copy.isMariadb && FINE_DECIMAL.test(type);
+
 function mysqlType(column: MysqlColumn, copy: MysqlCopy): string {
   const type = bare(column.type);
   // MySQL's own `json` would round long numbers, and MariaDB's refuses the depth that MySQL allows.
   if (type === 'json') return copy.isMariadb && copy.isLikeSource ? 'json' : 'longtext';
-  if (FINE_DECIMAL.test(type) && !copy.isMariadb) return 'varchar(67)';
+  if (isTooFine(copy, column)) return 'varchar(67)';
   if (!copy.known.has(type) && OWN_TYPES.has(type)) return OWN_TYPES.get(type) ?? type;
   if (column.collation === '') return translated(type, PORTABLE_TYPES) ?? type;
 

@@ -8,7 +8,7 @@ import { tablePath } from '../tables/table-layout.js';
 import { Table } from '../tables/table.js';
 import { type Followed, foreignKeyObstacles } from '../targets/copy-keys.js';
 import { isOwnName } from '../targets/own-tables.js';
-import { collationsFor, columnDefinition, type CopyServer, createTable, type MysqlColumn, OWN_TYPES } from './mysql-ddl.js';
+import { collationsFor, columnDefinition, type CopyServer, createTable, isTooFine, type MysqlColumn, OWN_TYPES } from './mysql-ddl.js';
 import { type Inspection, inspectSource } from './mysql-source.js';
 import {
   type CopyNames,
@@ -49,9 +49,9 @@ export async function prepareMysqlCopy(
   for (const { definition, columns } of source.tables) {
     const { name: table } = definition;
     const [naming, described] = [{ table, only: true }, describe(definition)];
-    const misnamed = copy.dialect === 'postgres' ? nameObstacles(table, columns) : [];
-    obstacles.push(...misnamed);
-    if (misnamed.length > 0) continue;
+    const unfit = copy.dialect === 'postgres' ? nameObstacles(table, columns) : keyObstacles(server, table, columns);
+    obstacles.push(...unfit);
+    if (unfit.length > 0) continue;
     if (await copy.transaction((tx) => isOwnName(tx, copy, naming))) {
       notes.push(ownNameNote(table));
       continue;
@@ -92,6 +92,12 @@ function positionObstacles(position: string | undefined, { server }: Inspection)
     if (error instanceof OutboxError) return [error];
     throw error;
   }
+}
+
+function keyObstacles(server: CopyServer, table: string, columns: readonly MysqlColumn[]): string[] {
+  return columns
+    .filter((column) => column.inKey !== undefined && isTooFine(server, column))
+    .map(({ name }) => `column ${name} in the key of ${table} has more than the 30 decimal places of MySQL: copy it to MariaDB or PostgreSQL`);
 }
 
 /** The names that MySQL allows and PostgreSQL does not. */
