@@ -14,7 +14,7 @@ import { askAll, byId } from './parts/sources.js';
 const TONES: Readonly<Record<string, Tone>> = { streaming: 'good', loading: 'busy', waiting: 'warning' };
 
 /**
- * A panel of copies that follow PostgreSQL's log: each table as streaming, loading or waiting, when it was last proven equal, and
+ * A panel of copies that follow a database's log: each table as streaming, loading or waiting, when it was last proven equal, and
  * the lag. It takes the `health` of `startSync`, `followPostgres` or `pgChanges`: `copyPanel({ shop: () => sync.health() })`.
  */
 export function copyPanel(copies: Sources<SyncHealth>, options: SourceOptions = {}): Panel {

@@ -141,10 +141,19 @@ export function describeCopy(
   received: number,
 ): string {
   const groups = new Map<string, string[]>();
-  for (const { table, state, rows = 0, estimatedRows = 0, waitingFor = '' } of tables) {
+  const loads = tables.filter(({ state }) => state === 'loading');
+  const barOf = (some: typeof tables): string =>
+    progressBar(
+      some.reduce((sum, { rows = 0 }) => sum + rows, 0),
+      some.reduce((sum, { rows = 0, estimatedRows = 0 }) => sum + Math.max(rows, estimatedRows), 0),
+    );
+  // Many tables share one bar, so that the line fits the screen.
+  const shared = loads.length > MAX_NAMED ? barOf(loads) : undefined;
+  for (const status of tables) {
+    const { table, state, waitingFor = '' } = status;
     const text = {
       streaming: 'following:',
-      loading: `loading: ${progressBar(rows, estimatedRows)}`,
+      loading: `loading: ${shared ?? barOf([status])}`,
       waiting: `waiting for ${waitingFor}:`,
     }[state];
     groups.set(text, [...(groups.get(text) ?? []), table]);

@@ -38,8 +38,19 @@ export function hashOfTexts(dialect: ServerDialect, texts: readonly string[], bi
 
 const rangeSql = (table: Table, bits: number): string =>
   `(${hashSql(table, table.key, KEY_BITS)} >> ${KEY_BITS - bits})`;
-const rowSql = (table: Table, columns: readonly Column[]): string =>
-  hashSql(table, [...table.key, ...columns], 60);
+
+/**
+ * MySQL answers null for a text that is longer than `max_allowed_packet`. So a row that may be as long gets a random hash, and is
+ * then compared by its values. A byte becomes at most three, and all other columns together have less than 64 kB.
+ */
+function rowSql(table: Table, columns: readonly Column[]): string {
+  const hash = hashSql(table, [...table.key, ...columns], 60);
+  const sizes = columns
+    .filter(({ dialect, kind, type }) => dialect === 'mysql' && (kind === 'bytes' || /^(?:\w*text|\w*blob|json)\b/.test(type)))
+    .map(({ quoted }) => `coalesce(octet_length(${quoted}), 0)`);
+  if (sizes.length === 0) return hash;
+  return `if(3 * (65536 + ${sizes.join(' + ')}) < @@max_allowed_packet, ${hash}, cast(rand() * 1e18 as unsigned))`;
+}
 
 function fromSql(table: Table, { bits, ranges }: Ranges): string {
   const list = ranges.map(Number).join() || 'null';

@@ -1,9 +1,10 @@
 /** Reads and writes the rows of a table as changes. The connection must have the settings of `useExactText`. */
-import { isDate } from '@quorate/runtime/internal';
+import { isBytes, isDate } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlRow } from '@quorate/sql';
 import { type Column, comparableSql, textSql, toParameter } from './columns.js';
 import type { Change } from '../contract.js';
 import { carried, carriedJson } from '../core/exact-values.js';
+import { OutboxError } from '../errors.js';
 import { bind, listOf, mysqlParameter, overRows, verb } from './statements.js';
 import { joinKey, type Table } from './table.js';
 import { versionOf } from '../core/version.js';
@@ -28,8 +29,24 @@ export function rowSql(table: Table): string {
   const values = table.columns.flatMap((column, index) => [
     `${textSql(column)} as sync_t${index}`,
     ...(FROM_TEXT.includes(column.kind) ? [] : [`${column.quoted} as sync_v${index}`]),
+    ...(column.kind === 'bytes' && column.dialect === 'mysql' ? [`${largeBytesSql(column)} as sync_b${index}`] : []),
   ]);
   return `${keySql(table)}, ${values.join(', ')}`;
+}
+
+/** SQL for bytes that may have no text: MySQL answers null for a text that is longer than `max_allowed_packet`. */
+function largeBytesSql({ quoted, type }: Column): string {
+  const bytes = /^\w*(?:binary|blob)/.test(type) ? quoted : `cast(${quoted} as binary)`;
+  return `if(2 * octet_length(${quoted}) + 2 >= @@max_allowed_packet, ${bytes}, null)`;
+}
+
+function largeBytesOf({ path }: Table, { name }: Column, found: unknown): Buffer | null {
+  if (found === null || found === undefined) return null;
+  if (isBytes(found)) return Buffer.from(found);
+  throw new OutboxError(
+    'VALUE_DOES_NOT_FIT',
+    `column ${name} of ${path} has a value that is too large to be read as text; raise max_allowed_packet, or let the driver return blobs as bytes`,
+  );
 }
 
 /** The change for a row that was selected with {@link rowSql}. */
@@ -39,7 +56,8 @@ export function toChange(table: Table, found: SqlRow): Change<SqlRow> {
   for (const [index, column] of table.columns.entries()) {
     const text = found[`sync_t${index}`] as string | null;
     if (column.name === table.version?.name) row[column.name] = version = versionOf(column.name, text);
-    else row[column.name] = text === null ? null : valueOf(column, text, found[`sync_v${index}`]);
+    else if (text === null) row[column.name] = largeBytesOf(table, column, found[`sync_b${index}`]);
+    else row[column.name] = valueOf(column, text, found[`sync_v${index}`]);
   }
   return { key: keyOf(table, found), version, row };
 }

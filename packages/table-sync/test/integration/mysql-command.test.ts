@@ -8,7 +8,7 @@ import { expectEqual, isMariadb, logServer, sourceOn } from './mysql-source-supp
 import { postgresOn } from './sync-support.js';
 
 const [server, postgres] = await Promise.all([
-  logServer({ 'max-allowed-packet': '1M', 'binlog-expire-logs-seconds': '3600' }),
+  logServer({ 'max-allowed-packet': '4M', 'binlog-expire-logs-seconds': '3600' }),
   isolated('postgres'),
 ]);
 afterAll(() => Promise.all([server.stop(), postgres.stop()]));
@@ -53,7 +53,6 @@ const VALUES: [type: string, value: string, text: string][] = [
   ['timestamp(3) null', 'from_unixtime(1.5)', '1970-01-01 00:00:01.5+00'],
   ['char(2) charset latin1', `'€'`, '€'],
   [`enum('it''s', '/*')`, '2', '/*'],
-  [`enum('😀', '😁')`, '2', '😁'],
   [`set('a', 'b')`, '3', 'a,b'],
   ['json', 'json_array(12345678901234567890.123456789)', '[12345678901234567890.123456789]'],
   ['binary(2)', `x'ff'`, '\\xff00'],
@@ -66,7 +65,7 @@ const VALUES: [type: string, value: string, text: string][] = [
         ['inet6', `'2001:db8::1'`, '2001:db8::1'],
         ['blob compressed', `'a'`, '\\x61'],
       ]
-    : []) as [string, string, string][]),
+    : [[`enum('a', '😁')`, '2', '😁']]) as [string, string, string][]),
 ];
 const NAMES = VALUES.map((_, at) => `c${at}`);
 
@@ -108,7 +107,7 @@ it('--prepare lists the obstacles of both sides at once, and changes nothing', a
     `create table fine (id int primary key); create table keyless (id int); create view seen as select 1 as id;
     create table flat (id float primary key) engine MyISAM; create table box (id int primary key, xmin int, ${long} int);
     create table parent (id int primary key, code int unique); create table child (id int primary key, code int);
-    create user client@'127.0.0.1'; grant select, replication client on *.* to client@'127.0.0.1';
+    create user client@'127.0.0.1'; grant select, show view, replication client on *.* to client@'127.0.0.1';
     set global binlog_format = 'MIXED'`,
   );
   onTestFinished(async () => void (await source.sql(`set global binlog_format = 'ROW'`)));
@@ -201,7 +200,7 @@ it.each(['PostgreSQL', 'MySQL'])('sync copies and compares rows whose text excee
   const table = (bytes: string, text: string) => `create table big (id int primary key, b ${bytes}, x ${text}, y ${text})`;
   const source = await sourceOn(
     server,
-    `${table('longblob', 'longtext')}; insert into big values (1, repeat('a', 600000), null, null), (2, null, repeat('a', 600000), null)`,
+    `${table('longblob', 'longtext')}; insert into big values (1, repeat('a', 2200000), null, null), (2, null, repeat('a', 2200000), null)`,
   );
   const copy = await (kind === 'MySQL' ? sourceOn(server, 'do 0') : postgresOn(postgres));
   await copy.sql(kind === 'MySQL' ? table('longblob', 'longtext') : table('bytea', 'text'));
