@@ -29,22 +29,33 @@ async function prepared() {
   );
   await requests.more();
 
-  const from = Object.assign(new URL(url), { username: 'copier', password: 'secret', pathname: '/shop' }).href;
+  const from = Object.assign(new URL(url), {
+    username: 'copier',
+    password: 'secret',
+    pathname: '/shop',
+  }).href;
   const copy = await database();
   const replace = { '--from mysql://…': `--from ${from}`, '--to postgres://…': `--to ${copy}` };
   const prepare = () => running.attempt('--prepare', { replace: { ...replace, ' > tables.sql': '' } });
   await source(running.sql('grant select'));
-  expect(await prepare()).toMatchObject({ code: 1, text: expect.stringContaining('grant replication slave') });
+  expect(await prepare()).toMatchObject({
+    code: 1,
+    text: expect.stringContaining('grant replication slave'),
+  });
   await source(running.sql('grant replication'));
   await sql(copy, (await prepare()).text);
-  expect(await prepare()).toMatchObject({ code: 0, text: expect.stringMatching(/^-- The copy has all tables/) });
+  expect(await prepare()).toMatchObject({
+    code: 0,
+    text: expect.stringMatching(/^-- The copy has all tables/),
+  });
 
   async function expectEqual(columns = 'id, customer'): Promise<void> {
     await requests.more();
     await requests.pause();
     const expected = await source(`select ${columns} from shop.invoice order by id`);
     expect(expected.length).toBeGreaterThan(10);
-    const rows = async () => (await sql(copy, `select ${columns} from invoice order by id`)).map(Object.values);
+    const rows = async () =>
+      (await sql(copy, `select ${columns} from invoice order by id`)).map(Object.values);
     await expect.poll(rows, { interval: 100, timeout: 60_000 }).toEqual(expected);
     await requests.resume();
     expect(requests.failed).toEqual([]);
@@ -66,8 +77,14 @@ it('a copy of MySQL is prepared, stopped, continued in code and ended while its 
   const pool = poolOf(copy);
   onTestFinished(() => pool.end());
   const reports: Error[] = [];
-  const scope = { copy: pgDatabase(pool), sourceUrl: from, console: { error: (error: Error) => reports.push(error) } };
-  const sync = (await procedure(IN_CODE).program('mysqlTablesSource', { scope, result: 'sync' })) as { close(): Promise<void> };
+  const scope = {
+    copy: pgDatabase(pool),
+    sourceUrl: from,
+    console: { error: (error: Error) => reports.push(error) },
+  };
+  const sync = (await procedure(IN_CODE).program('mysqlTablesSource', { scope, result: 'sync' })) as {
+    close(): Promise<void>;
+  };
   await expectEqual();
   await sync.close();
   expect(reports.join()).toMatch(/COPY_OUTDATED.*while the copy was stopped/);

@@ -25,7 +25,10 @@ export async function endMysqlCopy(
     const connection = await session.connect();
     const [[database] = []] = await connection.query('select database()');
     await session.lead(connection, leadName(followed ?? database ?? '', name), () => {
-      throw new OutboxError('COPY_IN_USE', `a process follows the source under the name ${name}; stop the copy first`);
+      throw new OutboxError(
+        'COPY_IN_USE',
+        `a process follows the source under the name ${name}; stop the copy first`,
+      );
     });
   } catch (error) {
     if (!GONE.test(errorCode(error) ?? '')) throw error;

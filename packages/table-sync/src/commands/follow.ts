@@ -44,7 +44,10 @@ export interface Log {
 }
 
 /** PostgreSQL's logical replication. */
-export async function postgresLog(url: string, { slot, publication, tables, compare }: Following): Promise<Log> {
+export async function postgresLog(
+  url: string,
+  { slot, publication, tables, compare }: Following,
+): Promise<Log> {
   const { default: pg } = await import('pg');
   return {
     source: (onError) =>

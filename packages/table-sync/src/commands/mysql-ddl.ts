@@ -101,7 +101,8 @@ function mysqlType(column: MysqlColumn, copy: MysqlCopy): string {
   if (!copy.known.has(type) && OWN_TYPES.has(type)) return OWN_TYPES.get(type) ?? type;
   if (column.collation === '') return translated(type, PORTABLE_TYPES) ?? type;
 
-  const collation = collationsFor(column, copy.isLikeSource).find((one) => copy.known.has(one)) ?? 'utf8mb4_bin';
+  const collation =
+    collationsFor(column, copy.isLikeSource).find((one) => copy.known.has(one)) ?? 'utf8mb4_bin';
   // The catalog shows a question mark for each character of a label that needs four bytes.
   const hasLostLabels = LABELLED.test(type) && type.includes('?');
   const mayGrow = type.endsWith('text') && charsetOf(collation) !== charsetOf(column.collation);
@@ -116,7 +117,8 @@ export function columnDefinition(copy: CopyServer, column: MysqlColumn): string 
   if (copy.dialect === 'postgres')
     return `${start} ${translated(bare(type), POSTGRES_TYPES) ?? 'text'}${isRequired ? ' not null' : ''}`;
   const definition = `${start} ${mysqlType(column, copy)}`;
-  if (!copy.stampsUpdates || !type.startsWith('timestamp')) return definition + (isRequired ? ' not null' : '');
+  if (!copy.stampsUpdates || !type.startsWith('timestamp'))
+    return definition + (isRequired ? ' not null' : '');
   return `${definition} ${isRequired ? `not null default '2000-01-01 00:00:00'` : 'null'}`;
 }
 
@@ -127,9 +129,13 @@ export function createTable(copy: CopyServer, path: string, columns: readonly My
     .toSorted((a, b) => a.place - b.place)
     .map(
       ({ name, prefix }) =>
-        quoteIdentifier(copy.dialect, name) + (prefix === null || copy.dialect === 'postgres' ? '' : `(${prefix})`),
+        quoteIdentifier(copy.dialect, name) +
+        (prefix === null || copy.dialect === 'postgres' ? '' : `(${prefix})`),
     );
-  const lines = [...columns.map((column) => columnDefinition(copy, column)), `primary key (${key.join(', ')})`];
+  const lines = [
+    ...columns.map((column) => columnDefinition(copy, column)),
+    `primary key (${key.join(', ')})`,
+  ];
   const options = copy.dialect === 'mysql' ? ' engine InnoDB character set utf8mb4 collate utf8mb4_bin' : '';
   return `create table ${path} (\n  ${lines.join(',\n  ')}\n)${options}`;
 }

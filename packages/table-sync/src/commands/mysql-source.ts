@@ -12,7 +12,10 @@ import type { MysqlColumn } from './mysql-ddl.js';
 export interface Inspection {
   readonly server: Server;
   /** The tables that can be read and have a primary key. */
-  readonly tables: readonly { readonly definition: TableDefinition; readonly columns: readonly MysqlColumn[] }[];
+  readonly tables: readonly {
+    readonly definition: TableDefinition;
+    readonly columns: readonly MysqlColumn[];
+  }[];
   readonly obstacles: readonly Error[];
   readonly notes: readonly string[];
 }
@@ -32,22 +35,35 @@ export async function inspectSource(connect: () => unknown, names: readonly stri
   const notes = await notesOnLog(connection, server);
   const obstacles = [...server.obstacles, ...catalog.obstacles];
   const denial = lacksRights();
-  if (!obstacles.some(({ message }) => message === denial.message) && !(await mayReadLog(session, connection, server)))
+  if (
+    !obstacles.some(({ message }) => message === denial.message) &&
+    !(await mayReadLog(session, connection, server))
+  )
     obstacles.push(denial);
   return { server, tables, obstacles, notes };
 }
 
 async function readColumns(connection: SourceConnection, table: TableDefinition): Promise<MysqlColumn[]> {
   const select = (list: string, rest: string): Promise<(string | null)[][]> =>
-    connection.query(`select column_name, ${list} from information_schema.${rest}`, [table.schema, table.name]);
+    connection.query(`select column_name, ${list} from information_schema.${rest}`, [
+      table.schema,
+      table.name,
+    ]);
   const details = await select('collation_name, is_nullable', `columns where ${OURS}`);
   const key = await select('seq_in_index, sub_part', `statistics where ${OURS} and index_name = 'PRIMARY'`);
   return table.columns.map(({ name, quoted, type }) => {
     const [, collation, nullable] = details.find(([one]) => one === name) ?? [];
     const [, place, prefix = null] = key.find(([one]) => one === name) ?? [];
     const inKey = place === undefined ? undefined : { place: Number(place), prefix };
-    const isJson = type.startsWith('longtext') && !inKey && table.text.includes(`CHECK (json_valid(${quoted}))`);
-    return { name, type: isJson ? 'json' : type, collation: collation ?? '', isRequired: nullable === 'NO', inKey };
+    const isJson =
+      type.startsWith('longtext') && !inKey && table.text.includes(`CHECK (json_valid(${quoted}))`);
+    return {
+      name,
+      type: isJson ? 'json' : type,
+      collation: collation ?? '',
+      isRequired: nullable === 'NO',
+      inKey,
+    };
   });
 }
 
@@ -57,7 +73,8 @@ async function notesOnLog(connection: SourceConnection, { isDurable }: Server): 
     ('basedir', 'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge')`);
   const variables = Object.fromEntries(found) as Readonly<Record<string, string | undefined>>;
   const seconds =
-    Number(variables['binlog_expire_logs_seconds'] ?? 0) || DAY_SECONDS * Number(variables['expire_logs_days'] ?? 0);
+    Number(variables['binlog_expire_logs_seconds'] ?? 0) ||
+    DAY_SECONDS * Number(variables['expire_logs_days'] ?? 0);
   const notes: string[] = [];
   if (variables['basedir']?.includes('rdsdbbin') === true)
     notes.push(
@@ -82,7 +99,12 @@ async function mayReadLog(session: Session, connection: SourceConnection, server
   // A server without a log has an obstacle for that.
   if (start.file === '') return true;
   try {
-    const log = await LogStream.open(connection, session, { isMariadb: server.isMariadb, start }, () => undefined);
+    const log = await LogStream.open(
+      connection,
+      session,
+      { isMariadb: server.isMariadb, start },
+      () => undefined,
+    );
     await log.reach(start);
     return true;
   } catch (error) {

@@ -8,7 +8,15 @@ import { tablePath } from '../tables/table-layout.js';
 import { Table } from '../tables/table.js';
 import { type Followed, foreignKeyObstacles } from '../targets/copy-keys.js';
 import { isOwnName } from '../targets/own-tables.js';
-import { collationsFor, columnDefinition, type CopyServer, createTable, isTooFine, type MysqlColumn, OWN_TYPES } from './mysql-ddl.js';
+import {
+  collationsFor,
+  columnDefinition,
+  type CopyServer,
+  createTable,
+  isTooFine,
+  type MysqlColumn,
+  OWN_TYPES,
+} from './mysql-ddl.js';
 import { type Inspection, inspectSource } from './mysql-source.js';
 import {
   type CopyNames,
@@ -30,8 +38,14 @@ const MAX_NAMED = 5;
 
 /** The kinds of columns that can hold more than their types in PostgreSQL, each with its note. */
 const POSTGRES_LIMITS: readonly (readonly [RegExp, string])[] = [
-  [/^(?:date|timestamp)/, 'PostgreSQL refuses dates such as 0000-00-00 and 2024-02-00. If a column has some, correct them, or make it text in the copy'],
-  [/^\w*(?:char|text)/, 'PostgreSQL refuses text with the character NUL. If a column has some, remove them in the source'],
+  [
+    /^(?:date|timestamp)/,
+    'PostgreSQL refuses dates such as 0000-00-00 and 2024-02-00. If a column has some, correct them, or make it text in the copy',
+  ],
+  [
+    /^\w*(?:char|text)/,
+    'PostgreSQL refuses text with the character NUL. If a column has some, remove them in the source',
+  ],
 ];
 
 /** Compares the copy with the named tables. */
@@ -43,13 +57,16 @@ export async function prepareMysqlCopy(
   const source = await inspectSource(connect, names);
   const server = await inspectCopy(copy, source);
   const position = await storedPosition(copy, name);
-  const obstacles = [...source.obstacles, ...positionObstacles(position, source)].map(({ message }) => message);
+  const obstacles = [...source.obstacles, ...positionObstacles(position, source)].map(
+    ({ message }) => message,
+  );
   const [statements, notes] = [[] as string[], [...source.notes]];
   const [followed, added] = [[] as Followed[], [] as { table: string; column: MysqlColumn }[]];
   for (const { definition, columns } of source.tables) {
     const { name: table } = definition;
     const [naming, described] = [{ table, only: true }, describe(definition)];
-    const unfit = copy.dialect === 'postgres' ? nameObstacles(table, columns) : keyObstacles(server, table, columns);
+    const unfit =
+      copy.dialect === 'postgres' ? nameObstacles(table, columns) : keyObstacles(server, table, columns);
     obstacles.push(...unfit);
     if (unfit.length > 0) continue;
     if (await copy.transaction((tx) => isOwnName(tx, copy, naming))) {
@@ -62,7 +79,9 @@ export async function prepareMysqlCopy(
       const has = (column: string): boolean => existing.layout.columns.some((one) => one.name === column);
       for (const column of columns.filter((one) => !has(one.name))) {
         added.push({ table, column });
-        statements.push(`alter table ${path} add ${columnDefinition(server, { ...column, isRequired: false })}`);
+        statements.push(
+          `alter table ${path} add ${columnDefinition(server, { ...column, isRequired: false })}`,
+        );
       }
       const present = { ...described, columns: described.columns.filter(has), generated: [] };
       obstacles.push(...(await obstaclesOf(copy, existing, present, position === undefined)));
@@ -74,10 +93,15 @@ export async function prepareMysqlCopy(
     } else obstacles.push(existing.message);
   }
   if (followed.length > 0)
-    for (const { message } of await copy.transaction((tx) => foreignKeyObstacles(tx, followed))) obstacles.push(message);
-  obstacles.push(...(await (copy.dialect === 'postgres' ? temporaryObstacles : mysqlTemporaryObstacles)(copy)));
+    for (const { message } of await copy.transaction((tx) => foreignKeyObstacles(tx, followed)))
+      obstacles.push(message);
+  obstacles.push(
+    ...(await (copy.dialect === 'postgres' ? temporaryObstacles : mysqlTemporaryObstacles)(copy)),
+  );
   for (const [pattern, note] of copy.dialect === 'postgres' ? POSTGRES_LIMITS : []) {
-    const some = added.flatMap(({ table, column }) => (pattern.test(column.type) ? `${table}.${column.name}` : []));
+    const some = added.flatMap(({ table, column }) =>
+      pattern.test(column.type) ? `${table}.${column.name}` : [],
+    );
     const others = some.length > MAX_NAMED ? ` and ${some.length - MAX_NAMED} more` : '';
     if (some.length > 0) notes.push(`${note}. This concerns ${some.slice(0, MAX_NAMED).join(', ')}${others}`);
   }
@@ -97,7 +121,10 @@ function positionObstacles(position: string | undefined, { server }: Inspection)
 function keyObstacles(server: CopyServer, table: string, columns: readonly MysqlColumn[]): string[] {
   return columns
     .filter((column) => column.inKey !== undefined && isTooFine(server, column))
-    .map(({ name }) => `column ${name} in the key of ${table} has more than the 30 decimal places of MySQL: copy it to MariaDB or PostgreSQL`);
+    .map(
+      ({ name }) =>
+        `column ${name} in the key of ${table} has more than the 30 decimal places of MySQL: copy it to MariaDB or PostgreSQL`,
+    );
 }
 
 /** The names that MySQL allows and PostgreSQL does not. */
@@ -116,8 +143,12 @@ function nameObstacles(table: string, columns: readonly MysqlColumn[]): string[]
   return [
     ...(isTooLong(table) ? [`table ${table} ${tooLong}: ${cure}`] : []),
     ...columns.flatMap(({ name }) => {
-      const why = SYSTEM_COLUMNS.includes(name) ? 'has the name of a system column of PostgreSQL' : isTooLong(name) && tooLong;
-      return why === false ? [] : `column ${name} of ${table} ${why}: rename it in the source, or leave it out in code with \`copyOf\``;
+      const why = SYSTEM_COLUMNS.includes(name)
+        ? 'has the name of a system column of PostgreSQL'
+        : isTooLong(name) && tooLong;
+      return why === false
+        ? []
+        : `column ${name} of ${table} ${why}: rename it in the source, or leave it out in code with \`copyOf\``;
     }),
   ];
 }
@@ -125,7 +156,9 @@ function nameObstacles(table: string, columns: readonly MysqlColumn[]): string[]
 /** Asks a copy in MySQL or MariaDB for the collations and types that the source's columns need. */
 async function inspectCopy(copy: SqlDatabase, { server, tables }: Inspection): Promise<CopyServer> {
   if (copy.dialect === 'postgres') return { dialect: 'postgres' };
-  const [facts = {}] = (await copy.query('select version() as version, @@explicit_defaults_for_timestamp as explicit')).rows;
+  const [facts = {}] = (
+    await copy.query('select version() as version, @@explicit_defaults_for_timestamp as explicit')
+  ).rows;
   const isMariadb = /mariadb/i.test(String(facts['version']));
   const isLikeSource = isMariadb === server.isMariadb;
   const probes = new Map<string, string>();
@@ -133,7 +166,10 @@ async function inspectCopy(copy: SqlDatabase, { server, tables }: Inspection): P
     if (OWN_TYPES.has(column.type)) probes.set(column.type, `cast(null as ${column.type})`);
     for (const name of collationsFor(column, isLikeSource)) {
       const [charset = ''] = name.split('_');
-      probes.set(name, `convert('' using ${quoteIdentifier('mysql', charset)}) collate ${quoteIdentifier('mysql', name)}`);
+      probes.set(
+        name,
+        `convert('' using ${quoteIdentifier('mysql', charset)}) collate ${quoteIdentifier('mysql', name)}`,
+      );
     }
   }
   const known = new Set<string>();
@@ -153,7 +189,9 @@ function mysqlTemporaryObstacles(copy: SqlDatabase): Promise<string[]> {
       await session.query('create temporary table sync_probe (id int primary key)');
     } catch (error) {
       if (mysqlErrorNumber(error) !== ACCESS_DENIED) throw error;
-      return ["the copy's user cannot create the temporary tables of a reload: run `grant create temporary tables on …`"];
+      return [
+        "the copy's user cannot create the temporary tables of a reload: run `grant create temporary tables on …`",
+      ];
     }
     await session.query('drop temporary table sync_probe');
     return [];

@@ -187,7 +187,9 @@ export async function indexNotes(copy: SqlDatabase, table: Table): Promise<strin
 
 /** The obstacle of a copy in PostgreSQL that cannot stage a reload. */
 export async function temporaryObstacles(copy: SqlDatabase): Promise<string[]> {
-  const { rowCount } = await copy.query(`select 1 where has_database_privilege(current_database(), 'temporary')`);
+  const { rowCount } = await copy.query(
+    `select 1 where has_database_privilege(current_database(), 'temporary')`,
+  );
   return rowCount > 0
     ? []
     : ["the copy's role cannot create the temporary tables of a reload: run `grant temporary on database …`"];

@@ -25,7 +25,11 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       'The tables must exist in both, with the same primary keys; --prepare prints their definitions.',
     options: {
       from: { value: 'URL', kind: 'address', required: true, help: 'the source: postgres://… or mysql://…' },
-      to: { value: 'URL', kind: 'address', help: 'the copy; required, except with --end for a source in PostgreSQL' },
+      to: {
+        value: 'URL',
+        kind: 'address',
+        help: 'the copy; required, except with --end for a source in PostgreSQL',
+      },
       tables: {
         value: 'NAMES',
         kind: 'list',
@@ -60,7 +64,9 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       prepare: {
         help: 'with --follow: prints the statements that create the tables, and lists all obstacles',
       },
-      end: { help: "with --follow: ends a stopped copy for good by deleting its position and PostgreSQL's slot; the rows stay" },
+      end: {
+        help: "with --follow: ends a stopped copy for good by deleting its position and PostgreSQL's slot; the rows stay",
+      },
     },
     printsVerbatim: true,
     multilineErrors: ['COPY_NOT_READY'],
@@ -91,7 +97,11 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       if (follow !== undefined && isMysql) {
         refuse(['publication', 'on-difference'], 'used only with a source in PostgreSQL');
         if (tables === undefined && !('end' in values))
-          throw new InvalidOptionError('--tables', tables, 'the names of the tables to follow, separated by commas');
+          throw new InvalidOptionError(
+            '--tables',
+            tables,
+            'the names of the tables to follow, separated by commas',
+          );
       }
       const slot = follow ?? '';
       const names = {
@@ -103,7 +113,11 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       if ('end' in values && !isMysql)
         return await endCopy(original, copy && databaseOption('--to', copy.database), names);
       if (copy === undefined)
-        throw new InvalidOptionError('--to', to, 'the address of the copy, because a source in MySQL has no slot to drop');
+        throw new InvalidOptionError(
+          '--to',
+          to,
+          'the address of the copy, because a source in MySQL has no slot to drop',
+        );
       const target = databaseOption('--to', copy.database);
       // Commands that follow no MySQL do not load the reader of its log.
       if ('end' in values) {
@@ -112,7 +126,9 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       }
       if ('prepare' in values) {
         const preparation = isMysql
-          ? await (await import('./prepare-mysql.js')).prepareMysqlCopy(await mysqlConnector(from), target, names)
+          ? await (
+              await import('./prepare-mysql.js')
+            ).prepareMysqlCopy(await mysqlConnector(from), target, names)
           : await prepareCopy(original, target, names);
         return present(preparation, 'json' in values, output);
       }

@@ -46,7 +46,10 @@ const rangeSql = (table: Table, bits: number): string =>
 function rowSql(table: Table, columns: readonly Column[]): string {
   const hash = hashSql(table, [...table.key, ...columns], 60);
   const sizes = columns
-    .filter(({ dialect, kind, type }) => dialect === 'mysql' && (kind === 'bytes' || /^(?:\w*text|\w*blob|json)\b/.test(type)))
+    .filter(
+      ({ dialect, kind, type }) =>
+        dialect === 'mysql' && (kind === 'bytes' || /^(?:\w*text|\w*blob|json)\b/.test(type)),
+    )
     .map(({ quoted }) => `coalesce(octet_length(${quoted}), 0)`);
   if (sizes.length === 0) return hash;
   return `if(3 * (65536 + ${sizes.join(' + ')}) < @@max_allowed_packet, ${hash}, cast(rand() * 1e18 as unsigned))`;

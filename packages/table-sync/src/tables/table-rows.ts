@@ -29,7 +29,9 @@ export function rowSql(table: Table): string {
   const values = table.columns.flatMap((column, index) => [
     `${textSql(column)} as sync_t${index}`,
     ...(FROM_TEXT.includes(column.kind) ? [] : [`${column.quoted} as sync_v${index}`]),
-    ...(column.kind === 'bytes' && column.dialect === 'mysql' ? [`${largeBytesSql(column)} as sync_b${index}`] : []),
+    ...(column.kind === 'bytes' && column.dialect === 'mysql'
+      ? [`${largeBytesSql(column)} as sync_b${index}`]
+      : []),
   ]);
   return `${keySql(table)}, ${values.join(', ')}`;
 }

@@ -4,6 +4,7 @@ import { main } from '@quorate/table-sync/cli';
 import { isolated } from '@quorate/testing';
 import { build } from 'esbuild';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { describeCopy } from '../../src/commands/follow.js';
 import { expectEqual, isMariadb, logServer, sourceOn } from './mysql-source-support.js';
 import { postgresOn } from './sync-support.js';
 
@@ -47,7 +48,7 @@ const VALUES: [type: string, value: string, text: string][] = [
   ['float', '16777215', '1.6777215e+07'],
   ['double', '1.7976931348623157e308', '1.7976931348623157e+308'],
   ['bit(9)', '5', '000000101'],
-  ['year', '2155', '2155'],
+  ['year', '0', '0'],
   ['time(6)', `'-838:59:58.000001'`, '-838:59:58.000001'],
   ['datetime(6)', `'9999-12-31 23:59:59.999999'`, '9999-12-31 23:59:59.999999'],
   ['timestamp(3) null', 'from_unixtime(1.5)', '1970-01-01 00:00:01.5+00'],
@@ -72,7 +73,7 @@ const NAMES = VALUES.map((_, at) => `c${at}`);
 it.each(['PostgreSQL', 'MySQL'])('the tables that --prepare prints for %s keep every value', async (kind) => {
   const source = await sourceOn(
     server,
-    `create table t (id text, ${VALUES.map(([type], at) => `c${at} ${type}`).join()}, primary key (id(3)));
+    `create table t (id varchar(9), ${VALUES.map(([type], at) => `c${at} ${type}`).join()}, primary key (id(3)));
     insert into t (id, ${NAMES.join()}) values ('four', ${VALUES.map(([, value]) => value).join()})`,
   );
   const copy = await (kind === 'MySQL' ? sourceOn(server, 'do 0') : postgresOn(postgres));
@@ -87,7 +88,9 @@ it.each(['PostgreSQL', 'MySQL'])('the tables that --prepare prints for %s keep e
   if (kind === 'MySQL') await expectEqual(source, copy, `select ${exact}, c5 + 0e0 from t`);
   else
     await expect
-      .poll(() => copy.sql(`set timezone = 'UTC'; select ${NAMES.map((name) => `${name}::text`).join()} from t`))
+      .poll(() =>
+        copy.sql(`set timezone = 'UTC'; select ${NAMES.map((name) => `${name}::text`).join()} from t`),
+      )
       .toEqual([VALUES.map(([, , text]) => text)]);
   expect(await prepare()).toMatchObject(saying(/^-- The copy has all tables/));
 
@@ -107,7 +110,7 @@ it('--prepare lists the obstacles of both sides at once, and changes nothing', a
     `create table fine (id int primary key); create table keyless (id int); create view seen as select 1 as id;
     create table flat (id float primary key) engine MyISAM; create table box (id int primary key, xmin int, ${long} int);
     create table parent (id int primary key, code int unique); create table child (id int primary key, code int);
-    create user client@'127.0.0.1'; grant select, show view, replication client on *.* to client@'127.0.0.1';
+    create user client@'127.0.0.1'; grant select, replication client on *.* to client@'127.0.0.1';
     set global binlog_format = 'MIXED'`,
   );
   onTestFinished(async () => void (await source.sql(`set global binlog_format = 'ROW'`)));
@@ -188,34 +191,56 @@ it('a second command stands by, and --end waits for both to stop', async () => {
 it('--compare finds a write that was not logged, and sync repairs it while the copy runs', async () => {
   const { source, copy, command } = await items();
   await follow(source.readerUrl, copy.url, FOLLOW);
-  await source.sql(`set sql_log_bin = 0; update item set n = 7 where id = 1; set sql_log_bin = 1; insert into item values (3, 0)`);
-  await expect.poll(() => copy.sql(`${ITEMS} where id <> 2 order by id`)).toEqual([[1, 0], [3, 0]]);
+  await source.sql(
+    `set sql_log_bin = 0; update item set n = 7 where id = 1; set sql_log_bin = 1; insert into item values (3, 0)`,
+  );
+  await expect
+    .poll(() => copy.sql(`${ITEMS} where id <> 2 order by id`))
+    .toEqual([
+      [1, 0],
+      [3, 0],
+    ]);
   expect(await command('--tables item --compare')).toMatchObject(failing(/item has 1 missing or different/));
   expect(await command('--tables item')).toMatchObject(saying(/repaired=1/));
   await source.sql('update item set n = n + 1');
   await expectEqual(source, copy, ITEMS);
 });
 
-it.each(['PostgreSQL', 'MySQL'])('sync copies and compares rows whose text exceeds max_allowed_packet, into %s', async (kind) => {
-  const table = (bytes: string, text: string) => `create table big (id int primary key, b ${bytes}, x ${text}, y ${text})`;
-  const source = await sourceOn(
-    server,
-    `${table('longblob', 'longtext')}; insert into big values (1, repeat('a', 2200000), null, null), (2, null, repeat('a', 2200000), null)`,
-  );
-  const copy = await (kind === 'MySQL' ? sourceOn(server, 'do 0') : postgresOn(postgres));
-  await copy.sql(kind === 'MySQL' ? table('longblob', 'longtext') : table('bytea', 'text'));
-  const command = (flags = '') => sync(source.readerUrl, copy.url, `--tables big${flags}`);
-  const SUMS = 'select id, md5(b), md5(x), md5(y) from big';
-  expect(await command()).toMatchObject(saying(/copied=2 repaired=0/));
-  await expectEqual(source, copy, SUMS, 1);
+it.each(['PostgreSQL', 'MySQL'])(
+  'sync copies and compares rows whose text exceeds max_allowed_packet, into %s',
+  async (kind) => {
+    const table = (bytes: string, text: string) =>
+      `create table big (id int primary key, b ${bytes}, x ${text}, y ${text})`;
+    const source = await sourceOn(
+      server,
+      `${table('longblob', 'longtext')}; insert into big values (1, repeat('a', 2200000), null, null), (2, null, repeat('a', 2200000), null)`,
+    );
+    const copy = await (kind === 'MySQL' ? sourceOn(server, 'do 0') : postgresOn(postgres));
+    await copy.sql(kind === 'MySQL' ? table('longblob', 'longtext') : table('bytea', 'text'));
+    const command = (flags = '') => sync(source.readerUrl, copy.url, `--tables big${flags}`);
+    const SUMS = 'select id, md5(b), md5(x), md5(y) from big';
+    expect(await command()).toMatchObject(saying(/copied=2 repaired=0/));
+    await expectEqual(source, copy, SUMS, 1);
 
-  for (const side of [source, copy]) await side.sql('update big set y = x');
-  expect(await command(' --compare')).toMatchObject({ code: 0 });
-  await copy.sql(`update big set b = null, y = repeat('b', length(y))`);
-  expect(await command(' --compare')).toMatchObject(failing(/big has 2 missing or different/));
-  await copy.sql('update big set y = x');
-  expect(await command()).toMatchObject(saying(/repaired=1/));
-  await expectEqual(source, copy, SUMS, 1);
+    for (const side of [source, copy]) await side.sql('update big set y = x');
+    expect(await command(' --compare')).toMatchObject({ code: 0 });
+    await copy.sql(`update big set b = null, y = repeat('b', length(y))`);
+    expect(await command(' --compare')).toMatchObject(failing(/big has 2 missing or different/));
+    await copy.sql('update big set y = x');
+    expect(await command()).toMatchObject(saying(/repaired=1/));
+    await expectEqual(source, copy, SUMS, 1);
+  },
+);
+
+it('many tables that load share one bar', () => {
+  const tables = ['a', 'b', 'c', 'd'].map((table, rows) => ({
+    table,
+    state: 'loading' as const,
+    rows,
+    estimatedRows: 2,
+  }));
+  expect(describeCopy({ tables }, 6)).toMatch(/^loading: \[#{20}-{10}\] 6\/9 4 tables; lag/);
+  expect(describeCopy({ tables: tables.slice(0, 2) }, 1)).toMatch(/0\/2 a; loading: .* 1\/2 b; lag/);
 });
 
 it('only a program that follows MySQL loads the reader of its log', async () => {
@@ -248,7 +273,9 @@ it('--end works when the source is another one, or is gone', async () => {
   const loaded = async () => {
     await copy.sql('delete from item');
     const run = await follow(source.readerUrl, copy.url, FOLLOW);
-    await expect.poll(() => copy.sql(`select from sync_position where position like '%progress%'`)).toHaveLength(1);
+    await expect
+      .poll(() => copy.sql(`select from sync_position where position like '%progress%'`))
+      .toHaveLength(1);
     await run.stop();
   };
   await loaded();
