@@ -34,7 +34,9 @@ async function follow(from: string, to: string, flags: string, awaited = /^follo
   const own = process.listeners('SIGTERM').filter((listener) => !others.includes(listener));
   // A real signal would also end the servers.
   const stop = () => (own.forEach((listener) => listener('SIGTERM')), ended);
-  onTestFinished(async () => void (await stop()));
+  onTestFinished(async () => {
+    await stop();
+  });
   return { shows, stop };
 }
 
@@ -73,13 +75,13 @@ const NAMES = VALUES.map((_, at) => `c${at}`);
 it.each(['PostgreSQL', 'MySQL'])('the tables that --prepare prints for %s keep every value', async (kind) => {
   const source = await sourceOn(
     server,
-    `create table t (id varchar(9), ${VALUES.map(([type], at) => `c${at} ${type}`).join()}, primary key (id(3)));
+    `create table t (id text, ${VALUES.map(([type], at) => `c${at} ${type}`).join()}, primary key (id(3)));
     insert into t (id, ${NAMES.join()}) values ('four', ${VALUES.map(([, value]) => value).join()})`,
   );
   const copy = await (kind === 'MySQL' ? sourceOn(server, 'do 0') : postgresOn(postgres));
   const prepare = () => sync(source.readerUrl, copy.url, '--follow c --tables t --prepare');
   const { code, out } = await prepare();
-  expect([code, /keeps its log for 3600 seconds/.test(out)]).toEqual([0, true]);
+  expect([code, out.includes('keeps its log for 3600 seconds')]).toEqual([0, true]);
   expect(/0000-00-00.* t\.c10, t\.c11\..*NUL/s.test(out)).toBe(kind === 'PostgreSQL');
   await copy.sql(out.replace(/^--.*/gm, '').trim());
   const run = await follow(source.readerUrl, copy.url, '--follow c --tables t');
@@ -113,7 +115,9 @@ it('--prepare lists the obstacles of both sides at once, and changes nothing', a
     create user client@'127.0.0.1'; grant select, replication client on *.* to client@'127.0.0.1';
     set global binlog_format = 'MIXED'`,
   );
-  onTestFinished(async () => void (await source.sql(`set global binlog_format = 'ROW'`)));
+  onTestFinished(async () => {
+    await source.sql(`set global binlog_format = 'ROW'`);
+  });
   const copy = await postgresOn(postgres);
   await copy.sql(`drop table sync_position; create table parent (id int primary key, code int unique); insert into parent values (1);
     create table child (id int primary key, code int references parent (code) on update cascade)`);
