@@ -44,7 +44,10 @@ export interface Log {
 }
 
 /** PostgreSQL's logical replication. */
-export async function postgresLog(url: string, { slot, publication, tables, compare }: Following): Promise<Log> {
+export async function postgresLog(
+  url: string,
+  { slot, publication, tables, compare }: Following,
+): Promise<Log> {
   const { default: pg } = await import('pg');
   return {
     source: (onError) =>
@@ -141,10 +144,19 @@ export function describeCopy(
   received: number,
 ): string {
   const groups = new Map<string, string[]>();
-  for (const { table, state, rows = 0, estimatedRows = 0, waitingFor = '' } of tables) {
+  const loads = tables.filter(({ state }) => state === 'loading');
+  const barOf = (some: typeof tables): string =>
+    progressBar(
+      some.reduce((sum, { rows = 0 }) => sum + rows, 0),
+      some.reduce((sum, { rows = 0, estimatedRows = 0 }) => sum + Math.max(rows, estimatedRows), 0),
+    );
+  // Many tables share one bar, so that the line fits the screen.
+  const shared = loads.length > MAX_NAMED ? barOf(loads) : undefined;
+  for (const status of tables) {
+    const { table, state, waitingFor = '' } = status;
     const text = {
       streaming: 'following:',
-      loading: `loading: ${progressBar(rows, estimatedRows)}`,
+      loading: `loading: ${shared ?? barOf([status])}`,
       waiting: `waiting for ${waitingFor}:`,
     }[state];
     groups.set(text, [...(groups.get(text) ?? []), table]);
@@ -218,8 +230,12 @@ export async function endCopy(
     );
   if (found !== undefined) await source.query('select pg_drop_replication_slot($1)::text', [slot]);
   const result = { slot: found === undefined ? 'not found' : 'dropped' };
-  if (copy === undefined) return result;
+  return copy === undefined ? result : { ...result, position: await deletePosition(copy, name) };
+}
+
+/** Deletes all that a run has in `sync_position`, and says whether there was any. */
+export async function deletePosition(copy: SqlDatabase, name: string): Promise<string> {
   const remove = withPlaceholders(copy.dialect, 'delete from sync_position where name in (?, ?, ?, ?)');
   const isRemoved = (await keepsPositions(copy)) && (await copy.query(remove, rowsOfRun(name))).rowCount > 0;
-  return { ...result, position: isRemoved ? 'deleted' : 'not found' };
+  return isRemoved ? 'deleted' : 'not found';
 }
