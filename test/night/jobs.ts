@@ -95,6 +95,12 @@ export function nightlyJobs(budgetMinutes: number): Job[] {
       ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
     },
     {
+      name: 'mysql-copies',
+      lane: 'servers',
+      round: (seed, runs) => `npm run fuzz -- mysql-copies --seed ${seed} --runs ${runs}`,
+      ran: (output) => Number(/^(\d+) seeds from/m.exec(output)?.[1]),
+    },
+    {
       name: 'kafka/chaos',
       lane: 'servers',
       round: (seed, runs) => `npm run chaos -- --services --broker kafka --seed ${seed} --runs ${runs}`,
