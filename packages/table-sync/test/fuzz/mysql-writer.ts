@@ -42,7 +42,7 @@ export interface Stage {
 
 /** A null in a key, a duplicate, a text that is too long, and foreign keys that refuse a write or cascade too deeply. */
 const REFUSALS = [1048, 1062, 1406, 1451, 1452, 1761, 1762, 1296, 3008];
-const UNKNOWN_XID = 1397;
+const [UNKNOWN_XID, ROLLED_BACK] = [1397, 1402];
 
 export class Writer {
   readonly states: State[] = [];
@@ -168,13 +168,15 @@ export class Writer {
     this.#rows = this.last.rows;
   }
 
-  /** A prepared branch is unknown to other sessions until the server has seen its own session end. */
+  /** Other sessions know a prepared branch once its own session has ended. MariaDB then rolls back one that changed nothing. */
   async #finish(statement: string): Promise<number> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await this.#run(statement);
       } catch (error) {
-        if (errorNumber((error as Error).cause) !== UNKNOWN_XID || attempt === 500) throw error;
+        const number = errorNumber((error as Error).cause);
+        if (number === ROLLED_BACK) return this.stage.note(`${this.group.name} had an empty branch`);
+        if (number !== UNKNOWN_XID || attempt === 500) throw error;
         await sleep(systemRuntime, 10);
       }
     }
