@@ -19,8 +19,8 @@ export interface Plan {
   /** Some commits wait between the log and their visibility. */
   readonly hasLateCommits: boolean;
   readonly rowImages: readonly string[];
-  /** The chances that a statement of the copy is held back until a writer has taken a step. */
-  readonly holds: { readonly snapshot: number; readonly source: number; readonly copy: number };
+  /** The chances that the copy waits for one more step of a writer: before a snapshot, another request to the source, or its commit. */
+  readonly holds: { readonly snapshot: number; readonly source: number; readonly commit: number };
   readonly batchSize: number | undefined;
   readonly usesPromises: boolean;
 }
@@ -45,9 +45,9 @@ export function planOf(seed: number): Plan {
     hasLateCommits: dice.chance(0.4),
     rowImages: dice.pick([['FULL'], ['FULL'], ['MINIMAL'], ['FULL', 'MINIMAL', 'NOBLOB']]),
     holds: {
-      snapshot: dice.pick([0.3, 0.7]),
-      source: dice.pick([0, 0.03, 0.15]),
-      copy: dice.pick([0, 0, 0.05, 0.5]),
+      snapshot: dice.pick([0.3, 0.55]),
+      source: dice.pick([0, 0.02, 0.1]),
+      commit: dice.pick([0, 0.3, 0.5, 0.9]),
     },
     batchSize: dice.pick([undefined, undefined, 3, 10]),
     usesPromises: dice.chance(0.5),

@@ -5,7 +5,7 @@
 import { basename } from 'node:path';
 import { syncSchema } from '@quorate/table-sync';
 import { deferred, describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
-import { SerialQueue } from '@quorate/runtime/internal';
+import { SerialQueue, withDeadline } from '@quorate/runtime/internal';
 import { migrate } from '@quorate/sql';
 import { type Instance, isolated } from '@quorate/testing';
 import { type Follower, openCopy, type Request, startFollower } from './mysql-follower.js';
@@ -52,7 +52,9 @@ export interface Outcome {
 
 const POLL_MS = 25;
 /** The longest wait of a writer for its turn, and of a statement of the copy for a writer. */
-const TURN_MS = 40;
+const [TURN_MS, HOLD_MS] = [200, 40];
+/** A copy that has sent nothing for this long gives no turns, because it waits for a change. */
+const IDLE_MS = 15;
 const wait = (ms: number): Promise<void> => sleep(systemRuntime, ms);
 const at = (url: string, parts: Partial<URL>): string => Object.assign(new URL(url), parts).href;
 export const isOutdated = (error: Error): boolean =>
@@ -110,6 +112,7 @@ class World implements Stage {
   readonly #turns = new Set<() => Promise<void>>();
   /** The requests of the copy until the next mishap. */
   #fuse = Infinity;
+  #requests = 0;
   #hasCommitted = false;
   #isLoaded = false;
   #lastSeen = '';
@@ -146,7 +149,8 @@ class World implements Stage {
     } catch (error) {
       this.#fail(error);
     }
-    await this.#end();
+    const limits = { timeoutMs: this.options.patienceMs, what: 'closing the runs' };
+    await withDeadline(systemRuntime, limits, () => this.#end()).catch(this.#fail);
     const histories = new Map(this.writers.map(({ group, states }) => [group.name, states]));
     return judge(histories, this.sightings) ?? this.#fault?.message ?? this.#needlessReport();
   }
@@ -158,11 +162,15 @@ class World implements Stage {
   async inTurn(step: () => Promise<void>): Promise<void> {
     const [given, taken] = [deferred(), deferred()];
     const give = () => {
+      this.#turns.delete(give);
       given.resolve();
       return taken.promise;
     };
     this.#turns.add(give);
-    await Promise.race([given.promise, wait(this.#dice.below(TURN_MS * this.writers.length))]);
+    for (let ms = 0, before = -1; this.#turns.has(give) && before < this.#requests && ms < TURN_MS; ms += IDLE_MS) {
+      before = this.#requests;
+      await Promise.race([given.promise, wait(IDLE_MS)]);
+    }
     this.#turns.delete(give);
     await step().finally(() => taken.resolve());
   }
@@ -281,16 +289,22 @@ class World implements Stage {
   async #onRequest(request: Request, from: Follower): Promise<(() => void) | undefined> {
     const { side, text, connection } = request;
     const [{ holds }, dice] = [this.plan, this.#dice];
+    this.#requests++;
     if (side === 'copy' && this.#hasCommitted) {
       this.#hasCommitted = false;
       await this.#look().catch(this.#fail);
     }
     const beginsSnapshot = side === 'source' && /start transaction/i.test(text);
-    if (this.#turns.size > 0 && dice.chance(beginsSnapshot ? holds.snapshot : holds[side]))
-      await Promise.race([dice.pick([...this.#turns])(), wait(TURN_MS)]);
+    const commits = side === 'copy' && /(?<!on )\bcommit\b/i.test(text);
+    const chance = beginsSnapshot ? holds.snapshot : commits ? holds.commit : side === 'source' ? holds.source : 0;
+    while (this.#turns.size > 0 && dice.chance(chance)) {
+      await Promise.race([dice.pick([...this.#turns])(), wait(HOLD_MS)]);
+      // The writer asks for its next turn.
+      await wait(0);
+    }
     if (this.options.traces === true)
       this.note(`    to the ${side} on ${connection}: ${text.replace(/[\p{C}\s]+/gu, ' ').slice(0, 400)}`);
-    if (side === 'copy' && /(?<!on )\bcommit\b/i.test(text)) this.#hasCommitted = true;
+    if (commits) this.#hasCommitted = true;
     if (this.#fuse-- > 0 || this.#isOver) return undefined;
     this.#fuse = Infinity;
     const strike = () => this.#strike(request, from);
