@@ -167,7 +167,11 @@ class World implements Stage {
       return taken.promise;
     };
     this.#turns.add(give);
-    for (let ms = 0, before = -1; this.#turns.has(give) && before < this.#requests && ms < TURN_MS; ms += IDLE_MS) {
+    for (
+      let ms = 0, before = -1;
+      this.#turns.has(give) && before < this.#requests && ms < TURN_MS;
+      ms += IDLE_MS
+    ) {
       before = this.#requests;
       await Promise.race([given.promise, wait(IDLE_MS)]);
     }
@@ -296,7 +300,13 @@ class World implements Stage {
     }
     const beginsSnapshot = side === 'source' && /start transaction/i.test(text);
     const commits = side === 'copy' && /(?<!on )\bcommit\b/i.test(text);
-    const chance = beginsSnapshot ? holds.snapshot : commits ? holds.commit : side === 'source' ? holds.source : 0;
+    const chance = beginsSnapshot
+      ? holds.snapshot
+      : commits
+        ? holds.commit
+        : side === 'source'
+          ? holds.source
+          : 0;
     while (this.#turns.size > 0 && dice.chance(chance)) {
       await Promise.race([dice.pick([...this.#turns])(), wait(HOLD_MS)]);
       // The writer asks for its next turn.

@@ -103,9 +103,18 @@ export function drawGroup(dice: Dice, name: string, rules: CopyRules): Group {
     const fitsKey = to.every((column) => isRequired(parent, column) && column.type.isUnreadable !== true);
     const isInKey = wantsKey && fitsKey && child.key.length + to.length < MOST_KEY_COLUMNS;
     const place = child.references.length;
-    const pairs = to.map((column, n) => [{ name: `r${place}${n}`, type: column.type }, column] as const);
-    const action = () =>
-      dice.chance(0.1) ? 'restrict' : isInKey || dice.chance(0.6) ? 'cascade' : 'set null';
+    // Foreign keys may share columns, as they share a tenant's id. PostgreSQL would need both parents to spell it alike.
+    const mayShare = !isInKey && !isToUnique && parent !== child && dice.chance(0.6);
+    const sharable = child.columns.filter(
+      (column) => mayShare && column.name.startsWith('r') && (rules.foreignKeys === 'none' || column.type.hasSpellings !== true),
+    );
+    const pairs = to.map((column, n) => {
+      const at = sharable.findIndex(({ type }) => type === column.type);
+      const [own = { name: `r${place}${n}`, type: column.type }] = at < 0 ? [] : sharable.splice(at, 1);
+      return [own, column] as const;
+    });
+    const takesNulls = !isInKey && pairs.every(([column]) => !child.key.includes(column));
+    const action = () => (dice.chance(0.1) ? 'restrict' : takesNulls && dice.chance(0.4) ? 'set null' : 'cascade');
     const isDeclared = dice.chance(0.9);
     child.references.push({
       pairs,
@@ -117,7 +126,7 @@ export function drawGroup(dice: Dice, name: string, rules: CopyRules): Group {
         rules.foreignKeys !== 'none' && isDeclared && !isToUnique && child.isFollowed && parent.isFollowed,
       constraint: isDeclared ? `${name}_f${tables.indexOf(child)}${place}` : undefined,
     });
-    child.columns.push(...pairs.map(([column]) => column));
+    child.columns = [...new Set([...child.columns, ...pairs.map(([column]) => column)])];
     if (isInKey) child.key.push(...pairs.map(([column]) => column));
   }
 
@@ -144,7 +153,7 @@ export function drawGroup(dice: Dice, name: string, rules: CopyRules): Group {
     const earlier = [...tables];
     tables.push(table);
     if (index > 0) refer(table, dice.pick(dice.chance(0.7) ? earlier.slice(-1) : earlier), dice.chance(0.55));
-    if (index > 0 && dice.chance(0.3)) refer(table, dice.pick(earlier), dice.chance(0.3));
+    if (index > 0 && dice.chance(0.4)) refer(table, dice.pick(earlier), dice.chance(0.3));
     const own = range(dice.pick(table.key.length === 0 ? [1, 1, 1, 2] : [0, 1, 1, 1])).map((n) => ({
       name: `k${n}`,
       type: keyType(),

@@ -176,10 +176,16 @@ export class Statements {
       else if (column.name === 'v') values.set(column, '0');
       else if (!isRequired(table, column) && dice.chance(0.15)) values.set(column, null);
     }
+    // Foreign keys that share a column need parents that agree on it.
+    const chosen: Values = new Map();
     for (const reference of table.references) {
-      const parents = reference.isInKey || dice.chance(0.85) ? this.#rowsOf(reference.parent) : [];
-      for (const [column, value] of this.#pointer(reference, dice.pick(parents))) values.set(column, value);
+      const agrees = (parent: Row) =>
+        reference.pairs.every(([column, to]) => !chosen.has(column) || chosen.get(column) === valueOf(parent, to));
+      const parents = reference.isInKey || dice.chance(0.85) ? this.#rowsOf(reference.parent).filter(agrees) : [];
+      for (const [column, value] of this.#pointer(reference, dice.pick(parents)))
+        if (!chosen.has(column)) chosen.set(column, value);
     }
+    for (const [column, value] of chosen) values.set(column, value);
     return table.key.some((column) => values.get(column) === null) ? undefined : values;
   }
 
