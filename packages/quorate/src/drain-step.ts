@@ -1,12 +1,12 @@
 /**
  * One step of a drain. Its code may await a task or a saga, which may in turn need an event, and a later step would come too late
- * for those. So while code runs and a wait that it may have begun is open, the coordinator and the relay are drained beside it.
+ * for those. So while code runs and a wait that it has begun is open, the coordinator and the relay are drained beside it.
  */
 import type { Scheduler, TableRelay } from '@quorate/outbox';
 import { deferred, type DrainResult, type ErrorReporter, onAbort, type Runtime } from '@quorate/runtime';
 import { type DrainLimit, unstoppableDeadline } from '@quorate/runtime/internal';
 import type { Coordinator } from '@quorate/tcc-saga';
-import { workOf } from '@quorate/tcc-saga/internal';
+import { isDrainedCode, startMarking, workOf } from '@quorate/tcc-saga/internal';
 import type { JobLocks } from './job-locks.js';
 
 /** A part that has work. */
@@ -58,9 +58,10 @@ export async function drainStep(
   const failed = (error: unknown): void => {
     if (isOnlyWorker()) report(error, 'draining awaited work failed, and will be repeated');
   };
+  using _marks = startMarking();
   using _waits = work.shutdown.onWait((ended) => {
-    // A wait that begins while no code runs is not the drain's, and must not change its order.
-    if (!runsCode()) return;
+    // The wait of another caller in the process must not change the drain's order.
+    if (!isDrainedCode()) return;
     waits++;
     void ended.then(() => waits--);
     [isPollDue, pauseMs] = [true, PAUSE_MS.first];

@@ -24,6 +24,7 @@ import {
 } from '@quorate/outbox/internal';
 import { type ErrorReportOptions, InvalidOptionError, type Runtime } from '@quorate/runtime';
 import { withLimitStore } from '@quorate/sql/internal';
+import { markIfDraining } from '@quorate/tcc-saga/internal';
 import type { AnyDatabase, ServiceStores } from './any-database.js';
 import type { QuorateOptions } from './contract.js';
 import { part } from './part-options.js';
@@ -166,7 +167,7 @@ function observed<Handlers>(option: string, handlers: Handlers, calls: HandlerCa
       'handleBatch' in given ? ['handleBatch', given.handleBatch] : ['handle', given.handle];
     const observe = async (...args: never[]): Promise<unknown> => {
       calls.begun++;
-      const result = await handler(...args);
+      const result = await markIfDraining(() => handler(...args));
       calls.succeeded++;
       return result;
     };
@@ -174,7 +175,7 @@ function observed<Handlers>(option: string, handlers: Handlers, calls: HandlerCa
     const { onFailed } = given as { readonly onFailed?: unknown };
     function observeHook(this: unknown, ...args: unknown[]): unknown {
       calls.begun++;
-      return (onFailed as (...args: unknown[]) => unknown).apply(this, args);
+      return markIfDraining(() => (onFailed as (...args: unknown[]) => unknown).apply(this, args));
     }
     return [
       topic,

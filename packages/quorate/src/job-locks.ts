@@ -14,6 +14,7 @@ import {
   randomId,
   type Runtime,
 } from '@quorate/runtime';
+import { markIfDraining } from '@quorate/tcc-saga/internal';
 import type { Job } from './jobs.js';
 
 const CLIENT_PREFIX = 'quorate-';
@@ -65,7 +66,7 @@ export class JobLocks {
       await this.#locks.lend(lease, async () => {
         try {
           stop.signal.throwIfAborted();
-          await job.run(stop.signal, lease, tick);
+          await markIfDraining(() => job.run(stop.signal, lease, tick));
           lease.signal.throwIfAborted();
         } catch (cause) {
           if (!lease.signal.aborted || job.interrupted === 'fail') throw cause;

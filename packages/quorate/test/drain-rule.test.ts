@@ -77,6 +77,40 @@ it('keeps its order for a long job while a wait from before the drain is open', 
   expect(ran).toEqual(['job', 'task']);
 });
 
+it.each([
+  ['job', 'task'],
+  ['task', 'handler'],
+  ['handler', 'task'],
+])('keeps its order if another caller begins to wait while a %s runs', async (first, second) => {
+  const [begun, ran] = [deferred(), [] as string[]];
+  const code = (kind: string) => async () => {
+    if (kind === first) {
+      if (kind === 'handler') await q.task(task).begin({ input: undefined });
+      begun.resolve();
+      await sleep(systemRuntime, 300);
+    }
+    ran.push(kind);
+  };
+  const task = defineTask('task', code('task'));
+  const idle = defineSaga('idle', (s) => s.receive('never'));
+  await using q = await inTest({
+    tasks: [task],
+    sagas: [idle],
+    events: { mail: code('handler') },
+    jobs: { job: { cron: '0 0 29 2 *', run: code('job') } },
+  });
+  const { id } = await q.coordinator.begin(idle, { input: undefined });
+  if (first === 'job') await q.jobs.runNow('job');
+  else await q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'mail', payload: 1 }));
+  if (first !== 'handler') await q.task(task).begin({ input: undefined });
+  const stop = new AbortController();
+  const waiting = begun.promise.then(() => q.coordinator.wait(id, { signal: stop.signal })).catch(String);
+  await q.drain();
+  stop.abort();
+  await waiting;
+  expect(ran).toEqual([first, second]);
+});
+
 it('answers a request of a job to a saga', async () => {
   const replies: unknown[] = [];
   const desk = defineSaga('desk', async (s) => (await s.receive('ask')).reply('yes'));

@@ -1,5 +1,6 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
 export { briefStatus, laterBeginsOf, stopClaiming, workOf } from './coordinator/client/internals.js';
+export { isDrainedCode, markIfDraining, startMarking } from './coordinator/host/drained-code.js';
 export { barrierRows } from './core/barrier.js';
 export { instancesOf, placeOf, SURVEY } from './operations/survey.js';
 export { type FirstCall, guard } from './participant/guard.js';

@@ -23,6 +23,7 @@ import { identityOf } from '../../stores/identity.js';
 import { isTask } from '../../stores/queues.js';
 import type { ClaimedInstance, Renewal, StoreRow } from '../../stores/store.js';
 import { FencedWriter } from './fenced-writer.js';
+import { markIfDraining } from '../host/drained-code.js';
 import { lostInStall } from '../host/stalls.js';
 import type { OpenCall, RunSlot } from './run-slot.js';
 import type { RunDriver, RunEnd, RunHost } from '../host/run-host.js';
@@ -413,7 +414,7 @@ export class Run {
       () => spanOf(instance, op, branch),
       () =>
         this.#slot.during(open, () =>
-          inRestoredContext(host.restoreContext, instance.record.headers ?? {}, call),
+          inRestoredContext(host.restoreContext, instance.record.headers ?? {}, () => markIfDraining(call)),
         ),
     );
   }
