@@ -114,6 +114,27 @@ it('a quorum node whose copy waits only for an absent member is ready, so that t
   expect(group.health(group.slow)).toBe('degraded MEMBERS_MISSING');
 });
 
+it('a causal founder that waits for its members fails liveness after restartAfterMs', async () => {
+  const { runtime, at, stop, start, health } = await loadedGroup('causal');
+  await stop('a', 'b', 'c');
+  await start('a', memoryStore());
+  await runtime.advance(60_000);
+  const live = (options: object) =>
+    healthHandler({ node: at('a') }, { runtime, ...options }).fetch({ url: 'http://node/live' }).status;
+  expect([health('a'), live({ restartAfterMs: 1 }), live({})]).toEqual(['stalled NOT_CAUGHT_UP', 503, 200]);
+});
+
+it('a causal node stays live while its copy waits for the members', async () => {
+  const { runtime, at, slow, isolate, health } = await halfCopied('causal');
+  isolate(slow);
+  await runtime.advance(90_000);
+  const probes = healthHandler({ node: at(slow) }, { runtime, restartAfterMs: 1 });
+  expect([health(slow), probes.fetch({ url: 'http://node/live' }).status]).toEqual([
+    'stalled NOT_CAUGHT_UP',
+    200,
+  ]);
+});
+
 it.each(['a', 'b'])('a new causal disk finishes its copy although %s stops', async (id) => {
   const group = await halfCopied('causal');
   await group.stop(id);

@@ -25,6 +25,10 @@ export class CopySource {
     return this.open.transport.runtime;
   }
 
+  get isChosen(): boolean {
+    return this.#source !== undefined;
+  }
+
   /** Like `allows`. While the source fails, it first checks whether this member could stand in. */
   async check(member: string): Promise<boolean> {
     const { membership, transport } = this.open;

@@ -32,7 +32,7 @@ import { EPOCH, nameDisk, renameDisk } from '../log/disk.js';
 import { ReplicationError } from '../errors.js';
 import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
-import { membersMissing } from '../history/service-health.js';
+import { membersMissing, withoutCopy } from '../history/service-health.js';
 import type { CausalNotes } from '../log/notes.js';
 import { PageSender } from '../log/page-sender.js';
 import { PullDeadlines } from '../log/pull-deadlines.js';
@@ -188,7 +188,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   trouble(): Error | undefined {
-    return this.#notes.ready && !this.#refill.isDue ? undefined : this.#notCaughtUp();
+    if (this.#refill.isDue) return this.#notCaughtUp();
+    if (this.#notes.ready) return undefined;
+    return this.#source.isChosen ? this.#notCaughtUp() : withoutCopy(this.#notCaughtUp());
   }
 
   shortfall(away: readonly string[]): Error | undefined {

@@ -109,6 +109,11 @@ export function membersMissing(away: readonly string[], consequence: string): Er
   );
 }
 
+/** Marks the `NOT_CAUGHT_UP` of a node that waits for the other founders of its group. Liveness probes excuse only a copy. */
+export function withoutCopy(error: ReplicationError): ReplicationError {
+  return Object.assign(error, { isCopying: false });
+}
+
 function copying(obstacle: Error | undefined): Error {
   return new ReplicationError(
     'NOT_CAUGHT_UP',

@@ -34,7 +34,7 @@ import { ReplicaLog } from '../log/replica-log.js';
 import type { ReplicaStore } from '../store.js';
 import { onlyStoreLost } from '../log/store-errors.js';
 import { PeerTrust } from './peer-trust.js';
-import { type NodeCondition, ServiceHealth } from './service-health.js';
+import { type NodeCondition, ServiceHealth, withoutCopy } from './service-health.js';
 import type { Writer } from './writer.js';
 import { type Peers, peersOf } from './peers.js';
 
@@ -274,8 +274,6 @@ async function stop(
 
 function waitingFor(members: readonly string[]): ReplicationError | undefined {
   if (members.length === 0) return undefined;
-  return new ReplicationError(
-    'NOT_CAUGHT_UP',
-    `a restored group needs all members once before it copies anything, and waits for ${members.join(', ')}`,
-  );
+  const message = `a restored group needs all members once before it copies anything, and waits for ${members.join(', ')}`;
+  return withoutCopy(new ReplicationError('NOT_CAUGHT_UP', message));
 }

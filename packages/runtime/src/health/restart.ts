@@ -26,9 +26,12 @@ export function restartMayHelp({ retrying, lastError }: Health): boolean {
 
 /** Whether the part is a member of a log or of a group of replicas that waits for a copy. A restart would only delay the copy. */
 export function isRefilling({ retrying, lastError }: Health): boolean {
-  return (
-    retrying === true && [lastError, lastError?.cause].some((error) => COPIES.test(errorCode(error) ?? ''))
-  );
+  return retrying === true && [lastError, lastError?.cause].some(isAboutCopy);
+}
+
+/** A node that waits for the other founders of its group has the same code, and says that it has nothing to copy. */
+function isAboutCopy(error: unknown): boolean {
+  return COPIES.test(errorCode(error) ?? '') && (error as { isCopying?: boolean }).isCopying !== false;
 }
 
 /** `fetch` wraps the failures of its network in a `TypeError` with a cause. */
