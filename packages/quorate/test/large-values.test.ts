@@ -41,6 +41,18 @@ it('a value fits a limit of exactly its size, and no smaller one', () => {
   );
 });
 
+it('measuring a value calls none of its getters', () => {
+  let reads = 0;
+  const order = {
+    get number() {
+      return ++reads;
+    },
+    file: Buffer.alloc(100),
+  };
+  expect([100, 1_000].map((limit) => exceedsAsJson({ order }, limit))).toEqual([true, false]);
+  expect(reads).toBe(0);
+});
+
 it('a value that contains itself is not called too large', () => {
   const circle: Record<string, unknown> = { text: 'x'.repeat(400) };
   circle['self'] = circle;

@@ -86,6 +86,18 @@ describe('a password', () => {
     expect(await run(failing(message), '--to', 'postgres://postgres:postgres@host')).toBe(`LIST: ${message}`);
   });
 
+  it('is not assumed in an id that looks like a parameter, but in the parameter of an address', async () => {
+    for (const id of ['token=42', 'reset/secret=7']) {
+      expect(await run(failing(`no saga "${id}"`), '--id', id)).toBe(`LIST: no saga "${id}"`);
+      expect(new InvalidOptionError('id', id, 'known').message).toContain(id);
+    }
+    for (const url of ['https://host?token=CANARY', 'host/a?b=1&client_secret=CANARY', 'a=1;Token=CANARY']) {
+      expect(await run(failing(url))).not.toContain('CANARY');
+      expect(inspect(new InvalidOptionError('url', url, 'good'))).not.toContain('CANARY');
+    }
+    expect(await run(failing('no TOKEN=CANARY'), '--to', 'TOKEN=CANARY')).not.toContain('CANARY');
+  });
+
   it('is not logged with an address that lacks its scheme, or that comes late in a long text', () => {
     for (const value of ['://app:CANARY@host', `${'x'.repeat(5_000)} pg://app:CANARY@host`])
       expect(inspect(new InvalidOptionError('url', value, 'good'))).not.toContain('CANARY');

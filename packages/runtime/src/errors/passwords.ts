@@ -6,8 +6,9 @@ const IN_VALUE = /(?<=:\/{1,3}[^\s/:]{0,256}:).{1,1024}(?=@)/gs;
 const IN_TEXT = /(?<=:\/{1,3}[^\s/:]{0,256}:)\S{1,1024}(?=@)/g;
 /** With these schemes, a login without a colon is a token. */
 const TOKEN = /(?<=\b(?:nats|rediss?|https?):\/\/)[^\s/:]{1,1024}(?=@)/gi;
-const PARAMETER_IN_VALUE = /(?<=(?:password|pwd|secret|token)=).+?(?=&\w+=|$)/gis;
-const PARAMETER = /(?<=(?:password|pwd|secret|token)=)[^\s&'"]+/gi;
+/** A secret or a token counts only among the parameters of an address, because an id may look like `token=42`. */
+const PARAMETER_IN_VALUE = /(?<=(?:password|pwd|[?&;][\w.-]{0,64}(?:secret|token))=).+?(?=&\w+=|$)/gis;
+const PARAMETER = /(?<=(?:password|pwd|[?&;][\w.-]{0,64}(?:secret|token))=)[^\s&'"]+/gi;
 
 /** An error shows only the beginning of a value, which may be very long, so only these characters are searched. */
 export const SEARCHED_LENGTH = 4_096;

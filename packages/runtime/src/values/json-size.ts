@@ -5,7 +5,8 @@ const MAX_DEPTH = 100;
 
 /**
  * Whether the JSON of a value is certain to take more than `maxBytes`. It counts the least that each part takes, and stops at the
- * limit. It calls no `toJSON` of the user's, so after `false` the caller still has to measure the text. Never throws.
+ * limit. It calls no `toJSON` or getter of the user's, so after `false` the caller still has to measure the text.
+ * Never throws.
  */
 export function exceedsAsJson(value: unknown, maxBytes: number): boolean {
   if (maxBytes === Infinity) return false;
@@ -32,7 +33,7 @@ function roomAfter(value: unknown, room: number, path: object[]): number {
     for (let at = 0; at < value.length && left >= 0; at++) left = roomAfter(value[at], left, path);
   } else
     for (const key of Object.keys(value)) {
-      const after = roomAfter((value as Readonly<Record<string, unknown>>)[key], left, path);
+      const after = roomAfter(Object.getOwnPropertyDescriptor(value, key)?.value, left, path);
       // A member that takes nothing may be left out with its name.
       if (after < left) left = after - key.length - 3;
       if (left < 0) break;
