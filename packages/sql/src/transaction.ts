@@ -16,7 +16,7 @@ import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './c
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
 import { transactionControl } from './core/transaction-control.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
-import { noteForbiddenWrite } from './forbidden-writes.js';
+import { noteRefusedWrite } from './forbidden-writes.js';
 import { type Hints, LOCAL_HINT, type SendHint } from './hints.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { Session, SessionSource } from './session.js';
@@ -202,8 +202,8 @@ class Transaction implements TransactionBody {
   async #failed(error: unknown): Promise<never> {
     this.#failure ??= error;
     if (isReadOnlyServer(error)) {
-      if (this.options.readOnly === true) noteForbiddenWrite(error as object);
-      else this.#unusable = asError(error);
+      noteRefusedWrite(error as object, this.options.readOnly === true);
+      if (this.options.readOnly !== true) this.#unusable = asError(error);
     }
     if (this.limit.signal?.aborted === true || (await this.own(async () => this.session.undoneBy(error))))
       this.#undone = true;

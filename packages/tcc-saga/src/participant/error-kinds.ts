@@ -111,15 +111,15 @@ export function isUnreachable(error: unknown): boolean {
 
 /** Whether a server has refused a write because it is not the primary, as during a switch-over. */
 function isReadOnly(error: unknown): boolean {
-  if (isReadOnlyServer(error)) return !causesOf(error).some(isRefusedForGood);
+  if (isReadOnlyServer(error)) return !isRefusedForGood(causesOf(error));
   return (
     REDIS_REPLICA.test(describeError(error)) || (isError(error) && MONGODB_SECONDARY.test(codeNameOf(error)))
   );
 }
 
 /** Whether an error only has the code of a read-only server. */
-function isRefusedForGood(error: unknown): boolean {
-  return isForbiddenWrite(error) || OTHER_MYSQL_OPTION.test(describeError(error));
+function isRefusedForGood(causes: readonly unknown[]): boolean {
+  return isForbiddenWrite(causes) || causes.some((one) => OTHER_MYSQL_OPTION.test(describeError(one)));
 }
 
 function codeNameOf(error: Error): string {

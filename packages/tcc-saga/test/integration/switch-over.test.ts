@@ -21,7 +21,9 @@ import { main } from '@quorate/tcc-saga/cli';
 import { redisBarrier } from '@quorate/tcc-saga/redis';
 import { freshDatabase, isolated } from '@quorate/testing';
 import { Redis } from 'ioredis';
+import { Kysely, MysqlDialect } from 'kysely';
 import { MongoServerError } from 'mongodb';
+import { createPool } from 'mysql2';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 const quiet = { onError: () => undefined };
@@ -102,6 +104,10 @@ describe('a step uses no attempt', () => {
     await admin.query('set global read_only = 1');
     url.username = 'shop';
     expect(await usesAttempt(participant(await open(url.href), { run: () => 1 }))).toEqual([false, false]);
+
+    await admin.query('set global read_only = 0');
+    await admin.query('set global transaction read only');
+    expect(await usesAttempt(participant(await open(url.href), { run: () => 1 }))).toEqual([false, false]);
   });
 
   it('while Redis is a replica', async () => {
@@ -149,6 +155,21 @@ it.each(['postgres', 'mysql'] as const)(
     expect(await usesAttempt(run)).toEqual([true, true]);
   },
 );
+
+it('a write in a transaction that an ORM has made read-only is no outage on MySQL', async () => {
+  const fresh = await freshDatabase('mysql');
+  onTestFinished(() => fresh.drop());
+  await using db = new Kysely<{ item: { sku: number } }>({
+    dialect: new MysqlDialect({ pool: createPool(fresh.url) }),
+  });
+  await db.schema.createTable('item').addColumn('sku', 'integer').execute();
+  const run = () =>
+    db
+      .transaction()
+      .setAccessMode('read only')
+      .execute((trx) => trx.insertInto('item').values({ sku: 1 }).execute());
+  expect(await usesAttempt(run)).toEqual([true, true]);
+});
 
 it("resumes more than a hundred stuck sagas with the README's command", async () => {
   const fresh = await freshDatabase('postgres');
