@@ -71,7 +71,11 @@ export type LogEntry =
   | { readonly kind: 'unreadable'; readonly reason: string }
   | { readonly kind: 'end'; readonly outcome: 'commit' }
   /** `xid` is spelled by `xidOf`. */
-  | { readonly kind: 'end'; readonly outcome: 'xa prepare' | 'xa commit' | 'xa rollback'; readonly xid: string }
+  | {
+      readonly kind: 'end';
+      readonly outcome: 'xa prepare' | 'xa commit' | 'xa rollback';
+      readonly xid: string;
+    }
   /** From MariaDB: all transactions in the files before this one are committed. */
   | { readonly kind: 'checkpoint'; readonly file: string }
   /** An event outside of transactions that changes no row, or a heartbeat. The position may have moved. */

@@ -106,7 +106,13 @@ export class Backlog {
   /** The places to store with a snapshot that began after the last `advance`. The log must have been read past the snapshot. */
   progress(): Progress | undefined {
     const { safe, latest } = this.timeline;
-    return safe && { safe: safe.last, start: safe.oldestBranch ?? safe.last, seen: safe === latest ? safe.last : latest.end };
+    return (
+      safe && {
+        safe: safe.last,
+        start: safe.oldestBranch ?? safe.last,
+        seen: safe === latest ? safe.last : latest.end,
+      }
+    );
   }
 
   #beginFile(followsCrash: boolean, position: LogPosition): void {
@@ -171,7 +177,10 @@ export class Backlog {
     if (migrated.length === 0) this.#markAll(`${names} was dropped`);
     const destination = this.#destination();
     for (const table of migrated)
-      destination?.changes.markUnknown(table, { count: destination.count, reason: `${table.name} was migrated` });
+      destination?.changes.markUnknown(table, {
+        count: destination.count,
+        reason: `${table.name} was migrated`,
+      });
   }
 
   #markAll(reason: string): void {
@@ -194,7 +203,8 @@ export class Backlog {
     this.#branches.delete(xid);
     if (outcome === 'xa prepare' && branch !== undefined) this.#branches.set(xid, branch);
     else if (outcome === 'xa commit' && prepared !== undefined) this.#commit(prepared);
-    else if (outcome === 'xa commit') this.#markAll('an XA branch was committed whose rows are in an earlier part of the log');
+    else if (outcome === 'xa commit')
+      this.#markAll('an XA branch was committed whose rows are in an earlier part of the log');
     this.#close(position, { xid, isCommit: outcome === 'xa commit' });
   }
 

@@ -56,7 +56,10 @@ async function search(
     if (texts === undefined || values.includes(null) || texts.has(text)) return;
     if (room-- <= 0) {
       known.delete(link);
-      pending.markReached([link], { count, reason: `a cascade has reached too many rows of ${link.parent.name}` });
+      pending.markReached([link], {
+        count,
+        reason: `a cascade has reached too many rows of ${link.parent.name}`,
+      });
       return;
     }
     texts.add(text);
@@ -75,7 +78,11 @@ async function search(
     for await (const rows of snapshot.search(child, wanted, compared, values))
       for (const row of rows) {
         if (child.isFollowed) pending.addKey(child, joinKey(row.slice(0, key.length)), count);
-        for (const one of next) follow(one, one.parentColumns.map((column) => row[wanted.indexOf(column)] ?? null));
+        for (const one of next)
+          follow(
+            one,
+            one.parentColumns.map((column) => row[wanted.indexOf(column)] ?? null),
+          );
       }
   }
 }

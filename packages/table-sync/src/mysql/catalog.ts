@@ -48,7 +48,8 @@ const DENIED = [1142, 1143, 1044];
 const OURS = 'table_schema = ? and table_name = ?';
 
 /** Whether a foreign key changes the rows of its table. */
-export const isActing = ({ onDelete, onUpdate }: DeclaredKey): boolean => onDelete !== 'none' || onUpdate !== 'none';
+export const isActing = ({ onDelete, onUpdate }: DeclaredKey): boolean =>
+  onDelete !== 'none' || onUpdate !== 'none';
 
 /** Reads the definitions of some tables of the connection's database. */
 export async function readCatalog(
@@ -61,14 +62,18 @@ export async function readCatalog(
   const watched = new Map<string, TableDefinition | undefined>();
   const [followed, obstacles] = [[] as TableDefinition[], [] as OutboxError[]];
   const charsets = new Map<string, Characters | 'multibyte'>();
-  const queue: (TableName & { readonly child?: string })[] = names.map((name) => ({ schema: identity.database, name }));
+  const queue: (TableName & { readonly child?: string })[] = names.map((name) => ({
+    schema: identity.database,
+    name,
+  }));
   for (const table of queue) {
     if (watched.has(idOf(table))) continue;
     watched.set(idOf(table), undefined);
     try {
       const { definition, type, engine } = await readTable(connection, table, charsets);
       watched.set(idOf(table), definition);
-      for (const { parent } of definition.foreignKeys.filter(isActing)) queue.push({ ...parent, child: table.name });
+      for (const { parent } of definition.foreignKeys.filter(isActing))
+        queue.push({ ...parent, child: table.name });
       if (table.child !== undefined) continue;
       followed.push(definition);
       obstacles.push(...obstaclesOf(definition, type, engine));
@@ -78,7 +83,10 @@ export async function readCatalog(
       else if (!NO_SUCH_TABLE.includes(errno)) throw error;
       else if (table.child === undefined)
         obstacles.push(
-          new OutboxError('TABLE_MISSING', `the source has no table ${table.name}; create it, or take it out of the tables to follow`),
+          new OutboxError(
+            'TABLE_MISSING',
+            `the source has no table ${table.name}; create it, or take it out of the tables to follow`,
+          ),
         );
     }
   }
@@ -88,7 +96,10 @@ export async function readCatalog(
 function unreadable({ schema, name }: TableName, child: string | undefined): OutboxError {
   const path = quoteIdentifier('mysql', schema, name);
   const why = child === undefined ? '' : `, whose changes cascade to ${child}`;
-  return new OutboxError('TABLE_UNREADABLE', `the source's user cannot read ${path}${why}; run grant select on ${path} to …`);
+  return new OutboxError(
+    'TABLE_UNREADABLE',
+    `the source's user cannot read ${path}${why}; run grant select on ${path} to …`,
+  );
 }
 
 function obstaclesOf({ name, key, columns }: TableDefinition, type: string, engine: string): OutboxError[] {
@@ -97,7 +108,9 @@ function obstaclesOf({ name, key, columns }: TableDefinition, type: string, engi
   if (type !== 'BASE TABLE')
     return unsuitable(`is of the type ${type}, whose log cannot be followed; copy it with reconcile instead`);
   const obstacles =
-    engine === 'InnoDB' ? [] : unsuitable(`has the engine ${engine}, which has no snapshots; run \`alter table … engine = InnoDB\``);
+    engine === 'InnoDB'
+      ? []
+      : unsuitable(`has the engine ${engine}, which has no snapshots; run \`alter table … engine = InnoDB\``);
   if (key.length === 0)
     obstacles.push(new OutboxError('KEY_UNSUITABLE', `${name} has no primary key in the source; add one`));
   for (const column of key.filter(({ logged }) => logged === undefined))
@@ -109,9 +122,13 @@ function obstaclesOf({ name, key, columns }: TableDefinition, type: string, engi
       ),
     );
   if (columns.some((column) => column.type.includes('mariadb-5.3')))
-    obstacles.push(...unsuitable("has times in an old format, which the log does not describe; run `alter table … force`"));
+    obstacles.push(
+      ...unsuitable('has times in an old format, which the log does not describe; run `alter table … force`'),
+    );
   if (columns.some((column) => column.name === '__proto__'))
-    obstacles.push(new OutboxError('COLUMN_MISSING', `column __proto__ of ${name} cannot be copied; rename it`));
+    obstacles.push(
+      new OutboxError('COLUMN_MISSING', `column __proto__ of ${name} cannot be copied; rename it`),
+    );
   return obstacles;
 }
 
@@ -127,7 +144,10 @@ async function readTable(
   const path = quoteIdentifier('mysql', schema, name);
   // This waits for a migration that is logged and not yet complete, and needs the right to read all columns.
   await connection.query(`select * from ${path} limit 0`);
-  const [[type = '', engine = '', rows] = []] = await select('table_type, engine, table_rows', `tables where ${OURS}`);
+  const [[type = '', engine = '', rows] = []] = await select(
+    'table_type, engine, table_rows',
+    `tables where ${OURS}`,
+  );
   const [[, text] = []] = type === 'VIEW' ? [] : await connection.query(`show create table ${path}`);
   const primary = await select('column_name', `statistics where ${OURS} and index_name = 'PRIMARY'`);
   const found = await select(
@@ -150,7 +170,9 @@ async function readTable(
     path,
     text: text ?? '',
     columns,
-    key: keyColumns(undefined, primary.flat()).flatMap((one) => columns.filter((column) => column.name === one)),
+    key: keyColumns(undefined, primary.flat()).flatMap((one) =>
+      columns.filter((column) => column.name === one),
+    ),
     foreignKeys: foreignKeysOf(text ?? '', schema),
     hiddenColumns: hashedKeysOf(text ?? ''),
     estimatedRows: Number(rows),
@@ -159,7 +181,10 @@ async function readTable(
 }
 
 /** Asks the server for the character of each byte. UTF-8 and bytes need no such list. */
-async function readCharacters(connection: SourceConnection, charset: string): Promise<Characters | 'multibyte'> {
+async function readCharacters(
+  connection: SourceConnection,
+  charset: string,
+): Promise<Characters | 'multibyte'> {
   if (/^(?:|binary|utf8(?:mb[34])?)$/.test(charset)) return undefined;
   const [[length] = []] = await connection.query(
     'select maxlen from information_schema.character_sets where character_set_name = ?',

@@ -79,7 +79,10 @@ export class SourceConnection {
     const { ending, timeoutMs } = limits;
     ending.signal.throwIfAborted();
     const connecting = Promise.resolve(connect()).then((given) => adopt(given, limits));
-    const connection = new SourceConnection(await waitFor(connecting, 'connecting to the source', limits), limits);
+    const connection = new SourceConnection(
+      await waitFor(connecting, 'connecting to the source', limits),
+      limits,
+    );
     const seconds = Math.ceil(timeoutMs / 1_000);
     await connection.query(`set names utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_VALUE_ON_ZERO', autocommit = 1,
       completion_type = 0, sql_select_limit = 18446744073709551615, sql_big_selects = 1, sql_quote_show_create = 1,
@@ -101,7 +104,11 @@ export class SourceConnection {
   }
 
   /** Yields the rows of a statement. The next page is read while the caller has one. A caller that stops early must end the session. */
-  async *pages(sql: string, values: readonly unknown[] | undefined, size: PageSize): AsyncGenerator<Values[]> {
+  async *pages(
+    sql: string,
+    values: readonly unknown[] | undefined,
+    size: PageSize,
+  ): AsyncGenerator<Values[]> {
     const { driver, limits } = this;
     limits.ending.signal.throwIfAborted();
     this.idleSince = undefined;
@@ -160,7 +167,11 @@ function adopt(given: unknown, { ending }: ConnectionLimits): Driver {
   const { connection = given } = Object(given) as { readonly connection?: unknown };
   const driver = Object(connection) as Driver;
   if (typeof (driver as Partial<Driver>).stream?.destroy !== 'function')
-    throw new InvalidOptionError('connect', typeof given, 'a function that returns a new connection of mysql2, not a pool');
+    throw new InvalidOptionError(
+      'connect',
+      typeof given,
+      'a function that returns a new connection of mysql2, not a pool',
+    );
   const close = (): void => {
     driver.destroy();
     driver.stream.destroy();

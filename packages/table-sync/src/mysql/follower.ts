@@ -8,7 +8,14 @@ import { Backlog, type BacklogOptions } from './backlog.js';
 import { readCatalog } from './catalog.js';
 import { Interruption, LogLost } from './interruptions.js';
 import { LogStream } from './log-stream.js';
-import { comparePlaces, type Place, type Position, readPosition, relationOf, sourceChanged } from './position.js';
+import {
+  comparePlaces,
+  type Place,
+  type Position,
+  readPosition,
+  relationOf,
+  sourceChanged,
+} from './position.js';
 import { Rounds } from './rounds.js';
 import { inspectServer, readEnd, type Server } from './server.js';
 import { leadName, Session, type SessionOptions } from './session.js';
@@ -46,7 +53,11 @@ export class Follower {
     run: LogRun | undefined,
   ) {
     if (run?.states !== true)
-      throw new InvalidOptionError('to', 'another target', 'sqlTables in the same process, for a mysqlTablesSource');
+      throw new InvalidOptionError(
+        'to',
+        'another target',
+        'sqlTables in the same process, for a mysqlTablesSource',
+      );
     const { runtime, tables, report } = options;
     this.#run = run;
     this.#status = new CopyStatus(runtime, tables, (error) => report(error, 'the copy does not advance'));
@@ -65,7 +76,9 @@ export class Follower {
         try {
           for await (const batch of this.#follow(session)) {
             const limitMs = STALL_FACTOR * timeoutMs;
-            const stall = runtime.setTimer(limitMs, () => session.ending.abort(new DeadlineError(limitMs, 'storing a batch')));
+            const stall = runtime.setTimer(limitMs, () =>
+              session.ending.abort(new DeadlineError(limitMs, 'storing a batch')),
+            );
             try {
               yield (last = batch);
             } finally {
@@ -81,7 +94,8 @@ export class Follower {
         }
       }
       this.#survive(cause, isStored, pauses.attempts);
-      if (last?.more === true) yield { changes: [], position: last.position, reload: { step: 'cancel', tables: [] } };
+      if (last?.more === true)
+        yield { changes: [], position: last.position, reload: { step: 'cancel', tables: [] } };
       await sleep(runtime, pauses.nextMs(), { signal });
     }
   }
@@ -92,14 +106,20 @@ export class Follower {
     this.#status.waitingFor = cause instanceof LogLost ? 'a new load' : 'a migration to end';
     this.#status.loading.clear();
     if (cause instanceof LogLost) {
-      if (this.#isDoubted) throw sourceChanged('a MariaDB with another host name, port or data folder, and with another log');
+      if (this.#isDoubted)
+        throw sourceChanged('a MariaDB with another host name, port or data folder, and with another log');
       // A session that has stored rounds finds the loss again at their position.
       if (!isStored) this.#lost = { position: this.#stored, reason: cause.message };
     }
     if (failures < REPORTED_INTERRUPTIONS) return;
     const cure =
-      cause instanceof LogLost ? 'Run `flush binary logs` in the source' : 'The copy goes on once its tables are left alone';
-    const error = new OutboxError('COPY_WAITING', `reading the source is interrupted again and again: ${cause.message}. ${cure}`);
+      cause instanceof LogLost
+        ? 'Run `flush binary logs` in the source'
+        : 'The copy goes on once its tables are left alone';
+    const error = new OutboxError(
+      'COPY_WAITING',
+      `reading the source is interrupted again and again: ${cause.message}. ${cure}`,
+    );
     this.#status.problems.lacks('round', error);
   }
 
@@ -130,34 +150,51 @@ export class Follower {
     const isDurable = server.isDurable && stored?.isDurable !== false;
     const backlog = new Backlog({ graph, cataloguedAt, isDurable, from });
     const { isMariadb } = server;
-    const log = await LogStream.open(await session.connect(), session, { isMariadb, start: backlog.start }, (entry, at, time) => {
-      const { lastChange } = backlog;
-      backlog.add(entry, at);
-      // The first entry is the file of the stored position.
-      this.#isDoubted = false;
-      // The log has whole seconds.
-      if (backlog.lastChange > lastChange) status.changed(Math.min(runtime.now(), clockMs + 1_000 * (time + 1)));
-    });
+    const log = await LogStream.open(
+      await session.connect(),
+      session,
+      { isMariadb, start: backlog.start },
+      (entry, at, time) => {
+        const { lastChange } = backlog;
+        backlog.add(entry, at);
+        // The first entry is the file of the stored position.
+        this.#isDoubted = false;
+        // The log has whole seconds.
+        if (backlog.lastChange > lastChange)
+          status.changed(Math.min(runtime.now(), clockMs + 1_000 * (time + 1)));
+      },
+    );
     const size = { rows: run.batchSize ?? 5_000, bytes: BATCH_BYTES };
-    const open = async (): Promise<Snapshot> => new Snapshot(await session.connect(), session, size, !isMariadb);
+    const open = async (): Promise<Snapshot> =>
+      new Snapshot(await session.connect(), session, size, !isMariadb);
     const snapshot = await open();
-    const twins = graph.followed.some(({ toParents }) => toParents.length > 0) ? [await open(), await open()] : [];
+    const twins = graph.followed.some(({ toParents }) => toParents.length > 0)
+      ? [await open(), await open()]
+      : [];
     status.waitingFor = 'the log to be read';
     await log.reach(cataloguedAt);
 
     const names = JSON.parse(known ?? '[]') as readonly string[];
     for (const table of graph.followed.filter(({ name }) => !names.includes(name)))
-      backlog.pending.markWhole(table, { count: 0, reason: `${table.name} was added to the tables to follow` });
+      backlog.pending.markWhole(table, {
+        count: 0,
+        reason: `${table.name} was added to the tables to follow`,
+      });
     const history = JSON.stringify(graph.followed.map(({ name }) => name).sort());
     const parts = { session, server, graph, backlog, log, snapshot, twins, size, status, report };
-    return yield* new Rounds({ ...parts, isEmpty: stored === undefined, history: history === known ? undefined : history }).run();
+    return yield* new Rounds({
+      ...parts,
+      isEmpty: stored === undefined,
+      history: history === known ? undefined : history,
+    }).run();
   }
 
   /** The stored places, or the reason why all tables have to be read. */
   #startOf(stored: Position | undefined, isSuccessor: boolean, end: Place): BacklogOptions['from'] {
     if (stored?.progress === undefined) return { reason: 'the first load was interrupted' };
     if (isSuccessor) return { reason: 'another server has taken the place of the source' };
-    if (this.#lost !== undefined && this.#lost.position === this.#stored) return { reason: this.#lost.reason };
+    if (this.#lost !== undefined && this.#lost.position === this.#stored)
+      return { reason: this.#lost.reason };
     if (comparePlaces(end, stored.progress.seen) < 0)
       throw new LogLost("the source's log was reset or restored: it ends before the copy's position");
     return stored.progress;

@@ -57,7 +57,7 @@ export class LogStream {
   async reach(place: Place): Promise<void> {
     const { runtime, timeoutMs, ending } = this.limits;
     const isMet = (): boolean => this.place !== undefined && comparePlaces(this.place, place) >= 0;
-    for (ending.signal.throwIfAborted(); !isMet(); ) {
+    for (ending.signal.throwIfAborted(); !isMet();) {
       const began = runtime.monotonic();
       await this.until(isMet, timeoutMs);
       if (!isMet() && this.#movedAt <= began) throw new DeadlineError(timeoutMs, "reading the source's log");
@@ -105,5 +105,7 @@ function explained(error: unknown): unknown {
   const errno = mysqlErrorNumber(error) ?? 0;
   if (ACCESS_DENIED.includes(errno)) return lacksRights();
   if (errno !== CANNOT_SEND_LOG && errorCode(error) !== 'LOG_DAMAGED') return error;
-  return new LogLost(`the source's log was purged, reset or damaged (${(error as Error).message})`, { cause: error });
+  return new LogLost(`the source's log was purged, reset or damaged (${(error as Error).message})`, {
+    cause: error,
+  });
 }

@@ -115,7 +115,8 @@ export class Pending {
   #addImage(table: WatchedTable, image: RowImage, count: number): void {
     const texts = image.length === table.key.length ? image : image.slice(0, table.key.length);
     if (texts.every((text) => typeof text === 'string')) this.addKey(table, joinKey(texts), count);
-    else this.markWhole(table, { count, reason: `the log has a key of ${table.name} that cannot be looked up` });
+    else
+      this.markWhole(table, { count, reason: `the log has a key of ${table.name} that cannot be looked up` });
   }
 
   #addValues(link: Link, image: RowImage, count: number): void {
@@ -138,7 +139,9 @@ export class Pending {
 
   /** Replaces the largest set of keys or values by a mark that stands for all of them. */
   #dropLargest(): void {
-    const [owner, texts] = [...this.keys, ...this.values].reduce((a, b) => (a[1].bytes >= b[1].bytes ? a : b));
+    const [owner, texts] = [...this.keys, ...this.values].reduce((a, b) =>
+      a[1].bytes >= b[1].bytes ? a : b,
+    );
     let count = 0;
     for (const label of texts.values()) count = Math.max(count, label);
     this.#bytes -= texts.bytes;
@@ -147,7 +150,10 @@ export class Pending {
       this.#add(this.values, owner, UNKNOWN_VALUES, count);
     } else {
       this.keys.delete(owner);
-      this.markWhole(owner, { count, reason: `too many rows of ${owner.name} have changed to keep their keys` });
+      this.markWhole(owner, {
+        count,
+        reason: `too many rows of ${owner.name} have changed to keep their keys`,
+      });
     }
   }
 }

@@ -71,7 +71,8 @@ export function sourceChanged(owner: string): OutboxError {
 
 /** Resolves how a source relates to the one of a stored position. Throws `SOURCE_CHANGED` for a stranger. */
 export function relationOf(stored: Identity, now: Identity): 'same' | 'moved' | 'successor' {
-  if (stored.database !== now.database) throw sourceChanged(`database ${stored.database}, not ${now.database}`);
+  if (stored.database !== now.database)
+    throw sourceChanged(`database ${stored.database}, not ${now.database}`);
   if (stored.server === now.server) return stored.machine === now.machine ? 'same' : 'moved';
   const known = [stored.server, ...stored.lineage];
   if ([now.server, ...now.lineage].some((server) => known.includes(server))) return 'successor';

@@ -69,7 +69,7 @@ export class Rounds {
   async *run(): AsyncGenerator<Batch, never> {
     const { backlog, log } = this.parts;
     const { timeline } = backlog;
-    for (let retryMs = 1; ; ) {
+    for (let retryMs = 1; ;) {
       const safeBefore = timeline.safeCount;
       const place = await this.#probe();
       const probed = timeline.countAt(place);
@@ -87,7 +87,10 @@ export class Rounds {
     const { backlog, log, snapshot } = this.parts;
     const hasNews = (): boolean => backlog.timeline.latest.count > probed;
     do await log.until(hasNews, 2 * MAX_RETRY_MS);
-    while (!hasNews() && comparePlaces(place, (await probeCommits(snapshot.connection, this.#server)).place) === 0);
+    while (
+      !hasNews() &&
+      comparePlaces(place, (await probeCommits(snapshot.connection, this.#server)).place) === 0
+    );
   }
 
   /** Moves the safe position, if possible past the reasons for reading tables whole. Resolves with the place of the probe. */
@@ -108,7 +111,8 @@ export class Rounds {
         return probe.place;
       }
       const branches = timeline.doubtful.join(' and ');
-      status.waitingFor = branches === '' ? 'a commit in the source to end' : `the XA branch ${branches} to end`;
+      status.waitingFor =
+        branches === '' ? 'a commit in the source to end' : `the XA branch ${branches} to end`;
       if (retryMs === MAX_RETRY_MS) {
         const cure = branches === '' ? 'Check its semi-synchronous replicas' : 'Commit it or roll it back';
         const error = new OutboxError('COPY_WAITING', `a load waits for ${status.waitingFor}. ${cure}`);
@@ -143,13 +147,18 @@ export class Rounds {
 
     // The log goes on meanwhile, so the marks and the keys are taken at one moment.
     const whole = new Map(pending.whole);
-    const keys = [...pending.keys].flatMap(([table, some]) => (whole.has(table) ? [] : [{ table, keys: [...some.keys()] }]));
+    const keys = [...pending.keys].flatMap(([table, some]) =>
+      whole.has(table) ? [] : [{ table, keys: [...some.keys()] }],
+    );
     status.reads(whole.keys());
     if (this.#isEmpty) yield* this.#firstLoad();
     else if (whole.size > 0) this.#reportLoad(whole);
     const merged = this.#isEmpty ? this.parts.graph.cyclic : [...whole.keys()];
     const fields = { log: 'changes', states: { whole: merged.map(({ name }) => name) } } as const;
-    const pages = [...merged.map((table) => this.#allRows(table)), ...keys.map((one) => snapshot.statesOf(one.table, one.keys))];
+    const pages = [
+      ...merged.map((table) => this.#allRows(table)),
+      ...keys.map((one) => snapshot.statesOf(one.table, one.keys)),
+    ];
     const rest = yield* this.#inParts(pages, (changes) => this.#batch({ ...fields, changes, more: true }));
 
     await snapshot.end();
@@ -189,7 +198,10 @@ export class Rounds {
     let [changes, bytes] = [[] as Change<SqlRow>[], 0];
     for (const source of sources)
       for await (const page of source) {
-        if (changes.length > 0 && (changes.length + page.changes.length > size.rows || bytes + page.bytes > size.bytes)) {
+        if (
+          changes.length > 0 &&
+          (changes.length + page.changes.length > size.rows || bytes + page.bytes > size.bytes)
+        ) {
           yield batchOf(changes);
           [changes, bytes] = [[], 0];
         }
@@ -210,7 +222,10 @@ export class Rounds {
   #reportLoad(whole: Backlog['pending']['whole']): void {
     const reasons = new Set([...whole.values()].map(({ reason }) => reason));
     const names = [...whole.keys()].map(({ name }) => name);
-    this.parts.report(new OutboxError('COPY_OUTDATED', [...reasons].join('; ')), `a reload of ${names.join(', ')} begins`);
+    this.parts.report(
+      new OutboxError('COPY_OUTDATED', [...reasons].join('; ')),
+      `a reload of ${names.join(', ')} begins`,
+    );
   }
 
   /** Only the last batch of a round has `progress`. A target stores the position of a batch with `more` together with a later one. */

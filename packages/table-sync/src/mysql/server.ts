@@ -23,7 +23,8 @@ export interface Server {
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
-const VARIABLES = `version server_id server_uuid hostname port datadir lower_case_table_names log_bin binlog_format
+const VARIABLES =
+  `version server_id server_uuid hostname port datadir lower_case_table_names log_bin binlog_format
   binlog_order_commits binlog_transaction_compression sync_binlog innodb_flush_log_at_trx_commit log_slave_updates
   log_replica_updates gtid_mode gtid_slave_pos gtid_binlog_state wsrep_on`.split(/\s+/);
 const ACCESS_DENIED = 1227;
@@ -34,11 +35,15 @@ export const unsuitableSource = (why: string): OutboxError => new OutboxError('S
 
 /** The error for a user who may not read the log. */
 export const lacksRights = (): OutboxError =>
-  unsuitableSource("the source's user may not read the binary log: run `grant replication slave, replication client on *.* to …`");
+  unsuitableSource(
+    "the source's user may not read the binary log: run `grant replication slave, replication client on *.* to …`",
+  );
 
 /** A text that differs for connections to different servers or databases, as behind a load balancer. */
 export async function whereConnected(connection: SourceConnection): Promise<string> {
-  return JSON.stringify(await connection.query('select @@server_id, @@hostname, @@port, @@datadir, database()'));
+  return JSON.stringify(
+    await connection.query('select @@server_id, @@hostname, @@port, @@datadir, database()'),
+  );
 }
 
 /** Reads the server's settings. */
@@ -57,7 +62,9 @@ export async function inspectServer(connection: SourceConnection): Promise<Serve
 
   const obstacles = settingObstacles(variables);
   if (isMariadb ? major * 100 + minor < 1006 : major < 8)
-    obstacles.push(unsuitableSource(`the source has version ${version}: use MySQL 8.0, MariaDB 10.6 or a later one`));
+    obstacles.push(
+      unsuitableSource(`the source has version ${version}: use MySQL 8.0, MariaDB 10.6 or a later one`),
+    );
   if (database === null) obstacles.push(unsuitableSource("the source's address names no database: add one"));
   try {
     const [[, , included = '', excluded = ''] = []] = await connection.query(statusSql);
@@ -91,7 +98,8 @@ export async function inspectServer(connection: SourceConnection): Promise<Serve
 function settingObstacles(variables: Variables): OutboxError[] {
   const { log_bin, binlog_format = '', binlog_order_commits, binlog_transaction_compression } = variables;
   return [
-    log_bin !== 'ON' && 'the source has no binary log: start it with --log-bin, or follow a watermark instead',
+    log_bin !== 'ON' &&
+      'the source has no binary log: start it with --log-bin, or follow a watermark instead',
     binlog_format !== 'ROW' &&
       binlog_format !== '' &&
       `the source's binlog_format is ${binlog_format}: set it to ROW, and let the application reconnect`,
@@ -115,13 +123,24 @@ async function replicatesUnlogged(
 }
 
 function identityOf(variables: Variables, database: string, executed: string, isMariadb: boolean): Identity {
-  const { server_id = '', server_uuid = '', hostname, port, datadir, gtid_binlog_state, gtid_slave_pos } = variables;
+  const {
+    server_id = '',
+    server_uuid = '',
+    hostname,
+    port,
+    datadir,
+    gtid_binlog_state,
+    gtid_slave_pos,
+  } = variables;
   const origins = isMariadb
     ? [gtid_binlog_state, gtid_slave_pos].join().match(/(?<=\d-)\d+(?=-\d)/g)
     : executed.match(/[\da-f-]{36}(?=:)/g);
   const lineage = [...new Set(origins)].slice(0, MAX_LINEAGE);
   if (!isMariadb) return { database, server: server_uuid, lineage };
-  const machine = createHash('sha256').update(JSON.stringify([hostname, port, datadir])).digest('hex').slice(0, 16);
+  const machine = createHash('sha256')
+    .update(JSON.stringify([hostname, port, datadir]))
+    .digest('hex')
+    .slice(0, 16);
   return { database, server: server_id, machine, lineage };
 }
 
@@ -134,19 +153,27 @@ export async function readEnd(connection: SourceConnection, { statusSql }: Serve
 /** Asks which commits are complete. The order of the statements matters, and the connection must be outside of a snapshot. */
 export async function probeCommits(connection: SourceConnection, server: Server): Promise<CommitProbe> {
   if (server.isMariadb) {
-    const status = Object.fromEntries(await connection.query(`show status like 'Binlog\\_snapshot\\_%'`)) as Variables;
-    const place = { file: status['Binlog_snapshot_file'] ?? '', offset: Number(status['Binlog_snapshot_position']) };
+    const status = Object.fromEntries(
+      await connection.query(`show status like 'Binlog\\_snapshot\\_%'`),
+    ) as Variables;
+    const place = {
+      file: status['Binlog_snapshot_file'] ?? '',
+      offset: Number(status['Binlog_snapshot_position']),
+    };
     return { place, prepared: await preparedBranches(connection) };
   }
   const place = await readEnd(connection, server);
   const [[mode, owned, isOrdered] = []] = await connection.query(
     'select @@global.gtid_mode, @@global.gtid_owned, @@global.binlog_order_commits',
   );
-  if (isOrdered !== '1') throw settingObstacles({ log_bin: 'ON', binlog_order_commits: 'OFF' })[0] as OutboxError;
+  if (isOrdered !== '1')
+    throw settingObstacles({ log_bin: 'ON', binlog_order_commits: 'OFF' })[0] as OutboxError;
   // Each owned GTID ends with the number of its thread.
   let committing = owned?.match(/#/g)?.length ?? 0;
   if (mode !== 'ON') {
-    const [[, anonymous] = []] = await connection.query(`show global status like 'Ongoing_anonymous_transaction_count'`);
+    const [[, anonymous] = []] = await connection.query(
+      `show global status like 'Ongoing_anonymous_transaction_count'`,
+    );
     committing += Number(anonymous ?? Infinity);
   }
   return { place, committing };
@@ -157,7 +184,8 @@ async function preparedBranches(connection: SourceConnection): Promise<string[]>
   const bytesOf = (hex: string | undefined, text = ''): Buffer =>
     hex === undefined ? Buffer.from(text, 'latin1') : Buffer.from(hex, 'hex');
   return (await connection.query(`xa recover format = 'SQL'`)).map(([format, , , id]) => {
-    const [, gtridHex, gtrid, bqualHex, bqual] = /^(?:X'(\w*)'|'([^']*)')(?:,(?:X'(\w*)'|'([^']*)'))?/.exec(id ?? '') ?? [];
+    const [, gtridHex, gtrid, bqualHex, bqual] =
+      /^(?:X'(\w*)'|'([^']*)')(?:,(?:X'(\w*)'|'([^']*)'))?/.exec(id ?? '') ?? [];
     return xidOf(Number(format), bytesOf(gtridHex, gtrid), bytesOf(bqualHex, bqual));
   });
 }

@@ -24,7 +24,8 @@ const MIGRATION_ERRORS = [1205, 1213, 1412, 1146, 1054];
 const GUARD_MS = 1_000;
 
 /** The name under which processes that follow the same database for the same copy take turns. */
-export const leadName = (database: string, run: string | readonly string[]): string => JSON.stringify([database, run]);
+export const leadName = (database: string, run: string | readonly string[]): string =>
+  JSON.stringify([database, run]);
 
 /** One session. */
 export class Session implements ConnectionLimits, Disposable {
@@ -49,7 +50,9 @@ export class Session implements ConnectionLimits, Disposable {
     const connection = await SourceConnection.open(this.#connect, this);
     const where = await whereConnected(connection);
     if (where !== (this.#where ??= where))
-      throw unsuitableSource("connections to the source's address reach different servers: connect to one server directly");
+      throw unsuitableSource(
+        "connections to the source's address reach different servers: connect to one server directly",
+      );
     this.#connections.push(connection);
     return connection;
   }
@@ -71,7 +74,9 @@ export class Session implements ConnectionLimits, Disposable {
       for (;;) {
         await sleep(runtime, Math.min(GUARD_MS, timeoutMs / 3), { signal: ending.signal });
         const now = runtime.monotonic();
-        const tried = [...locked].flatMap(([path, since]) => (now - since < GUARD_MS / 2 ? [] : `(select 1 from ${path} limit 0)`));
+        const tried = [...locked].flatMap(([path, since]) =>
+          now - since < GUARD_MS / 2 ? [] : `(select 1 from ${path} limit 0)`,
+        );
         if (tried.length > 0) await connection.query(tried.join(' union all '));
         for (const one of this.#connections)
           if (one.idleSince !== undefined && now - one.idleSince > timeoutMs / 2) await one.query('do 0');

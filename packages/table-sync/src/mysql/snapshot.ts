@@ -30,7 +30,10 @@ function matching(columns: readonly Column[], count: number): string {
   const repeated = (sql: string, separator: string): string => Array<string>(count).fill(sql).join(separator);
   if (columns.length === 1 && columns[0]?.kind !== 'time')
     return `${listOf(columns)} in (${repeated(columns.map(mysqlParameter).join(), ', ')})`;
-  return repeated(`(${columns.map((column) => `${column.quoted} = ${mysqlParameter(column)}`).join(' and ')})`, ' or ');
+  return repeated(
+    `(${columns.map((column) => `${column.quoted} = ${mysqlParameter(column)}`).join(' and ')})`,
+    ' or ',
+  );
 }
 
 /** A connection that has one snapshot at a time. */
@@ -67,7 +70,8 @@ export class Snapshot {
   /** Yields the state of each key once. A key that does not come back in the same spelling is deleted. */
   async *statesOf(table: WatchedTable, keys: readonly string[]): AsyncGenerator<Page> {
     const found = new Set<string>();
-    const split = (key: string): readonly string[] => (table.key.length === 1 ? [key] : (JSON.parse(key) as string[]));
+    const split = (key: string): readonly string[] =>
+      table.key.length === 1 ? [key] : (JSON.parse(key) as string[]);
     for await (const rows of this.#where(table, table.columns, table.key, keys, split)) {
       const { changes, bytes } = pageOf(table, rows);
       // A collation finds one row for several spellings.
@@ -88,7 +92,13 @@ export class Snapshot {
     columns: readonly Column[],
     values: readonly string[],
   ): AsyncGenerator<(string | null)[][]> {
-    for await (const rows of this.#where(table, wanted, columns, values, (text) => JSON.parse(text) as string[]))
+    for await (const rows of this.#where(
+      table,
+      wanted,
+      columns,
+      values,
+      (text) => JSON.parse(text) as string[],
+    ))
       yield rows.map((row) => row.map(textOf));
   }
 
@@ -107,7 +117,8 @@ export class Snapshot {
       const values: unknown[] = [];
       for (let index = 0; index < count; index++) {
         const parts = split(part[index % part.length] ?? '');
-        for (const [place, column] of columns.entries()) values.push(toParameter(column, parts[place], table.path));
+        for (const [place, column] of columns.entries())
+          values.push(toParameter(column, parts[place], table.path));
       }
       yield* this.connection.pages(`${select} where ${matching(columns, count)}`, values, this.size);
     }

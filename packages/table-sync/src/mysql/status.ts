@@ -55,6 +55,8 @@ export class CopyStatus implements HealthSource {
     if (waitingFor !== undefined) return { table, state: 'waiting', waitingFor };
     const load = loading.get(table);
     if (load !== undefined) return { table, state: 'loading', ...load };
-    return loading.size > 0 ? { table, state: 'waiting', waitingFor: 'a load to end' } : { table, state: 'streaming' };
+    return loading.size > 0
+      ? { table, state: 'waiting', waitingFor: 'a load to end' }
+      : { table, state: 'streaming' };
   }
 }

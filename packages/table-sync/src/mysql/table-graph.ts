@@ -43,7 +43,8 @@ export interface TableGraph {
   readonly among: (tables: readonly TableName[], schemas: readonly string[]) => WatchedTable[];
 }
 
-const overlap = (a: readonly SourceColumn[], b: readonly SourceColumn[]): boolean => a.some((one) => b.includes(one));
+const overlap = (a: readonly SourceColumn[], b: readonly SourceColumn[]): boolean =>
+  a.some((one) => b.includes(one));
 
 /** Columns of one family compare in SQL as they do in a foreign key. */
 const familyOf = ({ type }: SourceColumn): string =>
@@ -56,7 +57,14 @@ export function graphOf({ followed: wanted, watched, idOf }: Catalog): TableGrap
     if (table === undefined) continue;
     const isFollowed = wanted.includes(table);
     const layout = { columns: [], columnCount: table.columns.length, hiddenColumns: table.hiddenColumns };
-    tables.set(id, { ...table, isFollowed, toChildren: [], toParents: [], read: isFollowed ? [...table.key] : [], layout });
+    tables.set(id, {
+      ...table,
+      isFollowed,
+      toChildren: [],
+      toParents: [],
+      read: isFollowed ? [...table.key] : [],
+      layout,
+    });
   }
   const find = (name: TableName): WatchedTable | undefined => tables.get(idOf(name));
   for (const child of tables.values())
@@ -68,14 +76,16 @@ export function graphOf({ followed: wanted, watched, idOf }: Catalog): TableGrap
 
   const followed = [...tables.values()].filter(({ isFollowed }) => isFollowed);
   const isIn = (id: string, names: readonly TableName[], schemas: readonly string[]): boolean =>
-    names.some((name) => idOf(name) === id) || schemas.some((schema) => id.startsWith(idOf({ schema, name: '' })));
+    names.some((name) => idOf(name) === id) ||
+    schemas.some((schema) => id.startsWith(idOf({ schema, name: '' })));
   return {
     followed,
     ...inLoadOrder(followed, find),
     described: followed.map(describe),
     find,
     concerns: (names, schemas) => [...watched.keys()].some((id) => isIn(id, names, schemas)),
-    among: (names, schemas) => [...tables].flatMap(([id, table]) => (isIn(id, names, schemas) ? [table] : [])),
+    among: (names, schemas) =>
+      [...tables].flatMap(([id, table]) => (isIn(id, names, schemas) ? [table] : [])),
   };
 }
 
@@ -103,10 +113,13 @@ function complete(table: WatchedTable): void {
     link.next = toChildren.filter(
       ({ onDelete, onUpdate, parentColumns }) =>
         (link.onDelete === 'cascade' && onDelete !== 'none') ||
-        (changesColumns && (sharing.length > 0 || (onUpdate !== 'none' && overlap(parentColumns, link.columns)))),
+        (changesColumns &&
+          (sharing.length > 0 || (onUpdate !== 'none' && overlap(parentColumns, link.columns)))),
     );
     // A row could get a new key through this link, and then lose the value by which it is found.
-    const isNulled = sharing.some(({ onDelete, onUpdate }) => onDelete === 'set null' || onUpdate === 'set null');
+    const isNulled = sharing.some(
+      ({ onDelete, onUpdate }) => onDelete === 'set null' || onUpdate === 'set null',
+    );
     if (link.onUpdate === 'cascade' && overlap(link.columns, key) && isNulled) link.isSearchable = false;
   }
   const linked = [
@@ -117,11 +130,16 @@ function complete(table: WatchedTable): void {
   table.layout = { ...table.layout, columns: read.flatMap(({ logged }) => logged ?? []) };
 }
 
-function inLoadOrder(followed: readonly WatchedTable[], find: TableGraph['find']): Pick<TableGraph, 'ordered' | 'cyclic'> {
+function inLoadOrder(
+  followed: readonly WatchedTable[],
+  find: TableGraph['find'],
+): Pick<TableGraph, 'ordered' | 'cyclic'> {
   const ordered = new Set<WatchedTable>();
   const isReady = ({ foreignKeys }: WatchedTable): boolean =>
-    foreignKeys.map(({ parent }) => find(parent)).every((parent) => parent?.isFollowed !== true || ordered.has(parent));
-  for (let size = -1; size < ordered.size; ) {
+    foreignKeys
+      .map(({ parent }) => find(parent))
+      .every((parent) => parent?.isFollowed !== true || ordered.has(parent));
+  for (let size = -1; size < ordered.size;) {
     ({ size } = ordered);
     for (const table of followed) if (isReady(table)) ordered.add(table);
   }

@@ -36,7 +36,14 @@ export interface MysqlTablesSourceOptions extends ErrorReportOptions {
 /** The server counts its own time limits in whole seconds. */
 export const MIN_SILENCE_MS = 3_000;
 
-const OPTIONS = { connect: true, tables: true, timeoutMs: true, runtime: true, onError: true, logger: true } as const;
+const OPTIONS = {
+  connect: true,
+  tables: true,
+  timeoutMs: true,
+  runtime: true,
+  onError: true,
+  logger: true,
+} as const;
 
 /**
  * A source that never ends: all rows of some tables of MySQL or MariaDB, and then their changes, cascades included. The target is
@@ -52,12 +59,19 @@ export function mysqlTablesSource(options: MysqlTablesSourceOptions): SyncSource
   optionNames('options', options, OPTIONS);
   const { runtime = systemRuntime } = options;
   const given: unknown = options.tables;
-  if (!Array.isArray(given) || given.length === 0 || !given.every((name) => typeof name === 'string' && name !== ''))
+  if (
+    !Array.isArray(given) ||
+    given.length === 0 ||
+    !given.every((name) => typeof name === 'string' && name !== '')
+  )
     throw new InvalidOptionError('tables', given, 'an array of at least one name');
   const checked = {
     connect: functionOption('connect', options.connect),
     tables: [...new Set(options.tables)],
-    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: MIN_SILENCE_MS, max: 86_400_000 }),
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 30_000, {
+      min: MIN_SILENCE_MS,
+      max: 86_400_000,
+    }),
     runtime,
     report: errorReporter(runtime, options),
   };

@@ -277,7 +277,9 @@ async function mysqlLayout(
 export function mysqlColumn(name: string, type: string, extra: string, definition: string): Column {
   const quoted = quoteIdentifier('mysql', name);
   const kind = definition.includes(`json_valid(${quoted})`) ? 'json' : kindOf('mysql', type);
-  const digits = /^(?:(?:decimal|float|double)\(\d+,|(?:datetime|timestamp|time|bit)\()(\d+)\)/.exec(type)?.[1];
+  const digits = /^(?:(?:decimal|float|double)\(\d+,|(?:datetime|timestamp|time|bit)\()(\d+)\)/.exec(
+    type,
+  )?.[1];
   const scale = digits ?? (/^(?:datetime|time)/.test(type) ? 0 : undefined);
   return {
     name,

@@ -106,7 +106,10 @@ export function drawGroup(dice: Dice, name: string, rules: CopyRules): Group {
     // Foreign keys may share columns, as they share a tenant's id. PostgreSQL would need both parents to spell it alike.
     const mayShare = !isInKey && !isToUnique && parent !== child && dice.chance(0.6);
     const sharable = child.columns.filter(
-      (column) => mayShare && column.name.startsWith('r') && (rules.foreignKeys === 'none' || column.type.hasSpellings !== true),
+      (column) =>
+        mayShare &&
+        column.name.startsWith('r') &&
+        (rules.foreignKeys === 'none' || column.type.hasSpellings !== true),
     );
     const pairs = to.map((column, n) => {
       const at = sharable.findIndex(({ type }) => type === column.type);
@@ -114,7 +117,8 @@ export function drawGroup(dice: Dice, name: string, rules: CopyRules): Group {
       return [own, column] as const;
     });
     const takesNulls = !isInKey && pairs.every(([column]) => !child.key.includes(column));
-    const action = () => (dice.chance(0.1) ? 'restrict' : takesNulls && dice.chance(0.4) ? 'set null' : 'cascade');
+    const action = () =>
+      dice.chance(0.1) ? 'restrict' : takesNulls && dice.chance(0.4) ? 'set null' : 'cascade';
     const isDeclared = dice.chance(0.9);
     child.references.push({
       pairs,

@@ -180,8 +180,11 @@ export class Statements {
     const chosen: Values = new Map();
     for (const reference of table.references) {
       const agrees = (parent: Row) =>
-        reference.pairs.every(([column, to]) => !chosen.has(column) || chosen.get(column) === valueOf(parent, to));
-      const parents = reference.isInKey || dice.chance(0.85) ? this.#rowsOf(reference.parent).filter(agrees) : [];
+        reference.pairs.every(
+          ([column, to]) => !chosen.has(column) || chosen.get(column) === valueOf(parent, to),
+        );
+      const parents =
+        reference.isInKey || dice.chance(0.85) ? this.#rowsOf(reference.parent).filter(agrees) : [];
       for (const [column, value] of this.#pointer(reference, dice.pick(parents)))
         if (!chosen.has(column)) chosen.set(column, value);
     }

@@ -7,7 +7,14 @@ import { cuttingRelay, type Instance, isolated } from '@quorate/testing';
 import { Authority } from '@quorate/testing/certificates';
 import { createConnection } from 'mysql2/promise';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
-import { expectEqual, followMysql, isMariadb, logServer, sessionAt, sourceOn } from './mysql-source-support.js';
+import {
+  expectEqual,
+  followMysql,
+  isMariadb,
+  logServer,
+  sessionAt,
+  sourceOn,
+} from './mysql-source-support.js';
 import { postgresOn } from './sync-support.js';
 
 vi.setConfig({ testTimeout: 600_000 });
@@ -68,7 +75,9 @@ it('refuses a stranger that has a database of the same name', async () => {
   await expect.poll(() => first.health().tables?.[0]?.state, { timeout: 30_000 }).toBe('streaming');
   await first.close();
   // Without a template, MySQL makes a new uuid. MariaDB has the same server_id.
-  const other = await isolated('mysql', { settings: { 'log-bin': 'log', 'server-id': '1', 'binlog-format': 'ROW' } });
+  const other = await isolated('mysql', {
+    settings: { 'log-bin': 'log', 'server-id': '1', 'binlog-format': 'ROW' },
+  });
   onTestFinished(() => other.stop());
   const run = followMysql(await sourceOn(other, ITEM, 'shop'), copy, ['item']);
   await expect.poll(run.codes, { timeout: 30_000 }).toContain('SOURCE_CHANGED');
@@ -93,7 +102,9 @@ it('follows a promoted replica that lagged, and refuses one that does not log', 
     return { sql, readerUrl: Object.assign(new URL(source.readerUrl), { port: replica.port }).href };
   };
   const { source, copy } = await pairOn(primary, 'shop');
-  const silent = followMysql(await replicaOf({ 'server-id': '3', 'log-slave-updates': 'OFF' }), copy, ['item']);
+  const silent = followMysql(await replicaOf({ 'server-id': '3', 'log-slave-updates': 'OFF' }), copy, [
+    'item',
+  ]);
   await expect.poll(silent.messages, { timeout: 30_000 }).toMatch(/SOURCE_UNSUITABLE.*does not log/);
   await silent.close();
 
@@ -117,7 +128,9 @@ it('reads the log over TLS', async () => {
   const authority = await Authority.create('test');
   const identity = await authority.issue({ type: 'dns', value: 'localhost' });
   for (const name of ['cert', 'key'] as const) writeFileSync(join(folder, name), identity[name]);
-  const { source, copy } = await pairOn(await ownServer({ 'ssl-cert': join(folder, 'cert'), 'ssl-key': join(folder, 'key') }));
+  const { source, copy } = await pairOn(
+    await ownServer({ 'ssl-cert': join(folder, 'cert'), 'ssl-key': join(folder, 'key') }),
+  );
   await source.sql(`alter user reader@'127.0.0.1' require ssl`);
   const connect = () => createConnection({ uri: source.readerUrl, ssl: { ca: authority.pem } });
   const run = followMysql(source, copy, ['item'], { connect });
@@ -137,19 +150,34 @@ it('copies transactions of a million rows with a heap of 256 MB', async () => {
   await copy.sql('create table item (id int primary key, n int, note text)');
   const program = join(import.meta.dirname, '../../bin/quorate-tables.mjs');
   const flags = ['--max-old-space-size=256', '--conditions=@quorate/source', '--import', 'tsx'];
-  const sync = ['sync', '--from', source.readerUrl, '--to', copy.url, '--follow', 'large', '--tables', 'item'];
-  const child = spawn(process.execPath, [...flags, program, ...sync], { stdio: ['ignore', 'ignore', 'inherit'] });
+  const sync = [
+    'sync',
+    '--from',
+    source.readerUrl,
+    '--to',
+    copy.url,
+    '--follow',
+    'large',
+    '--tables',
+    'item',
+  ];
+  const child = spawn(process.execPath, [...flags, program, ...sync], {
+    stdio: ['ignore', 'ignore', 'inherit'],
+  });
   onTestFinished(() => void child.kill('SIGKILL'));
   const isEqual = async () => {
     const totals = 'select count(*), coalesce(sum(n), 0) from item';
     const expected = (await source.sql(totals)).flat().map(String);
-    const read = async () => child.signalCode ?? child.exitCode ?? (await copy.sql(totals)).flat().map(String);
+    const read = async () =>
+      child.signalCode ?? child.exitCode ?? (await copy.sql(totals)).flat().map(String);
     await expect.poll(read, { interval: 1_000, timeout: 180_000 }).toEqual(expected);
   };
   await isEqual();
   const digits = ['a', 'b', 'c', 'd', 'e', 'f'];
   const id = digits.map((name, place) => `${name}.d * ${10 ** place}`).join(' + ');
-  await source.sql(`insert into item select 1 + ${id}, 1, repeat('x', 100) from ${digits.map((name) => `digit ${name}`).join(', ')}`);
+  await source.sql(
+    `insert into item select 1 + ${id}, 1, repeat('x', 100) from ${digits.map((name) => `digit ${name}`).join(', ')}`,
+  );
   await isEqual();
   // These keys are just few enough to be kept.
   await source.sql('update item set n = 2 where id <= 600000');

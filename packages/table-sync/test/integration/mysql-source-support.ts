@@ -1,5 +1,11 @@
 import { errorCode } from '@quorate/runtime';
-import { mysqlTablesSource, type MysqlTablesSourceOptions, sqlTables, startSync, type SyncTarget } from '@quorate/table-sync';
+import {
+  mysqlTablesSource,
+  type MysqlTablesSourceOptions,
+  sqlTables,
+  startSync,
+  type SyncTarget,
+} from '@quorate/table-sync';
 import type { SqlRow } from '@quorate/sql';
 import { type Instance, isolated } from '@quorate/testing';
 import { createConnection } from 'mysql2/promise';
@@ -34,12 +40,20 @@ export interface Source {
 let databases = 0;
 
 /** A new database, after some statements. */
-export async function sourceOn(server: Instance, statements: string, name = `source_${++databases}`): Promise<Source> {
+export async function sourceOn(
+  server: Instance,
+  statements: string,
+  name = `source_${++databases}`,
+): Promise<Source> {
   const sql = await sessionAt(server.url);
   await sql(`create database ${name}; use ${name}; create user if not exists reader@'127.0.0.1' identified by 'reader';
     grant select on ${name}.* to reader@'127.0.0.1'; grant replication slave, replication client on *.* to reader@'127.0.0.1'; ${statements}`);
   const url = Object.assign(new URL(server.url), { pathname: `/${name}` }).href;
-  return { url, readerUrl: Object.assign(new URL(url), { username: 'reader', password: 'reader' }).href, sql };
+  return {
+    url,
+    readerUrl: Object.assign(new URL(url), { username: 'reader', password: 'reader' }).href,
+    sql,
+  };
 }
 
 /** Follows tables until `close` or the end of the test. */
@@ -47,7 +61,10 @@ export function followMysql(
   { readerUrl }: Pick<Source, 'readerUrl'>,
   copy: Place,
   tables: readonly string[],
-  { to = sqlTables({ db: copy.db }), ...options }: Partial<MysqlTablesSourceOptions> & { to?: SyncTarget<SqlRow> } = {},
+  {
+    to = sqlTables({ db: copy.db }),
+    ...options
+  }: Partial<MysqlTablesSourceOptions> & { to?: SyncTarget<SqlRow> } = {},
 ) {
   const errors: Error[] = [];
   const onError = (error: Error) => void errors.push(error);
@@ -65,6 +82,7 @@ export function followMysql(
 
 /** Waits until a query has the same answer on both sides. */
 export async function expectEqual(source: Pick<Source, 'sql'>, copy: Place, query: string, timeout = 30_000) {
-  const linesOf = async ({ sql }: Pick<Source, 'sql'>) => (await sql(query)).map((row) => row.map(String).join(' ')).sort();
+  const linesOf = async ({ sql }: Pick<Source, 'sql'>) =>
+    (await sql(query)).map((row) => row.map(String).join(' ')).sort();
   await expect.poll(() => linesOf(copy), { interval: 20, timeout }).toEqual(await linesOf(source));
 }

@@ -5,10 +5,20 @@ import { isolated } from '@quorate/testing';
 import { createConnection as connectWithCallbacks } from 'mysql2';
 import { createConnection, createPool } from 'mysql2/promise';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
-import { expectEqual, followMysql, isMariadb, logServer, sessionAt, sourceOn } from './mysql-source-support.js';
+import {
+  expectEqual,
+  followMysql,
+  isMariadb,
+  logServer,
+  sessionAt,
+  sourceOn,
+} from './mysql-source-support.js';
 import { mysql, postgresOn } from './sync-support.js';
 
-const [server, postgres] = await Promise.all([logServer({ 'max-allowed-packet': '4M' }), isolated('postgres')]);
+const [server, postgres] = await Promise.all([
+  logServer({ 'max-allowed-packet': '4M' }),
+  isolated('postgres'),
+]);
 afterAll(() => Promise.all([server.stop(), postgres.stop()]));
 
 const ITEM = 'create table item (id int primary key, n int)';
@@ -31,12 +41,20 @@ describe('cascades', () => {
   const ALL = `select 0, customer, n from invoice union all select id, customer, invoice from line`;
 
   it('arrive from an ancestor that is not followed, without a reload', async () => {
-    const { source, copy } = await pair(SHOP, ROWS, SHOP.replace(/,\s+foreign key \(customer\) [^)]*\)[^)]*/, ''));
+    const { source, copy } = await pair(
+      SHOP,
+      ROWS,
+      SHOP.replace(/,\s+foreign key \(customer\) [^)]*\)[^)]*/, ''),
+    );
     const run = followMysql(source, copy, ['line', 'invoice']);
     await expectEqual(source, copy, ALL);
-    await source.sql('begin; update customer set id = 4 where id = 1; update customer set id = 5 where id = 4; commit');
+    await source.sql(
+      'begin; update customer set id = 4 where id = 1; update customer set id = 5 where id = 4; commit',
+    );
     await expectEqual(source, copy, ALL);
-    await source.sql('begin; update invoice set customer = 3, n = 2 where customer = 2; delete from customer where id = 3; commit');
+    await source.sql(
+      'begin; update invoice set customer = 3, n = 2 where customer = 2; delete from customer where id = 3; commit',
+    );
     await expectEqual(source, copy, ALL);
     expect(run.codes()).toEqual([]);
   });
@@ -89,7 +107,9 @@ it('gives way to a migration while the target has a batch, and goes on', async (
   };
   followMysql(source, copy, ['item'], { to: { ...target, receive, batchSize: 1 } });
   await isHeld.promise;
-  await source.sql('set lock_wait_timeout = 20; alter table item modify n bigint first; update item set n = n + 1');
+  await source.sql(
+    'set lock_wait_timeout = 20; alter table item modify n bigint first; update item set n = n + 1',
+  );
   released.resolve();
   await expectEqual(source, copy, ITEMS);
 });
@@ -102,9 +122,19 @@ it("ignores the server's and the client's defaults", async () => {
   );
   const root = await sessionAt(server.url);
   await root('set global sql_select_limit = 1; set global transaction isolation level read committed');
-  onTestFinished(async () => void (await root('set global sql_select_limit = default; set global transaction isolation level repeatable read')));
+  onTestFinished(
+    async () =>
+      void (await root(
+        'set global sql_select_limit = default; set global transaction isolation level repeatable read',
+      )),
+  );
   const connect = () =>
-    connectWithCallbacks({ uri: source.readerUrl, nestTables: true, namedPlaceholders: true, typeCast: () => 'changed' });
+    connectWithCallbacks({
+      uri: source.readerUrl,
+      nestTables: true,
+      namedPlaceholders: true,
+      typeCast: () => 'changed',
+    });
   followMysql(source, copy, ['item'], { connect });
   await expectEqual(source, copy, 'select id, length(n) from item');
   await source.sql(`update item set n = repeat('y', 3000001)`);
@@ -123,7 +153,10 @@ it('merges the year 0 and a key of a prefix into a copy on MySQL', async () => {
 });
 
 it('follows commits around new files of the log', async () => {
-  const { source, copy } = await pair(ITEM, 'insert into item values (0, 0); flush binary logs; insert into item values (1, 1)');
+  const { source, copy } = await pair(
+    ITEM,
+    'insert into item values (0, 0); flush binary logs; insert into item values (1, 1)',
+  );
   // In MariaDB, a checkpoint event usually follows the last transaction.
   await sleep(systemRuntime, 1_200);
   followMysql(source, copy, ['item']);
@@ -144,7 +177,8 @@ it('reads all tables again after a purge and after a reset', async () => {
     };
     await expect.poll(count).toBe(1);
   };
-  const reset = isMariadb(server) || server.version.startsWith('8.0') ? 'reset master' : 'reset binary logs and gtids';
+  const reset =
+    isMariadb(server) || server.version.startsWith('8.0') ? 'reset master' : 'reset binary logs and gtids';
   const losses = [() => Promise.resolve(), purge, () => source.sql(reset)];
   for (const [step, lose] of losses.entries()) {
     await source.sql(`delete from item where id = ${step}`);
@@ -174,19 +208,26 @@ describe('refuses', () => {
   ])('%s', async (_, table, code) => {
     const { source, copy } = await pair(table, 'do 0', 'create table t (id int primary key)');
     const from = mysqlTablesSource({ connect: () => createConnection(source.readerUrl), tables: ['t'] });
-    await expect(synchronize({ name: 'copy', from, to: sqlTables({ db: copy.db }) })).rejects.toMatchObject({ code });
+    await expect(synchronize({ name: 'copy', from, to: sqlTables({ db: copy.db }) })).rejects.toMatchObject({
+      code,
+    });
   });
 
   it('a pool, a remote target, a user without rights, and another database', async () => {
     const { source, copy } = await pair(ITEM, 'insert into item values (1, 1)');
     const local = sqlTables({ db: copy.db });
     const run = (connect: () => object, to = local) =>
-      expect(synchronize({ name: 'copy', from: mysqlTablesSource({ connect, tables: ['item'] }), to })).rejects;
+      expect(synchronize({ name: 'copy', from: mysqlTablesSource({ connect, tables: ['item'] }), to }))
+        .rejects;
     const pool = createPool(source.readerUrl);
     onTestFinished(() => pool.end());
     await run(() => pool).toThrow(/not a pool/);
-    await run(() => createConnection(source.readerUrl), remoteTarget(serveTarget(local))).toThrow(/sqlTables in the same process/);
-    await source.sql(`create user weak@'127.0.0.1'; grant select, replication client on *.* to weak@'127.0.0.1'`);
+    await run(() => createConnection(source.readerUrl), remoteTarget(serveTarget(local))).toThrow(
+      /sqlTables in the same process/,
+    );
+    await source.sql(
+      `create user weak@'127.0.0.1'; grant select, replication client on *.* to weak@'127.0.0.1'`,
+    );
     await run(() => createConnection(source.url.replace('root', 'weak'))).toThrow(/grant replication slave/);
 
     const first = followMysql(source, copy, ['item']);
