@@ -32,6 +32,8 @@ const ON_SERVERS = {
   'kafka/tests': 'npm run test:kafka',
   'installs/examples': 'npm run test:installs -- examples',
   'mongodb/clusters': 'TEST_TIER=night npm test -- --maxWorkers=1 packages/mongodb/test/clusters/',
+  'mysql-outages':
+    'TEST_TIER=night npm test -- packages/table-sync/test/integration/mysql-source-outages.test.ts',
   silence: 'TEST_TIER=night npm test -- test/integration/silence.test.ts test/simulation/stuck.test.ts',
 };
 

@@ -16,7 +16,7 @@ import {
 import { cpuSeconds } from './sync-stage.js';
 
 const MEASURES = ['load', 'backlog', 'distinct', 'hot', 'latency', 'counts'];
-const TUNING = 'poll.interval.ms=5,max.batch.size=16384,max.queue.size=65536,snapshot.fetch.size=10000';
+const TUNING = 'poll.interval.ms=5,max.batch.size=16384,max.queue.size=65536';
 const { values: flags } = parseArgs({
   options: {
     only: { type: 'string', default: 'quorate,replica,debezium' },

@@ -57,7 +57,8 @@ export class LogStream {
   async reach(place: Place): Promise<void> {
     const { runtime, timeoutMs, ending } = this.limits;
     const isMet = (): boolean => this.place !== undefined && comparePlaces(this.place, place) >= 0;
-    for (ending.signal.throwIfAborted(); !isMet();) {
+    ending.signal.throwIfAborted();
+    while (!isMet()) {
       const began = runtime.monotonic();
       await this.until(isMet, timeoutMs);
       if (!isMet() && this.#movedAt <= began) throw new DeadlineError(timeoutMs, "reading the source's log");

@@ -95,6 +95,8 @@ export async function inspectServer(connection: SourceConnection): Promise<Serve
   };
 }
 
+const UNORDERED = "the source's commits may overtake each other: run `set persist binlog_order_commits = ON`";
+
 function settingObstacles(variables: Variables): OutboxError[] {
   const { log_bin, binlog_format = '', binlog_order_commits, binlog_transaction_compression } = variables;
   return [
@@ -103,8 +105,7 @@ function settingObstacles(variables: Variables): OutboxError[] {
     binlog_format !== 'ROW' &&
       binlog_format !== '' &&
       `the source's binlog_format is ${binlog_format}: set it to ROW, and let the application reconnect`,
-    binlog_order_commits === 'OFF' &&
-      "the source's commits may overtake each other: run `set persist binlog_order_commits = ON`",
+    binlog_order_commits === 'OFF' && UNORDERED,
     binlog_transaction_compression === 'ON' &&
       "the source's log is compressed: run `set persist binlog_transaction_compression = OFF`, and let the application reconnect",
   ].flatMap((why) => (why === false ? [] : [unsuitableSource(why)]));
@@ -166,8 +167,7 @@ export async function probeCommits(connection: SourceConnection, server: Server)
   const [[mode, owned, isOrdered] = []] = await connection.query(
     'select @@global.gtid_mode, @@global.gtid_owned, @@global.binlog_order_commits',
   );
-  if (isOrdered !== '1')
-    throw settingObstacles({ log_bin: 'ON', binlog_order_commits: 'OFF' })[0] as OutboxError;
+  if (isOrdered !== '1') throw unsuitableSource(UNORDERED);
   // Each owned GTID ends with the number of its thread.
   let committing = owned?.match(/#/g)?.length ?? 0;
   if (mode !== 'ON') {

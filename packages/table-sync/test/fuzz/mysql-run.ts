@@ -83,7 +83,9 @@ export async function startServers({ gtids = false } = {}): Promise<Servers> {
     await admin.query(`grant select on ${database}.* to reader@'127.0.0.1'`);
   await admin.query(`grant replication slave, replication client on *.* to reader@'127.0.0.1'`);
   await admin.end();
-  const stop = async () => void (await Promise.all(all.map((server) => server.stop())));
+  const stop = async () => {
+    await Promise.all(all.map((server) => server.stop()));
+  };
   return { source, mysql, postgres, flavour, [Symbol.asyncDispose]: stop };
 }
 
@@ -332,8 +334,9 @@ class World implements Stage {
       'a second run',
     ]);
     this.note(`${mishap}, at a request to the ${side}`);
-    if (mishap === 'a cut of one connection') return cutConnection();
-    if (mishap === 'a cut of all connections') return follower.cut(side);
+    if (mishap === 'a cut of one connection') cutConnection();
+    if (mishap === 'a cut of all connections') follower.cut(side);
+    if (mishap.startsWith('a cut')) return;
     if (mishap === 'a kill') {
       this.#followers = this.#followers.filter((other) => other !== follower);
       this.#inBackground(follower.kill());
@@ -349,12 +352,13 @@ class World implements Stage {
   /** A server keeps a file for as long as it sends it to a reader, or needs it for a recovery. */
   async #purge(): Promise<void> {
     await this.rotateLog();
-    for (let attempt = 0; attempt < 5; attempt++, await wait(10)) {
+    for (let attempt = 0; attempt < 5; attempt++) {
       const files = await this.admin.query('show binary logs');
       if (files.length === 1) return;
       const statement = `purge binary logs to '${String(files.at(-1)?.['Log_name'])}'`;
       this.note(statement);
       await this.admin.query(statement);
+      await wait(10);
     }
   }
 

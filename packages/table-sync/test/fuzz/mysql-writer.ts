@@ -93,7 +93,9 @@ export class Writer {
   }
 
   get last(): State {
-    return this.states.at(-1) as State;
+    const last = this.states.at(-1);
+    if (last === undefined) throw new Error('the writer has not created its tables');
+    return last;
   }
 
   end(): Promise<void> {

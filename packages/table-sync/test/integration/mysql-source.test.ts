@@ -122,12 +122,11 @@ it("ignores the server's and the client's defaults", async () => {
   );
   const root = await sessionAt(server.url);
   await root('set global sql_select_limit = 1; set global transaction isolation level read committed');
-  onTestFinished(
-    async () =>
-      void (await root(
-        'set global sql_select_limit = default; set global transaction isolation level repeatable read',
-      )),
-  );
+  onTestFinished(async () => {
+    await root(
+      'set global sql_select_limit = default; set global transaction isolation level repeatable read',
+    );
+  });
   const connect = () =>
     connectWithCallbacks({
       uri: source.readerUrl,

@@ -10,7 +10,11 @@ const state = /* @__PURE__ */ processWide('tcc-saga#drainedCode', () => ({
 /** Marks the code that {@link markIfDraining} calls, until the result is disposed of. */
 export function startMarking(): Disposable {
   state.drains++;
-  return { [Symbol.dispose]: () => void state.drains-- };
+  return {
+    [Symbol.dispose]() {
+      state.drains--;
+    },
+  };
 }
 
 /** Calls a job, a handler or a step. */
