@@ -2,7 +2,6 @@
 //
 // The statements of a seed are always the same, but their timing is not. To make commits land at the places that matter, a
 // writer waits for its turn, and the relay gives it one while it holds back a statement of the copy.
-import { basename } from 'node:path';
 import { syncSchema } from '@quorate/table-sync';
 import { deferred, describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import { SerialQueue, withDeadline } from '@quorate/runtime/internal';
@@ -62,7 +61,8 @@ export const isOutdated = (error: Error): boolean =>
 
 /** The source is MariaDB, or the server that `MYSQLD` names, with its defaults and what a log of rows needs beyond them. */
 export async function startServers({ gtids = false } = {}): Promise<Servers> {
-  const flavour = basename(process.env['MYSQLD'] ?? '') === 'mysqld' ? 'mysql' : 'mariadb';
+  const [mysql, postgres] = await Promise.all([isolated('mysql'), isolated('postgres', {})]);
+  const flavour = /mariadb/i.test(mysql.version) ? 'mariadb' : 'mysql';
   const settings =
     flavour === 'mariadb'
       ? { 'log-bin': 'log', 'server-id': '1', 'binlog-format': 'ROW' }
@@ -71,12 +71,7 @@ export async function startServers({ gtids = false } = {}): Promise<Servers> {
           'plugin-load-add': 'semisync_source.so',
           ...(gtids && { 'gtid-mode': 'ON', 'enforce-gtid-consistency': 'ON' }),
         };
-  const all = await Promise.all([
-    isolated('mysql', { settings }),
-    isolated('mysql'),
-    isolated('postgres', {}),
-  ]);
-  const [source, mysql, postgres] = all;
+  const source = await isolated('mysql', { settings });
   const admin = await openSession(source.url);
   await admin.query(`create user reader@'127.0.0.1' identified by 'reader'`);
   for (const database of [SOURCE, ELSEWHERE])
@@ -84,7 +79,7 @@ export async function startServers({ gtids = false } = {}): Promise<Servers> {
   await admin.query(`grant replication slave, replication client on *.* to reader@'127.0.0.1'`);
   await admin.end();
   const stop = async () => {
-    await Promise.all(all.map((server) => server.stop()));
+    await Promise.all([source, mysql, postgres].map((server) => server.stop()));
   };
   return { source, mysql, postgres, flavour, [Symbol.asyncDispose]: stop };
 }
