@@ -12,6 +12,8 @@ import { fromTemplate } from './templates.js';
 /** Only for a server that hangs: one that exits fails at once, and on a busy machine RabbitMQ needs more than a minute. */
 const START_TIMEOUT_MS = 240_000;
 const STOP_GRACE_MS = 10_000;
+/** MySQL takes ten seconds to shut down while its log has a reader, and a kill would be a crash. */
+const SHUTDOWN_GRACE_MS = 30_000;
 /** How long clients that were just ended may take to be gone. */
 const DRAIN_MS = 1_000;
 const PROBE_INTERVAL_MS = 20;
@@ -204,7 +206,7 @@ class PrivateInstance implements Instance {
   }
 
   async shutDown(): Promise<void> {
-    await this.#running().stop(STOP_GRACE_MS);
+    await this.#running().stop(SHUTDOWN_GRACE_MS);
   }
 
   async pause(): Promise<void> {
