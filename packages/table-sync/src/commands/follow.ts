@@ -108,6 +108,7 @@ export async function followLog(
   }
   const onError = (error: Error): void => void judge(error).catch(() => warn(describeError(error)));
   let received = 0;
+  let isSteady = false;
   await using sync = startSync({
     name,
     from: log.source(onError),
@@ -116,12 +117,15 @@ export async function followLog(
     onError,
     onProgress(progress) {
       ({ received } = progress);
-      redraw();
+      // A line for each commit would bury the errors in a log.
+      if (!isSteady) redraw();
     },
   });
   let timer: Timer | undefined;
   function redraw(): void {
-    show(describeCopy(sync.health(), received));
+    const health = sync.health();
+    isSteady = health.tables?.every(({ state }) => state === 'streaming') === true;
+    show(describeCopy(health, received));
     timer?.cancel();
     timer = systemRuntime.setTimer(REDRAW_MS, redraw);
   }
@@ -140,7 +144,7 @@ export async function followLog(
 
 /** The state of every table, and the lag, on one line. */
 export function describeCopy(
-  { tables = [], lagMs = 0, leftTables = [] }: Pick<SyncHealth, 'tables' | 'lagMs' | 'leftTables'>,
+  { tables = [], lagMs, leftTables = [] }: Pick<SyncHealth, 'tables' | 'lagMs' | 'leftTables'>,
   received: number,
 ): string {
   const groups = new Map<string, string[]>();
@@ -169,7 +173,9 @@ export function describeCopy(
   const parts = [...groups].map(([text, names]) => `${text} ${nameOrCount(names)}`);
   return [
     ...parts,
-    `lag ${(lagMs / 1_000).toFixed(1)} s`,
+    ...(lagMs === undefined && tables.some(({ state }) => state === 'waiting')
+      ? []
+      : [`lag ${((lagMs ?? 0) / 1_000).toFixed(1)} s`]),
     `${received} rows so far`,
     ...describeProofs(tables.filter(({ table }) => !differing.includes(table))),
   ].join('; ');

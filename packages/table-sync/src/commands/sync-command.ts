@@ -59,7 +59,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       name: { value: 'NAME', help: "the name of the copy's position; by default the value of --follow" },
       'on-difference': {
         value: 'ACTION',
-        help: 'with --follow of PostgreSQL: repair, report or ignore; by default repair, but report for a copy that release 4 began',
+        help: 'with --follow of PostgreSQL: repair, report or ignore; by default repair, but report for a copy from before version 1.0.0',
       },
       prepare: {
         help: 'with --follow: prints the statements that create the tables, and lists all obstacles',
@@ -100,7 +100,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
           throw new InvalidOptionError(
             '--tables',
             tables,
-            'the names of the tables to follow, separated by commas',
+            'given for a source in MySQL, as in --tables customer,invoice',
           );
       }
       const slot = follow ?? '';

@@ -20,7 +20,7 @@ import { Rounds } from './rounds.js';
 import { inspectServer, readEnd, type Server } from './server.js';
 import { leadName, Session, type SessionOptions } from './session.js';
 import { Snapshot } from './snapshot.js';
-import { CopyStatus } from './status.js';
+import { CopyStatus, READING_LOG } from './status.js';
 import { graphOf } from './table-graph.js';
 
 type Batch = ChangeBatch<SqlRow>;
@@ -36,6 +36,9 @@ const BATCH_BYTES = 8 * 2 ** 20;
 const REPORTED_INTERRUPTIONS = 5;
 /** A target that has a batch for this many times `timeoutMs` no longer keeps a snapshot open. */
 const STALL_FACTOR = 20;
+
+/** The status of each `startSync`, by a part that all its runs share. */
+const statuses = new WeakMap<object, CopyStatus>();
 
 /** One run of `mysqlTablesSource`. */
 export class Follower {
@@ -60,7 +63,11 @@ export class Follower {
       );
     const { runtime, tables, report } = options;
     this.#run = run;
-    this.#status = new CopyStatus(runtime, tables, (error) => report(error, 'the copy does not advance'));
+    const earlier = run.waiting && statuses.get(run.waiting);
+    earlier?.triesAgain();
+    this.#status =
+      earlier ?? new CopyStatus(runtime, tables, (error) => report(error, 'the copy does not advance'));
+    if (run.waiting !== undefined) statuses.set(run.waiting, this.#status);
     run.watch(this.#status);
   }
 
@@ -130,7 +137,7 @@ export class Follower {
     const server = await inspectServer(control);
     refuse(server.obstacles);
     await session.lead(control, leadName(server.identity.database, run.name ?? tables), () => {
-      status.waitingFor = 'the process that follows under the same name to end';
+      status.standsBy();
     });
     this.#stored = await run.position();
     const stored = this.#stored === undefined ? undefined : readPosition(this.#stored);
@@ -171,7 +178,7 @@ export class Follower {
     const twins = graph.followed.some(({ toParents }) => toParents.length > 0)
       ? [await open(), await open()]
       : [];
-    status.waitingFor = 'the log to be read';
+    status.waitingFor = READING_LOG;
     await log.reach(cataloguedAt);
 
     const names = JSON.parse(known ?? '[]') as readonly string[];

@@ -220,12 +220,12 @@ export class Rounds {
   }
 
   #reportLoad(whole: Backlog['pending']['whole']): void {
-    const reasons = new Set([...whole.values()].map(({ reason }) => reason));
-    const names = [...whole.keys()].map(({ name }) => name);
-    this.parts.report(
-      new OutboxError('COPY_OUTDATED', [...reasons].join('; ')),
-      `a reload of ${names.join(', ')} begins`,
-    );
+    const { status, report } = this.parts;
+    const reasons = [...new Set([...whole.values()].map(({ reason }) => reason))].join('; ');
+    const what = `a reload of ${[...whole.keys()].map(({ name }) => name).join(', ')} begins`;
+    if (status.announced === what + reasons) return;
+    status.announced = what + reasons;
+    report(new OutboxError('COPY_OUTDATED', reasons), what);
   }
 
   /** Only the last batch of a round has `progress`. A target stores the position of a batch with `more` together with a later one. */

@@ -23,7 +23,7 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import type { PgChangesHealth } from '@quorate/sql/pg-changes';
-import { Run, type SynchronizeOptions } from './synchronize.js';
+import { LAG, Run, type SynchronizeOptions } from './synchronize.js';
 import { WaitingTables } from './waiting-tables.js';
 import type { SyncTableStatus } from '../checksums/comparisons.js';
 
@@ -36,7 +36,7 @@ export interface StartSyncOptions<Row> extends Omit<SynchronizeOptions<Row>, 'si
   readonly pollMs?: number;
 }
 
-/** The health of a synchronisation. A source that follows PostgreSQL's log adds the state of each table, and the lag. */
+/** The health of a synchronisation. A source that follows a log adds the state of each table, and the lag. */
 export type SyncHealth = Health &
   Partial<Pick<PgChangesHealth, 'lagMs'>> & {
     readonly tables?: readonly SyncTableStatus[];
@@ -71,6 +71,8 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   let run = new Run(steps);
   /** The tables of the last run, which wait for the next. */
   let waiting: SyncHealth['tables'];
+  /** The source of the last run, if its lag goes on growing until the next. */
+  let lagging: (HealthSource & { [LAG]?(): number | undefined }) | undefined;
   const report = errorReporter(runtime, { onError, logger });
   const refused = new WaitingTables(runtime, report);
   const loop: Loop = startLoop({
@@ -104,6 +106,7 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
         }));
         throw error;
       } finally {
+        lagging = run.connection ?? lagging;
         run.connection = undefined;
       }
       return pollMs;
@@ -118,11 +121,12 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
     health() {
       const source: SyncHealth | undefined = run.connection?.health();
       const tables = source?.tables === undefined || source.tables.length === 0 ? waiting : source.tables;
+      const lagMs = source === undefined ? lagging?.[LAG]?.() : source.lagMs;
       return {
         ...worstHealth(loop.health(), source, refused.health()),
         ...(source?.leftTables && { leftTables: source.leftTables }),
         ...(tables && { tables }),
-        ...(source?.lagMs !== undefined && { lagMs: source.lagMs }),
+        ...(lagMs !== undefined && { lagMs }),
       };
     },
     close,

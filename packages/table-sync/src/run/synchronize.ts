@@ -111,6 +111,9 @@ export interface LogRun extends SyncRun {
 /** A symbol, because a target may pass its call on as the options of a query. */
 export const ON_SLOW: unique symbol = Symbol.for('quorate.sync.onSlow');
 
+/** The method by which a source's connection tells its lag after its run has failed. */
+export const LAG: unique symbol = Symbol.for('quorate.sync.lag');
+
 export const MORE_TIME: unique symbol = Symbol.for('quorate.sync.moreTime');
 
 /** A call as our own targets see it. */
@@ -155,6 +158,8 @@ export class Run<Row> {
   #batch: ChangeBatch<Row> | undefined;
   /** Whether the last batch belongs to a new load that is merged into the rows. */
   #isMerging = false;
+  /** Whether the last batch came after others of its round of states, which another attempt would read again. */
+  #isLongRound = false;
   /** False if a refused write must not cause a reload, which would undo the changes that were made in the copy. */
   #repairs = true;
   /** The call with the parts of a transaction or load. While it is open, the target is ahead of its saved position. */
@@ -222,7 +227,7 @@ export class Run<Row> {
       !crowded.has(this.#options.to) &&
       batch.tables?.some(({ archived }) => archived === true) !== true;
     if (mayWait && this.#waiting?.setAside(error, batch, this.#timeoutMs / 3) === true) return true;
-    if (batch.log === 'rows' || this.#isMerging) this.#waiting?.pause();
+    if (batch.log === 'rows' || this.#isMerging || this.#isLongRound) this.#waiting?.pause();
     return false;
   }
 
@@ -290,6 +295,7 @@ export class Run<Row> {
     const { reload, more = false } = batch;
     const timeoutMs = this.#timeFor(batch);
     this.#isMerging = reload !== undefined || (batch.log === 'rows' && (more || this.#parts !== undefined));
+    this.#isLongRound = batch.states !== undefined && this.#parts !== undefined;
     let conflicts: readonly Conflict<Row>[];
     if (reload?.step === 'cancel') {
       this.#cancel();

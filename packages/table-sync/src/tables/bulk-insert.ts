@@ -67,7 +67,7 @@ function* chunksOf(table: Table, columns: readonly Column[], changes: Changes): 
 }
 
 function fieldOf(table: Table, column: Column, value: unknown): string {
-  const text = toParameter(column, value, table.path) as string | null;
+  const text = toParameter(column, value, table.label) as string | null;
   if (text === null) return '\\N';
   if (!SPECIAL.test(text)) return text;
   checkWholeCharacters(table, column, text);

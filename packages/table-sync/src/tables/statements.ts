@@ -55,7 +55,7 @@ export function verb(dialect: ServerDialect, word: string, more: readonly string
 
 /** Appends a value to `values`, and returns SQL that compares exactly with `column`. */
 export function bind(table: Table, column: Column, value: unknown, values: unknown[]): string {
-  values.push(toParameter(column, value, table.path));
+  values.push(toParameter(column, value, table.label));
   return table.dialect === 'postgres' ? `$${values.length}::text::${column.type}` : mysqlParameter(column);
 }
 
@@ -108,7 +108,7 @@ export async function overRows(
     return result;
   }
   const tuples = rows.map((row) =>
-    columns.map((column, index) => toParameter(column, row[index], table.path)),
+    columns.map((column, index) => toParameter(column, row[index], table.label)),
   );
   const { row, separator } = forMysql ?? { row: columns.map(() => '?').join(', '), separator: ', ' };
   for (let from = 0; from < tuples.length;) {
@@ -121,7 +121,7 @@ export async function overRows(
 /** The values of one column as an array of texts, which PostgreSQL reads much faster than JSON. */
 function arrayOf(table: Table, column: Column, rows: readonly (readonly unknown[])[], index: number): string {
   const elements = rows.map((row) => {
-    const text = toParameter(column, row[index], table.path) as string | null;
+    const text = toParameter(column, row[index], table.label) as string | null;
     if (text === null) return 'NULL';
     if (!SPECIAL.test(text)) return `"${text}"`;
     checkWholeCharacters(table, column, text);

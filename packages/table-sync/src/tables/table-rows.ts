@@ -240,7 +240,7 @@ async function updateInMysql(
   others: readonly Column[],
 ): Promise<number> {
   for (const [index, row] of rows.entries()) {
-    const values = others.map((column) => toParameter(column, row[columns.indexOf(column)], table.path));
+    const values = others.map((column) => toParameter(column, row[columns.indexOf(column)], table.label));
     const set = others.map(({ quoted }) => `${quoted} = ?`).join(', ');
     await tx.query(
       `${table.verb('update')} ${table.path} set ${set} where ${keyIs(table, keys[index] ?? '', values)}`,

@@ -18,6 +18,8 @@ export interface Naming {
   readonly only?: boolean;
   /** Writes to MySQL without checking or following foreign keys. */
   readonly unchecked?: boolean;
+  /** For a temporary table, the path of the table whose rows it holds. */
+  readonly standsFor?: string;
 }
 
 /** A very small or large number, with no more digits than a double has. */
@@ -95,6 +97,11 @@ export class Table {
     return new Table(db.dialect, naming, await readLayout(db, naming.table, naming.schema));
   }
 
+  /** The table as an error names it. */
+  get label(): string {
+    return this.naming.standsFor ?? this.path;
+  }
+
   /** Whether it has a foreign key to itself. */
   get isTree(): boolean {
     return this.layout.parents.includes(this.layout.id);
@@ -131,6 +138,7 @@ export class Table {
       schema: this.dialect === 'postgres' ? 'pg_temp' : undefined,
       key,
       version: this.naming.version,
+      standsFor: this.label,
     };
     const unrelated = { parents: [], children: [], cascadingParents: [], referrers: [], isInherited: false };
     return new Table(this.dialect, naming, {

@@ -92,9 +92,36 @@ it('loads only a table that is added, and lets a second run take over', async ()
   await expect.poll(() => first.health().tables).toEqual([{ table: 'item', state: 'streaming' }]);
   const second = followMysql(source, copy, ['item', 'other']);
   await expect.poll(() => second.health().tables?.[0]?.waitingFor).toMatch(/same name/);
+  expect(second.health().lagMs).toBeUndefined();
   await first.close();
   await expectEqual(source, copy, `${ITEMS} union all select * from other`);
   expect(second.messages()).toMatch(/^.*a reload of other begins.*$/);
+});
+
+it('keeps its lag and its reason while the copy refuses a load, and reports the load once', async () => {
+  const { source, copy } = await pair(
+    'create table item (id int primary key, n decimal(9, 1))',
+    'insert into item values (1, 1)',
+  );
+  const run = followMysql(source, copy, ['item']);
+  await expect.poll(() => run.health().tables).toEqual([{ table: 'item', state: 'streaming' }]);
+  await source.sql('lock tables item write; alter table item modify n decimal(9, 2)');
+  await source.sql('update item set n = 1.25; unlock tables');
+  await expect.poll(() => run.health().lagMs, { timeout: 30_000 }).toBeGreaterThan(1_000);
+  const refusals = () => run.codes().filter((code) => code === 'VALUE_DOES_NOT_FIT').length;
+  await expect.poll(refusals, { timeout: 30_000 }).toBeGreaterThan(0);
+  for (const before = refusals(); refusals() < before + 2;) {
+    await sleep(systemRuntime, 2);
+    const { lagMs, tables } = run.health();
+    expect(lagMs).toBeGreaterThan(1_000);
+    expect(tables?.[0]?.waitingFor ?? 'a cure').toMatch(/^a cure/);
+  }
+  expect(run.messages()).toMatch(/column n of "item" would round/);
+  expect(run.codes().filter((code) => code === 'COPY_OUTDATED')).toHaveLength(1);
+
+  await copy.sql('alter table item alter n type decimal(9, 2)');
+  await expectEqual(source, copy, ITEMS);
+  await expect.poll(() => run.health().lagMs).toBe(0);
 });
 
 it('gives way to a migration while the target has a batch, and goes on', async () => {
