@@ -103,6 +103,12 @@ describe('a password', () => {
       expect(inspect(new InvalidOptionError('url', value, 'good'))).not.toContain('CANARY');
   });
 
+  it('is masked after a long user name', async () => {
+    const url = `pg://${'u'.repeat(300)}:CANARY@host`;
+    expect(inspect(new InvalidOptionError('url', url, 'good'))).not.toContain('CANARY');
+    expect(await run(failing(url))).not.toContain('CANARY');
+  });
+
   it("is masked in a command of Redis, while a command of the user's stays in its cause", () => {
     const causes = [
       { command: { name: 'hello', args: ['CANARY'] } },

@@ -2,8 +2,8 @@
 
 const MASK = '***';
 /** A password may hold any character, so it reaches to the last `@`. */
-const IN_VALUE = /(?<=:\/{1,3}[^\s/:]{0,256}:).{1,1024}(?=@)/gs;
-const IN_TEXT = /(?<=:\/{1,3}[^\s/:]{0,256}:)\S{1,1024}(?=@)/g;
+const IN_VALUE = /(?<=:\/{1,3}[^\s/:]*:).{1,1024}(?=@)/gs;
+const IN_TEXT = /(?<=:\/{1,3}[^\s/:]*:)\S{1,1024}(?=@)/g;
 /** With these schemes, a login without a colon is a token. */
 const TOKEN = /(?<=\b(?:nats|rediss?|https?):\/\/)[^\s/:]{1,1024}(?=@)/gi;
 /** A secret or a token counts only among the parameters of an address, because an id may look like `token=42`. */
