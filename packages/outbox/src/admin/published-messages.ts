@@ -133,7 +133,10 @@ export async function replayPublished(
 
   const replayed = await replayChosen(choice);
   if (replayed === 0) {
-    const reason = await whyNothingMatches(admin, choice.topic, services !== undefined);
+    // The reason is not worth a failed call.
+    const reason = await whyNothingMatches(admin, choice.topic, services !== undefined).catch(
+      () => 'no kept message matches the filter',
+    );
     process.emitWarning(new OutboxError('NOTHING_REPLAYED', reason));
   }
   return replayed;
@@ -146,7 +149,7 @@ async function whyNothingMatches(
   hasServices: boolean,
 ): Promise<string> {
   const oldestOf = async (name: string | undefined): Promise<PublishedMessage | undefined> =>
-    (await admin.findPublished(choiceOf({ topic: name }), 1))[0];
+    (await admin.findPublished({ topic: name, since: undefined, until: undefined }, 1))[0];
   if ((await oldestOf(undefined)) === undefined)
     return (
       'this database has kept no published message; only a relay with keepPublishedMs keeps them, and only for that long. ' +

@@ -24,6 +24,8 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a replay on %s', (diale
     await fixture.relay({ keepPublishedMs: 3_600_000, publish }).drain();
 
     expect(await reasonOf({ topic: 'payd' })).toContain('no kept message has the topic "payd"');
+    // With the suffix of a sent event, this name is longer than a topic may be.
+    expect(await reasonOf({ topic: 't'.repeat(250) })).toContain('no kept message has the topic');
     expect(await reasonOf({ topic: 'mail', services: ['stock'] })).toContain(
       'went to a broker has the topic',
     );
