@@ -105,9 +105,12 @@ describe('a step uses no attempt', () => {
     url.username = 'shop';
     expect(await usesAttempt(participant(await open(url.href), { run: () => 1 }))).toEqual([false, false]);
 
+    // Our transactions begin as `read write`, so in them the error of a read-only transaction can only mean the server.
     await admin.query('set global read_only = 0');
-    await admin.query('set global transaction read only');
-    expect(await usesAttempt(participant(await open(url.href), { run: () => 1 }))).toEqual([false, false]);
+    const refused = participant(admin, {
+      run: (tx) => tx.query("signal sqlstate '25006' set mysql_errno = 1792"),
+    });
+    expect(await usesAttempt(refused)).toEqual([false, false]);
   });
 
   it('while Redis is a replica', async () => {
