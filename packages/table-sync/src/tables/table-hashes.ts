@@ -32,27 +32,33 @@ export function hashOfTexts(dialect: ServerDialect, texts: readonly string[], bi
     const text = texts.map((one) => `coalesce('+' || ${one}, '-')`).join(' || chr(31) || ');
     return `('x' || left(encode(sha256(convert_to(${text}, 'UTF8')), 'hex'), ${bits / 4}))::bit(${bits})::bigint`;
   }
-  const text = `concat_ws(char(31 using utf8mb4), ${texts.map((one) => `coalesce(concat('+', ${one}), '-')`).join(', ')})`;
-  return `cast(conv(left(sha2(${text}, 256), ${bits / 4}), 16, 10) as unsigned)`;
+  return mysqlHash(
+    texts.map((one) => `coalesce(concat('+', ${one}), '-')`),
+    bits,
+  );
 }
+
+const mysqlHash = (parts: readonly string[], bits: number): string =>
+  `cast(conv(left(sha2(concat_ws(char(31 using utf8mb4), ${parts.join(', ')}), 256), ${bits / 4}), 16, 10) as unsigned)`;
 
 const rangeSql = (table: Table, bits: number): string =>
   `(${hashSql(table, table.key, KEY_BITS)} >> ${KEY_BITS - bits})`;
 
+const mayBeLong = ({ kind, type }: Column): boolean =>
+  kind === 'bytes' || /^(?:\w*text|\w*blob|json)\b/.test(type);
+
 /**
- * MySQL answers null for a text that is longer than `max_allowed_packet`. So a row that may be as long gets a random hash, and is
- * then compared by its values. A byte becomes at most three, and all other columns together have less than 64 kB.
+ * MySQL answers null for a text that is longer than `max_allowed_packet`, be it that of a column or of the row. Such a row gets a
+ * random hash, and is then compared by its values.
  */
 function rowSql(table: Table, columns: readonly Column[]): string {
-  const hash = hashSql(table, [...table.key, ...columns], 60);
-  const sizes = columns
-    .filter(
-      ({ dialect, kind, type }) =>
-        dialect === 'mysql' && (kind === 'bytes' || /^(?:\w*text|\w*blob|json)\b/.test(type)),
-    )
-    .map(({ quoted }) => `coalesce(octet_length(${quoted}), 0)`);
-  if (sizes.length === 0) return hash;
-  return `if(3 * (65536 + ${sizes.join(' + ')}) < @@max_allowed_packet, ${hash}, cast(rand() * 1e18 as unsigned))`;
+  const all = [...table.key, ...columns];
+  if (table.dialect === 'postgres' || !columns.some(mayBeLong)) return hashSql(table, all, 60);
+  const parts = all.map(
+    (column) =>
+      `coalesce(concat('+', ${comparableSql(column)}), if(${column.quoted} is null, '-', concat(rand())))`,
+  );
+  return `coalesce(${mysqlHash(parts, 60)}, cast(rand() * 1e18 as unsigned))`;
 }
 
 function fromSql(table: Table, { bits, ranges }: Ranges): string {

@@ -1,9 +1,12 @@
 // @tier slow
 import { join } from 'node:path';
+import { mysqlDatabase } from '@quorate/sql/mysql2';
+import { reconcile, sqlTable } from '@quorate/table-sync';
 import { main } from '@quorate/table-sync/cli';
 import { isolated } from '@quorate/testing';
 import { build } from 'esbuild';
-import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { createPool } from 'mysql2/promise';
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { describeCopy } from '../../src/commands/follow.js';
 import { expectEqual, isMariadb, logServer, sourceOn } from './mysql-source-support.js';
 import { postgresOn } from './sync-support.js';
@@ -235,6 +238,20 @@ it.each(['PostgreSQL', 'MySQL'])(
     await expectEqual(source, copy, SUMS, 1);
   },
 );
+
+it('a comparison reads no equal rows whose text fits max_allowed_packet', async () => {
+  const big = `create table big (id int primary key, b longblob, x longtext);
+    insert into big values (1, repeat('a', 2000000), null), (2, null, repeat('a', 4000000))`;
+  const tableOf = ({ url }: { url: string }) => {
+    const pool = createPool(url);
+    onTestFinished(() => pool.end());
+    return sqlTable({ db: mysqlDatabase(pool), table: 'big' });
+  };
+  const [from, to] = [tableOf(await sourceOn(server, big)), tableOf(await sourceOn(server, big))];
+  const read = vi.spyOn(from, 'read');
+  expect(await reconcile({ from, to })).toMatchObject({ repaired: 0, removed: 0 });
+  expect(read).not.toHaveBeenCalled();
+});
 
 it('many tables that load share one bar', () => {
   const tables = ['a', 'b', 'c', 'd'].map((table, rows) => ({
