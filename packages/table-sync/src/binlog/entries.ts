@@ -66,7 +66,13 @@ export type LogEntry =
   /** With `isBranch`, its rows take effect only with an `xa commit`, unless it ends with `commit`. It comes before the first rows. */
   | { readonly kind: 'begin'; readonly isBranch: boolean }
   /** A statement that may have changed the definitions or the rows of these tables, and of all tables in these databases. */
-  | { readonly kind: 'migration'; readonly tables: readonly TableName[]; readonly schemas: readonly string[] }
+  | {
+      readonly kind: 'migration';
+      readonly tables: readonly TableName[];
+      readonly schemas: readonly string[];
+      /** `create table if not exists`, which MySQL also logs when it has done nothing. */
+      readonly onlyIfMissing?: true;
+    }
   /** Something that may have changed any row. The `reason` is a phrase such as "a statement was logged instead of its rows". */
   | { readonly kind: 'unreadable'; readonly reason: string }
   | { readonly kind: 'end'; readonly outcome: 'commit' }

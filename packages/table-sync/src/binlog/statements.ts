@@ -116,9 +116,9 @@ function wholeSchema(tokens: Tokens): Effect {
   return name === undefined ? UNKNOWN : { kind: 'migration', tables: [], schemas: [name] };
 }
 
-/** Takes `if exists` or `if not exists`. */
-function skipCondition(tokens: Tokens): void {
-  if (tokens.accept('if')) tokens.seek('exists');
+/** Takes `if exists` or `if not exists`, and says whether one came. */
+function skipCondition(tokens: Tokens): boolean {
+  return tokens.accept('if') && tokens.seek('exists') !== undefined;
 }
 
 function list(tokens: Tokens, schema: string): (TableName | undefined)[] {
@@ -137,11 +137,12 @@ function create(tokens: Tokens, schema: string): Effect {
   const isTemporary = tokens.accept('temporary');
   // A sequence of MariaDB is a table, and can replace one.
   if (tokens.accept('table', 'sequence')) {
-    skipCondition(tokens);
+    const onlyIfMissing = skipCondition(tokens);
     const table = tokens.table(schema);
     // With rows, the server logs the definition alone. A logged query may have called a function that writes.
     if (tokens.seek('select') !== undefined) return WRITE;
-    return isTemporary ? undefined : migration([table]);
+    const effect = isTemporary ? undefined : migration([table]);
+    return onlyIfMissing && effect?.kind === 'migration' ? { ...effect, onlyIfMissing } : effect;
   }
   if (tokens.accept('database', 'schema')) return replaces ? wholeSchema(tokens) : undefined;
   tokens.accept('unique', 'fulltext', 'spatial', 'vector');

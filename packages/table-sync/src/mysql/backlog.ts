@@ -167,12 +167,15 @@ export class Backlog {
     changes.markUnknown(table, { count, reason });
   }
 
-  #addMigration({ tables, schemas }: Extract<LogEntry, { kind: 'migration' }>, position: LogPosition): void {
+  #addMigration(entry: Extract<LogEntry, { kind: 'migration' }>, position: LogPosition): void {
+    const { tables, schemas, onlyIfMissing } = entry;
     const { graph, cataloguedAt } = this.#options;
     if (!graph.concerns(tables, schemas)) return;
+    const migrated = graph.among(tables, schemas);
+    // Applications run this at each start. If the table was missing, the statement that removed it has had it read whole.
+    if (onlyIfMissing === true && migrated.length > 0) return;
     const names = [...tables.map(({ name }) => name), ...schemas].join(', ');
     if (comparePlaces(position, cataloguedAt) >= 0) throw new Interruption(`${names} was migrated`);
-    const migrated = graph.among(tables, schemas);
     // An ancestor that is gone has no links, and its last changes may have cascaded anywhere.
     if (migrated.length === 0) this.#markAll(`${names} was dropped`);
     const destination = this.#destination();

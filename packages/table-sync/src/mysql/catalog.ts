@@ -74,9 +74,10 @@ export async function readCatalog(
       watched.set(idOf(table), definition);
       for (const { parent } of definition.foreignKeys.filter(isActing))
         queue.push({ ...parent, child: table.name });
-      if (table.child !== undefined) continue;
-      followed.push(definition);
-      obstacles.push(...obstaclesOf(definition, type, engine));
+      if (table.child === undefined) {
+        followed.push(definition);
+        obstacles.push(...obstaclesOf(definition, type, engine));
+      } else if (type === 'SYSTEM VERSIONED') obstacles.push(versionedAncestor(table, table.child));
     } catch (error) {
       const errno = mysqlErrorNumber(error) ?? 0;
       if (DENIED.includes(errno)) obstacles.push(unreadable(table, table.child));
@@ -99,6 +100,15 @@ function unreadable({ schema, name }: TableName, child: string | undefined): Out
   return new OutboxError(
     'TABLE_UNREADABLE',
     `the source's user cannot read ${path}${why}; run grant select on ${path} to …`,
+  );
+}
+
+/** The log shows a deletion from such a table as an update, which would start no search for its cascade. */
+function versionedAncestor({ name }: TableName, child: string): OutboxError {
+  return new OutboxError(
+    'TABLE_UNSUITABLE',
+    `${name} is system-versioned, so the log does not show which of its changes cascade to ${child}; ` +
+      'take the actions off that foreign key, or copy the tables below it with reconcile instead',
   );
 }
 

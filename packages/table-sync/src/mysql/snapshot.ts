@@ -1,6 +1,8 @@
 /** Reads rows in a consistent snapshot of the source, as exact text. */
+import { describeValue } from '@quorate/runtime/internal';
 import type { SqlRow } from '@quorate/sql';
 import type { Change } from '../contract.js';
+import { OutboxError } from '../errors.js';
 import { type Column, textSql, toParameter } from '../tables/columns.js';
 import { listOf, mysqlParameter } from '../tables/statements.js';
 import { joinKey } from '../tables/table.js';
@@ -133,12 +135,20 @@ export class Snapshot {
 
 function pageOf(table: WatchedTable, rows: readonly Values[]): Page {
   const names = table.columns.map(({ name }) => name);
+  const documents = table.columns.filter(({ type }) => type === 'json');
   let bytes = 0;
   const changes = rows.map((values) => {
     const row: Record<string, string | null> = {};
     for (let index = 0; index < names.length; index++) row[names[index] ?? ''] = textOf(values[index]);
     bytes += bytesOf(values);
     const key = joinKey(table.key.map(({ name }) => row[name]));
+    // MySQL answers with an empty text for JSON whose text is longer than `max_allowed_packet`.
+    for (const { name } of documents)
+      if (row[name] === '')
+        throw new OutboxError(
+          'VALUE_DOES_NOT_FIT',
+          `the source cannot send column ${name} of row ${describeValue(key)} of ${table.name}; raise its max_allowed_packet`,
+        );
     return { key, version: undefined, row, table: table.name };
   });
   return { changes, bytes };

@@ -114,6 +114,22 @@ it('gives way to a migration while the target has a batch, and goes on', async (
   await expectEqual(source, copy, ITEMS);
 });
 
+it('reloads for `create table if not exists` only if the table was gone', async () => {
+  const { source, copy } = await pair(ITEM, 'insert into item values (1, 1)');
+  const create = ITEM.replace('table', 'table if not exists');
+  const first = followMysql(source, copy, ['item']);
+  await expect.poll(() => first.health().tables?.[0]?.state).toBe('streaming');
+  await source.sql(`${create}; insert into item values (2, 2)`);
+  await expectEqual(source, copy, ITEMS);
+  expect(first.codes()).toEqual([]);
+  await first.close();
+
+  await source.sql(`drop table item; ${create}; insert into item values (3, 3)`);
+  const second = followMysql(source, copy, ['item']);
+  await expectEqual(source, copy, ITEMS);
+  expect(second.codes()).toContain('COPY_OUTDATED');
+});
+
 it("ignores the server's and the client's defaults", async () => {
   const { source, copy } = await pair(
     'create table item (id int primary key, n longblob)',
@@ -122,12 +138,11 @@ it("ignores the server's and the client's defaults", async () => {
   );
   const root = await sessionAt(server.url);
   await root('set global sql_select_limit = 1; set global transaction isolation level read committed');
-  onTestFinished(
-    async () =>
-      void (await root(
-        'set global sql_select_limit = default; set global transaction isolation level repeatable read',
-      )),
-  );
+  onTestFinished(async () => {
+    await root(
+      'set global sql_select_limit = default; set global transaction isolation level repeatable read',
+    );
+  });
   const connect = () =>
     connectWithCallbacks({
       uri: source.readerUrl,
@@ -205,8 +220,21 @@ describe('refuses', () => {
        create table t (id int primary key, foreign key (id) references hidden.p (id) on delete cascade)`,
       'TABLE_UNREADABLE',
     ],
+    isMariadb(server)
+      ? [
+          'a system-versioned ancestor',
+          `create table p (id int primary key, since timestamp(6) as row start, till timestamp(6) as row end,
+             period for system_time (since, till)) with system versioning;
+           create table t (id int primary key, foreign key (id) references p (id) on delete cascade)`,
+          'TABLE_UNSUITABLE',
+        ]
+      : [
+          'JSON whose text exceeds max_allowed_packet',
+          `create table t (id int primary key, j json); insert into t values (1, json_array(repeat(char(1 using ascii), 1000000)))`,
+          'VALUE_DOES_NOT_FIT',
+        ],
   ])('%s', async (_, table, code) => {
-    const { source, copy } = await pair(table, 'do 0', 'create table t (id int primary key)');
+    const { source, copy } = await pair(table, 'do 0', 'create table t (id int primary key, j text)');
     const from = mysqlTablesSource({ connect: () => createConnection(source.readerUrl), tables: ['t'] });
     await expect(synchronize({ name: 'copy', from, to: sqlTables({ db: copy.db }) })).rejects.toMatchObject({
       code,
