@@ -62,7 +62,7 @@ export interface QuorateInstrumentationConfig {
 
 const NAME = '@quorate/opentelemetry';
 /** Written by `npm run release:version`. */
-const VERSION = '1.2.2';
+const VERSION = '1.2.3';
 
 /**
  * Traces and metrics of every Quorate package in this process. It has the interface of OpenTelemetry's instrumentations, so it
