@@ -5,7 +5,7 @@
 import { syncSchema } from '@quorate/table-sync';
 import { deferred, describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import { SerialQueue, withDeadline } from '@quorate/runtime/internal';
-import { migrate } from '@quorate/sql';
+import { migrate, mysqlErrorNumber } from '@quorate/sql';
 import { type Instance, isolated } from '@quorate/testing';
 import { type Follower, openCopy, type Request, startFollower } from './mysql-follower.js';
 import { differences, judge, type Sighting, type State } from './mysql-oracle.js';
@@ -50,6 +50,8 @@ export interface Outcome {
 }
 
 const POLL_MS = 25;
+/** MySQL refuses a purge while another writer's migration runs. */
+const PURGE_MEETS_MIGRATION = 4085;
 /** The longest wait of a writer for its turn, and of a statement of the copy for a writer. */
 const [TURN_MS, HOLD_MS] = [200, 40];
 /** A copy that has sent nothing for this long gives no turns, because it waits for a change. */
@@ -352,7 +354,9 @@ class World implements Stage {
       if (files.length === 1) return;
       const statement = `purge binary logs to '${String(files.at(-1)?.['Log_name'])}'`;
       this.note(statement);
-      await this.admin.query(statement);
+      await this.admin.query(statement).catch((error: unknown) => {
+        if (mysqlErrorNumber(error) !== PURGE_MEETS_MIGRATION) throw error;
+      });
       await wait(10);
     }
   }
