@@ -8,6 +8,7 @@ import { type Column, toParameter } from './columns.js';
 interface Table {
   readonly dialect: ServerDialect;
   readonly path: string;
+  readonly label: string;
 }
 
 const POSTGRES_SETTINGS = {
