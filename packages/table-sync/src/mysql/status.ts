@@ -71,12 +71,12 @@ export class CopyStatus implements HealthSource {
   }
 
   /** The age of the oldest change that is not stored. A process that stands by has none. */
-  [LAG](): number | undefined {
+  readonly [LAG] = (): number | undefined => {
     if (this.waitingFor === STANDING_BY) return undefined;
     const { waiting, taken } = this.#oldestMs;
     const now = this.runtime.now();
     return Math.max(0, now - (taken ?? waiting ?? now));
-  }
+  };
 
   health(): SyncHealth {
     const lagMs = this[LAG]();

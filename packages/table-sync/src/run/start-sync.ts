@@ -71,8 +71,8 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   let run = new Run(steps);
   /** The tables of the last run, which wait for the next. */
   let waiting: SyncHealth['tables'];
-  /** The source of the last run, if its lag goes on growing until the next. */
-  let lagging: (HealthSource & { [LAG]?(): number | undefined }) | undefined;
+  /** The lag of a source for which it goes on growing between two runs. */
+  let lagBetweenRuns: (() => number | undefined) | undefined;
   const report = errorReporter(runtime, { onError, logger });
   const refused = new WaitingTables(runtime, report);
   const loop: Loop = startLoop({
@@ -106,7 +106,7 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
         }));
         throw error;
       } finally {
-        lagging = run.connection ?? lagging;
+        lagBetweenRuns = run.connection?.[LAG] ?? lagBetweenRuns;
         run.connection = undefined;
       }
       return pollMs;
@@ -121,7 +121,7 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
     health() {
       const source: SyncHealth | undefined = run.connection?.health();
       const tables = source?.tables === undefined || source.tables.length === 0 ? waiting : source.tables;
-      const lagMs = source === undefined ? lagging?.[LAG]?.() : source.lagMs;
+      const lagMs = source === undefined ? lagBetweenRuns?.() : source.lagMs;
       return {
         ...worstHealth(loop.health(), source, refused.health()),
         ...(source?.leftTables && { leftTables: source.leftTables }),

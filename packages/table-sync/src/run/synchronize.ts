@@ -111,7 +111,7 @@ export interface LogRun extends SyncRun {
 /** A symbol, because a target may pass its call on as the options of a query. */
 export const ON_SLOW: unique symbol = Symbol.for('quorate.sync.onSlow');
 
-/** The method by which a source's connection tells its lag after its run has failed. */
+/** The function by which a source's connection tells its lag after its run has failed. */
 export const LAG: unique symbol = Symbol.for('quorate.sync.lag');
 
 export const MORE_TIME: unique symbol = Symbol.for('quorate.sync.moreTime');
@@ -143,7 +143,7 @@ function withAdvice({ refusal, cause }: WriteRefusedError): WriteRefusedError {
 /** One call of {@link synchronize}. */
 export class Run<Row> {
   /** The source's connection, if it has one. */
-  connection: HealthSource | undefined;
+  connection: (HealthSource & { readonly [LAG]?: () => number | undefined }) | undefined;
   readonly #options: SynchronizeOptions<Row>;
   readonly #runtime: Runtime;
   readonly #timeoutMs: number;
