@@ -30,6 +30,9 @@ const ADVICE = `
 Fix the product. If a test asserted a wrong result, an internal detail, or one side of a decided contradiction between releases,
 list it in api/behaviour.json with that reason.`;
 
+/** This test packs the whole manual, so it needs every page although it names few. */
+const PACKED_MANUAL = 'test/integration/packed-manual.test.ts';
+
 const root = join(import.meta.dirname, '../..');
 /** By the commit of each release, the oldest first. */
 const excuses = JSON.parse(readFileSync(join(root, 'api/behaviour.json'), 'utf8')) as Record<
@@ -83,7 +86,7 @@ async function check(release: string): Promise<number> {
     return 0;
   }
   if (files.length === 0) return 0;
-  emptyPages(tree, repeatedPages);
+  if (!files.includes(PACKED_MANUAL)) emptyPages(tree, repeatedPages);
   installToday(root, tree);
   lendHistory(root, tree);
   const outcomes = await run(files);
