@@ -30,6 +30,7 @@ test.each([
   [postgres('55P03'), isRetryable, false],
   [postgres('23505'), isUniqueViolation, true],
   [postgres('23503'), isForeignKeyViolation, true],
+  [postgres('23001'), isForeignKeyViolation, true],
   [postgres('42P01'), isUndefinedTable, true],
   [mysql(1213, '40001'), isDeadlock, true],
   [mysql(1213, '40001'), isSerializationFailure, false],

@@ -80,10 +80,10 @@ export function isUniqueViolation(error: unknown): boolean {
   return sqlStateOf(error) === '23505' || number === 1062 || number === 1586 || hasPrismaCode(error, 'P2002');
 }
 
-/** A row refers to one that does not exist, or is referred to (23503; MySQL 1451 and 1452). */
+/** A row refers to one that does not exist, or is referred to (23503, and 23001 for `restrict` from PostgreSQL 18 on; MySQL 1451 and 1452). */
 export function isForeignKeyViolation(error: unknown): boolean {
   const number = mysqlErrorNumber(error);
-  return sqlStateOf(error) === '23503' || number === 1451 || number === 1452;
+  return /^23(?:503|001)$/.test(sqlStateOf(error) ?? '') || number === 1451 || number === 1452;
 }
 
 /** A lock was not to be had in time or at once (55P03; MySQL 1205 and 3572; SQLITE_BUSY). */
