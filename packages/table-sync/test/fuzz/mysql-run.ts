@@ -71,6 +71,8 @@ export async function startServers({ gtids = false } = {}): Promise<Servers> {
       : {
           'sync-binlog': '1',
           'plugin-load-add': 'semisync_source.so',
+          // With its new foreign keys, MySQL 9.6.0 lets a `replace` leave orphans, which a copy with foreign keys refuses.
+          'loose-innodb-native-foreign-keys': 'ON',
           ...(gtids && { 'gtid-mode': 'ON', 'enforce-gtid-consistency': 'ON' }),
         };
   const source = await isolated('mysql', { settings });

@@ -9,7 +9,15 @@ import { type Kind, textSql } from '../../src/tables/columns.js';
 import { openLog, openSession } from './binlog-support.js';
 
 const server = await isolated('mysql', {
-  settings: { 'log-bin': 'log', 'server-id': '1', 'binlog-format': 'ROW', 'max-allowed-packet': '64M' },
+  settings: {
+    'log-bin': 'log',
+    'server-id': '1',
+    'binlog-format': 'ROW',
+    'max-allowed-packet': '64M',
+    // MySQL 9 has GTIDs by default, and then refuses transactions that also write to MyISAM.
+    'loose-gtid-mode': 'OFF',
+    'loose-enforce-gtid-consistency': 'OFF',
+  },
 });
 afterAll(() => server.stop());
 const { query, logEnd, isMariadb, close } = await openSession(server.url);

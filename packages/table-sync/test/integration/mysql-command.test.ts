@@ -225,9 +225,15 @@ it.each(['PostgreSQL', 'MySQL'])(
     const copy = await (kind === 'MySQL' ? sourceOn(server, 'do 0') : postgresOn(postgres));
     await copy.sql(kind === 'MySQL' ? table('longblob', 'longtext') : table('bytea', 'text'));
     const command = (flags = '') => sync(source.readerUrl, copy.url, `--tables big${flags}`);
-    const SUMS = 'select id, md5(b), md5(x), md5(y) from big';
+    const sumsOf = (side: { sql: (text: string) => Promise<unknown[][]> }, hash: string) =>
+      side.sql(
+        `select id, ${['b', 'x', 'y'].map((name) => hash.replace('?', name)).join()} from big order by id`,
+      );
+    const inCopy = kind === 'MySQL' ? 'sha2(?, 256)' : `encode(sha256(?::bytea), 'hex')`;
+    const expectSame = async () =>
+      expect(await sumsOf(copy, inCopy)).toEqual(await sumsOf(source, 'sha2(?, 256)'));
     expect(await command()).toMatchObject(saying(/copied=2 repaired=0/));
-    await expectEqual(source, copy, SUMS, 1);
+    await expectSame();
 
     for (const side of [source, copy]) await side.sql('update big set y = x');
     expect(await command(' --compare')).toMatchObject({ code: 0 });
@@ -235,7 +241,7 @@ it.each(['PostgreSQL', 'MySQL'])(
     expect(await command(' --compare')).toMatchObject(failing(/big has 2 missing or different/));
     await copy.sql('update big set y = x');
     expect(await command()).toMatchObject(saying(/repaired=1/));
-    await expectEqual(source, copy, SUMS, 1);
+    await expectSame();
   },
 );
 

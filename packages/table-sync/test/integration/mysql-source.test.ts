@@ -68,7 +68,9 @@ describe('cascades', () => {
     await source.sql('delete from customer where id = 1');
     const second = followMysql(source, copy, ['customer', 'invoice', 'line']);
     await expectEqual(source, copy, ALL);
-    expect(second.messages()).toMatch(/^.*a reload of invoice, line begins.*COPY_OUTDATED.*$/);
+    expect(second.messages()).toMatch(
+      /^.*a reload of (?:invoice, line|line, invoice) begins.*COPY_OUTDATED.*$/,
+    );
   });
 });
 
