@@ -118,7 +118,8 @@ export const groupChecks: readonly Check[] = [
         context,
         () => {
           mostHeld = Math.max(mostHeld, subscription.inFlight);
-          return inbox.messages.length >= backlog + 5;
+          // A broker may deliver a message twice.
+          return new Set(inbox.messages.map(({ id }) => id)).size >= backlog + 5;
         },
         'all messages',
       );
