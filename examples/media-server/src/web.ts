@@ -4,7 +4,7 @@ import express from 'express';
 import { quorate, QuorateError } from 'quorate';
 import type { Dialect, SqlTransaction } from 'quorate/sql';
 import { db } from './database.js';
-import { idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
+import { type AssetVersion, idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
 
 const q = await quorate({ db, schema: 'quorate', start: false, redact });
 const queues = [metadata, thumbnail, transcode, mail];
@@ -19,6 +19,8 @@ interface Upload {
   readonly content: string;
 }
 
+const ASSET_VERSION = 'id as "assetId", version';
+
 const app = express().use(express.json()).use('/admin', inspector.handler);
 
 // A single upload has somebody waiting for it, so it overtakes an import of many.
@@ -27,12 +29,14 @@ app.post('/users/:user/assets', async (request, response) => {
   const uploads = request.body as Upload[];
   const priority = uploads.length === 1 ? 'high' : 'low';
   await q.db.transaction(async (tx) => {
+    const insert = `insert into assets (id, owner, content) values ($1, $2, $3) returning ${ASSET_VERSION}`;
+    const inputs: AssetVersion[] = [];
     for (const { id, content } of uploads)
-      await tx.query('insert into assets (id, owner, content) values ($1, $2, $3)', [id, user, content]);
+      inputs.push(...(await tx.query<AssetVersion>(insert, [id, user, content])).rows);
     await q.task(metadata).beginMany(
-      uploads.map(({ id }) => ({
-        id: idOf(metadata, id),
-        input: { assetId: id },
+      inputs.map((input) => ({
+        id: idOf(metadata, input.assetId),
+        input,
         priority,
         labels: { user },
         // A deleted file with the same id may have left a task behind.
@@ -52,10 +56,10 @@ app.get('/assets/:id/progress', async (request, response) => {
 
 // However often somebody clicks, an asset has one such task. The id is free again when the task has ended.
 app.post('/assets/:id/thumbnail', async (request, response) => {
-  const assetId = request.params.id;
-  response.json(
-    await q.task(thumbnail).begin({ id: idOf(thumbnail, assetId), input: { assetId }, onceForMs: 0 }),
-  );
+  const select = `select ${ASSET_VERSION} from assets where id = $1`;
+  const [input] = (await q.db.query<AssetVersion>(select, [request.params.id])).rows;
+  if (input === undefined) return void response.sendStatus(404);
+  response.json(await q.task(thumbnail).begin({ id: idOf(thumbnail, input.assetId), input, onceForMs: 0 }));
 });
 
 /** Removes a waiting task, cancels a running one, and deletes one that has ended. Returns the outcome of `remove`. */

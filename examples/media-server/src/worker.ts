@@ -11,7 +11,7 @@ import {
 import { sleep, systemRuntime } from 'quorate/runtime';
 import type { SqlTransaction } from 'quorate/sql';
 import { db } from './database.js';
-import { idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
+import { type AssetVersion, idOf, mail, metadata, redact, thumbnail, transcode } from './queues.js';
 
 /** Release 1 cannot read HEIC. */
 const release = Number(process.env['RELEASE'] ?? 2);
@@ -27,20 +27,29 @@ interface Asset {
 }
 
 /** Undefined if it was deleted while its task was running. */
-async function assetOf(id: string, tx?: SqlTransaction): Promise<Asset | undefined> {
+async function assetOf({ assetId, version }: AssetVersion, tx?: SqlTransaction): Promise<Asset | undefined> {
   const text =
-    'select owner, address, content from assets join users on users.id = owner where assets.id = $1';
-  return (await (tx ?? q.db).query<Asset>(text, [id])).rows[0];
+    'select owner, address, content from assets join users on users.id = owner where assets.id = $1 and version = $2';
+  return (await (tx ?? q.db).query<Asset>(text, [assetId, version])).rows[0];
 }
 
-const addRendition = (tx: SqlTransaction, assetId: string, kind: string): Promise<unknown> =>
-  tx.query('insert into renditions select id, $2, $3 from assets where id = $1', [assetId, kind, release]);
+const addRendition = (
+  tx: SqlTransaction,
+  { assetId, version }: AssetVersion,
+  kind: string,
+): Promise<unknown> =>
+  tx.query('insert into renditions select id, $3, $4 from assets where id = $1 and version = $2', [
+    assetId,
+    version,
+    kind,
+    release,
+  ]);
 
 const readMetadata = defineTask(
   metadata,
-  async ({ assetId }, { id }) => {
+  async (input, { id }) => {
     log('running %s', id);
-    const { content = '' } = (await assetOf(assetId)) ?? {};
+    const { content = '' } = (await assetOf(input)) ?? {};
     if (content.startsWith('heic') && release < 2) throw new NonRetryableError('HEIC is not supported');
     return {
       kind: content.startsWith('mp4') ? ('video' as const) : ('photo' as const),
@@ -50,12 +59,17 @@ const readMetadata = defineTask(
   {
     maxAttempts,
     onFailed: (tx, { input, error }) =>
-      tx.query('update assets set problem = $2 where id = $1', [input.assetId, error]),
-    async onCompleted(tx, { input, result }) {
-      const asset = await assetOf(input.assetId, tx);
-      if (asset === undefined) return;
-      await tx.query('update assets set kind = $2, problem = null where id = $1', [
+      tx.query('update assets set problem = $3 where id = $1 and version = $2', [
         input.assetId,
+        input.version,
+        error,
+      ]),
+    async onCompleted(tx, { input, result }) {
+      const asset = await assetOf(input, tx);
+      if (asset === undefined) return;
+      await tx.query('update assets set kind = $3, problem = null where id = $1 and version = $2', [
+        input.assetId,
+        input.version,
         result?.kind,
       ]);
       const next = { input, labels: { user: asset.owner }, replace: true, tx };
@@ -75,7 +89,7 @@ const makeThumbnail = defineTask(
   {
     maxAttempts,
     localConcurrency: 4,
-    onCompleted: (tx, { input }) => addRendition(tx, input.assetId, 'thumbnail'),
+    onCompleted: (tx, { input }) => addRendition(tx, input, 'thumbnail'),
   },
 );
 
@@ -90,14 +104,19 @@ const transcodeVideo = defineTask(
   },
   {
     maxAttempts,
-    async onCompleted(tx, { input: { assetId } }) {
-      const asset = await assetOf(assetId, tx);
+    async onCompleted(tx, { input }) {
+      const asset = await assetOf(input, tx);
       if (asset === undefined) return;
-      await addRendition(tx, assetId, 'stream');
-      const input = { assetId, to: asset.address };
+      await addRendition(tx, input, 'stream');
       await q
         .task(mail)
-        .begin({ id: idOf(mail, assetId), input, labels: { user: asset.owner }, replace: true, tx });
+        .begin({
+          id: idOf(mail, input.assetId),
+          input: { assetId: input.assetId, to: asset.address },
+          labels: { user: asset.owner },
+          replace: true,
+          tx,
+        });
     },
   },
 );

@@ -53,4 +53,14 @@ it('processes an upload that has the id of a deleted file', async () => {
   await upload('bob');
   await expect.poll(progress).toContain('completed');
   await expect.poll(() => count('renditions')).toBe(2);
+
+  // A task that the cancellation does not reach in time completes, and leaves the new file alone.
+  await call('DELETE', '/assets/holiday');
+  await upload('bob');
+  await expect.poll(progress).toMatch(/running|completed/);
+  await pool.query(
+    `delete from assets; insert into assets (id, owner, content) values ('holiday', 'bob', 'jpeg')`,
+  );
+  await expect.poll(progress).toContain('completed');
+  expect(await count('renditions')).toBe(0);
 });
