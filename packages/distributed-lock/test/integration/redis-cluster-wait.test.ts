@@ -132,15 +132,15 @@ it('a lock with `wait` is renewed while its slot moves, and afterwards', async (
 it('after a redirect, WAIT counts the replicas of the node that wrote', async () => {
   const leases = await holdWithEach('counted', 500);
   const { to, finish } = await beginMove('counted');
-  await to.replica.server.pause();
-  try {
-    const unconfirmed = all(expect.stringContaining('0 of 1 replicas confirmed'));
-    expect(await renewAll(leases)).toEqual(unconfirmed);
-    await finish();
-    expect(await renewAll(leases)).toEqual(unconfirmed);
-  } finally {
-    await to.replica.server.resume();
+  async function renewWithoutReplica(): Promise<unknown> {
+    await to.replica.server.pause();
+    return renewAll(leases).finally(() => to.replica.server.resume());
   }
+  const unconfirmed = all(expect.stringContaining('0 of 1 replicas confirmed'));
+  expect(await renewWithoutReplica()).toEqual(unconfirmed);
+  // Valkey hands a slot over only while the replicas answer.
+  await finish();
+  expect(await renewWithoutReplica()).toEqual(unconfirmed);
 });
 
 it('a lock with `wait` is renewed after a planned failover', async () => {
