@@ -51,7 +51,10 @@ it('a held lock outlives the restart of all servers in turn, and no request fail
       scope: { console: { log: () => undefined } },
       result: 'holders',
     };
-    expect(await page.program('inspect', use)).toMatchObject([{ owner: leader.owner }]);
+    const holders = async () => (await page.program('inspect', use)) as { owner: string }[];
+    // As the page says, it may take another lease: a rival's failed claim can keep the vote for one.
+    if ((await holders())[0]?.owner !== leader.owner) await sleep(systemRuntime, LEASE_MS);
+    expect(await holders()).toMatchObject([{ owner: leader.owner }]);
   }
 
   await Promise.all(callers.map((requests) => requests.stop()));
