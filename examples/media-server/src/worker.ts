@@ -108,15 +108,13 @@ const transcodeVideo = defineTask(
       const asset = await assetOf(input, tx);
       if (asset === undefined) return;
       await addRendition(tx, input, 'stream');
-      await q
-        .task(mail)
-        .begin({
-          id: idOf(mail, input.assetId),
-          input: { assetId: input.assetId, to: asset.address },
-          labels: { user: asset.owner },
-          replace: true,
-          tx,
-        });
+      await q.task(mail).begin({
+        id: idOf(mail, input.assetId),
+        input: { assetId: input.assetId, to: asset.address },
+        labels: { user: asset.owner },
+        replace: true,
+        tx,
+      });
     },
   },
 );
