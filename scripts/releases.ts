@@ -12,6 +12,7 @@ const RELEASES = [
   { format: 7, version: '1.2.0', commit: 'd0b7f6f8' },
   { format: 8, version: '1.3.0', commit: 'efd88356' },
   { format: 9, version: '1.4.0', commit: '6f7dcdcf' },
+  { format: 10, version: '1.5.0', commit: '4d36b3a9' },
 ];
 
 /** The commit of the version that users have. */

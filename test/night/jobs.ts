@@ -42,6 +42,7 @@ const ONLY_FOR_A_RELEASE = {
   'behaviour-1.1.0': 'npm run check:behaviour -- --workers 2 --release 1.1.0',
   'behaviour-1.2.0': 'npm run check:behaviour -- --workers 2 --release 1.2.0',
   'behaviour-1.3.0': 'npm run check:behaviour -- --workers 2 --release 1.3.0',
+  'behaviour-1.4.0': 'npm run check:behaviour -- --workers 2 --release 1.4.0',
   procedures: 'TEST_TIER=night npm test -- --maxWorkers=2 test/procedures/',
   'procedures/deployments': 'npm run chaos -- --faults upgrade,deployment --minutes 0.3 --seed 1',
   'installs/readme': 'npm run test:installs -- readme',
