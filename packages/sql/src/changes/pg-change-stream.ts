@@ -1,4 +1,4 @@
-/** The stream of `pgChanges`, whose file has the diagram. It is `/internal/pg-changes`, for the copies of tables. */
+/** The stream of `pgChanges`, whose file has the diagram. It is `/internal/pg-changes`, for the copies of tables and the log relay. */
 import {
   abortable,
   backoff,
@@ -50,12 +50,15 @@ const RECONNECT = { minMs: 50, maxMs: 2_000 };
 
 type Batches<Result = void> = AsyncGenerator<PgChangeBatch, Result, undefined>;
 
-/** The stream of `pgChanges`, and the control that a copy of tables has over it. */
-export function controlledChanges(options: PgChangesOptions): {
+/** The stream of `pgChanges`, and the control that our own consumers have over it. */
+export function controlledChanges(
+  options: PgChangesOptions,
+  connectBeside?: PgChangesOptions['connect'],
+): {
   stream: PgChangeStream;
   control: StreamControl;
 } {
-  const settings = readerSettings(options);
+  const settings = readerSettings(options, connectBeside);
   const { slot, maxRetainedBytes, health, states, held, active } = settings;
   const consumer = new ConsumerHealth(settings);
   const closing = new AbortController();
@@ -86,6 +89,7 @@ export function controlledChanges(options: PgChangesOptions): {
     checksum: async (request) => active.follower?.checksum(request),
     hold: (tables, forMs) => void Object.assign(held, { tables, forMs }),
     isHeld: (table) => held.tables.has(table),
+    origin: () => active.follower?.origin(),
   };
   const stream = Object.assign(batches, {
     health: () => ({

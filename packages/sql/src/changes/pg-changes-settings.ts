@@ -20,6 +20,8 @@ import { TableStates } from './pg-table-states.js';
 
 /** The settings of one reader. */
 export interface ReaderSettings extends PgChangesOptions {
+  /** Makes the clients for checks whose failure must leave the stream alone. */
+  readonly connectBeside: PgChangesOptions['connect'];
   readonly restorable: boolean;
   readonly reloadTables: boolean;
   readonly maxChanges: number;
@@ -37,7 +39,7 @@ export interface ReaderSettings extends PgChangesOptions {
   readonly held: { tables: ReadonlyMap<string, string>; forMs: number };
   /** Has the reader of the stream while there is one. `hurry` makes it check the tables soon. */
   readonly active: {
-    follower?: (Pick<StreamControl, 'tables' | 'checksum'> & { hurry(): void }) | undefined;
+    follower?: (Pick<StreamControl, 'tables' | 'checksum' | 'origin'> & { hurry(): void }) | undefined;
   };
   readonly limit?: { readonly slots: Set<string>; readonly exceeded: AbortSignal } | undefined;
 }
@@ -68,7 +70,10 @@ const OPTIONS = {
 const SLOT_NAME = /^[a-z0-9_]{1,63}$/;
 
 /** Checks the options. */
-export function readerSettings(options: PgChangesOptions): Omit<ReaderSettings, 'signal'> {
+export function readerSettings(
+  options: PgChangesOptions,
+  connectBeside?: PgChangesOptions['connect'],
+): Omit<ReaderSettings, 'signal'> {
   optionNames('options', options, OPTIONS);
   const { slot, checkpoint, tables, timeZone, maxRetainedBytes, runtime = systemRuntime } = options;
   functionOption('connect', options.connect);
@@ -85,6 +90,7 @@ export function readerSettings(options: PgChangesOptions): Omit<ReaderSettings, 
     throw new InvalidOptionError('reloadTables', true, 'used with `checkpoint` and `snapshot`');
   return {
     ...options,
+    connectBeside: connectBeside ?? options.connect,
     reloadTables,
     runtime,
     restorable: booleanOption('restorable', options.restorable ?? true) && checkpoint !== undefined,

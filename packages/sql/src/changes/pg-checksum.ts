@@ -15,6 +15,7 @@ import { settleWithin } from '@quorate/runtime/internal';
 import { isLockTimeout } from '@quorate/sql';
 import { positionOf } from '../core/pg-checkpoint.js';
 import { SCAN_SETTINGS, sumRows } from '../core/pg-row-sum.js';
+import { visibilityIn } from '../core/pg-visibility.js';
 import type { ChecksumRequest, StreamControl } from '../core/stream-control.js';
 import type { ReaderSettings } from './pg-changes-settings.js';
 import { type CatalogTable, Publication, stampOf } from './pg-publication.js';
@@ -172,13 +173,4 @@ export class Checksum {
       this.request.onWork(runtime.monotonic() - beganAt);
     }
   }
-}
-
-/** Reads `xmin:xmax:running,…`. The log has only the low 32 bits of a transaction's id, which wrap around. */
-function visibilityIn(snapshot: string): (xid: number) => boolean {
-  const [, firstUnseen = 0, ...running] = (snapshot.match(/\d+/g) ?? []).map((id) =>
-    Number(BigInt.asUintN(32, BigInt(id))),
-  );
-  const open = new Set(running);
-  return (xid) => ((xid - firstUnseen) | 0) < 0 && !open.has(xid);
 }

@@ -13,7 +13,7 @@ import { abortable, describeError, errorCode } from '@quorate/runtime';
 import { sqlStateOf } from '@quorate/sql';
 import { type Checkpoint, encodeCheckpoint, Replay, restingPlace } from '../core/pg-checkpoint.js';
 import type { PgChange, PgTable } from '../core/pgoutput.js';
-import type { ChecksumRequest, StreamControl } from '../core/stream-control.js';
+import type { ChecksumRequest, StreamControl, StreamOrigin } from '../core/stream-control.js';
 import { type PgChangeBatch, PgChangesError, type PgTableName } from './pg-changes-contract.js';
 import type { ReaderSettings } from './pg-changes-settings.js';
 import { Checksum } from './pg-checksum.js';
@@ -74,10 +74,11 @@ export function followLog(
   settings: ReaderSettings,
   start: FollowStart,
 ): Batches {
-  return new Follower(settings, start).follow(session);
+  return new Follower(session, settings, start).follow();
 }
 
 class Follower {
+  readonly #session: ReplicationSession;
   readonly #settings: ReaderSettings;
   readonly #start: FollowStart;
   /** Whether the consumer takes a new copy in the place of changes that it cannot follow. */
@@ -95,15 +96,16 @@ class Follower {
   /** The commit time of the batch that the consumer works on. */
   #workingOnMs: number | undefined;
 
-  constructor(settings: ReaderSettings, start: FollowStart) {
+  constructor(session: ReplicationSession, settings: ReaderSettings, start: FollowStart) {
+    this.#session = session;
     this.#settings = settings;
     this.#start = start;
     this.#checkpoint = start.checkpoint;
     this.#copiesAnew = settings.checkpoint !== undefined && settings.snapshot !== false;
   }
 
-  async *follow(session: ReplicationSession): Batches {
-    const settings = this.#settings;
+  async *follow(): Batches {
+    const [session, settings] = [this.#session, this.#settings];
     const { slot, signal, runtime, states, requests, held, active } = settings;
     states.streaming(states.known);
     if (settings.checkpoint !== undefined || settings.tables !== undefined) {
@@ -197,6 +199,15 @@ class Follower {
     // Bringing the stream up to the snapshot causes a check of the catalog.
     request.onWork(this.#checkMs);
     return this.#checksum.result().finally(() => (this.#checksum = undefined));
+  }
+
+  origin(): StreamOrigin {
+    const beside = { ...this.#settings, connect: this.#settings.connectBeside };
+    return {
+      ...this.#session.identity,
+      xid: () => this.#stream?.recentXids.at(-1) ?? 0,
+      query: (text) => ReplicationSession.once(beside, (other) => other.query(text)),
+    };
   }
 
   hurry(): void {

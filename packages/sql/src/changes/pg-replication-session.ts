@@ -57,6 +57,7 @@ export class ReplicationSession {
   readonly #client: PgReplicationClient;
   #version = 0;
   #pid: string | null | undefined;
+  #applicationName = '';
   readonly #queue = new SerialQueue();
   #running = 0;
   #heartbeat: Timer | undefined;
@@ -101,6 +102,11 @@ export class ReplicationSession {
     return this.#version;
   }
 
+  /** The identity of this connection on the server. */
+  get identity(): { readonly pid: number; readonly applicationName: string } {
+    return { pid: Number(this.#pid), applicationName: this.#applicationName };
+  }
+
   async open(): Promise<void> {
     const { runtime, timeoutMs, signal, timeZone } = this.#settings;
     await withDeadline(runtime, { timeoutMs, signal, what: 'connecting to PostgreSQL' }, () =>
@@ -112,13 +118,15 @@ export class ReplicationSession {
     ];
     // The join leaves out settings that this version lacks.
     const [found] = await this.query(
-      `select pg_backend_pid() as pid, current_setting('server_version_num') as version, (select count(set_config(name, wanted, false)) from pg_settings
+      `select pg_backend_pid() as pid, current_setting('application_name') as application_name,
+       current_setting('server_version_num') as version, (select count(set_config(name, wanted, false)) from pg_settings
          join (values ${settings.map((pair) => `(${pair.map(literal).join()})`).join()}) as s (name, wanted) using (name)),
        least(nullif(setting::int, 0), ${timeoutMs}) as sender_timeout,
        set_config(name, least(nullif(setting::int, 0), ${timeoutMs})::text, false)
        from pg_settings where name = 'wal_sender_timeout'`,
     );
     this.#pid = found?.['pid'];
+    this.#applicationName = found?.['application_name'] ?? '';
     this.#version = Number(found?.['version'] ?? 0);
     this.#senderTimeoutMs = Number(found?.['sender_timeout'] ?? timeoutMs);
     this.#beat();

@@ -8,13 +8,14 @@ import type { ReaderSettings } from './pg-changes-settings.js';
 import { type Findings, LogWatch } from './pg-log-watch.js';
 import type { Publication } from './pg-publication.js';
 import { literal, type ReplicationSession } from './pg-replication-session.js';
+import { ShutdownWatch } from './pg-shutdown-watch.js';
 
 /** The connection below a client of `pg`, as it is given to a query. */
 interface CopyConnection {
   query(text: string): void;
   sendCopyFromChunk(chunk: Buffer): void;
   endCopyFrom(): void;
-  readonly stream: { pause(): unknown; resume(): unknown };
+  readonly stream: { pause(): unknown; resume(): unknown; destroy(error: Error): unknown };
 }
 
 /** How far the consumer is. Positions are bytes in the server's log. */
@@ -68,6 +69,8 @@ const RECENT_XIDS = 10_000;
 const CLOSE_MS = 500;
 /** The memory of a decoded change beyond its bytes on the wire, roughly. */
 const CHANGE_OVERHEAD_BYTES = 400;
+/** A stream whose changes are sent this long after their commit is behind. */
+const BEHIND_MS = 2_000;
 const POSTGRES_EPOCH_MS = 946_684_800_000;
 
 /**
@@ -84,6 +87,7 @@ export class ReplicationStream {
   /** The end of the last transaction for the consumer. During a check of the catalog, it is neither waiting nor delivered. */
   #queuedUpTo = 0n;
   readonly #decoder: PgoutputDecoder;
+  readonly #shutdown: ShutdownWatch;
   readonly watch: LogWatch;
   /** The ids of the last transactions that `next` has returned. */
   readonly recentXids: number[] = [];
@@ -124,6 +128,14 @@ export class ReplicationStream {
     this.#decoder = new PgoutputDecoder(types && ((typeOid) => types.getTypeParser(typeOid)), (table, oid) =>
       this.watch.described(table, String(oid)),
     );
+    this.#shutdown = new ShutdownWatch(settings, {
+      isPaused: () => this.#paused,
+      onShutdown: (refusal) => {
+        this.#end(refusal);
+        // The consumer may never ask for the next part, so nothing else would close the connection.
+        this.#connection?.stream.destroy(refusal);
+      },
+    });
   }
 
   /**
@@ -206,6 +218,7 @@ export class ReplicationStream {
   /** Tells the server how far the consumer is and ends the stream. Resolves once the server has heard it, or is gone. */
   async close(): Promise<void> {
     this.#statusTimer?.cancel();
+    this.#shutdown.stop();
     this.#waiting = [];
     if (this.#ended !== undefined || this.#connection === undefined) return;
     this.#sendStatus();
@@ -298,8 +311,9 @@ export class ReplicationStream {
     if (isDone && mayPass && progress.acknowledged >= this.#queuedUpTo) progress.acknowledged = end;
     if (!wantsAnswer) return;
     this.#sendStatus();
-    // A server that shuts down waits until all is received. This says so without moving the slot.
-    if (isDone && !mayPass) this.#send(end, 0n, false);
+    // A server that shuts down waits until all is received. Without a stored position, this report neither moves the slot nor
+    // releases a commit that waits for a synchronous standby.
+    this.#send(end, 0n, false);
   }
 
   #sendStatus(wantsAnswer = false): void {
@@ -343,6 +357,7 @@ export class ReplicationStream {
     if (this.#ended === undefined && error !== undefined) this.#settings.health.failed(error);
     this.#ended ??= { error };
     this.#statusTimer?.cancel();
+    this.#shutdown.stop();
     this.#finished.resolve();
     this.wake();
   }
@@ -354,8 +369,10 @@ export class ReplicationStream {
   }
 
   #receive(chunk: Buffer): void {
-    // Three numbers of 64 bits come before the message.
+    // Three numbers of 64 bits come before the message. The last is the time of sending, by the clock of the commits.
     const message = this.#decoder.decode(chunk, 25);
+    const sentAtMs = POSTGRES_EPOCH_MS + (chunk.readInt32BE(17) * 2 ** 32 + chunk.readUInt32BE(21)) / 1000;
+    if (sentAtMs - (this.#commit?.committedAtMs ?? sentAtMs) > BEHIND_MS) this.#shutdown.checkSoon();
     if (message === undefined) return;
     if (message.kind === 'begin') {
       this.#commit = { commitPosition: message.commitPosition, committedAtMs: message.committedAtMs };
@@ -416,6 +433,7 @@ export class ReplicationStream {
     if (!this.#paused && this.#waitingBytes >= this.#settings.maxBufferedBytes) {
       this.#paused = true;
       this.#connection?.stream.pause();
+      this.#shutdown.checkSoon();
     }
     this.wake();
   }

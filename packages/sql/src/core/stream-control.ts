@@ -1,4 +1,4 @@
-/** The access that a copy of tables has to its stream of `pgChanges`, beyond the batches. Tables are named as in `health()`. */
+/** The access that our own consumers have to their stream of `pgChanges`, beyond the batches. Tables are named as in `health()`. */
 
 /** A table that streams. */
 interface StreamedTable {
@@ -22,6 +22,18 @@ export interface ChecksumRequest {
   readonly onWork: (ms: number) => void;
 }
 
+/** The server's side of a stream, during one connection. */
+export interface StreamOrigin {
+  /** The process that sends the stream. */
+  readonly pid: number;
+  /** The name by which `synchronous_standby_names` would know the connection. */
+  readonly applicationName: string;
+  /** The low 32 bits of the id of the transaction that was handed over last. */
+  xid(): number;
+  /** Runs a statement on a short connection beside the stream. */
+  query(text: string): Promise<readonly Readonly<Record<string, unknown>>[]>;
+}
+
 /** Compares and holds the tables of one stream. */
 export interface StreamControl {
   /** The tables that stream, or none during a reload. Undefined unless this process reads the slot and has loaded the tables. */
@@ -39,4 +51,6 @@ export interface StreamControl {
    */
   hold(tables: ReadonlyMap<string, string>, forMs: number): void;
   isHeld(table: string): boolean;
+  /** Undefined unless transactions are being streamed. */
+  origin(): StreamOrigin | undefined;
 }
