@@ -25,7 +25,7 @@ it('forgets exactly the transactions before the oldest unfinished message, in wh
         for (const pick of finish)
           for (const { message } of open.splice(pick % open.length, 1)) backlog.finish(message);
         expect(backlog.finished ?? 0).toBe((open[0]?.transaction ?? transaction) - 1);
-        expect(backlog.page(5, new Set())).toEqual(open.slice(0, 5).map(({ message }) => message));
+        expect(backlog.page(5, seq, () => true)).toEqual(open.slice(0, 5).map(({ message }) => message));
       }
     }),
   );

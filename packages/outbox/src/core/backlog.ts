@@ -28,11 +28,12 @@ export class Backlog<M extends Deliverable, Position> {
     this.#end = end ?? this.#end;
   }
 
-  /** The oldest messages of the wanted topics whose keys are neither in flight nor blocked. */
-  page(limit: number, keysInFlight: ReadonlySet<number>, isWanted?: (topic: string) => boolean): M[] {
+  /** The oldest wanted messages up to `lastSeq` whose keys are not blocked. */
+  page(limit: number, lastSeq: number, isWanted: (message: M) => boolean): M[] {
     const page: M[] = [];
     for (const { message } of this.#open.values()) {
-      if (keysInFlight.has(message.keyHash) || isWanted?.(message.topic) === false) continue;
+      if (message.seq > lastSeq) break;
+      if (!isWanted(message)) continue;
       if (this.#blocked.size > 0 && this.#blocked.has(orderKey(message))) continue;
       if (page.push(message) === limit) break;
     }

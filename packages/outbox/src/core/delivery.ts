@@ -199,6 +199,11 @@ export class InFlight<M extends Deliverable> {
     return this.#perPartition;
   }
 
+  /** Whether a call with the key of this message is in flight. */
+  holdsKeyOf(message: M): boolean {
+    return this.#keysOf(message).has(message.keyHash);
+  }
+
   /** Hashes of the keys in flight. A page has to be read without those of its `topics`. */
   keyHashes(topics?: TopicSet): number[] {
     return [...this.#perKey].flatMap(([topic, keys]) =>
@@ -213,7 +218,7 @@ export class InFlight<M extends Deliverable> {
    */
   admit(page: readonly M[]): M[][] {
     const inOrder = page
-      .filter((message) => !this.#keysOf(message).has(message.keyHash))
+      .filter((message) => !this.holdsKeyOf(message))
       .sort((a, b) => b.priority - a.priority || a.partition - b.partition || a.seq - b.seq);
     const together: M[] = [];
     const byKey = new Map<string, M[]>();

@@ -2,13 +2,13 @@
  * The work of a log relay during one connection.
  *
  * ```text
- * log ─► Backlog ─► Courier ─► publisher
- *  ▲        │ ▲─── verdicts ───┘
+ * log ─► Backlog ─► CommitGate ─► Courier ─► publisher
+ *  ▲        │ ▲────────── verdicts ──────────┘
  *  └────────┘ acknowledges up to the oldest unfinished message
  * ```
  */
 import { setMaxListeners } from 'node:events';
-import { abortable, type Health, sleep } from '@quorate/runtime';
+import { abortable, type ErrorReporter, type Health, sleep } from '@quorate/runtime';
 import { Alarm, describeValue, worstHealth } from '@quorate/runtime/internal';
 import type { PgChangeBatch } from '@quorate/sql/pg-changes';
 import { Backlog } from '../core/backlog.js';
@@ -28,11 +28,14 @@ import {
   sortVerdicts,
 } from '../store-contracts/relay-store.js';
 import { decodeRecord, type TextReader } from '../log/record.js';
+import { CommitGate, type GateContext } from './commit-gate.js';
 import type { ReplayWatch } from './replay-watch.js';
 
 /** The settings of a log relay. */
 export interface LogSettings<T extends object> extends RelaySettings<T> {
   readonly slot: string;
+  /** Reports to the logger or as a warning of the process, and never to `onError`, which a program may treat as fatal. */
+  readonly warn: ErrorReporter;
   readonly deadLetter: (message: Message<T>, error: unknown) => unknown;
 }
 
@@ -42,6 +45,7 @@ export class LogDispatcher<T extends object> implements MessageSource<T> {
   readonly #settings: LogSettings<T>;
   readonly #isPaused: () => boolean;
   readonly #backlog = new Backlog<Fetched<T>, () => void>();
+  readonly #gate: CommitGate;
   readonly #inFlight: InFlight<Fetched<T>>;
   readonly #slots: TopicSlots;
   readonly #queue: CallQueue<T>;
@@ -57,11 +61,17 @@ export class LogDispatcher<T extends object> implements MessageSource<T> {
     slots: TopicSlots,
     watch: ReplayWatch<T> | undefined,
     isPaused: () => boolean,
+    commits: Omit<GateContext, 'signal' | 'onOpened'>,
   ) {
     this.#watch = watch;
     this.#settings = settings;
     this.#isPaused = isPaused;
     this.#room = new Alarm(settings.runtime);
+    this.#gate = new CommitGate(settings, {
+      ...commits,
+      signal: this.#closing.signal,
+      onOpened: () => this.wake(),
+    });
     const inFlight = (this.#inFlight = new InFlight(settings.shape));
     this.#slots = slots;
     const queue = (this.#queue = new CallQueue(settings, this, inFlight, slots));
@@ -76,9 +86,9 @@ export class LogDispatcher<T extends object> implements MessageSource<T> {
     return this.#backlog.size;
   }
 
-  /** The condition of the publisher. */
+  /** The condition of the publisher, and of the wait for commits. */
   health(): Health {
-    return worstHealth(this.#slots.health(), this.#verdicts.health());
+    return worstHealth(this.#slots.health(), this.#verdicts.health(), this.#gate.health());
   }
 
   /** Takes a transaction or a part of one. Resolves when there is room for the next. */
@@ -97,6 +107,7 @@ export class LogDispatcher<T extends object> implements MessageSource<T> {
     }
     for (const fetched of messages) this.#watch?.read(fetched);
     this.#backlog.append(messages, batch.position === undefined ? undefined : batch.acknowledge.bind(batch));
+    if (messages.length > 0) this.#gate.add(this.#seq);
     this.wake();
     while (this.#backlog.size + batchSize > maxInFlight) await abortable(this.#room.wait(), signal);
   }
@@ -157,7 +168,11 @@ export class LogDispatcher<T extends object> implements MessageSource<T> {
 
   /** Gives the courier one page, and returns its length. */
   #pass(limit: number, isWanted: (topic: string) => boolean): number {
-    const page = this.#backlog.page(limit, new Set(this.#inFlight.keyHashes()), isWanted);
+    const page = this.#backlog.page(
+      limit,
+      this.#gate.passed,
+      (message) => isWanted(message.topic) && !this.#inFlight.holdsKeyOf(message),
+    );
     this.#courier.accept(this.#inFlight.admit(page));
     return page.length;
   }

@@ -9,6 +9,7 @@ import {
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  describeValue,
   drainOption,
   HealthTracker,
   type Loop,
@@ -19,9 +20,15 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import { type SqlDatabase, sqlStateOf } from '@quorate/sql';
-import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
-import { pgChanges, type PgChangeStream, type PgReplicationClient } from '@quorate/sql/pg-changes';
-import { LeaseLostError, RelayStateError } from '../errors.js';
+import {
+  boundedDatabase,
+  databaseOption,
+  type StreamControl,
+  type StreamOrigin,
+} from '@quorate/sql/internal';
+import { controlledChanges } from '@quorate/sql/internal/pg-changes';
+import type { PgChangesOptions, PgChangeStream, PgReplicationClient } from '@quorate/sql/pg-changes';
+import { LeaseLostError, OutboxError, RelayStateError } from '../errors.js';
 import { Failures } from '../relay/options/failures.js';
 import type { Message, Topics } from '../messages/message.js';
 import { type RelayOptions, relaySettings } from '../relay/options/relay-options.js';
@@ -41,7 +48,7 @@ export interface LogRelayOptions<T extends object = Topics> extends Omit<
   readonly slot: string;
   /**
    * Makes a client: `() => new pg.Client({ connectionString, replication: 'database' })`. It must reach the server itself, not
-   * a pooler such as PgBouncer.
+   * a pooler such as PgBouncer. It is also called for short checks beside the stream.
    */
   readonly connect: () => PgReplicationClient;
   /**
@@ -67,6 +74,8 @@ const NO_DEADLINE_MS = 2 ** 31 - 1;
  * The log remembers one position. So after a crash or a lost connection, all messages since the oldest unfinished one come
  * again, and `attempts` and `seq` are counted anew. Messages behind a failing one of their key wait in memory; when they fill
  * `maxInFlight`, all keys wait. `start` rejects with `SLOT_MISSING` before `createOutboxSlot`.
+ *
+ * A message is handed over once its transaction is visible, unless `synchronous_standby_names` includes this relay.
  *
  * After `timeoutMs` of silence (by default 30 seconds) the relay connects again, and the server frees the slot.
  */
@@ -96,6 +105,7 @@ export function createLogRelay<T extends object = Topics>(options: LogRelayOptio
   return new LogRelay(databaseOption('db', options.db, 'postgres'), functionOption('connect', connect), {
     ...settings,
     failures: new Failures(settings.owner, errorReporter(settings.runtime, options), 'deadLetter'),
+    warn: errorReporter(settings.runtime, { logger: options.logger }),
     slot: slotOption(slot),
     deadLetter: functionOption('deadLetter', deadLetter),
   });
@@ -111,6 +121,7 @@ class LogRelay<T extends object> implements Relay {
   readonly #slots: TopicSlots;
   #state: RelayStatus['state'] = 'new';
   #paused = false;
+  #hasWarnedOfStandbys = false;
   #stream: PgChangeStream | undefined;
   /** Present from the first transaction of a connection to its end. */
   #dispatcher: LogDispatcher<T> | undefined;
@@ -238,7 +249,7 @@ class LogRelay<T extends object> implements Relay {
     const watch = await replayWatch(this.#bounded(undefined), this.#settings);
     using ended = linkSignals(signal);
     let connected = false;
-    const batches = pgChanges({
+    const options: PgChangesOptions = {
       // A pause is no fault, and the dispatcher has its own health.
       overdueMs: Infinity,
       slot,
@@ -262,7 +273,8 @@ class LogRelay<T extends object> implements Relay {
         });
         return client;
       },
-    });
+    };
+    const { stream: batches, control } = controlledChanges(options, this.#connect);
     this.#stream = batches;
     try {
       for await (const batch of batches) {
@@ -271,6 +283,11 @@ class LogRelay<T extends object> implements Relay {
           this.#slots,
           watch,
           () => this.#paused || this.#state !== 'running',
+          {
+            db: this.#bounded(undefined),
+            origin: originOf(control),
+            onAwaited: (names) => this.#warnOfStandbys(names),
+          },
         );
         await this.#dispatcher.take(batch, textOf, ended.signal);
       }
@@ -280,4 +297,22 @@ class LogRelay<T extends object> implements Relay {
       await watch?.close();
     }
   }
+
+  #warnOfStandbys(standbyNames: string): void {
+    if (this.#hasWarnedOfStandbys) return;
+    this.#hasWarnedOfStandbys = true;
+    const error = new OutboxError(
+      'RELAY_IS_STANDBY',
+      `synchronous_standby_names is ${describeValue(standbyNames)}, which includes this relay, so commits may wait for its handlers. ` +
+        'Name the real standbys in that setting, and give the relay another application_name',
+    );
+    this.#settings.warn(error, 'handlers may run before the rows of their transaction are visible');
+  }
+}
+
+/** A stream without a copy has its origin from the first batch on. */
+function originOf(control: StreamControl): StreamOrigin {
+  const origin = control.origin();
+  if (origin === undefined) throw new LeaseLostError([0]);
+  return origin;
 }
