@@ -22,7 +22,12 @@ import {
   schemasOption,
   type TopicOptionError,
 } from '@quorate/outbox/internal';
-import { type ErrorReportOptions, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import {
+  type ErrorReporter,
+  type ErrorReportOptions,
+  InvalidOptionError,
+  type Runtime,
+} from '@quorate/runtime';
 import { withLimitStore } from '@quorate/sql/internal';
 import { markIfDraining } from '@quorate/tcc-saga/internal';
 import type { AnyDatabase, ServiceStores } from './any-database.js';
@@ -104,6 +109,18 @@ export function eventParts<Events extends object>(
       });
     },
   };
+}
+
+/** Makes the broker keep events for a service that starts later, or only drains. Both of those try again. */
+export async function declareGroup(
+  { broker, service = '', subscribes }: QuorateOptions,
+  report: ErrorReporter,
+): Promise<void> {
+  const topics = Object.keys(subscribes ?? {});
+  if (topics.length > 0)
+    await broker
+      ?.declare(topics, service)
+      .catch((error: unknown) => report(error, `declaring the group on ${broker.name} failed`));
 }
 
 type AnyLinkOptions<Events extends object> = Omit<BrokerLinkOptions<Events>, 'db' | 'inbox'> & {

@@ -8,7 +8,6 @@ import {
   addRedaction,
   booleanOption,
   type DrainOptions,
-  type ErrorReporter,
   errorReporter,
   type Health,
   identifierOption,
@@ -29,7 +28,7 @@ import {
   wakeSleepers,
   worstHealth,
 } from '@quorate/runtime/internal';
-import { inSchema } from '@quorate/sql';
+import { inSchema, type SqlDatabase } from '@quorate/sql';
 import { hintsOf } from '@quorate/sql/internal';
 import { createCoordinator, taskClient } from '@quorate/tcc-saga';
 import { stopClaiming } from '@quorate/tcc-saga/internal';
@@ -47,7 +46,7 @@ import { waitingForDatabase } from './database-wait.js';
 import { drainAll, type DrainedParts } from './drain.js';
 import { erase } from './erasure.js';
 import { closedError, stoppedError } from './errors.js';
-import { eventParts } from './events.js';
+import { declareGroup, eventParts } from './events.js';
 import { reportIgnoredOptions } from './ignored-options.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
@@ -60,6 +59,7 @@ import { RetainedInboxes } from './retained-inboxes.js';
 import { prune, RETENTION_JOB, retentionOf } from './retention.js';
 import { NO_SCHEDULES, schedulesWithSagas } from './schedules.js';
 import { isMongooseConnection, isSessionDatabase, type SessionDatabase } from './session-database.js';
+import { SlotWatch } from './slot-watch.js';
 import { sqlStores } from './sql-stores.js';
 
 const OPTIONS = {
@@ -177,18 +177,6 @@ function storesFor({ db, schema, partitions, runtime = systemRuntime }: QuorateO
   return sessionStores(db);
 }
 
-/** Makes the broker keep events for a service that starts later, or only drains. Both of those try again. */
-async function declareGroup(
-  { broker, service = '', subscribes }: QuorateOptions,
-  report: ErrorReporter,
-): Promise<void> {
-  const topics = Object.keys(subscribes ?? {});
-  if (topics.length > 0)
-    await broker
-      ?.declare(topics, service)
-      .catch((error: unknown) => report(error, `declaring the group on ${broker.name} failed`));
-}
-
 function tasksOption(tasks: QuorateOptions['tasks'] = []): NonNullable<QuorateOptions['tasks']> {
   const given: unknown = tasks;
   const isTask = (one: unknown): boolean => typeof one === 'object' && one !== null && 'isTask' in one;
@@ -289,6 +277,9 @@ function join<Events extends object>(
     : undefined;
   let handlers = options.events;
   let relay: TableRelay | undefined = relayOf(handlers);
+  const slot = options.outbox?.slot;
+  const slotWatch = slot === undefined ? undefined : new SlotWatch(slot, runtime, logger);
+  if (relay !== undefined) slotWatch?.warn();
   /** Tasks and jobs may outlive the relay, and still read the queues. */
   const openRelay = (): TableRelay | undefined =>
     ['closing', 'closed'].includes(relay?.status().state ?? '') ? undefined : relay;
@@ -299,7 +290,7 @@ function join<Events extends object>(
   let stopped: Promise<void> | undefined;
   let hasStarted = false;
   /** A replica that only serves requests has not started its workers or has stopped them, and is ready without them. */
-  const workerHealth = (worker: { health(): Health } | undefined): Health | undefined =>
+  const workerHealth = (worker: { health(): Health | undefined } | undefined): Health | undefined =>
     (hasStarted && !stopped) || closed ? worker?.health() : undefined;
   /** Aborts at a stop or a close. */
   const ending = new AbortController();
@@ -316,7 +307,12 @@ function join<Events extends object>(
   };
 
   const stopWorkers = (drainMs: number): Promise<unknown> =>
-    Promise.all([jobs.close({ drainMs }), schedules?.close({ drainMs }), relay?.close({ drainMs })]);
+    Promise.all([
+      jobs.close({ drainMs }),
+      schedules?.close({ drainMs }),
+      relay?.close({ drainMs }),
+      slotWatch?.stop(),
+    ]);
 
   let tickers: Pick<DrainedParts, 'jobs' | 'schedules'> = { jobs, schedules };
 
@@ -420,6 +416,7 @@ function join<Events extends object>(
           Queues: queuePart(queues),
           Coordinator: { health: () => workerHealth(coordinator) },
           Relay: { health: () => workerHealth(relay) },
+          ...(slotWatch && { 'Outbox slot': { health: () => workerHealth(slotWatch) } }),
           ...(broker && { Broker: broker }),
           Scheduler: { health: () => workerHealth(jobs) },
           ...(schedules && { 'Schedule poller': { health: () => workerHealth(schedules) } }),
@@ -453,6 +450,8 @@ function join<Events extends object>(
       refuseWhenStopped();
       schedules?.start();
       if (!sleeps) queues.start();
+      if (relay !== undefined) slotWatch?.warn();
+      if (relay !== undefined && !sleeps) slotWatch?.start(db as SqlDatabase);
       // Not awaited: steps that use the result of `quorate()` must not run before the caller has it.
       coordinator.start().then(undefined, (error: unknown) => {
         report(error, 'starting the coordinator failed');
@@ -477,7 +476,7 @@ function join<Events extends object>(
       worstHealth(
         locks.health(),
         participants.health(),
-        ...[coordinator, relay, jobs, schedules, queues].map(workerHealth),
+        ...[coordinator, relay, jobs, schedules, queues, slotWatch].map(workerHealth),
       ),
     async stop(options = {}) {
       const drainMs = drainOption(optionNames('options', options, { drainMs: true }).drainMs);
