@@ -5,6 +5,7 @@ import {
   type ErrorReportOptions,
   type Health,
   identifierOption,
+  linkSignals,
   numberOption,
   retry,
   type Runtime,
@@ -20,11 +21,10 @@ import {
   settleWithin,
   worstHealth,
 } from '@quorate/runtime/internal';
-import { isDataError, type MigrationSet, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import { isUniqueViolation, type MigrationSet, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase } from '@quorate/sql/internal';
 import {
   CorruptLogError,
-  LogStorageError,
   SnapshotGoneError,
   SnapshotOutdatedError,
   StorageLockedError,
@@ -46,7 +46,8 @@ import type { LogShape } from './core/log-shape.js';
 import { Lifecycle } from './lifecycle.js';
 import { sql } from './sql.gen.js';
 import { lockLog } from './sql-lock.js';
-import { LogTables, type StoredRow } from './sql-tables.js';
+import { isWorthRepeating } from './sql-outages.js';
+import { type Head, LogTables, type StoredRow } from './sql-tables.js';
 
 /** Options of {@link createSqlLog}. */
 export interface SqlLogOptions extends ErrorReportOptions {
@@ -86,8 +87,8 @@ const SNAPSHOTS_PER_EPOCH = 2 ** 20;
  * that every transaction checks. A writer that was overtaken is refused with `STORAGE_LOCKED`. Behind a pooler in
  * transaction mode, such as PgBouncer, there is no such lock, and `load` fails with the cause `SESSION_SHARED`.
  *
- * A write that gets no answer is reported, and repeated on another connection until it succeeds or the log is closed. If the
- * database no longer has what it had committed, as after a fail-over to a replica that lagged, the write is refused.
+ * Once the log is loaded, a call that meets a silent or restarting database is reported, and repeated until it succeeds or the log
+ * is closed. If the database no longer has what it had committed, as after a failover to a replica that lagged, the log stops.
  */
 export function createSqlLog(options: SqlLogOptions): LogStorage {
   reportUnknownOptions('createSqlLog', options, [
@@ -104,13 +105,17 @@ export function createSqlLog(options: SqlLogOptions): LogStorage {
 /** One change of the tables. A group of them can run again after it has committed, with the same result. */
 interface Work {
   readonly run: (tx: SqlConnection, isRepeated: boolean) => Promise<void>;
-  /** The last index of the log afterwards. */
-  readonly last: Index;
+  /** The head of the log afterwards. */
+  readonly head: Head;
 }
 interface OpenLog {
   readonly epoch: number;
   /** The shape of the log after every call so far, finished or not. */
   readonly shape: LogShape;
+  /** The hard state after every call so far. */
+  state: Uint8Array;
+  /** The head that the database has committed. */
+  committed: Head;
   readonly lock: Loop;
 }
 
@@ -126,8 +131,6 @@ class SqlLog implements LogStorage {
   /** Aborts all statements when a close has run out of time. */
   readonly #abandon = new AbortController();
   #open: OpenLog | undefined;
-  /** The last index that the database has committed. */
-  #committed = 0;
   /** The snapshot in force once everything that was called so far is done. */
   #snapshot: StoredRow | undefined;
   readonly #staged = new Set<StoredRow>();
@@ -177,8 +180,8 @@ class SqlLog implements LogStorage {
           await tables.removeSnapshots(tx, loaded.snapshot?.id ?? 0, true);
           return { epoch: taken, ...loaded };
         });
-        this.#open = { epoch, shape, lock };
-        this.#committed = shape.last;
+        const committed = { end: shape.end, state: new Uint8Array(state), snapshot: snapshot?.id ?? 0 };
+        this.#open = { epoch, shape, state: committed.state, committed, lock };
         this.#health.succeeded();
         this.#snapshot = snapshot;
         return { state, first: shape.first, last: shape.last, ...(snapshot && { snapshot: snapshot.meta }) };
@@ -190,15 +193,18 @@ class SqlLog implements LogStorage {
   }
 
   async write(batch: PersistBatch): Promise<void> {
-    const { shape } = this.#opened();
+    const open = this.#opened();
+    const { shape } = open;
     checkBatch(batch);
     const { last } = shape;
     const position = shape.plan(batch, this.#snapshot?.meta.index ?? 0);
     shape.append(position, batch.entries);
+    const state = batch.state && new Uint8Array(batch.state);
+    open.state = state ?? open.state;
     await this.#enqueue(async (tx, isRepeated) => {
       if (position.index < last || isRepeated) await this.#tables.truncate(tx, position.index);
       await this.#tables.append(tx, batch.entries);
-      if (batch.state !== undefined) await this.#tables.setState(tx, batch.state);
+      if (state !== undefined) await this.#tables.setState(tx, state);
     });
   }
 
@@ -211,7 +217,9 @@ class SqlLog implements LogStorage {
     let budget = maxBytes;
     let rows = FIRST_PAGE_ROWS;
     for (let next = range.from; next < range.to;) {
-      const page = await this.#tables.read(this.#database, next, range.to, rows);
+      const page = await this.#query((on) => this.#tables.read(on, next, range.to, rows));
+      // Entries are missing: a later call has removed them, or the database has lost them.
+      if (page.length < Math.min(rows, range.to - next)) await this.#checkHead();
       for (const entry of page) {
         if (entries.length > 0 && entry.data.length > budget) return entries;
         entries.push(entry);
@@ -244,11 +252,15 @@ class SqlLog implements LogStorage {
       for await (const chunk of receiveChunks(chunks, signal)) {
         for (let at = 0; at < chunk.length; at += CHUNK_BYTES) {
           const piece = chunk.subarray(at, at + CHUNK_BYTES);
-          await this.#tables.addChunk(this.#database, id, number++, piece);
+          await this.#insert((on) => this.#tables.addChunk(on, id, number, piece), signal);
+          number++;
           sizeBytes += piece.length;
         }
       }
-      await this.#tables.addSnapshot(this.#database, { id, meta: own, sizeBytes });
+      await this.#insert((on) => this.#tables.addSnapshot(on, { id, meta: own, sizeBytes }), signal);
+      // A failover in between may have lost the first chunks.
+      const stored = await this.#query((on) => this.#tables.countChunks(on, id), signal);
+      if (stored !== number) throw new SnapshotGoneError();
     } catch (error) {
       await this.#tables.removeSnapshots(this.#database, id).catch(() => undefined);
       throw error;
@@ -288,13 +300,17 @@ class SqlLog implements LogStorage {
   }
 
   async #discard(row: StoredRow): Promise<void> {
-    if (this.#staged.delete(row)) await this.#tables.removeSnapshots(this.#database, row.id);
+    if (this.#staged.delete(row)) await this.#removeSnapshot(row.id);
+  }
+
+  #removeSnapshot(id: number): Promise<void> {
+    return this.#repeat('removing a snapshot of', () => this.#tables.removeSnapshots(this.#database, id));
   }
 
   /** Removes a snapshot that was replaced, now or when nobody reads it any more. */
   async #retire({ id }: StoredRow): Promise<void> {
     this.#retired.add(id);
-    if (!this.#readers.has(id)) await this.#tables.removeSnapshots(this.#database, id);
+    if (!this.#readers.has(id)) await this.#removeSnapshot(id);
   }
 
   async *#chunks({ id, sizeBytes }: StoredRow): AsyncGenerator<Uint8Array, void, undefined> {
@@ -303,7 +319,8 @@ class SqlLog implements LogStorage {
     try {
       let read = 0;
       for (let number = 0; read < sizeBytes; number++) {
-        const chunk = await this.#tables.chunk(this.#database, id, number);
+        const chunk = await this.#query((on) => this.#tables.chunk(on, id, number));
+        if (chunk === undefined && id === this.#snapshot?.id) await this.#checkHead();
         if (chunk === undefined) throw new SnapshotGoneError();
         read += chunk.length;
         yield chunk;
@@ -312,7 +329,7 @@ class SqlLog implements LogStorage {
       const left = (this.#readers.get(id) ?? 1) - 1;
       if (left > 0) this.#readers.set(id, left);
       else this.#readers.delete(id);
-      if (left === 0 && this.#retired.has(id)) await this.#tables.removeSnapshots(this.#database, id);
+      if (left === 0 && this.#retired.has(id)) await this.#removeSnapshot(id);
     }
   }
 
@@ -333,7 +350,8 @@ class SqlLog implements LogStorage {
   }
 
   async #enqueue(run: Work['run']): Promise<void> {
-    const running = this.#join({ run, last: this.#opened().shape.last });
+    const { shape, state } = this.#opened();
+    const running = this.#join({ run, head: { end: shape.end, state, snapshot: this.#snapshot?.id ?? 0 } });
     this.#running = running;
     await running;
     if (this.#running === running) this.#running = undefined;
@@ -342,37 +360,75 @@ class SqlLog implements LogStorage {
   async #commit(group: readonly Work[]): Promise<[]> {
     // Work that was queued behind a failed write would leave a gap.
     this.#lifecycle.throwIfFailed();
-    const last = group.at(-1)?.last ?? this.#committed;
-    let isRepeated = false;
-    const write = async (tx: SqlConnection): Promise<void> => {
+    const open = this.#open;
+    if (open === undefined) throw new StorageStateError('STORAGE_CLOSED');
+    const { epoch, committed } = open;
+    const head = group.at(-1)?.head ?? committed;
+    const write = async (tx: SqlConnection, isRepeated: boolean): Promise<void> => {
       const found = await this.#tables.head(tx);
-      if (found.epoch !== this.#open?.epoch) throw new StorageLockedError(this.#place);
-      if (found.last !== this.#committed && !(isRepeated && found.last === last)) {
-        const problem = `${this.#place} had entries up to ${String(this.#committed)}: the database was restored or has failed over`;
-        throw new CorruptLogError('table quorate_log_entry', found.last, problem, { unit: 'index' });
+      if (found.epoch !== epoch) throw new StorageLockedError(this.#place);
+      const lost = lostPart(found, committed, isRepeated ? head : committed);
+      if (lost !== undefined) {
+        const problem = `${this.#place} had ${lost}: the database was restored or has failed over`;
+        throw new CorruptLogError('table quorate_log_entry', found.end.index, problem, { unit: 'index' });
       }
       for (const { run } of group) await run(tx, isRepeated);
     };
     try {
-      await retry(this.#runtime, () => this.#database.transaction(write), {
-        attempts: Infinity,
-        maxMs: 2_000,
-        signal: this.#abandon.signal,
-        // After a silence the way back to the server can fail in many ways.
-        retryable: (error) =>
-          !(error instanceof LogStorageError) && (isRepeated ? !isDataError(error) : isSilence(error)),
-        onRetry: (error) => {
-          isRepeated = true;
-          this.#health.failed(error);
-          this.#report(error, `a write to ${this.#place} failed, and will be repeated`);
-        },
-      });
-      this.#committed = last;
+      await this.#repeat('a write to', (isRepeated) =>
+        this.#database.transaction((tx) => write(tx, isRepeated)),
+      );
+      open.committed = head;
       this.#health.succeeded();
       return [];
     } catch (error) {
       this.#health.stopped(error);
       throw this.#lifecycle.fail(error);
+    }
+  }
+
+  /** Stops the log if another process has opened it, or if the database has lost a commit. */
+  #checkHead(): Promise<void> {
+    return this.#enqueue(() => Promise.resolve());
+  }
+
+  /** Reads from the tables. After an outage, they may no longer hold what this log wrote. */
+  async #query<T>(query: (on: SqlConnection) => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const attempt = async (isRepeated: boolean) => ({ result: await query(this.#database), isRepeated });
+    const { result, isRepeated } = await this.#repeat('a read of', attempt, signal);
+    if (isRepeated) await this.#checkHead();
+    return result;
+  }
+
+  /** Inserts a row of a staged snapshot. An attempt without an answer may have done so already. */
+  #insert(insert: (on: SqlConnection) => Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+    const attempt = (isRepeated: boolean): Promise<void> =>
+      insert(this.#database).catch((error: unknown) => {
+        if (!isRepeated || !isUniqueViolation(error)) throw error;
+      });
+    return this.#repeat('staging a snapshot of', attempt, signal);
+  }
+
+  /** Repeats a call for as long as the database is unavailable, and reports each failure. */
+  async #repeat<T>(
+    what: string,
+    call: (isRepeated: boolean) => Promise<T>,
+    signal?: AbortSignal,
+  ): Promise<T> {
+    using both = signal && linkSignals(signal, this.#abandon.signal);
+    try {
+      return await retry(this.#runtime, (attempt) => call(attempt > 1), {
+        attempts: Infinity,
+        maxMs: 2_000,
+        signal: both?.signal ?? this.#abandon.signal,
+        retryable: (error, attempt) => !this.#abandon.signal.aborted && isWorthRepeating(error, attempt),
+        onRetry: (error) => {
+          this.#health.lacks(what, error);
+          this.#report(error, `${what} ${this.#place} failed, and will be repeated`);
+        },
+      });
+    } finally {
+      this.#health.regains(what);
     }
   }
 
@@ -388,7 +444,11 @@ class SqlLog implements LogStorage {
       const lock = this.#open?.lock;
       const leave = async (): Promise<void> => {
         await this.#running?.catch(() => undefined);
-        for (const row of this.#staged) await this.#discard(row).catch(() => undefined);
+        // One attempt is enough, because the next `load` removes what is left.
+        for (const row of this.#staged) {
+          this.#staged.delete(row);
+          await this.#tables.removeSnapshots(this.#database, row.id).catch(() => undefined);
+        }
         await lock?.stop(Infinity);
       };
       await settleWithin(this.#runtime, limitMs, leave());
@@ -410,7 +470,14 @@ class SqlLog implements LogStorage {
   }
 }
 
-/** Whether a statement, or the COMMIT, got no answer. */
-function isSilence(error: unknown): boolean {
-  return error instanceof DeadlineError || (error as Error | undefined)?.cause instanceof DeadlineError;
+/**
+ * Names the part of a committed head that the database has lost, if any. `attempted` is the head of a transaction that may have
+ * committed without an answer. Each part may be of either head, because MySQL reads the entries and the locked row at different moments.
+ */
+function lostPart(found: Head, committed: Head, attempted: Head): string | undefined {
+  const heads = [committed, attempted];
+  if (!heads.some(({ end }) => end.index === found.end.index && end.term === found.end.term))
+    return `entries up to ${String(committed.end.index)}, of term ${String(committed.end.term)}`;
+  if (!heads.some(({ state }) => Buffer.compare(state, found.state) === 0)) return 'another term or vote';
+  return heads.some(({ snapshot }) => snapshot === found.snapshot) ? undefined : 'another snapshot';
 }

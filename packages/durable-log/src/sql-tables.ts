@@ -17,6 +17,14 @@ export interface StoredRow {
   readonly sizeBytes: number;
 }
 
+/** The facts by which a log notices that its database has lost a commit. */
+export interface Head {
+  readonly end: Position;
+  readonly state: Uint8Array;
+  /** The id of the snapshot in force, or 0. */
+  readonly snapshot: number;
+}
+
 /** The statements of one log. Every method runs on the connection that it is given, in its transaction if it has one. */
 export class LogTables {
   constructor(
@@ -48,13 +56,20 @@ export class LogTables {
     return epoch;
   }
 
-  /** The epoch in force, which nobody changes until the transaction ends, and the last index. */
-  async head(on: SqlConnection): Promise<{ readonly epoch: number; readonly last: Index }> {
-    const last =
-      'coalesce((select max(entry_index) from quorate_log_entry where log_name = ?), anchor_index)';
-    const text = `select epoch, ${last} as last_index from quorate_log where log_name = ? for update`;
-    const [row] = await this.#run(on, text, [this.name, this.name]);
-    return { epoch: toSafeInteger(row?.['epoch'] ?? 0), last: toSafeInteger(row?.['last_index'] ?? 0) };
+  /** The epoch in force, which nobody changes until the transaction ends, and the head of the log. */
+  async head(on: SqlConnection): Promise<Head & { readonly epoch: number }> {
+    const last = '(select max(entry_index) from quorate_log_entry where log_name = ?)';
+    const term = `(select term from quorate_log_entry where log_name = ? and entry_index = ${last})`;
+    const end = `coalesce(${last}, anchor_index) as last_index, coalesce(${term}, anchor_term) as last_term`;
+    const text = `select epoch, ${end}, ${this.#bytes('state')}, snapshot_id from quorate_log where log_name = ? for update`;
+    const [row] = await this.#run(on, text, [this.name, this.name, this.name, this.name]);
+    const numberIn = (column: string): number => toSafeInteger(row?.[column] ?? 0);
+    return {
+      epoch: numberIn('epoch'),
+      end: { index: numberIn('last_index'), term: numberIn('last_term') },
+      state: this.#bytesOf(row?.['state']),
+      snapshot: numberIn('snapshot_id'),
+    };
   }
 
   async load(
@@ -187,7 +202,15 @@ export class LogTables {
     await this.#run(on, `insert into quorate_log_snapshot (${columns}) values (?, ?, ?, ?, ?, ?)`, values);
   }
 
+  async countChunks(on: SqlConnection, snapshot: number): Promise<number> {
+    const text = 'select count(*) as chunks from quorate_log_chunk where log_name = ? and snapshot_id = ?';
+    const [row] = await this.#run(on, text, [this.name, snapshot]);
+    return toSafeInteger(row?.['chunks']);
+  }
+
+  /** Puts a snapshot in force. Throws `CORRUPT_LOG` if the database has lost it. */
   async setSnapshot(on: SqlConnection, id: number): Promise<void> {
+    await this.#snapshot(on, id);
     await this.#run(on, 'update quorate_log set snapshot_id = ? where log_name = ?', [id, this.name]);
   }
 
