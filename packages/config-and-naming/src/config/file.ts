@@ -1,4 +1,4 @@
-import { mkdir, open, readFile, rename } from 'node:fs/promises';
+import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { ConfigError, type CopyStore, type Layer } from '@quorate/config-and-naming';
 import { nearestName, spelling } from '@quorate/runtime/internal';
@@ -21,8 +21,11 @@ export function fileCopy(path: string): CopyStore {
       try {
         await file.writeFile(copy);
         await file.sync();
-      } finally {
         await file.close();
+      } catch (error) {
+        // On a full disk, the partial file would hold the last room.
+        await Promise.allSettled([file.close().finally(() => rm(next, { force: true }))]);
+        throw error;
       }
       await rename(next, path);
     },
