@@ -14,7 +14,9 @@ import { type SqlDatabase, sqlStateOf, UnsupportedEngineError } from '@quorate/s
 import { boundedDatabase } from '@quorate/sql/internal';
 import { pgDatabase, type PgPool } from '@quorate/sql/pg';
 import { sharedCall } from '../support/shared-call.js';
+import { type LostConnections, lostConnectionsOf } from './lost-connections.js';
 import { PoolServers } from './pool-servers.js';
+import { ReplicaWarnings } from './replica-warnings.js';
 
 /** Options of {@link readYourWrites}. */
 export interface ReadYourWritesOptions<P, C> {
@@ -50,7 +52,7 @@ export interface ReadYourWrites<C> {
   readonly primary: C;
   /**
    * A token for everything that was committed before the call: a short text for a cookie, a header or a message. Call it
-   * after the commit.
+   * after the commit, and after you have released the transaction's connection: it needs one of the primary's pool.
    */
   token(): Promise<string>;
   /**
@@ -64,7 +66,7 @@ export interface ReadYourWrites<C> {
   reader(token?: string): Promise<C>;
 }
 
-/** How long the last answer of a replica counts, in milliseconds. */
+/** How long the last answer of a replica counts, in milliseconds, unless its pool loses a connection. */
 const REMEMBER_MS = 1_000;
 
 /** With synchronous_commit=off, the position up to which the log is written would not cover the last commits. */
@@ -84,10 +86,19 @@ const REPLICA_POSITION = `select case when pg_is_in_recovery() then pg_last_wal_
     (select min_recovery_end_timeline from pg_control_recovery())
   ) as history, extract(epoch from pg_postmaster_start_time())::text as server`;
 
+interface Answer {
+  readonly row?: Record<string, unknown> | undefined;
+  readonly error?: unknown;
+}
+
 interface Replica<C> {
   readonly db: SqlDatabase;
   readonly client: C;
   readonly servers: PoolServers;
+  readonly warnings: ReplicaWarnings;
+  readonly lost: LostConnections;
+  /** The count of lost connections before it was last asked. */
+  lostBefore: number;
   /** The position that it had replayed; -1 if it did not answer or is no replica. */
   position: bigint;
   /** The cluster and the timeline of that position. */
@@ -100,7 +111,8 @@ interface Replica<C> {
  * the user's last write, else to the primary. Works with `pg` and everything that takes its pools, such as Drizzle,
  * Kysely and Prisma.
  *
- * Each replica needs a pool of its own. Through a pool that reaches several servers, reads can miss their writes.
+ * Each replica needs a pool of its own. Through a pool that reaches several servers, reads can miss their writes. A replica
+ * that cannot be used causes the warning `REPLICA_UNUSABLE`.
  */
 export function readYourWrites<P extends PgPool, C = P>(
   primaryPool: P,
@@ -135,6 +147,9 @@ export function readYourWrites<P extends PgPool, C = P>(
     db: bounded(pool),
     client: clientOf(pool),
     servers: new PoolServers(`replicaPools[${String(at)}]`),
+    warnings: new ReplicaWarnings(`replicaPools[${String(at)}]`, runtime),
+    lost: lostConnectionsOf(pool),
+    lostBefore: 0,
     position: -1n,
     history: undefined,
     askedMs: -Infinity,
@@ -142,9 +157,14 @@ export function readYourWrites<P extends PgPool, C = P>(
   let turn = 0;
 
   /** A slow answer is not waited for, but only a silent connection is dropped. */
-  const askQuickly = async (db: SqlDatabase, text: string): Promise<Record<string, unknown> | undefined> => {
+  const askQuickly = async (db: SqlDatabase, text: string): Promise<Answer> => {
     const limit = { timeoutMs: answerMs, what: 'asking for a position' };
-    return (await withDeadline(runtime, limit, () => db.query(text)).catch(refuseAurora))?.rows[0];
+    try {
+      return { row: (await withDeadline(runtime, limit, () => db.query(text))).rows[0] };
+    } catch (error) {
+      refuseAurora(error);
+      return { error };
+    }
   };
 
   let known: { readonly history: unknown; readonly failedMs: number } = {
@@ -154,7 +174,7 @@ export function readYourWrites<P extends PgPool, C = P>(
   /** The history of the primary now. Undefined, for a second, if it does not answer. */
   const primaryHistory = sharedCall(async () => {
     if (runtime.monotonic() - known.failedMs >= REMEMBER_MS) {
-      const row = await askQuickly(primaryDb, PRIMARY_POSITION);
+      const { row } = await askQuickly(primaryDb, PRIMARY_POSITION);
       known =
         row === undefined
           ? { history: undefined, failedMs: runtime.monotonic() }
@@ -163,19 +183,40 @@ export function readYourWrites<P extends PgPool, C = P>(
     return known.history;
   });
 
+  /** Asks a replica for its position. `history` is that of the reader's token. */
+  async function ask(replica: Replica<C>, history: unknown): Promise<void> {
+    const { servers, warnings } = replica;
+    const [noteServer, lostBefore] = [servers.expectAnswer(), replica.lost.count];
+    const { row, error } = await askQuickly(replica.db, REPLICA_POSITION);
+    noteServer(row?.['server']);
+    const position = parsePosition(row?.['position']);
+    replica.position = position ?? -1n;
+    replica.history = row?.['history'];
+    replica.askedMs = runtime.monotonic();
+    replica.lostBefore = lostBefore;
+
+    if (position === undefined) {
+      warnings.failed('position', error ?? 'the server is not a replica');
+      return;
+    }
+    warnings.passed('position');
+    if (history === undefined) return;
+    // The token may be the stranger, so the primary decides.
+    const own = replica.history === history ? history : await primaryHistory();
+    if (own === replica.history) warnings.passed('history');
+    else if (own !== undefined)
+      warnings.failed('history', 'the server is on another cluster or timeline than the primary');
+  }
+
   /** Whether a replica has replayed a history up to a position. Asks it only if its last answer does not tell. */
   async function has(replica: Replica<C>, wanted: bigint, history: unknown): Promise<boolean> {
     const isOff = (): boolean =>
       replica.position === -1n || (history !== undefined && replica.history !== history);
     const isRecent = runtime.monotonic() - replica.askedMs < REMEMBER_MS;
-    if (!isRecent || (!isOff() && replica.position < wanted)) {
-      const noteServer = replica.servers.expectAnswer();
-      const row = await askQuickly(replica.db, REPLICA_POSITION);
-      noteServer(row?.['server']);
-      replica.position = parsePosition(row?.['position']) ?? -1n;
-      replica.history = row?.['history'];
-      replica.askedMs = runtime.monotonic();
-    }
+    // After a crash, a replica takes connections before it has replayed as much as it had.
+    const mayHaveRestarted = replica.lost.count !== replica.lostBefore;
+    if (!isRecent || (!isOff() && (mayHaveRestarted || replica.position < wanted)))
+      await ask(replica, history);
     return !isOff() && replica.position >= wanted;
   }
 
