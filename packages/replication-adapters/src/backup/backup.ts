@@ -4,11 +4,12 @@ import { notesOf } from '../log/notes.js';
 import { type BackupPoint, describePoint } from './catalog.js';
 import { copyEntries } from './chunks.js';
 import type { LogState } from './consensus.js';
-import { continued } from './increment.js';
+import { type Begun, continued } from './increment.js';
 import { LOCK_WAIT_MS, type LockedStorage, withLock } from './lock.js';
 import { behind, checkNotBehind } from './recency.js';
 import {
   type BackupError,
+  chunksTo,
   endOf,
   latestBackup,
   listSeries,
@@ -23,11 +24,14 @@ import { findRestoredBackup } from './unrecorded-restore.js';
 
 /** How often a backup begins when the history of its store changes under it. */
 const ATTEMPTS = 5;
+/** A full backup continues an unfinished one of at most this age. So a nightly one has nothing from the night before. */
+const CONTINUE_FULL_MS = 12 * 3_600_000;
 
 /** Options of {@link backup}. */
 export interface BackupOptions {
   /**
-   * Copies everything, instead of only what was written since the last backup.
+   * Copies everything, instead of only what was written since the last backup. It continues a full backup that was
+   * interrupted, if that began less than 12 hours ago.
    * @defaultValue false, but the first backup is always full
    */
   readonly full?: boolean;
@@ -105,7 +109,7 @@ export async function backup(
   };
   return withLock(boundedStorage(storage, runtime, timeoutMs), settings, async (locked) => {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-      const point = await tryBackup(source, locked, { ...settings, full: full || attempt > 0 });
+      const point = await tryBackup(source, locked, settings, { isRestart: attempt > 0 });
       if (point !== undefined) return point;
     }
     throw incomplete(`changed its history during each of ${String(ATTEMPTS)} attempts`);
@@ -117,6 +121,7 @@ async function tryBackup(
   source: BackupSource,
   storage: LockedStorage,
   settings: Settings,
+  { isRestart }: { readonly isRestart: boolean },
 ): Promise<BackupPoint | undefined> {
   const { full, runtime } = settings;
   const all = await listSeries(storage);
@@ -142,7 +147,11 @@ async function tryBackup(
       isContinued: continuable?.point !== undefined,
     });
 
-  const begun = full ? undefined : continuable;
+  const continues =
+    continuable !== undefined &&
+    !isRestart &&
+    (!full || (await servesAsFull(storage, continuable, settings)));
+  const begun = continues ? continuable : undefined;
   const series = begun?.series.id ?? nameOfNewSeries(all, runtime.now());
   let fence = begun?.series.fence ?? 0;
   await storage.fenceFailedRuns(() =>
@@ -179,6 +188,23 @@ async function tryBackup(
   return describePoint(series, point);
 }
 
+/** Whether a series is unfinished, recent and whole. Users make a full backup to leave old and damaged data behind. */
+async function servesAsFull(
+  storage: BackupStorage,
+  { series, previous, end }: Begun,
+  { runtime, signal }: Settings,
+): Promise<boolean> {
+  // A name is ahead of the clock if that has stood still or gone back.
+  const isRecent = Math.abs(runtime.now() - beganMsOf(series.id)) < CONTINUE_FULL_MS;
+  if (series.points.length > 0 || !isRecent) return false;
+  const readAll = async (): Promise<true> => {
+    const chunks = chunksTo(storage, series, { chunk: previous, seq: end.seq });
+    while ((await chunks.next()).done !== true) signal?.throwIfAborted();
+    return true;
+  };
+  return (await unlessCorrupt(readAll())) ?? false;
+}
+
 /** Refuses a log that does not belong to a storage. A log that release 4 restored gets the record that it lacks. */
 async function checkLog(
   log: Required<Subject>['log'],
@@ -202,9 +228,10 @@ function logBehind({ origin, parent, items, applied }: LogState, latest: Point):
   return behind(`the log ends at ${String(applied)}, and that backup at ${String(latest.seq)}`);
 }
 
+const beganMsOf = (series: string): number => Date.parse(series.replace(/T(\d\d)\.(\d\d)\./, 'T$1:$2:'));
+
 /** Names a series by the time, but always after the last one: the clock may have stood still or gone back. */
 function nameOfNewSeries(all: readonly Series[], nowMs: number): string {
-  const last = all.at(-1)?.id ?? '';
-  const lastMs = Date.parse(last.replace(/T(\d\d)\.(\d\d)\./, 'T$1:$2:'));
+  const lastMs = beganMsOf(all.at(-1)?.id ?? '');
   return new Date(lastMs >= nowMs ? lastMs + 1 : nowMs).toISOString().replaceAll(':', '.');
 }

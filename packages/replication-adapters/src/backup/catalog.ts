@@ -56,7 +56,9 @@ export async function listBackups(storage: BackupStorage): Promise<readonly Back
  * Deletes old backups: keeps the last `keep` full ones that were finished, with all that continue them. Make full ones
  * regularly, or nothing ever gets old. It waits for a backup that is running, as `backup` does.
  *
- * Before it deletes anything, it reads the backups that stay. A damaged one does not count towards `keep`.
+ * It also deletes the files of unfinished backups, except for the last one, which the next backup may continue.
+ *
+ * Before it deletes any backup, it reads the backups that stay. A damaged one does not count towards `keep`.
  */
 export async function pruneBackups(
   storage: BackupStorage,
@@ -79,8 +81,10 @@ export async function pruneBackups(
   await withLock(boundedStorage(storage, runtime), limits, async (locked) => {
     const all = await listSeries(locked);
     const oldest = await oldestToKeep(locked, all, keep);
-    for (const { id, files } of all) {
-      if (oldest === undefined || id >= oldest.id) return;
+    for (const series of all.slice(0, -1)) {
+      const { id, files } = series;
+      const isOld = oldest !== undefined && id < oldest.id;
+      if (!isOld && series.points.length > 0) continue;
       // Points first: what is left after a crash is no backup any more.
       const points = [...files].filter((file) => file.endsWith('.point'));
       for (const file of new Set([...points, ...files])) await locked.delete(file);

@@ -11,7 +11,7 @@
 import { backoff, randomId, type Runtime, sleep } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, holdLease } from '@quorate/runtime/internal';
 import { BackupError } from './series.js';
-import type { BackupStorage } from './storage.js';
+import { type BackupStorage, REMOVE_PARTIAL_FILES, type SweptStorage } from './storage.js';
 
 /** The default wait for another run, in milliseconds. */
 export const LOCK_WAIT_MS = 600_000;
@@ -35,7 +35,7 @@ export interface LockedStorage extends BackupStorage {
 
 /** Runs `work` while no other run changes the storage. Throws `BACKUP_RUNNING`. */
 export async function withLock<T>(
-  storage: BackupStorage,
+  storage: SweptStorage,
   options: LockOptions,
   work: (locked: LockedStorage) => Promise<T>,
 ): Promise<T> {
@@ -62,7 +62,11 @@ export async function withLock<T>(
       'the lock of the storage was not renewed in time, so another backup may have begun; try again';
     throw new BackupError('BACKUP_RUNNING', why);
   };
+  const forgetFailedRuns = async (): Promise<void> => {
+    for (const run of failed.splice(0)) await forget(storage, run, ['held', 'failed']);
+  };
   try {
+    await storage[REMOVE_PARTIAL_FILES]?.();
     return await work({
       get: (name) => storage.get(name),
       list: () => storage.list(),
@@ -79,15 +83,18 @@ export async function withLock<T>(
       },
       async fenceFailedRuns(fence) {
         if (failed.length > 0) await fence();
-        for (const run of failed.splice(0)) await forget(storage, run, ['held', 'failed']);
+        await forgetFailedRuns();
       },
     });
   } finally {
     await lease.stop(CLOSE_GRACE_MS);
+    // One failed run is enough to cause a fence, and the files of many would use up the last room on a full disk.
+    const leaving =
+      writes.unanswered > 0
+        ? mark(storage, id, 'failed').then(forgetFailedRuns)
+        : forget(storage, id, ['held']);
     // If the storage is away, the lease runs out.
-    await (writes.unanswered > 0 ? mark(storage, id, 'failed') : forget(storage, id, ['held'])).catch(
-      () => undefined,
-    );
+    await leaving.catch(() => undefined);
   }
 }
 

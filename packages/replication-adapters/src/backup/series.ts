@@ -196,7 +196,11 @@ export async function latestBackup(
 }
 
 /** Reads the chunks of a series up to a point, and checks that none is missing or of another series. */
-export async function* chunksTo(storage: BackupStorage, series: Series, point: Point): AsyncGenerator<Chunk> {
+export async function* chunksTo(
+  storage: BackupStorage,
+  series: Series,
+  point: Pick<Point, 'chunk' | 'seq'>,
+): AsyncGenerator<Chunk> {
   // The backup of an empty store has no chunk.
   if (point.chunk === '') return;
   let [previous, after] = ['', 0];

@@ -1,6 +1,4 @@
-import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
-import { errorCode, identifierOption, numberOption, type Runtime } from '@quorate/runtime';
+import { numberOption, type Runtime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 
 /**
@@ -18,6 +16,14 @@ export interface BackupStorage {
   delete(name: string): Promise<void>;
 }
 
+/** The key of a storage's function that deletes what killed processes left half written. Only the holder of the lock calls it. */
+export const REMOVE_PARTIAL_FILES = Symbol('removePartialFiles');
+
+/** A storage that may have files that `list` does not show. */
+export interface SweptStorage extends BackupStorage {
+  readonly [REMOVE_PARTIAL_FILES]?: () => Promise<void>;
+}
+
 /** How many bytes of a store are read at once. They become one chunk. */
 export const PAGE_BYTES = 4 * 1024 * 1024;
 
@@ -26,10 +32,10 @@ export const BACKUP_TIMEOUT_MS = 120_000;
 
 /** The same storage, whose calls reject with `DeadlineError` when it is silent. */
 export function boundedStorage(
-  storage: BackupStorage,
+  storage: SweptStorage,
   runtime: Runtime,
   timeoutMs = BACKUP_TIMEOUT_MS,
-): BackupStorage {
+): SweptStorage {
   numberOption('timeoutMs', timeoutMs, { min: 1 });
   const within = <T>(what: string, call: () => Promise<T>): Promise<T> =>
     withDeadline(runtime, { timeoutMs, what }, call);
@@ -38,53 +44,7 @@ export function boundedStorage(
     get: (name) => within(`reading ${name}`, () => storage.get(name)),
     list: () => within('listing the backups', () => storage.list()),
     delete: (name) => within(`deleting ${name}`, () => storage.delete(name)),
-  };
-}
-
-/** Keeps backups in a folder, which is created if it is missing. Another disk than that of the data is a good idea. */
-export function folderStorage(folder: string): BackupStorage {
-  identifierOption('folder', folder);
-  return {
-    async put(name, bytes) {
-      const path = resolve(folder, name);
-      const created = await mkdir(dirname(path), { recursive: true });
-      const file = await open(`${path}.partial`, 'w');
-      try {
-        await file.writeFile(bytes);
-        await file.sync();
-      } finally {
-        await file.close();
-      }
-      await rename(`${path}.partial`, path);
-      // The new name must survive a crash, too, and so must those of the folders that were made for it.
-      // Windows cannot sync folders; its NTFS logs changes of names in order.
-      if (process.platform === 'win32') return;
-      const top = dirname(created ?? path);
-      for (let parent = dirname(path); ; parent = dirname(parent)) {
-        const handle = await open(parent, 'r');
-        await handle.sync().finally(() => handle.close());
-        if (parent === top || parent === dirname(parent)) return;
-      }
-    },
-    async get(name) {
-      try {
-        return await readFile(join(folder, name));
-      } catch (error) {
-        if (errorCode(error) === 'ENOENT') return undefined;
-        throw error;
-      }
-    },
-    async list() {
-      try {
-        const names = await readdir(folder, { recursive: true });
-        return names
-          .map((name) => name.replaceAll('\\', '/'))
-          .filter((name) => /\.(?:chunk|point|index|fence|held|failed|done)$/.test(name));
-      } catch (error) {
-        if (errorCode(error) === 'ENOENT') return [];
-        throw error;
-      }
-    },
-    delete: (name) => rm(join(folder, name), { force: true }),
+    [REMOVE_PARTIAL_FILES]: () =>
+      within('removing partial files', async () => storage[REMOVE_PARTIAL_FILES]?.()),
   };
 }
