@@ -15,6 +15,7 @@ import type {
 } from './contract.js';
 import { isMissingSavepoint } from './core/classify.js';
 import { withOwnNames } from './core/column-names.js';
+import { copyValues } from './core/copy-values.js';
 import { driverCallOf } from './drivers/driver-call.js';
 import { type HandleInternals, INTERNALS } from './handle-internals.js';
 import { Hints, REST_MS, type SharedListener } from './hints.js';
@@ -334,8 +335,10 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     return this.internals;
   }
 
-  query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
+  query<Row>(text: string, given?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
     reportUnknownOptions('SqlDatabase.query', options, ['signal', 'timeoutMs', 'urgent']);
+    // The statement has to wait for a connection.
+    const values = copyValues(given);
     const isBare =
       options?.signal === undefined && options?.timeoutMs === undefined && options?.urgent !== true;
     if (isBare && !this.#share.hasLentLast) return this.#connection.query<Row>(text, values);
@@ -385,9 +388,10 @@ class SingleDatabase extends PooledDatabase {
   /** A statement that is given up keeps its turn until it ends: the only connection is not destroyed for it. */
   override async query<Row>(
     text: string,
-    values?: readonly unknown[],
+    given?: readonly unknown[],
     { signal, timeoutMs }: StatementOptions = {},
   ): Promise<SqlResult<Row>> {
+    const values = copyValues(given);
     using limit = new StatementLimit(this.watchdog, signal, limitOption('timeoutMs', timeoutMs));
     return await limit.wait(this.#inTurn(limit.signal, () => super.query<Row>(text, values)));
   }

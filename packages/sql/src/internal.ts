@@ -6,6 +6,7 @@ export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { sharedSpare, SPARE_CONNECTIONS } from './spare-connections.js';
 export { type ClientFlaw, clientFlaws, flawError } from './client-flaws.js';
 export { binaryOf, ownNames, rowsWith, withOwnNames } from './core/column-names.js';
+export { copyValues, copyValuesAndInstances } from './core/copy-values.js';
 export { isDefiniteCommitFailure } from './core/classify.js';
 export { adoptedBody, adoptProxy, adoptWatched, databaseOn, type WatchedClient } from './database.js';
 export { parentsFirst } from './core/parents-first.js';

@@ -3,6 +3,7 @@ import { InvalidOptionError } from '@quorate/runtime';
 import { type Call, sendingCall } from '../calls/open-calls.js';
 import type { Dialect, SqlConnection, SqlTransaction } from '../contract.js';
 import { isMissingSavepoint, sqlStateOf } from '../core/classify.js';
+import { copyValues } from '../core/copy-values.js';
 import { adoptWatched, sqlConnection, type RunStatement } from '../database.js';
 import { INTERNALS, type WithInternals } from '../handle-internals.js';
 
@@ -40,7 +41,10 @@ export function checkedConnection<D extends Dialect>(
         return true;
       },
     },
-    query: (...statement) => afterCheck(() => connection.query(...statement)),
+    query(text, given) {
+      const values = isCheckDue || check !== undefined ? copyValues(given) : given;
+      return afterCheck(() => connection.query(text, values));
+    },
     savepoint(work) {
       const adapter = {
         dialect: dialect as 'postgres',

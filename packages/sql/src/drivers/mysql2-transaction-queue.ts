@@ -3,7 +3,6 @@
  * statement alone. The driver would send those that are already in its queue, so they wait here, where they can be refused.
  */
 import { type RunStatement, TransactionAbortedError } from '@quorate/sql';
-import { driverCallOf } from '@quorate/sql/internal';
 import { StatementQueue } from './statement-queue.js';
 
 /** Sends one statement at a time, and nothing but `rollback` once the server has ended the transaction. */
@@ -28,9 +27,5 @@ export class TransactionQueue {
     return this.#end !== undefined;
   }
 
-  readonly run: RunStatement = (text, values) => {
-    // The caller may use its array again while the statement waits.
-    const mayChange = this.#queue.pending !== undefined && driverCallOf(values) === undefined;
-    return this.#queue.run(text, mayChange ? values?.slice() : values);
-  };
+  readonly run: RunStatement = (text, values) => this.#queue.run(text, values);
 }

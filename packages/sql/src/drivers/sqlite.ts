@@ -16,7 +16,7 @@ import {
   SqlError,
   type StatementResult,
 } from '@quorate/sql';
-import { splitStatements, sqlConnection, tracedToCaller } from '@quorate/sql/internal';
+import { copyValues, splitStatements, sqlConnection, tracedToCaller } from '@quorate/sql/internal';
 
 /** A `Database` of `better-sqlite3`, or a `DatabaseSync` of `node:sqlite`. */
 export interface SqliteClient {
@@ -167,9 +167,10 @@ function bindable(value: unknown): unknown {
 }
 
 function session(client: SqliteClient, wait: Wait, setUp: () => void): Session {
-  const connection = sqlConnection('sqlite', (text, values) =>
-    tracedToCaller(Promise.resolve().then(() => runOn(client, text, values))),
-  );
+  const connection = sqlConnection('sqlite', (text, given) => {
+    const values = copyValues(given);
+    return tracedToCaller(Promise.resolve().then(() => runOn(client, text, values)));
+  });
   let readOnly = false;
   const end = (): void => {
     if (isInTransaction(client) === true) client.exec('rollback');

@@ -1,8 +1,10 @@
 /** One statement at a time, in place of the driver's own queue. `pg` deprecates its queue, and that of `mysql2` cannot be stopped. */
 import type { RunStatement } from '@quorate/sql';
+import { copyValuesAndInstances } from '@quorate/sql/internal';
 
 /**
- * Sends each statement when the one before it has ended, and at once if there is none.
+ * Sends each statement when the one before it has ended, and at once if there is none. A statement that waits keeps its
+ * values as they were at the call.
  *
  * Use it only if `commit` and `rollback` pass through it too. In a transaction that its caller ends, they would overtake a
  * statement that waits here, which would then run outside of the transaction.
@@ -20,7 +22,8 @@ export class StatementQueue {
     return this.#last;
   }
 
-  readonly run: RunStatement = (text, values) => {
+  readonly run: RunStatement = (text, given) => {
+    const values = this.#last === undefined ? given : copyValuesAndInstances(given);
     const answer = this.#last?.then(() => this.#send(text, values)) ?? this.#send(text, values);
     const ended = (): void => {
       if (this.#last === last) this.#last = undefined;

@@ -2,6 +2,7 @@
 
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlTransaction } from '../contract.js';
+import { copyValuesAndInstances } from '../core/copy-values.js';
 import type { StatementResult } from '../database.js';
 import { answer, LentConnection } from './lent-connection.js';
 
@@ -24,6 +25,21 @@ class LentClient {
   }
 }
 
+/**
+ * The options and the values of a call as they are now, because the statement may wait for its turn. `field` is the option that has
+ * the text.
+ */
+function statementOf<Field extends string>(
+  field: Field,
+  [given, values]: readonly unknown[],
+): [options: Record<Field, string> & { readonly values?: unknown }, values: unknown] {
+  const options = (typeof given === 'string' ? { [field]: given } : given) as Record<string, unknown>;
+  // The text and the values may be getters of a class, as in the results of template tags.
+  const own = options['values'] === undefined ? {} : { values: copyValuesAndInstances(options['values']) };
+  const copy = { ...options, [field]: options[field], ...own };
+  return [copy as Record<Field, string>, copyValuesAndInstances(values)];
+}
+
 interface PgDriver {
   query(config: object, values: unknown): Promise<StatementResult>;
 }
@@ -42,11 +58,8 @@ export class LentPgClient extends LentClient {
         first,
         'a statement: cursors and streams do not work on a lent transaction',
       );
-    return answer(parameters, async ([given, values]) => {
-      const config = (typeof given === 'string' ? { text: given } : given) as {
-        text: string;
-        values?: unknown;
-      };
+    return answer(parameters, async (given) => {
+      const [config, values] = statementOf('text', given);
       const result = await this.lent.run({
         text: config.text,
         values: values ?? config.values,
@@ -76,11 +89,8 @@ export class LentMysqlClient extends LentClient {
   }
 
   #run(method: keyof MysqlDriver, parameters: readonly unknown[]): Promise<MysqlAnswer> | undefined {
-    const run = async ([given, values]: readonly unknown[]): Promise<MysqlAnswer> => {
-      const options = (typeof given === 'string' ? { sql: given } : given) as {
-        sql: string;
-        values?: unknown;
-      };
+    const run = async (given: readonly unknown[]): Promise<MysqlAnswer> => {
+      const [options, values] = statementOf('sql', given);
       const result = await this.lent.run({
         text: options.sql,
         values: values ?? options.values,
