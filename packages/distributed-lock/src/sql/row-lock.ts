@@ -9,8 +9,9 @@ import {
   type SqlRow,
   type SqlTransaction,
 } from '@quorate/sql';
-import { checkEngine, engineOf, transactionOption, workIn } from '@quorate/sql/internal';
+import { checkEngine, copyValues, engineOf, transactionOption, workIn } from '@quorate/sql/internal';
 import { asTransactionLockError } from './lock-sql.js';
+import { conditionOf, isCompound, OneOf } from './row-filter.js';
 
 /** A table: its name, or a path such as `['schema', 'table']`. Quoted, and taken literally. */
 export type TableName = string | readonly [string, ...string[]];
@@ -35,6 +36,7 @@ export interface RowLockOptions {
   /**
    * Rows are locked in the order of this column. It decides which come first under a limit, and helps against
    * deadlocks.
+   * @defaultValue the columns for which `where` has a list
    */
   readonly orderBy?: string;
   /** The most rows to lock. */
@@ -45,20 +47,25 @@ export interface RowLockOptions {
  * Locks rows of a table (SELECT … FOR UPDATE) and runs `work` with them, in a transaction that is in progress; they stay
  * locked until it ends. `work` gets no rows where none fits, or with `skip-locked` where all are locked.
  *
+ * `{ id: { in: [from, to] } }` locks several rows in the order of that column. For an array or JSON column, a list or an object is
+ * the value that the column must have.
+ *
  * @throws LockTimeoutError where `nowait` found a locked row, or the server's lock timeout ran out; DeadlockError where the
  * server ended this transaction (in a `db.transaction` it is run again). PostgreSQL undoes the transaction with either.
  */
 export function withRowLock<T, Row extends object = SqlRow>(
   tx: SqlTransaction,
   table: TableName,
-  where: NoInfer<Readonly<Partial<Row>>>,
+  where: NoInfer<{ readonly [Column in keyof Row]?: Row[Column] | { readonly in: readonly Row[Column][] } }>,
   options: RowLockOptions,
   work: (rows: readonly Row[]) => T | PromiseLike<T>,
 ): Promise<T> {
   const locked = workIn(tx, async (own) => {
     reportUnknownOptions('withRowLock', options, ['wait', 'mode', 'orderBy', 'limit']);
     functionOption('work', work);
-    return lockRows<Row>(own, table, where, options);
+    const given = entriesOf(where);
+    if (!given.some(([, value]) => isCompound(value))) return lockRows<Row>(own, table, where, options);
+    return lockRows<Row>(own, table, await withConditions(own, table, copyValues(given)), options);
   });
   const result: Promise<T> = locked.then(work, (error: unknown) => {
     // The caller has left with the error that caused the rollback. Only our refusal needs no handler; an error of `work` does.
@@ -73,6 +80,23 @@ function isRefusalAfterRollback(error: unknown): boolean {
   return errorCode(error) === 'TRANSACTION_ENDED' && String(error).includes('rolled back');
 }
 
+/** A filter in which each list and object is what the type of its column makes of it. */
+async function withConditions(
+  tx: SqlTransaction,
+  table: TableName,
+  entries: readonly (readonly [string, unknown])[],
+): Promise<RowFilter> {
+  const from = tableName(transactionOption('tx', tx).dialect, table);
+  const conditions: [string, unknown][] = [];
+  try {
+    for (const [column, value] of entries)
+      conditions.push([column, isCompound(value) ? await conditionOf(tx, from, column, value) : value]);
+  } catch (error) {
+    throw asLockError(from, error);
+  }
+  return Object.fromEntries(conditions);
+}
+
 /** Locks rows, and resolves with them. */
 export async function lockRows<Row>(
   tx: SqlTransaction,
@@ -81,9 +105,12 @@ export async function lockRows<Row>(
   options: RowLockOptions,
 ): Promise<readonly Row[]> {
   const { dialect } = transactionOption('tx', tx);
-  const { text, values } = whereClause(dialect, where);
-  const orderBy =
-    options.orderBy === undefined ? '' : ` order by ${quoteIdentifier(dialect, options.orderBy)}`;
+  const { text, values } = whereClause(dialect, copyValues(where));
+  const listed = Object.keys(where).filter((column) => where[column] instanceof OneOf);
+  const order = (options.orderBy === undefined ? listed : [options.orderBy]).map((column) =>
+    quoteIdentifier(dialect, column),
+  );
+  const orderBy = order.length === 0 ? '' : ` order by ${order.join(', ')}`;
   const limit =
     options.limit === undefined ? '' : ` limit ${String(integerOption('limit', options.limit, { min: 1 }))}`;
   const lock = await lockClause(tx, options);
@@ -93,8 +120,12 @@ export async function lockRows<Row>(
     const { rows } = await tx.query<Row>(`select * from ${what}${orderBy}${limit} ${lock}`, values);
     return rows;
   } catch (error) {
-    throw isDeadlock(error) || isLockTimeout(error) ? asTransactionLockError(from, 0, error) : error;
+    throw asLockError(from, error);
   }
+}
+
+function asLockError(from: string, error: unknown): unknown {
+  return isDeadlock(error) || isLockTimeout(error) ? asTransactionLockError(from, 0, error) : error;
 }
 
 /** A table as it is written in a statement. */
@@ -108,20 +139,26 @@ export function whereClause(
   where: RowFilter,
   first = 1,
 ): { readonly text: string; readonly values: readonly unknown[] } {
-  const entries =
-    typeof (where as unknown) === 'object' && (where as unknown) !== null ? Object.entries(where) : [];
+  const entries = entriesOf(where);
   if (entries.length === 0)
     throw new InvalidOptionError('where', where, 'columns and their values, at least one');
   const values: unknown[] = [];
+  const bind = (value: unknown): string => placeholder(dialect, first + values.push(value) - 1);
   const conditions = entries.map(([column, value]) => {
     const quoted = quoteIdentifier(dialect, column);
     if (value === undefined)
       throw new InvalidOptionError(`where.${column}`, value, 'a value, or null for none');
     if (value === null) return `${quoted} is null`;
-    values.push(value);
-    return `${quoted} = ${placeholder(dialect, first + values.length - 1)}`;
+    if (!(value instanceof OneOf)) return `${quoted} = ${bind(value)}`;
+    const places = value.values.filter((one) => one !== null).map(bind);
+    const among = places.length === 0 ? '1 = 0' : `${quoted} in (${places.join(', ')})`;
+    return value.values.includes(null) ? `(${among} or ${quoted} is null)` : among;
   });
   return { text: conditions.join(' and '), values };
+}
+
+function entriesOf(where: unknown): [string, unknown][] {
+  return typeof where === 'object' && where !== null ? Object.entries(where) : [];
 }
 
 /** The placeholder of the value with that number, counted from 1. */
