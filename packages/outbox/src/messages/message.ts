@@ -150,12 +150,28 @@ export function toRow(
   nextId?: (topic: string) => string | undefined,
   changes?: ValueChanges,
 ): MessageRow {
+  return readMessage(message, at, runtime, bounds, commonHeaders, changes).row(nextId);
+}
+
+/** A message as it was at its call. Only its ids are still open. */
+export interface ReadMessage extends Pick<MessageRow, 'topic' | 'payload'> {
+  row(nextId?: (topic: string) => string | undefined): MessageRow;
+}
+
+/** The first half of {@link toRow}, for a caller that has to wait for its source of ids. */
+export function readMessage(
+  message: OutgoingMessage,
+  at: string,
+  runtime: Pick<Runtime, 'now' | 'randomBytes'>,
+  bounds: MessageBounds,
+  commonHeaders: Readonly<Record<string, string>>,
+  changes?: ValueChanges,
+): ReadMessage {
   if (typeof message !== 'object' || (message as unknown) === null)
     throw new InvalidOptionError(at, message, 'a message: { topic, payload, key?, headers?, id? }');
   const topic = identifierOption(`${at}.topic`, message.topic);
-  const newId = (): string => nextId?.(topic) ?? uuid7(runtime);
-  const id = message.id === undefined ? newId() : identifierOption(`${at}.id`, message.id);
-  const key = message.key === undefined ? id : identifierOption(`${at}.key`, message.key);
+  const givenId = message.id === undefined ? undefined : identifierOption(`${at}.id`, message.id);
+  const givenKey = message.key === undefined ? undefined : identifierOption(`${at}.key`, message.key);
   const { maxPayloadBytes } = bounds;
   if (exceedsAsJson(message.payload, maxPayloadBytes))
     throw tooLarge(`${at}.payload`, `more than ${String(maxPayloadBytes)}`, maxPayloadBytes);
@@ -165,38 +181,48 @@ export function toRow(
     throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at}.payload${loss.path} ${loss.problem}`);
   const dedupeKey =
     message.dedupeKey === undefined ? undefined : identifierOption(`${at}.dedupeKey`, message.dedupeKey);
-  const headers = toJson(
-    `${at}.headers`,
-    {
-      ...commonHeaders,
-      ...checkHeaders(`${at}.headers`, message.headers ?? {}),
-      // It may have been copied from another message.
-      [KEYED_HEADER]: undefined,
-      ...(dedupeKey !== undefined && { [DEDUPE_HEADER]: dedupeKey }),
-      ...(dedupeKey !== undefined &&
-        (message.id ?? nextId) !== undefined && { [DEDUPE_NONCE_HEADER]: uuid7(runtime) }),
-    },
-    bounds.maxHeaderBytes,
-  );
-  const { priority = 'normal' } = message;
-  return {
-    id,
-    topic,
-    key,
-    keyHash: hashKey(key),
-    ordered: message.key !== undefined,
-    payload,
-    headers:
-      message.key === id
-        ? JSON.stringify({ ...(JSON.parse(headers) as object), [KEYED_HEADER]: 'true' })
-        : headers,
-    priority: PRIORITIES[choiceOption(`${at}.priority`, priority, ['high', 'normal', 'low'])],
-    deliverAt: dueTimeOf(message, at, runtime),
-    dedupeKey,
-    latestAt: endOfDebounce(message, at, runtime),
-    onceForMs: onceOption(message, at),
-    occurrence: message.onceForMs === undefined ? undefined : newId(),
+  const givenHeaders = { ...commonHeaders, ...checkHeaders(`${at}.headers`, message.headers ?? {}) };
+  const { priority: level = 'normal' } = message;
+  const priority = PRIORITIES[choiceOption(`${at}.priority`, level, ['high', 'normal', 'low'])];
+  const deliverAt = dueTimeOf(message, at, runtime);
+  const latestAt = endOfDebounce(message, at, runtime);
+  const onceForMs = onceOption(message, at);
+  const row: ReadMessage['row'] = (nextId) => {
+    const newId = (): string => nextId?.(topic) ?? uuid7(runtime);
+    const id = givenId ?? newId();
+    const key = givenKey ?? id;
+    const headers = toJson(
+      `${at}.headers`,
+      {
+        ...givenHeaders,
+        // It may have been copied from another message.
+        [KEYED_HEADER]: undefined,
+        ...(dedupeKey !== undefined && { [DEDUPE_HEADER]: dedupeKey }),
+        ...(dedupeKey !== undefined &&
+          (givenId ?? nextId) !== undefined && { [DEDUPE_NONCE_HEADER]: uuid7(runtime) }),
+      },
+      bounds.maxHeaderBytes,
+    );
+    return {
+      id,
+      topic,
+      key,
+      keyHash: hashKey(key),
+      ordered: givenKey !== undefined,
+      payload,
+      headers:
+        givenKey === id
+          ? JSON.stringify({ ...(JSON.parse(headers) as object), [KEYED_HEADER]: 'true' })
+          : headers,
+      priority,
+      deliverAt,
+      dedupeKey,
+      latestAt,
+      onceForMs,
+      occurrence: onceForMs === undefined ? undefined : newId(),
+    };
   };
+  return { topic, payload, row };
 }
 
 function onceOption({ onceForMs, id }: OutgoingMessage, at: string): number | undefined {

@@ -39,7 +39,14 @@ import { type MessageTemplates, TEMPLATES } from './message-templates.js';
 import { countInSql, numberMessages } from './key-numbers.js';
 import { checkLoggable, emitMessages } from '../log/record.js';
 import { slotOption } from '../log/slot.js';
-import { idSource, type OutgoingMessage, type Topics, toRow } from '../messages/message.js';
+import {
+  idSource,
+  type OutgoingMessage,
+  readMessage,
+  type ReadMessage,
+  type Topics,
+  toRow,
+} from '../messages/message.js';
 import { DIALECTS } from '../database/plain-sql.js';
 import { checkPayload, type PayloadSchema } from '../messages/payload-schema.js';
 import { delayCheck, unknownFieldCheck } from './unknown-fields.js';
@@ -157,6 +164,14 @@ interface Routing {
   readonly idsIn?: (tx: unknown) => Promise<((topic: string) => string | undefined) | undefined>;
 }
 
+/** A message that has been read, and still lacks its ids. */
+interface Draft extends Pick<StoredRow, 'kept'> {
+  /** Names it in errors. */
+  readonly at: string;
+  readonly message: ReadMessage;
+  readonly schemaCheck: Promise<void> | undefined;
+}
+
 /** The most messages of one call: it bounds the statement that goes over the wire. */
 const MAX_MESSAGES = 10_000;
 
@@ -249,6 +264,20 @@ export function routedOutbox(
     routesOf: (row) => route?.(row) ?? [row],
     insert: (tx, rows) => insert(store.transactionOf(tx), rows, false),
   };
+  /** Reads a message, and begins the check of its payload. */
+  function draftOf(given: OutgoingMessage, at: string, common: Readonly<Record<string, string>>): Draft {
+    const changes = new ValueChanges();
+    const message = readMessage(given, at, ids, bounds, common, changes);
+    const kept = store.keep(given.payload);
+    checkFields(given);
+    checkDelay(given);
+    if (schemas === undefined) changes.warn(message.topic, `${at}.payload`);
+    const schemaCheck =
+      schemas && checkPayload(schemas, given, at, store.arrived({ ...message, kept }), changes);
+    // The error of another message may end the call first.
+    schemaCheck?.catch(() => undefined);
+    return { at, message, kept, schemaCheck };
+  }
   /** `view` is this call's view of the transaction `given`. */
   async function publish(view: unknown, messages: unknown, given: unknown): Promise<string[]> {
     const tx = store.transactionOf(view);
@@ -266,20 +295,17 @@ export function routedOutbox(
       () => sendSpan(topics),
       async () => {
         const common = { ...traceHeaders(), ...headers?.() };
+        // All messages are read before the first wait, because the caller may change them.
+        const drafts = list.map((message, index) =>
+          draftOf(message, many ? `messages[${String(index)}]` : 'message', common),
+        );
         const nextId = idsIn && (await idsIn(given));
         let rows: StoredRow[] = [];
-        for (const [index, message] of list.entries()) {
-          const at = many ? `messages[${String(index)}]` : 'message';
-          const changes = new ValueChanges();
-          let row: StoredRow = toRow(message, at, ids, bounds, common, nextId, changes);
-          const kept = store.keep(message.payload);
-          if (kept !== undefined) row = { ...row, kept };
-          checkFields(message);
-          checkDelay(message);
+        for (const { at, message, kept, schemaCheck } of drafts) {
+          const row = kept === undefined ? message.row(nextId) : { ...message.row(nextId), kept };
           if (slot !== undefined) checkLoggable(row, at);
           rows.push(row);
-          if (schemas === undefined) changes.warn(row.topic, `${at}.payload`);
-          else await checkPayload(schemas, message, at, store.arrived(row), changes);
+          if (schemaCheck !== undefined) await schemaCheck;
         }
         const givenIds = rows.map(({ id }) => id);
         if (rows.some(({ onceForMs }) => onceForMs !== undefined))

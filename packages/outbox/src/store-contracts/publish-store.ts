@@ -27,7 +27,7 @@ export interface PublishStore<Tx> {
   /** Copies the values of a payload that the store gives back as they are. */
   keep(payload: unknown): unknown;
   /** The payload as a handler gets it. */
-  arrived(row: StoredRow): unknown;
+  arrived(row: Pick<StoredRow, 'payload' | 'kept'>): unknown;
   /** Adds to the counter of `row`'s key. A counter that is new gets the name `series`. */
   count(tx: Tx, row: MessageRow, by: number, series: string): Promise<KeyCounter>;
   /** The `latestAt` of the newest waiting message of a dedupe key, unless that message is pinned. */
