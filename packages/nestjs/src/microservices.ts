@@ -17,7 +17,7 @@ import {
   type Transport,
   TransportError,
 } from '@quorate/transport';
-import { lastValueFrom } from 'rxjs';
+import { lastValueFrom, type Observable } from 'rxjs';
 
 /** The context of a handler: `@Ctx() context: QuorateContext`. */
 export class QuorateContext extends BaseRpcContext<[Message]> {
@@ -127,6 +127,20 @@ export class QuorateClient extends ClientProxy {
     return this.#options.transport as T;
   }
 
+  /** Sends `data` as it is now, although the request begins only with a subscription. */
+  // The signature is Nest's.
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
+  override send<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
+    return super.send(pattern, asSent(data));
+  }
+
+  /** Sends `data` as it is now, although the client connects first. */
+  // The signature is Nest's.
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-parameters
+  override emit<Result = any, Input = any>(pattern: unknown, data: Input): Observable<Result> {
+    return super.emit(pattern, asSent(data));
+  }
+
   protected publish(packet: ReadPacket, callback: (answer: WritePacket) => void): () => void {
     const { transport, to, timeoutMs } = this.#options;
     const stop = new AbortController();
@@ -157,5 +171,15 @@ export class QuorateClient extends ClientProxy {
         peer: to,
       }),
     );
+  }
+}
+
+/** The data as the other side will get it. Data that JSON cannot hold stays as it is, so that the observable reports the error. */
+function asSent(data: unknown): unknown {
+  if (typeof data !== 'object') return data;
+  try {
+    return fromJson(toJson(data)) ?? data;
+  } catch {
+    return data;
   }
 }

@@ -54,9 +54,11 @@ export class LogSession<R> implements Session<R> {
     return this.#end.signal;
   }
 
-  async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
+  async propose(given: Uint8Array, options: CallOptions = {}): Promise<R> {
     reportUnknownOptions('Session.propose', options, ['timeoutMs', 'signal']);
-    this.#host.check(data);
+    this.#host.check(given);
+    // A copy, because the command waits for its turn and may be repeated.
+    const data = Buffer.from(given);
     const { timeoutMs = this.#host.timeoutMs, signal } = options;
     const limit = deadline(this.#host.runtime, timeoutMs, { signal, what: 'the proposal' });
     try {

@@ -29,7 +29,7 @@ import type {
 } from './contract.js';
 import { compareBallots } from './core/roster.js';
 import { CallSettings } from './data/call-settings.js';
-import { json } from './support/call.js';
+import { JsonCodec } from './support/call.js';
 import { failureReporter } from './support/failures.js';
 import { MultiPrimaryMember, PrimaryMember, QuorumMember, Replica } from './history/replicas.js';
 import { type OpenStore, Supervisor, type SupervisorParts } from './history/supervisor.js';
@@ -114,7 +114,7 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
     const { runtime = systemRuntime, transport } = options;
     const name = identifierOption('name', options.name ?? 'default');
     const settings = {
-      codec: options.codec ?? (json as Codec<T>),
+      codec: options.codec ?? new JsonCodec<T>(name),
       originInTokens: originInTokensOption(options),
       transactions: booleanOption('transactions', options.transactions ?? false),
       runtime,
@@ -123,8 +123,8 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
     return new ConsensusReplica(options.log, settings, new CallSettings(runtime, options));
   }
   checkNames(options);
-  const { transport, codec = json as Codec<T> } = options;
   const name = identifierOption('name', options.name ?? 'default');
+  const { transport, codec = new JsonCodec<T>(name) } = options;
   // A caller without types may have left the store out.
   functionOption('store.load', (options.store as Partial<ReplicaStore> | undefined)?.load);
   const most = Math.floor(transport.capabilities.maxPayload / 2);

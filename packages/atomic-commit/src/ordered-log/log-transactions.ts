@@ -10,7 +10,12 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, reportUnknownOptions, settleWithin } from '@quorate/runtime/internal';
+import {
+  drainOption,
+  reportUnknownOptions,
+  settleWithin,
+  warnOfJsonChanges,
+} from '@quorate/runtime/internal';
 import { encodeIntention, MAX_KEY_BYTES } from '../core/log-format.js';
 import { markKey } from '../core/log-state.js';
 import { ConflictBackoff } from './conflict-backoff.js';
@@ -40,7 +45,10 @@ export interface LogTransaction {
   get(key: string): Promise<unknown>;
   /** All keys that begin with `prefix`, in order. */
   list(prefix: string): Promise<readonly (readonly [key: string, value: unknown])[]>;
-  /** Writes a key; `undefined` deletes it. */
+  /**
+   * Writes a key; `undefined` deletes it. A part that JSON changes, such as `NaN` or a `Set`, gets the warning `VALUE_CHANGED`.
+   * @throws AtomicCommitError with the code `TRANSACTION_ENDED` once the work has returned or thrown
+   */
   put(key: string, value: unknown): void;
 }
 
@@ -130,7 +138,7 @@ class LogClient implements LogTransactions {
     const tx = new OpenTransaction(this.log);
     let result: T;
     try {
-      result = await work(tx);
+      result = await tx.run(work);
     } catch (error) {
       // The work may have failed only because it saw half of another transaction.
       if ((await this.#validate(tx)).committed) throw error;
@@ -172,8 +180,18 @@ class OpenTransaction implements LogTransaction {
   readonly reads = new Map<string, number>();
   readonly scans = new Map<string, number>();
   readonly writes = new Map<string, string | undefined>();
+  #hasEnded = false;
 
   constructor(private readonly log: LogTransactionsOptions['log']) {}
+
+  /** Runs the work, and takes no writes after it. */
+  async run<T>(work: (tx: LogTransaction) => Promise<T>): Promise<T> {
+    try {
+      return await work(this);
+    } finally {
+      this.#hasEnded = true;
+    }
+  }
 
   async get(key: string): Promise<unknown> {
     checkKey(key);
@@ -199,8 +217,14 @@ class OpenTransaction implements LogTransaction {
 
   put(key: string, value: unknown): void {
     checkKey(key);
+    if (this.#hasEnded)
+      throw new AtomicCommitError(
+        'TRANSACTION_ENDED',
+        `the put of ${JSON.stringify(key)} came after the end of its work and wrote nothing; is an await missing?`,
+      );
     const text = value === undefined ? undefined : (JSON.stringify(value) as string | undefined);
     if (value !== undefined && text === undefined) throw new InvalidOptionError('value', value, 'JSON');
+    warnOfJsonChanges('the ordered log', 'value', value);
     this.writes.set(key, text);
   }
 }

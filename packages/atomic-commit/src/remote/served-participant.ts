@@ -29,6 +29,7 @@ import {
   settleWithin,
   withDeadline,
   worstHealth,
+  warnOfJsonChanges,
 } from '@quorate/runtime/internal';
 import { TransactionAbortedError, UnknownOutcomeError } from '@quorate/sql';
 import type { Transport } from '@quorate/transport';
@@ -234,6 +235,7 @@ class ParticipantServer<Tx> {
       const output = await operation(inside, input as never);
       // An output that cannot be sent fails the operation, and must undo it too.
       JSON.stringify(output);
+      warnOfJsonChanges(participant.name, `the output of ${name}`, output, true);
       return output;
     };
     const nesting = tx as { savepoint?(work: typeof run): Promise<unknown> } | undefined;

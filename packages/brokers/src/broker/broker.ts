@@ -19,6 +19,7 @@ import {
   CLOSE_GRACE_MS,
   drainOption,
   exceedsAsJson,
+  ValueChanges,
   reportUnknownOptions,
   withDeadline,
   worstHealth,
@@ -230,13 +231,14 @@ export function createBroker<T extends object = Topics>(
     async publish(messages, signal) {
       checkConnected();
       const records = messages.map((message) => toRecord(message, driver.capabilities.maxBytes));
+      // A copy of a message shares its headers.
+      const marks = messages.map(({ headers }) => headers);
       const outcomes = await publishRecords(driver, records, signal).catch((error: unknown) => {
         publishes.failed(error);
         throw error;
       });
       publishes.answered(records, outcomes);
-      // A copy of a message shares its headers.
-      return watchOutcomes(outcomes, () => [signal, ...records.map(({ headers }) => headers)]);
+      return watchOutcomes(outcomes, () => [signal, ...marks]);
     },
     health: () =>
       worstHealth(publishes.health(), driver.health?.(), ...[...subscriptions].map((one) => one.health())),
@@ -339,9 +341,13 @@ const UNWRITTEN = '';
 
 function toRecord(message: Message, maxBytes: number): BrokerRecord {
   const { id, topic, key, headers, createdAt } = message;
+  const changes = new ValueChanges();
   // A payload that has come as JSON was within a limit already.
-  const isTooLarge = message.payloadJson === undefined && exceedsAsJson(message.payload, maxBytes);
-  return { id, topic, key, payload: isTooLarge ? UNWRITTEN : stringifyPayload(message), headers, createdAt };
+  const isTooLarge = message.payloadJson === undefined && exceedsAsJson(message.payload, maxBytes, changes);
+  const payload = isTooLarge ? UNWRITTEN : stringifyPayload(message);
+  if (!isTooLarge) changes.warn(topic, 'message.payload');
+  // A driver may read the headers only after it has waited for its connection.
+  return { id, topic, key, payload, headers: { ...headers }, createdAt };
 }
 
 /**

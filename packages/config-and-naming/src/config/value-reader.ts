@@ -83,7 +83,7 @@ export class ValueReader {
         typeof values === 'string' ? '…' : values,
         'an object with a value for each key',
       );
-    // Copied before the first wait, so that the caller may change them.
+    // Copied and shown to their schemas before the first wait, so that the caller may change them.
     const copies = Object.entries(values).map(([key, value]) => {
       this.checkKey(key);
       if (exceedsAsJson(value, maxBytes))
@@ -95,13 +95,17 @@ export class ValueReader {
       if (this.#discreetly(key, 'its value', () => isTooDeep(value)))
         throw invalid(`${key} has more than ${String(MAX_DEPTH)} levels, or contains itself`);
       const isPlain = this.#discreetly(key, 'its value', () => isJson(value));
-      return { key, value, copy: throughJson(value), isPlain };
+      const copy = throughJson(value);
+      const given = isPlain || value === undefined || value === null ? undefined : this.#parse(key, [value]);
+      // The error of an earlier key may end the call first.
+      given?.catch(() => undefined);
+      return { key, value, copy, given };
     });
     const published = new Map<string, unknown>();
-    for (const { key, value, copy, isPlain } of copies) {
+    for (const { key, value, copy, given } of copies) {
       if (value === undefined || value === null) await this.#checkUnset(key, value);
-      else if (isPlain) await this.#parse(key, [copy]);
-      else await this.#checkConverted(key, value, copy);
+      else if (given === undefined) await this.#parse(key, [copy]);
+      else await this.#checkConverted(key, await given, copy);
       if (!this.#secrets.isSecret(key) && isObject(copy) && typeof copy['$secret'] === 'string')
         throw invalid(`${key} has the member $secret, which marks encrypted values; rename it`);
       published.set(key, this.#secrets.seal(key, copy ?? undefined, this.#runtime.randomBytes(12)));
@@ -230,8 +234,7 @@ export class ValueReader {
   }
 
   /** A value that JSON changes, such as a Date, passes if its schema changes it back. */
-  async #checkConverted(key: string, value: unknown, copy: unknown): Promise<void> {
-    const given = await this.#parse(key, [value]);
+  async #checkConverted(key: string, given: Parsed, copy: unknown): Promise<void> {
     const arrived =
       (copy ?? null) === null ? undefined : await this.#parse(key, [copy]).catch(() => undefined);
     if (arrived !== undefined && isDeepStrictEqual(arrived.value, given.value)) return;

@@ -231,7 +231,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
     reportUnknownOptions('ReplicatedLog.propose', options, ['timeoutMs', 'signal']);
     this.#machine.check(data);
-    const outcome = await this.#proposeCommand({ kind: 'plain', data }, options);
+    // A copy, because the command is encoded again whenever it has had to wait for a leader.
+    const outcome = await this.#proposeCommand({ kind: 'plain', data: Buffer.from(data) }, options);
     if (outcome.kind === 'result') return outcome.result;
     throw new Error(`a plain command ended as ${outcome.kind}`);
   }

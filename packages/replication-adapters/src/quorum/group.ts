@@ -7,6 +7,8 @@ import type { Layout } from './layout.js';
 
 /** The parts of a node in a leaderless group. */
 export interface QuorumParts<T> extends OpenStore {
+  /** The name of the group. */
+  readonly name: string;
   readonly report: FailureReporter;
   readonly runtime: Runtime;
   readonly keys: KeyStore;

@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import { warnOfJsonChanges } from '@quorate/runtime/internal';
 import type {
   CallOptions,
   MergingCounter,
@@ -42,11 +43,18 @@ export class MultiPrimaryNode<T> extends QuorumNode<T> implements NodeOf<MultiPr
   }
 
   set<V>(key: string): MergingSet<V> {
-    const each = (elements: readonly V[], kept: true | undefined) =>
-      elements.map((element) => [JSON.stringify(element), kept] as const);
+    const write = async (
+      elements: readonly V[],
+      kept: true | undefined,
+      options: CallOptions | undefined,
+    ) => {
+      const fields = elements.map((element) => [JSON.stringify(element), kept] as const);
+      if (kept) warnOfJsonChanges(this.parts.name, 'elements', elements, true);
+      return this.#modify(key, 'set', options, () => fields);
+    };
     return {
-      add: (elements, options) => this.#modify(key, 'set', options, () => each(elements, true)),
-      delete: (elements, options) => this.#modify(key, 'set', options, () => each(elements, undefined)),
+      add: (elements, options) => write(elements, true, options),
+      delete: (elements, options) => write(elements, undefined, options),
       values: async (options) =>
         [...(await this.#fields(key, 'set', options)).keys()]
           .sort()
@@ -55,11 +63,17 @@ export class MultiPrimaryNode<T> extends QuorumNode<T> implements NodeOf<MultiPr
   }
 
   map<V>(key: string): MergingMap<V> {
+    const write = async (field: string, value: V, options: CallOptions | undefined) => {
+      // The write waits for its turn, so it keeps the value as JSON shows it now. JSON leaves out a function, which stays as it is.
+      const { value: copy = value } = JSON.parse(JSON.stringify({ value })) as { readonly value?: unknown };
+      warnOfJsonChanges(this.parts.name, 'value', value, true);
+      return this.#modify(key, 'map', options, () => [[field, copy]]);
+    };
     return {
       set: (field, value, options) => {
         if (value === undefined)
           throw new InvalidOptionError('value', value, 'defined; delete the field instead');
-        return this.#modify(key, 'map', options, () => [[field, value]]);
+        return write(field, value, options);
       },
       delete: (field, options) => this.#modify(key, 'map', options, () => [[field, undefined]]),
       entries: (options) => this.#fields(key, 'map', options) as Promise<ReadonlyMap<string, V>>,

@@ -7,7 +7,7 @@ import {
   linkSignals,
   type Runtime,
 } from '@quorate/runtime';
-import { exceedsAsJson } from '@quorate/runtime/internal';
+import { exceedsAsJson, isBytes, ValueChanges } from '@quorate/runtime/internal';
 import type { CallOptions, Codec } from '../contract.js';
 import { ReplicationError } from '../errors.js';
 
@@ -49,25 +49,51 @@ export async function fromStore<R>(read: Promise<R>, signal: AbortSignal): Promi
   }
 }
 
-/** The codec of a group that is given none. */
-export const json: Codec<unknown> = {
-  encode(value) {
+/** The codec of a group that is given none. It warns the process of the values that JSON changes. */
+export class JsonCodec<T> implements Codec<T> {
+  constructor(private readonly group: string) {}
+
+  encode(value: T): Uint8Array {
+    const changes = new ValueChanges(true);
+    exceedsAsJson(value, Infinity, changes);
+    return this.#write(value, changes);
+  }
+
+  /** Undefined for a value that is certain to take more than `maxBytes`. */
+  encodeWithin(value: T, maxBytes: number): Uint8Array | undefined {
+    const changes = new ValueChanges(true);
+    if (exceedsAsJson(value, maxBytes, changes)) return undefined;
+    return this.#write(value, changes);
+  }
+
+  decode(bytes: Uint8Array): T {
+    return JSON.parse(Buffer.from(bytes).toString()) as T;
+  }
+
+  #write(value: T, changes: ValueChanges): Uint8Array {
     const text = JSON.stringify(value) as string | undefined;
     if (text === undefined)
       throw new InvalidOptionError('value', value, 'a value of JSON; or delete the key');
+    changes.warn(this.group, 'value');
     return Buffer.from(text);
-  },
-  decode: (bytes) => JSON.parse(Buffer.from(bytes).toString()) as unknown,
-};
+  }
+}
 
-/** The bytes of a value. Throws `TOO_LARGE`. */
+/** The bytes of a value, which share no memory with it. Throws `TOO_LARGE`. */
 export function encodeValue<T>(codec: Codec<T>, key: string, value: T, maxValueBytes: number): Uint8Array {
-  const bytes = codec === json && exceedsAsJson(value, maxValueBytes) ? undefined : codec.encode(value);
+  const bytes =
+    codec instanceof JsonCodec ? codec.encodeWithin(value, maxValueBytes) : copyOf(codec.encode(value));
   if (bytes !== undefined && bytes.length <= maxValueBytes) return bytes;
   throw new ReplicationError(
     'TOO_LARGE',
     `the value of ${JSON.stringify(key)} has ${String(bytes?.length ?? 'too many')} bytes, and maxValueBytes is ${String(maxValueBytes)}`,
   );
+}
+
+/** A user's codec may return the caller's own bytes, or fill one buffer again and again. */
+function copyOf(bytes: Uint8Array): Uint8Array {
+  if (!isBytes(bytes)) return bytes;
+  return Buffer.isBuffer(bytes) ? Buffer.from(bytes) : new Uint8Array(bytes);
 }
 
 /** The error for a backup of a group that may lack acknowledged writes. */
