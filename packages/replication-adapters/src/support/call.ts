@@ -7,7 +7,7 @@ import {
   linkSignals,
   type Runtime,
 } from '@quorate/runtime';
-import { exceedsAsJson, isBytes, ValueChanges } from '@quorate/runtime/internal';
+import { exceedsAsJson, isBytes, ValueChanges, warnOfJsonChanges } from '@quorate/runtime/internal';
 import type { CallOptions, Codec } from '../contract.js';
 import { ReplicationError } from '../errors.js';
 
@@ -54,29 +54,29 @@ export class JsonCodec<T> implements Codec<T> {
   constructor(private readonly group: string) {}
 
   encode(value: T): Uint8Array {
-    const changes = new ValueChanges(true);
-    exceedsAsJson(value, Infinity, changes);
-    return this.#write(value, changes);
+    const bytes = jsonOf(value);
+    warnOfJsonChanges(this.group, 'value', value, true);
+    return bytes;
   }
 
-  /** Undefined for a value that is certain to take more than `maxBytes`. */
+  /** Undefined for a value that is certain to take more than `maxBytes`. One walk finds the size and the changes. */
   encodeWithin(value: T, maxBytes: number): Uint8Array | undefined {
     const changes = new ValueChanges(true);
     if (exceedsAsJson(value, maxBytes, changes)) return undefined;
-    return this.#write(value, changes);
+    const bytes = jsonOf(value);
+    changes.warn(this.group, 'value');
+    return bytes;
   }
 
   decode(bytes: Uint8Array): T {
     return JSON.parse(Buffer.from(bytes).toString()) as T;
   }
+}
 
-  #write(value: T, changes: ValueChanges): Uint8Array {
-    const text = JSON.stringify(value) as string | undefined;
-    if (text === undefined)
-      throw new InvalidOptionError('value', value, 'a value of JSON; or delete the key');
-    changes.warn(this.group, 'value');
-    return Buffer.from(text);
-  }
+function jsonOf(value: unknown): Uint8Array {
+  const text = JSON.stringify(value) as string | undefined;
+  if (text === undefined) throw new InvalidOptionError('value', value, 'a value of JSON; or delete the key');
+  return Buffer.from(text);
 }
 
 /** The bytes of a value, which share no memory with it. Throws `TOO_LARGE`. */

@@ -1,8 +1,6 @@
-/**
- * Finds values that are too large before `JSON.stringify` spends seconds and many times their memory on them. The same walk finds
- * the parts that JSON changes.
- */
-import { ValueChanges } from './value-changes.js';
+/** Finds values that are too large before `JSON.stringify` spends seconds and many times their memory on them. */
+import { isLiteral } from './json-changes.js';
+import type { ValueChanges } from './value-changes.js';
 
 /** A deeper value may contain itself, which is for `JSON.stringify` to report. */
 const MAX_DEPTH = 100;
@@ -10,7 +8,7 @@ const MAX_DEPTH = 100;
 /**
  * Whether the JSON of a value is certain to take more than `maxBytes`. It counts the least that each part takes, and stops at the
  * limit. It calls no `toJSON` or getter of the user's, so after `false` the caller still has to measure the text.
- * `changes` gets the parts that would come back as something else. Never throws.
+ * On its way it notes in `changes` the parts that would come back as something else. Never throws.
  */
 export function exceedsAsJson(value: unknown, maxBytes: number, changes?: ValueChanges): boolean {
   if (maxBytes === Infinity && changes === undefined) return false;
@@ -22,21 +20,16 @@ export function exceedsAsJson(value: unknown, maxBytes: number, changes?: ValueC
   }
 }
 
-/** Warns the process of the parts of a value that JSON changes. See `ValueChanges` for the other parameters. */
-export function warnOfJsonChanges(owner: string, what: string, value: unknown, warnsOfToJson = false): void {
-  const changes = new ValueChanges(warnsOfToJson);
-  exceedsAsJson(value, Infinity, changes);
-  changes.warn(owner, what);
-}
-
 /** The bytes that are left. Once they are negative, `path` keeps the objects that lead to the place. */
 function roomAfter(value: unknown, room: number, path: object[], changes: ValueChanges | undefined): number {
   if (typeof value === 'string') return room - value.length - 2;
-  if (changes !== undefined && mayChange(value)) changes.noteAsJson(value);
+  if (typeof value === 'number') changes?.noteAsJson(value);
   if (typeof value === 'number' || typeof value === 'boolean' || value === null) return room - 1;
   if (typeof value !== 'object') return room;
+  const hasToJson = typeof (value as { readonly toJSON?: unknown }).toJSON === 'function';
+  if (hasToJson || !isLiteral(value)) changes?.noteAsJson(value);
   if (ArrayBuffer.isView(value)) return room - leastBytesOf(value as Uint8Array);
-  if (typeof (value as { readonly toJSON?: unknown }).toJSON === 'function') return room;
+  if (hasToJson) return room;
   if (!Array.isArray(value) && !isWrittenAsFields(value)) return room;
   if (path.push(value) > MAX_DEPTH) throw new RangeError('too deep');
   let left = room;
@@ -68,19 +61,13 @@ function roomAfterMember(
   path: object[],
   changes: ValueChanges | undefined,
 ): number {
-  if (changes === undefined || (typeof member !== 'object' && !mayChange(member)))
-    return roomAfter(member, room, path, undefined);
-  changes.path.push(key);
+  // Most members are text or numbers, and need no call.
+  if (typeof member === 'string') return room - member.length - 2;
+  if (Number.isFinite(member)) return room - 1;
+  changes?.path.push(key);
   const left = roomAfter(member, room, path, changes);
-  changes.path.pop();
+  changes?.path.pop();
   return left;
-}
-
-/** Rules out the common values cheaply. */
-function mayChange(value: unknown): value is number | object {
-  if (typeof value === 'number') return !Number.isFinite(value);
-  if (typeof value !== 'object' || value === null) return false;
-  return (value.constructor !== Object && value.constructor !== Array) || 'toJSON' in value;
 }
 
 /** A boxed string and the result of `JSON.rawJSON` have fields too, but are written as one value. */
