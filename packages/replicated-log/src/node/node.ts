@@ -5,7 +5,7 @@ import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { ConsensusCore, CoreStatus, Effects, Membership, ReadLevel, Result } from '../contract.js';
 import { ClusterClock } from './cluster-clock.js';
 import { ClusterGuard } from './cluster-guard.js';
-import { encodeCommand, MAX_HEADER_BYTES } from '../core/commands.js';
+import { decodeCommand, encodeCommand, MAX_HEADER_BYTES } from '../core/commands.js';
 import { refusal, ReplicatedLogError, type ReplicatedLogErrorCode } from '../errors.js';
 import { nodeEvents } from '../events.js';
 import { HandOver } from './hand-over.js';
@@ -231,8 +231,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
     reportUnknownOptions('ReplicatedLog.propose', options, ['timeoutMs', 'signal']);
     this.#machine.check(data);
-    // A copy, because the command is encoded again whenever it has had to wait for a leader.
-    const outcome = await this.#proposeCommand({ kind: 'plain', data: Buffer.from(data) }, options);
+    const outcome = await this.#proposeCommand({ kind: 'plain', data }, options);
     if (outcome.kind === 'result') return outcome.result;
     throw new Error(`a plain command ended as ${outcome.kind}`);
   }
@@ -337,11 +336,14 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       return Promise.reject(refusal('too-large', undefined, detail));
     }
     const id = this.#nextId();
+    let encoded: Uint8Array | undefined;
     const ask = (): void => {
       const timeMs = this.#clock.readForCommand(this.#machine.clockMs);
+      // Only the first attempt reads the caller's bytes, which may have changed by the time of the next.
+      encoded = encodeCommand({ ...(encoded ? decodeCommand(encoded) : command), timeMs: timeMs ?? 0 });
       // Waits like a call without a leader, and is asked again once the time is known.
       if (timeMs === undefined) this.#proposals.refuse({ id, ok: false, reason: 'not-leader' });
-      else this.#core.propose([encodeCommand({ ...command, timeMs })], [id]);
+      else this.#core.propose([encoded], [id]);
     };
     return this.#call(this.#proposals, id, ask, options, bytes);
   }
