@@ -56,7 +56,10 @@ export interface RowLockOptions {
 export function withRowLock<T, Row extends object = SqlRow>(
   tx: SqlTransaction,
   table: TableName,
-  where: NoInfer<{ readonly [Column in keyof Row]?: Row[Column] | { readonly in: readonly Row[Column][] } }>,
+  where: NoInfer<
+    | Readonly<Partial<Row>>
+    | { readonly [Column in keyof Row]?: Row[Column] | { readonly in: readonly Row[Column][] } }
+  >,
   options: RowLockOptions,
   work: (rows: readonly Row[]) => T | PromiseLike<T>,
 ): Promise<T> {

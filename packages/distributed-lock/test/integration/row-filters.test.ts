@@ -81,7 +81,10 @@ describe.each([
     expect(await locked({ doc: { in: [1, 2] } })).toEqual([3]);
     expect(await locked({ note: ['x', 'y'], id: 1 })).toEqual([1]);
     expect(await locked({ note: { a: 2 } })).toEqual([]);
-    if (db !== pg.db) return expect(await locked({ doc: [1, 2] })).toEqual([]);
+    if (db !== pg.db) {
+      expect(await locked({ doc: [1, 2] })).toEqual([]);
+      return;
+    }
     expect(await locked({ note: { a: 1 } })).toEqual([2]);
     await db.query(`alter table account add tags text[]; update account set tags = '{a,b}' where id = 2`);
     expect([await locked({ tags: ['a', 'b'] }), await locked({ tags: ['a'] })]).toEqual([[2], []]);
@@ -93,7 +96,9 @@ describe.each([
         (tx) =>
           withRowLock(tx, 'account', { id: { in: [from, to] } }, {}, async (rows) => {
             for (const { id, cents } of rows)
-              await tx.query(`update account set cents = ${cents + (id === from ? -1 : 1)} where id = ${id}`);
+              await tx.query(
+                `update account set cents = ${Number(cents) + (id === from ? -1 : 1)} where id = ${Number(id)}`,
+              );
           }),
         { retry: 0 },
       );

@@ -72,7 +72,9 @@ function during<T>(call: T, made: () => void): T {
 }
 
 function closing<T extends { close(): unknown }>(part: T): T {
-  onTestFinished(async () => void (await part.close()));
+  onTestFinished(async () => {
+    await part.close();
+  });
   return part;
 }
 
@@ -80,7 +82,10 @@ const until = <T>(read: () => T) => vi.waitFor(read, { timeout: 30_000 });
 
 function mailbox() {
   const arrived = new Map<string, unknown>();
-  const put = (id: string, value: unknown) => void arrived.set(id, value);
+  const put = (id: string, value: unknown) => {
+    arrived.set(id, value);
+    return null;
+  };
   const take = async (id: string) => {
     await until(() => expect(arrived.has(id)).toBe(true));
     return arrived.get(id);
@@ -417,8 +422,12 @@ const MEMBERS: Member[] = [
     async open() {
       let trip;
       const task = defineTask('progress', async (_, context) => {
-        await during(context.setProgress(trip.value), trip.made);
-        trip.stored = (await q.task(task).read(context.id)).progress;
+        context.setProgress(trip.value);
+        trip.made();
+        await until(async () => {
+          trip.stored = (await q.task(task).read(context.id)).progress;
+          expect(trip.stored).toBeDefined();
+        });
       });
       const q = await service({ tasks: [task] });
       return async (value, id, made) => {
@@ -452,7 +461,11 @@ const MEMBERS: Member[] = [
       await connect();
       const transactions = closing(createLogTransactions({ log }));
       return async (value, id, made) => {
-        await transactions.transact((tx) => Promise.resolve(during(tx.put(`shop/${id}`, value), made)));
+        await transactions.transact((tx) => {
+          tx.put(`shop/${id}`, value);
+          made();
+          return Promise.resolve();
+        });
         return (await transactions.transact((tx) => tx.get(`shop/${id}`))).result;
       };
     },
@@ -663,7 +676,11 @@ const BYTES: { name: string; open: () => Promise<Trip<Buffer>> }[] = [
       await until(() => expect([from, to].map((one) => one.members().length)).toEqual([2, 2]));
       const { promise, resolve } = deferred();
       to.onBroadcast(({ payload }) => resolve(payload));
-      return (bytes, _, made) => (during(from.broadcast(bytes), made), promise);
+      return (bytes, _, made) => {
+        from.broadcast(bytes);
+        made();
+        return promise;
+      };
     },
   },
   {
