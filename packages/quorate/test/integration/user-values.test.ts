@@ -8,6 +8,7 @@ import { remoteParticipant, serveParticipant } from '@quorate/atomic-commit/tran
 import { memoryBroker } from '@quorate/brokers';
 import { openConfig, openNaming } from '@quorate/config-and-naming';
 import { memoryBackend } from '@quorate/config-and-naming/memory';
+import { updateWithVersion } from '@quorate/distributed-lock/optimistic';
 import { createMemoryLog } from '@quorate/durable-log';
 import { createIdempotency, idempotencySchema } from '@quorate/http';
 import { QuorateClient, QuorateServer } from '@quorate/nestjs/microservices';
@@ -18,9 +19,12 @@ import { memoryStore, replicate } from '@quorate/replication-adapters';
 import { deferred } from '@quorate/runtime';
 import { processWide } from '@quorate/runtime/internal';
 import { migrate } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { freshDatabase } from '@quorate/testing';
 import { createMemoryNetwork, createTransport, fromJson, toJson } from '@quorate/transport';
 import { joinGossip, udp } from '@quorate/transport/gossip';
 import Database from 'better-sqlite3';
+import { Pool } from 'pg';
 import { defineParticipant, defineSaga, defineTask } from 'quorate';
 import { participant } from 'quorate/tcc-saga';
 import { testQuorate } from 'quorate/testing';
@@ -518,6 +522,23 @@ const MEMBERS: Member[] = [
       return async (metadata, id, made) => {
         await during(naming.register(id.toLowerCase(), { address: 'here', metadata }), made);
         return until(() => naming.lookup(id.toLowerCase())[0].metadata);
+      };
+    },
+  },
+  {
+    name: 'a JSON column of updateWithVersion',
+    outcomes: PLAIN_JSON,
+    isResult: true,
+    async open() {
+      const database = await freshDatabase('postgres');
+      const pool = new Pool({ connectionString: database.url });
+      onTestFinished(() => pool.end().then(() => database.drop()));
+      const db = pgDatabase(pool);
+      await db.query('create table doc (id text primary key, body jsonb, version int not null)');
+      return async (body, id) => {
+        await db.query('insert into doc values ($1, null, 1)', [id]);
+        await updateWithVersion(db, 'doc', id, () => ({ body }));
+        return (await db.query('select body from doc where id = $1', [id])).rows[0].body;
       };
     },
   },
