@@ -26,7 +26,7 @@ export {
   renewalSchedule,
 } from './leases/held-lease.js';
 export { nearestName, spelling } from './values/nearest-name.js';
-export { exceedsAsJson } from './values/json-size.js';
+export { exceedsAsJson, warnOfJsonChanges } from './values/json-size.js';
 export { savedText } from './values/saved-text.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './scheduling/loop.js';
 export { paced, TimeSlice, yieldIfDue } from './scheduling/time-slice.js';

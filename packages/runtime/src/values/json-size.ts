@@ -1,4 +1,8 @@
-/** Finds values that are too large before `JSON.stringify` spends seconds and many times their memory on them. */
+/**
+ * Finds values that are too large before `JSON.stringify` spends seconds and many times their memory on them. The same walk finds
+ * the parts that JSON changes.
+ */
+import { ValueChanges } from './value-changes.js';
 
 /** A deeper value may contain itself, which is for `JSON.stringify` to report. */
 const MAX_DEPTH = 100;
@@ -6,21 +10,29 @@ const MAX_DEPTH = 100;
 /**
  * Whether the JSON of a value is certain to take more than `maxBytes`. It counts the least that each part takes, and stops at the
  * limit. It calls no `toJSON` or getter of the user's, so after `false` the caller still has to measure the text.
- * Never throws.
+ * `changes` gets the parts that would come back as something else. Never throws.
  */
-export function exceedsAsJson(value: unknown, maxBytes: number): boolean {
-  if (maxBytes === Infinity) return false;
+export function exceedsAsJson(value: unknown, maxBytes: number, changes?: ValueChanges): boolean {
+  if (maxBytes === Infinity && changes === undefined) return false;
   const path: object[] = [];
   try {
-    return roomAfter(value, maxBytes, path) < 0 && new Set(path).size === path.length;
+    return roomAfter(value, maxBytes, path, changes) < 0 && new Set(path).size === path.length;
   } catch {
     return false;
   }
 }
 
+/** Warns the process of the parts of a value that JSON changes. See `ValueChanges` for the other parameters. */
+export function warnOfJsonChanges(owner: string, what: string, value: unknown, warnsOfToJson = false): void {
+  const changes = new ValueChanges(warnsOfToJson);
+  exceedsAsJson(value, Infinity, changes);
+  changes.warn(owner, what);
+}
+
 /** The bytes that are left. Once they are negative, `path` keeps the objects that lead to the place. */
-function roomAfter(value: unknown, room: number, path: object[]): number {
+function roomAfter(value: unknown, room: number, path: object[], changes: ValueChanges | undefined): number {
   if (typeof value === 'string') return room - value.length - 2;
+  if (changes !== undefined && mayChange(value)) changes.noteAsJson(value);
   if (typeof value === 'number' || typeof value === 'boolean' || value === null) return room - 1;
   if (typeof value !== 'object') return room;
   if (ArrayBuffer.isView(value)) return room - leastBytesOf(value as Uint8Array);
@@ -30,16 +42,45 @@ function roomAfter(value: unknown, room: number, path: object[]): number {
   let left = room;
   if (Array.isArray(value)) {
     left -= value.length;
-    for (let at = 0; at < value.length && left >= 0; at++) left = roomAfter(value[at], left, path);
+    for (let at = 0; at < value.length && left >= 0; at++)
+      left = roomAfterMember(at, value[at], left, path, changes);
   } else
     for (const key of Object.keys(value)) {
-      const after = roomAfter(Object.getOwnPropertyDescriptor(value, key)?.value, left, path);
+      const after = roomAfterMember(
+        key,
+        Object.getOwnPropertyDescriptor(value, key)?.value,
+        left,
+        path,
+        changes,
+      );
       // A member that takes nothing may be left out with its name.
       if (after < left) left = after - key.length - 3;
       if (left < 0) break;
     }
   if (left >= 0) path.pop();
   return left;
+}
+
+function roomAfterMember(
+  key: string | number,
+  member: unknown,
+  room: number,
+  path: object[],
+  changes: ValueChanges | undefined,
+): number {
+  if (changes === undefined || (typeof member !== 'object' && !mayChange(member)))
+    return roomAfter(member, room, path, undefined);
+  changes.path.push(key);
+  const left = roomAfter(member, room, path, changes);
+  changes.path.pop();
+  return left;
+}
+
+/** Rules out the common values cheaply. */
+function mayChange(value: unknown): value is number | object {
+  if (typeof value === 'number') return !Number.isFinite(value);
+  if (typeof value !== 'object' || value === null) return false;
+  return (value.constructor !== Object && value.constructor !== Array) || 'toJSON' in value;
 }
 
 /** A boxed string and the result of `JSON.rawJSON` have fields too, but are written as one value. */

@@ -1,5 +1,5 @@
 /**
- * Warnings about instances that come back from storage as something else, while their types say that nothing has changed.
+ * Warnings about values that come back from storage as something else, while their types say that nothing has changed.
  *
  * The code that walks a value anyway shows each object to a `ValueChanges`. Classes are judged by the descriptors of their
  * prototypes, so no getter is called.
@@ -8,6 +8,7 @@ import { platform } from '#platform';
 import { QuorateError } from '../errors/errors.js';
 import { processWide } from '../process-wide.js';
 import { bsonTypeOf } from './bson-values.js';
+import { isDate, isMap, isRegExp, isSet } from './built-ins.js';
 
 /** Bounds the warnings, and the memory for them, where the names of topics come from data. */
 const MAX_WARNINGS = 1_000;
@@ -22,14 +23,29 @@ export class ValueChanges {
   /** The path of each change, by its description. */
   #found: Map<string, Path> | undefined;
 
+  /** `warnsOfToJson` concerns {@link ValueChanges.noteAsJson}. Set it where the type of what is read promises the instance. */
+  constructor(private readonly warnsOfToJson = false) {}
+
   /** Notes an object that is stored as its own enumerable fields, or as the result of its `toJSON`. */
   note(value: object, storedAs: 'fields' | 'toJSON'): void {
     const prototype = Object.getPrototypeOf(value) as object | null;
     if (storedAs === 'fields' && (prototype === Object.prototype || prototype === Array.prototype)) return;
     const type = classOf(prototype ?? Object.prototype);
     const loss = storedAs === 'toJSON' ? TO_JSON : lossOf(value, type);
-    if (loss === undefined) return;
-    const change = `an instance of ${type.name}, ${loss}`;
+    if (loss !== undefined) this.#add(`an instance of ${type.name}, ${loss}`);
+  }
+
+  /** Notes an object or a number that `JSON.stringify` writes. A valid date becomes its ISO text, which loses nothing. */
+  noteAsJson(value: object | number): void {
+    const loss = lossInJson(value);
+    if (loss !== undefined) this.#add(loss);
+    else if (typeof value === 'number' || isDate(value)) return;
+    else if (typeof (value as { readonly toJSON?: unknown }).toJSON !== 'function')
+      this.note(value, 'fields');
+    else if (this.warnsOfToJson) this.note(value, 'toJSON');
+  }
+
+  #add(change: string): void {
     this.#found ??= new Map();
     if (!this.#found.has(change)) this.#found.set(change, [...this.path]);
   }
@@ -51,6 +67,21 @@ export class ValueChanges {
 
 function pathStep(key: string | number): string {
   return typeof key === 'string' && /^[a-z_$][\w$]*$/i.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
+}
+
+/** Describes a value that `ValueCodec` keeps, and plain JSON does not. */
+function lossInJson(value: object | number): string | undefined {
+  if (typeof value === 'number')
+    return Number.isFinite(value)
+      ? undefined
+      : `${String(value)}, which comes back as null; use null or text`;
+  if (isDate(value))
+    return Number.isNaN(value.getTime()) ? 'an invalid Date, which comes back as null; use null' : undefined;
+  if ('toJSON' in value) return undefined;
+  if (isSet(value)) return 'an instance of Set, which comes back as {}; use [...set]';
+  if (isMap(value))
+    return 'an instance of Map, which comes back as {}; use [...map] or Object.fromEntries(map)';
+  return isRegExp(value) ? 'an instance of RegExp, which comes back as {}; use its source' : undefined;
 }
 
 const TO_JSON =
