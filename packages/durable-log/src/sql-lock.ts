@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { deferred, type ErrorReporter, type Runtime, sleep } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { ServerDialect, SqlDatabase } from '@quorate/sql';
-import { checkOwnSession, lockKeyOf } from '@quorate/sql/internal';
+import { checkOwnSession, keptForGood, lockKeyOf } from '@quorate/sql/internal';
 import { StorageLockedError } from './errors.js';
 
 /** The lock of one log. */
@@ -50,25 +50,22 @@ export async function lockLog({ database, name, runtime, timeoutMs, report }: Lo
   let wasHeld = false;
 
   const hold = ({ signal, stopping, progress }: Turn): Promise<number> =>
-    database.session(
-      async (connection) => {
-        await checkOwnSession(database, connection);
-        await connection.query(limit.replace('{seconds}', String(Math.ceil(timeoutMs / 1_000))));
-        const { rows } = await connection.query<{ locked: unknown }>(lock, values);
-        if (Number(rows[0]?.locked) !== 1) throw new StorageLockedError(`the log ${name}`);
-        wasHeld = true;
-        first.resolve();
-        while (!stopping.aborted) {
-          await connection.query('select 1');
-          progress();
-          await sleep(runtime, timeoutMs / 3, { signal: stopping, keepAlive: false }).catch(() => undefined);
-        }
-        await connection.query(unlock, values);
-        await connection.query(unlimit);
-        return 0;
-      },
-      { signal },
-    );
+    database.session(async (connection) => {
+      await checkOwnSession(database, connection);
+      await connection.query(limit.replace('{seconds}', String(Math.ceil(timeoutMs / 1_000))));
+      const { rows } = await connection.query<{ locked: unknown }>(lock, values);
+      if (Number(rows[0]?.locked) !== 1) throw new StorageLockedError(`the log ${name}`);
+      wasHeld = true;
+      first.resolve();
+      while (!stopping.aborted) {
+        await connection.query('select 1');
+        progress();
+        await sleep(runtime, timeoutMs / 3, { signal: stopping, keepAlive: false }).catch(() => undefined);
+      }
+      await connection.query(unlock, values);
+      await connection.query(unlimit);
+      return 0;
+    }, keptForGood({ signal }));
 
   const loop = startLoop({
     runtime,

@@ -358,7 +358,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     ]);
     const [source, run] = runsUserCode(options)
       ? this.#share.around(work, options)
-      : [options.urgent === true ? this.#urgent : this.#share.plain, work];
+      : [options.urgent === true ? this.#urgent : this.#share.plainFor(options), work];
     return runTransaction(source, this.watchdog, run, options, this.internals.hints);
   }
 
@@ -367,8 +367,10 @@ class PooledDatabase implements SqlDatabase<Dialect> {
     options: SessionOptions = {},
   ): Promise<T> {
     reportUnknownOptions('SqlDatabase.session', options, ['signal', 'statementTimeoutMs', 'onLost']);
-    const source = runsUserCode(options) ? this.#share.around(work)[0] : this.#share.plain;
-    return runSession(source, this.watchdog, work, options);
+    const [source, run] = runsUserCode(options)
+      ? this.#share.around(work, options)
+      : [this.#share.plainFor(options), work];
+    return runSession(source, this.watchdog, run, options);
   }
 }
 

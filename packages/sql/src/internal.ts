@@ -6,6 +6,7 @@ export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { sharedSpare, SPARE_CONNECTIONS } from './spare-connections.js';
 export { type ClientFlaw, clientFlaws, flawError } from './client-flaws.js';
 export { binaryOf, ownNames, rowsWith, withOwnNames } from './core/column-names.js';
+export { copyValues, copyValuesAndInstances } from './core/copy-values.js';
 export { isDefiniteCommitFailure } from './core/classify.js';
 export { adoptedBody, adoptProxy, adoptWatched, databaseOn, type WatchedClient } from './database.js';
 export { parentsFirst } from './core/parents-first.js';
@@ -24,7 +25,14 @@ export { awaitStandbys } from './server/standbys.js';
 export { checkServer } from './server/server-check.js';
 export { OldSnapshots } from './server/old-snapshots.js';
 export { type Rights, RIGHTS_SQL, withRights } from './server/rights.js';
-export { joinPoolQueue } from './pool-share.js';
+export {
+  aroundDirectCall,
+  enclosingWork,
+  isInsideWork,
+  joinPoolQueue,
+  keptForGood,
+  runInside,
+} from './pool-share.js';
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
 export { whereTablesAre } from './migrations/find-tables.js';

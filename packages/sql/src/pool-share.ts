@@ -8,6 +8,11 @@
  *
  * Transactions may name their user, such as a topic. One user leaves a place for the others, unless there are only one or two.
  *
+ * A direct call, such as `atomic`, must not wait behind a backlog of handlers. While no such call has a place, one goes first, and it
+ * takes the last connection if the other transactions have stalled.
+ *
+ * The connections that Quorate keeps for good do not count towards the pool's size. For those of the application, see `pool-admission.ts`.
+ *
  * Every place is a connection that the user's pool has given out. A spare connection may have other rights.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
@@ -22,7 +27,8 @@ import {
 import { processWide } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from './contract.js';
 import { SqlError } from './errors.js';
-import type { Session, SessionSource } from './session.js';
+import { LEAST_SIZE, PoolAdmission, STALL_MS } from './pool-admission.js';
+import { type Session, type SessionSource, withRelease } from './session.js';
 
 /** A symbol, because the options of a transaction or session pass through the wrappers that users write around a database. */
 const RUNS_USER_CODE = Symbol.for('@quorate/sql#runsUserCode');
@@ -32,13 +38,28 @@ export function aroundUserCode<Options extends object>(options: Options, user?: 
   return { ...options, [RUNS_USER_CODE]: { user } };
 }
 
+/** The user of direct calls. No topic has this name. */
+const DIRECT = '\0direct';
+
+/** {@link aroundUserCode} for a call that the application makes itself, and waits for. */
+export function aroundDirectCall<Options extends object>(options: Options): Options {
+  return aroundUserCode(options, DIRECT);
+}
+
 /** Whether the options come from {@link aroundUserCode}. */
 export function runsUserCode(options: object): boolean {
   return RUNS_USER_CODE in options;
 }
 
-/** A smaller pool has no connection to leave free. */
-const LEAST_SIZE = 3;
+const KEPT = Symbol.for('@quorate/sql#keptForGood');
+
+/** The options for a session or transaction of ours that keeps its connection for as long as its part runs. */
+export function keptForGood<Options extends object>(options: Options): Options {
+  return { ...options, [KEPT]: true };
+}
+
+/** Marks a session that only measures the wait for a connection. */
+const MEASURES_WAIT = Symbol.for('@quorate/sql#measuresWait');
 
 /** A jam fails after this long. Work that began a call without awaiting it has the time to end. */
 const JAM_MS = 3_000;
@@ -68,6 +89,21 @@ function openEnclosing(): Enclosing[] {
   return enclosing.getStore()?.filter(({ isOpen }) => isOpen) ?? [];
 }
 
+/** Whether the running code is inside the work of a transaction around the user's code. */
+export function isInsideWork(): boolean {
+  return openEnclosing().length > 0;
+}
+
+/** The open transactions around the running code, for {@link runInside}. */
+export function enclosingWork(): readonly object[] {
+  return openEnclosing();
+}
+
+/** Runs the user's code inside transactions that were opened elsewhere, so that those which it begins are nested. */
+export function runInside<T>(transactions: readonly object[], work: () => T): T {
+  return enclosing.run([...new Set([...openEnclosing(), ...(transactions as Enclosing[])])], work);
+}
+
 /** The places of one pool. */
 class Places {
   readonly #poolSize: () => number | undefined;
@@ -77,8 +113,13 @@ class Places {
   readonly #nested = new Set<Waiter>();
   /** The number of places that each named user has. */
   readonly #takenBy = new Map<string | undefined, number>();
+  /** The direct calls among the waiters. */
+  readonly #direct = new Set<Waiter>();
   #taken = 0;
   #jam: Timer | undefined;
+  /** The monotonic time at which a transaction that is no direct call last took or left a place. */
+  #movedMs = 0;
+  #stall: Timer | undefined;
 
   constructor(poolSize: () => number | undefined, runtime: Runtime) {
     this.#poolSize = poolSize;
@@ -97,12 +138,14 @@ class Places {
     const queue = within.length > 0 ? this.#nested : this.#outer;
     const leave = (): void => {
       queue.delete(waiter);
+      this.#direct.delete(waiter);
       if (waiter.hasPlace) this.#count(waiter, -1);
       waiter.hasPlace = false;
       this.#admit();
     };
     if (!needsPlace && within.length === 0) return leave;
     queue.add(waiter);
+    if (user === DIRECT) this.#direct.add(waiter);
     this.#admit();
     try {
       if (queue.has(waiter)) await abortable(waiter.admitted.promise, signal);
@@ -114,9 +157,13 @@ class Places {
     }
   }
 
+  /** Admits waiters after the pool's size has grown. */
+  resized(): void {
+    this.#admit();
+  }
+
   #size(): number {
-    const size = this.#poolSize() ?? 0;
-    return size > 0 ? size : Infinity;
+    return limitOf(this.#poolSize() ?? 0);
   }
 
   #admit(): void {
@@ -128,12 +175,23 @@ class Places {
       if (this.#taken >= size || (this.#taken >= usual && !this.#allWait())) break;
       this.#give(waiter, this.#nested);
     }
+    this.#admitDirect(usual, size);
     for (const waiter of this.#outer) {
       if (this.#taken >= usual) break;
-      if (usual < LEAST_SIZE || (this.#takenBy.get(waiter.user) ?? 0) < usual - 1)
+      if (usual < LEAST_SIZE || waiter.user === DIRECT || (this.#takenBy.get(waiter.user) ?? 0) < usual - 1)
         this.#give(waiter, this.#outer);
     }
     this.#watchJam(this.#taken >= size && this.#allWait());
+  }
+
+  #admitDirect(usual: number, size: number): void {
+    this.#stall?.cancel();
+    this.#stall = undefined;
+    const [first] = this.#direct;
+    if (first === undefined || this.#taken >= size || (this.#takenBy.get(DIRECT) ?? 0) > 0) return;
+    const leftMs = this.#taken < usual ? 0 : this.#movedMs + STALL_MS - this.#runtime.monotonic();
+    if (leftMs > 0) this.#stall = this.#runtime.setTimer(leftMs, () => this.#admit());
+    else this.#give(first, this.#nested.has(first) ? this.#nested : this.#outer);
   }
 
   /** Whether the work of every transaction with a place has a call that waits here. */
@@ -144,6 +202,7 @@ class Places {
 
   #give(waiter: Waiter, queue: Set<Waiter>): void {
     queue.delete(waiter);
+    this.#direct.delete(waiter);
     waiter.hasPlace = waiter.needsPlace;
     if (waiter.hasPlace) this.#count(waiter, 1);
     waiter.admitted.resolve();
@@ -151,6 +210,7 @@ class Places {
 
   #count({ user }: Waiter, change: number): void {
     this.#taken += change;
+    if (user !== DIRECT) this.#movedMs = this.#runtime.monotonic();
     if (user !== undefined) this.#takenBy.set(user, (this.#takenBy.get(user) ?? 0) + change);
   }
 
@@ -175,6 +235,18 @@ class Places {
   }
 }
 
+function limitOf(size: number): number {
+  return size > 0 ? size : Infinity;
+}
+
+/** The state of a pool beside its places. It is stored apart, because a copy of 1.5.0 may have made the places. */
+interface PoolState {
+  /** The connections that Quorate keeps for good, without those of listeners. */
+  kept: number;
+  readonly admission: PoolAdmission;
+}
+
+const statesOfPools = /* @__PURE__ */ processWide('sql#poolStates', () => new WeakMap<object, PoolState>());
 const placesOfPools = /* @__PURE__ */ processWide('sql#poolPlaces', () => new WeakMap<object, Places>());
 
 /** The ways in which one database gets connections of its pool. All databases on one pool count together. */
@@ -183,12 +255,20 @@ export class PoolShare {
   readonly plain: SessionSource;
   readonly #source: SessionSource;
   readonly #places: Places | undefined;
+  readonly #state: PoolState | undefined;
 
   constructor(source: SessionSource, runtime: Runtime) {
     const { dialect, pool } = source;
     this.#source = this.plain = source;
     if (pool === undefined) return;
-    const places = placesOfPools.get(pool.client) ?? new Places(() => pool.size(), runtime);
+    const size = (): number => limitOf((pool.size() ?? 0) - state.kept);
+    const state: PoolState = statesOfPools.get(pool.client) ?? {
+      kept: 0,
+      admission: new PoolAdmission(source, size, runtime),
+    };
+    statesOfPools.set(pool.client, state);
+    this.#state = state;
+    const places = placesOfPools.get(pool.client) ?? new Places(size, runtime);
     placesOfPools.set(pool.client, places);
     this.#places = places;
     this.plain = {
@@ -205,23 +285,45 @@ export class PoolShare {
     return this.#places?.hasLentLast === true;
   }
 
+  /** {@link plain}, which counts the connection if the options come from {@link keptForGood}. */
+  plainFor(options: object): SessionSource {
+    const [plain, state] = [this.plain, this.#state];
+    if (state === undefined || !(KEPT in options)) return plain;
+    const acquire = async (signal: AbortSignal | undefined): Promise<Session> => {
+      const session = await plain.acquire(signal);
+      state.kept++;
+      const release = (broken?: Error): void => {
+        state.kept--;
+        session.release(broken);
+        (this.#places as Partial<Places>).resized?.();
+      };
+      return withRelease(session, release);
+    };
+    return { dialect: plain.dialect, acquire };
+  }
+
   /** The source and the work of one transaction or session around the user's code. Those that `work` begins are nested. */
   around<Tx, T>(work: (tx: Tx) => Promise<T>, options: object = {}): [SessionSource, (tx: Tx) => Promise<T>] {
-    const [source, places] = [this.#source, this.#places];
-    if (places === undefined) return [source, work];
+    const [source, places, admission] = [this.#source, this.#places, this.#state?.admission];
+    if (places === undefined || admission === undefined) return [source, work];
     const user = (options as { readonly [RUNS_USER_CODE]?: { readonly user?: string } })[RUNS_USER_CODE]
       ?.user;
     let latest: Enclosing | undefined;
     const acquire = async (signal: AbortSignal | undefined): Promise<Session> => {
       const leave = await places.enter(true, signal, user);
       try {
-        const session = await source.acquire(signal);
+        const isProbe = MEASURES_WAIT in options;
+        const isNested = openEnclosing().some((outer) => outer.places === places);
+        const session = await (isProbe
+          ? admission.waitBehind(signal).then(() => source.acquire(signal))
+          : admission.connect(source, isNested || places.hasLentLast, signal));
         const release = (broken?: Error): void => {
           if (latest !== undefined) latest.isOpen = false;
           session.release(broken);
+          if (!isProbe) admission.end();
           leave();
         };
-        return { ...session, release };
+        return withRelease(session, release);
       } catch (error) {
         leave();
         throw error;
@@ -242,5 +344,5 @@ export class PoolShare {
 
 /** Waits for a connection as long as a transaction around the user's code would, and gives it back. */
 export async function joinPoolQueue(db: SqlDatabase<Dialect>, signal: AbortSignal): Promise<void> {
-  await db.session(() => Promise.resolve(), aroundUserCode({ signal }));
+  await db.session(() => Promise.resolve(), aroundUserCode({ signal, [MEASURES_WAIT]: true }));
 }

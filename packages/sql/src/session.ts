@@ -29,6 +29,22 @@ export interface Session {
   release(broken?: Error): void;
 }
 
+/** The same session with another `release`. A spread would lose the methods of a class. */
+export function withRelease(session: Session, release: Session['release']): Session {
+  return {
+    query: (text, values) => session.query(text, values),
+    begin: (options) => session.begin(options),
+    commit: () => session.commit(),
+    rollback: () => session.rollback(),
+    canChain: session.canChain === true,
+    undoneBy: (error) => session.undoneBy(error),
+    cancel: () => session.cancel(),
+    ...(session.commitEach && { commitEach: session.commitEach.bind(session) }),
+    ...(session.onLost && { onLost: session.onLost.bind(session) }),
+    release,
+  };
+}
+
 /** Where transactions get their connections. */
 export interface SessionSource {
   readonly dialect: Dialect;
@@ -40,7 +56,17 @@ export interface SessionSource {
    * The user's pool, and the most connections that it lends; 0 or undefined for no limit. With it, the transactions of handlers
    * and steps leave one connection free.
    */
-  readonly pool?: { readonly client: object; size(): number | undefined };
+  readonly pool?: {
+    readonly client: object;
+    size(): number | undefined;
+    /**
+     * The most connections that the pool lends, those that are lent or being opened, and the requests that wait. With these counts,
+     * a connection stays free also beside those that the application keeps.
+     */
+    counts?(): { readonly max: number; readonly inUse: number; readonly waiting: number };
+    /** Whether the pool refuses requests when too many wait. */
+    readonly limitsQueue?: boolean;
+  };
   /**
    * Opens a small second pool with the same settings, for urgent calls. Undefined unless the first pool is open and full. The toolkit
    * never passes `evenWithRoom`.

@@ -10,6 +10,7 @@ import {
 } from '@quorate/runtime';
 import { coalesce, Deadlines } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlDatabase } from '@quorate/sql';
+import { keptForGood } from '@quorate/sql/internal';
 import { warnOfSetback } from './fence-history.js';
 
 /** One thing to do on the session. */
@@ -190,7 +191,7 @@ export class PinnedSession {
           connection.resolve(session);
           await done.promise;
         },
-        { signal: lost.signal, onLost },
+        keptForGood({ signal: lost.signal, onLost }),
       )
       .catch(onLost);
     const open: OpenSession = { connection, done, lost, over, idleMs: 0, waits: new Set() };

@@ -1,10 +1,18 @@
 import type { EventEmitter } from 'node:events';
+import type { SqlDriver } from '@quorate/sql';
 import { SPARE_CONNECTIONS } from '@quorate/sql/internal';
 
 /** The pool inside one of `mysql2/promise`. The driver has no public way to make another like it. */
 interface CorePool<Pool> extends Pick<EventEmitter, 'listeners' | 'on'> {
-  readonly config: { readonly connectionLimit: number; readonly connectionConfig: object };
+  readonly config: {
+    readonly connectionLimit: number;
+    readonly connectionConfig: object;
+    readonly queueLimit?: number;
+    readonly waitForConnections?: boolean;
+  };
   readonly _allConnections?: { readonly length: number };
+  readonly _freeConnections?: { readonly length: number };
+  readonly _connectionQueue?: { readonly length: number };
   readonly _closed?: boolean;
   promise(): Pool & { end(): Promise<void> };
 }
@@ -34,8 +42,19 @@ export function sparePoolOf<Pool extends object>(pool: Pool): (Pool & { end(): P
   return spare.promise();
 }
 
-/** The pool that all results of `promise()` share, with its size. */
-export function sharedPoolOf(pool: object): { client: object; size(): number | undefined } {
+/** The pool that all results of `promise()` share, with its size and counts. */
+export function sharedPoolOf(pool: object): NonNullable<SqlDriver['pool']> {
   const core = (pool as { readonly pool?: Partial<CorePool<object>> }).pool;
-  return { client: core ?? pool, size: () => core?.config?.connectionLimit };
+  const size = (): number | undefined => core?.config?.connectionLimit;
+  if (core?._allConnections === undefined) return { client: core ?? pool, size };
+  return {
+    client: core,
+    size,
+    counts: () => ({
+      max: size() ?? 0,
+      inUse: (core._allConnections?.length ?? 0) - (core._freeConnections?.length ?? 0),
+      waiting: core._connectionQueue?.length ?? 0,
+    }),
+    limitsQueue: (core.config?.queueLimit ?? 0) > 0 || core.config?.waitForConnections === false,
+  };
 }

@@ -80,7 +80,9 @@ export function pgDatabase(client: PgPool | PgClient, given: PgDatabaseOptions =
       single,
       run: runOn(client),
       acquire: single ? () => Promise.resolve(endingSession(client)) : (signal) => borrow(client, signal),
-      ...(!single && { pool: { client, size: () => sizeBesideListeners(client) } }),
+      ...(!single && {
+        pool: { client, size: () => sizeBesideListeners(client), counts: () => countsOf(client) },
+      }),
       idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
       ...(!single && { openSpare: () => openSpare(client, extraPool) }),
     },
@@ -128,6 +130,19 @@ export function pgConnection(client: PgQueryable): SqlTransaction {
   return checkedConnection('postgres', runOn(client), (call) =>
     watchOf(watchQuery(client, 'postgres'), 'postgres').calls.add(call),
   );
+}
+
+function countsOf(pool: PgPool): { max: number; inUse: number; waiting: number } {
+  const {
+    options,
+    idleCount = 0,
+    waitingCount = 0,
+  } = pool as PgPool & {
+    readonly options?: { readonly max?: number };
+    readonly idleCount?: number;
+    readonly waitingCount?: number;
+  };
+  return { max: options?.max ?? Infinity, inUse: pool.totalCount - idleCount, waiting: waitingCount };
 }
 
 function notBegun(client: unknown): InvalidOptionError {

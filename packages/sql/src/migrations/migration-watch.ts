@@ -6,6 +6,7 @@ import { DeadlineError, linkSignals, type Runtime, sleep } from '@quorate/runtim
 import { type Loop, startLoop, type Turn, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '../contract.js';
 import { toSafeInteger } from '../core/integer.js';
+import { keptForGood } from '../pool-share.js';
 
 /** The limits of one call of `migrate`. */
 export interface MigrationLimits {
@@ -65,7 +66,7 @@ export async function watched<T>(
           await sleep(runtime, timeoutMs / 3, { signal: turn.signal });
         }
       },
-      { signal: turn.signal },
+      keptForGood({ signal: turn.signal }),
     );
 
   const follow = async (connection: SqlConnection<Dialect>): Promise<void> => {

@@ -1,0 +1,190 @@
+// @tier slow
+// The rules by which transactions around the user's code get connections beside those that the application holds.
+import { deferred } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import type { DatabaseOptions, SqlDatabase } from '@quorate/sql';
+import { aroundDirectCall, workLimits, workTransaction } from '@quorate/sql/internal';
+import { mysqlDatabase } from '@quorate/sql/mysql2';
+import { pgDatabase } from '@quorate/sql/pg';
+import { postgresDatabase } from '@quorate/sql/postgres';
+import { freshDatabase } from '@quorate/testing';
+import { createPool } from 'mysql2/promise';
+import pg from 'pg';
+import postgres from 'postgres';
+import { describe, expect, it, onTestFinished } from 'vitest';
+
+const PATIENT = { timeout: 40_000, interval: 10 };
+const limits = workLimits(600_000);
+
+/** Pools of four. */
+const POOLS = {
+  pg(url: string, options: DatabaseOptions) {
+    const pool = new pg.Pool({ connectionString: url, max: 4 });
+    const waiting = () => pool.waitingCount;
+    return { db: pgDatabase(pool, options), keep: () => pool.connect(), waiting, end: () => pool.end() };
+  },
+  mysql2(uri: string, options: DatabaseOptions, queueLimit = 0) {
+    const pool = createPool({ uri, connectionLimit: 4, queueLimit });
+    const waiting = () => pool.pool._connectionQueue.length;
+    return {
+      db: mysqlDatabase(pool, options),
+      keep: () => pool.getConnection(),
+      waiting,
+      end: () => pool.end(),
+    };
+  },
+  postgres(url: string, options: DatabaseOptions) {
+    const sql = postgres(url, { max: 4 });
+    return {
+      db: postgresDatabase(sql, options),
+      keep: () => sql.reserve(),
+      waiting: () => 0,
+      end: () => sql.end(),
+    };
+  },
+};
+
+async function stage(name: keyof typeof POOLS, queueLimit?: number) {
+  const fresh = await freshDatabase(name === 'mysql2' ? 'mysql' : 'postgres');
+  const runtime = createVirtualRuntime();
+  const pool = POOLS[name](fresh.url, { runtime }, queueLimit);
+  onTestFinished(() => pool.end().then(() => fresh.drop()));
+  // All connections are open, so that none comes late.
+  for (const connection of await Promise.all([1, 2, 3, 4].map(pool.keep))) connection.release();
+  const warnings: string[] = [];
+  const note = ({ message }: Error) => message.startsWith('POOL_STALLED') && warnings.push(message);
+  process.on('warning', note);
+  onTestFinished(() => void process.off('warning', note));
+  /** Lets time pass in steps, between which the drivers can answer. */
+  const pass = async (ms: number) => {
+    for (let left = ms; left > 0; left -= 50) {
+      await new Promise(setImmediate);
+      await runtime.advance(50);
+    }
+    await new Promise(setImmediate);
+  };
+  return { ...pool, pass, warnings };
+}
+
+/** Transactions that stay open until `mayEnd` resolves, and then run `last`. */
+function openOnes(db: SqlDatabase, count: number, last: () => unknown = () => undefined) {
+  const [mayEnd, begun] = [deferred(), [] as number[]];
+  const all = Array.from({ length: count }, (_, at) =>
+    workTransaction(db, limits, async () => {
+      begun.push(at);
+      await mayEnd.promise;
+      await last();
+    }),
+  );
+  const end = async () => {
+    mayEnd.resolve();
+    await Promise.all(all);
+  };
+  return { begun, end };
+}
+
+describe.each(['pg', 'mysql2'] as const)('beside a kept connection of %s', (name) => {
+  it('the last connection stays free, until the open transactions stall', async () => {
+    const { db, keep, pass, warnings } = await stage(name);
+    const kept = await keep();
+    const { begun, end } = openOnes(db, 3);
+    await expect.poll(() => begun.length, PATIENT).toBe(2);
+    await pass(200);
+    await db.query('select 1');
+    await pass(1_500);
+    expect(begun.length).toBe(2);
+    await pass(1_000);
+    await expect.poll(() => begun.length, PATIENT).toBe(3);
+    // Nobody waits for the pool, so it is not jammed.
+    await pass(10_000);
+    await end();
+    kept.release();
+    expect(warnings).toEqual([]);
+  });
+
+  it('a transaction that is held back honours its signal, and keeps nothing', async () => {
+    const { db, keep, pass } = await stage(name);
+    const kept = await keep();
+    const first = openOnes(db, 2);
+    await expect.poll(() => first.begun.length, PATIENT).toBe(2);
+    // During its trial, and in the queue after it.
+    for (const afterMs of [50, 200]) {
+      const stop = new AbortController();
+      const late = workTransaction(db, { ...limits, signal: stop.signal }, () => Promise.resolve());
+      await pass(afterMs);
+      stop.abort(new Error('no longer wanted'));
+      await expect(late).rejects.toThrow('no longer wanted');
+    }
+    await first.end();
+    kept.release();
+    const second = openOnes(db, 3);
+    await expect.poll(() => second.begun.length, PATIENT).toBe(3);
+    await second.end();
+  });
+
+  it('a transaction that was held back goes before later ones', async () => {
+    const { db, keep, pass } = await stage(name);
+    const kept = await keep();
+    const [one, two] = [openOnes(db, 1), openOnes(db, 1)];
+    await expect.poll(() => one.begun.length + two.begun.length, PATIENT).toBe(2);
+    const later = openOnes(db, 4);
+    await pass(200);
+    await one.end();
+    await expect.poll(() => later.begun, PATIENT).toEqual([0]);
+    await Promise.all([two.end(), later.end()]);
+    kept.release();
+  });
+});
+
+it.each(['pg', 'mysql2', 'postgres'] as const)(
+  'a jam of %s gives one warning, and fails nothing',
+  async (name) => {
+    const { db, keep, pass, warnings } = await stage(name);
+    const kept = await keep();
+    const { begun, end } = openOnes(db, 3, () => db.query('select 1'));
+    await expect.poll(() => begun.length, PATIENT).toBeGreaterThanOrEqual(2);
+    await pass(3_000);
+    await expect.poll(() => begun.length, PATIENT).toBe(3);
+    const ended = end();
+    await pass(30_000);
+    expect(warnings).toEqual([expect.stringMatching(/3 transactions .* enlarge the pool/)]);
+    if (name !== 'postgres') expect(warnings[0]).toContain('lent 4 of its 4');
+    kept.release();
+    await ended;
+  },
+);
+
+it('no trial takes a slot of a limited queue', async () => {
+  const { db, keep, pass, waiting } = await stage('mysql2', 3);
+  const kept = await Promise.all([1, 2, 3, 4].map(keep));
+  const { end } = openOnes(db, 2);
+  await pass(50);
+  expect(waiting()).toBe(2);
+  const last = db.query('select 1');
+  for (const connection of kept) connection.release();
+  await Promise.all([end(), last]);
+});
+
+describe('a direct call beside a backlog of handlers', () => {
+  const call = (db: SqlDatabase) => db.transaction(() => Promise.resolve('done'), aroundDirectCall({}));
+
+  it('gets the next place', async () => {
+    const { db } = await stage('pg');
+    const [first, backlog] = [openOnes(db, 1), openOnes(db, 9)];
+    await expect.poll(() => backlog.begun.length, PATIENT).toBe(2);
+    const called = call(db);
+    await first.end();
+    expect(await called).toBe('done');
+    await backlog.end();
+  });
+
+  it('gets the last connection once they have stalled, and so does the next one', async () => {
+    const { db, pass } = await stage('pg');
+    const backlog = openOnes(db, 9);
+    await expect.poll(() => backlog.begun.length, PATIENT).toBe(3);
+    const called = call(db);
+    await pass(2_000);
+    expect([await called, await call(db), backlog.begun.length]).toEqual(['done', 'done', 3]);
+    await backlog.end();
+  });
+});
