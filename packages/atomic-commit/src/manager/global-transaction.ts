@@ -25,6 +25,7 @@ import {
   OutcomeUnknownError,
   VotedNoError,
 } from '../errors.js';
+import { insideBranches } from '../branch-places.js';
 import { atomicCommitEvents, type TransactionPoint } from '../events.js';
 
 type Settings = Pick<BranchOptions, 'isolation' | 'timeoutMs'>;
@@ -59,7 +60,8 @@ export class GlobalTransaction {
     try {
       await this.#begin(participants, settings);
       const transactions = participants.map(({ name }) => this.#branch(name).tx);
-      const result = await abortable(work(transactions), this.limit.signal);
+      const working = insideBranches(transactions, () => work(transactions));
+      const result = await abortable(working, this.limit.signal);
       this.#point('worked');
       await this.#commit();
       return result;

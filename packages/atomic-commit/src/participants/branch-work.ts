@@ -8,6 +8,7 @@ import {
   TransactionMisuseError,
 } from '@quorate/sql';
 import { adoptWatched, OpenCalls, transactionControl, type TransactionControl } from '@quorate/sql/internal';
+import { noteEnclosing } from '../branch-places.js';
 
 /** The beginning of the names of the savepoints of `tx.savepoint`, which an ORM's transaction on a branch is too. */
 const SCOPED_SAVEPOINT = 'quorate_';
@@ -32,7 +33,7 @@ export class BranchWork {
   /** The open savepoints, each with the failure at its time. */
   readonly #savepoints: { readonly name: string; readonly failure: unknown }[] = [];
 
-  constructor(private readonly connection: SqlConnection) {
+  constructor(private readonly connection: SqlConnection & { readonly enclosing?: readonly object[] }) {
     const tx = adoptWatched(this, {
       enterCall: (call) => this.#calls.add(call),
       dialect: connection.dialect,
@@ -43,6 +44,7 @@ export class BranchWork {
       },
     });
     this.tx = inSchema(tx, connection.quorateSchema);
+    noteEnclosing(this.tx, connection.enclosing ?? []);
   }
 
   /** Whether {@link BranchWork.seal} will throw. */

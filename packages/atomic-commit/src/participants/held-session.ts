@@ -1,10 +1,14 @@
+import { AsyncResource } from 'node:async_hooks';
 import { abortable, asError, type Deferred, deferred, onAbort } from '@quorate/runtime';
 import type { ServerDialect, SqlConnection, SqlDatabase, SqlResult, SqlRow } from '@quorate/sql';
+import { aroundDirectCall, enclosingWork, isInsideWork } from '@quorate/sql/internal';
 
 /** One connection, held across several calls. The first of `release` and `end` counts; later statements are refused. */
 export class HeldSession implements SqlConnection {
   /** A statement that undoes our settings before the pool gets the connection back. */
   reset: string | undefined;
+  /** Its place in the pool, for the work of its branch. It is made inside the session's work. */
+  readonly enclosing = enclosingWork();
   #inFlight = 0;
   #unwatch: (() => void) | undefined;
 
@@ -76,25 +80,34 @@ export class HeldSession implements SqlConnection {
   }
 }
 
+/** A caller that waits for a connection. */
+interface Waiter {
+  /** A nested branch begins inside the work of another transaction, and the pool admits it by other rules. */
+  readonly kind: 'recovery' | 'branch' | 'nested branch';
+  readonly session: Deferred<HeldSession>;
+  /** Makes its request to the pool, in the async context of its call. */
+  readonly ask: () => void;
+  request?: AbortController | undefined;
+}
+
 /**
- * The connections of one participant. Recovery goes first: the branches that queue for the pool may all wait for a row that
- * only recovery can free. Each caller asks the pool for one connection, and whichever arrives goes to the head of the queue.
+ * The connections of one participant. Each caller asks the pool for one connection. Branches run the user's code, so together they
+ * leave a connection free. Recovery goes first, on whichever connection arrives: the branches that queue for the pool may all
+ * wait for a row that only recovery can free.
  */
 export class SessionQueue {
-  readonly #waiting: Deferred<HeldSession>[] = [];
-  /** One request to the pool for each caller that waits, the oldest first. */
-  readonly #requests = new Set<AbortController>();
+  readonly #waiting: Waiter[] = [];
 
   constructor(readonly db: SqlDatabase) {}
 
   /** Takes a connection for a branch. If `signal` aborts, the statement in flight is cancelled and the connection ends. */
   hold(signal: AbortSignal): Promise<HeldSession> {
-    return this.#take(signal, 'push');
+    return this.#take(signal, isInsideWork() ? 'nested branch' : 'branch');
   }
 
   /** Runs statements of recovery on the next connection that is free. */
   async first<T>(signal: AbortSignal | undefined, work: (session: HeldSession) => Promise<T>): Promise<T> {
-    const session = await this.#take(signal, 'unshift');
+    const session = await this.#take(signal, 'recovery');
     try {
       return await work(session);
     } finally {
@@ -102,37 +115,67 @@ export class SessionQueue {
     }
   }
 
-  async #take(signal: AbortSignal | undefined, queue: 'push' | 'unshift'): Promise<HeldSession> {
+  async #take(signal: AbortSignal | undefined, kind: Waiter['kind']): Promise<HeldSession> {
     signal?.throwIfAborted();
-    const caller = deferred<HeldSession>();
-    this.#waiting[queue](caller);
-    const own = this.#request();
+    const waiter: Waiter = {
+      kind,
+      session: deferred(),
+      ask: AsyncResource.bind(() => this.#request(waiter)),
+    };
+    this.#waiting[kind === 'recovery' ? 'unshift' : 'push'](waiter);
+    waiter.ask();
     const ignore = onAbort(signal, () => {
-      if (!this.#waiting.includes(caller)) return;
-      this.#waiting.splice(this.#waiting.indexOf(caller), 1);
-      const [spare = own] = this.#requests.has(own) ? [own] : this.#requests;
-      this.#requests.delete(spare);
-      spare.abort(signal?.reason);
-      caller.reject(asError(signal?.reason));
+      if (!this.#remove(waiter)) return;
+      waiter.request?.abort(signal?.reason);
+      waiter.session.reject(asError(signal?.reason));
     });
-    return (await caller.promise.finally(ignore)).endWith(signal);
+    return (await waiter.session.promise.finally(ignore)).endWith(signal);
   }
 
-  #request(): AbortController {
+  #request(waiter: Waiter): void {
     const request = new AbortController();
-    this.#requests.add(request);
+    waiter.request = request;
     const given = deferred();
+    const ownerOf = (): Waiter | undefined => this.#waiting.find((one) => one.request === request);
     const hand = async (connection: SqlConnection): Promise<void> => {
       // `over` is not set yet where the database calls this at once.
       await Promise.resolve();
-      if (!this.#requests.delete(request)) return;
-      this.#waiting.shift()?.resolve(new HeldSession(connection, request, given, over));
+      const owner = ownerOf();
+      if (owner === undefined) return;
+      this.#receiver(owner).session.resolve(new HeldSession(connection, request, given, over));
       await abortable(given.promise, request.signal);
     };
-    // The holder of a session learns of a failure from its next statement.
-    const over: Promise<void> = this.db.session(hand, { signal: request.signal }).catch((error: unknown) => {
-      if (this.#requests.delete(request)) this.#waiting.shift()?.reject(error);
-    });
-    return request;
+    const options = { signal: request.signal };
+    const over: Promise<void> = this.db
+      .session(hand, waiter.kind === 'recovery' ? options : aroundDirectCall(options))
+      .catch((error: unknown) => {
+        // The holder of a session learns of a failure from its next statement.
+        const owner = ownerOf();
+        if (owner !== undefined && this.#remove(owner)) owner.session.reject(error);
+      });
+  }
+
+  /**
+   * Takes the waiter out of the queue that gets the connection for which `owner` has asked. Branches keep their order: two
+   * transactions that got the connections of two pools in opposite orders could wait for each other.
+   */
+  #receiver(owner: Waiter): Waiter {
+    const next =
+      this.#waiting.find(({ kind }) => kind === 'recovery' || (kind === 'branch' && owner.kind === kind)) ??
+      owner;
+    this.#remove(next);
+    if (next.kind === owner.kind) {
+      owner.request = next.request;
+    } else {
+      next.request?.abort(new Error('another connection came first'));
+      owner.ask();
+    }
+    return next;
+  }
+
+  #remove(waiter: Waiter): boolean {
+    const at = this.#waiting.indexOf(waiter);
+    if (at >= 0) this.#waiting.splice(at, 1);
+    return at >= 0;
   }
 }

@@ -32,6 +32,7 @@ import {
 } from '@quorate/runtime/internal';
 import { TransactionAbortedError, UnknownOutcomeError } from '@quorate/sql';
 import type { Transport } from '@quorate/transport';
+import { insideBranches } from '../branch-places.js';
 import { CommitHealth } from '../manager/commit-health.js';
 import { encodeError } from './remote-errors.js';
 import { type Answer, channelOf, pageOf, parseRequest, type Request } from './remote-messages.js';
@@ -231,7 +232,7 @@ class ParticipantServer<Tx> {
       );
     }
     const run = async (inside: Tx): Promise<unknown> => {
-      const output = await operation(inside, input as never);
+      const output = await insideBranches([tx], () => operation(inside, input as never));
       // An output that cannot be sent fails the operation, and must undo it too.
       JSON.stringify(output);
       return output;
