@@ -6,6 +6,7 @@ import {
   functionOption,
   integerOption,
   InvalidOptionError,
+  QuorateError,
   type Runtime,
   sleep,
   systemRuntime,
@@ -18,18 +19,22 @@ import {
 } from '@quorate/runtime/internal';
 import {
   isRetryable,
+  isSerializationFailure,
   quoteIdentifier,
   type SqlConnection,
   type SqlDatabase,
   type SqlRow,
   type SqlTransaction,
   toSafeInteger,
+  UnknownOutcomeError,
 } from '@quorate/sql';
-import { databaseOption } from '@quorate/sql/internal';
+import { copyValues, databaseOption } from '@quorate/sql/internal';
 import { RowHeat } from '../core/row-heat.js';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
+import { inBothSpellings, linkSpellings } from './renamed-columns.js';
 import { assignmentsOf, columnsToWrite, snapshotOf } from './row-change.js';
 import { lockRows, placeholder, type RowFilter, tableName, type TableName, whereClause } from './row-lock.js';
+import { RowWriters, type Writer } from './row-writers.js';
 
 export { leaseRowsCapabilities, type LeaseRowsOptions } from './lease-rows.js';
 export { raiseFences } from './fence-history.js';
@@ -69,7 +74,7 @@ export interface UpdateWithVersionOptions {
    * @defaultValue 60_000
    */
   readonly idleTimeoutMs?: number;
-  /** Ends the waiting between attempts; the error is its reason. */
+  /** Ends the waiting between attempts, for a connection, and for other calls on a hot row; the error is its reason. */
   readonly signal?: AbortSignal;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
@@ -84,7 +89,7 @@ export type UpdateOutcome<Row> =
   /** There is no such row. */
   | { readonly state: 'missing'; readonly conflicts: number };
 
-const heats = new WeakMap<SqlDatabase, RowHeat>();
+const memories = new WeakMap<SqlDatabase, { readonly heat: RowHeat; readonly writers: RowWriters }>();
 
 /**
  * Changes one row of your own table by compare-and-set on its version. The row is read, `change` decides what becomes
@@ -95,12 +100,15 @@ const heats = new WeakMap<SqlDatabase, RowHeat>();
  * asynchronous. All other writers of the row have to raise the version too. A row on which updates lose too often is hot:
  * it is then locked (SELECT … FOR UPDATE) instead, by this database object, until an update without a lock wins again.
  *
+ * `change` may read through the pool of `db`, also while the row is locked.
+ *
  * Of a copy of the row, such as `{ ...row, total }`, only the changed columns are written. Arrays and plain objects are
  * encoded for JSON columns, which costs one more statement on PostgreSQL.
  *
  * It takes two statements and no transaction; on a hot row, one transaction. To write something else together with the
  * row, use a transaction of your own, with `withRowLock`.
  *
+ * @throws QuorateError with the code `LOCK_UPDATE_SKIPPED` if the database leaves a locked row as it is, as a trigger can.
  * @throws VersionConflictError after `retries` lost attempts. Errors of `change` are passed on, and nothing was
  * written. Errors of statements are the driver's own; after one that lost its connection the outcome is unknown.
  */
@@ -131,26 +139,45 @@ export async function updateWithVersion<Row extends object = SqlRow>(
   const idleTimeoutMs = integerOption('idleTimeoutMs', options.idleTimeoutMs ?? 60_000, { min: 1 });
   const target = targetOf(db, table, id, options);
   const pauses = backoff(runtime, backoffOptions(options.backoff, { minMs: 1, maxMs: 100 }));
-  const heat = heatOf(db);
+  const { heat, writers } = memoryOf(db);
+  const writer: Writer = { from: target.from, name: target.name, runtime, signal };
+  const noted: typeof change = (row) => {
+    const result = change(row);
+    writers.noteChange(
+      target.from,
+      typeof (result as Partial<PromiseLike<unknown>> | null)?.then === 'function',
+    );
+    return result;
+  };
+  const limits = { idleTimeoutMs, ...(signal && { signal }) };
   const limit = heat.limit(target.name, pessimisticAfter);
   for (let conflicts = 0; ; conflicts++) {
     signal?.throwIfAborted();
     if (conflicts >= limit || (pessimisticAfter < Number.POSITIVE_INFINITY && heat.takeHot(target.name))) {
       if (conflicts >= limit) heat.heat(target.name);
-      const outcome = await db.transaction((tx) => attempt(tx, target, change, true), {
-        idleTimeoutMs,
-        ...(signal && { signal }),
+      const outcome = await writers
+        .lock(writer, limits, (tx) => lockedAttempt(tx, target, noted))
+        .catch((error: unknown) => {
+          // Under REPEATABLE READ the server refuses to lock a row that has changed during the wait for it.
+          if (isSerializationFailure(error) && !(error instanceof UnknownOutcomeError)) return undefined;
+          throw error;
+        });
+      if (outcome === 'conflict') throw skippedError(target);
+      if (outcome !== undefined) return { ...outcome, conflicts };
+    } else {
+      const outcome = await attempt(db, target, noted, {
+        read: async ({ text, values }) =>
+          (await db.query<Row>(`select * from ${target.from} where ${text}`, values)).rows,
+        write: (text, values) => writers.write(writer, (connection) => connection.query(text, values)),
+      }).catch((error: unknown) => {
+        // Under REPEATABLE READ the server itself reports the conflict.
+        if (isRetryable(error) && !(error instanceof UnknownOutcomeError)) return 'conflict' as const;
+        throw error;
       });
-      return { ...settled(outcome), conflicts };
-    }
-    const outcome = await attempt(db, target, change, false).catch((error: unknown) => {
-      // Under REPEATABLE READ the server itself reports the conflict.
-      if (isRetryable(error)) return 'conflict' as const;
-      throw error;
-    });
-    if (outcome !== 'conflict') {
-      if (conflicts === 0) heat.cool(target.name);
-      return { ...outcome, conflicts };
+      if (outcome !== 'conflict') {
+        if (conflicts === 0) heat.cool(target.name);
+        return { ...outcome, conflicts };
+      }
     }
     if (conflicts >= retries) throw new VersionConflictError(target.name, conflicts + 1);
     if (conflicts + 1 < limit) await sleep(runtime, pauses.nextMs(), { signal });
@@ -185,13 +212,14 @@ function targetOf(
 ): Target {
   const byColumns = typeof id === 'object' && id !== null && isPlainObject(id);
   if (id === undefined || id === null) throw new InvalidOptionError('id', id, 'the id of a row');
-  const where = byColumns ? (id as RowFilter) : { [idColumn]: id };
+  // The caller may change its arguments while the call waits.
+  const where = copyValues(byColumns ? (id as RowFilter) : { [idColumn]: id });
   const from = tableName(dialect, table);
   quoteIdentifier(dialect, versionColumn);
   whereClause(dialect, where);
   return {
     from,
-    table,
+    table: copyValues(table),
     where,
     versionColumn,
     name: `${from} ${describeValue(byColumns ? JSON.stringify(id, bigintAsText) : id)}`,
@@ -202,58 +230,79 @@ function bigintAsText(_key: string, value: unknown): unknown {
   return typeof value === 'bigint' ? String(value) : value;
 }
 
-function heatOf(db: SqlDatabase): RowHeat {
-  const heat = heats.get(db) ?? new RowHeat();
-  heats.set(db, heat);
-  return heat;
+function memoryOf(db: SqlDatabase): { readonly heat: RowHeat; readonly writers: RowWriters } {
+  const memory = memories.get(db) ?? { heat: new RowHeat(), writers: new RowWriters(db) };
+  memories.set(db, memory);
+  return memory;
 }
+
+type Change<Row> = (row: Row) => Partial<Row> | undefined | PromiseLike<Partial<Row> | undefined>;
 
 type Attempt<Row> =
   | { readonly state: 'updated' | 'unchanged'; readonly row: Row; readonly version: number }
   | { readonly state: 'missing' };
 
-/** Under a lock nobody can have been quicker, except a writer that does not take part in the transaction. */
-function settled<Row>(outcome: Attempt<Row> | 'conflict'): Attempt<Row> {
-  if (outcome === 'conflict') throw new Error('unreachable: the row was locked');
-  return outcome;
+/** Under a lock nobody can have been quicker, so an update of no row is the database's own doing. */
+function skippedError({ name }: Target): QuorateError {
+  return new QuorateError(
+    'LOCK_UPDATE_SKIPPED',
+    `${name} was locked, and its update changed no row: look for a trigger or a rule of the table that skips the update`,
+  );
+}
+
+/** The two statements of an attempt. */
+interface Statements<Row> {
+  read(filter: ReturnType<typeof whereClause>): Promise<readonly Row[]>;
+  write(text: string, values: readonly unknown[]): Promise<{ readonly rowCount: number }>;
+}
+
+function lockedAttempt<Row extends object>(
+  tx: SqlTransaction,
+  target: Target,
+  change: Change<Row>,
+): Promise<Attempt<Row> | 'conflict'> {
+  return attempt(tx, target, change, {
+    read: () => lockRows<Row>(tx, target.table, target.where, {}),
+    write: (text, values) => tx.query(text, values),
+  });
 }
 
 async function attempt<Row extends object>(
-  connection: SqlConnection | SqlTransaction,
+  connection: SqlConnection,
   target: Target,
-  change: (row: Row) => Partial<Row> | undefined | PromiseLike<Partial<Row> | undefined>,
-  locked: boolean,
+  change: Change<Row>,
+  statements: Statements<Row>,
 ): Promise<Attempt<Row> | 'conflict'> {
   const { dialect } = connection;
-  const { from, table, where, versionColumn } = target;
-  const filter = whereClause(dialect, where);
-  const rows = locked
-    ? await lockRows<Row>(connection as SqlTransaction, table, where, {})
-    : (await connection.query<Row>(`select * from ${from} where ${filter.text}`, filter.values)).rows;
+  const { from, where, versionColumn } = target;
+  const rows = await statements.read(whereClause(dialect, where));
   const [row] = rows;
   if (row === undefined) return { state: 'missing' };
   if (rows.length > 1) throw new InvalidOptionError('id', target.name, 'the id of one row');
   const version = versionOf(target, row);
+  const spellings = linkSpellings(row);
   const before = snapshotOf(row);
   const columns = await change(row);
   if (columns === undefined) return { state: 'unchanged', row, version };
-  const written = columnsToWrite(columns, before, [versionColumn, ...Object.keys(where)]);
-  const assignments = await assignmentsOf(connection, from, written);
+  const fixed = [versionColumn, ...Object.keys(where)].flatMap((name) => [name, spellings.get(name) ?? name]);
+  const written = columnsToWrite(columns, before, fixed);
+  const after = {
+    ...row,
+    ...columns,
+    ...inBothSpellings([...written, [versionColumn, version + 1]], spellings),
+  };
+  const assignments = await assignmentsOf(connection, from, written, spellings);
   const sets = assignments.map(({ text }) => text);
   const quoted = quoteIdentifier(dialect, versionColumn);
   const values = assignments.map(({ value }) => value);
   const rest = whereClause(dialect, where, values.length + 1);
   const last = placeholder(dialect, values.length + rest.values.length + 1);
-  const { rowCount } = await connection.query(
+  const { rowCount } = await statements.write(
     `update ${from} set ${[...sets, `${quoted} = ${quoted} + 1`].join(', ')} where ${rest.text} and ${quoted} = ${last}`,
     [...values, ...rest.values, version],
   );
   if (rowCount === 0) return 'conflict';
-  return {
-    state: 'updated',
-    row: { ...row, ...columns, [versionColumn]: version + 1 },
-    version: version + 1,
-  };
+  return { state: 'updated', row: after, version: version + 1 };
 }
 
 function versionOf({ versionColumn, name }: Target, row: object): number {

@@ -1,8 +1,10 @@
 /** Turns the result of the `change` of `updateWithVersion` into the assignments of an update. */
-import { isDate, isUint8Array } from 'node:util/types';
+import { isDate, isMap, isPromise, isSet, isUint8Array } from 'node:util/types';
 import { InvalidOptionError } from '@quorate/runtime';
-import { isPlainObject } from '@quorate/runtime/internal';
+import { isPlainObject, warnOfJsonChanges } from '@quorate/runtime/internal';
 import { quoteIdentifier, type SqlConnection } from '@quorate/sql';
+import { copyValues } from '@quorate/sql/internal';
+import { columnNames, type Spellings } from './renamed-columns.js';
 import { placeholder } from './row-lock.js';
 
 type Column = readonly [name: string, value: unknown];
@@ -63,19 +65,57 @@ export function columnsToWrite(
   return columns;
 }
 
-/** The assignments of an update of the table `from`, each with its parameter. */
+/** The assignments of an update of the table `from`, each with its parameter. It reads the values before it waits for anything. */
 export async function assignmentsOf(
   connection: SqlConnection,
   from: string,
   columns: readonly Column[],
+  spellings: Spellings,
 ): Promise<readonly { readonly text: string; readonly value: unknown }[]> {
   const { dialect } = connection;
-  const documents = columns.filter(([, value]) => isDocument(value)).map(([name]) => name);
+  const given = columns.map(([name, value]) => parameterOf(from, name, value));
+  const renamed = await columnNames(
+    connection,
+    from,
+    columns.map(([name]) => name),
+    spellings,
+  );
+  const named = given.map((one) => ({ ...one, name: renamed.get(one.name) ?? one.name }));
+  const documents = named.filter(({ asJson }) => asJson !== undefined).map(({ name }) => name);
   const casts = await jsonCasts(connection, from, documents);
-  return columns.map(([name, value], at) => ({
+  return named.map(({ name, value, asJson }, at) => ({
     text: `${quoteIdentifier(dialect, name)} = ${placeholder(dialect, at + 1)}${casts.get(name) ?? ''}`,
-    value: casts.has(name) ? JSON.stringify(value) : value,
+    value: casts.has(name) ? asJson?.() : value,
   }));
+}
+
+/** A value as it is now. Only the type of its column tells later whether the driver gets it, or its JSON. */
+interface Parameter {
+  readonly name: string;
+  readonly value: unknown;
+  /** For arrays and plain objects. It throws or warns if JSON cannot hold the value. */
+  readonly asJson?: () => string;
+}
+
+function parameterOf(from: string, name: string, given: unknown): Parameter {
+  const [value] = copyValues([given]);
+  const warn = (): void => warnOfJsonChanges(from.replaceAll(/["`]/g, ''), name, value);
+  // The drivers write these as JSON themselves.
+  if ((isSet(given) || isMap(given) || isPromise(given)) && !('toPostgres' in given)) warn();
+  if (!isDocument(given)) return { name, value };
+  try {
+    const text = JSON.stringify(given);
+    const asJson = (): string => {
+      warn();
+      return text;
+    };
+    return { name, value, asJson };
+  } catch (error) {
+    const asJson = (): never => {
+      throw error;
+    };
+    return { name, value, asJson };
+  }
 }
 
 /** Finds those of the columns that take JSON text, each with the cast that keeps a driver from encoding the text again. */
