@@ -1,7 +1,6 @@
 // @tier slow
 // No call jams the pool: 30 calls at once on a default pool of ten, and the code of each reads through that pool.
 // Every public call that holds a connection while the user's code runs belongs in MEMBERS.
-import { setTimeout as sleep } from 'node:timers/promises';
 import { freshDatabase } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
@@ -23,7 +22,7 @@ import { sessionLockBackend } from 'quorate/distributed-lock/postgres';
 import { createSqlLog, sqlLogSchema } from 'quorate/durable-log/sql';
 import { createIdempotency, receiveWebhooks } from 'quorate/http';
 import { createInbox } from 'quorate/outbox';
-import { deferred, systemRuntime } from 'quorate/runtime';
+import { deferred, sleep, systemRuntime, type Timer } from 'quorate/runtime';
 import { migrate, type SqlDatabase } from 'quorate/sql';
 import { mysqlDatabase } from 'quorate/sql/mysql2';
 import { pgDatabase, pgListener } from 'quorate/sql/pg';
@@ -155,7 +154,7 @@ function managerOf(other: SqlDatabase, member) {
 
 async function addToRows({ db, other, work }: Stage, rowOf: (at: number) => number, options = {}) {
   await other.query('update till set cents = 0');
-  const add = async ({ cents }) => ({ cents: cents + ((await work()) ?? 1) });
+  const add = ({ cents }: { cents: number }) => work().then(() => ({ cents: cents + 1 }));
   return async () => {
     await each((at) => updateWithVersion(db, 'till', rowOf(at), add, options));
     expect(Number((await other.query('select sum(cents) as sum from till')).rows[0]?.sum)).toBe(30);
@@ -244,7 +243,10 @@ const MEMBERS: Record<string, (stage: Stage) => Promise<() => Promise<unknown>> 
         operations: { work },
       });
       onTestFinished(() =>
-        served.close().then(async () => void (await Promise.all([here.close(), there.close()]))),
+        served
+          .close()
+          .then(() => here.close())
+          .then(() => there.close()),
       );
       const remote = remoteParticipant(here, { name: 'shop', node: 'there', timeoutMs: PATIENT.timeout });
       const manager = managerOf(other, remote);
@@ -256,10 +258,11 @@ const MEMBERS: Record<string, (stage: Stage) => Promise<() => Promise<unknown>> 
       const transactions = createLogTransactions({ log });
       onTestFinished(() => transactions.close().then(close));
       const prefixes = CALLS.map(() => `${newName()}/`);
-      const { index } = await transactions.transact(async (tx) => {
+      const { index } = await transactions.transact((tx) => {
         for (const prefix of prefixes) tx.put(`${prefix}key`, 1);
+        return Promise.resolve();
       });
-      const apply = async () => void (await work());
+      const apply = () => work().then(() => undefined);
       return () =>
         each(async (at) => {
           await using follower = followLog({
@@ -286,13 +289,13 @@ const EXCEPTIONS = new Set(["postgres, beside two of the application's connectio
 /** The user's code. The first calls read only when no further one has begun for a moment, so that they hold all that they can get. */
 function crowd(read: () => Promise<unknown>) {
   const isFull = deferred();
-  let timer: NodeJS.Timeout | undefined;
+  let timer: Timer | undefined;
   const seen = { reads: 0 };
   const work = async () => {
-    clearTimeout(timer);
-    timer = setTimeout(isFull.resolve, 150);
+    timer?.cancel();
+    timer = systemRuntime.setTimer(150, () => isFull.resolve());
     await isFull.promise;
-    await sleep(3);
+    await sleep(systemRuntime, 3);
     await read();
     seen.reads++;
     return null;
@@ -308,7 +311,7 @@ describe.each(Object.entries(DRIVERS))('a default pool of %s', (driver, open) =>
     fresh = await (driver === 'mysql2'
       ? freshDatabase('mysql')
       : freshDatabase('postgres', { twoPhase: true }));
-    other = (driver === 'mysql2' ? DRIVERS.mysql2 : DRIVERS.pg)(fresh.url);
+    other = DRIVERS[driver === 'mysql2' ? driver : 'pg'](fresh.url);
     const { db } = other;
     await (await quorate({ db, start: false })).close();
     for (const schema of [decisionSchema, followerSchema, sqlLogSchema]) await migrate(db, schema);
