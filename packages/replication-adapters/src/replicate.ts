@@ -114,7 +114,7 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
     const { runtime = systemRuntime, transport } = options;
     const name = identifierOption('name', options.name ?? 'default');
     const settings = {
-      codec: options.codec ?? new JsonCodec<T>(name),
+      codec: options.codec ?? new JsonCodec<T>(name, options.mode),
       originInTokens: originInTokensOption(options),
       transactions: booleanOption('transactions', options.transactions ?? false),
       runtime,
@@ -124,7 +124,7 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
   }
   checkNames(options);
   const name = identifierOption('name', options.name ?? 'default');
-  const { transport, codec = new JsonCodec<T>(name) } = options;
+  const { transport, codec = new JsonCodec<T>(name, options.mode) } = options;
   // A caller without types may have left the store out.
   functionOption('store.load', (options.store as Partial<ReplicaStore> | undefined)?.load);
   const most = Math.floor(transport.capabilities.maxPayload / 2);

@@ -737,7 +737,7 @@ it('a counter refuses all but finite numbers', async () => {
   expect(await counter.value()).toBe(0);
 });
 
-it('a replica names the path once for each group and class, and calls no getter or toJSON twice', async () => {
+it('a replica names the path once for each call and class, and calls no getter or toJSON twice', async () => {
   const [node, warnings] = [await replica('primary', { name: 'stock' }), await watchWarnings()];
   const [toJSON, get] = [vi.spyOn(Money.prototype, 'toJSON'), vi.fn(() => 1)];
   onTestFinished(() => toJSON.mockRestore());
@@ -748,7 +748,7 @@ it('a replica names the path once for each group and class, and calls no getter 
   await node.write('b', value);
   expect(await warnings()).toEqual([
     expect.stringContaining(
-      'in "stock", value.lines[0].tags is an instance of Set, which comes back as {}; use [...set]',
+      'in "stock" (mode primary, write), value.lines[0].tags is an instance of Set, which comes back as {}; use [...set]',
     ),
     expect.stringContaining('value.lines[0].at is an invalid Date'),
     expect.stringContaining('value.lines[1] is -Infinity, which comes back as null'),
@@ -756,6 +756,30 @@ it('a replica names the path once for each group and class, and calls no getter 
       'value.total is an instance of Money, which comes back as the result of its toJSON()',
     ),
   ]);
+});
+
+it('the warnings of replicas name the mode and the call, also for groups of one name', async () => {
+  const [warnings, expected] = [await watchWarnings(), [] as string[]];
+  for (const mode of MODES) {
+    const node = await replica(mode);
+    const calls = {
+      write: () => node.write('a', NaN),
+      update: () => node.update('b', () => NaN),
+      ...(['primary', 'consensus'].includes(mode) && {
+        transact: () => node.transact([{ type: 'write', key: 'c', value: NaN }]),
+      }),
+      ...(mode === 'multi-primary' && {
+        'map.set': () => node.map('d').set('f', NaN),
+        'set.add': () => node.set('e').add([NaN]),
+      }),
+    };
+    for (const [name, call] of Object.entries(calls)) {
+      await call();
+      await call();
+      expected.push(`in "default" (mode ${mode}, ${name}), `);
+    }
+  }
+  expect(await warnings()).toEqual(expected.map((text) => expect.stringContaining(text)));
 });
 
 it('config.publish shows each value to its schema as it was at the call', async () => {

@@ -163,7 +163,8 @@ export class CausalData<T> implements DataSource<T> {
       ...found,
       replace: async (value, expiry, how) => {
         if (how.ack !== undefined) throw unsupported('acknowledges when one node has a write, without `ack`');
-        const bytes = value === undefined ? undefined : encodeValue(codec, key, value, maxValueBytes);
+        const bytes =
+          value === undefined ? undefined : encodeValue(codec, key, value, maxValueBytes, 'update');
         const change = {
           key,
           value: bytes,

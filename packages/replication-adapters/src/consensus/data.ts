@@ -43,6 +43,7 @@ import {
   WATCH_WAIT_MS,
 } from '../data/source.js';
 import { ReplicationError } from '../errors.js';
+import { encodeFor } from '../support/call.js';
 import { ensureOrigin, readOrigin } from './log-origin.js';
 import type { KeyRange } from '../store.js';
 
@@ -134,7 +135,7 @@ export class ConsensusData<T> implements DataSource<T> {
     }
     checkAck(options.ack);
     const values = steps.map(({ type, value }) =>
-      type === 'write' ? encodeLogValue(calls.codec.encode(value as T)) : DELETED,
+      type === 'write' ? encodeLogValue(encodeFor('transact', calls.codec, value as T)) : DELETED,
     );
     return calls.call(options, async (step) => {
       const origin = calls.originInTokens ? await this.#ensureOrigin(step) : undefined;
@@ -171,7 +172,7 @@ export class ConsensusData<T> implements DataSource<T> {
         // An expiry that is kept is a time of the log, which may be ahead of this node's clock.
         const isKept = expiry !== undefined && 'atMs' in expiry && expiry.atMs === expiresAt?.getTime();
         const ttlMs = this.ttlOf(expiry, isKept ? (await this.#recent()).present?.timeMs : undefined);
-        return this.calls.put(key, encodeLogValue(this.calls.codec.encode(next)), ttlMs, {
+        return this.calls.put(key, encodeLogValue(encodeFor('update', this.calls.codec, next)), ttlMs, {
           ...how,
           ifVersion,
         });

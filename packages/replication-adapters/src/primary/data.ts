@@ -6,7 +6,7 @@
  * until no fail-over can take that state back.
  */
 import { deadline, type Deadline, errorCode } from '@quorate/runtime';
-import { encodeValue, fromStore, limited } from '../support/call.js';
+import { encodeValue, fromStore, limited, type WritingCall } from '../support/call.js';
 import type { OwnCopy } from '../history/group-source.js';
 import type { Ack, Codec } from '../contract.js';
 import { isOfHistory, type Place } from '../core/data-tokens.js';
@@ -147,12 +147,16 @@ export class PrimaryData<T> implements DataSource<T> {
     return this.calls.readNewest(key, limit);
   }
 
-  async transact(steps: readonly CheckedStep<T>[], options: TransactionOptions): Promise<TransactionResult> {
+  async transact(
+    steps: readonly CheckedStep<T>[],
+    options: TransactionOptions,
+    call: WritingCall = 'transact',
+  ): Promise<TransactionResult> {
     const { codec, maxValueBytes } = this.calls;
     const { ack = this.calls.ack } = options;
     const encoded = steps.map(({ type, key, value, expiry }) => ({
       key,
-      value: type === 'write' ? encodeValue(codec, key, value as T, maxValueBytes) : undefined,
+      value: type === 'write' ? encodeValue(codec, key, value as T, maxValueBytes, call) : undefined,
       expiry,
       checks: type === 'check',
     }));
@@ -193,6 +197,7 @@ export class PrimaryData<T> implements DataSource<T> {
         const { token, degraded } = await this.transact(
           [{ type, key, value, expiry, ifVersion: found.version }],
           how,
+          'update',
         );
         return { token, version: token, degraded };
       },

@@ -207,7 +207,8 @@ export class QuorumData<T> implements DataSource<T> {
       replace: async (value, expiry, how) => {
         if (how.ack !== undefined) throw unsupported('acknowledges by `w`, not by `ack`');
         if (isDue(found.expiresAt?.getTime(), this.parts.runtime.now())) throw versionConflict(key);
-        const bytes = value === undefined ? undefined : encodeValue(codec, key, value, maxValueBytes);
+        const bytes =
+          value === undefined ? undefined : encodeValue(codec, key, value, maxValueBytes, 'update');
         const version = await this.#within(how, (limit) =>
           this.write(key, bytes, { expiry, context: found.context }, limit),
         );

@@ -49,7 +49,8 @@ export class MultiPrimaryNode<T> extends QuorumNode<T> implements NodeOf<MultiPr
       options: CallOptions | undefined,
     ) => {
       const fields = elements.map((element) => [JSON.stringify(element), kept] as const);
-      if (kept) warnOfJsonChanges(this.parts.name, 'elements', elements, true);
+      if (kept)
+        warnOfJsonChanges([this.parts.name, 'mode multi-primary', 'set.add'], 'elements', elements, true);
       return this.#modify(key, 'set', options, () => fields);
     };
     return {
@@ -66,7 +67,7 @@ export class MultiPrimaryNode<T> extends QuorumNode<T> implements NodeOf<MultiPr
     const write = async (field: string, value: V, options: CallOptions | undefined) => {
       // The write waits for its turn, so it keeps the value as JSON shows it now. JSON leaves out a function, which stays as it is.
       const { value: copy = value } = JSON.parse(JSON.stringify({ value })) as { readonly value?: unknown };
-      warnOfJsonChanges(this.parts.name, 'value', value, true);
+      warnOfJsonChanges([this.parts.name, 'mode multi-primary', 'map.set'], 'value', value, true);
       return this.#modify(key, 'map', options, () => [[field, copy]]);
     };
     return {

@@ -49,22 +49,31 @@ export async function fromStore<R>(read: Promise<R>, signal: AbortSignal): Promi
   }
 }
 
+/** The call that a warning names. */
+export type WritingCall = 'write' | 'update' | 'transact';
+
 /** The codec of a group that is given none. It warns the process of the values that JSON changes. */
 export class JsonCodec<T> implements Codec<T> {
-  constructor(private readonly group: string) {}
+  readonly #group: string;
+  readonly #mode: string;
 
-  encode(value: T): Uint8Array {
+  constructor(group: string, mode: string) {
+    this.#group = group;
+    this.#mode = `mode ${mode}`;
+  }
+
+  encode(value: T, call: WritingCall = 'write'): Uint8Array {
     const bytes = jsonOf(value);
-    warnOfJsonChanges(this.group, 'value', value, true);
+    warnOfJsonChanges([this.#group, this.#mode, call], 'value', value, true);
     return bytes;
   }
 
   /** Undefined for a value that is certain to take more than `maxBytes`. One walk finds the size and the changes. */
-  encodeWithin(value: T, maxBytes: number): Uint8Array | undefined {
+  encodeWithin(value: T, maxBytes: number, call: WritingCall): Uint8Array | undefined {
     const changes = new ValueChanges(true);
     if (exceedsAsJson(value, maxBytes, changes)) return undefined;
     const bytes = jsonOf(value);
-    changes.warn(this.group, 'value');
+    changes.warn([this.#group, this.#mode, call], 'value');
     return bytes;
   }
 
@@ -80,14 +89,25 @@ function jsonOf(value: unknown): Uint8Array {
 }
 
 /** The bytes of a value, which share no memory with it. Throws `TOO_LARGE`. */
-export function encodeValue<T>(codec: Codec<T>, key: string, value: T, maxValueBytes: number): Uint8Array {
+export function encodeValue<T>(
+  codec: Codec<T>,
+  key: string,
+  value: T,
+  maxValueBytes: number,
+  call: WritingCall = 'write',
+): Uint8Array {
   const bytes =
-    codec instanceof JsonCodec ? codec.encodeWithin(value, maxValueBytes) : copyOf(codec.encode(value));
+    codec instanceof JsonCodec ? codec.encodeWithin(value, maxValueBytes, call) : copyOf(codec.encode(value));
   if (bytes !== undefined && bytes.length <= maxValueBytes) return bytes;
   throw new ReplicationError(
     'TOO_LARGE',
     `the value of ${JSON.stringify(key)} has ${String(bytes?.length ?? 'too many')} bytes, and maxValueBytes is ${String(maxValueBytes)}`,
   );
+}
+
+/** The bytes of a value, for a caller that copies them and has a limit of its own. */
+export function encodeFor<T>(call: WritingCall, codec: Codec<T>, value: T): Uint8Array {
+  return codec instanceof JsonCodec ? codec.encode(value, call) : codec.encode(value);
 }
 
 /** A user's codec may return the caller's own bytes, or fill one buffer again and again. */

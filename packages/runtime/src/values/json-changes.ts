@@ -2,13 +2,13 @@
  * Warns of the parts of a value that `JSON.stringify` has changed. A caller that measures the value first passes a `ValueChanges` to
  * `exceedsAsJson` instead. That walk avoids getters, and is several times slower for it.
  */
-import { ValueChanges } from './value-changes.js';
+import { type Owner, ValueChanges } from './value-changes.js';
 
 /**
  * Call it once the value is written: it reads the same fields again, so the value must have no cycle. It calls no `toJSON`, and never
  * throws. See `ValueChanges` for the other parameters.
  */
-export function warnOfJsonChanges(owner: string, what: string, value: unknown, warnsOfToJson = false): void {
+export function warnOfJsonChanges(owner: Owner, what: string, value: unknown, warnsOfToJson = false): void {
   if (!mayChange(value)) return;
   const changes = new ValueChanges(warnsOfToJson);
   try {

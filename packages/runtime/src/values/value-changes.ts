@@ -16,6 +16,9 @@ const warned = /* @__PURE__ */ processWide('runtime#value-warnings', () => new S
 
 type Path = readonly (string | number)[];
 
+/** The name of a definition, a topic, a consumer or a group. Words after the name tell its calls apart, and each call is warned of. */
+export type Owner = string | readonly [name: string, ...call: string[]];
+
 /** Collects the changes of one value: the first of each class. */
 export class ValueChanges {
   /** The keys that lead to the present object. The walking code pushes and pops them. */
@@ -50,8 +53,8 @@ export class ValueChanges {
     if (!this.#found.has(change)) this.#found.set(change, [...this.path]);
   }
 
-  /** Warns the process once for each class and `owner`, which is a definition, a topic or a consumer. `what` names the value. */
-  warn(owner: string, what: string, isRestored?: (path: Path) => boolean): void {
+  /** Warns the process once for each class and `owner`. `what` names the value. */
+  warn(owner: Owner, what: string, isRestored?: (path: Path) => boolean): void {
     for (const [change, keys] of this.#found ?? []) {
       const key = JSON.stringify([owner, change]);
       if (warned.has(key) || warned.size >= MAX_WARNINGS || isRestored?.(keys) === true) continue;
@@ -59,10 +62,15 @@ export class ValueChanges {
       const path = keys.map(pathStep).join('');
       const place = path !== '' && what.includes(' ') ? `${path} in ${what}` : what + path;
       const unused = /^(the )?(result|output)\b/.test(what) ? ', or return nothing if nobody reads it' : '';
-      const message = `in ${JSON.stringify(owner)}, ${place} is ${change}${unused}`;
+      const message = `in ${ownerText(owner)}, ${place} is ${change}${unused}`;
       platform.warn(new QuorateError('VALUE_CHANGED', message));
     }
   }
+}
+
+function ownerText(owner: Owner): string {
+  if (typeof owner === 'string') return JSON.stringify(owner);
+  return `${JSON.stringify(owner[0])} (${owner.slice(1).join(', ')})`;
 }
 
 function pathStep(key: string | number): string {
