@@ -33,6 +33,7 @@ import { RowHeat } from '../core/row-heat.js';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 import { inBothSpellings, linkSpellings } from './renamed-columns.js';
 import { assignmentsOf, columnsToWrite, snapshotOf } from './row-change.js';
+import { isCompound, isInList, isValueOf } from './row-filter.js';
 import { lockRows, placeholder, type RowFilter, tableName, type TableName, whereClause } from './row-lock.js';
 import { RowWriters, type Writer } from './row-writers.js';
 
@@ -108,6 +109,7 @@ const memories = new WeakMap<SqlDatabase, { readonly heat: RowHeat; readonly wri
  * It takes two statements and no transaction; on a hot row, one transaction. To write something else together with the
  * row, use a transaction of your own, with `withRowLock`.
  *
+ * @throws InvalidOptionError for a list or a condition as the id, unless its column holds such values.
  * @throws QuorateError with the code `LOCK_UPDATE_SKIPPED` if the database leaves a locked row as it is, as a trigger can.
  * @throws VersionConflictError after `retries` lost attempts. Errors of `change` are passed on, and nothing was
  * written. Errors of statements are the driver's own; after one that lost its connection the outcome is unknown.
@@ -150,6 +152,13 @@ export async function updateWithVersion<Row extends object = SqlRow>(
     );
     return result;
   };
+  for (const [column, value] of Object.entries(target.where))
+    if (isCompound(value) && !(await isValueOf(db, target.from, column, value)))
+      throw new InvalidOptionError(
+        'id',
+        value,
+        `one value of the column ${column}; update one row with each call, or lock several with withRowLock`,
+      );
   const limit = heat.limit(target.name, pessimisticAfter);
   for (let conflicts = 0; ; conflicts++) {
     signal?.throwIfAborted();
@@ -210,7 +219,7 @@ function targetOf(
   id: unknown,
   { idColumn = 'id', versionColumn = 'version' }: UpdateWithVersionOptions,
 ): Target {
-  const byColumns = typeof id === 'object' && id !== null && isPlainObject(id);
+  const byColumns = typeof id === 'object' && id !== null && isPlainObject(id) && !isInList(id);
   if (id === undefined || id === null) throw new InvalidOptionError('id', id, 'the id of a row');
   // The caller may change its arguments while the call waits.
   const where = copyValues(byColumns ? (id as RowFilter) : { [idColumn]: id });

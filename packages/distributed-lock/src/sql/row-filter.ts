@@ -1,5 +1,5 @@
 /**
- * Lists and objects in the filter of `withRowLock`. For an array or JSON column they are values like any other. For a column of
+ * Lists and objects in the filter of `withRowLock` and in the id of `updateWithVersion`. For an array or JSON column they are values like any other. For a column of
  * single values, a driver would compare their text, and lock nothing or the wrong row. So the column's type decides what they mean.
  */
 import { InvalidOptionError } from '@quorate/runtime';
@@ -42,7 +42,7 @@ export async function conditionOf(
   value: object,
 ): Promise<unknown> {
   const isPostgres = connection.dialect === 'postgres';
-  const kind = await (isPostgres ? kindInPostgres : kindInMysql)(connection, from, column);
+  const kind = await kindOf(connection, from, column);
   if (kind === 'document') return value;
   const name = `where.${column}`;
   if (Array.isArray(value)) {
@@ -51,11 +51,34 @@ export async function conditionOf(
     const listed = value.some(isCompound) ? [] : oneOf(name, value).values;
     return new OneOf([...listed, isPostgres ? value : JSON.stringify(value, bigintAsText)]);
   }
-  const [only, ...others] = Object.entries(value) as [string, unknown][];
-  const list = only?.[0] === 'in' && others.length === 0 ? only[1] : value;
-  if (Array.isArray(list) || isSet(list)) return oneOf(name, [...(list as Iterable<unknown>)]);
+  if (isInList(value)) return oneOf(name, [...value.in]);
+  if (isSet(value)) return oneOf(name, [...value]);
   if (kind === 'text' && isDocument(value)) return value;
   throw new InvalidOptionError(name, value, 'a value of this column, or { in: [...] } for several');
+}
+
+/** Whether a compound value is one value of the column, and no condition for several rows. Costs one or two statements. */
+export async function isValueOf(
+  connection: SqlConnection,
+  from: string,
+  column: string,
+  value: object,
+): Promise<boolean> {
+  const kind = await kindOf(connection, from, column);
+  if (kind !== 'text') return kind === 'document';
+  if (!Array.isArray(value)) return isDocument(value);
+  // Only the rows can tell a list of ids from a list that is stored as text.
+  const { dialect } = connection;
+  const condition = `${quoteIdentifier(dialect, column)} = ${dialect === 'postgres' ? '$1' : '?'}`;
+  return (
+    (await connection.query(`select 1 from ${from} where ${condition} limit 1`, [value])).rows.length > 0
+  );
+}
+
+/** Whether this is `{ in: [...] }`. */
+export function isInList(value: object): value is { readonly in: Iterable<unknown> } {
+  const list: unknown = Reflect.get(value, 'in');
+  return Object.keys(value).length === 1 && (Array.isArray(list) || isSet(list));
 }
 
 function oneOf(name: string, values: readonly unknown[]): OneOf {
@@ -76,6 +99,10 @@ function isDocument(value: object): boolean {
   const names = Object.keys(value);
   const isCondition = names.length > 0 && names.every((name) => OPERATOR.test(name));
   return isPlainObject(value) && !isCondition && Object.getOwnPropertySymbols(value).length === 0;
+}
+
+function kindOf(connection: SqlConnection, from: string, column: string): Promise<ColumnKind> {
+  return (connection.dialect === 'postgres' ? kindInPostgres : kindInMysql)(connection, from, column);
 }
 
 async function kindInPostgres(connection: SqlConnection, from: string, column: string): Promise<ColumnKind> {

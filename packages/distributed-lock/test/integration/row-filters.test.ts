@@ -1,5 +1,6 @@
-// A list or an object in the filter of `withRowLock` locks its rows or is refused.
+// A list or an object in the filter of `withRowLock` locks its rows or is refused. `updateWithVersion` takes only one row.
 import { LockTimeoutError } from '@quorate/distributed-lock';
+import { updateWithVersion } from '@quorate/distributed-lock/optimistic';
 import { fenced, fenceGuard, transactionLock, withRowLock } from '@quorate/distributed-lock/postgres';
 import { freshDatabase } from '@quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -29,7 +30,7 @@ describe.each([
 
   beforeAll(async () => {
     await db.query(
-      `create table account (id int primary key, name varchar(20) unique, note text, doc ${json}, cents int default 100)`,
+      `create table account (id int primary key, name varchar(20) unique, note text, doc ${json}, cents int default 100, version int default 1)`,
     );
     await db.query(`insert into account (id, name, note, doc) values
       (3, 'ann', null, '{"in":[1,2]}'), (2, 'bob', '{"a":1}', '1'), (1, 'cy', '${listAsText}', '2'), (0, 'di', 'x', '0')`);
@@ -88,6 +89,33 @@ describe.each([
     expect(await locked({ note: { a: 1 } })).toEqual([2]);
     await db.query(`alter table account add tags text[]; update account set tags = '{a,b}' where id = 2`);
     expect([await locked({ tags: ['a', 'b'] }), await locked({ tags: ['a'] })]).toEqual([[2], []]);
+  });
+
+  it.each([
+    [[1, 2], 'id'],
+    [[1], 'id'],
+    [new Set([1, 2]), 'id'],
+    [{ in: [1, 2] }, 'id'],
+    [{ id: [1, 2] }, 'id'],
+    [{ id: { in: [1, 2] } }, 'id'],
+    [{ id: { gt: 1 } }, 'id'],
+    [['ann', 'bob'], 'name'],
+    [{ in: ['ann'] }, 'name'],
+    [new FindOperator(), 'name'],
+  ])('updateWithVersion refuses the id %j for the column %s', async (id, idColumn) => {
+    for (const pessimisticAfter of [0, 2])
+      await expect(
+        updateWithVersion(db, 'account', id, () => expect.fail(), { idColumn, pessimisticAfter }),
+      ).rejects.toThrow(new RegExp(`^INVALID_OPTION.*one value of the column ${idColumn}`));
+  });
+
+  it('updateWithVersion takes a list or an object as the id of a column that holds one', async () => {
+    const found = async (id) => (await updateWithVersion(db, 'account', id, () => undefined)).row?.id;
+    expect(await found({ doc: { in: [1, 2] } })).toBe(3);
+    expect(await found({ doc: { in: [7] } })).toBeUndefined();
+    expect(await found({ note: { a: 2 } })).toBeUndefined();
+    if (db === pg.db)
+      expect([await found({ tags: ['a', 'b'] }), await found({ note: ['x', 'y'] })]).toEqual([2, 1]);
   });
 
   it('keeps the sum through transfers in both directions, without a deadlock', async () => {
