@@ -1,14 +1,14 @@
 import { AsyncResource } from 'node:async_hooks';
 import { abortable, asError, type Deferred, deferred, onAbort } from '@quorate/runtime';
 import type { ServerDialect, SqlConnection, SqlDatabase, SqlResult, SqlRow } from '@quorate/sql';
-import { aroundDirectCall, enclosingWork, isInsideWork } from '@quorate/sql/internal';
+import { aroundDirectCall, enclosingWork } from '@quorate/sql/internal';
 
 /** One connection, held across several calls. The first of `release` and `end` counts; later statements are refused. */
 export class HeldSession implements SqlConnection {
   /** A statement that undoes our settings before the pool gets the connection back. */
   reset: string | undefined;
-  /** Its place in the pool, for the work of its branch. It is made inside the session's work. */
-  readonly enclosing = enclosingWork();
+  /** Its place in the pool, if it has one, for the work of its branch. */
+  enclosing: readonly object[] = [];
   #inFlight = 0;
   #unwatch: (() => void) | undefined;
 
@@ -82,8 +82,8 @@ export class HeldSession implements SqlConnection {
 
 /** A caller that waits for a connection. */
 interface Waiter {
-  /** A nested branch begins inside the work of another transaction, and the pool admits it by other rules. */
-  readonly kind: 'recovery' | 'branch' | 'nested branch';
+  /** A nested branch begins inside the work of another transaction, and an inner one inside a branch of this participant. */
+  readonly kind: 'recovery' | 'inner branch' | 'nested branch' | 'branch';
   readonly session: Deferred<HeldSession>;
   /** Makes its request to the pool, in the async context of its call. */
   readonly ask: () => void;
@@ -91,18 +91,28 @@ interface Waiter {
 }
 
 /**
- * The connections of one participant. Each caller asks the pool for one connection. Branches run the user's code, so together they
- * leave a connection free. Recovery goes first, on whichever connection arrives: the branches that queue for the pool may all
- * wait for a row that only recovery can free.
+ * The connections of one participant. Each caller asks the pool for one connection, and whichever arrives goes to the head of the
+ * queue: two transactions that got the connections of two pools in opposite orders could wait for each other.
+ *
+ * Branches run the user's code, so together they leave a connection free. Nested and inner ones may take it, because the
+ * transactions around them may have all others. Inner ones go ahead, since the rest of the queue may wait for their outer branch.
+ * Recovery goes first of all: the branches that queue for the pool may all wait for a row that only recovery can free.
  */
 export class SessionQueue {
   readonly #waiting: Waiter[] = [];
+  /** The places that its branches have in the pool. */
+  readonly #places = new WeakSet<object>();
 
   constructor(readonly db: SqlDatabase) {}
 
   /** Takes a connection for a branch. If `signal` aborts, the statement in flight is cancelled and the connection ends. */
   hold(signal: AbortSignal): Promise<HeldSession> {
-    return this.#take(signal, isInsideWork() ? 'nested branch' : 'branch');
+    const around = enclosingWork();
+    if (around.length === 0) return this.#take(signal, 'branch');
+    return this.#take(
+      signal,
+      around.some((place) => this.#places.has(place)) ? 'inner branch' : 'nested branch',
+    );
   }
 
   /** Runs statements of recovery on the next connection that is free. */
@@ -122,7 +132,7 @@ export class SessionQueue {
       session: deferred(),
       ask: AsyncResource.bind(() => this.#request(waiter)),
     };
-    this.#waiting[kind === 'recovery' ? 'unshift' : 'push'](waiter);
+    this.#waiting.splice(this.#positionOf(kind), 0, waiter);
     waiter.ask();
     const ignore = onAbort(signal, () => {
       if (!this.#remove(waiter)) return;
@@ -130,6 +140,12 @@ export class SessionQueue {
       waiter.session.reject(asError(signal?.reason));
     });
     return (await waiter.session.promise.finally(ignore)).endWith(signal);
+  }
+
+  #positionOf(kind: Waiter['kind']): number {
+    if (kind === 'recovery') return 0;
+    if (kind !== 'inner branch') return this.#waiting.length;
+    return this.#waiting.findLastIndex((one) => one.kind === 'recovery' || one.kind === kind) + 1;
   }
 
   #request(waiter: Waiter): void {
@@ -142,12 +158,15 @@ export class SessionQueue {
       await Promise.resolve();
       const owner = ownerOf();
       if (owner === undefined) return;
-      this.#receiver(owner).session.resolve(new HeldSession(connection, request, given, over));
+      const session = new HeldSession(connection, request, given, over);
+      if (waiter.kind === 'branch') session.enclosing = enclosingWork();
+      for (const place of session.enclosing) this.#places.add(place);
+      this.#receiver(owner).session.resolve(session);
       await abortable(given.promise, request.signal);
     };
     const options = { signal: request.signal };
     const over: Promise<void> = this.db
-      .session(hand, waiter.kind === 'recovery' ? options : aroundDirectCall(options))
+      .session(hand, waiter.kind === 'branch' ? aroundDirectCall(options) : options)
       .catch((error: unknown) => {
         // The holder of a session learns of a failure from its next statement.
         const owner = ownerOf();
@@ -155,15 +174,9 @@ export class SessionQueue {
       });
   }
 
-  /**
-   * Takes the waiter out of the queue that gets the connection for which `owner` has asked. Branches keep their order: two
-   * transactions that got the connections of two pools in opposite orders could wait for each other.
-   */
+  /** Takes the head out of the queue, for the connection for which `owner` has asked. `owner` then needs another request. */
   #receiver(owner: Waiter): Waiter {
-    const next =
-      this.#waiting.find(({ kind }) => kind === 'recovery' || (kind === 'branch' && owner.kind === kind)) ??
-      owner;
-    this.#remove(next);
+    const next = this.#waiting.shift() ?? owner;
     if (next.kind === owner.kind) {
       owner.request = next.request;
     } else {

@@ -40,3 +40,42 @@ it.each([
   };
   expect(await Promise.all(Array.from({ length: 8 }, () => run[outer](work)))).toEqual(Array(8).fill(2));
 });
+
+function poolOf(max: number) {
+  const pool = new Pool({ connectionString: bank.urls.postgres, max });
+  onTestFinished(() => pool.end());
+  return pgDatabase(pool);
+}
+
+function atomicOn(...databases: ReturnType<typeof poolOf>[]) {
+  const participants = databases.map((db, at) => sqlParticipant(`shop${at}`, db));
+  const decisions = sqlDecisions(bank.ledger);
+  const manager = createTransactionManager({ name: uniqueName(), participants, decisions });
+  onTestFinished(() => manager.close());
+  return () => manager.atomic(participants, () => Promise.resolve(1), { timeoutMs: 30_000 });
+}
+
+const times = <T>(count: number, call: () => Promise<T>) => Array.from({ length: count }, call);
+
+it.each([
+  [10, 10],
+  [4, 4],
+  [10, 2],
+  [3, 1],
+])('handlers and requests share atomic on pools of %i and %i', async (first, second) => {
+  const db = poolOf(first);
+  const atomic = atomicOn(db, poolOf(second));
+  const handled = times(30, () => workTransaction(db, workLimits(60_000), atomic));
+  expect(await Promise.all([...handled, ...times(30, atomic)])).toEqual(Array(60).fill(1));
+});
+
+it('handlers that leave two connections can each have two branches on their pool', async () => {
+  const db = poolOf(5);
+  const [atomic, isFull] = [atomicOn(db, db), deferred()];
+  let inside = 0;
+  const work = () => {
+    if (++inside === 3) isFull.resolve();
+    return isFull.promise.then(atomic);
+  };
+  expect(await Promise.all(times(3, () => workTransaction(db, workLimits(60_000), work)))).toEqual([1, 1, 1]);
+});
