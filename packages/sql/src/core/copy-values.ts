@@ -19,31 +19,33 @@ export function copyValuesAndInstances<T>(values: T): T {
 }
 
 class ValueCopier {
-  /** A value that contains itself is for the driver to refuse. */
-  readonly #ancestors: object[] = [];
+  /** Each object is read once. Until its copy is complete it stands for itself, so a cycle is for the driver to refuse. */
+  readonly #copies = new Map<object, unknown>();
 
   constructor(private readonly readsInstances: boolean) {}
 
   readonly copy = (value: unknown): unknown => {
     if (typeof value !== 'object' || value === null) return value;
-    if (isUint8Array(value)) return Buffer.isBuffer(value) ? Buffer.from(value) : new Uint8Array(value);
-    if (isDate(value) && value.constructor.name === 'Date') return new Date(value.getTime());
-    if ('toPostgres' in value || this.#ancestors.includes(value)) return value;
-    const depth = this.#ancestors.push(value);
+    if (Buffer.isBuffer(value)) return Buffer.from(value);
+    if (isUint8Array(value) && isUnchanged(value, 'Uint8Array')) return new Uint8Array(value);
+    if (isDate(value) && isUnchanged(value, 'Date')) return new Date(value.getTime());
+    if ('toPostgres' in value) return value;
+    if (this.#copies.has(value)) return this.#copies.get(value);
+    this.#copies.set(value, value);
     try {
-      return this.#copyMembers(value);
+      const copy = this.#copyMembers(value);
+      this.#copies.set(value, copy);
+      return copy;
     } catch {
       // A getter or a method has thrown. The driver may have no need for it, and otherwise gets the same error.
       return value;
-    } finally {
-      this.#ancestors.length = depth - 1;
     }
   };
 
   #copyMembers(value: object): unknown {
     const writers = WRITERS.filter((name) => hasWriter(value, name));
     if (writers.length === 0) {
-      if (Array.isArray(value)) return Object.assign(value.map(this.copy), symbolsOf(value));
+      if (Array.isArray(value)) return Object.assign(Array.from(value, this.copy), symbolsOf(value));
       if (isSet(value)) return new Set([...value].map(this.copy));
       if (isMap(value)) return new Map([...value].map(([key, member]) => [key, this.copy(member)]));
     }
@@ -51,14 +53,19 @@ class ValueCopier {
     const prototype = Object.getPrototypeOf(value) as object | null;
     const isPlain = writers.length === 0 && (prototype === null || isPlainObject(value));
     if (!isPlain && !this.readsInstances) return value;
-    const fields = Object.entries(value).map(([name, field]) => [name, this.copy(field)] as const);
-    const copy = Object.fromEntries(fields);
+    const copy: Record<string, unknown> = { ...value };
+    for (const name of Object.keys(copy)) copy[name] = this.copy(copy[name]);
     for (const name of writers) {
       const written = this.copy((value as Record<typeof name, () => unknown>)[name]());
       Object.defineProperty(copy, name, { value: () => written });
     }
     return prototype === Object.prototype ? copy : Object.setPrototypeOf(copy, prototype);
   }
+}
+
+/** Whether this is an instance of the built-in class itself, without a `toJSON` of its own. */
+function isUnchanged(value: object, className: string): boolean {
+  return value.constructor.name === className && !Object.hasOwn(value, 'toJSON');
 }
 
 /** Whether an object has this method, and not just the one that all objects or arrays inherit. */

@@ -129,3 +129,37 @@ it('leaves toPostgres and a value that contains itself to the driver', async () 
   expect((await send(point))[1].rows).toEqual([{ sent: '{"1","2"}' }]);
   await expect(send(circle)).rejects.toThrow(/circular/);
 });
+
+const sentBehindAnother = async (value: unknown) =>
+  (await pg.transaction((tx) => Promise.all([tx.query('select 1'), tx.query(PG, [value])])))[1].rows;
+
+it('sends subclasses of bytes, dates and arrays as the driver would', async () => {
+  class Hex extends Uint8Array {
+    toJSON = () => Buffer.from(this).toString('hex');
+  }
+  class Tags extends Array {
+    constructor(...tags: string[]) {
+      super();
+      this.push(...tags);
+    }
+  }
+  const day = Object.assign(new Date(0), { toJSON: () => '1970-01-01' });
+  const value = { hex: new Hex([1, 255]), day, tags: new Tags() };
+  const expected = [{ sent: '{"hex":"01ff","day":"1970-01-01","tags":[]}' }];
+  expect([(await pg.query(PG, [value])).rows, await sentBehindAnother(value)]).toEqual([expected, expected]);
+});
+
+it('reads each of the entities that refer to each other once', async () => {
+  let reads = 0;
+  class Entity {
+    related: Entity[] = [];
+    toJSON() {
+      reads++;
+      return 'entity';
+    }
+  }
+  const entities = Array.from({ length: 7 }, () => new Entity());
+  for (const entity of entities) entity.related = [...entities];
+  expect(await sentBehindAnother(entities[0])).toEqual([{ sent: '"entity"' }]);
+  expect(reads).toBeLessThanOrEqual(entities.length);
+});
