@@ -64,6 +64,9 @@ const MEASURES_WAIT = Symbol.for('@quorate/sql#measuresWait');
 /** A jam fails after this long. Work that began a call without awaiting it has the time to end. */
 const JAM_MS = 3_000;
 
+/** A nested direct call takes the last connection this soon, because its caller holds one while it waits. */
+const NESTED_STALL_MS = 100;
+
 /** A transaction around the user's code. It is open while it has a connection and its work runs. */
 interface Enclosing {
   readonly places: Places;
@@ -187,11 +190,13 @@ class Places {
   #admitDirect(usual: number, size: number): void {
     this.#stall?.cancel();
     this.#stall = undefined;
-    const [first] = this.#direct;
+    const nested = [...this.#nested].find(({ user }) => user === DIRECT);
+    const [first] = nested === undefined ? this.#direct : [nested];
     if (first === undefined || this.#taken >= size || (this.#takenBy.get(DIRECT) ?? 0) > 0) return;
-    const leftMs = this.#taken < usual ? 0 : this.#movedMs + STALL_MS - this.#runtime.monotonic();
+    const stallMs = nested === undefined ? STALL_MS : NESTED_STALL_MS;
+    const leftMs = this.#taken < usual ? 0 : this.#movedMs + stallMs - this.#runtime.monotonic();
     if (leftMs > 0) this.#stall = this.#runtime.setTimer(leftMs, () => this.#admit());
-    else this.#give(first, this.#nested.has(first) ? this.#nested : this.#outer);
+    else this.#give(first, nested === undefined ? this.#outer : this.#nested);
   }
 
   /** Whether the work of every transaction with a place has a call that waits here. */

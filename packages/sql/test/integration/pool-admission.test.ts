@@ -187,4 +187,14 @@ describe('a direct call beside a backlog of handlers', () => {
     expect([await called, await call(db), backlog.begun.length]).toEqual(['done', 'done', 3]);
     await backlog.end();
   });
+
+  it('gets the last connection soon if a handler makes it', async () => {
+    const { db, pass } = await stage('pg');
+    const [slow, caller] = [openOnes(db, 2), openOnes(db, 1, () => call(db))];
+    await expect.poll(() => slow.begun.length + caller.begun.length, PATIENT).toBe(3);
+    const ended = caller.end();
+    await pass(200);
+    await ended;
+    await slow.end();
+  });
 });
