@@ -70,7 +70,10 @@ export interface ChangeBatch<Row> {
    * may be skipped.
    */
   readonly outdated?: readonly string[];
-  /** Only for a target with `reloads`: the source loads a table again if the target rejects this batch with `COPY_DIFFERS`. */
+  /**
+   * Only for a target with `reloads`: the source loads a table again if the target rejects this batch with `COPY_DIFFERS`. It does
+   * so with `false` too, but then a missing or surplus row is no reason for that.
+   */
   readonly repairable?: boolean;
   /**
    * Only for a target with `reloads`: the batch belongs to a reload of some tables. Its batches come in a call of `receiveWhole`

@@ -241,7 +241,7 @@ export async function endCopy(
 
 /** Deletes all that a run has in `sync_position`, and says whether there was any. */
 export async function deletePosition(copy: SqlDatabase, name: string): Promise<string> {
-  const remove = withPlaceholders(copy.dialect, 'delete from sync_position where name in (?, ?, ?, ?)');
+  const remove = withPlaceholders(copy.dialect, 'delete from sync_position where name in (?, ?, ?, ?, ?)');
   const isRemoved = (await keepsPositions(copy)) && (await copy.query(remove, rowsOfRun(name))).rowCount > 0;
   return isRemoved ? 'deleted' : 'not found';
 }

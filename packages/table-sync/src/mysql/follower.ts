@@ -50,6 +50,8 @@ export class Follower {
   #lost: { readonly position: string | undefined; readonly reason: string } | undefined;
   /** Whether the server is a MariaDB with another host name, and its log has yet to show that it is the same one. */
   #isDoubted = false;
+  /** The tables that the target has found wrong, with the reasons, until a round has stored them. */
+  #differing: LogRun['differing'];
 
   constructor(
     private readonly options: FollowOptions,
@@ -63,6 +65,7 @@ export class Follower {
       );
     const { runtime, tables, report } = options;
     this.#run = run;
+    this.#differing = run.differing;
     const earlier = run.waiting && statuses.get(run.waiting);
     earlier?.triesAgain();
     this.#status =
@@ -93,6 +96,7 @@ export class Follower {
             }
             if (batch.more === true || batch.provisional === true) continue;
             isStored = true;
+            this.#differing = undefined;
             pauses.reset();
             this.#status.problems.regains('round');
           }
@@ -182,11 +186,12 @@ export class Follower {
     await log.reach(cataloguedAt);
 
     const names = JSON.parse(known ?? '[]') as readonly string[];
-    for (const table of graph.followed.filter(({ name }) => !names.includes(name)))
-      backlog.pending.markWhole(table, {
-        count: 0,
-        reason: `${table.name} was added to the tables to follow`,
-      });
+    for (const table of graph.followed) {
+      const reason = names.includes(table.name)
+        ? this.#differing?.get(table.name)
+        : `${table.name} was added to the tables to follow`;
+      if (reason !== undefined) backlog.pending.markWhole(table, { count: 0, reason });
+    }
     const history = JSON.stringify(graph.followed.map(({ name }) => name).sort());
     const parts = { session, server, graph, backlog, log, snapshot, twins, size, status, report };
     return yield* new Rounds({

@@ -100,6 +100,7 @@ function logSource(
       let tables: readonly LogTable[] = [];
       let isReload = false;
       let isOpen = false;
+      const mayReload = run?.reloads !== undefined && stream.snapshot !== false;
       const reloadTables = run?.reloads === 'tables' && stream.snapshot !== false;
       const { stream: batches, control } = controlledChanges({
         // Targets have deadlines of their own.
@@ -144,10 +145,7 @@ function logSource(
       if (reloadTables && run.waiting !== undefined) control.hold(run.waiting.held(), run.waiting.pauseMs);
       run?.watch({ health: () => comparisons?.describe(batches.health()) ?? batches.health() });
       // If the publication leaves out a kind of change, a missing or surplus row is no evidence of a fault.
-      const isRepairable = (): boolean =>
-        run?.reloads !== undefined &&
-        stream.snapshot !== false &&
-        (tables[0]?.published.unpublished ?? []).length === 0;
+      const isRepairable = (): boolean => mayReload && (tables[0]?.published.unpublished ?? []).length === 0;
       const comparing =
         run?.compare &&
         comparisons?.start({
@@ -202,7 +200,7 @@ function logSource(
             log: batch.snapshot ? 'rows' : 'changes',
             tables: described,
             ...(outdated && { outdated }),
-            ...(isRepairable() && !batch.snapshot && { repairable: true }),
+            ...(mayReload && !batch.snapshot && { repairable: isRepairable() }),
             position: (position = batch.checkpoint ?? ''),
           });
           batch.acknowledge();

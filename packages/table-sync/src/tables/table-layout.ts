@@ -55,6 +55,8 @@ export interface Layout {
   readonly indexed: readonly string[];
   /** In PostgreSQL: changes with its columns and keys. See {@link readStamp}. */
   readonly stamp: string;
+  /** Changes when the table is dropped and created again: PostgreSQL's oid, or MySQL's time in seconds, which most migrations move too. */
+  readonly created: string;
   /** Whether row-level security hides rows from this role. */
   readonly isFiltered: boolean;
   /** Whether other tables inherit from it. Partitions do not count. */
@@ -114,7 +116,7 @@ const STAMP = `concat(c.oid, ' ', c.xmin, ' ', (select sum(xmin::text::int8) fro
   ' ', (select sum(oid::int8) from pg_trigger where tgrelid = c.oid), ' ', (select sum(indexrelid::int8) from pg_index where indrelid = c.oid))`;
 
 const POSTGRES = `
-  select json_build_object('id', c.oid::text, 'isFiltered', row_security_active(c.oid),
+  select json_build_object('id', c.oid::text, 'created', c.oid::text, 'isFiltered', row_security_active(c.oid),
     'children', array(select conrelid::text from pg_constraint where confrelid = c.oid),
     'cascadingParents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f' and confdeltype = 'c'),
     'referrers', array(select json_build_object('id', k.conrelid::text, 'path', k.conrelid::regclass::text,
@@ -178,6 +180,24 @@ export async function readStamp(db: SqlConnection, paths: readonly string[]): Pr
   return rows[0]?.stamp ?? '';
 }
 
+/** The `created` of each of some tables in MySQL. Empty for a view, and for a table that is missing. */
+export async function readCreated(
+  db: SqlConnection,
+  tables: readonly { readonly table: string; readonly schema?: string | undefined }[],
+): Promise<string[]> {
+  if (tables.length === 0) return [];
+  const ours = 'table_schema = coalesce(?, database()) and table_name = ?';
+  const list = tables.map(
+    (_, at) =>
+      `(select max(unix_timestamp(create_time)) from information_schema.tables where ${ours}) as c${at}`,
+  );
+  const { rows } = await db.query<Record<string, string | number | bigint | null>>(
+    `select ${list.join(', ')}`,
+    tables.flatMap(({ table, schema }) => [schema ?? null, table]),
+  );
+  return tables.map((_, at) => String(rows[0]?.[`c${at}`] ?? ''));
+}
+
 /** The name of a table in a statement. */
 export function tablePath(dialect: ServerDialect, table: string, schema: string | undefined): string {
   return schema === undefined ? quoteIdentifier(dialect, table) : quoteIdentifier(dialect, schema, table);
@@ -221,6 +241,7 @@ async function mysqlLayout(
     );
     return rows.map((row) => Object.values(row).map(String));
   };
+  const [created = ''] = await readCreated(db, [{ table, schema }]);
   const ours = 'table_schema = coalesce(?, database()) and table_name = ?';
   const columns = await select(
     'column_name, column_type, extra, is_nullable',
@@ -265,6 +286,7 @@ async function mysqlLayout(
     nullable: columns.flatMap(([name = '', , , nullable]) => (nullable === 'YES' ? [name] : [])),
     indexed: [],
     stamp: '',
+    created,
     isFiltered: false,
     isInherited: false,
     takesCopy: false,

@@ -5,7 +5,7 @@ import { OutboxError } from '../errors.js';
 import { type Column, comparableText } from './columns.js';
 import type { SourceTable } from '../contract.js';
 import { verb } from './statements.js';
-import { type Layout, readLayout, tablePath } from './table-layout.js';
+import { type Layout, readCreated, readLayout, readStamp, tablePath } from './table-layout.js';
 
 /** The names of a table and its columns, as far as they were given. */
 export interface Naming {
@@ -47,6 +47,19 @@ export function unsuitableKey(
       ? `${table} has no primary key, and nothing else identifies its rows; add one, or name unique columns as \`key\``
       : `(${key.join(', ')}) does not identify the rows of ${table}; use its primary key: key: ${JSON.stringify(primaryKey)}`,
   );
+}
+
+/** Whether tables are as they were read. MySQL does not show every migration; there no statement casts to a remembered type. */
+export async function areCurrent(db: SqlConnection, tables: readonly Table[]): Promise<boolean> {
+  if (db.dialect === 'postgres') {
+    const paths = tables.map(({ path }) => path);
+    return (await readStamp(db, paths)) === tables.map(({ layout }) => layout.stamp).join();
+  }
+  const created = await readCreated(
+    db,
+    tables.map(({ naming }) => naming),
+  );
+  return tables.every(({ layout }, at) => layout.created === created[at]);
 }
 
 /** A table that is read or written. */

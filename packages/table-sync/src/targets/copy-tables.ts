@@ -6,8 +6,7 @@ import { OutboxError } from '../errors.js';
 import type { Change, ChangeBatch, SourceTable } from '../contract.js';
 import type { Followed } from './copy-keys.js';
 import type { Copy } from './replay-log.js';
-import { readStamp } from '../tables/table-layout.js';
-import type { Table } from '../tables/table.js';
+import { areCurrent, type Table } from '../tables/table.js';
 
 /** For each table by its `id`, the types of the columns whose type is not the source's. */
 type Conversions = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;
@@ -99,23 +98,18 @@ export class CopyTables implements Copy {
     );
   }
 
-  /** Whether the tables are as they were read. MySQL cannot tell cheaply; there no statement casts to a remembered type. */
-  async isCurrent(tx: SqlConnection, batch: ChangeBatch<SqlRow>): Promise<boolean> {
-    if (tx.dialect !== 'postgres') return true;
-    const tables = this.#nextToCheck(batch);
-    const stamp = await readStamp(
-      tx,
-      tables.map(({ path }) => path),
-    );
-    return stamp === tables.map(({ layout }) => layout.stamp).join();
+  /** Whether the tables are as they were read. */
+  isCurrent(tx: SqlConnection, batch: ChangeBatch<SqlRow>): Promise<boolean> {
+    return areCurrent(tx, this.#nextToCheck(batch));
   }
 
-  /** A plain transaction checks the tables that it writes, and a few of the others in turn. Any other batch checks all. */
+  /** A plain transaction checks the tables that it writes, and a few of the others in turn. Any other batch checks all. In MySQL, which opens each table for that, a part of a load counts as plain. */
   #nextToCheck(batch: ChangeBatch<SqlRow>): readonly Table[] {
     const { log, more = false, reload, truncated = [], outdated = [], states } = batch;
     const named = truncated.length + outdated.length + (states?.whole.length ?? 0);
     const isPlain = log === 'changes' && !more && reload === undefined && named === 0;
-    if (!isPlain || batch.changes.length === 0) return this.tables;
+    const isLoad = log === 'rows' && this.tables[0]?.dialect === 'mysql';
+    if (!(isPlain || isLoad) || batch.changes.length === 0) return this.tables;
     const written = new Set(batch.changes.map(({ table }) => table));
     this.#turn = (this.#turn + 1) % Math.ceil(this.tables.length / IDLE_TABLES_CHECKED);
     return this.tables.filter(

@@ -17,6 +17,7 @@ import { withoutTables } from './own-tables.js';
 import { loadRows, replayChanges } from './replay-log.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
+import { checkRecords } from './table-records.js';
 import type { Table } from '../tables/table.js';
 import type { CopyCatalog } from '../checksums/copy-checksums.js';
 import { culpritOf, isRefusal, refused } from './refusals.js';
@@ -183,10 +184,10 @@ class CopyWriter implements Writer {
 
   /** The tables as they are now. Nothing from before a migration of either side is trusted. */
   async #read(batch: Batch, isFresh = false): Promise<CopyTables> {
-    const { tables: sources, log, outdated, reload, reset, more, repairable } = batch;
+    const { tables: sources, log, outdated, reload, reset, more } = batch;
     if (sources === undefined || log === undefined)
       throw new InvalidOptionError('from', log, 'a pgTablesSource');
-    const { tx, note } = this.writing;
+    const { tx } = this.writing;
     const key = JSON.stringify([sources, outdated]);
     const isLoad = (log === 'rows' && reset === true) || (reload !== undefined && this.#last === undefined);
     if (!isFresh && !isLoad) {
@@ -196,16 +197,10 @@ class CopyWriter implements Writer {
     }
     const copy = new CopyTables(sources, await this.describe(tx, sources));
     this.#known = { key, copy };
-    // Only a transaction that holds the position may write the note.
+    // Only a transaction that holds the position may write the records.
     if (reload !== undefined && more === true) return copy;
     this.memory.known = this.#known;
-    const [before, now] = [(await note.read()) ?? '{}', copy.conversions()];
-    const retyped = copy
-      .retypedSince(before)
-      .filter((table) => outdated?.includes(copy.idOf(table)) !== true);
-    if (retyped.length > 0 && (repairable === true || reload !== undefined))
-      throw differs(copy, retyped, "a column that had another type than the source's was altered");
-    if (now !== before) await note.save(now);
+    await checkRecords(this.writing, copy, batch);
     return copy;
   }
 

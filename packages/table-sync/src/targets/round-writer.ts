@@ -21,6 +21,7 @@ import { withoutTables } from './own-tables.js';
 import { culpritOf, isRefusal, isUnfitValue, refused } from './refusals.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
+import { checkRecords } from './table-records.js';
 import { NeedsStaging, writeStates } from './write-states.js';
 
 type Batch = ChangeBatch<SqlRow>;
@@ -66,16 +67,19 @@ class RoundWriter implements Writer {
     if (states === undefined) return this.other.write(batch);
     if (sources === undefined) throw new InvalidOptionError('from', log, 'a mysqlTablesSource');
     if (log === 'rows') {
-      const { copy } = await (expectsEmpty === true ? this.#readAll(sources) : this.#read(sources, batch));
+      const { copy } = await (expectsEmpty === true
+        ? this.#readAll(sources, batch)
+        : this.#read(sources, batch));
       changesByTable(copy, batch);
       return this.other.write(batch);
     }
     const { tx, isWhole: hasParts, isRepeated } = this.writing;
     if (hasParts || isRepeated || states.whole.length > 0) await this.#stage(sources, batch, states.whole);
-    else if (batch.changes.length > 0) {
+    else {
+      // An idle copy notices here that one of its tables was replaced.
       const { copy, keys } = await this.#read(sources, batch);
       this.#way = 'direct';
-      await writeStates(tx, changesByTable(copy, batch), keys);
+      if (batch.changes.length > 0) await writeStates(tx, changesByTable(copy, batch), keys);
     }
     return [];
   }
@@ -132,7 +136,7 @@ class RoundWriter implements Writer {
     await staging.mergeRound(tx, now.copy, whole, now.keys);
   }
 
-  /** The catalog as it was last read, unless the source's tables have changed, or PostgreSQL says that the copy's have. */
+  /** The catalog as it was last read, unless the source's tables have changed, or the copy's server says that its own have. */
   async #read(sources: readonly SourceTable[], batch: Batch): Promise<Catalog> {
     const fits = ({ copy }: Catalog): boolean =>
       copy.sources === sources || JSON.stringify(copy.sources) === JSON.stringify(sources);
@@ -140,10 +144,10 @@ class RoundWriter implements Writer {
     const { known } = this.memory;
     if (known !== undefined && fits(known) && (await known.copy.isCurrent(this.writing.tx, batch)))
       return (this.#catalog = known);
-    return this.#readAll(sources);
+    return this.#readAll(sources, batch);
   }
 
-  /** MySQL does not tell of a migration. A merge relies on the foreign keys, and a whole table usually follows a migration. */
+  /** MySQL does not tell of every migration. A merge relies on the foreign keys, and a whole table usually follows a migration. */
   async #readForMerge(
     sources: readonly SourceTable[],
     batch: Batch,
@@ -153,21 +157,22 @@ class RoundWriter implements Writer {
     const { known } = this.memory;
     const catalog = await this.#read(sources, batch);
     if (tx.dialect === 'postgres' || catalog !== known) return catalog;
-    if (!(await catalog.keys.isCurrent(tx))) return this.#readAll(sources);
+    if (!(await catalog.keys.isCurrent(tx))) return this.#readAll(sources, batch);
     const migrated = sources.filter(({ id }) => whole.includes(id));
     return migrated.length === 0
       ? catalog
-      : this.#adopt(catalog.copy.renewed(await this.describe(tx, migrated)));
+      : this.#adopt(catalog.copy.renewed(await this.describe(tx, migrated)), batch);
   }
 
-  async #readAll(sources: readonly SourceTable[]): Promise<Catalog> {
-    return this.#adopt(new CopyTables(sources, await this.describe(this.writing.tx, sources)));
+  async #readAll(sources: readonly SourceTable[], batch: Batch): Promise<Catalog> {
+    return this.#adopt(new CopyTables(sources, await this.describe(this.writing.tx, sources)), batch);
   }
 
-  async #adopt(copy: CopyTables): Promise<Catalog> {
+  async #adopt(copy: CopyTables, batch: Batch): Promise<Catalog> {
     const keys = await CopyKeys.read(this.writing.tx, copy.followed());
     const [obstacle] = keys.obstacles();
     if (obstacle !== undefined) throw refused(obstacle, []);
+    await checkRecords(this.writing, copy, batch);
     return (this.#catalog = this.memory.known = { copy, keys });
   }
 }

@@ -21,6 +21,7 @@ import { callIn, databaseOption, transactionOption } from '@quorate/sql/internal
 import { clearTables } from '../tables/clear-tables.js';
 import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from '../contract.js';
 import { OutboxError } from '../errors.js';
+import { CopyTables } from './copy-tables.js';
 import { copyWriter } from './copy-writer.js';
 import { mergeRows, type Rule } from '../tables/merge-rows.js';
 import { markOverwriting } from '../checksums/wrappers.js';
@@ -30,10 +31,11 @@ import { explainConstraint, sqlTarget, TIMEOUT_MS, type Writer, type Writing } f
 import { borrowingSettings, useExactText } from '../tables/statements.js';
 import { ALL_KEYS, readDigests, readHashes } from '../tables/table-hashes.js';
 import { checkHistory } from '../tables/table-history.js';
-import { readStamp, type TableNames } from '../tables/table-layout.js';
+import type { TableNames } from '../tables/table-layout.js';
 import { pagesByKey, pagesByMark, type Reading } from '../tables/table-reader.js';
 import { readRows } from '../tables/table-rows.js';
-import { Table } from '../tables/table.js';
+import { areCurrent, Table } from '../tables/table.js';
+import { checkRecords } from './table-records.js';
 import { versionOf } from '../core/version.js';
 
 /** Options of {@link sqlTable}. */
@@ -204,10 +206,11 @@ export function sqlTable(options: TableOptions): SqlTable {
   }
   /** Values are cast to the types of the layout, so one from before a migration would change them. */
   async function toWrite<T>(tx: SqlConnection, work: (table: Table) => Promise<T>): Promise<T> {
-    const last = known;
-    if (last?.dialect === 'postgres' && (await readStamp(tx, [last.path])) !== last.layout.stamp)
-      known = undefined;
+    if (tx.dialect === 'postgres') await forgetIfAltered(tx);
     return withTable(tx, work);
+  }
+  async function forgetIfAltered(tx: SqlConnection): Promise<void> {
+    if (known !== undefined && !(await areCurrent(tx, [known]))) known = undefined;
   }
   function exactly<T>(
     work: (tx: SqlTransaction) => Promise<T>,
@@ -257,14 +260,18 @@ export function sqlTable(options: TableOptions): SqlTable {
     return {
       end: () => ofLog.end(),
       failed: (error) => ofLog.failed?.(error),
-      write(batch) {
+      async write(batch) {
         if (batch.log !== undefined)
           return ofLog.write(batch.tables === undefined ? { ...batch, tables: [] } : batch);
         // A column that the source gains may be new in the copy, too.
         const described = JSON.stringify(batch.tables);
         if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];
+        const [source] = batch.repairable === undefined ? [] : (batch.tables ?? []);
+        if (source !== undefined && tx.dialect === 'mysql') await forgetIfAltered(tx);
         return toWrite(tx, async (table) => {
           checkSources(table, batch);
+          if (source !== undefined)
+            await checkRecords(writing, new CopyTables([source], new Map([[source.id, table]])), batch);
           await clearTables(tx, [table], batch, {
             isTruncated: () => (batch.truncated ?? []).length > 0,
             onSlow: writing.onSlow,
@@ -296,10 +303,25 @@ export function sqlTable(options: TableOptions): SqlTable {
           signal,
         );
       const reading = { read, limit, signal, onNulls, mayRepeat: run?.mayRepeat === true };
+      const mayReload = watermark !== undefined && run?.reloads !== undefined;
+      let [differing] = (mayReload ? run.differing : undefined) ?? [];
+      if (differing !== undefined)
+        report(new OutboxError('COPY_OUTDATED', differing[1]), `a reload of ${options.table} begins`);
       const pages =
-        watermark === undefined ? pagesByKey(reading, start) : pagesByMark(reading, start, watermark);
-      for await (const { table: source, ...page } of pages)
-        yield { ...page, ...(history !== undefined && { history }), tables: [source.describe()] };
+        watermark === undefined
+          ? pagesByKey(reading, start)
+          : pagesByMark(reading, differing === undefined ? start : undefined, watermark);
+      for await (const { table: source, ...page } of pages) {
+        yield {
+          ...page,
+          ...(history !== undefined && { history }),
+          tables: [source.describe()],
+          // A watermark misses rows, so a missing one is no evidence.
+          ...(mayReload && { repairable: false }),
+          ...(differing && { outdated: [differing[0]] }),
+        };
+        differing = undefined;
+      }
     },
     apply(changes, outer) {
       if (outer === undefined) return write(changes, merge);

@@ -28,6 +28,12 @@ type SqlTarget = Required<Omit<SyncTarget<SqlRow>, 'states'> & Comparable>;
 /** The default deadline of a statement or a batch, in milliseconds. */
 export const TIMEOUT_MS = 30_000;
 
+/** A text that is kept beside the run's position. */
+interface Note {
+  read(): Promise<string | undefined>;
+  save(text: string): Promise<void>;
+}
+
 /** One transaction of a target. */
 export interface Writing {
   readonly tx: SqlTransaction;
@@ -36,8 +42,10 @@ export interface Writing {
   /** Whether the transaction repeats a batch for which {@link Writer.asksAgain} was true. */
   readonly isRepeated: boolean;
   readonly onSlow: RunCall[typeof ON_SLOW];
-  /** A text that is kept beside the run's position. */
-  readonly note: { read(): Promise<string | undefined>; save(text: string): Promise<void> };
+  /** The columns that convert their values. */
+  readonly note: Note;
+  /** The tables that the run has filled. A run without a position has none. */
+  readonly records: Note;
 }
 
 /** Writes the batches of one transaction. */
@@ -52,10 +60,11 @@ export interface Writer {
 }
 
 const hashOf = (name: string): string => createHash('sha256').update(name).digest('hex');
-/** The history, the note and the comparisons of a run have rows of their own, which earlier releases never read. No name has a control character. */
+/** The history, the note, the comparisons and the records of a run have rows of their own, which earlier releases never read. No name has a control character. */
 const historyName = (name: string): string => `\u0001${hashOf(name)}`;
 const noteName = (name: string): string => `\u0002${hashOf(name)}`;
 const comparisonsName = (name: string): string => `\u0003${hashOf(name)}`;
+const recordsName = (name: string): string => `\u0004${hashOf(name)}`;
 
 /** The names of all rows that a run has in `sync_position`. */
 export const rowsOfRun = (name: string): string[] => [
@@ -63,6 +72,7 @@ export const rowsOfRun = (name: string): string[] => [
   historyName(name),
   noteName(name),
   comparisonsName(name),
+  recordsName(name),
 ];
 
 /** A target that has a writer from `begin` for each transaction. */
@@ -184,7 +194,11 @@ export function sqlTarget(
           read: () => read(tx, noteName(name), ''),
           save: (text: string) => save(tx, noteName(name), text),
         };
-        writer = begin({ tx, isWhole, isRepeated, note, onSlow: call?.[ON_SLOW] });
+        const records = {
+          read: async () => (after === undefined ? undefined : read(tx, recordsName(name), '')),
+          save: (text: string) => save(tx, recordsName(name), text),
+        };
+        writer = begin({ tx, isWhole, isRepeated, note, records, onSlow: call?.[ON_SLOW] });
         return lone?.states !== undefined && lone.log === 'changes' && after !== undefined
           ? storeRound(tx, name, lone, after, writer)
           : storeAll(tx, name, batches, after, writer);
