@@ -20,6 +20,8 @@ export interface Change<Row> {
   readonly inserted?: boolean;
   /** From a log: the record had this key before. The next change deletes that key. */
   readonly formerKey?: string;
+  /** The fields of `row` that `schema` or `validate` have replaced. The source's types do not apply to them. */
+  readonly converted?: readonly string[];
 }
 
 /** A table of a source. A target checks it against its own before it writes. */
@@ -33,8 +35,13 @@ export interface SourceTable {
   readonly columns: readonly string[];
   /** The columns that the source generates. It sends only those that are in `columns`, too. */
   readonly generated?: readonly string[];
-  /** From PostgreSQL's log: the type of each of `columns`. */
+  /** The type of each of `columns`: in PostgreSQL's words, unless `dialect` says otherwise. */
   readonly types?: readonly string[];
+  /**
+   * The source's kind of server. With it, a target refuses a value of one of `types` that would mean something else in the copy.
+   * Our sources leave it out if your code wraps the source or the target, because a wrapper may convert values.
+   */
+  readonly dialect?: 'postgres' | 'mysql';
   /** The source does not send its deletions. A new load must then keep the rows that it lacks. */
   readonly archived?: boolean;
   /** The target has refused the table. It is `outdated`, and gets no rows or changes until the run tries it again. */

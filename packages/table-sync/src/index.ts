@@ -30,6 +30,7 @@ export { pushSource, type PushSource } from './sources/push-source.js';
 export { reconcile, type ReconcileOptions, type Reconciliation } from './compare/reconcile.js';
 export { sqlTable, type SqlTable, type SqlTableOptions, type TableOptions } from './targets/sql-table.js';
 export { sqlTables, type SqlTablesOptions } from './targets/sql-tables.js';
+export type { ValueOptions } from './targets/value-guard.js';
 export { startSync, type StartSyncOptions, type Sync, type SyncHealth } from './run/start-sync.js';
 export { synchronize, type SynchronizeOptions, type SyncProgress } from './run/synchronize.js';
 export { syncSchema } from './schema.js';

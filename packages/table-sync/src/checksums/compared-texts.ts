@@ -1,6 +1,7 @@
 /** SQL with which the source and the copy spell the same value alike, even if the copy's column has another type. Pure. */
 import { quoteIdentifier } from '@quorate/sql';
 import { type Column, comparableSql, type Kind } from '../tables/columns.js';
+import { misreadingOf, respellingOf } from '../tables/type-pairs.js';
 
 /** The type of a column of the copy. */
 export type ColumnType = Pick<Column, 'dialect' | 'kind' | 'type' | 'declared'>;
@@ -19,36 +20,51 @@ const LIKE_MYSQL = new Map<Kind, string>([
   ['time', 'time'],
 ]);
 
-/** The texts of a column on both sides; undefined if they cannot be compared. `type` is the source's, with its length. */
+/** The texts of a column on both sides; undefined if they cannot be compared. `type` is the source's, with its length.
+ * With `isJudged`, a value that the copy's type would take for another differs from every value of the copy. */
 export function comparedTexts(
   name: string,
   type: string,
   own: ColumnType | undefined,
+  isJudged = false,
 ): { readonly source: string; readonly copy: string } | undefined {
   if (own === undefined) return undefined;
   const quoted = quoteIdentifier('postgres', name);
   // The log has the type's own output, which is not always the result of a cast to text.
   const sent = `(case when num_nulls(${quoted}) = 0 then concat(${quoted}) end)`;
   const { dialect, kind, declared = '' } = own;
+  const from = { dialect: 'postgres', type } as const;
+  const pattern = isJudged ? misreadingOf(from, own)?.pattern : undefined;
+  const unlessMisread = (text: string): string =>
+    pattern === undefined
+      ? text
+      : `(case when ${sent} collate "C" ~* '${pattern}' then '?' else ${text} end)`;
   if (dialect === 'postgres') {
     const copy = `${quoted}::text`;
     if (declared === type) return { source: copy, copy };
     if (kind === 'text') return { source: sent, copy };
-    return BUILT_IN.test(declared) ? { source: `${sent}::${declared}::text`, copy } : undefined;
+    if (isJudged && respellingOf(from, own) !== undefined)
+      return { source: unlessMisread(`convert_to(${sent}, 'UTF8')::text`), copy };
+    return BUILT_IN.test(declared)
+      ? { source: unlessMisread(`${sent}::${declared}::text`), copy }
+      : undefined;
   }
   const copy = comparableSql({ dialect, kind, quoted: quoteIdentifier(dialect, name) });
-  if (kind === 'text') return { source: own.type.startsWith('char') ? `rtrim(${sent})` : sent, copy };
+  if (kind === 'text')
+    return { source: own.type.startsWith('char') ? unlessMisread(`rtrim(${sent})`) : sent, copy };
   if (kind === 'bytes')
     return type === 'bytea' && !own.type.startsWith('binary') ? { source: sent, copy } : undefined;
   const like = LIKE_MYSQL.get(kind);
   if (like === undefined) return undefined;
   const value = type === 'boolean' ? `${quoted}::bool::int` : `${sent}::${like}`;
   return {
-    source: comparableSql({
-      dialect: 'postgres',
-      kind: like === 'numeric' ? 'decimal' : 'other',
-      quoted: value,
-    }),
+    source: unlessMisread(
+      comparableSql({
+        dialect: 'postgres',
+        kind: like === 'numeric' ? 'decimal' : 'other',
+        quoted: value,
+      }),
+    ),
     copy,
   };
 }

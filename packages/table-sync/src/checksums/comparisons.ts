@@ -256,7 +256,7 @@ export class Comparisons {
   /** One attempt. Never rejects. */
   async #compare(
     table: LogTable,
-    { control, ask, position }: Ends,
+    { control, ask, position, isWrapped }: Ends,
     signal: AbortSignal,
   ): Promise<Outcome & { readonly isExact?: boolean; readonly cause?: unknown }> {
     const id = Buffer.from(this.#runtime.randomBytes(12)).toString('hex');
@@ -275,7 +275,9 @@ export class Comparisons {
             position: position() ?? '',
           });
           if (columns === undefined) return undefined;
-          const texts = source.columns.map((name, at) => comparedTexts(name, types[at] ?? '', columns[at]));
+          const texts = source.columns.map((name, at) =>
+            comparedTexts(name, types[at] ?? '', columns[at], !isWrapped),
+          );
           facts.uncompared = source.columns.filter((_, at) => texts[at] === undefined);
           return hashOfTexts(
             'postgres',

@@ -1,6 +1,6 @@
 /** `sync --tables`: loads, compares and repairs tables, and ends. */
-import { OutboxError, sqlTable, synchronize, syncSchema } from '@quorate/table-sync';
-import { randomId, systemRuntime } from '@quorate/runtime';
+import { OutboxError, sqlTable, synchronize, syncSchema, type ValueOptions } from '@quorate/table-sync';
+import { describeError, randomId, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { parentsFirst, withPlaceholders } from '@quorate/sql/internal';
 import { cascadedKeys, type Removal } from '../compare/cascades.js';
@@ -20,6 +20,9 @@ interface Request {
   readonly dryRun: boolean;
   readonly maxRemovedShare: number | undefined;
   readonly timeoutMs: number;
+  readonly cleaning: ValueOptions;
+  /** Gets the warnings. */
+  readonly warn: Show;
 }
 
 /** One of the named tables. */
@@ -83,7 +86,7 @@ export class CopyOnce {
 
   async #plan(id: string): Promise<Job> {
     const { source, copy } = this;
-    const { dryRun, maxRemovedShare, timeoutMs } = this.request;
+    const { dryRun, maxRemovedShare, timeoutMs, cleaning, warn } = this.request;
     const [table = '', schema] = id.split('.').reverse();
     const names = (db: SqlDatabase): { table: string; schema?: string } =>
       schema !== undefined && (db === source || db.dialect === 'postgres') ? { table, schema } : { table };
@@ -95,7 +98,8 @@ export class CopyOnce {
     const target = await read(copy, { ...names(copy), only });
     if (!dryRun) target.checkNoTriggers();
     const from = sqlTable({ db: this.#reader, ...names(source), only, timeoutMs, batchSize: BATCH_SIZE });
-    const to = sqlTable({ db: copy, ...names(copy), only, timeoutMs });
+    const onError = (error: Error): void => warn(describeError(error));
+    const to = sqlTable({ db: copy, ...names(copy), only, timeoutMs, ...cleaning, onError });
     const options = { from, to, dryRun, maxRemovedShare, keepExtra: false, timeoutMs: this.#scanMs };
     return { id, original, target, repair: new TableRepair(options, target), copied: 0 };
   }
@@ -132,7 +136,7 @@ export class CopyOnce {
     await migrate(copy, syncSchema);
     await synchronize({
       name,
-      from: { collect: (after, signal) => withoutHistory(from.collect(after, signal)) },
+      from: { collect: (after, signal) => forLoad(from.collect(after, signal), original) },
       to,
       timeoutMs: this.request.timeoutMs,
       onProgress: ({ received, perSecond }) => {
@@ -216,7 +220,11 @@ export class CopyOnce {
   }
 }
 
-/** A load that no later command resumes saves no history. */
-async function* withoutHistory<Batch extends object>(batches: AsyncIterable<Batch>): AsyncGenerator<Batch> {
-  for await (const batch of batches) yield { ...batch, history: undefined };
+/** A load that no later command resumes saves no history. Its values are the source's own, so they have its types. */
+async function* forLoad<Batch extends object>(
+  batches: AsyncIterable<Batch>,
+  original: Table,
+): AsyncGenerator<Batch> {
+  const tables = [original.describeTypes()];
+  for await (const batch of batches) yield { ...batch, history: undefined, tables };
 }

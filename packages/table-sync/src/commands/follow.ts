@@ -9,6 +9,7 @@ import {
   type SyncHealth,
   syncSchema,
   type SyncSource,
+  type ValueOptions,
 } from '@quorate/table-sync';
 import { deferred, describeError, errorCode, systemRuntime, type Timer } from '@quorate/runtime';
 import { migrate, type SqlDatabase, type SqlRow } from '@quorate/sql';
@@ -23,6 +24,7 @@ export type Show = (line: string) => void;
 
 interface Following extends CopyNames, Pick<PgTablesSourceOptions, 'compare'> {
   readonly timeoutMs: number;
+  readonly cleaning: ValueOptions;
 }
 
 const BAR_WIDTH = 30;
@@ -85,13 +87,13 @@ export async function mysqlLog(url: string, { tables = [], timeoutMs }: Followin
 export async function followLog(
   log: Log,
   copy: SqlDatabase,
-  { name, timeoutMs }: Following,
+  { name, timeoutMs, cleaning }: Following,
   show: Show,
   warn: Show,
 ): Promise<Record<string, unknown>> {
   await migrate(copy, syncSchema);
   const ended = deferred();
-  const to = sqlTables({ db: copy });
+  const to = sqlTables({ db: copy, ...cleaning });
   async function judge(error: Error): Promise<void> {
     const code = errorCode(error.cause) ?? '';
     if (!FATAL.test(code) && !REFUSALS.test(code)) {

@@ -1,9 +1,9 @@
 /** `sync --prepare` for a source in MySQL or MariaDB. It changes nothing. */
-import { OutboxError } from '@quorate/table-sync';
+import { OutboxError, type ValueOptions } from '@quorate/table-sync';
 import { errorCode } from '@quorate/runtime';
 import { mysqlErrorNumber, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { readPosition, relationOf } from '../mysql/position.js';
-import { describe } from '../mysql/table-graph.js';
+import { describeTypes } from '../mysql/table-graph.js';
 import { tablePath } from '../tables/table-layout.js';
 import { Table } from '../tables/table.js';
 import { type Followed, foreignKeyObstacles } from '../targets/copy-keys.js';
@@ -18,6 +18,7 @@ import {
   OWN_TYPES,
 } from './mysql-ddl.js';
 import { type Inspection, inspectSource } from './mysql-source.js';
+import { valueNotes, withNullDates } from './prepare-values.js';
 import {
   type CopyNames,
   indexNotes,
@@ -34,25 +35,13 @@ const SYSTEM_COLUMNS = ['tableoid', 'xmin', 'cmin', 'xmax', 'cmax', 'ctid'];
 /** A statement that cannot be parsed, and an unknown character set, collation or type. */
 const UNKNOWN_NAME = [1064, 1115, 1253, 1273, 4161, 4162];
 const ACCESS_DENIED = 1044;
-const MAX_NAMED = 5;
-
-/** The kinds of columns that can hold more than their types in PostgreSQL, each with its note. */
-const POSTGRES_LIMITS: readonly (readonly [RegExp, string])[] = [
-  [
-    /^(?:date|timestamp)/,
-    'PostgreSQL refuses dates such as 0000-00-00 and 2024-02-00. If a column has some, correct them, or make it text in the copy',
-  ],
-  [
-    /^\w*(?:char|text)/,
-    'PostgreSQL refuses text with the character NUL. If a column has some, remove them in the source',
-  ],
-];
 
 /** Compares the copy with the named tables. */
 export async function prepareMysqlCopy(
   connect: () => unknown,
   copy: SqlDatabase,
   { name, tables: names = [] }: CopyNames,
+  cleaning: ValueOptions = {},
 ): Promise<Preparation> {
   const source = await inspectSource(connect, names);
   const server = await inspectCopy(copy, source);
@@ -64,7 +53,7 @@ export async function prepareMysqlCopy(
   const [followed, added] = [[] as Followed[], [] as { table: string; column: MysqlColumn }[]];
   for (const { definition, columns } of source.tables) {
     const { name: table } = definition;
-    const [naming, described] = [{ table, only: true }, describe(definition)];
+    const [naming, described] = [{ table, only: true }, describeTypes(definition)];
     const unfit =
       copy.dialect === 'postgres' ? nameObstacles(table, columns) : keyObstacles(server, table, columns);
     obstacles.push(...unfit);
@@ -89,7 +78,7 @@ export async function prepareMysqlCopy(
       followed.push({ table: existing, source: described });
     } else if (existing.code === 'TABLE_MISSING') {
       added.push(...columns.map((column) => ({ table, column })));
-      statements.push(createTable(server, path, columns));
+      statements.push(createTable(server, path, withNullDates(columns, cleaning)));
     } else obstacles.push(existing.message);
   }
   if (followed.length > 0)
@@ -98,13 +87,7 @@ export async function prepareMysqlCopy(
   obstacles.push(
     ...(await (copy.dialect === 'postgres' ? temporaryObstacles : mysqlTemporaryObstacles)(copy)),
   );
-  for (const [pattern, note] of copy.dialect === 'postgres' ? POSTGRES_LIMITS : []) {
-    const some = added.flatMap(({ table, column }) =>
-      pattern.test(column.type) ? `${table}.${column.name}` : [],
-    );
-    const others = some.length > MAX_NAMED ? ` and ${some.length - MAX_NAMED} more` : '';
-    if (some.length > 0) notes.push(`${note}. This concerns ${some.slice(0, MAX_NAMED).join(', ')}${others}`);
-  }
+  notes.push(...valueNotes(copy.dialect, added, followed, cleaning));
   return { statements, obstacles, ...(notes.length > 0 && { notes }) };
 }
 

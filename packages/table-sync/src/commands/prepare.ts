@@ -7,6 +7,7 @@ import { foreignKeysTo, indexAdvice } from '../tables/foreign-keys.js';
 import { isOwnName } from '../targets/own-tables.js';
 import { idOf } from '../tables/log-table.js';
 import { sameName } from '../targets/sql-tables.js';
+import { bytesNotes } from './prepare-values.js';
 import { readLayout, tablePath } from '../tables/table-layout.js';
 import { keyColumns, type Naming, Table } from '../tables/table.js';
 import {
@@ -113,7 +114,7 @@ export async function prepareCopy(
       );
       const present = described.columns.filter((name) => !lacking.some((column) => column.name === name));
       obstacles.push(...(await obstaclesOf(copy, existing, { ...described, columns: present }, isNew)));
-      notes.push(...(await indexNotes(copy, existing)));
+      notes.push(...(await indexNotes(copy, existing)), ...bytesNotes(existing, described));
     } else if (existing.code === 'TABLE_MISSING') {
       added.push(...columns);
       if (naming.schema !== undefined) schemas.add(naming.schema);
@@ -161,6 +162,8 @@ function describe(table: PublishedTable): SourceTable {
     name,
     key: keyColumns(undefined, primaryKey),
     columns: columns.flatMap((column) => (column.isSent ? [column.name] : [])),
+    dialect: 'postgres',
+    types: columns.flatMap((column) => (column.isSent ? [column.baseType] : [])),
     generated: columns.flatMap((column) => (column.expression === null ? [] : [column.name])),
   };
 }

@@ -11,6 +11,7 @@ import { type Preparation, prepareCopy } from './prepare.js';
 
 /** A day. Twenty times as much still fits PostgreSQL's own time limits. */
 const MAX_TIMEOUT_MS = 86_400_000;
+const CLEANING_FLAGS = ['zero-dates-as-null', 'remove-nul'];
 
 /** The command. Its progress goes to `output`, or without one to standard error if that is a terminal. */
 export function syncCommand(output: CliOutput | undefined): CliCommand {
@@ -61,6 +62,8 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         value: 'ACTION',
         help: 'with --follow of PostgreSQL: repair, report or ignore; by default repair, but report for a copy from before version 1.0.0',
       },
+      'zero-dates-as-null': { help: 'from MySQL: stores the date 0000-00-00 as null, except in a key' },
+      'remove-nul': { help: 'from MySQL: removes the character NUL from texts, except in a key' },
       prepare: {
         help: 'with --follow: prints the statements that create the tables, and lists all obstacles',
       },
@@ -79,7 +82,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       if (follow === undefined)
         refuse(['publication', 'name', 'on-difference', 'prepare', 'end'], 'used with --follow');
       else refuse(['compare', 'max-removed-share'], 'used without --follow');
-      if ('end' in values) refuse(['prepare'], 'used without --end');
+      if ('end' in values) refuse(['prepare', ...CLEANING_FLAGS], 'used without --end');
       else if (to === undefined) throw new InvalidOptionError('--to', to, 'the address of the copy');
       if ('end' in values || 'prepare' in values) refuse(['timeout-ms'], 'used without --prepare and --end');
       const timeoutMs = numberOption('--timeout-ms', Number(values['timeout-ms'] ?? TIMEOUT_MS), {
@@ -94,6 +97,8 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       await using copy = to === undefined ? undefined : await openDatabase(to, { option: '--to' });
       const original = databaseOption('--from', source.database);
       const isMysql = original.dialect === 'mysql';
+      if (!isMysql) refuse(CLEANING_FLAGS, 'used only with a source in MySQL or MariaDB');
+      const cleaning = { zeroDatesAsNull: 'zero-dates-as-null' in values, removeNul: 'remove-nul' in values };
       if (follow !== undefined && isMysql) {
         refuse(['publication', 'on-difference'], 'used only with a source in PostgreSQL');
         if (tables === undefined && !('end' in values))
@@ -128,7 +133,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
         const preparation = isMysql
           ? await (
               await import('./prepare-mysql.js')
-            ).prepareMysqlCopy(await mysqlConnector(from), target, names)
+            ).prepareMysqlCopy(await mysqlConnector(from), target, names, cleaning)
           : await prepareCopy(original, target, names);
         return present(preparation, 'json' in values, output);
       }
@@ -139,7 +144,7 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       };
       try {
         if (follow !== undefined) {
-          const following = { ...names, ...comparing, timeoutMs };
+          const following = { ...names, ...comparing, timeoutMs, cleaning };
           const log = await (isMysql ? mysqlLog : postgresLog)(from, following);
           return await followLog(log, target, following, show, warn);
         }
@@ -150,6 +155,8 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
           dryRun: 'compare' in values,
           maxRemovedShare,
           timeoutMs,
+          cleaning,
+          warn,
         };
         return await new CopyOnce(original, target, request, show).run();
       } finally {

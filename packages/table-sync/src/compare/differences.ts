@@ -1,6 +1,9 @@
 /** Finds the keys in which two tables differ, with traffic in proportion to their number. */
 import type { SqlRow } from '@quorate/sql';
-import { type Column, sameValue } from '../tables/columns.js';
+import type { SourceTable } from '../contract.js';
+import { type Column, comparableSql } from '../tables/columns.js';
+import { sameValue } from '../tables/same-value.js';
+import { familyOf, isNumber } from '../tables/type-pairs.js';
 import { CONTENTS, type Contents, type SqlTable } from '../targets/sql-table.js';
 import {
   ALL_KEYS,
@@ -21,6 +24,8 @@ export interface Differences {
   /** The number of rows in the copy. */
   size: number;
   readonly sameRow: (original: SqlRow, copy: SqlRow) => boolean;
+  /** The source, if its values are judged by their types. */
+  readonly source?: SourceTable | undefined;
 }
 
 /** Options of {@link findDifferences}. */
@@ -70,13 +75,22 @@ export async function findDifferences({
     (await ofCopy.describe()).checkReadable(),
   ];
   const pairs = comparedColumns(original, copied, compare ?? (ofCopy.isMerged ? 'versions' : 'values'));
-  const source: Side = { contents: ofSource, table: original, columns: pairs.map(([column]) => column) };
+  const source: Side = {
+    contents: ofSource,
+    table: original,
+    columns: pairs.map(([a, b]) => hashedColumn(a, b)),
+  };
   const copy: Side = { contents: ofCopy, table: copied, columns: pairs.map(([, column]) => column) };
+  const judged = from.read === ofSource.read ? original.describeTypes() : undefined;
   const found: Differences = {
     extra: [],
     stale: [],
     size: 0,
-    sameRow: (one, two) => pairs.every(([a, b]) => sameValue(a, one[a.name], b, two[b.name])),
+    source: judged,
+    sameRow(row, two) {
+      const one = ofCopy.guard.expected(copied, judged, row);
+      return one !== undefined && pairs.every(([a, b]) => sameValue(a, one[a.name], b, two[b.name]));
+    },
   };
 
   async function compareKeys(within: Ranges): Promise<void> {
@@ -145,6 +159,23 @@ export async function findDifferences({
   if (await compareRanges(ALL_KEYS, 8, 1)) return found;
   const extra = await unmatchedKeys({ ...copy, columns: [] }, { ...source, columns: [] });
   return { ...found, extra, stale: await unmatchedKeys(source, copy) };
+}
+
+/** Where one text means two values, as the bits `101` and the number 101 do, the hashes must differ. The values then decide. */
+function hashedColumn(a: Column, b: Column): Column {
+  const hasBits = (one: Column): boolean =>
+    familyOf(one) === 'bits' && (one.declared ?? one.type) !== 'bit(1)';
+  const isAmbiguous =
+    (hasBits(a) && isNumber(b)) ||
+    (isNumber(a) && hasBits(b)) ||
+    (familyOf(a) === 'text' && b.kind === 'bytes');
+  if (!isAmbiguous) return a;
+  const text = comparableSql(a);
+  return {
+    ...a,
+    kind: 'text',
+    quoted: a.dialect === 'postgres' ? `('?' || ${text})` : `concat('?', ${text})`,
+  };
 }
 
 /** The version, and the columns of the source that the copy has too. */

@@ -151,7 +151,7 @@ export class Follower {
     const cataloguedAt = await readEnd(control, server);
     const catalog = await readCatalog(control, server, tables);
     refuse(catalog.obstacles);
-    const graph = graphOf(catalog);
+    const graph = graphOf(catalog, run.isWrapped === false);
     const [[seconds] = []] = await control.query('select unix_timestamp(now(3))');
     const clockMs = runtime.now() - 1_000 * Number(seconds);
     session.guard(control);

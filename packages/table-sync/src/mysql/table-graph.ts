@@ -50,8 +50,8 @@ const overlap = (a: readonly SourceColumn[], b: readonly SourceColumn[]): boolea
 const familyOf = ({ type }: SourceColumn): string =>
   type.replace(/^(?:var)?char\(\d+\)/, 'char').replace(/^(\w*int|varbinary)\(\d+\)| zerofill/g, '$1');
 
-/** Builds the graph. */
-export function graphOf({ followed: wanted, watched, idOf }: Catalog): TableGraph {
+/** Builds the graph. With `hasTypes`, the target judges the values by their types. */
+export function graphOf({ followed: wanted, watched, idOf }: Catalog, hasTypes = false): TableGraph {
   const tables = new Map<string, WatchedTable>();
   for (const [id, table] of watched) {
     if (table === undefined) continue;
@@ -81,7 +81,7 @@ export function graphOf({ followed: wanted, watched, idOf }: Catalog): TableGrap
   return {
     followed,
     ...inLoadOrder(followed, find),
-    described: followed.map(describe),
+    described: followed.map(hasTypes ? describeTypes : describe),
     find,
     concerns: (names, schemas) => [...watched.keys()].some((id) => isIn(id, names, schemas)),
     among: (names, schemas) =>
@@ -158,6 +158,11 @@ export function describe({ name, key, columns }: TableDefinition): SourceTable {
     columns: namesOf(columns),
     ...(generated.length > 0 && { generated }),
   };
+}
+
+/** The same with its types. */
+export function describeTypes(table: TableDefinition): SourceTable {
+  return { ...describe(table), dialect: 'mysql', types: table.columns.map(({ type }) => type) };
 }
 
 /** Some links, and all that they can set off. */

@@ -142,6 +142,13 @@ export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
   const id = randomId();
   const comparable: SyncTarget<Row> & Comparable = target;
 
+  /** A wrapper may convert values, so the source's types must not judge them. */
+  function forTarget(batch: ChangeBatch<Row>): ChangeBatch<Row> {
+    if (isAnyWrapped(target.receive, target.receiveWhole))
+      for (const table of batch.tables ?? []) Reflect.deleteProperty(table, 'dialect');
+    return batch;
+  }
+
   async function answer({
     name,
     batch,
@@ -163,13 +170,13 @@ export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
     }
     if (history === true) return { history: await target.history?.(name) };
     if (load !== undefined) {
-      if (part !== undefined) return loads.add(name, load, part, after);
+      if (part !== undefined) return loads.add(name, load, forTarget(part), after);
       loads.cancel(name, load.id);
       return undefined;
     }
     if (batch !== undefined) {
       loads.cancelWhole(name);
-      return target.receive(name, batch, after);
+      return target.receive(name, forTarget(batch), after);
     }
     const position = await target.position(name);
     const merges = target.reloads === true && target.receiveWhole !== undefined;

@@ -90,7 +90,7 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
         await sleep(runtime, refused.pauseMs, { signal: stopping });
       run = new Run(
         { ...watched(steps, watch), signal: stopping, onProgress: stored },
-        { abandon: signal, waiting: refused, onSlow: slownessWatcher(watch) },
+        { abandon: signal, waiting: refused, onSlow: slownessWatcher(watch), onWarning: report },
       );
       try {
         await run.run();

@@ -11,6 +11,7 @@
 import {
   DeadlineError,
   deferred,
+  type ErrorReporter,
   functionOption,
   type HealthSource,
   identifierOption,
@@ -116,8 +117,12 @@ export const LAG: unique symbol = Symbol.for('quorate.sync.lag');
 
 export const MORE_TIME: unique symbol = Symbol.for('quorate.sync.moreTime');
 
+export const ON_WARNING: unique symbol = Symbol.for('quorate.sync.onWarning');
+
 /** A call as our own targets see it. */
 export interface RunCall extends TargetCall {
+  /** Reports to the `onError` of `startSync`. */
+  readonly [ON_WARNING]?: ErrorReporter | undefined;
   /** Tells the run why the present transaction will be slow. */
   readonly [ON_SLOW]?: (reason: Error) => void;
   /** Replaces the limits of this call by those of a load. */
@@ -132,6 +137,7 @@ interface Background {
   readonly waiting?: WaitingTables;
   /** Gets the reason why the target is slow, and undefined when its transaction has ended. */
   readonly onSlow?: (reason: Error | undefined) => void;
+  readonly onWarning?: ErrorReporter;
 }
 
 /** Adds the cure for a copy that is not repaired. */
@@ -172,8 +178,9 @@ export class Run<Row> {
   /** The reason that the target has given for a slow transaction, until that ends. */
   #slowness: Error | undefined;
   readonly #onSlow: (reason: Error | undefined) => void;
+  readonly #onWarning: ErrorReporter | undefined;
 
-  constructor(options: SynchronizeOptions<Row>, { abandon, waiting, onSlow }: Background = {}) {
+  constructor(options: SynchronizeOptions<Row>, { abandon, waiting, onSlow, onWarning }: Background = {}) {
     optionNames('options', options, OPTIONS);
     identifierOption('name', options.name);
     functionOption('from.collect', options.from.collect);
@@ -183,6 +190,7 @@ export class Run<Row> {
     this.#valid = validator(options);
     this.#abandon = abandon;
     this.#waiting = waiting;
+    this.#onWarning = onWarning;
     this.#onSlow = (reason) => {
       this.#slowness = reason;
       onSlow?.(reason);
@@ -382,7 +390,7 @@ export class Run<Row> {
   }
 
   #call(signal: AbortSignal, timeoutMs: number): RunCall {
-    return { signal, timeoutMs, [ON_SLOW]: this.#onSlow };
+    return { signal, timeoutMs, [ON_SLOW]: this.#onSlow, [ON_WARNING]: this.#onWarning };
   }
 
   /** The same batch comes again after a deadline, so the error has to say how to get past it. */

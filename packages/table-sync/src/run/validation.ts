@@ -49,12 +49,24 @@ export function validator<Row>({
   return async (changes) => {
     const passed: Change<Row>[] = [];
     for (const change of changes) {
+      const before = isRecord(change.row) ? { ...change.row } : undefined;
       const checked = change.row === undefined ? undefined : await schema?.['~standard'].validate(change.row);
       const reason =
         checked?.issues === undefined ? await validate?.(change) : describeIssues(checked.issues);
-      if (reason === undefined) passed.push(change);
+      if (reason === undefined) passed.push(before === undefined ? change : noteConversions(change, before));
       else await quarantine(change, reason);
     }
     return passed;
   };
+}
+
+const isRecord = (row: unknown): row is Readonly<Record<string, unknown>> =>
+  typeof row === 'object' && row !== null && Object.getPrototypeOf(row) === Object.prototype;
+
+/** Names the fields that a check has replaced. A frozen change comes from a source without types, and needs no such note. */
+function noteConversions<Row>(change: Change<Row>, before: Readonly<Record<string, unknown>>): Change<Row> {
+  const row = Object(change.row) as Readonly<Record<string, unknown>>;
+  const converted = Object.keys(row).filter((name) => !Object.is(row[name], before[name]));
+  if (converted.length > 0) Reflect.set(change, 'converted', converted);
+  return change;
 }

@@ -53,9 +53,11 @@ export interface PgTablesSourceOptions extends StreamOptions {
 export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<SqlRow> {
   const { table, key, version, ...stream } = options;
   for (const [option, name] of Object.entries({ table, key, version })) identifierOption(option, name);
-  return logSource(stream, 'one', (published) => [
+  const source = logSource(stream, 'one', (published) => [
     new LogTable(pickTable(published, table), stream.types, { key, version }),
   ]);
+  markOwn(source);
+  return source;
 }
 
 /**
@@ -163,9 +165,11 @@ function logSource(
             run.setRepairs?.(await comparisons.open(run.compare, position === undefined));
           isOpen = true;
           const outdated = batch.outdated?.map(idOf);
-          const described = tables.map((table) =>
-            control.isHeld(table.id) ? { ...table.describe(), waiting: true } : table.describe(),
-          );
+          const described = tables.map((table) => ({
+            ...table.describe(),
+            ...(run?.isWrapped === false && { dialect: 'postgres' as const }),
+            ...(control.isHeld(table.id) && { waiting: true }),
+          }));
           if (batch.reload !== undefined) {
             const { step } = batch.reload;
             yield withChanges(batch, {

@@ -1,7 +1,6 @@
 /**
  * The values of columns. Between databases each travels as PostgreSQL's text of it, with times in UTC. Pure.
  */
-import { isDeepStrictEqual } from 'node:util';
 import { describeValue, isBytes, isDate } from '@quorate/runtime/internal';
 import type { ServerDialect } from '@quorate/sql';
 import { OutboxError } from '../errors.js';
@@ -46,7 +45,8 @@ export interface Column {
 }
 
 const TIMES: readonly Kind[] = ['instant', 'datetime', 'time'];
-const HEX = /^\\x[\da-f]*$/i;
+/** Bytes, as PostgreSQL spells them. */
+export const HEX = /^\\x[\da-f]*$/i;
 const TRUTH: Readonly<Record<string, string>> = { t: '1', true: '1', f: '0', false: '0' };
 
 type Spelled = Pick<Column, 'dialect' | 'kind' | 'quoted'> & Partial<Pick<Column, 'scale'>>;
@@ -95,31 +95,6 @@ export function comparableText(kind: Kind, text: string): string {
   if (kind !== 'decimal' && !TIMES.includes(kind)) return text;
   const bare = text.replace('+00', '');
   return bare.includes('.') ? bare.replace(/\.?0*$/, '') : bare;
-}
-
-/** Whether two columns, perhaps of different servers, hold the same value. */
-export function sameValue(a: Column, first: unknown, b: Column, second: unknown): boolean {
-  const [one, two] = [toText(a, first), toText(b, second)];
-  if (one === two || one === null || two === null) return one === two;
-  const has = (kind: Kind): boolean => a.kind === kind || b.kind === kind;
-  if (has('float4')) return Math.fround(Number(one)) === Math.fround(Number(two));
-  if (a.kind === 'float8') return Number(one) === Number(two);
-  if (has('json')) return isDeepStrictEqual(exactJson(one), exactJson(two));
-  const kind = a.kind === 'text' || a.kind === 'integer' ? b.kind : a.kind;
-  return comparableText(kind, one) === comparableText(kind, two);
-}
-
-/** Parses JSON with its numbers as text. Other text stays as it is. */
-function exactJson(text: string): unknown {
-  try {
-    return JSON.parse(
-      text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/gi, (token) =>
-        token.startsWith('"') ? `"s${token.slice(1)}` : `"n${token}"`,
-      ),
-    );
-  } catch {
-    return text;
-  }
 }
 
 /** The text of a value in a row, for a column. */
@@ -188,7 +163,8 @@ function losesSpaces({ length = Infinity }: Column, text: string): boolean {
   return text.length > length && /\s/.test(text.slice(-1)) && Array.from(text).length > length;
 }
 
-function fits({ kind, scale, dialect }: Column, text: string): boolean {
+/** Whether a column keeps all digits of a number or a time. */
+export function fits({ kind, scale, dialect }: Column, text: string): boolean {
   if (kind === 'date') return !/\d:\d/.test(text) || /[ T]00:00:00(?:\.0*)?(?:$|[Z+ -])/.test(text);
   if (kind === 'float4' || kind === 'float8') {
     const number = Number(text);
@@ -240,7 +216,7 @@ function forMysql({ kind, scale, type }: Column, text: string, wasText: boolean)
 }
 
 /** MySQL takes no offset. */
-function inUtc(text: string): string {
+export function inUtc(text: string): string {
   const match = /^(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d:\d\d)(\.\d+)?(Z|[+-]\d\d(?::\d\d)?)$/.exec(text);
   if (match === null) return text;
   const [, day = '', time = '', fraction = '', zone = ''] = match;

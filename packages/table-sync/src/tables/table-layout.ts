@@ -99,7 +99,8 @@ const KINDS: Readonly<Record<ServerDialect, readonly (readonly [RegExp, Kind])[]
   ],
 };
 
-const kindOf = (dialect: ServerDialect, type: string): Kind =>
+/** The kind of a type. One of PostgreSQL must have no length. */
+export const kindOf = (dialect: ServerDialect, type: string): Kind =>
   KINDS[dialect].find(([pattern]) => pattern.test(type))?.[1] ?? 'other';
 
 function lengthOf(type: string): number | undefined {

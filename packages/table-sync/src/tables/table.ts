@@ -190,6 +190,11 @@ export class Table {
     return { id: schema === 'public' ? name : `${schema}.${name}`, schema, name, key, columns };
   }
 
+  /** The same with its types, by which a target judges its values. */
+  describeTypes(): SourceTable {
+    return { ...this.describe(), dialect: this.dialect, types: this.columns.map(({ type }) => type) };
+  }
+
   /** Refuses a source whose rows do not fill this table as it is meant to be. */
   checkSource({ id, key, columns, generated = [] }: SourceTable): void {
     const own = this.key.map(({ name }) => name);

@@ -7,6 +7,7 @@ import type { Change, ChangeBatch, SourceTable } from '../contract.js';
 import type { Followed } from './copy-keys.js';
 import type { Copy } from './replay-log.js';
 import { areCurrent, type Table } from '../tables/table.js';
+import { mayChangeValues } from '../tables/type-pairs.js';
 
 /** For each table by its `id`, the types of the columns whose type is not the source's. */
 type Conversions = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;
@@ -20,6 +21,7 @@ export class CopyTables implements Copy {
   readonly leftOut: readonly string[];
   readonly #ids: ReadonlyMap<Table, string>;
   #turn = 0;
+  #converting: Conversions | undefined;
 
   constructor(
     readonly sources: readonly SourceTable[],
@@ -40,6 +42,18 @@ export class CopyTables implements Copy {
       throw new OutboxError('TABLE_MISSING', `the batch does not describe table ${String(table)}`);
     return found;
   };
+
+  /** The changes of each table that has some. */
+  byTable(changes: readonly Change<SqlRow>[]): Map<Table, Change<SqlRow>[]> {
+    const byTable = new Map<Table, Change<SqlRow>[]>();
+    for (const change of changes) {
+      const table = this.tableOf(change);
+      const own = byTable.get(table);
+      if (own === undefined) byTable.set(table, [change]);
+      else own.push(change);
+    }
+    return byTable;
+  }
 
   /** Each table with its table of the source. */
   followed(): Followed[] {
@@ -99,8 +113,14 @@ export class CopyTables implements Copy {
   }
 
   /** Whether the tables are as they were read. */
-  isCurrent(tx: SqlConnection, batch: ChangeBatch<SqlRow>): Promise<boolean> {
-    return areCurrent(tx, this.#nextToCheck(batch));
+  async isCurrent(tx: SqlConnection, batch: ChangeBatch<SqlRow>): Promise<boolean> {
+    const tables = this.#nextToCheck(batch);
+    if (!(await areCurrent(tx, tables))) return false;
+    if (tx.dialect === 'postgres') return true;
+    this.#converting ??= JSON.parse(this.conversions()) as Conversions;
+    for (const table of tables)
+      if (this.#converting[this.idOf(table)] !== undefined && !(await hasSameTypes(tx, table))) return false;
+    return true;
   }
 
   /** A plain transaction checks the tables that it writes, and a few of the others in turn. Any other batch checks all. In MySQL, which opens each table for that, a part of a load counts as plain. */
@@ -120,10 +140,10 @@ export class CopyTables implements Copy {
 
   /** The columns that convert their values, as a text to keep. */
   conversions(): string {
-    const entries = this.sources.flatMap(({ id, columns, types = [] }) => {
-      const own = this.byId.get(id)?.layout.columns.filter(({ name, type, dialect }) => {
-        const original = types[columns.indexOf(name)];
-        return dialect === 'postgres' && original !== undefined && original !== type;
+    const entries = this.sources.flatMap(({ id, columns, types = [], dialect = 'postgres' }) => {
+      const own = this.byId.get(id)?.layout.columns.filter((column) => {
+        const type = types[columns.indexOf(column.name)];
+        return type !== undefined && mayChangeValues({ dialect, type }, column);
       });
       return own === undefined || own.length === 0
         ? []
@@ -141,4 +161,14 @@ export class CopyTables implements Copy {
       ),
     );
   }
+}
+
+/** Whether the columns of a table in MySQL still have the types that were read. Its time of creation misses a quick migration. */
+export async function hasSameTypes(tx: SqlConnection, { naming, layout }: Table): Promise<boolean> {
+  const { rows } = await tx.query<{ type: string }>(
+    `select convert(column_type using utf8mb4) as type from information_schema.columns
+     where table_schema = coalesce(?, database()) and table_name = ? order by ordinal_position`,
+    [naming.schema ?? null, naming.table],
+  );
+  return rows.map(({ type }) => type).join() === layout.columns.map(({ type }) => type).join();
 }

@@ -21,6 +21,8 @@ import { checkRecords } from './table-records.js';
 import type { Table } from '../tables/table.js';
 import type { CopyCatalog } from '../checksums/copy-checksums.js';
 import { culpritOf, isRefusal, refused } from './refusals.js';
+import type { ValueGuard } from './value-guard.js';
+import type { Written } from './value-search.js';
 
 type Batch = ChangeBatch<SqlRow>;
 type Conflicts = readonly Conflict<SqlRow>[];
@@ -49,11 +51,12 @@ const MAX_POSTPONED_CHANGES = 100_000;
 /** Makes the writers of one target, and shows their tables to comparisons. */
 export function copyWriter(
   describe: Describe,
+  guard: ValueGuard,
   hooks: Hooks = {},
 ): { readonly begin: (writing: Writing) => Writer; readonly catalog: CopyCatalog } {
   const memory: Memory = {};
   return {
-    begin: (writing) => new CopyWriter(writing, describe, hooks, memory),
+    begin: (writing) => new CopyWriter(writing, describe, guard, hooks, memory),
     catalog: {
       definitions: () => (hooks.merge === undefined ? (memory.known?.copy.definitions() ?? []) : []),
       read: async (tx, source) => (await describe(tx, [source])).get(source.id),
@@ -75,6 +78,7 @@ class CopyWriter implements Writer {
   constructor(
     private readonly writing: Writing,
     private readonly describe: Describe,
+    private readonly guard: ValueGuard,
     private readonly hooks: Hooks,
     private readonly memory: Memory,
   ) {}
@@ -83,8 +87,9 @@ class CopyWriter implements Writer {
     const { tx, isWhole } = this.writing;
     const { log, reload, reset = false, more = false, provisional = false } = given;
     const copy = await this.#read(given);
-    const batch = (this.#last = withoutTables(given, copy.leftOut));
-    for (const table of copy.tables) this.hooks.check?.(table, batch);
+    const sent = (this.#last = withoutTables(given, copy.leftOut));
+    for (const table of copy.tables) this.hooks.check?.(table, sent);
+    const batch = (this.#last = this.guard.admitBatch(copy, sent, this.writing.onWarning));
 
     if (reload !== undefined) this.#staging ??= await Staging.create(tx, copy, copy.named(reload.tables));
     else if (log === 'rows' && reset) {
@@ -122,6 +127,10 @@ class CopyWriter implements Writer {
 
   end(): void {
     if (this.#postponed !== undefined) throw this.#postponed.error;
+  }
+
+  written(): Written {
+    return this.#known?.copy.byTable(this.#last?.changes ?? []) ?? [];
   }
 
   failed(error: unknown): Error | undefined {

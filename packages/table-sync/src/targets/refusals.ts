@@ -18,6 +18,7 @@ const DATA_EXCEPTION = '22';
 const MYSQL_UNFIT_VALUES = [1265, 1366, 1267, 1270, 1271, 3988];
 
 const culprits = new WeakMap<object, string>();
+const namingTheirValue = new WeakSet<object>();
 
 /** Whether the same write would fail again. */
 export function isRefusal(error: unknown): boolean {
@@ -37,11 +38,25 @@ export function isUnfitValue(error: unknown): boolean {
   );
 }
 
+/** Notes `table` as the culprit of an error, and returns the error. */
+export function blame<Thrown>(table: Table, error: Thrown): Thrown {
+  culprits.set(Object(error) as object, table.path);
+  return error;
+}
+
+/** Notes that an error names its value and says what to do, and returns the error. */
+export function markNamed<Thrown extends Error>(error: Thrown): Thrown {
+  namingTheirValue.add(error);
+  return error;
+}
+
+/** Whether {@link markNamed} has seen an error. */
+export const isNamed = (error: unknown): boolean => namingTheirValue.has(Object(error) as object);
+
 /** Notes `table` as the culprit if `work` fails. */
 export function blaming<T>(table: Table, work: Promise<T>): Promise<T> {
   return work.catch((error: unknown) => {
-    culprits.set(Object(error) as object, table.path);
-    throw error;
+    throw blame(table, error);
   });
 }
 
@@ -54,8 +69,10 @@ export function refused(error: unknown, tables: readonly string[]): WriteRefused
     constraintError(error) ??
     new OutboxError(
       'WRITE_REFUSED',
-      `the copy refuses a write${tables.length > 0 ? ` to ${tables.join(', ')}` : ''}: ${describeError(error)}. ` +
-        "Give the copy the source's types and constraints, and its role the right to write",
+      `the copy refuses a write${tables.length > 0 ? ` to ${tables.join(', ')}` : ''}: ${describeError(error)}` +
+        (isNamed(error)
+          ? ''
+          : ". Give the copy the source's types and constraints, and its role the right to write"),
       { cause: error },
     );
   // For violated keys, the writer has already asked for every reload that could help.

@@ -9,7 +9,7 @@
  */
 import { describeError, InvalidOptionError } from '@quorate/runtime';
 import { isForeignKeyViolation, isUniqueViolation, type SqlRow, sqlStateOf } from '@quorate/sql';
-import type { Change, ChangeBatch, Conflict, SourceTable } from '../contract.js';
+import type { ChangeBatch, Conflict, SourceTable } from '../contract.js';
 import { OutboxError, WriteRefusedError } from '../errors.js';
 import type { Table } from '../tables/table.js';
 import { CopyKeys } from './copy-keys.js';
@@ -22,6 +22,8 @@ import { culpritOf, isRefusal, isUnfitValue, refused } from './refusals.js';
 import type { Writer, Writing } from './sql-target.js';
 import { Staging } from './staging.js';
 import { checkRecords } from './table-records.js';
+import type { ValueGuard } from './value-guard.js';
+import type { Written } from './value-search.js';
 import { NeedsStaging, writeStates } from './write-states.js';
 
 type Batch = ChangeBatch<SqlRow>;
@@ -44,20 +46,23 @@ const wouldRecur = (error: unknown): boolean => isRefusal(error) || isUnfitValue
 /** Makes the writers of a target that takes states. All other batches, also those of a first load, go to a writer from `beginOther`. */
 export function roundWriter(
   describe: Describe,
+  guard: ValueGuard,
   beginOther: (writing: Writing) => Writer,
 ): (writing: Writing) => Writer {
   const memory: Memory = {};
-  return (writing) => new RoundWriter(writing, describe, memory, beginOther(writing));
+  return (writing) => new RoundWriter(writing, describe, guard, memory, beginOther(writing));
 }
 
 class RoundWriter implements Writer {
   #catalog: Catalog | undefined;
   #way: 'other' | 'direct' | 'staged' = 'other';
   #staging: Staging | undefined;
+  #written: Written | undefined;
 
   constructor(
     private readonly writing: Writing,
     private readonly describe: Describe,
+    private readonly guard: ValueGuard,
     private readonly memory: Memory,
     private readonly other: Writer,
   ) {}
@@ -79,13 +84,17 @@ class RoundWriter implements Writer {
       // An idle copy notices here that one of its tables was replaced.
       const { copy, keys } = await this.#read(sources, batch);
       this.#way = 'direct';
-      if (batch.changes.length > 0) await writeStates(tx, changesByTable(copy, batch), keys);
+      if (batch.changes.length > 0) await writeStates(tx, this.#admitted(copy, batch), keys);
     }
     return [];
   }
 
   end(): void {
     this.other.end();
+  }
+
+  written(): Written {
+    return this.#written ?? this.other.written();
   }
 
   asksAgain(error: unknown): boolean {
@@ -109,6 +118,11 @@ class RoundWriter implements Writer {
     return refused(withCure(error), culprits ?? []);
   }
 
+  #admitted(copy: CopyTables, batch: Batch): Map<Table, Batch['changes']> {
+    const admitted = this.guard.admitBatch(copy, withoutTables(batch, copy.leftOut), this.writing.onWarning);
+    return (this.#written = changesByTable(copy, admitted));
+  }
+
   /** Collects a batch in temporary tables, and merges them after the last one. */
   async #stage(sources: readonly SourceTable[], batch: Batch, whole: readonly string[]): Promise<void> {
     const { tx, isWhole: hasParts } = this.writing;
@@ -116,7 +130,7 @@ class RoundWriter implements Writer {
     const isFirst = this.#staging === undefined;
     const { copy } = await (isFirst ? this.#readForMerge(sources, batch, whole) : this.#read(sources, batch));
     const staging = (this.#staging ??= await Staging.create(tx, copy, copy.named(whole)));
-    for (const [table, changes] of changesByTable(copy, batch)) {
+    for (const [table, changes] of this.#admitted(copy, batch)) {
       // A whole table loses the rows that the round lacks anyway.
       const needed = whole.includes(copy.idOf(table))
         ? changes.filter(({ row }) => row !== undefined)
@@ -193,13 +207,7 @@ function withCure(error: unknown): unknown {
 
 /** The changes of each table that has some, parents first. Refuses keys that a table cannot keep. */
 function changesByTable(copy: CopyTables, batch: Batch): Map<Table, Batch['changes']> {
-  const byTable = new Map<Table, Change<SqlRow>[]>();
-  for (const change of withoutTables(batch, copy.leftOut).changes) {
-    const table = copy.tableOf(change);
-    const changes = byTable.get(table);
-    if (changes === undefined) byTable.set(table, [change]);
-    else changes.push(change);
-  }
+  const byTable = copy.byTable(withoutTables(batch, copy.leftOut).changes);
   const changed = copy.tables.filter((table) => byTable.has(table));
   return new Map(changed.map((table) => [table, withExactKeys(table, byTable.get(table) ?? [])]));
 }

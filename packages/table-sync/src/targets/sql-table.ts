@@ -19,12 +19,20 @@ import {
 } from '@quorate/sql';
 import { callIn, databaseOption, transactionOption } from '@quorate/sql/internal';
 import { clearTables } from '../tables/clear-tables.js';
-import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from '../contract.js';
+import type {
+  Change,
+  ChangeBatch,
+  Conflict,
+  SourceTable,
+  SyncSource,
+  SyncTarget,
+  Version,
+} from '../contract.js';
 import { OutboxError } from '../errors.js';
-import { CopyTables } from './copy-tables.js';
+import { CopyTables, hasSameTypes } from './copy-tables.js';
 import { copyWriter } from './copy-writer.js';
 import { mergeRows, type Rule } from '../tables/merge-rows.js';
-import { markOverwriting } from '../checksums/wrappers.js';
+import { markOverwriting, markOwn } from '../checksums/wrappers.js';
 import type { LogRun } from '../run/synchronize.js';
 import type { Merge } from '../core/merge.js';
 import { explainConstraint, sqlTarget, TIMEOUT_MS, type Writer, type Writing } from './sql-target.js';
@@ -36,10 +44,13 @@ import { pagesByKey, pagesByMark, type Reading } from '../tables/table-reader.js
 import { readRows } from '../tables/table-rows.js';
 import { areCurrent, Table } from '../tables/table.js';
 import { checkRecords } from './table-records.js';
+import { ValueGuard, type ValueOptions } from './value-guard.js';
+import { nameValue, type Written } from './value-search.js';
 import { versionOf } from '../core/version.js';
 
 /** Options of {@link sqlTable}. */
-export interface TableOptions extends Pick<TableNames, 'table' | 'watermark'>, ErrorReportOptions {
+export interface TableOptions
+  extends Pick<TableNames, 'table' | 'watermark'>, ValueOptions, ErrorReportOptions {
   /** PostgreSQL, MySQL or MariaDB. */
   readonly db: SqlDatabase;
   /** @defaultValue the connection's */
@@ -120,8 +131,14 @@ export interface Contents {
     timeoutMs: number,
     signal?: AbortSignal,
   ) => Promise<T>;
-  /** Writes changes, unless the stored version is higher. */
-  readonly overwrite: (changes: readonly Change<SqlRow>[]) => Promise<readonly Conflict<SqlRow>[]>;
+  /** Its own `read`. The user may have replaced that of the table by one that converts values. */
+  readonly read: SqlTable['read'];
+  readonly guard: ValueGuard;
+  /** Writes changes, unless the stored version is higher. Their values are judged by the types of `source`. */
+  readonly overwrite: (
+    changes: readonly Change<SqlRow>[],
+    source?: SourceTable,
+  ) => Promise<readonly Conflict<SqlRow>[]>;
   /** Whether a function merges its rows, so that they differ from the source's on purpose. */
   readonly isMerged: boolean;
 }
@@ -144,6 +161,8 @@ const OPTIONS = {
   timeoutMs: true,
   allowTriggers: true,
   only: true,
+  zeroDatesAsNull: true,
+  removeNul: true,
   onError: true,
   logger: true,
 } as const;
@@ -166,6 +185,7 @@ export function sqlTable(options: TableOptions): SqlTable {
   const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
   booleanOption('only', options.only ?? false);
   const report = errorReporter(systemRuntime, options);
+  const guard = new ValueGuard(options);
 
   let isWarned = allowTriggers;
   function warnOfTriggers(table: Table): void {
@@ -228,8 +248,28 @@ export function sqlTable(options: TableOptions): SqlTable {
     limitMs?: number,
     signal?: AbortSignal,
   ): Promise<T> => exactly((tx) => withTable(tx, (table) => work(tx, table)), limitMs, signal);
-  const write = (changes: readonly Change<SqlRow>[], rule: Rule): Promise<readonly Conflict<SqlRow>[]> =>
-    exactly((tx) => toWrite(tx, (table) => mergeInto(tx, table, changes, rule))).catch(explainConstraint);
+  /** Merges changes that belong to no run. `within` runs its work in a transaction or a savepoint, with exact text. */
+  async function write(
+    changes: readonly Change<SqlRow>[],
+    rule: Rule,
+    source?: SourceTable,
+    within: <T>(work: (tx: SqlTransaction) => Promise<T>) => Promise<T> = exactly,
+  ): Promise<readonly Conflict<SqlRow>[]> {
+    let written: Written = [];
+    try {
+      return await within((tx) =>
+        toWrite(tx, (table) => {
+          const admitted = guard.admit(table, source, changes);
+          written = [[table, admitted]];
+          return mergeInto(tx, table, admitted, rule);
+        }),
+      );
+    } catch (error) {
+      await nameValue(error, () => written, within);
+      return explainConstraint(error);
+    }
+  }
+  const read: SqlTable['read'] = (keys) => inTable((tx, source) => readRows(tx, source, keys));
 
   function checkSources(table: Table, { tables = [], log, changes }: ChangeBatch<SqlRow>): void {
     if (tables.length > 1)
@@ -243,6 +283,7 @@ export function sqlTable(options: TableOptions): SqlTable {
   const merges = options.version !== undefined || typeof merge === 'function';
   const logWriter = copyWriter(
     async (tx, [source]) => new Map([[source?.id ?? '', await Table.read(tx, options)]]),
+    guard,
     {
       check(table, batch) {
         checkSources(table, batch);
@@ -257,8 +298,10 @@ export function sqlTable(options: TableOptions): SqlTable {
   function begin(writing: Writing): Writer {
     const { tx } = writing;
     const ofLog = logWriter.begin(writing);
+    let written: Written | undefined;
     return {
       end: () => ofLog.end(),
+      written: () => written ?? ofLog.written(),
       failed: (error) => ofLog.failed?.(error),
       async write(batch) {
         if (batch.log !== undefined)
@@ -268,15 +311,23 @@ export function sqlTable(options: TableOptions): SqlTable {
         if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];
         const [source] = batch.repairable === undefined ? [] : (batch.tables ?? []);
         if (source !== undefined && tx.dialect === 'mysql') await forgetIfAltered(tx);
+        const isJudged = tx.dialect === 'mysql' && batch.tables?.[0]?.dialect !== undefined;
+        if (isJudged && known !== undefined && !(await hasSameTypes(tx, known))) known = undefined;
         return toWrite(tx, async (table) => {
           checkSources(table, batch);
+          // Only a table that overwrites its rows can get them a second time.
           if (source !== undefined)
-            await checkRecords(writing, new CopyTables([source], new Map([[source.id, table]])), batch);
+            await checkRecords(writing, new CopyTables([source], new Map([[source.id, table]])), {
+              ...batch,
+              repairable: !merges && !allowTriggers,
+            });
+          const changes = guard.admit(table, batch.tables?.[0], batch.changes, writing.onWarning);
+          written = [[table, changes]];
           await clearTables(tx, [table], batch, {
             isTruncated: () => (batch.truncated ?? []).length > 0,
             onSlow: writing.onSlow,
           });
-          return mergeInto(tx, table, batch.changes, merge);
+          return mergeInto(tx, table, changes, merge);
         });
       },
     };
@@ -285,7 +336,9 @@ export function sqlTable(options: TableOptions): SqlTable {
   const contents: Contents = {
     describe: async () => (known = await exactly((tx) => Table.read(tx, options))),
     scan: exactly,
-    overwrite: (changes) => write(changes, 'repair'),
+    read,
+    guard,
+    overwrite: (changes, source) => write(changes, 'repair', source),
     isMerged: typeof merge === 'function',
   };
   const table: SqlTable = {
@@ -293,7 +346,7 @@ export function sqlTable(options: TableOptions): SqlTable {
     async *collect(start, signal, run?: LogRun) {
       let history = start === undefined ? undefined : await run?.history();
       known = undefined;
-      const read: Reading['read'] = (work) =>
+      const readPage: Reading['read'] = (work) =>
         inTable(
           async (tx, source) => {
             history = await checkHistory(tx, history);
@@ -302,7 +355,7 @@ export function sqlTable(options: TableOptions): SqlTable {
           timeoutMs,
           signal,
         );
-      const reading = { read, limit, signal, onNulls, mayRepeat: run?.mayRepeat === true };
+      const reading = { read: readPage, limit, signal, onNulls, mayRepeat: run?.mayRepeat === true };
       const mayReload = watermark !== undefined && run?.reloads !== undefined;
       let [differing] = (mayReload ? run.differing : undefined) ?? [];
       if (differing !== undefined)
@@ -315,7 +368,7 @@ export function sqlTable(options: TableOptions): SqlTable {
         yield {
           ...page,
           ...(history !== undefined && { history }),
-          tables: [source.describe()],
+          tables: [run?.isWrapped === false ? source.describeTypes() : source.describe()],
           // A watermark misses rows, so a missing one is no evidence.
           ...(mayReload && { repairable: false }),
           ...(differing && { outdated: [differing[0]] }),
@@ -327,11 +380,9 @@ export function sqlTable(options: TableOptions): SqlTable {
       if (outer === undefined) return write(changes, merge);
       transactionOption('tx', outer, db.dialect);
       return callIn(outer, (own) =>
-        own
-          .savepoint((tx) =>
-            borrowingSettings(tx, () => toWrite(tx, (target) => mergeInto(tx, target, changes, merge))),
-          )
-          .catch(explainConstraint),
+        write(changes, merge, undefined, (work) =>
+          own.savepoint((tx) => borrowingSettings(tx, () => work(tx))),
+        ),
       );
     },
     repair: (changes) => write(changes, 'version'),
@@ -352,8 +403,9 @@ export function sqlTable(options: TableOptions): SqlTable {
         const found = await readHashes(tx, source.checkReadable(), [], { bits: 8, ranges }, column);
         return new Map([...found].map(([one, text]) => [one, column ? versionOf(column.name, text) : 0]));
       }, SCAN_TIMEOUT_MS),
-    read: (keys) => inTable((tx, source) => readRows(tx, source, keys)),
+    read,
   };
+  markOwn(table);
   if (!contents.isMerged && !allowTriggers) markOverwriting(table);
   return Object.assign(table, { [CONTENTS]: contents });
 }

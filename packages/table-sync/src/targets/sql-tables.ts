@@ -1,5 +1,11 @@
 /** Several tables as the target of one log. */
-import { booleanOption, functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import {
+  booleanOption,
+  type ErrorReportOptions,
+  functionOption,
+  InvalidOptionError,
+  optionNames,
+} from '@quorate/runtime';
 import type { ServerDialect, SqlDatabase, SqlRow, SqlTransaction } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
 import type { SourceTable, SyncTarget } from '../contract.js';
@@ -10,9 +16,10 @@ import { Table } from '../tables/table.js';
 import { OutboxError } from '../errors.js';
 import { isOwnTable } from './own-tables.js';
 import { refused } from './refusals.js';
+import { ValueGuard, type ValueOptions } from './value-guard.js';
 
 /** Options of {@link sqlTables}. */
-export interface SqlTablesOptions {
+export interface SqlTablesOptions extends ValueOptions, ErrorReportOptions {
   /** PostgreSQL, MySQL or MariaDB. */
   readonly db: SqlDatabase;
   /**
@@ -41,13 +48,22 @@ export interface SqlTablesOptions {
  * to create temporary tables, and a second connection of `db` for the other tables to go on meanwhile.
  */
 export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
-  optionNames('options', options, { db: true, copyOf: true, allowTriggers: true });
+  optionNames('options', options, {
+    db: true,
+    copyOf: true,
+    allowTriggers: true,
+    zeroDatesAsNull: true,
+    removeNul: true,
+    onError: true,
+    logger: true,
+  });
   const db = databaseOption('db', options.db);
   const copyOf = functionOption(
     'copyOf',
     options.copyOf ?? ((table: SourceTable) => sameName(db.dialect, table)),
   );
   const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
+  const guard = new ValueGuard(options);
 
   async function describe(tx: SqlTransaction, source: SourceTable): Promise<Table | undefined> {
     try {
@@ -81,8 +97,10 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     }
     return byId;
   };
-  const { begin, catalog } = copyWriter(describeAll);
-  return Object.assign(sqlTarget(db, TIMEOUT_MS, roundWriter(describeAll, begin), catalog), { states: true });
+  const { begin, catalog } = copyWriter(describeAll, guard);
+  return Object.assign(sqlTarget(db, TIMEOUT_MS, roundWriter(describeAll, guard, begin), catalog), {
+    states: true,
+  });
 }
 
 /** The default of `copyOf`. */

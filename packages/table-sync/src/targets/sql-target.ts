@@ -14,13 +14,14 @@ import {
 import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from '../contract.js';
-import { MORE_TIME, ON_SLOW, type RunCall } from '../run/synchronize.js';
+import { MORE_TIME, ON_SLOW, ON_WARNING, type RunCall } from '../run/synchronize.js';
 import { uniqueConflict } from '../tables/merge-rows.js';
 import { useExactText } from '../tables/statements.js';
 import { historyToSave, savedHistory } from '../tables/table-history.js';
 import { type CopyCatalog, copyChecksums } from '../checksums/copy-checksums.js';
 import { COMPARE, type Comparable } from '../checksums/requests.js';
 import { markOwn } from '../checksums/wrappers.js';
+import { nameValue, type Written } from './value-search.js';
 
 type Conflicts = readonly Conflict<SqlRow>[];
 type SqlTarget = Required<Omit<SyncTarget<SqlRow>, 'states'> & Comparable>;
@@ -42,6 +43,7 @@ export interface Writing {
   /** Whether the transaction repeats a batch for which {@link Writer.asksAgain} was true. */
   readonly isRepeated: boolean;
   readonly onSlow: RunCall[typeof ON_SLOW];
+  readonly onWarning: RunCall[typeof ON_WARNING];
   /** The columns that convert their values. */
   readonly note: Note;
   /** The tables that the run has filled. A run without a position has none. */
@@ -55,6 +57,8 @@ export interface Writer {
   end(): void;
   /** Whether a lone batch that met this error may still be stored in a slower way, by a second transaction. */
   asksAgain?(error: unknown): boolean;
+  /** The changes of the last batch, as they were given to the server. */
+  written(): Written;
   /** Gets the error that ended the transaction, also at its commit, and may return a better one. */
   failed?(error: unknown): Error | undefined;
 }
@@ -198,13 +202,28 @@ export function sqlTarget(
           read: async () => (after === undefined ? undefined : read(tx, recordsName(name), '')),
           save: (text: string) => save(tx, recordsName(name), text),
         };
-        writer = begin({ tx, isWhole, isRepeated, note, records, onSlow: call?.[ON_SLOW] });
+        writer = begin({
+          tx,
+          isWhole,
+          isRepeated,
+          note,
+          records,
+          onSlow: call?.[ON_SLOW],
+          onWarning: call?.[ON_WARNING],
+        });
         return lone?.states !== undefined && lone.log === 'changes' && after !== undefined
           ? storeRound(tx, name, lone, after, writer)
           : storeAll(tx, name, batches, after, writer);
       }, options);
     } catch (error) {
-      if (writer?.asksAgain?.(error) !== true) return explainConstraint(writer?.failed?.(error) ?? error);
+      if (writer?.asksAgain?.(error) !== true) {
+        await nameValue(
+          error,
+          () => writer?.written() ?? [],
+          (work) => db.transaction((tx) => useExactText(tx).then(() => work(tx)), limits(call)),
+        );
+        return explainConstraint(writer?.failed?.(error) ?? error);
+      }
       const moreTime = call?.[MORE_TIME];
       return receive(name, batches, after, moreTime === undefined ? call : await moreTime(), true);
     }

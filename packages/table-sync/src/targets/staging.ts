@@ -13,6 +13,7 @@ import { mergeStates, type RoundTable } from './merge-states.js';
 import { OwnCascades } from './own-cascades.js';
 import { type Copy, explained, loadRows, replayChanges } from './replay-log.js';
 import { isUnfitValue } from './refusals.js';
+import { nameStagedValue } from './refused-value.js';
 import { listOf } from '../tables/statements.js';
 import { insertRows } from '../tables/table-rows.js';
 import type { Table } from '../tables/table.js';
@@ -33,7 +34,8 @@ const NAME_LENGTH = 12;
 const typesOf = ({ columns, key }: Table): string =>
   JSON.stringify([key.map(({ name }) => name), columns.map(({ name, type }) => [name, type])]);
 
-async function createScratch(
+/** Creates a temporary table for the rows of `table`. */
+export async function createScratch(
   tx: SqlConnection,
   table: Table,
   label: string,
@@ -186,7 +188,10 @@ export class Staging {
 
   /** Makes the copy's tables equal to the load, and ends it. Resolves with the tables that lacked rows. */
   async mergeInto(tx: SqlTransaction, copy: CopyTables): Promise<Table[]> {
-    const grown = await mergeLoad(tx, this.#loaded(copy), copy.tables);
+    const loaded = this.#loaded(copy);
+    const grown = await mergeLoad(tx, loaded, copy.tables).catch((error: unknown) =>
+      nameStagedValue(tx, loaded, error),
+    );
     await this.drop(tx);
     return grown;
   }
@@ -215,7 +220,9 @@ export class Staging {
       const columns = staged.hasRows === true ? one.columns : [];
       round.push({ ...one, columns, isWhole, deletions, isArchive: deletions === undefined });
     }
-    await mergeStates(tx, round, copy.tables, keys);
+    await mergeStates(tx, round, copy.tables, keys).catch((error: unknown) =>
+      nameStagedValue(tx, round, error),
+    );
     // PostgreSQL drops them at the commit.
     if (tx.dialect === 'mysql') await this.drop(tx);
   }

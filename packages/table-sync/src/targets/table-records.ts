@@ -45,7 +45,11 @@ export async function checkRecords(
   refuse(recreated, 'the table was created again in the copy');
 
   const [converted, converting] = [(await note.read()) ?? '{}', copy.conversions()];
-  if (repairable === true || reload !== undefined || (states !== undefined && log === 'changes'))
+  if (
+    repairable === true ||
+    reload !== undefined ||
+    (log === 'changes' && (repairable ?? states) !== undefined)
+  )
     refuse(
       copy
         .retypedSince(converted)

@@ -66,7 +66,7 @@ let databases = 0;
 /** Starts the servers, which end with the test file. Resolves with a function that makes two new databases for the running test. */
 export async function copyServers() {
   const [postgres, mysql, managed] = await Promise.all([
-    isolated('postgres', { settings: { max_replication_slots: '200', fsync: 'off' } }),
+    isolated('postgres', { settings: { max_replication_slots: '1000', fsync: 'off' } }),
     logServer(),
     isolated('mysql'),
   ]);
@@ -187,7 +187,7 @@ function logCopy(
   const fence = `${name}_fence`;
   const followed = [...tables, fence];
   const log = { ...logOf(source), publication: name, onError };
-  const to = sqlTables({ db: copy.db, ...target });
+  const to = sqlTables({ db: copy.db, onError, ...target });
   let run: { stopping: AbortController; ended: Promise<void>; failure?: Failure } | undefined;
   let fences = 0;
 
@@ -222,7 +222,9 @@ function logCopy(
       await source.sql(`insert into ${fence} values (${++fences})`);
       const hasEnded = async () =>
         current.failure !== undefined ||
-        (await copy.sql(`select 1 from ${fence} where id = ${fences}`)).length > 0;
+        ((await copy.sql(`select 1 from ${fence} where id = ${fences}`)).length > 0 &&
+          // The other tables continue while one is loaded again.
+          (await to.position(name))?.includes('outdated') !== true);
       await expect.poll(hasEnded, { interval: 10, timeout: 60_000 }).toBe(true);
     }
     const { failure } = current;

@@ -1,0 +1,276 @@
+/**
+ * Judges the values that reach a copy by the types of their source, and applies the options that clean them.
+ *
+ * A column gets a rule only if its two types or an option call for one. The rows of other tables pass unread.
+ */
+import { booleanOption, errorReporter, type ErrorReportOptions, systemRuntime } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
+import type { SqlRow } from '@quorate/sql';
+import { amended, unreadText } from '@quorate/sql/internal';
+import type { Change, ChangeBatch, SourceTable } from '../contract.js';
+import { CopyDiffersError, OutboxError } from '../errors.js';
+import { type Column, toText } from '../tables/columns.js';
+import { idOf } from '../tables/log-table.js';
+import { joinKey, type Table } from '../tables/table.js';
+import {
+  bytesOfText,
+  type ColumnType,
+  familyOf,
+  finderOf,
+  hasDate,
+  isBytesAsText,
+  misreadingOf,
+  respellingOf,
+} from '../tables/type-pairs.js';
+import type { CopyTables } from './copy-tables.js';
+import { blame } from './refusals.js';
+import { misreadError, ZERO_DATE } from './refused-value.js';
+
+/** Options of a target for values that MySQL accepts and PostgreSQL refuses. Neither changes a column of the key. */
+export interface ValueOptions {
+  /**
+   * Stores the date `0000-00-00` as null.
+   * @defaultValue false
+   */
+  readonly zeroDatesAsNull?: boolean;
+  /**
+   * Removes the character NUL from texts and from the strings in JSON. A column of bytes keeps it.
+   * @defaultValue false
+   */
+  readonly removeNul?: boolean;
+}
+
+type Changes = readonly Change<SqlRow>[];
+type Warn = (warning: Error, what: string) => void;
+
+interface Rule {
+  readonly column: Column;
+  /** Its place in the key, or -1. */
+  readonly inKey: number;
+  /** The source's type, if that is known. */
+  readonly from: ColumnType | undefined;
+  readonly isMisread: ((text: string) => boolean) | undefined;
+  readonly respell: ((text: string) => string) | undefined;
+  /** Applies the options. */
+  readonly clean: ((text: string) => string | null) | undefined;
+  readonly isBytesAsText: boolean;
+}
+
+/** The type of a column in a source whose values are judged. */
+export function sourceTypeOf(source: SourceTable | undefined, column: string): ColumnType | undefined {
+  const type = source?.types?.[source.columns.indexOf(column)];
+  return type === undefined || source?.dialect === undefined ? undefined : { dialect: source.dialect, type };
+}
+
+/** The warning for each column of a table that stores the source's bytes as text. */
+export function bytesWarnings(table: Table, source: SourceTable): OutboxError[] {
+  return table.writable.flatMap((column) => {
+    const from = sourceTypeOf(source, column.name);
+    return from !== undefined && isBytesAsText(from, column) ? bytesWarning(table, column) : [];
+  });
+}
+
+function bytesWarning({ path, dialect }: Table, { name }: Column): OutboxError {
+  return new OutboxError(
+    'BYTES_AS_TEXT',
+    `column ${name} of ${path} is a text, and the source's holds bytes. A log stores them as \\x and hex digits, and other runs ` +
+      `as UTF-8. Make it ${dialect === 'postgres' ? 'bytea' : 'a blob'} in the copy or a text in the source, or convert it in \`validate\``,
+  );
+}
+
+/** The rules of one target. */
+export class ValueGuard {
+  readonly #options: Required<ValueOptions>;
+  readonly #report: Warn;
+  /** Whether the user has said where this target reports. */
+  readonly #hasListener: boolean;
+  readonly #warned = new Set<string>();
+  /** Spares each further row the making of its warning. */
+  readonly #warnedRules = new WeakSet<Rule>();
+  readonly #known = new WeakMap<Table, { source: SourceTable | undefined; rules: readonly Rule[] }>();
+
+  constructor(options: ValueOptions & ErrorReportOptions) {
+    this.#options = {
+      zeroDatesAsNull: booleanOption('zeroDatesAsNull', options.zeroDatesAsNull ?? false),
+      removeNul: booleanOption('removeNul', options.removeNul ?? false),
+    };
+    this.#report = errorReporter(systemRuntime, options);
+    this.#hasListener = (options.onError ?? options.logger) !== undefined;
+  }
+
+  /** The batch of a log as the copy stores it. Throws `VALUE_DOES_NOT_FIT`. `onWarning` is that of the run. */
+  admitBatch(copy: CopyTables, batch: ChangeBatch<SqlRow>, onWarning?: Warn): ChangeBatch<SqlRow> {
+    const guarded = new Map<Table, readonly Rule[]>();
+    for (const { table, source } of copy.followed()) {
+      const rules = this.#rulesOf(table, source);
+      if (rules.length > 0) guarded.set(table, rules);
+    }
+    if (guarded.size === 0) return batch;
+    const text = unreadText(batch);
+    if (text !== undefined && !guarded.has(copy.tableOf({ table: idOf(text.table) }))) return batch;
+
+    // The changes of a table that waits for its reload may be skipped.
+    const outdated = batch.log === 'changes' && batch.reload === undefined ? copy.named(batch.outdated) : [];
+    const whole = copy.named(batch.states?.whole);
+    const changes: Change<SqlRow>[] = [];
+    for (const change of batch.changes) {
+      const table = copy.tableOf(change);
+      const rules = guarded.get(table);
+      if (rules !== undefined && (outdated.includes(table) || change.row === undefined)) {
+        const isMisread = misreadIn(table, rules, change) !== undefined;
+        if (isMisread && (outdated.includes(table) || whole.includes(table))) continue;
+        // The copy may never have had this row, and would delete the one whose key it takes for the same.
+        if (isMisread && batch.states !== undefined)
+          throw new CopyDiffersError(
+            [copy.idOf(table)],
+            `the source deleted row ${describeValue(change.key)}, whose key the copy cannot keep`,
+          );
+      }
+      changes.push(rules === undefined ? change : this.#admitted(table, rules, change, onWarning));
+    }
+    return amended(batch, { changes });
+  }
+
+  /** The changes as a table stores them. Throws `VALUE_DOES_NOT_FIT`. */
+  admit(table: Table, source: SourceTable | undefined, changes: Changes, onWarning?: Warn): Changes {
+    const rules = this.#rulesOf(table, source);
+    return rules.length === 0
+      ? changes
+      : changes.map((change) => this.#admitted(table, rules, change, onWarning));
+  }
+
+  /** The row that a table must have for one of the source. Undefined if it can have none. */
+  expected(table: Table, source: SourceTable | undefined, row: SqlRow): SqlRow | undefined {
+    const rules = this.#rulesOf(table, source).filter(({ inKey }) => inKey < 0);
+    const change = { key: '', version: undefined, row };
+    return misreadIn(table, rules, change) === undefined ? storedRow(rules, row, undefined) : undefined;
+  }
+
+  /** Reports a warning, unless this target has done so. */
+  warn(warning: Error, onWarning?: Warn): void {
+    if (this.#warned.has(warning.message)) return;
+    this.#warned.add(warning.message);
+    (this.#hasListener ? this.#report : (onWarning ?? this.#report))(warning, 'the copy may change values');
+  }
+
+  #admitted(table: Table, rules: readonly Rule[], change: Change<SqlRow>, onWarning?: Warn): Change<SqlRow> {
+    const { row, converted } = change;
+    const misread = row && misreadIn(table, rules, change);
+    if (misread?.rule.from !== undefined) {
+      const { column, from } = misread.rule;
+      throw blame(table, misreadError({ table, column, key: change.key, value: misread.text }, from));
+    }
+    for (const rule of rules) {
+      const { name } = rule.column;
+      if (!rule.isBytesAsText || (row?.[name] ?? null) === null || converted?.includes(name) === true)
+        continue;
+      if (this.#warnedRules.has(rule)) continue;
+      this.#warnedRules.add(rule);
+      this.warn(bytesWarning(table, rule.column), onWarning);
+    }
+    const stored = row && storedRow(rules, row, converted);
+    return withStoredKeys(table, rules, stored === row ? change : { ...change, row: stored });
+  }
+
+  #rulesOf(table: Table, source: SourceTable | undefined): readonly Rule[] {
+    const known = this.#known.get(table);
+    if (known !== undefined && known.source === source) return known.rules;
+    const rules = table.writable.flatMap((column) => {
+      const inKey = table.key.findIndex(({ name }) => name === column.name);
+      return ruleOf(column, inKey, sourceTypeOf(source, column.name), this.#options) ?? [];
+    });
+    this.#known.set(table, { source, rules });
+    return rules;
+  }
+}
+
+function ruleOf(
+  column: Column,
+  inKey: number,
+  from: ColumnType | undefined,
+  options: Required<ValueOptions>,
+): Rule | undefined {
+  const misreading = from && misreadingOf(from, column);
+  const rule = {
+    isMisread: misreading && finderOf(misreading),
+    respell: from && respellingOf(from, column),
+    clean: inKey < 0 ? cleanerOf(column, from, options) : undefined,
+    isBytesAsText: from !== undefined && isBytesAsText(from, column),
+  };
+  return Object.values(rule).some(Boolean) ? { column, inKey, from, ...rule } : undefined;
+}
+
+function cleanerOf(
+  column: Column,
+  from: ColumnType | undefined,
+  { zeroDatesAsNull, removeNul }: Required<ValueOptions>,
+): Rule['clean'] {
+  if (hasDate(column) || (from !== undefined && hasDate(from)))
+    return zeroDatesAsNull ? (text) => (ZERO_DATE.test(text) ? null : text) : undefined;
+  if (!removeNul) return undefined;
+  const family = familyOf(column);
+  // Without the source's type, nothing else has spelled the text for PostgreSQL.
+  if (family === 'bytes')
+    return from === undefined && column.dialect === 'postgres'
+      ? (text) => (text.includes('\0') ? bytesOfText(text) : text)
+      : undefined;
+  if (family === 'json') return withoutEscapedNul;
+  return family === 'text' || family === 'other' ? (text) => text.replaceAll('\0', '') : undefined;
+}
+
+const withoutEscapedNul = (json: string): string =>
+  json.includes('\\u0000')
+    ? json.replace(/\\(?:u0000|.)/gs, (escape) => (escape === '\\u0000' ? '' : escape))
+    : json;
+
+/** The first value of a change that the copy would take for another. A value that the user's code has replaced is not judged. */
+function misreadIn(
+  table: Table,
+  rules: readonly Rule[],
+  { key, row, converted }: Change<SqlRow>,
+): { readonly rule: Rule; readonly text: string } | undefined {
+  for (const rule of rules) {
+    const { column, inKey, isMisread } = rule;
+    if (isMisread === undefined || converted?.includes(column.name) === true) continue;
+    const text = toText(column, inKey < 0 ? row?.[column.name] : table.splitKey(key)[inKey]);
+    if (text !== null && isMisread(text)) return { rule, text };
+  }
+  return undefined;
+}
+
+/** The same object if no value changes. */
+function storedRow(rules: readonly Rule[], row: SqlRow, converted: readonly string[] | undefined): SqlRow {
+  let stored = row;
+  for (const rule of rules) {
+    const { name } = rule.column;
+    const respell = converted?.includes(name) === true ? undefined : rule.respell;
+    const text = respell === undefined && rule.clean === undefined ? null : toText(rule.column, row[name]);
+    if (text === null) continue;
+    const spelled = respell?.(text) ?? text;
+    const value = rule.clean === undefined ? spelled : rule.clean(spelled);
+    if (value !== text) stored = { ...stored, [name]: value };
+  }
+  return stored;
+}
+
+/** Spells the keys of a change as its row is spelled. The key of a deletion from a table without one is the whole row. */
+function withStoredKeys(table: Table, rules: readonly Rule[], change: Change<SqlRow>): Change<SqlRow> {
+  const { key, base, formerKey, row } = change;
+  if (table.key.length === 0)
+    return row === undefined
+      ? { ...change, key: JSON.stringify(storedRow(rules, JSON.parse(key) as SqlRow, undefined)) }
+      : change;
+  if (!rules.some(({ inKey, respell }) => inKey >= 0 && respell !== undefined)) return change;
+  const respelled = (text: string): string =>
+    joinKey(
+      table
+        .splitKey(text)
+        .map((part, at) => rules.find(({ inKey }) => inKey === at)?.respell?.(part) ?? part),
+    );
+  return {
+    ...change,
+    key: respelled(key),
+    ...(base !== undefined && { base: respelled(base) }),
+    ...(formerKey !== undefined && { formerKey: respelled(formerKey) }),
+  };
+}
