@@ -1,7 +1,7 @@
 /** SQL with which the source and the copy spell the same value alike, even if the copy's column has another type. Pure. */
 import { quoteIdentifier } from '@quorate/sql';
 import { type Column, comparableSql, type Kind } from '../tables/columns.js';
-import { misreadingOf, respellingOf } from '../tables/type-pairs.js';
+import { familyOf, misreadingOf, respellingOf } from '../tables/type-pairs.js';
 
 /** The type of a column of the copy. */
 export type ColumnType = Pick<Column, 'dialect' | 'kind' | 'type' | 'declared'>;
@@ -56,7 +56,12 @@ export function comparedTexts(
     return type === 'bytea' && !own.type.startsWith('binary') ? { source: sent, copy } : undefined;
   const like = LIKE_MYSQL.get(kind);
   if (like === undefined) return undefined;
-  const value = type === 'boolean' ? `${quoted}::bool::int` : `${sent}::${like}`;
+  let value = `${sent}::${like}`;
+  if (type === 'boolean') value = `${quoted}::bool::int`;
+  // A text may spell a truth value, or a time with an offset, which MySQL gets in UTC.
+  else if (familyOf(from) === 'text' && kind === 'integer')
+    value = `(case when ${sent} in ('t', 'true') then 1 when ${sent} in ('f', 'false') then 0 else ${value} end)`;
+  else if (familyOf(from) === 'text' && like === 'timestamp') value = `${sent}::timestamptz::timestamp`;
   return {
     source: unlessMisread(
       comparableSql({

@@ -153,7 +153,7 @@ async function readTable(
     );
   const path = quoteIdentifier('mysql', schema, name);
   // This waits for a migration that is logged and not yet complete, and needs the right to read all columns.
-  await connection.query(`select * from ${path} limit 0`);
+  await connection.query(`select 1 from (select * from ${path}) as t limit 0`);
   const [[type = '', engine = '', rows] = []] = await select(
     'table_type, engine, table_rows',
     `tables where ${OURS}`,

@@ -114,6 +114,9 @@ export function toText({ kind }: Pick<Column, 'kind'>, value: unknown): string |
   return typeof toPostgres === 'function' ? toText({ kind }, toPostgres.call(value)) : JSON.stringify(value);
 }
 
+/** The bytes of a text in UTF-8, as PostgreSQL spells them. */
+export const bytesOfText = (text: string): string => `\\x${Buffer.from(text).toString('hex')}`;
+
 function element(value: unknown): string {
   const text = toText({ kind: 'array' }, value);
   if (text === null) return 'NULL';
@@ -132,7 +135,8 @@ function wallClock(date: Date, kind: Kind): string {
 /** The parameter that writes a value to a column. Throws `VALUE_DOES_NOT_FIT` where the server would round it in silence. */
 export function toParameter(column: Column, value: unknown, table: string): unknown {
   const { dialect, kind } = column;
-  if (typeof value === 'string' && dialect === 'postgres' && takesAnyText(column)) return value;
+  if (typeof value === 'string' && dialect === 'postgres' && takesAnyText(column))
+    return kind === 'bytes' && value.includes('\0') ? bytesOfText(value) : value;
   const isOwnDate = isDate(value) && exactText(value) === undefined;
   if (dialect === 'mysql' && isOwnDate && kind !== 'instant') return value;
   if (dialect === 'mysql' && isBytes(value) && exactText(value) === undefined) return value;
@@ -164,7 +168,10 @@ function losesSpaces({ length = Infinity }: Column, text: string): boolean {
 }
 
 /** Whether a column keeps all digits of a number or a time. */
-export function fits({ kind, scale, dialect }: Column, text: string): boolean {
+export function fits(
+  { kind, scale, dialect }: Pick<Column, 'kind' | 'scale' | 'dialect'>,
+  text: string,
+): boolean {
   if (kind === 'date') return !/\d:\d/.test(text) || /[ T]00:00:00(?:\.0*)?(?:$|[Z+ -])/.test(text);
   if (kind === 'float4' || kind === 'float8') {
     const number = Number(text);

@@ -1,7 +1,7 @@
 /** Compares a value of the source with its copy, whose column may have another type, and spell it differently. Pure. */
 import { isDeepStrictEqual } from 'node:util';
-import { type Column, comparableText, fits, HEX, inUtc, toText } from './columns.js';
-import { bytesOfText, familyOf, hasDate, isNumber, isPadded } from './type-pairs.js';
+import { bytesOfText, type Column, comparableText, fits, HEX, inUtc, toText } from './columns.js';
+import { familyOf, hasDate, isNumber, isPadded } from './type-pairs.js';
 
 /** Whether the source's column `a` and the copy's column `b` hold the same value. */
 export function sameValue(a: Column, first: unknown, b: Column, second: unknown): boolean {
@@ -19,6 +19,8 @@ export function sameValue(a: Column, first: unknown, b: Column, second: unknown)
 
 /** Makes the spellings of one value equal, for two types that have several. */
 function plainSpelling(a: Column, b: Column): (text: string) => string {
+  if (b.type === 'numeric[]')
+    return (text) => text.replace(/\d+\.\d+/g, (one) => comparableText('decimal', one));
   if (a.type === b.type && a.dialect === b.dialect && !isPadded(a)) return (text) => text;
   if (b.kind === 'bytes') return (text) => (HEX.test(text) ? text : bytesOfText(text));
   if (b.type === 'uuid') return (text) => text.toLowerCase().replace(/[{} -]/g, '');

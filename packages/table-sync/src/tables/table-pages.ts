@@ -49,9 +49,10 @@ export async function selectPage(
   const order = [...(nullIn ? [nullIn] : []), ...bounds.map(([column]) => column)];
   // PostgreSQL may underestimate the rows after a key of several columns, and would then sort them all for each page.
   if (nullIn !== undefined) await useExactText(db, { enable_sort: 'off', jit: 'off' });
+  // A bare name in `order by` could mean an alias of the list.
   const { rows } = await db.query(
     `${verb(table.dialect, 'select', SORT_SETTINGS)} ${list} from ${table.scope} where ${conditions.join(' and ')}
-     order by ${order.map(({ quoted }) => (isReversed ? `${quoted} desc` : quoted)).join(', ')} limit ${limit}`,
+     order by ${order.map(({ quoted }) => `${table.path}.${quoted}${isReversed ? ' desc' : ''}`).join(', ')} limit ${limit}`,
     values,
   );
   return rows;

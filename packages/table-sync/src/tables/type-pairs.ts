@@ -4,11 +4,11 @@
  * A value travels as text, and the copy's server reads that text by its own type: `01067` as the number 1067, and the bits `101`
  * as a hundred and one. Most pairs of types have no such text, and cost nothing.
  */
-import { type Column, HEX, type Kind } from './columns.js';
+import { bytesOfText, type Column, fits, HEX, type Kind } from './columns.js';
 import { kindOf } from './table-layout.js';
 
 /** The type of a column on either side. */
-export type ColumnType = Pick<Column, 'dialect' | 'type'>;
+export type ColumnType = Pick<Column, 'dialect' | 'type' | 'declared'>;
 
 /** The texts that the copy's type takes for another value. */
 export interface Misreading {
@@ -48,6 +48,7 @@ export const isBytesAsText = (from: ColumnType, to: ColumnType): boolean =>
 
 /** The values of the type `from` that would mean something else in the type `to`. Undefined if there are none. */
 export function misreadingOf(from: ColumnType, to: ColumnType): Misreading | undefined {
+  if (familyOf(to) === 'array') return asArray(from, to);
   if (from.dialect === to.dialect && from.type === to.type) return undefined;
   if (isNumber(to)) return asNumber(from, to);
   if (hasDate(to) || familyOf(to) === 'time') return asTime(from, to);
@@ -86,9 +87,6 @@ export function respellingOf(from: ColumnType, to: ColumnType): ((text: string) 
   return undefined;
 }
 
-/** The bytes of a text in UTF-8, as PostgreSQL spells them. */
-export const bytesOfText = (text: string): string => `\\x${Buffer.from(text).toString('hex')}`;
-
 function asNumber(from: ColumnType, to: ColumnType): Misreading | undefined {
   const family = familyOf(from);
   if (family === 'bits')
@@ -114,6 +112,33 @@ function asTime(from: ColumnType, to: ColumnType): Misreading | undefined {
   const patterns = [RELATIVE_TIME, NANOSECONDS, ...(keepsOffset ? [] : [OFFSET])];
   if (own === 'time') patterns.push('^[0-9]{4}-[0-9]');
   return { pattern: patterns.join('|'), effect: 'store another time' };
+}
+
+/** PostgreSQL reads each element as it reads a single value, and rounds it in silence. */
+function asArray(from: ColumnType, to: ColumnType): Misreading | undefined {
+  const elementOf = ({ dialect, type }: ColumnType): ColumnType => ({
+    dialect,
+    type: type.replace(/\[\]$/, ''),
+  });
+  const element = elementOf(to);
+  const misreading = misreadingOf(elementOf(from), element);
+  const digits = /^(?:numeric\(\d+,|time(?:stamp)?\()(\d+)\)/.exec(to.declared ?? '')?.[1];
+  const column = {
+    ...element,
+    kind: familyOf(element),
+    scale: digits === undefined ? undefined : Number(digits),
+  };
+  const mayRound = digits !== undefined || (from.type !== to.type && /^(?:float|date$)/.test(column.kind));
+  if (misreading === undefined && !mayRound) return undefined;
+  const isMisread = misreading && finderOf(misreading);
+  const elementsOf = (array: string): string[] =>
+    (array.slice(array.indexOf('{')).match(/"(?:[^"\\]|\\.)*"|[^{},]+/gs) ?? [])
+      .filter((one) => one !== 'NULL')
+      .map((one) => one.replace(/^"|"$|\\(.)/gs, '$1'));
+  return {
+    test: (array) => elementsOf(array).some((one) => isMisread?.(one) === true || !fits(column, one)),
+    effect: 'change an element',
+  };
 }
 
 function asBytes(from: ColumnType, to: ColumnType): Misreading | undefined {

@@ -157,7 +157,8 @@ async function changeInPlace(
       `delete from ${scope} as t where ${isDeleted(loaded)} ${references.map(({ refers }) => `and not ${refers}`).join(' ')}`,
     );
   // Each pass runs against the last one, so values that have shifted along the key take two passes.
-  const passes = `declare sync_row record; sync_pass int := 0; sync_moved boolean := true; begin
+  const passes = `#variable_conflict use_variable
+    declare sync_row record; sync_pass int := 0; sync_moved boolean := true; begin
     while sync_moved loop
       sync_moved := false; sync_pass := sync_pass + 1;
       for sync_row in select s.* from ${scope} as t join ${scratch.path} as s on ${sameKey(table)} where ${differ(set)}

@@ -85,8 +85,8 @@ async function mergeInPostgres(
       // Equal rows are told apart by a number.
       const text = `row(${listOf(columns)})::text collate "C"`;
       const numbered = (from: string, more: string): string =>
-        `(select ${text} as sync_text, row_number() over (partition by ${text}) as sync_number${more} from ${from})`;
-      const same = 't.sync_text = s.sync_text and t.sync_number = s.sync_number';
+        `(select ${text} as "(text)", row_number() over (partition by ${text}) as "(number)"${more} from ${from})`;
+      const same = 't."(text)" = s."(text)" and t."(number)" = s."(number)"';
       if (!isArchive)
         steps.push({
           sql: `delete from ${scope} where (tableoid, ctid) in (select sync_table, sync_row
@@ -132,9 +132,10 @@ async function mergeInPostgres(
   }
   if (steps.length === 0) return [];
   // Reading the steps runs them in this order, so a deleted row has freed its unique values for the others.
+  // Their names are in parentheses, because each would hide a table of the same name.
   const { rows } = await tx.query<{ step: unknown }>(
-    `with ${steps.map(({ sql }, index) => `sync_step${index} as (${sql} returning 1)`).join(', ')}
-     ${steps.map((_, index) => `select ${index} as step from sync_step${index} having count(*) > 0`).join(' union all ')}`,
+    `with ${steps.map(({ sql }, index) => `"(step ${index})" as (${sql} returning 1)`).join(', ')}
+     ${steps.map((_, index) => `select ${index} as step from "(step ${index})" having count(*) > 0`).join(' union all ')}`,
   );
   // Without a key a changed row is deleted and inserted again, and the deletion would reach the rows that refer to it.
   for (const { step } of rows) {
@@ -259,7 +260,7 @@ function missingInMysql({ table, scratch, columns, isArchive }: LoadedTable): st
   const values = columns.map(({ quoted }) => `coalesce(sha2(cast(${quoted} as binary), 256), '')`);
   const hash = `sha2(concat_ws(',', ${values.join(', ')}), 256)`;
   const numbered = (from: string, more: string): string =>
-    `(select ${hash} as sync_hash, row_number() over (partition by ${hash}) as sync_number${more} from ${from})`;
+    `(select ${hash} as \`(hash)\`, row_number() over (partition by ${hash}) as \`(number)\`${more} from ${from})`;
   return `${numbered(scratch.path, `, ${listOf(columns)}`)} as s left join ${numbered(table.path, '')} as t
-    on t.sync_hash = s.sync_hash and t.sync_number = s.sync_number where t.sync_number is null`;
+    on t.\`(hash)\` = s.\`(hash)\` and t.\`(number)\` = s.\`(number)\` where t.\`(number)\` is null`;
 }

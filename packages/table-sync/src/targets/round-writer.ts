@@ -119,8 +119,10 @@ class RoundWriter implements Writer {
   }
 
   #admitted(copy: CopyTables, batch: Batch): Map<Table, Batch['changes']> {
-    const admitted = this.guard.admitBatch(copy, withoutTables(batch, copy.leftOut), this.writing.onWarning);
-    return (this.#written = changesByTable(copy, admitted));
+    const byTable = changesByTable(copy, batch);
+    for (const [table, changes] of byTable)
+      byTable.set(table, this.guard.admitStates(copy, table, changes, this.writing.onWarning));
+    return (this.#written = byTable);
   }
 
   /** Collects a batch in temporary tables, and merges them after the last one. */

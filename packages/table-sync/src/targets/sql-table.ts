@@ -269,7 +269,17 @@ export function sqlTable(options: TableOptions): SqlTable {
       return explainConstraint(error);
     }
   }
-  const read: SqlTable['read'] = (keys) => inTable((tx, source) => readRows(tx, source, keys));
+  async function read(keys: readonly string[]): Promise<readonly Change<SqlRow>[]> {
+    let asked: Table | undefined;
+    try {
+      return await inTable((tx, source) => readRows(tx, (asked = source), keys));
+    } catch (error) {
+      // A repair asks the copy for the source's keys before it writes them.
+      const rows = keys.map((key) => ({ key, version: undefined, row: {} }));
+      await nameValue(error, () => (asked === undefined ? [] : [[asked.withKeyOnly(), rows]]), exactly);
+      throw error;
+    }
+  }
 
   function checkSources(table: Table, { tables = [], log, changes }: ChangeBatch<SqlRow>): void {
     if (tables.length > 1)

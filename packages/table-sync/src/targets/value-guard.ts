@@ -13,7 +13,6 @@ import { type Column, toText } from '../tables/columns.js';
 import { idOf } from '../tables/log-table.js';
 import { joinKey, type Table } from '../tables/table.js';
 import {
-  bytesOfText,
   type ColumnType,
   familyOf,
   finderOf,
@@ -87,6 +86,7 @@ export class ValueGuard {
   readonly #warned = new Set<string>();
   /** Spares each further row the making of its warning. */
   readonly #warnedRules = new WeakSet<Rule>();
+  readonly #guarded = new WeakMap<CopyTables, ReadonlyMap<Table, readonly Rule[]>>();
   readonly #known = new WeakMap<Table, { source: SourceTable | undefined; rules: readonly Rule[] }>();
 
   constructor(options: ValueOptions & ErrorReportOptions) {
@@ -100,35 +100,42 @@ export class ValueGuard {
 
   /** The batch of a log as the copy stores it. Throws `VALUE_DOES_NOT_FIT`. `onWarning` is that of the run. */
   admitBatch(copy: CopyTables, batch: ChangeBatch<SqlRow>, onWarning?: Warn): ChangeBatch<SqlRow> {
-    const guarded = new Map<Table, readonly Rule[]>();
-    for (const { table, source } of copy.followed()) {
-      const rules = this.#rulesOf(table, source);
-      if (rules.length > 0) guarded.set(table, rules);
-    }
+    const guarded = this.#guardedIn(copy);
     if (guarded.size === 0) return batch;
     const text = unreadText(batch);
     if (text !== undefined && !guarded.has(copy.tableOf({ table: idOf(text.table) }))) return batch;
 
-    // The changes of a table that waits for its reload may be skipped.
+    // The changes of a table that waits for its reload are skipped if they do not fit.
     const outdated = batch.log === 'changes' && batch.reload === undefined ? copy.named(batch.outdated) : [];
-    const whole = copy.named(batch.states?.whole);
+    const skipped = outdated.filter((table) =>
+      batch.changes.some(
+        (change) =>
+          copy.tableOf(change) === table && misreadIn(table, guarded.get(table) ?? [], change) !== undefined,
+      ),
+    );
     const changes: Change<SqlRow>[] = [];
     for (const change of batch.changes) {
       const table = copy.tableOf(change);
       const rules = guarded.get(table);
-      if (rules !== undefined && (outdated.includes(table) || change.row === undefined)) {
-        const isMisread = misreadIn(table, rules, change) !== undefined;
-        if (isMisread && (outdated.includes(table) || whole.includes(table))) continue;
-        // The copy may never have had this row, and would delete the one whose key it takes for the same.
-        if (isMisread && batch.states !== undefined)
-          throw new CopyDiffersError(
-            [copy.idOf(table)],
-            `the source deleted row ${describeValue(change.key)}, whose key the copy cannot keep`,
-          );
-      }
-      changes.push(rules === undefined ? change : this.#admitted(table, rules, change, onWarning));
+      if (rules === undefined) changes.push(change);
+      else if (!skipped.includes(table)) changes.push(this.#admitted(table, rules, change, onWarning));
     }
     return amended(batch, { changes });
+  }
+
+  /** The states of one table in a round, as the copy stores them. Throws `VALUE_DOES_NOT_FIT` and `COPY_DIFFERS`. */
+  admitStates(copy: CopyTables, table: Table, changes: Changes, onWarning?: Warn): Changes {
+    const rules = this.#guardedIn(copy).get(table);
+    if (rules === undefined) return changes;
+    return changes.map((change) => {
+      // The copy may never have had this row, and would delete the one whose key it takes for the same.
+      if (change.row === undefined && misreadIn(table, rules, change) !== undefined)
+        throw new CopyDiffersError(
+          [copy.idOf(table)],
+          `the source deleted row ${describeValue(change.key)}, whose key the copy cannot keep`,
+        );
+      return this.#admitted(table, rules, change, onWarning);
+    });
   }
 
   /** The changes as a table stores them. Throws `VALUE_DOES_NOT_FIT`. */
@@ -172,6 +179,17 @@ export class ValueGuard {
     return withStoredKeys(table, rules, stored === row ? change : { ...change, row: stored });
   }
 
+  /** The tables that have rules. */
+  #guardedIn(copy: CopyTables): ReadonlyMap<Table, readonly Rule[]> {
+    let guarded = this.#guarded.get(copy);
+    if (guarded === undefined) {
+      const all = copy.followed().map(({ table, source }) => [table, this.#rulesOf(table, source)] as const);
+      guarded = new Map(all.filter(([, rules]) => rules.length > 0));
+      this.#guarded.set(copy, guarded);
+    }
+    return guarded;
+  }
+
   #rulesOf(table: Table, source: SourceTable | undefined): readonly Rule[] {
     const known = this.#known.get(table);
     if (known !== undefined && known.source === source) return known.rules;
@@ -209,12 +227,7 @@ function cleanerOf(
     return zeroDatesAsNull ? (text) => (ZERO_DATE.test(text) ? null : text) : undefined;
   if (!removeNul) return undefined;
   const family = familyOf(column);
-  // Without the source's type, nothing else has spelled the text for PostgreSQL.
-  if (family === 'bytes')
-    return from === undefined && column.dialect === 'postgres'
-      ? (text) => (text.includes('\0') ? bytesOfText(text) : text)
-      : undefined;
-  if (family === 'json') return withoutEscapedNul;
+  if (column.kind === 'json') return withoutEscapedNul;
   return family === 'text' || family === 'other' ? (text) => text.replaceAll('\0', '') : undefined;
 }
 

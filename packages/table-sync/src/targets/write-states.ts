@@ -66,8 +66,12 @@ export async function writeStates(
   for (const states of deleting) if (!isLeaf(states)) await remove(states);
 }
 
-/** The rows of `overRows` as `s`, with the names of their columns. */
-const named = (rows: string, columns: readonly Column[]): string => `s (${listOf(columns)}) as (${rows})`;
+/** The parts of a statement. Each would hide a table of the same name. */
+const [STATES, UPDATED, INSERTED, DELETED] = ['"(states)"', '"(updated)"', '"(inserted)"', '"(deleted)"'];
+
+/** The rows of `overRows` as `STATES`, with the names of their columns. */
+const named = (rows: string, columns: readonly Column[]): string =>
+  `${STATES} (${listOf(columns)}) as (${rows})`;
 
 async function putInPostgres(tx: SqlConnection, { table, rows }: States): Promise<void> {
   const { scope, path, key, writable } = table;
@@ -78,14 +82,14 @@ async function putInPostgres(tx: SqlConnection, { table, rows }: States): Promis
     const set = others.filter(({ isIdentity }) => !isIdentity);
     const fixed = [...spelledColumns(table), ...others.filter(({ isIdentity }) => isIdentity)];
     const update = `update ${scope} as t set ${set.map(({ quoted }) => `${quoted} = s.${quoted}`).join(', ')}
-      from s where ${same} and ${differ(set)} returning 1`;
+      from ${STATES} as s where ${same} and ${differ(set)} returning 1`;
     // Reading the update runs it first, so it frees unique values. Sorting keeps the new rows out of the search for them.
     const statement = (values: string): string => `with ${named(values, group.columns)},
-      sync_updated as (${set.length > 0 ? update : 'select'}),
-      sync_inserted as (insert into ${path} (${listOf(written)}) overriding system value
-        select ${listOf(written)} from s where not exists (select from ${scope} as t where ${same}) order by ${listOf(key)})
-      select from sync_updated having count(*) < 0
-      ${fixed.length > 0 ? `union all (select from ${scope} as t, s where ${same} and ${differ(fixed)} limit 1)` : ''}`;
+      ${UPDATED} as (${set.length > 0 ? update : 'select'}),
+      ${INSERTED} as (insert into ${path} (${listOf(written)}) overriding system value
+        select ${listOf(written)} from ${STATES} as s where not exists (select from ${scope} as t where ${same}) order by ${listOf(key)})
+      select from ${UPDATED} having count(*) < 0
+      ${fixed.length > 0 ? `union all (select from ${scope} as t, ${STATES} as s where ${same} and ${differ(fixed)} limit 1)` : ''}`;
     if ((await overRows(tx, table, group, statement)).rowCount > 0) throw new NeedsStaging();
   }
 }
@@ -101,12 +105,12 @@ async function deleteInPostgres(
   const reached = acting.map((one) => {
     const child = one.child.table;
     return `exists (select ${child.key.map(({ quoted }) => `c.${quoted}`).join(', ')}
-      from sync_deleted as p join ${child.scope} as c on ${refers(one, 'c', 'p', key)} ${child === table ? 'except table sync_deleted' : ''})`;
+      from ${DELETED} as p join ${child.scope} as c on ${refers(one, 'c', 'p', key)} ${child === table ? `except table ${DELETED}` : ''})`;
   });
   const statement = (values: string): string => `with ${named(values, key)},
-    sync_deleted as (delete from ${scope} as t using s where ${sameKey(table)}
+    ${DELETED} as (delete from ${scope} as t using ${STATES} as s where ${sameKey(table)}
       ${spelled.length > 0 ? `and not ${differ(spelled)}` : ''} returning ${key.map(({ quoted }) => `t.${quoted}`).join(', ')})
-    select where ${reached.length > 0 ? `exists (select from sync_deleted) and (${reached.join(' or ')})` : 'false'}`;
+    select where ${reached.length > 0 ? `exists (select from ${DELETED}) and (${reached.join(' or ')})` : 'false'}`;
   const rows = deleted.map((one) => table.splitKey(one));
   if ((await overRows(tx, table, { columns: key, rows }, statement)).rowCount > 0) throw new NeedsStaging();
 }

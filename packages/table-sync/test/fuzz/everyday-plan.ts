@@ -7,6 +7,7 @@
 import { createHash } from 'node:crypto';
 import {
   type ColumnType,
+  CONVERSIONS,
   MARK_TYPES,
   NARROW_TYPES,
   type Server,
@@ -30,7 +31,7 @@ export interface EverydayPlan {
   readonly source: Server;
   readonly copy: Server;
   readonly summary: string;
-  readonly schema: (server: Server) => string[];
+  readonly schema: (server: Server, isCopy: boolean) => string[];
   readonly rows: (server: Server) => string[];
   /** Queries that must have the same answer on both sides. */
   readonly views: (server: Server) => string[];
@@ -38,6 +39,8 @@ export interface EverydayPlan {
   readonly hasNulls: boolean;
   readonly hasUniqueLinks: boolean;
   readonly writes: readonly Write[];
+  /** The last write. The copy must refuse it, because it would change the value of `w`. */
+  readonly changing: string;
 }
 
 /** The size of each table. */
@@ -62,6 +65,7 @@ export function everydayPlanOf(seed: number): EverydayPlan {
   const action = pick(['cascade', 'cascade', 'set null', 'no action']);
   const hasUniqueLinks = below(3) > 0;
   const hasOthers = route !== 'watermark';
+  const conversion = CONVERSIONS[seed % CONVERSIONS.length] as (typeof CONVERSIONS)[number];
 
   // The key's order is not that of its names.
   const names = ['kb', 'kc', 'ka'].slice(0, types.length);
@@ -70,9 +74,9 @@ export function everydayPlanOf(seed: number): EverydayPlan {
   const keyIs = (n: number, server: Server = source) =>
     valuesOf(n, server).map((value, at) => `${names[at]} = ${value}`);
   const owner = (n: number, unique: number, at = 'null', server: Server = source) =>
-    `(${valuesOf(n, server).join()}, ${n}, ${unique}, 0, ${at})`;
+    `(${valuesOf(n, server).join()}, ${n}, ${unique}, 0, ${at}, ${conversion.value(n)})`;
 
-  function schema(server: Server): string[] {
+  function schema(server: Server, isCopy: boolean): string[] {
     const columns = (rule: string) => types.map((type, at) => `${names[at]} ${type[server]} ${rule}`).join();
     // Sparse pages make PostgreSQL plan as it does for a large table.
     const table = (text: string) =>
@@ -96,7 +100,8 @@ export function everydayPlanOf(seed: number): EverydayPlan {
     return [
       ...(server === 'postgres' ? [TYPE_DEFINITIONS] : []),
       table(
-        `owner (${columns('not null')}, n int, u int unique, v int, mark ${mark[server]} null, primary key (${key}))`,
+        `owner (${columns('not null')}, n int, u int unique, v int, mark ${mark[server]} null,
+          w ${isCopy ? conversion.copy[server] : conversion.source}, primary key (${key}))`,
       ),
       ...(hasOthers ? others : [`create index by_mark on owner (mark, ${key})`]),
       ...(route === 'log' ? links : []),
@@ -122,11 +127,12 @@ export function everydayPlanOf(seed: number): EverydayPlan {
   const views = (server: Server) =>
     [
       'select n, u, v from owner',
+      `select n from owner where w in (${samples.map(conversion.value).join()})`,
       `select n from owner where ${samples.map((n) => keyIs(n, server).join(' and ')).join(' or ')}`,
       `select item.n, item.u, item.v, owner.n as owner from item left join owner using (${key})`,
       'select n, parent, u from node',
       'select item, n from link',
-    ].slice(0, { watermark: 2, command: 4, reconcile: 4, log: 5 }[route]);
+    ].slice(0, { watermark: 3, command: 5, reconcile: 5, log: 6 }[route]);
 
   /** Each step has a hundred rows of its own, and new numbers beyond the table. */
   function relationalWrite(step: number): Write {
@@ -245,5 +251,6 @@ export function everydayPlanOf(seed: number): EverydayPlan {
     hasNulls: nulls > 0,
     hasUniqueLinks,
     writes: range(route === 'log' ? 6 : 3).map(hasOthers ? relationalWrite : markedWrite),
+    changing: `update owner set w = ${conversion.changing}, mark = ${mark.value(9, source)} where n = ${ROWS - 1}`,
   };
 }

@@ -13,6 +13,7 @@ import { main } from '@quorate/table-sync/cli';
 import { describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import pg from 'pg';
+import { markOwn } from '../../src/checksums/wrappers.js';
 import { type Cost, type CountedDatabase, countedDatabase } from './counted-database.js';
 import { type EverydayPlan, ROWS } from './everyday-plan.js';
 import type { Server } from './everyday-types.js';
@@ -25,6 +26,7 @@ interface World {
 }
 
 const TABLES = ['owner', 'item', 'node'];
+const REFUSAL = /VALUE_DOES_NOT_FIT.*column w of row /s;
 
 async function checkEqual({ plan, source, copy }: World, after: string): Promise<void> {
   for (const [index, view] of plan.views(plan.source).entries()) {
@@ -69,6 +71,8 @@ async function followLog(world: World): Promise<void> {
       }
     },
   };
+  // This wrapper converts nothing, so the source's types hold.
+  markOwn(from);
   await using sync = startSync({ name: 'log', from, to: sqlTables({ db: copy.db }), onError });
   async function until(what: string, holds: () => boolean): Promise<void> {
     const endsAt = systemRuntime.monotonic() + patienceMs;
@@ -103,6 +107,9 @@ async function followLog(world: World): Promise<void> {
       reads: 600 + 25 * stored.length,
     });
   }
+  await source.run(plan.changing);
+  await until('a changing value', () => reports.length > 0);
+  assert.match(reports[0]?.message ?? '', /column w of row /);
 }
 
 async function followWatermark(world: World): Promise<void> {
@@ -141,6 +148,8 @@ async function followWatermark(world: World): Promise<void> {
   await source.run('delete from owner where n < 7', 'update owner set v = -1, mark = null where n in (8, 9)');
   assert.deepEqual(await reconcile({ from, to }), { repaired: 2, removed: 7, conflicts: [] });
   await checkEqual(world, 'reconcile');
+  await source.run(plan.changing);
+  await assert.rejects(synchronize({ name: 'marks', from, to }), REFUSAL);
 }
 
 async function repair(world: World): Promise<void> {
@@ -185,6 +194,8 @@ async function repair(world: World): Promise<void> {
       );
     }
   }
+  await source.run(plan.changing);
+  await assert.rejects(plan.route === 'command' ? byCommand() : byReconcile(), REFUSAL);
 }
 
 const ROUTES = { log: followLog, watermark: followWatermark, command: repair, reconcile: repair };
@@ -198,8 +209,8 @@ export async function playEveryday(
   await using source = await countedDatabase(servers[plan.source]);
   await using copy = await countedDatabase(servers[plan.copy]);
   try {
-    await source.run(...plan.schema(plan.source), ...plan.rows(plan.source));
-    await copy.run(...plan.schema(plan.copy));
+    await source.run(...plan.schema(plan.source, false), ...plan.rows(plan.source));
+    await copy.run(...plan.schema(plan.copy, true));
     await ROUTES[plan.route]({ plan, source, copy, patienceMs });
     return undefined;
   } catch (error) {

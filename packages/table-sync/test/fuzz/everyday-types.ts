@@ -83,3 +83,28 @@ export const MARK_TYPES: readonly ColumnType[] = [
   { postgres: 'date', mysql: 'date', value: day },
   { postgres: 'text', mysql: 'varchar(20)', value: day },
 ];
+
+/** A column that has another type in the copy. */
+export interface Conversion {
+  readonly source: string;
+  readonly copy: Record<Server, string>;
+  /** A literal that fits, for a number. Both servers take it for both types. */
+  readonly value: (n: number) => string;
+  /** A literal that the copy would store as another value. */
+  readonly changing: string;
+}
+
+const both = (type: string) => ({ postgres: type, mysql: type });
+
+export const CONVERSIONS: readonly Conversion[] = [
+  { source: 'varchar(9)', copy: both('int'), value: (n) => `'${n - 500}'`, changing: `'01067'` },
+  { source: 'text', copy: both('decimal(9,2)'), value: (n) => `'${(n / 4).toFixed(2)}'`, changing: `'+49'` },
+  { source: 'text', copy: both('char(9)'), value: word, changing: `'a '` },
+  { source: 'decimal(9,3)', copy: both('decimal(9,2)'), value: (n) => (n / 4).toFixed(2), changing: '1.005' },
+  {
+    source: 'text',
+    copy: { postgres: 'timestamp', mysql: 'datetime(6)' },
+    value: (n) => `'${moment(n * 250)}'`,
+    changing: `'2020-01-01 00:00:00.0000001'`,
+  },
+];

@@ -25,6 +25,7 @@ export interface FollowerOptions {
   readonly urls: Record<Side, string>;
   readonly tables: readonly string[];
   readonly usesPromises: boolean;
+  readonly cleans: boolean;
   /** Makes small rounds and loads come in several parts. */
   readonly batchSize: number | undefined;
   /** The server gets the request when this resolves. A function that it resolves with is called before the server can answer. */
@@ -99,7 +100,7 @@ export function openCopy(url: string) {
 }
 
 export async function startFollower(options: FollowerOptions): Promise<Follower> {
-  const { name, urls, tables, usesPromises, batchSize } = options;
+  const { name, urls, tables, usesPromises, cleans, batchSize } = options;
   const open = (side: Side) => relay(urls[side], side, (request) => options.onRequest(request, follower));
   const relays = { source: await open('source'), copy: await open('copy') };
   const { db, end } = openCopy(relays.copy.url);
@@ -114,7 +115,10 @@ export async function startFollower(options: FollowerOptions): Promise<Follower>
       tables,
       onError,
     }),
-    to: Object.assign(sqlTables({ db }), batchSize !== undefined && { batchSize }),
+    to: Object.assign(
+      sqlTables({ db, zeroDatesAsNull: cleans, removeNul: cleans }),
+      batchSize !== undefined && { batchSize },
+    ),
     onError,
   });
   async function close(drainMs: number): Promise<void> {

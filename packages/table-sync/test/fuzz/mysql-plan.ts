@@ -64,3 +64,10 @@ export function hidesCascades({ groups, rowImages }: Plan): boolean {
         (parent.unique?.type.isUnreadable === true || rowImages.some((image) => image !== 'FULL')),
     );
 }
+
+/** Whether a table has dates of zeros or NUL that the copy cannot hold. */
+export function needsCleaning({ groups }: Plan): boolean {
+  return groups.some(({ tables }) =>
+    tables.some(({ columns }) => columns.some(({ type }) => type.needsCleaning === true)),
+  );
+}

@@ -9,7 +9,7 @@ import { migrate, mysqlErrorNumber } from '@quorate/sql';
 import { type Instance, isolated } from '@quorate/testing';
 import { type Follower, openCopy, type Request, startFollower } from './mysql-follower.js';
 import { differences, judge, type Sighting, type State } from './mysql-oracle.js';
-import { hidesCascades, type Plan } from './mysql-plan.js';
+import { hidesCascades, needsCleaning, type Plan } from './mysql-plan.js';
 import {
   copySchemaSql,
   Dice,
@@ -281,6 +281,7 @@ class World implements Stage {
       urls: { source: at(this.url, { username: 'reader', password: 'reader' }), copy: this.#copyUrl },
       tables: this.#followed.map(({ name }) => name),
       usesPromises: plan.usesPromises,
+      cleans: needsCleaning(plan),
       batchSize: plan.batchSize,
       onRequest: (request, from) => this.#onRequest(request, from),
       onError: (error) => {

@@ -14,7 +14,10 @@ export async function openSession(url: string): Promise<Session> {
   if (url.startsWith('mysql')) {
     const connection = await createConnection({ uri: url, charset: 'utf8mb4', trace: false });
     connection.on('error', () => {});
-    await connection.query(`set time_zone = '+00:00', lock_wait_timeout = ${LOCK_WAIT_SECONDS}`);
+    // This mode allows dates of zeros.
+    await connection.query(
+      `set sql_mode = 'STRICT_TRANS_TABLES', time_zone = '+00:00', lock_wait_timeout = ${LOCK_WAIT_SECONDS}`,
+    );
     return {
       query: async (text) => (await connection.query(text))[0] as Record<string, unknown>[],
       end: () => connection.end(),

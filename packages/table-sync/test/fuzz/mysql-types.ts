@@ -13,6 +13,8 @@ export interface ValueType extends Record<Server, string> {
   readonly hasSpellings?: boolean;
   /** The source does not read this type from the log. */
   readonly isUnreadable?: boolean;
+  /** The copy needs `zeroDatesAsNull` and `removeNul`. The text in MySQL is that of the cleaned value. */
+  readonly needsCleaning?: boolean;
 }
 
 /** The odd values of a type, and plain ones up to 16. */
@@ -135,10 +137,31 @@ export const BODY_TYPES: readonly ValueType[] = [
   words('text', '', 'long '.repeat(60), `\\'"\t\n`),
   bytes('mediumblob', '', '00ff'.repeat(130)),
   { mysql: 'json', postgres: 'jsonb', values: filled(['{"a": [1, "b"]}', '[]'], (n) => `[${n}, 2]`) },
+  // Types that an application chooses in PostgreSQL.
+  { mysql: 'varchar(9)', postgres: 'int', values: filled(['0', '-7', '80331'], String) },
+  { ...number('tinyint(1)', 'boolean', []), values: ['0', '1'], text: { postgres: '#::int' } },
+  {
+    mysql: 'longtext',
+    postgres: 'bytea',
+    values: filled(['', 'App\\Job\0*\0', 'C:\\101', 'é'], (n) => `w${n}`),
+    text: { mysql: 'lower(hex(convert(# using utf8mb4)))', postgres: `encode(#, 'hex')` },
+  },
+  {
+    ...words('text', '\0', 'a\0b\0', '\\0'),
+    text: { mysql: `replace(convert(# using utf8mb4) collate utf8mb4_bin, char(0 using utf8mb4), '')` },
+    needsCleaning: true,
+  },
+  {
+    mysql: 'datetime',
+    postgres: 'timestamp',
+    values: filled(Array<string>(4).fill('0000-00-00 00:00:00'), (n) => `2020-10-${n} 10:00:00`),
+    text: { mysql: `nullif(concat(#), '0000-00-00 00:00:00')` },
+    needsCleaning: true,
+  },
 ];
 
 function quoted(text: string): string {
-  return `'${text.replaceAll('\\', '\\\\').replaceAll(`'`, `''`).replaceAll('\n', '\\n')}'`;
+  return `'${text.replaceAll('\\', '\\\\').replaceAll(`'`, `''`).replaceAll('\n', '\\n').replaceAll('\0', '\\0')}'`;
 }
 
 export function literalOf(type: ValueType, value: string | null): string {

@@ -41,6 +41,8 @@ export const FITTING: readonly Pair[] = [
     '[12345678901234567890.123456789]',
   ],
   ['int[] | -', `'{1,NULL}'`, 'int[] | text', '{1,NULL}'],
+  ['text[] | -', `'{7,NULL}'`, 'int[] | -', '{7,NULL}'],
+  ['numeric[] | -', `'{1.5}'`, 'numeric(5,2)[] | -', '{1.50}'],
   // Numbers.
   ['int', '-7', 'bigint', '-7'],
   ['bigint', '32767', 'smallint', '32767'],
@@ -93,6 +95,8 @@ export const CHANGING: readonly Pair[] = [
   ['text', `'+4930'`, 'decimal(20,2)'],
   ['text', `'007'`, 'float8 | double'],
   ['text', `'t'`, '- | int'],
+  ['text[] | -', `'{7,01067}'`, 'int[] | -'],
+  ['numeric[] | -', `'{1.005}'`, 'numeric(5,2)[] | -'],
   ['bit(8)', `b'00000101'`, 'int'],
   ['bit(3)', `b'101'`, 'decimal(5,0)'],
   ['bit(8)', `b'00000101'`, 'bytea | blob'],

@@ -157,6 +157,36 @@ describe.each(MEMBERS)('$name', (member: Member) => {
     );
   });
 
+  // Only these read a table page by page.
+  it.runIf(path === 'watermark')('reads in the order of a key that is named like an alias', async () => {
+    const ends = await endsOf(member);
+    for (const { sql } of [ends.source, ends.copy])
+      await sql('create table item (v int, sync_t1 int primary key)');
+    await ends.source.sql('insert into item values (3, 1), (2, 2), (1, 3)');
+    const from = sqlTable({ db: ends.source.db, table: 'item', batchSize: 1 });
+    await synchronize({ name: 'n', from, to: sqlTable({ db: ends.copy.db, table: 'item' }) });
+    expect(await ends.copy.sql('select v from item order by v')).toEqual([[1], [2], [3]]);
+  });
+
+  // No other source has tables without a key.
+  it.runIf(member.isLog && from === 'postgres')(
+    'copies a table without a key, with such columns and with other types',
+    async () => {
+      const ends = await endsOf(member);
+      const columns = 'sync_text int, sync_number int, sync_hash int, sync_row int, sync_table int, c0 int';
+      await ends.source.sql(
+        `create table bag (${columns}, path text); alter table bag replica identity full`,
+      );
+      await ends.copy.sql(`create table bag (${columns}, path ${on(to, 'bytea | blob')})`);
+      const copy = copyBy(member, ends, ['bag']);
+      expect(
+        await copy.carry(`insert into bag select n, n, n, n, n, n, 'a\\b' from generate_series(1, 2) as n`),
+      ).toBeUndefined();
+      expect(await copy.carry('delete from bag where c0 = 1')).toBeUndefined();
+      expect(await ends.copy.sql('select c0, path from bag')).toEqual([[2, Buffer.from('a\\b')]]);
+    },
+  );
+
   it('refuses a copy that lacks a table or a column, or has triggers', async () => {
     const ends = await endsOf(member);
     const refusal = (table: string, target = {}) =>
